@@ -1,4 +1,4 @@
-//! The controller client: finding, following, waiting, and what it must not repeat.
+//! Tests of the controller client: discovery, failover, waiting for the metadata, and which requests are retried.
 
 mod fake_controller;
 
@@ -36,7 +36,7 @@ fn image_at(offset: i64) -> std::sync::Arc<ClusterImage> {
 }
 
 #[tokio::test]
-async fn it_follows_the_active_controller_and_waits_for_its_own_image() {
+async fn the_client_follows_the_active_controller_and_waits_for_the_metadata() {
     let old = FakeController::start(101).await;
     let new = FakeController::start(102).await;
     let (_, locator) = broker(1, &[&old, &new]);
@@ -65,7 +65,7 @@ async fn it_follows_the_active_controller_and_waits_for_its_own_image() {
 }
 
 #[tokio::test]
-async fn an_unknown_outcome_is_not_repeated() {
+async fn a_request_with_an_unknown_outcome_is_not_retried() {
     let controller = FakeController::start(101).await;
     controller.say_active(Some(controller.active_in(1)));
     controller.script_create_topics(CreateTopicsScript::BreakConnection);
@@ -81,8 +81,8 @@ async fn an_unknown_outcome_is_not_repeated() {
 }
 
 #[tokio::test]
-async fn a_controller_that_cannot_be_reached_is_tried_again() {
-    // A port that refuses: bound once, then free.
+async fn an_unreachable_controller_is_retried() {
+    // A port that refuses connections: it was bound and then released.
     let refused = {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         listener.local_addr().unwrap()
@@ -103,7 +103,7 @@ async fn a_controller_that_cannot_be_reached_is_tried_again() {
 }
 
 #[tokio::test]
-async fn without_a_controller_the_deadline_ends_the_call() {
+async fn a_call_times_out_without_a_controller() {
     let controller = FakeController::start(101).await;
     let (_, locator) = broker(1, &[&controller]);
     let client = ControllerClient::new(locator, MetadataImageStore::new());
@@ -117,12 +117,12 @@ async fn without_a_controller_the_deadline_ends_the_call() {
 }
 
 #[tokio::test]
-async fn a_result_that_this_broker_does_not_show_in_time_is_said_so() {
+async fn a_result_missing_from_the_local_metadata_at_the_deadline_is_reported() {
     let controller = FakeController::start(101).await;
     controller.say_active(Some(controller.active_in(1)));
     let (_, locator) = broker(1, &[&controller]);
     let client = ControllerClient::new(locator, MetadataImageStore::new());
-    // On a busy machine the controller's answer itself may need longer than the shortest of these.
+    // On a busy machine, the controller's response itself may take longer than the shortest of these timeouts.
     for seconds in [1, 5, 25] {
         controller.script_create_topics(CreateTopicsScript::Reply(reply(ErrorCode::None, 9)));
         let deadline = Instant::now() + Duration::from_secs(seconds);
@@ -137,7 +137,7 @@ async fn a_result_that_this_broker_does_not_show_in_time_is_said_so() {
 }
 
 #[tokio::test]
-async fn producer_ids_are_unique_over_blocks() {
+async fn producer_ids_are_unique_across_blocks() {
     let controller = FakeController::start(101).await;
     controller.say_active(Some(controller.active_in(1)));
     let (_, locator) = broker(1, &[&controller]);

@@ -1,4 +1,4 @@
-//! Replays the fuzzers' corpora: every seed and every finding, on a stable toolchain.
+//! Replays every seed and finding of the fuzz corpora on a stable toolchain.
 
 #[path = "../../../fuzz/src/lib.rs"]
 pub mod targets;
@@ -31,51 +31,51 @@ fn replay(target: &str, run: fn(&[u8])) {
 }
 
 #[test]
-fn request_frames() {
+fn request_frame_corpus_passes() {
     replay("request_frame", targets::request_frame::run);
 }
 
 #[test]
-fn record_batches() {
+fn record_batch_corpus_passes() {
     replay("record_batch", targets::record_batch::run);
 }
 
 #[test]
-fn record_filters() {
+fn record_filter_corpus_passes() {
     replay("record_filter", targets::record_filter::run);
 }
 
 #[test]
-fn segment_files() {
+fn segment_file_corpus_passes() {
     replay("segment_file", targets::segment_file::run);
 }
 
 #[test]
-fn group_records() {
+fn group_record_corpus_passes() {
     replay("group_record", targets::group_record::run);
 }
 
 #[test]
-fn kerberos_messages() {
+fn kerberos_message_corpus_passes() {
     replay("kerberos", targets::kerberos::run);
 }
 
 #[test]
-fn key_stores() {
+fn key_store_corpus_passes() {
     replay("key_store", targets::key_store::run);
 }
 
 #[test]
-fn logins() {
+fn login_corpus_passes() {
     replay("login", targets::login::run);
 }
 
 #[test]
-fn node_logins() {
+fn node_login_corpus_passes() {
     replay("node_login", targets::node_login::run);
 }
 
-/// `OTTLA_WRITE_SEEDS=1` writes them.
+/// Checks that the seed files match `seeds`. `OTTLA_WRITE_SEEDS=1` writes them.
 fn assert_seeds_are_current(target: &str, seeds: impl IntoIterator<Item = (impl AsRef<Path>, Vec<u8>)>) {
     for (name, seed) in seeds {
         let path = corpus(target).join(name);

@@ -1,4 +1,4 @@
-//! In-sync sets on their way to the controller.
+//! Tests of sending ISR changes to the controller.
 
 mod fake_controller;
 
@@ -23,7 +23,7 @@ fn change(partition_epoch: i32) -> AlterIsr {
 }
 
 #[tokio::test]
-async fn proposals_travel_together_and_are_responded_one_by_one() {
+async fn proposals_are_batched_and_get_individual_results() {
     let controller = FakeController::start(101).await;
     controller.say_active(Some(controller.active_in(1)));
     let (_, locator) = broker(1, &[&controller]);
@@ -54,7 +54,7 @@ async fn proposals_travel_together_and_are_responded_one_by_one() {
 }
 
 #[tokio::test]
-async fn a_broker_that_is_not_registered_asks_nothing() {
+async fn an_unregistered_broker_sends_no_proposals() {
     let controller = FakeController::start(101).await;
     let (_, locator) = broker(1, &[&controller]);
     let (_epoch, receiver) = watch::channel(None);

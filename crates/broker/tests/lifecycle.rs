@@ -1,4 +1,4 @@
-//! A whole broker, up and down, under a controller whose every word the test says.
+//! Tests of a whole broker's startup and shutdown, against a fake controller.
 
 mod fake_controller;
 mod whole_broker;
@@ -35,7 +35,7 @@ async fn get(address: SocketAddr, path: &str) -> String {
     response
 }
 
-/// Sends an ApiVersions request (version 0) and says whether it was answered.
+/// Sends an ApiVersions request (version 0) and returns whether a response arrived.
 async fn kafka_responses(address: SocketAddr) -> bool {
     let mut stream = TcpStream::connect(address).await.expect("the port is open");
     let request = [0, 0, 0, 10, 0, 18, 0, 0, 0, 0, 0, 7, 0xff, 0xff];
@@ -48,7 +48,7 @@ async fn kafka_responses(address: SocketAddr) -> bool {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_broker_comes_up_serves_and_leaves_in_order() {
+async fn a_broker_starts_serves_and_shuts_down_cleanly() {
     let dir = tempfile::tempdir().unwrap();
     let mut controller = FakeController::start(101).await;
     controller.say_active(Some(controller.active_in(1)));
@@ -125,7 +125,7 @@ async fn a_broker_comes_up_serves_and_leaves_in_order() {
         "the port is free again"
     );
 
-    // The next run knows its cluster, and that it was closed clean.
+    // After a restart, the broker knows its cluster id and that it shut down cleanly.
     let broker = Broker::start(
         config(&controller, dir.path()),
         IncarnationId::random(),

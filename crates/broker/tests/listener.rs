@@ -1,4 +1,4 @@
-//! One port for everything: what each kind of client finds there.
+//! Tests of serving Kafka, gRPC and HTTP clients on one port.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -26,7 +26,7 @@ use transport::{CertificateAuthority, CertificateSubject, ClientTls, Dialer, Int
 
 const SOON: Duration = Duration::from_secs(60);
 
-/// Says who the client is, where it has proved to be somebody, and sends back what it is sent.
+/// A Kafka service that sends the client's principal, if it is authenticated, and then echoes its input.
 struct Echo;
 
 impl KafkaService for Echo {
@@ -124,7 +124,7 @@ impl Port {
         response
     }
 
-    /// Whether the port closes the connection after these bytes, without a word.
+    /// Whether the port closes the connection after these bytes without sending anything.
     async fn closes_after(&self, bytes: &[u8]) -> bool {
         let mut stream = self.connect().await;
         stream.write_all(bytes).await.expect("loopback works");
@@ -137,8 +137,8 @@ impl Port {
             && response.is_empty()
     }
 
-    /// A connection that is served. Its place may be free only once the server has seen an earlier one go, and
-    /// on a busy machine it may be closed as idle before its first byte is there: it is tried again.
+    /// Opens a connection that the server accepts, with retries. The server may not have released an earlier
+    /// connection's slot yet, and on a busy machine it may close the new one as idle before its first byte arrives.
     async fn place(&self) -> TcpStream {
         let mut echoed = [0; 5];
         let served = async {
@@ -167,7 +167,7 @@ async fn kafka_http_and_grpc_share_a_port() {
     let port = Port::open(true, ConnectionLimits::default()).await;
 
     let mut kafka = port.connect().await;
-    // The first byte alone, then the rest: every byte reaches the protocol.
+    // The first byte is sent alone, to check that protocol detection passes every byte on.
     kafka.write_all(&[0]).await.unwrap();
     kafka.write_all(b"\0\0\x05hello").await.unwrap();
     let mut echoed = [0; 9];
@@ -202,7 +202,7 @@ async fn kafka_http_and_grpc_share_a_port() {
 }
 
 #[tokio::test]
-async fn strangers_are_closed_without_a_word() {
+async fn unknown_protocols_are_disconnected_silently() {
     let client_port = Port::open(true, ConnectionLimits::default()).await;
     assert!(client_port.closes_after(&[0x16, 0x03, 0x01, 0x02, 0x00]).await);
     client_port.close().await;
@@ -214,7 +214,7 @@ async fn strangers_are_closed_without_a_word() {
 }
 
 #[tokio::test]
-async fn connections_are_bounded_per_address_and_by_idleness() {
+async fn the_per_address_limit_and_idle_timeout_close_connections() {
     let limits = ConnectionLimits {
         per_address: 1,
         idle: Duration::from_millis(300),
@@ -229,7 +229,7 @@ async fn connections_are_bounded_per_address_and_by_idleness() {
     port.close().await;
 }
 
-/// Certificates of an authority of their own: a server's, and a client's way with its own.
+/// Creates a CA, and the TLS configurations of a server and a client with certificates from it.
 fn certificates(client: &str) -> (Arc<ServerTls>, Arc<ClientTls>) {
     const DAY: Duration = Duration::from_secs(24 * 3600);
     let authority = CertificateAuthority::create("test CA", DAY).expect("a CA");
@@ -265,7 +265,7 @@ fn certificates(client: &str) -> (Arc<ServerTls>, Arc<ClientTls>) {
 }
 
 #[tokio::test]
-async fn with_tls_a_port_serves_the_same_and_knows_its_clients() {
+async fn a_tls_port_serves_all_protocols_and_identifies_clients() {
     let (server, client) = certificates("alice");
     let port = Port::with_tls(TlsMode::Always(server), true, ConnectionLimits::default()).await;
     let stream = port.connect().await;
@@ -292,8 +292,8 @@ async fn with_tls_a_port_serves_the_same_and_knows_its_clients() {
 }
 
 #[tokio::test]
-async fn on_the_way_to_tls_a_port_serves_both() {
-    // Certificates of nodes often have no name but their alternative ones.
+async fn a_port_migrating_to_tls_accepts_both_tls_and_plaintext() {
+    // Node certificates often have only alternative names, and no common name.
     let (server, client) = certificates("");
     let port = Port::with_tls(TlsMode::Either(server), false, ConnectionLimits::default()).await;
     assert!(port.get("/livez").await.starts_with("HTTP/1.1 200"));

@@ -1,4 +1,4 @@
-//! The session client against a controller whose every word the test says.
+//! Tests of the broker's session client against a fake controller.
 
 mod fake_controller;
 
@@ -23,7 +23,7 @@ use tokio::sync::{mpsc, watch};
 use tokio::time::timeout;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
-/// What the replicas were told.
+/// A call that the session made to the replicas.
 #[derive(Debug, PartialEq)]
 enum Told {
     Apply {
@@ -207,7 +207,7 @@ async fn a_broker_registers_catches_up_and_is_unfenced() {
     session.send(1, registered(7, 3)).await;
     let first = session.heartbeat(|_| true).await;
     assert_eq!((first.broker_epoch, first.applied_offset), (7, -1));
-    // Nothing of an earlier run is shown: offsets 0 to 2 are from before the registration.
+    // Offsets 0 to 2 precede the registration, so no image is published for them.
     session.send(1, entries(0..3)).await;
     session.send(1, entries(3..5)).await;
     session.heartbeat(|heartbeat| heartbeat.applied_offset == 4).await;
@@ -227,7 +227,7 @@ async fn a_broker_registers_catches_up_and_is_unfenced() {
 }
 
 #[tokio::test]
-async fn a_failed_directory_is_told_at_once() {
+async fn a_failed_directory_is_reported_immediately() {
     let mut controller = FakeController::start(101).await;
     controller.say_active(Some(controller.active_in(1)));
     let broker = Broker::start(&[&controller]);
@@ -245,7 +245,7 @@ async fn a_failed_directory_is_told_at_once() {
 }
 
 #[tokio::test]
-async fn a_session_goes_on_with_the_next_controller_and_keeps_its_image() {
+async fn a_session_fails_over_to_the_next_controller_and_keeps_its_image() {
     let mut old = FakeController::start(101).await;
     let mut new = FakeController::start(102).await;
     old.say_active(Some(old.active_in(1)));
@@ -291,7 +291,7 @@ async fn a_fenced_broker_resigns_and_registers_again() {
     assert_eq!(session.register.metadata_offset, 0);
     session.send(1, registered(9, 1)).await;
     session.send(1, entries([1])).await;
-    // Every partition is looked at again: the older image is the empty one.
+    // All partitions are evaluated again, because the new image is compared with the empty one.
     assert_eq!(
         broker.told().await,
         Told::Apply {
@@ -306,10 +306,10 @@ async fn a_fenced_broker_resigns_and_registers_again() {
 }
 
 #[tokio::test]
-async fn a_broker_without_contact_resigns_by_itself() {
+async fn a_broker_resigns_after_losing_contact_with_the_controller() {
     let mut controller = FakeController::start(101).await;
     controller.say_active(Some(controller.active_in(1)));
-    // Long enough that it is not over before the broker is up, however busy the machine is.
+    // The timeout is long enough not to expire before the broker is up, even on a busy machine.
     let mut broker = Broker::with_timeout(&[&controller], Duration::from_secs(2));
     let mut session = controller.next_session().await;
     bring_up(&mut session, 7, 0).await;
@@ -320,7 +320,7 @@ async fn a_broker_without_contact_resigns_by_itself() {
     assert_eq!(broker.told().await, Told::Resign);
     assert!(!broker.session.status().borrow().is_ready());
 
-    // A controller that never fenced it confirms the registration: every partition is looked at again.
+    // A controller that never fenced the broker confirms its registration, and all partitions are evaluated again.
     controller.say_active(Some(controller.active_in(2)));
     let mut session = controller.next_session().await;
     session.send(2, registered(7, 0)).await;
@@ -338,7 +338,7 @@ async fn a_broker_without_contact_resigns_by_itself() {
 }
 
 #[tokio::test]
-async fn leaving_waits_for_the_controllers_word() {
+async fn controlled_shutdown_waits_for_the_controller() {
     let mut controller = FakeController::start(101).await;
     controller.say_active(Some(controller.active_in(1)));
     let broker = Broker::start(&[&controller]);
@@ -385,7 +385,7 @@ async fn a_rejected_broker_stops_with_the_reason() {
 }
 
 #[tokio::test]
-async fn a_taken_id_is_waited_for_and_then_given_up() {
+async fn a_duplicate_broker_id_is_retried_until_a_timeout() {
     let mut controller = FakeController::start(101).await;
     controller.say_active(Some(controller.active_in(1)));
     let mut broker = Broker::with_timeout(&[&controller], Duration::from_millis(300));
@@ -414,7 +414,7 @@ async fn a_taken_id_is_waited_for_and_then_given_up() {
 }
 
 #[tokio::test]
-async fn another_clusters_quorum_is_rejected() {
+async fn a_quorum_of_another_cluster_is_rejected() {
     let mut controller = FakeController::start(101).await;
     controller.say_active(Some(controller.active_in(1)));
     let mut broker = Broker::start(&[&controller]);

@@ -94,7 +94,7 @@ mod tests {
     }
 
     #[test]
-    fn only_what_a_terminal_would_obey_or_hide_is_escaped() {
+    fn only_control_and_invisible_characters_are_escaped() {
         assert_eq!(
             printable("\x1b[2J\u{9b}\r\n\u{202e}\u{2066}\u{200b}\u{2028}"),
             r"\u{1b}[2J\u{9b}\r\n\u{202e}\u{2066}\u{200b}\u{2028}"

@@ -309,7 +309,7 @@ mod tests {
     }
 
     #[test]
-    fn whatever_cannot_be_resolved_or_is_not_allowed_is_an_error() {
+    fn unresolvable_or_disallowed_placeholders_are_errors() {
         let dir = tempfile::tempdir().unwrap();
         let allowed = dir.path().join("allowed");
         std::fs::create_dir(&allowed).unwrap();
@@ -352,7 +352,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn no_text_that_kafka_takes_for_a_placeholder_is_left(text in "[${}:a]{0,16}") {
+        fn no_placeholder_is_left_unresolved(text in "[${}:a]{0,16}") {
             let resolved = substitute(&text, |_, _, _| Ok("}".to_owned())).unwrap();
             let placeholder = Regex::new(r"\$\{[^}]*:[^}]*\}").unwrap();
             prop_assert_eq!(resolved.is_some(), placeholder.is_match(&text));

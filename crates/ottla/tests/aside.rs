@@ -1,4 +1,5 @@
-//! A replica that the metadata does not know lies aside: it is shown, and removed by its exact name alone.
+//! A replica directory that is not in the metadata becomes a stray replica. It is listed, and can be removed only by
+//! its exact name.
 
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails here")]
 
@@ -18,7 +19,7 @@ fn brokers(node: &DevNode, arguments: &[&str]) -> Output {
     command.args(arguments).output().unwrap()
 }
 
-/// What `ottla brokers describe` says of what lies aside.
+/// The stray replicas that `ottla brokers describe` lists.
 fn aside(node: &DevNode) -> Vec<Value> {
     let described = brokers(node, &["describe"]);
     assert!(described.status.success(), "{described:?}");
@@ -27,10 +28,10 @@ fn aside(node: &DevNode) -> Vec<Value> {
 }
 
 #[test]
-fn what_the_metadata_does_not_know_is_shown_and_removed_by_its_name() {
+fn a_stray_replica_is_shown_and_removed_by_name() {
     let mut node = DevNode::start(&[]);
     assert!(aside(&node).is_empty());
-    // Restored from somewhere, by mistake.
+    // A partition directory that was restored by mistake.
     let ghost = node.data().join("logs/ghost-3");
     fs::create_dir(&ghost).unwrap();
     fs::write(
@@ -49,7 +50,7 @@ fn what_the_metadata_does_not_know_is_shown_and_removed_by_its_name() {
         (&"ghost".into(), &3.into())
     );
     assert!(bytes >= Some(1000) && found[0]["why"].is_string(), "{found:?}");
-    // The metrics follow by and by.
+    // The metrics are updated periodically.
     let deadline = Instant::now() + Duration::from_secs(60);
     while !node.http_get("/metrics").unwrap().contains("ottla_aside_bytes{") {
         assert!(Instant::now() < deadline, "no metric of what lies aside");

@@ -104,7 +104,7 @@ fn three_controllers_are_replaced_under_load() {
 }
 
 #[test]
-fn one_controller_continues_when_the_others_are_lost() {
+fn the_quorum_is_recovered_from_one_surviving_controller() {
     let mut cluster = start_cluster();
     let config = cluster.config(103);
     let recover = |more: &[&str]| attempt(ottla(&["quorum", "recover", "--config", &config]).args(more));

@@ -1,5 +1,5 @@
-//! The one-way arrows between crates (docs/internals/architecture.md): a crate may use what is drawn below it,
-//! never what stands beside or above. `cargo metadata` is the witness.
+//! Checks the dependency order of the crates (docs/internals/architecture.md) with `cargo metadata`. A crate may depend
+//! only on crates in lower layers.
 
 use std::{collections::BTreeMap, process::Command};
 
@@ -20,7 +20,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
         "server",
         &["protocol", "security", "transport", "metadata", "storage"],
     ),
-    // Its tests take the balancer's reasons from `controller`.
+    // The tests of `cli` use the balancer's messages from `controller`.
     (
         "cli",
         &["protocol", "security", "transport", "metadata", "controller"],
@@ -61,7 +61,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
 const PRODUCT: &str = "/crates/";
 
 #[test]
-fn crates_use_only_what_lies_below_them() {
+fn crates_depend_only_on_lower_layers() {
     let output = Command::new(env!("CARGO"))
         .args(["metadata", "--format-version", "1", "--no-deps", "--offline"])
         .current_dir(env!("CARGO_MANIFEST_DIR"))

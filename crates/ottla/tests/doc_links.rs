@@ -1,4 +1,4 @@
-//! What the manual refers to is there: pages, headings, files, metrics, alerts and messages.
+//! Checks that the pages, headings, files, metrics, alerts and messages that the manual refers to exist.
 
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails here")]
 
@@ -17,7 +17,7 @@ fn root() -> PathBuf {
         .unwrap()
 }
 
-/// Files below `dir` with this ending, but for what is built or fetched.
+/// The files under `dir` with this suffix, except for build output and downloaded dependencies.
 fn files(dir: &Path, ending: &str) -> Vec<PathBuf> {
     let mut found = Vec::new();
     for entry in fs::read_dir(dir).unwrap() {
@@ -39,7 +39,7 @@ fn files(dir: &Path, ending: &str) -> Vec<PathBuf> {
     found
 }
 
-/// What the program consists of, file by file, without its tests.
+/// The program's source files, without tests.
 fn sources() -> Vec<String> {
     let mut sources = files(&root().join("crates"), ".rs");
     sources.retain(|path| !path.components().any(|part| part.as_os_str() == "tests"));
@@ -62,7 +62,7 @@ fn anchors(page: &str) -> BTreeSet<String> {
 }
 
 #[test]
-fn links_lead_somewhere() {
+fn links_resolve() {
     let link = Regex::new(r"\]\(([^)\s]+)\)").unwrap();
     let code = Regex::new(r"(?s)```.*?```|`[^`]*`").unwrap();
     let mut broken = Vec::new();
@@ -89,9 +89,9 @@ fn links_lead_somewhere() {
     assert!(broken.is_empty(), "{broken:#?}");
 }
 
-/// Builders find their way by these pages: a file that moves takes its mention with it.
+/// Contributors navigate by these paths, so they must be updated when a file moves.
 #[test]
-fn source_files_that_are_named_are_there() {
+fn referenced_source_files_exist() {
     let there: Vec<PathBuf> = ["crates", "tests"]
         .iter()
         .flat_map(|dir| files(&root().join(dir), ".rs"))
@@ -112,7 +112,7 @@ fn source_files_that_are_named_are_there() {
 }
 
 #[test]
-fn metrics_that_the_manual_names_are_served() {
+fn documented_metrics_exist() {
     let metric = Regex::new(r"\bottla_[a-z_]+[a-z]\b").unwrap();
     let names = |text: &str| -> BTreeSet<String> {
         metric
@@ -124,7 +124,7 @@ fn metrics_that_the_manual_names_are_served() {
     let shipped = ["deploy/alerts.yml", "deploy/monitoring/dashboard.json"].map(|path| root().join(path));
     for page in files(&root().join("docs"), ".md").into_iter().chain(shipped) {
         let mut named = names(&fs::read_to_string(&page).unwrap());
-        // Prometheus makes this series of a histogram.
+        // Prometheus derives this series from a histogram.
         named.retain(|name| !served.contains(name.trim_end_matches("_bucket")));
         assert!(named.is_empty(), "{}: {named:?}", page.display());
     }
@@ -156,9 +156,9 @@ fn every_alert_has_its_section_and_its_test() {
     );
 }
 
-/// What nodes say, as `docs/troubleshooting.md` quotes it; `…` stands for names and numbers.
+/// `docs/troubleshooting.md` quotes log and error messages, with `…` in place of names and numbers.
 #[test]
-fn messages_that_the_manual_explains_are_said() {
+fn documented_messages_exist_in_the_source() {
     let continued = Regex::new(r"\\\n\s*").unwrap();
     let sources: String = sources()
         .iter()

@@ -1,5 +1,5 @@
-//! What the first release (commit b4c8e7f) left on its disks opens whole, on another address, before and after
-//! the cluster is told to use what newer versions know. `first_release/make.sh` wrote the data.
+//! The data that the first release (commit b4c8e7f) wrote is fully readable at another address, before and after a
+//! feature upgrade. `first_release/make.sh` wrote the data.
 
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails here")]
 
@@ -31,7 +31,7 @@ fn unpack() -> Cluster {
     let disks = ["disk-1", "disk-2"].map(|disk| cluster.log_dir(1).join(disk).display().to_string());
     cluster.set_on(1, "log.dirs", Some(&disks.join(",")));
     cluster.set_on(1, "offsets.topic.num.partitions", Some("3"));
-    // The data gets older each day, and the groups have no members.
+    // The fixture keeps aging and its groups have no members, so their offsets must not expire.
     cluster.set_on(1, "offsets.retention.minutes", Some(&i32::MAX.to_string()));
     cluster
 }
@@ -134,7 +134,7 @@ fn finalized(cluster: &Cluster) -> Value {
 }
 
 #[test]
-fn data_of_the_first_release_opens_whole() {
+fn data_of_the_first_release_is_fully_readable() {
     let mut cluster = unpack();
     start(&mut cluster);
     check_records(&cluster);

@@ -1,8 +1,8 @@
-//! A broker on a small disk of its own that fills up: who writes there is told why, the others notice nothing, and
-//! deleting a topic is enough to go on.
+//! A broker's disk fills up. Producers to it get a clear error, other clients are unaffected, and deleting a topic
+//! restores service.
 //!
-//! The disk is a tmpfs that only the broker's process sees. Where the machine does not allow that, the reserve's rules are
-//! still tested, with `crates/replication/tests/full_disks.rs`.
+//! The disk is a tmpfs that only the broker's process sees. If the machine does not allow that,
+//! `crates/replication/tests/full_disks.rs` still tests the rules for reserved disk space.
 
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails here")]
 
@@ -31,17 +31,17 @@ use kafka_protocol::messages::{
 use protocol::ErrorCode;
 use serde_json::Value;
 
-/// However busy the machine is.
+/// The timeout for one step, allowing for a busy machine.
 const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 const DISK: u64 = 96 << 20;
-/// Far more than is written between two looks at the disk.
+/// The reserved disk space, which is far more than is written between two checks of the disk.
 const RESERVE: u64 = 48 << 20;
 const RECORD: usize = 128 << 10;
 const VERSION: i16 = 12;
 
-/// Runs a shell line that has a tmpfs at `$0`, which nobody else sees.
+/// Builds a shell command that has a private tmpfs mounted at `$0`.
 fn on_small_disk(mount_point: &Path, line: &str) -> Command {
     let mut command = Command::new("unshare");
     let script = format!("mount -t tmpfs -o size={DISK} tmpfs \"$0\" && {line}");
@@ -104,7 +104,7 @@ fn create(client: &mut Client, topic: &str) -> [i32; 2] {
 }
 
 #[test]
-fn a_full_disk_rejects_producers_by_name_until_a_topic_is_deleted() {
+fn a_full_disk_rejects_produce_requests_until_a_topic_is_deleted() {
     let dir = tempfile::tempdir().unwrap();
     let disk = dir.path().join("broker-1");
     fs::create_dir(&disk).unwrap();
@@ -172,8 +172,8 @@ fn a_full_disk_rejects_producers_by_name_until_a_topic_is_deleted() {
     assert_eq!(produce(&mut at_large, "clicks", on_large).error_code, 0);
 
     let mut waiting = command(&["produce", "clicks", "--partition", &on_small.to_string()]);
-    let log_limiter = File::create(dir.path().join("complaints")).unwrap();
-    let waiting = waiting.stdin(Stdio::piped()).stderr(log_limiter);
+    let error_output = File::create(dir.path().join("complaints")).unwrap();
+    let waiting = waiting.stdin(Stdio::piped()).stderr(error_output);
     let mut waiting = waiting.spawn().unwrap();
     writeln!(waiting.stdin.as_mut().unwrap(), "a line").unwrap();
     let logged = || fs::read_to_string(dir.path().join("complaints")).unwrap();
@@ -185,7 +185,7 @@ fn a_full_disk_rejects_producers_by_name_until_a_topic_is_deleted() {
     waiting.kill().unwrap();
     waiting.wait().unwrap();
 
-    // Metadata and deletions go on, and what they free is used again.
+    // Metadata changes and deletions still work, and the freed space is used again.
     run(command(&["topics", "delete", "clicks"]));
     let [on_small, _] = create(&mut at_large, "orders");
     while produce(&mut at_small, "orders", on_small).error_code != 0 {
@@ -197,7 +197,7 @@ fn a_full_disk_rejects_producers_by_name_until_a_topic_is_deleted() {
         thread::sleep(POLL_INTERVAL);
     }
 
-    // Where another broker has the records too, it takes over, and nobody is refused.
+    // If another broker has a replica, it takes over the leadership, and no produce request is rejected.
     run(command(&[
         "topics",
         "create",

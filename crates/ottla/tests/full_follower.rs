@@ -1,6 +1,5 @@
-//! A follower that cannot take more records leaves the ISR: whoever writes does not wait for it. It comes back by
-//! itself. What it lacks here are descriptors, which a process can be denied without a disk of its own; a full disk is
-//! told in the same way.
+//! A follower that cannot append leaves the ISR at once, so producers do not wait for it, and later rejoins on its own.
+//! The test exhausts its file descriptors, which needs no separate disk. A full disk is reported in the same way.
 
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails here")]
 
@@ -20,10 +19,10 @@ use harness::{
 };
 use serde_json::Value;
 
-/// However busy the machine is.
+/// The timeout for one step, allowing for a busy machine.
 const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
-/// A follower that is only silent is waited for that long: `replica.lag.time.max.ms`.
+/// `replica.lag.time.max.ms`. It is so long that the follower can leave the ISR only by reporting its failure.
 const SILENT_FOLLOWER: &str = "600000";
 
 const TOPIC: &str = "orders";
@@ -59,7 +58,7 @@ fn wait_for_in_sync(command: impl Fn(&[&str]) -> Command, count: usize) {
 }
 
 #[test]
-fn a_follower_without_room_leaves_the_isr_and_comes_back() {
+fn a_follower_that_cannot_write_leaves_the_isr_and_rejoins() {
     let dir = tempfile::tempdir().unwrap();
     let (quorum, ports) = (free_port(), [free_port(), free_port()]);
     let voters = format!("101@127.0.0.1:{quorum}");
@@ -104,10 +103,10 @@ fn a_follower_without_room_leaves_the_isr_and_comes_back() {
     wait_for_in_sync(command, 2);
 
     let follower = usize::from(described(command).leader == 1);
-    // The other one takes connections, and has no descriptor for them.
+    // Commands go to the leader, because the follower has no file descriptors for new connections.
     let command = |arguments: &[&str]| command_at(ports[1 - follower], arguments);
     brokers[follower].limit_descriptors(Descriptors::NoMore);
-    // It needs a new file before this is over.
+    // Produce enough to make the follower roll a new segment.
     let mut producer = command(&["produce", TOPIC]);
     let producer = producer.stdin(Stdio::piped()).stdout(Stdio::null());
     let mut producer = producer.spawn().unwrap();

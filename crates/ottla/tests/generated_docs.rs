@@ -1,7 +1,6 @@
-//! `docs/configuration.md` and `docs/protocol-support.md` say what the code's own tables say.
+//! Checks that `docs/configuration.md` and `docs/protocol-support.md` match the tables in the code.
 //!
-//! A page that is not current fails its test; `OTTLA_WRITE_DOCS=1 cargo test -p ottla --test
-//! generated_docs` writes it anew.
+//! `OTTLA_WRITE_DOCS=1 cargo test -p ottla --test generated_docs` regenerates an outdated page.
 
 use std::{env, fmt::Write, fs, path::Path};
 
@@ -66,7 +65,7 @@ fn protocol_support() -> String {
     page + PROTOCOL_NOTES
 }
 
-/// Compares a page with what the code says, or writes it where that is asked for.
+/// Compares a page with the generated text, or overwrites it if `OTTLA_WRITE_DOCS` is set.
 fn check(name: &str, current: &str) {
     let path = Path::new(env!("CARGO_MANIFEST_DIR"))
         .join("../../docs")

@@ -1,5 +1,5 @@
-//! Groups over gRPC while brokers are gone: every broker says of a group what is known, lists what is there, and
-//! does once what must not be done twice.
+//! Group administration over gRPC while brokers are down. Every broker still describes and lists groups, and a
+//! non-idempotent call is applied at most once.
 
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails here")]
 
@@ -26,7 +26,7 @@ fn code(error: Option<&KafkaError>) -> ErrorCode {
     ErrorCode::from_code(code as i16).unwrap()
 }
 
-/// Commits these offsets of the topic's partitions, from 0 on.
+/// Commits these offsets for the topic's partitions, starting at partition 0.
 async fn commit(cluster: &Cluster, group: &str, topic: &str, offsets: &[i64]) {
     let offsets = (0..).zip(offsets).map(|(partition, &offset)| OffsetToCommit {
         topic: topic.to_owned(),
@@ -38,9 +38,8 @@ async fn commit(cluster: &Cluster, group: &str, topic: &str, offsets: &[i64]) {
         group_id: group.to_owned(),
         offsets: offsets.collect(),
     };
-    // The first call of all creates the topic that groups are kept in, with as many replicas as the asked
-    // broker wants: `ottla dev`, which is broker 1, wants one.
-    // On a slow disk that may take longer than a commit may: it is repeated.
+    // The first call creates `__consumer_offsets` with the replication factor of the broker that receives it, which is
+    // 1 for broker 1 (`ottla dev`). On a slow disk that can exceed the commit timeout, so the commit is retried.
     let deadline = Instant::now() + TIMEOUT;
     loop {
         let response = cluster.records(3).commit(request.clone()).await;
@@ -77,7 +76,7 @@ async fn reset(cluster: &Cluster, broker: usize, group: &str, to: To) -> ResetGr
     response.unwrap().into_inner()
 }
 
-/// Groups that brokers 1, 2 and 3 coordinate, each with these offsets of the topic.
+/// Creates one group coordinated by each of brokers 1, 2 and 3, with these committed offsets.
 async fn one_group_each(cluster: &Cluster, topic: &str, offsets: &[i64]) -> [String; 3] {
     let mut found = [const { None }; 3];
     for number in 0.. {
@@ -104,7 +103,7 @@ async fn write(cluster: &Cluster, topic: &str, partition: i32, records: usize) {
 }
 
 #[test]
-fn a_partition_without_a_leader_hides_nothing_else() {
+fn a_leaderless_partition_does_not_hide_other_groups_or_offsets() {
     let mut cluster = Cluster::start();
     run(async {
         cluster.topic("half", &[&[1], &[2]], &[]).await;
@@ -114,7 +113,7 @@ fn a_partition_without_a_leader_hides_nothing_else() {
         let groups = one_group_each(&cluster, "half", &[4, 6]).await;
         cluster.kill(2);
 
-        // Those that broker 2 coordinated have another coordinator now, and none is missing.
+        // Broker 2's groups have moved to another coordinator, and none is missing.
         let deadline = Instant::now() + TIMEOUT;
         loop {
             let listed = cluster.admin(1).list_groups(ListGroupsRequest::default()).await;
@@ -130,9 +129,9 @@ fn a_partition_without_a_leader_hides_nothing_else() {
             sleep(PAUSE).await;
         }
 
-        // Each of both that are left is told of the other's group as of its own.
+        // Each remaining broker describes the other's group as it does its own.
         let told = async |broker, group| {
-            // A leader that lives may be asked in vain too, for as long as a broker asks: once more then.
+            // On a busy machine, the offset lookup at a live leader can time out too, so retry.
             let deadline = Instant::now() + TIMEOUT;
             loop {
                 let described = describe(&cluster, broker, group).await;
@@ -170,7 +169,7 @@ fn a_partition_without_a_leader_hides_nothing_else() {
 }
 
 #[test]
-fn a_shift_whose_coordinator_hangs_is_not_done_twice() {
+fn a_shift_is_not_applied_twice_if_the_coordinator_hangs() {
     const BEFORE: i64 = 50;
     const SHIFT: i64 = 10;
     let cluster = Cluster::start();
@@ -182,7 +181,7 @@ fn a_shift_whose_coordinator_hangs_is_not_done_twice() {
         let response = reset(&cluster, 1, &group, To::ShiftBy(-SHIFT)).await;
         cluster.signal(2, "CONT");
         match code(response.error.as_ref()) {
-            // It got another coordinator before it was asked.
+            // The group moved to another coordinator before the request was sent.
             ErrorCode::None => assert_eq!(response.offsets[0].after, Some(BEFORE - SHIFT), "{response:?}"),
             ErrorCode::RequestTimedOut => {
                 let output = response.error.unwrap_or_default().message;
@@ -191,7 +190,7 @@ fn a_shift_whose_coordinator_hangs_is_not_done_twice() {
             other => panic!("{other:?}: {response:?}"),
         }
 
-        // At every broker: not shifted twice.
+        // Every broker shows that the offset was not shifted twice.
         let deadline = Instant::now() + TIMEOUT;
         for broker in [1, 2, 3] {
             let described = loop {
@@ -208,7 +207,7 @@ fn a_shift_whose_coordinator_hangs_is_not_done_twice() {
                 "{committed:?} at {broker}"
             );
         }
-        // What may be repeated is done.
+        // An idempotent reset is retried and succeeds.
         let response = loop {
             let response = reset(&cluster, 3, &group, To::Offset(7)).await;
             if response.error.is_none() {

@@ -1,4 +1,4 @@
-//! The metrics that the alert rules and the dashboard ask for are on the `/metrics` of a running node.
+//! Checks that a running node exports the metrics that the alert rules and the dashboard use.
 
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails here")]
 
@@ -17,7 +17,7 @@ use regex::Regex;
 const RULES: &str = include_str!("../../../deploy/alerts.yml");
 const DASHBOARD: &str = include_str!("../../../deploy/monitoring/dashboard.json");
 
-/// Series that take a fault, a certificate or a measured group. `tests/deploy/run.sh alerts` sees them.
+/// Series that appear only with a fault, a certificate or a measured group. `tests/deploy/run.sh alerts` covers them.
 const CONDITIONAL: [&str; 6] = [
     metric_names::STRAY_BYTES,
     server::metric_names::CERTIFICATE_EXPIRY,
@@ -27,11 +27,11 @@ const CONDITIONAL: [&str; 6] = [
     "ottla_controller_metadata_errors_total",
 ];
 
-/// However busy the machine is.
+/// The timeout for one step, allowing for a busy machine.
 const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Runs a command with this input; whether it succeeded.
+/// Runs a command with this input, and returns whether it succeeded.
 fn run(node: &DevNode, line: &str, input: &str) -> bool {
     let mut command = ottla(&line.split(' ').collect::<Vec<_>>());
     command.env("OTTLA_BOOTSTRAP_SERVER", node.address().to_string());
@@ -46,7 +46,7 @@ fn run(node: &DevNode, line: &str, input: &str) -> bool {
     done.status.success()
 }
 
-/// Values by name and labels.
+/// Scrapes `/metrics`, and returns the values by name and labels.
 fn scrape(node: &DevNode) -> BTreeMap<String, f64> {
     let page = node.http_get("/metrics").unwrap();
     let samples = page.lines().filter(|line| line.starts_with("ottla_"));
@@ -79,7 +79,7 @@ fn now() -> f64 {
 }
 
 #[test]
-fn a_node_serves_what_rules_and_dashboard_ask_for() {
+fn a_node_exports_the_metrics_that_alerts_and_the_dashboard_use() {
     let before = now();
     let node = DevNode::start(&[]);
     assert!(run(

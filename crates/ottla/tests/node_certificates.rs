@@ -1,5 +1,5 @@
-//! TLS between real nodes: how a cluster comes to it, and how its certificates and its CA are replaced, all of it while
-//! a client writes. Nothing that was acknowledged may be missing afterwards.
+//! TLS between real nodes: migrating a cluster to it, and replacing its certificates and CA, while a client produces.
+//! No acknowledged record may be lost.
 
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails here")]
 
@@ -30,21 +30,21 @@ use security::tls::{KeyStore, TrustStore};
 use tonic::Code;
 use transport::{ClientTls, Dialer};
 
-/// No step takes longer, however busy the machine is.
+/// The timeout for one step, allowing for a busy machine.
 const TIMEOUT: Duration = Duration::from_secs(180);
-/// Between two lines of the load.
+/// The delay between two produced lines.
 const PACE: Duration = Duration::from_millis(2);
 
 const CONTROLLER: i32 = 101;
 const NODES: [i32; 3] = [CONTROLLER, 1, 2];
 
-/// One controller and two brokers, whose properties a test may change from start to start.
+/// One controller and two brokers, whose properties a test may change between restarts.
 struct Cluster {
     dir: tempfile::TempDir,
-    /// Of [`NODES`], in their order: a controller's internal port, and brokers' client ports.
+    /// The controller's port and the brokers' client ports, in the order of [`NODES`].
     ports: [u16; 3],
     running: Vec<ServerNode>,
-    /// What all of them are told besides.
+    /// Additional settings for all nodes.
     settings: Vec<(&'static str, String)>,
 }
 
@@ -90,7 +90,7 @@ impl Cluster {
         format!("127.0.0.1:{},127.0.0.1:{}", self.ports[1], self.ports[2])
     }
 
-    /// Where other nodes reach this one, and whoever asks whether it is ready.
+    /// A node's inter-broker or controller port, which also serves health checks.
     fn internal(&self, at: usize) -> u16 {
         self.ports[at] + if at == 0 { 0 } else { 10_000 }
     }
@@ -114,7 +114,7 @@ impl Cluster {
         self.running[at].expect_ready(address, TIMEOUT);
     }
 
-    /// Stops one node after the other in order, and starts it again on the settings as they are now.
+    /// Performs a rolling restart with the current settings.
     fn restart_each(&mut self) {
         for at in 0..NODES.len() {
             self.running[at].signal("TERM");
@@ -149,7 +149,7 @@ impl Cluster {
         }
     }
 
-    /// Asks a node who it is, as another one would; the refusal's code where it refuses.
+    /// Probes a node as another node would. Fails with the gRPC code if it is rejected.
     fn probe(&self, dialer: &Dialer, at: usize, claims: i32) -> Result<(), Code> {
         let endpoint = Dialer::endpoint(&format!("127.0.0.1:{}", self.internal(at))).unwrap();
         let hello = InternalHello {
@@ -167,7 +167,7 @@ impl Cluster {
         runtime.block_on(asking).map(drop).map_err(|status| status.code())
     }
 
-    /// A greeting that fits the cluster, for the node.
+    /// A handshake with the cluster id of the given node.
     fn hello_of(&self, at: usize) -> InternalHello {
         let identity = storage::format::meta_properties::load(&self.path(&format!("node-{}", NODES[at])));
         let identity = identity.unwrap().expect("formatted");
@@ -180,14 +180,14 @@ impl Cluster {
         local.hello(None)
     }
 
-    /// The way of a node's certificate.
+    /// A dialer that presents the certificate in the file `keys`.
     fn dialer_of(&self, keys: &str) -> Dialer {
         let keys = KeyStore::File(self.path("certificates").join(keys));
         let trust = TrustStore::File(self.path("certificates/ca.pem"));
         Dialer::tls(Arc::new(ClientTls::new(Some(keys), trust).unwrap()))
     }
 
-    /// Waits until the log of each node says this once more.
+    /// Waits until each node's log contains `what` the given number of times.
     fn expect_each_log(&mut self, what: &str, times: usize) {
         for node in &mut self.running {
             node.expect_log(TIMEOUT, what, |log| log.matches(what).count() >= times);
@@ -202,15 +202,15 @@ fn all_in_sync(described: &str) -> bool {
     partitions.len() == 4 && partitions.iter().all(|partition| in_sync(partition) == Some(2))
 }
 
-/// Runs a command of the binary that must succeed; what it printed.
+/// Runs an `ottla` command that must succeed, and returns its output.
 fn run(arguments: &[&str]) -> String {
     let output = ottla(arguments).output().unwrap();
-    let log_limiter = String::from_utf8_lossy(&output.stderr);
-    assert!(output.status.success(), "{arguments:?}: {log_limiter}");
+    let error_output = String::from_utf8_lossy(&output.stderr);
+    assert!(output.status.success(), "{arguments:?}: {error_output}");
     String::from_utf8(output.stdout).unwrap()
 }
 
-/// A client that writes numbered lines until it is told to end.
+/// A client that produces numbered lines until it is stopped.
 struct Load {
     producer: Child,
     stop: Arc<AtomicBool>,
@@ -238,7 +238,7 @@ impl Load {
         }
     }
 
-    /// Ends the client, which fails where anything was not acknowledged, and looks for every line.
+    /// Stops the client, and checks that every line was acknowledged and can be read.
     fn end(mut self) {
         self.stop.store(true, Ordering::Relaxed);
         let written = self.feeding.join().expect("the client reads to the end");
@@ -270,7 +270,7 @@ fn feed(mut lines: ChildStdin, stop: &AtomicBool) -> usize {
     written
 }
 
-/// What all nodes are told of TLS between them.
+/// The settings for TLS between nodes.
 fn tls_settings(certificates: &Path) -> Vec<(&'static str, String)> {
     let ca = certificates.join("ca.pem").display().to_string();
     vec![
@@ -306,7 +306,7 @@ fn create_authority(dir: &Path) {
     ]);
 }
 
-/// An authority, and a certificate for each node.
+/// Creates a CA, and a certificate for each node.
 fn certify(certificates: &Path) {
     create_authority(certificates);
     for id in NODES {
@@ -315,7 +315,7 @@ fn certify(certificates: &Path) {
 }
 
 #[test]
-fn a_cluster_comes_to_tls_in_three_rolling_restarts() {
+fn a_cluster_migrates_to_tls_in_three_rolling_restarts() {
     let dir = tempfile::tempdir().unwrap();
     let certificates = dir.path().join("certificates");
     certify(&certificates);
@@ -327,7 +327,7 @@ fn a_cluster_comes_to_tls_in_three_rolling_restarts() {
         cluster.settings.push(("ottla.internal.tls", step.to_owned()));
         cluster.restart_each();
         if step == "dial" {
-            // What the manual has people look at before the last step.
+            // The check that the manual recommends before the last step.
             for (at, id) in NODES.into_iter().enumerate() {
                 let address = loopback(cluster.internal(at));
                 let deadline = Instant::now() + TIMEOUT;
@@ -356,7 +356,7 @@ fn a_cluster_comes_to_tls_in_three_rolling_restarts() {
 }
 
 #[test]
-fn certificates_and_their_authority_are_replaced_under_load() {
+fn certificates_and_the_ca_are_replaced_under_load() {
     let dir = tempfile::tempdir().unwrap();
     let certificates = dir.path().join("certificates");
     certify(&certificates);
@@ -364,13 +364,13 @@ fn certificates_and_their_authority_are_replaced_under_load() {
     let load = Load::begin(cluster.bootstrap());
     let renewed = "new connections use the renewed certificate";
 
-    // New certificates of the same authority.
+    // New certificates from the same CA.
     for id in NODES {
         issue(&certificates, id, &certificates.join(format!("node-{id}.pem")));
     }
     cluster.expect_each_log(renewed, 1);
 
-    // A new authority: both are trusted, then its certificates are issued, then the old one is dropped.
+    // A new CA: first both are trusted, then the new one issues the certificates, and then the old one is removed.
     let new = cluster.path("new-authority");
     create_authority(&new);
     let (old_ca, new_ca) = (certificates.join("ca.pem"), new.join("ca.pem"));
@@ -384,12 +384,12 @@ fn certificates_and_their_authority_are_replaced_under_load() {
     replace(&old_ca, &fs::read_to_string(&new_ca).unwrap());
     cluster.expect_each_log(renewed, 4);
 
-    // Every connection is made anew.
+    // A restart forces new connections.
     cluster.restart_each();
     load.end();
 }
 
-/// Replaces a file as a whole.
+/// Replaces a file atomically.
 fn replace(path: &Path, text: &str) {
     let new = path.with_extension("new");
     fs::write(&new, text).unwrap();
@@ -398,7 +398,7 @@ fn replace(path: &Path, text: &str) {
 
 fn plain_connections(metrics: &str) -> Option<f64> {
     let gauge = "ottla_internal_plain_connections ";
-    // A gauge that was never moved is not there.
+    // A gauge that was never set is not exported.
     let line = metrics.lines().find_map(|line| line.strip_prefix(gauge));
     line.map_or(Some(0.0), |value| value.parse().ok())
 }

@@ -1,5 +1,5 @@
-//! Folders that are missing, old or not the right ones for one start: nothing is lost by it, and the next start with
-//! the right ones has everything. `commands` has the commands that would do harm.
+//! A node is started with a missing, outdated or wrong data directory. Nothing is lost, and a restart with the right
+//! directory restores everything. `commands` tests the commands that could do harm.
 
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails here")]
 
@@ -25,7 +25,7 @@ use serde_json::Value;
 const WITHIN: Duration = Duration::from_secs(60);
 const TOPIC: &str = "orders";
 
-/// One controller and one broker, each with a folder of its own, on ports that they keep.
+/// One controller and one broker, each with its own directory and fixed ports.
 struct Scene {
     dir: tempfile::TempDir,
     port: u16,
@@ -79,7 +79,7 @@ impl Scene {
         ServerNode::start(self.dir.path(), "broker-node", &file)
     }
 
-    /// A broker that is ready, with its data in this folder.
+    /// Starts a broker on this directory and waits until it is ready.
     fn broker(&self, folder: &str) -> ServerNode {
         let mut broker = self.start_broker(folder);
         broker.expect_ready(loopback(self.port), WITHIN);
@@ -103,7 +103,7 @@ impl Scene {
         command
     }
 
-    /// What a command prints; it must succeed.
+    /// Runs a command that must succeed, and returns its output.
     fn ask(&self, arguments: &[&str]) -> String {
         let output = self.command(arguments).output().unwrap();
         let said = String::from_utf8_lossy(&output.stderr);
@@ -151,7 +151,7 @@ impl Scene {
     }
 }
 
-/// The first value of this key, however deep it is.
+/// The first value of this key at any depth of the JSON.
 fn find<'a>(value: &'a Value, key: &str) -> Option<&'a Value> {
     match value {
         Value::Object(fields) => fields
@@ -174,7 +174,7 @@ fn copy(from: &Path, to: &Path) {
 }
 
 #[test]
-fn the_only_replica_is_waited_for_while_its_folder_is_missing_or_old() {
+fn a_sole_replica_stays_offline_while_its_directory_is_missing_or_outdated() {
     let scene = Scene::new();
     let _controller = scene.controller();
     let broker = scene.broker("data");
@@ -187,7 +187,7 @@ fn the_only_replica_is_waited_for_while_its_folder_is_missing_or_old() {
     scene.produce(20..50);
     stop(broker);
 
-    // A typo in log.dirs, then a backup in the place of the folder.
+    // First a typo in log.dirs, then a backup in place of the directory.
     for folder in ["dataa", "backup"] {
         let broker = scene.broker(folder);
         assert!(!scene.has_leader(), "{folder} does not have every record");
@@ -202,7 +202,7 @@ fn the_only_replica_is_waited_for_while_its_folder_is_missing_or_old() {
     assert_eq!(scene.records(), (0..50).collect::<Vec<_>>());
     stop(broker);
 
-    // The folder is gone for good, and somebody says so.
+    // The directory is permanently lost, and the operator accepts that.
     let _broker = scene.broker("backup");
     assert!(!scene.has_leader());
     let unsure = scene.command(&["partitions", "recover", TOPIC]).output().unwrap();
@@ -220,7 +220,7 @@ fn the_only_replica_is_waited_for_while_its_folder_is_missing_or_old() {
 }
 
 #[test]
-fn a_quorum_that_was_formatted_by_mistake_touches_nothing() {
+fn a_quorum_formatted_by_mistake_changes_no_broker_data() {
     let scene = Scene::new();
     let controller = scene.controller();
     let broker = scene.broker("data");
@@ -243,7 +243,7 @@ fn a_quorum_that_was_formatted_by_mistake_touches_nothing() {
     stop(broker);
     stop(controller);
 
-    // The right disks are gone for good: the file that the refusal names is the way out.
+    // The original controller disks are permanently lost, so the operator removes the file that the error names.
     fs::remove_dir_all(scene.folder("controller")).unwrap();
     fs::rename(scene.folder("wrong"), scene.folder("controller")).unwrap();
     fs::remove_file(scene.folder("data").join("last-metadata")).unwrap();
@@ -253,9 +253,10 @@ fn a_quorum_that_was_formatted_by_mistake_touches_nothing() {
     scene.produce(0..1);
 }
 
-/// A backup of the controller is as old as its copy: what it does not know of is not cut and not put aside.
+/// A controller restored from a backup has outdated metadata. Logs that it does not know are neither truncated nor
+/// marked as stray.
 #[test]
-fn a_quorum_from_a_backup_touches_nothing() {
+fn a_quorum_restored_from_backup_changes_no_broker_data() {
     let scene = Scene::new();
     let controller = scene.controller();
     let broker = scene.broker("data");
@@ -284,7 +285,7 @@ fn a_quorum_from_a_backup_touches_nothing() {
 }
 
 #[test]
-fn a_segment_that_somebody_removed_is_told() {
+fn a_deleted_segment_is_reported() {
     let scene = Scene::new();
     let _controller = scene.controller();
     let broker = scene.broker("data");
@@ -304,7 +305,7 @@ fn a_segment_that_somebody_removed_is_told() {
         ),
         "{log}"
     );
-    // It was the only replica: what comes now is kept.
+    // This was the only replica, so the partition continues with new records.
     scene.produce(20..22);
     assert_eq!(scene.records(), [20, 21]);
 }

@@ -54,7 +54,7 @@ fn recover(cluster: &Cluster, id: i32, more: &[&str]) -> String {
 }
 
 #[test]
-fn everything_is_back_after_all_controllers_lost_their_disks() {
+fn all_metadata_is_recovered_after_all_controllers_lose_their_disks() {
     let mut cluster = start_cluster(&[1, 2], &CONTROLLERS);
     create_with_records(&cluster, "orders");
     cluster.run("consume orders --group billing --from-beginning --exit");
@@ -65,7 +65,7 @@ fn everything_is_back_after_all_controllers_lost_their_disks() {
     cluster.kill(&[101, 102, 103, 1, 2]);
     cluster.wipe(&CONTROLLERS);
 
-    // Nothing names the brokers: the command finds one, and that one's metadata names the other.
+    // No metadata lists the brokers. The command discovers one, whose metadata lists the other.
     cluster.start(&[1]);
     cluster.wait_for_log(1, "listening for clients");
     let report = recover(&cluster, 102, &[]);
@@ -83,7 +83,7 @@ fn everything_is_back_after_all_controllers_lost_their_disks() {
 }
 
 #[test]
-fn brokers_outrank_a_controller_that_was_restored_and_ran_again() {
+fn broker_metadata_outranks_a_controller_restored_from_backup() {
     let mut cluster = start_cluster(&[1], &[101]);
     let backup = cluster.dir().join("backup");
     cluster.kill(&[101]);
@@ -139,7 +139,7 @@ fn of_two_recoveries_one_becomes_active_and_a_later_one_replaces_it() {
     recover(&cluster, 102, &[]);
     recover(&cluster, 103, &[]);
 
-    // Each controller meets another half of the brokers.
+    // Each controller reaches a different half of the brokers.
     for (controller, broker, missing) in [(102, 1, "broker 2"), (103, 2, "broker 1")] {
         cluster.start(&[controller, broker]);
         cluster.wait_for_log(controller, &format!("no response from {missing}."));
@@ -170,7 +170,7 @@ fn of_two_recoveries_one_becomes_active_and_a_later_one_replaces_it() {
 }
 
 #[test]
-fn a_running_minority_is_no_obstacle_and_its_metadata_is_read() {
+fn recovery_reads_the_metadata_of_a_running_minority() {
     let mut cluster = start_cluster(&[1], &CONTROLLERS);
     create_with_records(&cluster, "orders");
     // A follower is left, which keeps naming the lost leader.

@@ -1,4 +1,4 @@
-//! What a node says that cannot start, or cannot start yet, and that nothing is lost by it.
+//! Tests the errors of a node that cannot start, or cannot start yet, and that no data is lost.
 
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails here")]
 
@@ -15,12 +15,12 @@ use harness::{
     server_node::{ServerNode, broker_properties, controller_properties, loopback, ottla, properties},
 };
 
-/// A refusal takes no longer, however busy the machine is.
+/// The timeout for a failing command to exit, allowing for a busy machine.
 const AT_ONCE: Duration = Duration::from_secs(60);
-/// What takes an election, or a second complaint.
+/// The timeout for steps that need an election or a repeated warning.
 const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Runs the command to its end, which must be a refusal; what it said.
+/// Runs a command that must fail, and returns its output.
 fn refused(dir: &Path, what: &str, command: Command) -> String {
     let mut node = ServerNode::spawn(command, dir.join("refused.log"));
     let (status, output) = node.wait_for_exit(AT_ONCE, what);
@@ -48,7 +48,7 @@ fn with<'a>(mut entries: Vec<(&'a str, String)>, key: &'a str, value: &str) -> V
 }
 
 #[test]
-fn keys_and_values_that_are_none() {
+fn invalid_keys_and_values_prevent_startup() {
     let dir = tempfile::tempdir().unwrap();
     let sound = || broker_properties(7, free_port(), "101@127.0.0.1:9", &dir.path().join("logs"));
     for (key, value, says) in [
@@ -105,7 +105,8 @@ fn keys_and_values_that_are_none() {
             assert!(output.contains(word), "{key}={value}: {output} lacks {word}");
         }
     }
-    // The same from the command line. Of the environment only values can be wrong: others set variables there too.
+    // The same errors on the command line. In the environment only invalid values are errors, because other software
+    // sets variables there too.
     let mut command = server(dir.path(), &sound());
     command.args(["--set", "num.partition=3"]);
     let output = refused(dir.path(), "--set num.partition=3", command);
@@ -125,7 +126,7 @@ fn keys_and_values_that_are_none() {
 }
 
 #[test]
-fn a_port_in_use() {
+fn a_port_in_use_prevents_startup() {
     let dir = tempfile::tempdir().unwrap();
     let data = dir.path().join("data").display().to_string();
     let port = free_port();
@@ -143,11 +144,11 @@ fn a_port_in_use() {
         );
         drop(holder);
     }
-    // The directory that was formatted on the way is as good as new.
+    // The directory that the failed start formatted is still usable.
     let command = ottla(&["dev", "--data", &data, "--port", &port.to_string()]);
     let mut node = ServerNode::spawn(command, dir.path().join("dev.log"));
     node.expect_ready(loopback(port), WAIT_TIMEOUT);
-    // A second one on the same data, at other ports.
+    // A second process on the same data, with other ports.
     let command = ottla(&["dev", "--data", &data, "--port", &free_port().to_string()]);
     let output = refused(dir.path(), "data in use", command);
     assert!(output.contains("in use by another process"), "{output}");
@@ -168,7 +169,7 @@ fn formatted(dir: &Path, cluster: &str, entries: &[(&str, String)]) {
 }
 
 #[test]
-fn directories_of_others() {
+fn directories_of_other_nodes_or_clusters_prevent_startup() {
     let node = DevNode::start(&[]);
     let dir = tempfile::tempdir().unwrap();
     let (logs, port) = (dir.path().join("logs"), free_port());
@@ -242,7 +243,7 @@ fn directories_of_others() {
 }
 
 #[test]
-fn a_controller_that_was_never_formatted() {
+fn an_unformatted_controller_does_not_start() {
     let dir = tempfile::tempdir().unwrap();
     let (logs, port) = (dir.path().join("logs"), free_port());
     let entries = controller_properties(101, port, &format!("101@127.0.0.1:{port}"), &logs);
@@ -265,9 +266,9 @@ fn a_controller_that_was_never_formatted() {
     }
 }
 
-/// Root may write everywhere: below a file and in /proc there is no directory for anybody.
+/// Root can write almost anywhere, so the test uses paths under a regular file and in /proc.
 #[test]
-fn directories_that_cannot_be_written() {
+fn unwritable_directories_prevent_startup() {
     let dir = tempfile::tempdir().unwrap();
     let file = dir.path().join("file");
     fs::write(&file, "not a directory").unwrap();
@@ -293,9 +294,9 @@ fn directories_that_cannot_be_written() {
     assert_eq!(fs::read_to_string(&file).unwrap(), "not a directory");
 }
 
-/// A quorum that is not there is waited for, and complained about every few seconds.
+/// A node waits for an unreachable quorum, and logs a warning every few seconds.
 #[test]
-fn a_quorum_that_cannot_be_reached() {
+fn an_unreachable_quorum_is_retried_and_logged() {
     let dir = tempfile::tempdir().unwrap();
     let ports = [free_port(), free_port(), free_port()];
     let voters = format!("101@127.0.0.1:{},102@127.0.0.1:{}", ports[0], ports[1]);
@@ -322,15 +323,15 @@ fn a_quorum_that_cannot_be_reached() {
         let line = log.lines().find(|line| line.contains(what)).unwrap_or_default();
         println!("a quorum that cannot be reached | {line}");
     }
-    // It has not given up.
+    // The node is still retrying.
     let _second = ServerNode::start(dir.path(), "102", &controller(102, ports[1]));
     broker.expect_ready(loopback(ports[2]), WAIT_TIMEOUT);
     println!("the second of two controllers starts | the broker is ready");
 }
 
-/// What the command line says of topics that cannot be.
+/// Checks the command line's error messages for invalid topics.
 #[test]
-fn topics_that_cannot_be() {
+fn invalid_topics_are_rejected_with_a_reason() {
     let node = DevNode::shared();
     let dir = tempfile::tempdir().unwrap();
     let server = node.address().to_string();
@@ -359,7 +360,7 @@ fn topics_that_cannot_be() {
 }
 
 #[test]
-fn quorum_recovery_gives_no_advice_about_a_directory_of_kafka() {
+fn quorum_recovery_gives_no_advice_about_a_kafka_directory() {
     let dir = tempfile::tempdir().unwrap();
     let logs = dir.path().join("logs");
     fs::create_dir_all(logs.join("__cluster_metadata-0")).unwrap();

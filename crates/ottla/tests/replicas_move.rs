@@ -1,5 +1,5 @@
-//! Replicas leave a broker that is gone for good, and one that is decommissioned, while a producer writes: none of its
-//! records is refused, and none is lost.
+//! Replicas move off a permanently lost broker and a decommissioned one while a producer writes. No record is rejected
+//! or lost.
 
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails here")]
 
@@ -20,12 +20,12 @@ use std::{
 use harness::{Cluster, wait_until};
 use serde_json::{Value, json};
 
-/// However busy the machine is.
+/// The timeout for one step, allowing for a busy machine.
 const WAIT_TIMEOUT: Duration = Duration::from_secs(90);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 const TOPIC: &str = "orders";
 
-/// A directory of the topic's that is in a broker's log directory.
+/// Finds one of the topic's partition directories in a broker's log directory.
 fn directory_of(broker: &Path, topic: &str) -> Option<String> {
     let names = fs::read_dir(broker)
         .unwrap()
@@ -50,7 +50,7 @@ fn wait_until_replicated_without(cluster: &Cluster, broker: i32) {
     });
 }
 
-/// Writes numbers, one a line, until it is told to stop; says how many.
+/// A producer that writes one number per line until it is stopped.
 struct Writer {
     producer: Child,
     writes: JoinHandle<(u64, ChildStdin)>,
@@ -84,7 +84,7 @@ impl Writer {
         }
     }
 
-    /// Ends it; every line must have been acknowledged.
+    /// Stops the producer and returns its line count. Every line must have been acknowledged.
     fn end(mut self) -> u64 {
         self.stop.store(true, Ordering::Relaxed);
         let (count, lines) = self.writes.join().unwrap();
@@ -123,7 +123,7 @@ fn replicas_leave_a_lost_broker_and_a_decommissioned_one() {
         "there are no others for its replicas: {refused}"
     );
 
-    // The lost one comes back: what it has of the partitions is needed no more.
+    // The lost broker returns, and its copies of the partitions are no longer needed.
     cluster.start(&[5]);
     cluster.wait_until_ready(&[5]);
     let deadline = Instant::now() + WAIT_TIMEOUT;

@@ -60,11 +60,11 @@ fn readiness_and_shutdown_wait_for_replicas_that_can_catch_up() {
     let leader = orders(&cluster, 1)["leader"].as_i64().unwrap() as i32;
     let (first, second) = (leader % 3 + 1, (leader + 1) % 3 + 1);
 
-    // The first follower may go at once, although it has a partition's only replica.
+    // The first follower may shut down immediately, although it has a partition's only replica.
     cluster.node(first).signal("TERM");
     assert!(!cluster.wait_for_exit(first).contains("delaying shutdown"));
 
-    // The second stays, and goes on acknowledging.
+    // The second follower delays its shutdown, and keeps replicating.
     expect_in_sync(&cluster, second, 2);
     cluster.node(second).signal("TERM");
     cluster
@@ -76,7 +76,7 @@ fn readiness_and_shutdown_wait_for_replicas_that_can_catch_up() {
             .stdin(cluster.input("one\n")),
     );
 
-    // The first is back, and cannot catch up with a paused leader.
+    // The first follower is back, but cannot catch up while the leader is paused.
     cluster.node(leader).signal("STOP");
     restart(&mut cluster, first, "100");
     wait_until("it says what it waits for", || {
@@ -89,7 +89,7 @@ fn readiness_and_shutdown_wait_for_replicas_that_can_catch_up() {
         .unwrap();
     assert_eq!(gave_up.status.code(), Some(1), "{gave_up:?}");
 
-    // Once it has, it is ready, and the second goes.
+    // Once it has caught up, it becomes ready and the second follower shuts down.
     cluster.node(leader).signal("CONT");
     expect_ready(&cluster, first);
     assert!(!cluster.wait_for_exit(second).contains("without further delay"));
@@ -99,7 +99,7 @@ fn readiness_and_shutdown_wait_for_replicas_that_can_catch_up() {
     cluster.node(first).signal("TERM");
     assert!(cluster.wait_for_exit(first).contains("without further delay"));
 
-    // A cold start, one broker after the other, beginning with the one that may not lead.
+    // A cold start, one broker at a time, beginning with one that cannot be elected leader.
     cluster.node(leader).kill();
     for id in [second, leader, first] {
         restart(&mut cluster, id, NEVER);

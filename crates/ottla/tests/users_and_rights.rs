@@ -78,7 +78,7 @@ fn password_file(cluster: &Cluster, password: &str) -> String {
 }
 
 #[test]
-fn a_cluster_has_its_first_user_from_birth_and_others_only_what_they_are_given() {
+fn the_initial_user_exists_from_bootstrap_and_others_get_only_granted_rights() {
     let mut cluster = start_cluster();
     let users = admin(&cluster, "users list");
     assert!(
@@ -118,7 +118,7 @@ fn a_cluster_has_its_first_user_from_birth_and_others_only_what_they_are_given()
         "{described:?}"
     );
 
-    // Who may alter the cluster could otherwise become a super user.
+    // Otherwise a user with Alter on the cluster could become a super user.
     admin(
         &cluster,
         "acls add --principal User:alice --operation alter --cluster",
@@ -145,7 +145,7 @@ fn a_cluster_has_its_first_user_from_birth_and_others_only_what_they_are_given()
     admin(&cluster, "users remove alice");
     assert!(!alice("topics list").is_success, "she is gone");
 
-    // As they are typed, and as they stand in a request's header.
+    // Search for the passwords both in plain text and as encoded in a request header.
     let header = STANDARD.encode(format!("admin:{ADMINS}"));
     for node in [101, 1] {
         let log = cluster.node(node).log();

@@ -1,4 +1,4 @@
-//! A broker whose machine booted a month ahead: what others keep is not deleted, and it is said.
+//! A broker whose clock is a month ahead deletes nothing early, and reports the skew.
 
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails here")]
 
@@ -25,7 +25,7 @@ use kafka_protocol::messages::{
 };
 use protocol::ErrorCode;
 
-/// However busy the machine is.
+/// The timeout for one step, allowing for a busy machine.
 const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 const MONTH: &str = "+30d";
@@ -52,7 +52,7 @@ fn group_id(name: &str) -> GroupId {
     GroupId(text(name))
 }
 
-/// Groups that the broker with this client port coordinates, and has loaded.
+/// Group ids that the broker at this address coordinates and has loaded.
 fn groups_of(address: SocketAddr) -> impl Iterator<Item = String> {
     let mut client = Client::connect(address);
     (0..)
@@ -101,8 +101,8 @@ fn committed(client: &mut Client, group: &str) -> Option<i64> {
     Some(response.topics.first()?.partitions.first()?.committed_offset)
 }
 
-/// Has the coordinator look for what has expired once more: a group that somebody joined and left, and that has no
-/// offsets, goes with that look and not before.
+/// Waits for the coordinator's next expiration check. It creates an empty group without offsets, which only that check
+/// removes.
 fn let_the_coordinator_look(client: &mut Client, group: &str) {
     let protocol = JoinGroupRequestProtocol::default().with_name(text("range"));
     let join = JoinGroupRequest::default()
@@ -133,7 +133,7 @@ fn let_the_coordinator_look(client: &mut Client, group: &str) {
 }
 
 #[test]
-fn a_coordinator_a_month_ahead_expires_no_offsets() {
+fn a_coordinator_with_its_clock_a_month_ahead_expires_no_offsets() {
     let first = DevNode::start(&[]);
     let dir = tempfile::tempdir().unwrap();
     let voters = format!("1@127.0.0.1:{}", first.address().port() + 10_100);
@@ -160,7 +160,7 @@ fn a_coordinator_a_month_ahead_expires_no_offsets() {
         log.contains("this machine's clock differs from that of most brokers")
     });
 
-    // Where the offsets topic lies is up to the broker that is asked first: this one wants three replicas.
+    // The first broker that is asked sets the replication factor of `__consumer_offsets`. This one uses three.
     let mut groups = groups_of(address);
     let (lasting, abandoned) = (groups.next().unwrap(), groups.next().unwrap());
     let create = [

@@ -1,4 +1,4 @@
-//! What a question to the authorizer costs with 10,000 ACLs: `cargo bench --package security`.
+//! Benchmarks an authorization with 10,000 ACLs: `cargo bench --package security`.
 
 use std::hint::black_box;
 use std::time::Duration;
@@ -12,7 +12,7 @@ use security::acl::{
 const ACLS: usize = 10_000;
 const QUESTIONS: u32 = 2_000_000;
 
-/// A hundred users with rights to topics of their own, half of them by prefix, and one right of everybody.
+/// ACLs for a hundred users on their own topics, half of them prefixed, and one ACL for all users.
 fn acls() -> AclSet {
     let mut acls = AclSet::default();
     for number in 0..ACLS {
@@ -39,7 +39,7 @@ fn acls() -> AclSet {
     acls
 }
 
-/// What this thread has had of a processor: others on the machine do not count.
+/// This thread's CPU time, which other processes do not affect.
 fn cpu() -> Duration {
     let time = clock_gettime(ClockId::ThreadCPUTime);
     Duration::new(time.tv_sec as u64, time.tv_nsec as u32)

@@ -40,7 +40,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_failure_costs_its_address_more() {
+    fn each_failure_increases_the_delay_for_its_address() {
         let (failures, now) = (LoginFailures::default(), Instant::now());
         let delay = Duration::from_millis(100);
         let fail = |last: u8, now| failures.note([10, 0, 0, last].into(), delay, now);

@@ -82,7 +82,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_node_is_who_its_certificate_says() {
+    fn the_claimed_node_id_must_match_the_certificate() {
         let says = |caller: PeerCertificateIdentity, node: i32| {
             let checked = caller.scope(async move { check_caller(BrokerId(node)) });
             checked.now_or_never().expect("nothing to wait for")

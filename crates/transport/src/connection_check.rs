@@ -135,7 +135,7 @@ mod tests {
 
     use super::*;
 
-    /// Checks a port that says `response` to everybody, and nothing more.
+    /// Runs the connection check against a port that sends only `response` to every client.
     async fn check_port_that_says(response: &'static [u8]) -> Result<Option<Certificate>, ConnectFailure> {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap().to_string();
@@ -151,7 +151,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_node_is_told_from_other_servers() {
+    async fn a_node_is_distinguished_from_other_servers() {
         assert_eq!(check_port_that_says(b"\0\0\0\x04\0\0\0\0\0").await, Ok(None));
         assert_eq!(check_port_that_says(b"").await, Err(ConnectFailure::Closed));
         let web_server = check_port_that_says(b"HTTP/1.1 400 Bad Request\r\n\r\n").await;

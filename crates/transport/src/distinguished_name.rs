@@ -104,7 +104,7 @@ mod tests {
 
     use super::*;
 
-    /// Names that OpenSSL encoded, and what Java 17 makes of them.
+    /// Names encoded by OpenSSL, each with the text that Java 17 formats it as.
     const JAVA: [(&str, &str); 6] = [
         (
             "3060310b3009060355040613024154310d300b06035504080c045769656e310d300b06035504070c045769656e310e300c060355040a0c054f74746c613110300e060355040b0c07436c75737465723111300f06035504030c0862726f6b65722d31",
@@ -133,7 +133,7 @@ mod tests {
     ];
 
     #[test]
-    fn names_are_written_as_java_does() {
+    fn names_are_formatted_as_in_java() {
         for (hex, java) in JAVA {
             let bytes: Vec<u8> = (0..hex.len())
                 .step_by(2)

@@ -108,7 +108,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_text_in_one_line_gets_its_lines_back() {
+    fn single_line_pem_regains_its_line_breaks() {
         let line = "-----BEGIN PRIVATE KEY----- MIGH AgEA -----END PRIVATE KEY-----";
         let lines = "-----BEGIN PRIVATE KEY-----\nMIGH\nAgEA\n-----END PRIVATE KEY-----\n";
         assert_eq!(in_lines(line), lines);

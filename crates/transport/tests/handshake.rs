@@ -1,4 +1,4 @@
-//! Both ends of a connection, with certificates of an authority of their own.
+//! Tests of TLS handshakes between a client and a server, with certificates from a test CA.
 
 use std::fs;
 use std::io;
@@ -19,7 +19,7 @@ use transport::{
 
 const DAY: Duration = Duration::from_secs(24 * 3600);
 
-/// Files of one authority.
+/// A test CA and its files.
 struct Files {
     dir: tempfile::TempDir,
     authority: CertificateAuthority,
@@ -39,7 +39,7 @@ impl Files {
         self.dir.path().join(name).with_extension("pem")
     }
 
-    /// Writes key and certificate of a holder into the file of this name.
+    /// Issues a certificate, and writes it with its key to the named file.
     fn issue(&self, file: &str, name: &str, node: Option<i32>) -> PathBuf {
         let holder = CertificateSubject {
             name: name.to_owned(),
@@ -92,7 +92,7 @@ impl Files {
     }
 }
 
-/// One connection: whom the server sees, or why there is none.
+/// Performs one handshake. Returns the client certificate that the server sees, or the error.
 async fn shake(server: &ServerTls, client: &ClientTls) -> io::Result<Option<Certificate>> {
     let listener = TcpListener::bind("127.0.0.1:0").await?;
     let address = listener.local_addr()?;
@@ -108,7 +108,7 @@ async fn shake(server: &ServerTls, client: &ClientTls) -> io::Result<Option<Cert
     let connect = async {
         let stream = TcpStream::connect(address).await?;
         let mut stream = client.connect("127.0.0.1", stream).await?;
-        // With TLS 1.3 a client learns only now that its certificate was refused.
+        // With TLS 1.3, a client learns only on its first read that its certificate was rejected.
         let mut greeting = String::new();
         stream.read_to_string(&mut greeting).await?;
         assert_eq!(greeting, "hello");
@@ -119,7 +119,7 @@ async fn shake(server: &ServerTls, client: &ClientTls) -> io::Result<Option<Cert
 }
 
 #[tokio::test]
-async fn a_server_sees_which_node_connects() {
+async fn a_server_identifies_the_connecting_node() {
     let files = Files::new();
     let server = files.server(&files.issue("server", "node 1", Some(1)), ClientAuth::Required);
     let client = files.client(Some(files.issue("client", "node 2", Some(2))));
@@ -135,7 +135,7 @@ async fn a_server_sees_which_node_connects() {
 }
 
 #[tokio::test]
-async fn certificates_are_asked_for_as_configured() {
+async fn client_certificates_are_requested_as_configured() {
     let files = Files::new();
     let keys = files.issue("server", "server", None);
     let nobody = files.client(None);
@@ -143,7 +143,7 @@ async fn certificates_are_asked_for_as_configured() {
     assert!(shake(&required, &nobody).await.is_err());
     let requested = files.server(&keys, ClientAuth::Requested);
     assert_eq!(shake(&requested, &nobody).await.expect("connected"), None);
-    // One of another authority is refused where none would have done.
+    // A certificate from another CA is rejected even if a certificate is optional.
     let others = Files::new();
     let stranger = ClientTls::new(
         Some(KeyStore::File(others.issue("stranger", "node 1", Some(1)))),
@@ -157,7 +157,7 @@ async fn certificates_are_asked_for_as_configured() {
 }
 
 #[tokio::test]
-async fn renewed_files_hold_for_new_connections() {
+async fn renewed_files_apply_to_new_connections() {
     let files = Files::new();
     let server = files.server(&files.issue("server", "server", Some(1)), ClientAuth::Requested);
     let client = files.client(Some(files.issue("client", "old", None)));
@@ -201,7 +201,7 @@ async fn renewed_files_hold_for_new_connections() {
 }
 
 #[test]
-fn what_cannot_be_used_is_named() {
+fn unusable_tls_files_are_reported() {
     let files = Files::new();
     let good = files.issue("good", "server", None);
     let refused = |keys: &str| {
@@ -364,7 +364,7 @@ async fn a_key_store_may_begin_with_its_ca() {
 }
 
 #[tokio::test]
-async fn a_rejected_client_certificate_is_named() {
+async fn a_rejected_client_certificate_is_identified_in_the_error() {
     let (files, others) = (Files::new(), Files::new());
     let server = files.server(&files.issue("server", "server", None), ClientAuth::Required);
     let client = files.client(Some(others.issue("client", "stranger", None)));

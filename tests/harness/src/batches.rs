@@ -1,4 +1,4 @@
-//! Record batches as producers send them.
+//! Builds and splits record batches for tests.
 
 use bytes::Bytes;
 use protocol::batch::{BatchBuilder, BatchHeader, BatchIterator};
@@ -8,13 +8,13 @@ pub fn batch(values: &[&[u8]]) -> Bytes {
     batch_with(&BatchBuilder::default(), values)
 }
 
-/// The same with a header of the test's choice.
+/// Like [`batch`], with a given header.
 pub fn batch_with(header: &BatchBuilder, values: &[&[u8]]) -> Bytes {
     let records: Vec<_> = values.iter().map(|value| (None, Some(*value))).collect();
     header.build_records(&records).into()
 }
 
-/// The batches of a fetch answer: each header, and the batch as it lies there.
+/// Splits the records of a fetch response into batches, each with its parsed header and its raw bytes.
 pub fn records_of(records: &Bytes) -> Vec<(BatchHeader, Bytes)> {
     BatchIterator::new(records.clone())
         .map(|batch| batch.expect("a fetch answers whole batches"))

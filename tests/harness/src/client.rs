@@ -1,5 +1,4 @@
-//! A Kafka client of one connection: it encodes with the codec crate's client side, or sends whatever
-//! bytes it is given.
+//! A Kafka client with a single connection. It encodes requests with the codec crate, or sends arbitrary bytes.
 
 use std::{
     io::{self, Read, Write},
@@ -14,20 +13,20 @@ use kafka_protocol::{
 };
 use socket2::{Domain, Socket, Type};
 
-/// No answer of a healthy server takes longer, however busy the machine is.
+/// The response timeout, allowing for a busy machine.
 const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// A string as the codec crate takes it.
+/// Converts a string to the codec crate's type.
 pub fn text(text: &str) -> StrBytes {
     StrBytes::from_string(text.to_owned())
 }
 
-/// A topic's name as the codec crate takes it.
+/// Converts a topic name to the codec crate's type.
 pub fn topic_name(name: &str) -> TopicName {
     TopicName(text(name))
 }
 
-/// One connection.
+/// A Kafka protocol connection to a broker.
 #[derive(Debug)]
 pub struct Client {
     stream: TcpStream,
@@ -40,7 +39,7 @@ impl Client {
         Self::over(TcpStream::connect(address).expect("the node listens"))
     }
 
-    /// Connects from an address of this machine's own: every 127.x.y.z is one.
+    /// Connects from the given local address. Any 127.x.y.z address works.
     pub fn connect_from(source: Ipv4Addr, address: SocketAddr) -> Self {
         let socket = Socket::new(Domain::IPV4, Type::STREAM, None).unwrap();
         socket.bind(&SocketAddr::from((source, 0)).into()).unwrap();
@@ -55,7 +54,7 @@ impl Client {
         Self { stream, sent: 0 }
     }
 
-    /// Sends a request and returns the answer, which must be whole and nothing but the answer.
+    /// Sends a request and returns its response, which must decode without trailing bytes.
     pub fn call<R: Request>(&mut self, version: i16, request: &R) -> R::Response {
         let correlation_id = self.send(version, request);
         self.receive::<R>(version, correlation_id)
@@ -69,7 +68,7 @@ impl Client {
         self.sent
     }
 
-    /// Takes the next answer, which must be the one to `correlation_id`.
+    /// Receives the next response, which must have `correlation_id`.
     pub fn receive<R: Request>(&mut self, version: i16, correlation_id: i32) -> R::Response {
         let mut bytes = self.receive_frame().expect("an answer");
         let header = ResponseHeader::decode(&mut bytes, R::Response::header_version(version)).unwrap();
@@ -79,7 +78,7 @@ impl Client {
         response
     }
 
-    /// The next frame without its length.
+    /// Receives the next frame, without its length prefix.
     pub fn receive_frame(&mut self) -> io::Result<Bytes> {
         let mut length = [0; 4];
         self.stream.read_exact(&mut length)?;
@@ -90,7 +89,7 @@ impl Client {
         Ok(body.into())
     }
 
-    /// The next bytes, whatever they are; `None` once the server has closed the connection.
+    /// Receives exactly `count` bytes. Returns `None` if the server has closed the connection.
     pub fn receive_exact(&mut self, count: usize) -> Option<Bytes> {
         let mut bytes = vec![0; count];
         match self.stream.read_exact(&mut bytes) {
@@ -114,13 +113,13 @@ impl Client {
         }
     }
 
-    /// Sends bytes as they are. A server that has already closed is no failure here.
+    /// Sends raw bytes. It is not an error if the server has already closed the connection.
     pub fn send_bytes(&mut self, bytes: &[u8]) {
-        // What matters is what can be read afterwards.
+        // Tests check what they can read afterwards, so a write error is ignored.
         let _ = self.stream.write_all(bytes);
     }
 
-    /// Sends `body` behind a length prefix of its own.
+    /// Sends `body` with a length prefix.
     pub fn send_frame(&mut self, body: &[u8]) {
         let mut frame = BytesMut::with_capacity(body.len() + 4);
         frame.put_i32(body.len() as i32);
@@ -128,7 +127,7 @@ impl Client {
         self.send_bytes(&frame);
     }
 
-    /// Everything until the server closes; an error where it does not.
+    /// Reads until the server closes the connection. Fails on timeout.
     pub fn read_to_end(mut self) -> io::Result<Vec<u8>> {
         let mut rest = Vec::new();
         match self.stream.read_to_end(&mut rest) {
@@ -139,7 +138,7 @@ impl Client {
         }
     }
 
-    /// Asserts that the server closes the connection without a word.
+    /// Asserts that the server closes the connection without sending anything.
     pub fn expect_silent_close(self, what: &str) {
         match self.read_to_end() {
             Ok(rest) => assert!(
@@ -152,7 +151,7 @@ impl Client {
     }
 }
 
-/// A request as it goes to the wire, length included.
+/// Encodes a request, including its length prefix.
 pub fn frame<R: Request>(version: i16, correlation_id: i32, request: &R) -> Bytes {
     let mut bytes = BytesMut::new();
     bytes.put_i32(0);

@@ -1,4 +1,4 @@
-//! A whole cluster in one process of the real binary, for as long as a test holds it.
+//! A single-process cluster (`ottla dev`) that runs for as long as a test holds it.
 
 use std::{
     fs::{self, File},
@@ -15,21 +15,21 @@ use tempfile::TempDir;
 
 use super::Client;
 
-/// How long a node may take to be ready; generous, for machines with more to do.
+/// The timeout for a node to become ready, allowing for a busy machine.
 const READY_WITHIN: Duration = Duration::from_secs(60);
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
-/// The unit of the times in /proc, on every machine.
+/// The unit of CPU times in /proc, which is the same on every machine.
 const TICK: Duration = Duration::from_millis(10);
-/// How often another port is tried.
+/// The number of ports to try when starting a node.
 const PORTS_TO_TRY: usize = 5;
-/// Where `ottla dev` has its internal ports, above the client port.
+/// The offsets of the client, inter-broker and controller ports of `ottla dev` from its client port.
 const PORT_DISTANCES: [u16; 3] = [0, 10_000, 10_100];
 
-/// How far apart client ports are given: there is room for a neighbour or two.
+/// The spacing between allocated client ports, which leaves room for a test to use the next few ports.
 const APART: usize = 4;
-/// Client ports of one test process lie in the first part of each block of ports, so that one node's
-/// internal ports never are another's.
+/// The size of a block of ports. Client ports come from the first part of each block, so that one node's inter-broker
+/// and controller ports never collide with another's.
 const BLOCK: usize = 200;
 const PER_BLOCK: usize = 24;
 const FIRST_PORT: usize = 12_000;
@@ -45,8 +45,7 @@ pub struct DevNode {
 }
 
 impl DevNode {
-    /// The node that all tests of a binary share, started by whoever comes first and ended by whoever
-    /// leaves last.
+    /// The node that all tests of a binary share. The first test starts it, and it stops when the last one drops it.
     pub fn shared() -> Arc<Self> {
         static NODE: Mutex<Weak<DevNode>> = Mutex::new(Weak::new());
         let mut node = NODE.lock().unwrap_or_else(PoisonError::into_inner);
@@ -57,15 +56,15 @@ impl DevNode {
         })
     }
 
-    /// Starts a node with these `--set` configurations and waits until it is ready.
+    /// Starts a node with these `--set` arguments and waits until it is ready.
     pub fn start(settings: &[&str]) -> Self {
-        // Between the look for a free port and its use somebody else may take it.
+        // Another process may take the port between the check and the bind.
         (0..PORTS_TO_TRY)
             .find_map(|_| Self::try_start(settings))
             .expect("a port that stays free")
     }
 
-    /// The same; nothing where its port is taken.
+    /// Like [`Self::start`], but returns `None` if the port is in use.
     fn try_start(settings: &[&str]) -> Option<Self> {
         let dir = tempfile::tempdir().unwrap();
         let port = free_port();
@@ -79,7 +78,7 @@ impl DevNode {
         node.becomes_ready().then_some(node)
     }
 
-    /// Ends the process without a word (SIGKILL) and starts it again over the same data.
+    /// Kills the process with SIGKILL and restarts it on the same data.
     pub fn kill_and_restart(&mut self) {
         self.process.kill().expect("the process runs");
         self.process.wait().expect("the process ends");
@@ -87,7 +86,7 @@ impl DevNode {
         assert!(self.becomes_ready(), "the port was taken meanwhile");
     }
 
-    /// Waits until the node is ready; false where its port is taken.
+    /// Waits until the node is ready. Returns false if its port is in use.
     fn becomes_ready(&mut self) -> bool {
         let deadline = Instant::now() + READY_WITHIN;
         while !self.is_ready() {
@@ -106,49 +105,48 @@ impl DevNode {
         true
     }
 
-    /// Where clients connect.
+    /// The node's client address.
     pub fn address(&self) -> SocketAddr {
         self.address
     }
 
-    /// A new connection.
+    /// Opens a new Kafka connection to the node.
     pub fn client(&self) -> Client {
         Client::connect(self.address)
     }
 
-    /// What the process has written so far.
+    /// The process's output so far.
     pub fn log(&self) -> String {
         fs::read_to_string(self.dir.path().join("log")).unwrap_or_default()
     }
 
-    /// Where its data is.
+    /// The node's data directory.
     pub fn data(&self) -> std::path::PathBuf {
         self.dir.path().join("data")
     }
 
-    /// The answer to an HTTP GET, head included; nothing while nobody listens.
+    /// The response to an HTTP GET, including its headers. `None` if the port is not listening.
     pub fn http_get(&self, path: &str) -> Option<String> {
         http_get(self.address, path)
     }
 
-    /// The most memory the process has ever had resident, in bytes; `None` where the system does not say.
+    /// The process's peak resident memory in bytes, or `None` if the system does not report it.
     pub fn peak_memory(&self) -> Option<u64> {
         self.memory("VmHWM:")
     }
 
-    /// The memory that the process has resident now, in bytes; `None` where the system does not say.
+    /// The process's current resident memory in bytes, or `None` if the system does not report it.
     pub fn resident_memory(&self) -> Option<u64> {
         self.memory("VmRSS:")
     }
 
-    /// The processor time that the process has had, in user and in system mode; `None` where the system
-    /// does not say.
+    /// The process's user and system CPU time, or `None` if the system does not report it.
     pub fn cpu_time(&self) -> Option<Duration> {
         let stat = Path::new("/proc")
             .join(self.process.id().to_string())
             .join("stat");
         let stat = fs::read_to_string(stat).ok()?;
-        // The name, in brackets, may hold anything; utime and stime are the 12th and 13th after it.
+        // The process name in parentheses may contain anything. utime and stime are the 12th and 13th fields after it.
         let (_, fields) = stat.rsplit_once(')')?;
         let ticks = fields
             .split_whitespace()
@@ -159,7 +157,7 @@ impl DevNode {
         Some(TICK * ticks)
     }
 
-    /// What the process has read so far, from files and sockets, in bytes; `None` where the system does not say.
+    /// The bytes that the process has read from files and sockets, or `None` if the system does not report them.
     pub fn bytes_read(&self) -> Option<u64> {
         let io = Path::new("/proc").join(self.process.id().to_string()).join("io");
         let io = fs::read_to_string(io).ok()?;
@@ -194,13 +192,13 @@ impl Drop for DevNode {
             let warnings: Vec<_> = log.lines().filter(|line| !line.contains(" INFO ")).collect();
             eprintln!("what the node complained about:\n{}", warnings.join("\n"));
         }
-        // Nothing to do about a process that cannot be ended.
+        // A failure to kill the process cannot be handled here.
         let _ = self.process.kill();
         let _ = self.process.wait();
     }
 }
 
-/// Starts a process over the data in `dir`, which also gets its log.
+/// Starts a process on the data in `dir`, which also receives its log.
 fn spawn(dir: &Path, port: u16, settings: &[String]) -> Child {
     let log = File::options().create(true).append(true).open(dir.join("log"));
     let log = log.expect("the log can be written");
@@ -219,7 +217,7 @@ fn spawn(dir: &Path, port: u16, settings: &[String]) -> Child {
     command.spawn().expect("the binary starts")
 }
 
-/// The answer to an HTTP GET, head included; nothing while nobody listens.
+/// The response to an HTTP GET, including its headers. `None` if the port is not listening.
 pub fn http_get(address: SocketAddr, path: &str) -> Option<String> {
     let mut stream = TcpStream::connect(address).ok()?;
     stream.set_read_timeout(Some(READY_WITHIN)).ok()?;
@@ -230,14 +228,13 @@ pub fn http_get(address: SocketAddr, path: &str) -> Option<String> {
     Some(response)
 }
 
-/// A client port that was free a moment ago, with the internal ports that belong to it, and that no other
-/// test is given, of this process or of another one. All lie below those that the kernel hands out by
-/// itself.
+/// Reserves a client port that is currently free, along with its inter-broker and controller ports. No other test in
+/// any process gets the same port. All of these ports are below the kernel's ephemeral range.
 pub fn free_port() -> u16 {
-    /// The UDP port of the same number, held to the end of the process, is the claim.
+    /// A port is reserved by holding the UDP port of the same number until the process exits.
     static CLAIMS: Mutex<Vec<UdpSocket>> = Mutex::new(Vec::new());
     let is_free = |port: u16| TcpListener::bind((Ipv4Addr::LOCALHOST, port)).is_ok();
-    // Runs at the same time begin at different places, and go on from there.
+    // Concurrent test processes start their search at different ports.
     let start = std::process::id() as usize;
     let mut claims = CLAIMS.lock().unwrap_or_else(PoisonError::into_inner);
     for step in claims.len()..BLOCKS * PER_BLOCK {

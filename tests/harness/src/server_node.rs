@@ -1,4 +1,4 @@
-//! Processes of `ottla server`, and of whatever else the binary does, for as long as a test holds them.
+//! Processes of `ottla server` and other `ottla` commands, which run for as long as a test holds them.
 
 use std::{
     fs::{self, File},
@@ -24,7 +24,7 @@ pub fn properties(entries: &[(&str, String)]) -> String {
     lines.join("\n")
 }
 
-/// A broker's properties, with its data in `dir`; its internal port lies 10,000 above `port`.
+/// A broker's properties, with its data in `dir`. Its inter-broker port is `port` plus 10,000.
 pub fn broker_properties(id: i32, port: u16, voters: &str, dir: &Path) -> Vec<(&'static str, String)> {
     let internal = port + 10_000;
     vec![
@@ -51,25 +51,25 @@ pub fn controller_properties(id: i32, port: u16, voters: &str, dir: &Path) -> Ve
     ]
 }
 
-/// The binary with these arguments, cut off from this process's input and configuration.
+/// An `ottla` command with these arguments, which inherits neither this process's input nor its configuration.
 pub fn ottla<S: AsRef<std::ffi::OsStr>>(arguments: &[S]) -> Command {
     let mut command = Command::new(crate::commands::binary());
     command.args(arguments).stdin(Stdio::null());
     command
 }
 
-/// How many files a process may open.
+/// A limit on the number of files that a process may open.
 #[derive(Clone, Copy, Debug)]
 pub enum Descriptors {
     /// No file can be opened.
     NoMore,
-    /// This many in total.
+    /// At most this many files may be open.
     AtMost(u64),
     /// The hard limit.
     Plenty,
 }
 
-/// A process of the binary, whose output goes to a file.
+/// A running `ottla` process, whose output goes to a file.
 #[derive(Debug)]
 pub struct ServerNode {
     process: Child,
@@ -86,17 +86,17 @@ impl ServerNode {
         Self::spawn(command, dir.join(format!("{name}.log")))
     }
 
-    /// Starts any command of the binary.
+    /// Starts any `ottla` command.
     pub fn spawn(command: Command, log: PathBuf) -> Self {
         let file = File::create(&log).unwrap();
         let both = file.try_clone().unwrap();
         Self::spawn_into(command, log, file, both)
     }
 
-    /// Starts any command of the binary whose output is to be whole lines: what it says on standard error goes
-    /// to a file of its own.
-    pub fn spawn_apart(command: Command, log: PathBuf, log_limiter: &Path) -> Self {
-        let (out, err) = (File::create(&log).unwrap(), File::create(log_limiter).unwrap());
+    /// Starts any `ottla` command with standard error in a separate file, so that it cannot split the lines of standard
+    /// output.
+    pub fn spawn_apart(command: Command, log: PathBuf, error_output: &Path) -> Self {
+        let (out, err) = (File::create(&log).unwrap(), File::create(error_output).unwrap());
         Self::spawn_into(command, log, out, err)
     }
 
@@ -109,7 +109,7 @@ impl ServerNode {
         Self { process, log }
     }
 
-    /// What the process has written so far.
+    /// The process's output so far.
     pub fn log(&self) -> String {
         fs::read_to_string(&self.log).unwrap_or_default()
     }
@@ -119,7 +119,7 @@ impl ServerNode {
         self.expect(within, what, |node| holds(&node.log()));
     }
 
-    /// Waits until the node behind the client port is ready.
+    /// Waits until the node at this client address is ready.
     pub fn expect_ready(&mut self, address: SocketAddr, within: Duration) {
         self.expect(within, "ready", |_| {
             http_get(address, "/readyz").is_some_and(|response| response.starts_with("HTTP/1.1 200"))
@@ -136,7 +136,7 @@ impl ServerNode {
         }
     }
 
-    /// Waits for the process to end by itself; what it wrote.
+    /// Waits for the process to exit, and returns its status and output.
     pub fn wait_for_exit(&mut self, within: Duration, what: &str) -> (ExitStatus, String) {
         let deadline = Instant::now() + within;
         loop {
@@ -157,7 +157,7 @@ impl ServerNode {
         assert!(sent.is_ok_and(|status| status.success()), "kill -{name}");
     }
 
-    /// Lets the process open no more files than it has, or again as many as it likes.
+    /// Changes the process's limit on open files.
     pub fn limit_descriptors(&self, descriptors: Descriptors) {
         let maximum = getrlimit(Resource::Nofile).maximum;
         let current = match descriptors {
@@ -169,9 +169,9 @@ impl ServerNode {
         prlimit(Some(Pid::from_child(&self.process)), Resource::Nofile, limit).unwrap();
     }
 
-    /// Ends the process as a crash would.
+    /// Kills the process with SIGKILL.
     pub fn kill(&mut self) {
-        // A stopped process dies too. One that has ended by itself cannot be killed.
+        // SIGKILL also ends a stopped process. The call fails if the process has already exited.
         let _ = self.process.kill();
         let _ = self.process.wait();
     }

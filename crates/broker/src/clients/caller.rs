@@ -136,7 +136,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_caller_is_told_by_principal_address_listener_and_its_own_name() {
+    fn display_shows_principal_address_listener_and_client_id() {
         let connection = ClientConnection {
             listener: "PLAINTEXT".into(),
             address: "10.0.0.7:4321".parse().expect("an address"),

@@ -117,7 +117,7 @@ mod tests {
     }
 
     #[test]
-    fn a_cluster_is_joined_once_and_strangers_are_rejected_from_then_on() {
+    fn the_cluster_id_is_set_once_and_other_clusters_are_rejected() {
         let (me, stranger) = (node(1), node(2));
         assert!(stranger.join_cluster(ClusterId::new("b").unwrap()));
         assert_eq!(me.check(&stranger.hello(None)), Ok(()));

@@ -223,7 +223,7 @@ mod config_tests {
     use super::*;
 
     #[test]
-    fn without_settings_groups_are_told_kafka_s_defaults() {
+    fn default_group_settings_match_kafka() {
         assert_eq!(group_config(&GroupSettings::default()), GroupConfig::default());
     }
 }

@@ -1,4 +1,4 @@
-//! What a broker answers about groups whose shards it does not serve, not yet or not at all.
+//! Tests of a broker's responses for groups that it does not coordinate, or has not loaded yet.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -26,7 +26,7 @@ use coordinator::group::{RequestingClientInfo, GroupReply, GroupRequest, Authori
 const ME: BrokerId = BrokerId(1);
 const OTHER: BrokerId = BrokerId(2);
 
-/// An image of two live brokers, with the offsets topic where there are leaders of its partitions.
+/// An image of two live brokers. It has the offsets topic if `leaders` is not empty.
 fn image(leaders: &[BrokerId]) -> Arc<ClusterImage> {
     let topic = TopicId(Uuid::from_u128(7));
     let name = CONSUMER_OFFSETS.parse().expect("a topic's name");
@@ -65,8 +65,8 @@ fn image(leaders: &[BrokerId]) -> Arc<ClusterImage> {
     Arc::new(image)
 }
 
-/// The coordinator of a broker that has no shards, and finds no controller. `leaders` are those of the offsets
-/// topic's partitions; without any there is no such topic.
+/// The group coordinator of a broker that has loaded no partitions and reaches no controller. `leaders` are the leaders
+/// of the offsets topic's partitions. If it is empty, the topic does not exist.
 pub(crate) fn without_controllers(leaders: &[BrokerId]) -> GroupCoordinator {
     let images = MetadataImageStore::new();
     images.publish(image(leaders));
@@ -106,17 +106,17 @@ async fn list(groups: &GroupCoordinator) -> Vec<ErrorCode> {
 }
 
 #[tokio::test]
-async fn a_list_without_groups_that_are_still_to_come_says_so() {
+async fn list_groups_reports_partitions_that_are_still_loading() {
     let loading = ErrorCode::CoordinatorLoadInProgress;
     let groups = without_controllers(&[]);
     assert_eq!(list(&groups).await, []);
     let groups = without_controllers(&[ME, OTHER, ME]);
-    // The metadata has made this broker the leader of two partitions, and no task has begun.
+    // The metadata makes this broker the leader of two partitions, but it has not started loading them.
     assert_eq!(list(&groups).await, [loading]);
     assert_eq!(list(&without_controllers(&[OTHER, OTHER, OTHER])).await, []);
 }
 
-/// What one member of the only partition's group is told, request by request.
+/// The error codes that a group member gets for each of three requests.
 async fn told(groups: &GroupCoordinator) -> [i16; 3] {
     let ask = async |request: GroupRequest| match groups.call(caller(), request).await {
         GroupReply::Heartbeat(reply) => reply.error_code,
@@ -132,7 +132,7 @@ async fn told(groups: &GroupCoordinator) -> [i16; 3] {
 }
 
 #[tokio::test]
-async fn while_groups_are_loaded_requests_are_rejected_in_the_terms_of_each() {
+async fn requests_get_api_specific_errors_while_groups_are_loading() {
     let codes = |codes: [ErrorCode; 3]| codes.map(ErrorCode::code);
     let loading = codes([
         ErrorCode::CoordinatorLoadInProgress,
@@ -146,7 +146,7 @@ async fn while_groups_are_loaded_requests_are_rejected_in_the_terms_of_each() {
 }
 
 #[test]
-fn a_coordinator_accepts_only_partitions_of_the_topic_that_their_leader_knows() {
+fn partitions_are_accepted_only_with_the_leaders_topic_id() {
     let image = image(&[ME]);
     let knows = |topic: &str, partition, ids: &[u128]| {
         let partitions = [(topic.parse().expect("a topic's name"), PartitionIndex(partition))];
@@ -161,7 +161,7 @@ fn a_coordinator_accepts_only_partitions_of_the_topic_that_their_leader_knows() 
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_coordinator_that_may_have_been_deposed_gives_retriable_errors() {
+async fn a_possibly_deposed_coordinator_returns_retriable_errors() {
     let (images, asked_in) = (MetadataImageStore::new(), image(&[ME]));
     images.publish(Arc::clone(&asked_in));
     let me = NodeIdentity::new(ME, DirectoryId::random(), IncarnationId::random(), None);

@@ -47,7 +47,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_oldest_transaction_of_all_shards_counts() {
+    fn the_oldest_transaction_age_covers_all_shards() {
         let recorder = PrometheusBuilder::new().build_recorder();
         let page = recorder.handle();
         let counts = |count, oldest_open_ms| TransactionStats {

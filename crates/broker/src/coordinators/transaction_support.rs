@@ -32,7 +32,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_cluster_that_may_have_old_brokers_has_no_transactions() {
+    fn transactions_are_disabled_while_old_brokers_may_exist() {
         let mut image = ClusterImage::default();
         assert_eq!(
             transactions_served(&image),

@@ -186,7 +186,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn without_settings_transactions_are_told_kafka_s_defaults() {
+    fn default_transaction_settings_match_kafka() {
         assert_eq!(
             transaction_config(&TransactionSettings::default()),
             TransactionConfig::default()

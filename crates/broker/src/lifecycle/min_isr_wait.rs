@@ -78,7 +78,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_broker_is_needed_where_the_others_are_too_few_and_could_be_enough() {
+    fn shutdown_waits_only_if_other_replicas_can_restore_min_isr() {
         let cases: [(&[i32], &[i32], usize, bool); 8] = [
             (&[1, 2, 3], &[1, 2, 3], 2, false),
             (&[1, 2, 3], &[2, 1], 2, true),

@@ -165,7 +165,7 @@ mod tests {
     }
 
     #[test]
-    fn readiness_names_what_is_missing() {
+    fn readiness_reports_the_unmet_condition() {
         let mut status = SessionStatus::default();
         let waits_for = |status, sync| {
             let Readiness { ready, detail } = readiness(status, sync);
@@ -184,7 +184,7 @@ mod tests {
     }
 
     #[test]
-    fn each_replica_has_to_be_in_sync_once_and_not_all_at_a_time() {
+    fn each_replica_must_be_in_sync_once_but_not_simultaneously() {
         let (start, faults) = (image([behind(), behind()]), DiskFaults::default());
         let mut pending = CatchingUpReplicas::of(ME, &start);
         assert_eq!(pending.advance(&start, &faults), [tp(0), tp(1)]);

@@ -60,7 +60,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn who_is_back_is_named_until_somebody_leads() {
+    fn a_recovered_replica_is_reported_until_its_partition_has_a_leader() {
         let [one, other] = [0, 1].map(|index| TopicPartition::new(TopicId::default(), PartitionIndex(index)));
         let failed = FailedReplicas::default();
         assert_eq!(failed.recovered(&[one, other], |_| true), []);

@@ -149,7 +149,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_broker_that_recovers_says_which_run_it_is_and_keeps_its_ports() {
+    async fn a_recovering_broker_reports_its_incarnation_and_keeps_its_ports_bound() {
         let incarnation = IncarnationId::random();
         let cluster = ClusterId::new("test").unwrap();
         let identity = NodeIdentity::new(BrokerId(1), DirectoryId::ZERO, incarnation, Some(cluster));

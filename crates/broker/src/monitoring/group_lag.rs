@@ -305,7 +305,7 @@ mod tests {
     }
 
     #[test]
-    fn records_and_seconds_behind() {
+    fn lag_is_measured_in_records_and_seconds() {
         let (ends, place, now) = sampled(&[100, 200, 300]);
         let lag = |committed| {
             let lag = ends.lag(&place, committed, now).expect("known");
@@ -319,14 +319,14 @@ mod tests {
     }
 
     #[test]
-    fn a_topic_that_begins_again_has_no_past() {
+    fn a_lower_end_offset_discards_earlier_samples() {
         let (ends, place, now) = sampled(&[500, 3]);
         let lag = ends.lag(&place, 0, now).expect("known");
         assert_eq!((lag.records, lag.behind), (3, Duration::ZERO));
     }
 
     #[test]
-    fn a_leader_that_does_not_answer_leaves_what_is_known() {
+    fn samples_are_kept_if_the_leader_does_not_respond() {
         let (mut ends, place, mut now) = sampled(&[100, 200]);
         let places = BTreeSet::from([place.clone()]);
         for _ in 0..3 {
@@ -345,7 +345,7 @@ mod tests {
     }
 
     #[test]
-    fn a_long_lag_is_seen_with_few_samples() {
+    fn a_long_lag_is_estimated_accurately_from_few_samples() {
         /// One day of measurements.
         const ROUNDS: i64 = 24 * 360;
         let (mut ends, place, start) = sampled(&[0]);
@@ -372,7 +372,7 @@ mod tests {
     }
 
     #[test]
-    fn the_series_are_those_that_are_there() {
+    fn series_exist_only_for_current_groups() {
         let (ends, place, now) = sampled(&[100, 200, 300]);
         let group = |name: &str, committed| GroupLag {
             group: name.into(),

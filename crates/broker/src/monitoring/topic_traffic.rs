@@ -130,7 +130,7 @@ mod tests {
     }
 
     #[test]
-    fn a_total_does_not_fall_when_a_replica_leaves_or_is_opened_again() {
+    fn totals_do_not_drop_when_a_replica_is_removed_or_reopened() {
         let (orders, stays, leaves) = (TopicName::new("orders").unwrap(), replica(), replica());
         let mut totals = TrafficTotals::default();
         totals.add([(&orders, stays, took(10)), (&orders, leaves, took(100))]);

@@ -49,7 +49,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_image_gets_its_own_settings() {
+    fn settings_are_resolved_again_for_a_changed_image() {
         let (cache, node) = (TopicSettingsCache::default(), NodeDefaults::default());
         let topic: TopicName = "orders".parse().expect("a name");
         let mut image = ClusterImage::default();

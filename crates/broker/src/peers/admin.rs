@@ -165,7 +165,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_a_client_claims_counts_only_while_the_first_release_may_be_there() {
+    fn the_forwarded_header_is_trusted_only_while_first_release_brokers_may_exist() {
         let mut claimed = Request::new(());
         drop(
             claimed

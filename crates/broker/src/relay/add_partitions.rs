@@ -162,7 +162,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn producers_get_codes_that_they_know_from_leaders() {
+    fn coordinator_errors_map_to_produce_errors() {
         use TransactionVersion::{V1, V2};
         for (version, error, told) in [
             (

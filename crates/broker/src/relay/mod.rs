@@ -164,7 +164,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn calls_that_would_fail_again_are_not_repeated() {
+    fn permanent_failures_are_not_retried() {
         for code in [
             Code::OutOfRange,
             Code::ResourceExhausted,

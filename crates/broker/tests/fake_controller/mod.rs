@@ -1,7 +1,6 @@
-//! A controller whose every answer a test gives: the Node, BrokerSession and Controller services on a
-//! loopback port.
+//! A fake controller whose responses the test scripts. It serves Node, BrokerSession and Controller on a loopback port.
 
-// Each test binary uses its own part of this.
+// Each test binary uses only part of this module.
 #![allow(dead_code)]
 
 use std::collections::VecDeque;
@@ -24,7 +23,7 @@ use tokio_stream::wrappers::{ReceiverStream, TcpListenerStream};
 use tokio_util::sync::{CancellationToken, DropGuard};
 use tonic::{Request, Response, Status, Streaming};
 
-/// The longest that anything in these tests may take.
+/// The timeout for any step of these tests.
 pub(crate) const SOON: Duration = Duration::from_secs(60);
 
 /// The controller's end of one session.
@@ -43,7 +42,7 @@ impl SessionPeer {
         self.outgoing.send(Ok(message)).await.expect("the broker listens");
     }
 
-    /// The next heartbeat for which `accept` is true; the others are passed over.
+    /// Returns the next heartbeat for which `accept` is true, skipping the others.
     pub(crate) async fn heartbeat(&mut self, accept: impl Fn(&Heartbeat) -> bool) -> Heartbeat {
         timeout(SOON, async {
             loop {
@@ -60,7 +59,7 @@ impl SessionPeer {
         .expect("a heartbeat in time")
     }
 
-    /// Waits until the broker has left this session.
+    /// Waits until the broker has closed this session.
     pub(crate) async fn left(mut self) {
         timeout(SOON, async {
             while let Ok(Some(_)) = self.incoming.message().await {}
@@ -70,7 +69,7 @@ impl SessionPeer {
     }
 }
 
-/// What a test makes of one CreateTopics call.
+/// The scripted handling of one CreateTopics call.
 pub(crate) enum CreateTopicsScript {
     Reply(CreateTopicsReply),
     BreakConnection,
@@ -129,7 +128,7 @@ impl FakeController {
         }
     }
 
-    /// Where this controller is, as active in `epoch`.
+    /// This controller's address, as the active controller of `epoch`.
     pub(crate) fn active_in(&self, epoch: i32) -> ControllerAddress {
         ControllerAddress {
             node_id: self.id,
@@ -138,7 +137,7 @@ impl FakeController {
         }
     }
 
-    /// What this controller says to probes from now on.
+    /// Sets the active controller that this fake reports to probes.
     pub(crate) fn say_active(&self, active: Option<ControllerAddress>) {
         self.state.lock().active = active;
     }
@@ -170,7 +169,7 @@ impl FakeController {
     }
 }
 
-/// A broker's identity, and a locator over these controllers.
+/// Creates a broker's identity, and a locator for these controllers.
 pub(crate) fn broker(id: i32, controllers: &[&FakeController]) -> (Arc<NodeIdentity>, ControllerLocator) {
     let identity = Arc::new(NodeIdentity::new(
         BrokerId(id),
@@ -315,7 +314,7 @@ impl Controller for Services {
         let partitions = request.partitions.into_iter().map(|change| AlteredPartition {
             topic_id: change.topic_id,
             partition: change.partition,
-            // Odd partitions are refused, as stale.
+            // Changes to odd partitions are rejected as stale.
             error: (change.partition % 2 == 1).then(|| KafkaError {
                 code: 95,
                 message: String::from("stale"),

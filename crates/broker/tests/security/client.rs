@@ -1,4 +1,4 @@
-//! A Kafka client that does what a test says, in any order.
+//! A Kafka client that sends any requests in any order.
 
 use std::net::SocketAddr;
 
@@ -21,7 +21,7 @@ impl Client {
         Self(TcpStream::connect(address).await.expect("the port is open"))
     }
 
-    /// Sends bytes behind their length. A broker that has closed need not take them.
+    /// Sends bytes with a length prefix. It is not an error if the broker has closed the connection.
     pub(crate) async fn send(&mut self, bytes: &[u8]) {
         let mut frame = BytesMut::with_capacity(4 + bytes.len());
         frame.put_i32(bytes.len() as i32);
@@ -29,7 +29,7 @@ impl Client {
         let _ = self.0.write_all(&frame).await;
     }
 
-    /// The next frame; `None` where the broker closes instead.
+    /// The next frame, or `None` if the broker closes the connection.
     pub(crate) async fn receive(&mut self) -> Option<Bytes> {
         let read = async {
             let length = self.0.read_i32().await.ok()?;
@@ -45,7 +45,7 @@ impl Client {
         self.receive().await.is_none()
     }
 
-    /// Asks, and reads the answer; `None` where the broker closes instead.
+    /// Sends a request and returns the response, or `None` if the broker closes the connection.
     pub(crate) async fn ask<M, R>(&mut self, key: ApiKey, version: i16, message: &M) -> Option<R>
     where
         M: Encodable + HeaderVersion,
@@ -84,14 +84,14 @@ impl Client {
         response.expect("a token is always answered")
     }
 
-    /// Logs in with PLAIN; gives the answer's error.
+    /// Logs in with PLAIN and returns the response's error code.
     pub(crate) async fn log_in(&mut self, user: &str, password: &str) -> i16 {
         assert_eq!(self.handshake(1, "PLAIN").await.error_code, 0);
         let message = format!("\0{user}\0{password}");
         self.authenticate(message.as_bytes()).await.error_code
     }
 
-    /// Whether the broker treats the client as one that may ask.
+    /// Whether the broker serves this client's requests.
     pub(crate) async fn is_served(&mut self) -> bool {
         let request = MetadataRequest::default().with_topics(Some(Vec::new()));
         let response: Option<MetadataResponse> = self.ask(ApiKey::Metadata, 12, &request).await;

@@ -1,4 +1,4 @@
-//! A broker with a listener that wants a login, and whom it knows.
+//! A test broker with a SASL listener, and its users.
 
 use std::net::SocketAddr;
 use std::num::NonZeroU32;
@@ -18,10 +18,10 @@ use crate::client::Client;
 use crate::fake_controller::{FakeController, SessionPeer};
 use crate::whole_broker;
 
-/// How late refusals come.
+/// The delay before the response to a failed login.
 pub(crate) const DELAY: Duration = Duration::from_millis(50);
 
-/// Passwords are the cluster's, and logins hold for ever.
+/// SASL settings that use the cluster's SCRAM credentials, with sessions that never expire.
 pub(crate) fn settings() -> SaslSettings {
     SaslSettings {
         mechanisms: vec![
@@ -38,12 +38,12 @@ pub(crate) fn settings() -> SaslSettings {
     }
 }
 
-/// A broker whose second listener wants a login; the cluster knows alice, and bob.
+/// A broker whose second listener requires SASL. The cluster has the users alice and bob.
 pub(crate) struct Cluster {
     pub(crate) open: SocketAddr,
     pub(crate) secured: SocketAddr,
     _broker: Broker,
-    /// Without its session the broker is not registered, and so not ready.
+    /// The controller session. It must stay open for the broker to remain registered and ready.
     pub(crate) session: SessionPeer,
     _controller: FakeController,
     _dir: TempDir,
@@ -90,7 +90,7 @@ impl Cluster {
         }
     }
 
-    /// A client at the listener that wants a login.
+    /// A client of the SASL listener.
     pub(crate) async fn client(&self) -> Client {
         Client::connect(self.secured).await
     }

@@ -1,4 +1,4 @@
-//! Logins: good ones, and every way to go about without one.
+//! Tests of successful logins, and of attempts to use the broker without one.
 
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
@@ -25,9 +25,10 @@ use crate::fake_controller::SOON;
 const FAILED: i16 = ErrorCode::SaslAuthenticationFailed.code();
 const OUT_OF_TURN: i16 = ErrorCode::IllegalSaslState.code();
 
-/// CVE-2024-56128 and its kind are `security`'s to test; here it is that the messages arrive and the answers fit.
+/// The `security` crate tests for flaws such as CVE-2024-56128. This test checks only that the broker passes the SASL
+/// messages and responses correctly.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn each_mechanism_makes_a_client_somebody() {
+async fn every_mechanism_authenticates_a_client() {
     let cluster = Cluster::start(settings(), Vec::new()).await;
     let mut plain = cluster.client().await;
     assert_eq!(plain.log_in("alice", "secret of alice").await, 0);
@@ -56,7 +57,7 @@ async fn each_mechanism_makes_a_client_somebody() {
         assert!(client.is_served().await);
     }
 
-    // librdkafka before 2.0, kafka-python before 2.0: what follows a handshake of version 0 is no request.
+    // Like librdkafka and kafka-python before 2.0: after a version 0 handshake, SASL tokens have no request header.
     let mut old = cluster.client().await;
     assert_eq!(old.handshake(0, "PLAIN").await.error_code, 0);
     old.send(b"\0alice\0secret of alice").await;
@@ -65,7 +66,7 @@ async fn each_mechanism_makes_a_client_somebody() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn rejections_come_late_say_one_thing_and_end_the_connection() {
+async fn failed_logins_are_delayed_get_a_generic_error_and_disconnect() {
     let cluster = Cluster::start(settings(), Vec::new()).await;
     let mut texts = Vec::new();
     for message in [
@@ -87,7 +88,7 @@ async fn rejections_come_late_say_one_thing_and_end_the_connection() {
     texts.dedup();
     assert_eq!(texts.len(), 1, "{texts:?}");
 
-    // Malformed or wrong, SCRAM is answered too.
+    // Malformed or wrong SCRAM messages get an error response too.
     for message in [&b"n,,n=alice"[..], b"", b"n,a=bob,n=alice,r=nonce"] {
         let mut client = cluster.client().await;
         client.handshake(1, "SCRAM-SHA-256").await;
@@ -101,9 +102,10 @@ async fn rejections_come_late_say_one_thing_and_end_the_connection() {
     assert!(client.is_closed().await);
 }
 
-/// CVE-2022-34917, CVE-2026-111115: whoever has proved nothing gets nothing, and no memory.
+/// CVE-2022-34917, CVE-2026-111115: an unauthenticated client gets no service and cannot make the broker allocate
+/// memory.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn nothing_is_done_for_a_client_that_has_not_logged_in() {
+async fn unauthenticated_clients_are_not_served() {
     let cluster = Cluster::start(settings(), Vec::new()).await;
     assert!(!cluster.client().await.is_served().await);
     let mut early = cluster.client().await;
@@ -119,7 +121,7 @@ async fn nothing_is_done_for_a_client_that_has_not_logged_in() {
     let mut large = cluster.client().await;
     large.send(&vec![0; 10_001]).await;
     assert!(large.is_closed().await);
-    // A request header of version 2 that promises a million tagged fields.
+    // A version 2 request header that declares a million tagged fields.
     let mut tags = vec![0, 18, 0, 3, 0, 0, 0, 7, 0xff, 0xff];
     tags.put_slice(&[0xc0, 0x84, 0x3d]);
     tags.resize(9_000, 0);
@@ -129,7 +131,7 @@ async fn nothing_is_done_for_a_client_that_has_not_logged_in() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_login_where_there_is_none_is_rejected_and_the_connection_stays() {
+async fn an_unexpected_login_is_rejected_without_disconnecting() {
     let cluster = Cluster::start(settings(), Vec::new()).await;
     let mut logged_in = cluster.client().await;
     assert_eq!(logged_in.log_in("alice", "secret of alice").await, 0);
@@ -143,9 +145,9 @@ async fn a_login_where_there_is_none_is_rejected_and_the_connection_stays() {
     }
 }
 
-/// KIP-368; kafka#7784 and #12179 forgot one way to log in or the other.
+/// KIP-368. Kafka's bugs kafka#7784 and #12179 each missed one of the ways to log in.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_login_is_renewed_or_the_connection_ends() {
+async fn an_expired_session_must_reauthenticate_or_is_disconnected() {
     let lifetime = Duration::from_millis(400);
     let settings = SaslSettings {
         max_reauth: Some(lifetime),
@@ -203,7 +205,7 @@ async fn get(address: SocketAddr, path: &str, authorization: &str) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn http_and_grpc_want_the_same_login() {
+async fn http_and_grpc_require_the_same_credentials() {
     let cluster = Cluster::start(settings(), Vec::new()).await;
     let secured = cluster.secured;
     for open in ["/livez", "/readyz"] {

@@ -30,7 +30,7 @@ use crate::cluster::{Cluster, settings};
 use crate::fake_controller::SOON;
 use crate::whole_broker;
 
-/// A topic without a leader: a stream of it waits for records.
+/// A topic without a leader, so that a fetch stream for it stays open.
 fn topic() -> Vec<MetadataRecord> {
     let topic_id = bytes::Bytes::from(TopicId::random().to_vec());
     let topic = TopicRecord {
@@ -134,7 +134,7 @@ async fn a_removed_user_loses_its_streams_and_its_cached_password() {
 }
 
 #[tokio::test]
-async fn a_broker_without_controllers_serves_only_the_diagnosis_of_super_users() {
+async fn a_broker_without_controllers_serves_only_diagnostics_to_super_users() {
     let session_timeout = Duration::from_secs(300);
     let cluster = Cluster::start_with(settings(), topic(), |config| {
         config.session_timeout = session_timeout;

@@ -1,4 +1,4 @@
-//! Who may do how much at the socket of a whole broker: logins, and quotas.
+//! Tests of authentication and quotas against a whole broker.
 
 mod client;
 mod cluster;

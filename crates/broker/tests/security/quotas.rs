@@ -1,4 +1,4 @@
-//! Quotas: who used too much is told so at once, and then not heard for a while.
+//! Tests of client quotas: a client over its quota gets the throttle time at once, and its connection is then muted.
 
 use std::time::{Duration, Instant};
 
@@ -23,7 +23,7 @@ async fn cluster(key: QuotaKey, rate: f64) -> Cluster {
     Cluster::start(settings(), vec![access::quota_record(&alice, key, Some(rate))]).await
 }
 
-/// Sends records to a topic that is not there: they count all the same. Gives the time that the client is told to wait.
+/// Produces to a topic that does not exist, which still counts against the quota. Returns the throttle time.
 async fn produce(client: &mut Client, bytes: usize) -> Duration {
     let partition = PartitionProduceData::default().with_records(Some(Bytes::from(vec![0; bytes])));
     let topic = TopicProduceData::default()
@@ -39,7 +39,7 @@ async fn produce(client: &mut Client, bytes: usize) -> Duration {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn who_produces_too_much_waits_and_others_do_not() {
+async fn the_produce_quota_throttles_only_the_client_that_exceeds_it() {
     let cluster = cluster(QuotaKey::ProducerByteRate, 10_000.0).await;
     let mut alice = cluster.client().await;
     assert_eq!(alice.log_in("alice", "secret of alice").await, 0);
@@ -61,12 +61,12 @@ async fn who_produces_too_much_waits_and_others_do_not() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_time_of_requests_counts_too() {
+async fn the_request_time_quota_throttles_clients() {
     let cluster = cluster(QuotaKey::RequestPercentage, 1e-9).await;
     let mut alice = cluster.client().await;
     assert_eq!(alice.log_in("alice", "secret of alice").await, 0);
     let request = MetadataRequest::default().with_topics(Some(Vec::new()));
     let response: Option<MetadataResponse> = alice.ask(ApiKey::Metadata, 12, &request).await;
-    // Never longer: the next second is a new one.
+    // The throttle time for request time is capped at one quota window.
     assert_eq!(response.expect("answered").throttle_time_ms, 1000);
 }

@@ -1,4 +1,4 @@
-//! A whole broker as tests start it, and the way up on which a fake controller takes it.
+//! Starts a whole broker for tests, and takes it through registration with a fake controller.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -22,10 +22,10 @@ use tokio::time::timeout;
 
 use crate::fake_controller::{FakeController, SOON, SessionPeer};
 
-/// The claim id of the metadata entries.
+/// The id that the fake controller's metadata entries carry to identify its leadership.
 pub(crate) const CLAIM: [u8; 16] = [7; 16];
 
-/// One listener without a login, which every test may add to.
+/// A broker configuration with one plaintext listener. Tests may add more.
 pub(crate) fn config(controller: &FakeController, dir: &Path) -> BrokerConfig {
     let node_id = BrokerId(1);
     BrokerConfig {
@@ -51,7 +51,7 @@ pub(crate) fn config(controller: &FakeController, dir: &Path) -> BrokerConfig {
         log_dirs: vec![dir.to_owned()],
         rack: None,
         heartbeat_interval: Duration::from_millis(50),
-        // The fake controller answers no heartbeats, and no test may see its session end for that.
+        // The fake controller does not respond to heartbeats, so the session must not time out.
         session_timeout: Duration::from_secs(3600),
         controlled_shutdown_timeout: SOON,
         shutdown_min_isr_wait: Duration::ZERO,
@@ -79,7 +79,7 @@ pub(crate) fn config(controller: &FakeController, dir: &Path) -> BrokerConfig {
     }
 }
 
-/// How the controller introduces itself.
+/// The fake controller's handshake message.
 pub(crate) fn hello() -> InternalHello {
     InternalHello {
         cluster_id: String::from("test"),
@@ -90,8 +90,8 @@ pub(crate) fn hello() -> InternalHello {
     }
 }
 
-/// The controller's part of a broker's way up: the claim, the registration with what else the cluster knows, and the word
-/// that the broker serves.
+/// Plays the controller's part of a broker's startup: sends the controller's first metadata entry, the registration
+/// with the `known` records, and the state that unfences the broker.
 pub(crate) async fn bring_up(session: &mut SessionPeer, known: Vec<MetadataRecord>) {
     let register = session.register.clone();
     let entry = |makes_claim, records| MetadataEntry {
@@ -152,7 +152,7 @@ pub(crate) async fn bring_up(session: &mut SessionPeer, known: Vec<MetadataRecor
     session.send(1, Message::State(state)).await;
 }
 
-/// Waits until `/readyz` says yes. Every port serves from then on.
+/// Waits until `/readyz` succeeds. All ports serve from then on.
 pub(crate) async fn until_ready(broker: &Broker) {
     let ready = async {
         let mut response = String::new();

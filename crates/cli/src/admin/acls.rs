@@ -428,7 +428,7 @@ mod tests {
     }
 
     #[test]
-    fn one_resource_is_named_at_a_time_where_one_is_meant() {
+    fn only_add_accepts_several_resources() {
         let parses = |words: &str| Arguments::try_parse_from(words.split(' ')).is_ok();
         assert!(parses("ottla acls list --topic a --principal User:alice"));
         assert!(!parses("ottla acls list --topic a --group b"));

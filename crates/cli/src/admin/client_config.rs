@@ -146,7 +146,7 @@ mod tests {
     );
 
     #[test]
-    fn only_plain_sends_its_password_and_debug_shows_none() {
+    fn only_plain_sends_the_password_and_debug_hides_it() {
         let login = |mechanism, allowed| {
             let protocol = ("security.protocol", "SASL_PLAINTEXT");
             let config = of(&[
@@ -176,7 +176,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_missing_is_named() {
+    fn missing_properties_are_reported() {
         let sasl = ("security.protocol", "SASL_PLAINTEXT");
         for (config, word) in [
             (vec![("security.protocol", "TLS")], "SASL_SSL"),

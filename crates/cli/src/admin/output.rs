@@ -104,7 +104,7 @@ mod tests {
     }
 
     #[test]
-    fn a_name_cannot_control_the_terminal() {
+    fn control_characters_in_names_are_escaped() {
         let mut rows = OutputTable::new(["group"]);
         rows.push(["app\x1b[2J\n".into()]);
         let text = rows.table().to_string();
@@ -112,7 +112,7 @@ mod tests {
     }
 
     #[test]
-    fn tables_are_for_people() {
+    fn table_output_is_human_readable() {
         let text = rows().table().to_string();
         assert!(text.contains("LEADER EPOCH") && text.contains("1,2"), "{text}");
     }

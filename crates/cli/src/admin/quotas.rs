@@ -210,7 +210,7 @@ mod tests {
     }
 
     #[test]
-    fn everybody_else_is_an_empty_name_that_nobody_types_by_accident() {
+    fn the_default_entity_needs_its_flag_and_not_an_empty_name() {
         let entity = |user: Option<&str>, user_defaults| QuotaEntityArgs {
             user: user.map(str::to_owned),
             user_defaults,

@@ -141,7 +141,7 @@ mod tests {
     }
 
     #[test]
-    fn times_are_milliseconds_or_times() {
+    fn milliseconds_and_iso_times_are_parsed() {
         for (text, expected) in [
             ("1700000000000", 1_700_000_000_000),
             ("1970-01-01T00:00:00Z", 0),
@@ -150,7 +150,7 @@ mod tests {
             ("2023-11-14T23:13:20+01", 1_700_000_000_000),
             ("2023-11-14T16:43:20.000-0530", 1_700_000_000_000),
             ("2024-02-29T12:00:00.25Z", 1_709_208_000_250),
-            // As `kafka-consumer-groups` takes it: UTC.
+            // A time without a zone is UTC, as in `kafka-consumer-groups`.
             ("2023-11-14T22:13:20", 1_700_000_000_000),
             ("2024-02-29T12:00:00.250", 1_709_208_000_250),
             ("1970-01-01T01:00:00+01:00", 0),
@@ -188,7 +188,7 @@ mod tests {
     }
 
     #[test]
-    fn durations_add_up() {
+    fn duration_units_are_summed() {
         for (text, expected) in [
             ("90s", 90_000),
             ("2h30m", 9_000_000),

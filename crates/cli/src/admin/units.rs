@@ -29,7 +29,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn stats_are_short() {
+    fn statistics_are_formatted_compactly() {
         assert_eq!(
             [0, 1536, (1 << 20) - 1, 50 << 30].map(bytes),
             ["0 B", "1.5 KiB", "1.0 MiB", "50 GiB"]

@@ -121,7 +121,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_missing_is_named() {
+    fn missing_line_parts_are_reported() {
         assert!(format().parse("no tab").is_err());
         assert!(format().parse("x\tk:v").is_err());
         assert!(format().parse("\tno separator").is_err());

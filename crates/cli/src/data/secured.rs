@@ -95,7 +95,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn kafka_s_properties_become_librdkafka_s() {
+    fn kafka_properties_are_translated_for_librdkafka() {
         let jaas =
             r#"org.apache.kafka.common.security.plain.PlainLoginModule required username="a" password="b";"#;
         let properties = [

@@ -7,7 +7,7 @@ use clap::Parser;
 use clap::error::ErrorKind;
 use regex::Regex;
 
-/// Where advice is written, relative to `crates/`.
+/// The source paths that contain recommended commands, relative to `crates/`.
 const SOURCES: [&str; 6] = [
     "broker/src/api/admin/health.rs",
     "broker/src/api/admin/health",

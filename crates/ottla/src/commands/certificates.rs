@@ -227,7 +227,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_authority_issues_what_its_files_say() {
+    fn issued_certificates_match_the_ca_files() {
         let dir = tempfile::tempdir().expect("a folder");
         let dir = dir.path();
         create_authority(dir, "test", 1).expect("a new folder");

@@ -33,7 +33,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_shell_learns_every_command() {
+    fn completions_list_every_command_for_every_shell() {
         let mut arguments = crate::Arguments::command();
         let names: Vec<String> = arguments
             .get_subcommands()

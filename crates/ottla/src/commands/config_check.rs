@@ -292,7 +292,7 @@ mod tests {
     }
 
     #[test]
-    fn conflicting_keys_and_kafka_s_directory_are_rejected() {
+    fn conflicting_keys_and_kafka_directories_are_rejected() {
         let dir = tempfile::tempdir().expect("temp dir");
         assert_eq!(report(dir.path(), &[]).rejected, [""; 0]);
         assert!(report(dir.path(), &["advertised.listeners=OTHER://a:1"]).rejected[0].contains("OTHER"));

@@ -174,7 +174,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn users_are_read_as_kafka_writes_them() {
+    fn users_are_parsed_in_kafka_syntax() {
         let user = first_user("SCRAM-SHA-256=[name=admin,password=a=b]").expect("well formed");
         assert_eq!((user.name.as_str(), user.credential.iterations), ("admin", 4096));
         assert!(user.credential.is_of(ScramMechanism::Sha256, "a=b"));
@@ -202,7 +202,7 @@ mod tests {
     }
 
     #[test]
-    fn mistakes_are_told_without_the_password() {
+    fn errors_omit_the_password() {
         for wrong in [
             "admin:Geheim",
             "PLAIN=[name=admin,password=Geheim]",

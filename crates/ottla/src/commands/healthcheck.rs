@@ -240,7 +240,7 @@ mod tests {
     }
 
     #[test]
-    fn a_local_node_wins_over_the_variable() {
+    fn a_local_node_overrides_the_bootstrap_variable() {
         let checked = |cmdline: &str| {
             let args = Command::parse_from(["healthcheck"]).healthcheck;
             args.port(cmdline, Some("other:1")).expect("a port").address

@@ -118,7 +118,7 @@ mod tests {
     }
 
     #[test]
-    fn lists_are_read_without_their_directory_ids() {
+    fn directory_ids_in_the_list_are_ignored() {
         let voters = parse("1@a:1:JEXY6aqzQY-32P5TStzaFg, 2@[::1]:2").expect("well formed");
         assert_eq!(
             voters,

@@ -254,7 +254,7 @@ mod tests {
 
     const TLS: &str = "ssl.keystore.type=PEM ssl.keystore.location=/k.pem ssl.truststore.type=PEM ssl.truststore.location=/ca.pem";
 
-    /// The port for nodes and its clients, for settings that are separated by spaces.
+    /// Describes the inter-broker port and the clients that it admits, for space-separated settings.
     fn sorted(controller: &str, settings: &str) -> anyhow::Result<(u16, Option<InterBrokerListenerClientAccess>)> {
         let settings: Vec<_> = settings
             .split(' ')
@@ -285,7 +285,7 @@ mod tests {
     }
 
     #[test]
-    fn sharing_opens_no_way_around_another_listeners_authentication() {
+    fn sharing_the_listener_does_not_bypass_authentication_on_another() {
         use InterBrokerListenerClientAccess::{AsConfigured, CertificateRequired, Rejected};
         let own_ca = "listener.name.internal.ssl.truststore.location=/nodes.pem";
         for (client, internal, more, expected) in [
@@ -407,7 +407,7 @@ mod tests {
     }
 
     #[test]
-    fn a_released_configuration_keeps_its_port_for_nodes_and_gains_no_clients() {
+    fn a_first_release_configuration_keeps_its_inter_broker_port_closed_to_clients() {
         let map = "listener.security.protocol.map";
         let ssl = format!("listeners=SSL://:1 {PROTOCOL_KEY}=SSL");
         let sasl = format!("{PROTOCOL_KEY}=SASL_PLAINTEXT {map}=INTERNAL:SSL");

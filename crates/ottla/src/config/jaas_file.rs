@@ -121,7 +121,7 @@ mod tests {
     }
 
     #[test]
-    fn a_key_beats_the_listener_section_which_beats_the_general_one() {
+    fn a_key_overrides_the_listener_section_which_overrides_the_general_one() {
         let text = r#"KafkaServer { PlainLoginModule required user_all="MARKER"; ScramLoginModule required; };
             b.KafkaServer { PlainLoginModule required user_b="q\"\\"; };"#;
         let explicit = (

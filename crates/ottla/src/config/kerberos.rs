@@ -148,7 +148,7 @@ mod tests {
     }
 
     #[test]
-    fn the_default_realm_is_the_machine_s_or_else_the_principal_s() {
+    fn the_default_realm_comes_from_krb5_conf_or_the_principal() {
         let options = r#"useKeyTab=true keyTab="file:/k" principal="kafka/h@OWN""#;
         let file = "[realms]\ndefault_realm = NO\n[libdefaults]\n# default_realm = NO\n default_realm = SITE\nclockskew=60";
         for (krb5_conf, realm, other, skew) in [("", "OWN", "SITE", 300), (file, "SITE", "OWN", 60)] {

@@ -285,7 +285,7 @@ mod tests {
     }
 
     #[test]
-    fn environment_beats_file_and_command_line_beats_both() {
+    fn environment_overrides_file_and_command_line_overrides_both() {
         let variables = [
             ("OTTLA_NODE_ID".to_owned(), "7".to_owned()),
             ("OTTLA_NUM_PARTITIONS".to_owned(), "3".to_owned()),
@@ -314,7 +314,7 @@ mod tests {
     }
 
     #[test]
-    fn a_variable_that_stands_for_no_key_is_no_reason_to_stay_down() {
+    fn an_unknown_variable_does_not_prevent_startup() {
         let variables = [
             ("OTTLA_PORT", "tcp://10.0.0.1:9092"),
             ("OTTLA_SERVICE_HOST", "10.0.0.1"),
@@ -331,7 +331,7 @@ mod tests {
     }
 
     #[test]
-    fn secrets_are_kept_apart() {
+    fn secrets_are_stored_separately() {
         let key = "listener.name.out.plain.sasl.jaas.config";
         let properties = layers()
             .with_settings(&[format!("{key}=MARKER")])
@@ -343,7 +343,7 @@ mod tests {
     }
 
     #[test]
-    fn a_placeholder_is_never_taken_for_the_password() {
+    fn a_placeholder_is_never_used_as_the_password() {
         let key = "listener.name.out.plain.sasl.jaas.config";
         let with_placeholder = || layers().with_values([(key, "${env:CARGO_PKG_NAME}".to_owned())]);
         let error = with_placeholder()

@@ -87,7 +87,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn lists_are_read_as_kafka_writes_them() {
+    fn listener_lists_are_parsed_in_kafka_syntax() {
         let list = parse_list("listeners", "PLAINTEXT://:9092, internal://[::1]:19092").expect("well formed");
         assert_eq!(
             list[0],
@@ -113,7 +113,7 @@ mod tests {
     }
 
     #[test]
-    fn mistakes_are_named() {
+    fn invalid_listener_lists_are_reported() {
         for bad in ["9092", "A://b", "A://b:x", "A://b:1,A://c:2", "A://b:70000"] {
             let error = parse_list("listeners", bad).expect_err(bad);
             assert!(format!("{error:#}").contains("listeners"), "{error:#}");
@@ -121,7 +121,7 @@ mod tests {
     }
 
     #[test]
-    fn a_listener_is_protected_as_the_map_or_its_name_says() {
+    fn the_protocol_comes_from_the_map_or_the_listener_name() {
         let map = ProtocolMap::parse("external:sasl_ssl, SSL:PLAINTEXT,").expect("well formed");
         for (name, protocol) in [
             ("EXTERNAL", SecurityProtocol::SaslSsl),

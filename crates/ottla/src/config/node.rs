@@ -456,7 +456,7 @@ mod tests {
     }
 
     #[test]
-    fn a_broker_s_listeners_are_told_apart() {
+    fn client_and_inter_broker_listeners_are_separated() {
         let broker = node(&[]).expect("valid").broker.expect("broker role");
         let names: Vec<&str> = broker
             .advertised
@@ -473,7 +473,7 @@ mod tests {
     }
 
     #[test]
-    fn settings_of_groups_are_kafkas_and_fit_together() {
+    fn group_settings_use_kafka_keys_and_are_validated() {
         let broker = node(&[]).expect("valid").broker.expect("broker role");
         assert_eq!(broker.groups, GroupSettings::default());
         assert_eq!(broker.transactions, TransactionSettings::default());
@@ -507,7 +507,7 @@ mod tests {
     }
 
     #[test]
-    fn an_internal_port_is_found_where_none_is_named() {
+    fn the_inter_broker_port_and_advertised_host_have_defaults() {
         let broker = node(&[("listeners", "PLAINTEXT://:9092")])
             .expect("valid")
             .broker
@@ -526,7 +526,7 @@ mod tests {
     }
 
     #[test]
-    fn listeners_for_which_no_host_is_configured_are_known() {
+    fn listeners_without_a_configured_host_are_recorded() {
         let node = node(&[
             (
                 "listeners",
@@ -539,7 +539,7 @@ mod tests {
     }
 
     #[test]
-    fn nodes_know_each_other_by_certificates() {
+    fn inter_node_tls_settings_are_read_and_validated() {
         let keys = [
             ("ssl.keystore.type", "PEM"),
             ("ssl.truststore.type", "PEM"),
@@ -581,7 +581,7 @@ mod tests {
     }
 
     #[test]
-    fn connections_may_idle_for_ever() {
+    fn the_idle_timeout_can_be_disabled() {
         let idle = |value: &str| {
             let node = node(&[("connections.max.idle.ms", value)]).expect("valid");
             node.broker.expect("broker role").connections.idle
@@ -592,7 +592,7 @@ mod tests {
     }
 
     #[test]
-    fn what_does_not_fit_is_named() {
+    fn inconsistent_settings_are_reported() {
         for (key, value, needle) in [
             ("process.roles", "controller", "controller.listener.names"),
             (

@@ -289,7 +289,7 @@ mod tests {
     }
 
     #[test]
-    fn a_missing_login_is_named_unless_the_node_needs_no_other() {
+    fn a_missing_login_is_an_error_unless_the_node_is_standalone() {
         let map = (MAP, "INTERNAL:SASL_PLAINTEXT,CONTROLLER:PLAINTEXT");
         let plain = (BROKER_MECHANISM_KEY, "PLAIN");
         let key = "listener.name.internal.plain.sasl.jaas.config";
@@ -314,7 +314,7 @@ mod tests {
     }
 
     #[test]
-    fn a_controller_with_pem_stores_asks_for_certificates_unless_told_otherwise() {
+    fn a_controller_with_pem_stores_requests_certificates_by_default() {
         let stores = [
             (MAP, "CONTROLLER:SSL"),
             ("ssl.keystore.type", "PEM"),

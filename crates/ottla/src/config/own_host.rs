@@ -26,9 +26,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_lead_here_or_are_not_told() {
+    fn only_names_that_resolve_to_this_machine_are_advertised() {
         assert!(resolves_to_this_machine("localhost"));
-        // An address that is kept for documentation.
+        // An address from the range that is reserved for documentation.
         assert!(!resolves_to_this_machine("192.0.2.1"));
         assert!(!resolves_to_this_machine(""));
         assert!(resolves_to_this_machine(&own_host()));

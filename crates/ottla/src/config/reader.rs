@@ -157,7 +157,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn the_nearest_key_counts() {
+    fn the_most_specific_key_applies() {
         let properties = properties(&[
             ("connections.max.reauth.ms", "1"),
             ("listener.name.out.connections.max.reauth.ms", "2"),

@@ -155,7 +155,7 @@ mod tests {
     }
 
     #[test]
-    fn a_listener_s_logins_are_read() {
+    fn listener_sasl_settings_are_read() {
         let jaas = "org.apache.kafka.common.security.plain.PlainLoginModule required user_alice=\"a\";";
         let settings = read(&[
             ("sasl.enabled.mechanisms", "PLAIN,SCRAM-SHA-512"),
@@ -175,7 +175,7 @@ mod tests {
     }
 
     #[test]
-    fn tokens_are_taken_only_with_all_that_proves_them() {
+    fn oauthbearer_requires_keys_issuer_and_audience_settings() {
         let (mechanism, keys) = (
             ("sasl.enabled.mechanisms", "OAUTHBEARER"),
             ("sasl.oauthbearer.jwks.endpoint.url", "file:/keys.json"),
@@ -198,7 +198,7 @@ mod tests {
     }
 
     #[test]
-    fn kafka_s_default_needs_a_login_module() {
+    fn the_default_gssapi_mechanism_needs_a_login_module() {
         let error = read(&[]).expect_err("GSSAPI").to_string();
         assert!(
             error.contains("GSSAPI") && error.contains("SCRAM-SHA-256"),

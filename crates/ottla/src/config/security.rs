@@ -92,7 +92,7 @@ mod tests {
     use crate::config::reader::tests::properties;
 
     #[test]
-    fn the_standard_authorizer_is_told_who_may_do_everything() {
+    fn authorizer_class_and_super_users_are_parsed() {
         let read = |settings: &[(&str, &str)]| authorizer(&ConfigReader::new(&properties(settings)));
         let class = ("authorizer.class.name", STANDARD_AUTHORIZER);
         assert_eq!(read(&[("super.users", "User:a")]).expect("valid"), None);

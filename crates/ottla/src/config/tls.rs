@@ -186,7 +186,7 @@ mod tests {
     }
 
     #[test]
-    fn pem_is_taken_from_files_or_inline() {
+    fn pem_is_read_from_files_or_inline() {
         let pem = ("ssl.keystore.type", "PEM");
         let file = read(&[pem, ("ssl.keystore.location", "/k.pem")]).expect("valid");
         assert_eq!(file.keys, KeyStore::File("/k.pem".into()));
@@ -226,7 +226,7 @@ mod tests {
     }
 
     #[test]
-    fn the_nearest_identification_algorithm_counts_even_if_it_is_empty() {
+    fn the_most_specific_identification_algorithm_applies_even_if_empty() {
         let (node, own) = (
             "ssl.endpoint.identification.algorithm",
             "listener.name.in.ssl.endpoint.identification.algorithm",
@@ -248,7 +248,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_read_is_rejected_with_what_to_do() {
+    fn invalid_tls_settings_are_rejected_with_advice() {
         let pem = ("ssl.keystore.type", "PEM");
         let file = ("ssl.keystore.location", "/store.jks");
         for (settings, needle) in [

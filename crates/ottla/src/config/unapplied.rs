@@ -179,7 +179,7 @@ mod tests {
     }
 
     #[test]
-    fn only_plugins_that_ottla_behaves_like_are_accepted() {
+    fn only_built_in_plugin_classes_are_accepted() {
         let handler = "listener.name.out.oauthbearer.sasl.server.callback.handler.class";
         let kafkas = "org.apache.kafka.common.security.oauthbearer.OAuthBearerValidatorCallbackHandler";
         assert!(reject_plugins(&values(&[(handler, kafkas), ("principal.builder.class", "")])).is_ok());
@@ -190,7 +190,7 @@ mod tests {
     }
 
     #[test]
-    fn a_listener_key_is_read_however_the_environment_spelled_it() {
+    fn listener_keys_match_any_environment_variable_spelling() {
         let mut values = values(&[
             ("listeners", "OUT://:1,my-app://:2,IN_PLAIN://:3"),
             ("listener.name.out_plain.connections.max.reauth.ms", "1"),
@@ -208,7 +208,7 @@ mod tests {
     }
 
     #[test]
-    fn a_slip_in_the_protocol_map_does_not_open_a_listener() {
+    fn a_typo_in_the_protocol_map_does_not_leave_a_listener_unsecured() {
         let check =
             |more| reject_unmapped_listeners(&values(&[("listeners", "EXTERNAL://:1,INTERNAL://:2"), more]));
         assert!(check((PROTOCOL_MAP, "EXTERNAL:SSL")).is_ok());

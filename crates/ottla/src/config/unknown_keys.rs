@@ -165,7 +165,7 @@ mod tests {
     }
 
     #[test]
-    fn mistakes_in_kafka_keys_are_not_ignored() {
+    fn misspelt_kafka_keys_are_not_ignored() {
         for key in [
             "num.partition",
             "advertized.listeners",

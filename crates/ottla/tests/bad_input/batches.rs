@@ -1,4 +1,4 @@
-//! Record batches that no sound producer sends: refused by name, and never in the log.
+//! Invalid record batches are rejected with a specific error and never reach the log.
 
 use bytes::Bytes;
 use kafka_protocol::messages::TransactionalId;
@@ -25,7 +25,7 @@ fn three() -> Bytes {
     batch(&[b"one", b"two", b"three"])
 }
 
-/// A sound batch with some bytes overwritten and its checksum made right again.
+/// A valid batch with some bytes overwritten and its checksum recomputed.
 fn forged(at: usize, bytes: &[u8]) -> Bytes {
     let mut batch = three().to_vec();
     batch[at..at + bytes.len()].copy_from_slice(bytes);
@@ -33,14 +33,14 @@ fn forged(at: usize, bytes: &[u8]) -> Bytes {
     batch.into()
 }
 
-/// The same, its checksum left as it was.
+/// A valid batch with some bytes overwritten and its original checksum.
 fn overwritten(at: usize, bytes: &[u8]) -> Bytes {
     let mut batch = three().to_vec();
     batch[at..at + bytes.len()].copy_from_slice(bytes);
     batch.into()
 }
 
-/// A batch whose header is sound, around these bytes.
+/// A batch with a valid header and these bytes as its records.
 fn around(records: &[u8], attributes: i16, count: i32) -> Bytes {
     let header = BatchBuilder {
         attributes,
@@ -58,7 +58,7 @@ fn record(fields: &[u8]) -> Vec<u8> {
     framed
 }
 
-/// Sends the batch; what is answered, by name. Nothing of it may be in the log afterwards.
+/// Sends the batch and checks that it is rejected and that nothing reaches the log.
 fn refused(client: &mut Client, topic: &Topic, batch: Bytes, expected: ErrorCode, row: &str) {
     let response = only_partition(client.call(13, &produce_request(13, topic, -1, batch)));
     assert_eq!(
@@ -75,7 +75,7 @@ fn refused(client: &mut Client, topic: &Topic, batch: Bytes, expected: ErrorCode
     );
 }
 
-/// Sends every batch of the row, and closes it.
+/// Sends each batch of one test case, expecting the same error, and then checks the node's health.
 fn row(scene: &Scene, topic: &Topic, what: &str, expected: ErrorCode, batches: Vec<Bytes>) {
     let mut client = scene.client();
     for batch in batches {
@@ -85,7 +85,7 @@ fn row(scene: &Scene, topic: &Topic, what: &str, expected: ErrorCode, batches: V
 }
 
 #[test]
-fn damaged_batches() {
+fn corrupt_batches_are_rejected() {
     let scene = Scene::shared();
     let topic = scene.topic("damaged");
     let length = |length: i32| overwritten(LENGTH_AT, &length.to_be_bytes());
@@ -122,7 +122,7 @@ fn damaged_batches() {
 }
 
 #[test]
-fn batches_that_contradict_themselves() {
+fn inconsistent_batches_are_rejected() {
     let scene = Scene::shared();
     let topic = scene.topic("contradictions");
     let invalid = ErrorCode::InvalidRecord;
@@ -172,7 +172,7 @@ fn batches_that_contradict_themselves() {
 }
 
 #[test]
-fn nested_garbage() {
+fn malformed_records_in_a_valid_batch_are_rejected() {
     let scene = Scene::shared();
     let topic = scene.topic("garbage");
     let overflow = [0xff; 11];
@@ -227,7 +227,7 @@ fn nested_garbage() {
 }
 
 #[test]
-fn too_large_and_wrongly_acknowledged() {
+fn oversized_batches_invalid_acks_and_unknown_transactional_ids_are_rejected() {
     let scene = Scene::shared();
     let topic = scene.topic("too-large");
     let large = batch(&[&vec![b'x'; 1_048_588]]);
@@ -264,9 +264,9 @@ fn too_large_and_wrongly_acknowledged() {
     );
 }
 
-/// With acks=0 there is no answer to put an error into.
+/// With acks=0 there is no response that could carry the error.
 #[test]
-fn an_unacknowledged_failure_closes_the_connection() {
+fn a_failed_acks_0_produce_closes_the_connection() {
     let scene = Scene::shared();
     let topic = scene.topic("unacknowledged");
     let mut client = scene.client();
@@ -276,9 +276,9 @@ fn an_unacknowledged_failure_closes_the_connection() {
     scene.after("acks=0 and a wrong CRC", "closed without a word");
 }
 
-/// Requests that need long to be judged, between others that do not, are appended in their order.
+/// Pipelined requests are appended in order, even if some take much longer to validate than others.
 #[test]
-fn the_order_of_requests_is_the_order_of_appends() {
+fn appends_follow_request_order() {
     let scene = Scene::shared();
     let topic = scene.topic("order");
     let mut client = scene.client();
@@ -298,10 +298,10 @@ fn the_order_of_requests_is_the_order_of_appends() {
     }
     scene.after("12 requests in a row, large and small", "appended in their order");
 
-    // A client that sends without acknowledgement and leaves: what it sent is appended.
-    let mut quota_policy = scene.client();
-    quota_policy.send(13, &produce_request(13, &topic, 0, large));
-    drop(quota_policy);
+    // Records that a client sends with acks=0 just before it disconnects are still appended.
+    let mut departing = scene.client();
+    departing.send(13, &produce_request(13, &topic, 0, large));
+    drop(departing);
     let deadline = std::time::Instant::now() + std::time::Duration::from_secs(60);
     while fetch_from(&mut client, &topic, expected).high_watermark == expected {
         assert!(std::time::Instant::now() < deadline, "its record is lost");

@@ -1,5 +1,5 @@
-//! Batches that open to far more than they are. What a batch may cost in memory is nothing, what it may
-//! cost in time is bounded, and it costs others nothing.
+//! Decompression bombs: batches that expand to far more than their size. They must use almost no memory and a bounded
+//! amount of CPU time, and must not affect other clients.
 
 use std::{io::Write, thread, time::Duration};
 
@@ -15,7 +15,7 @@ use crate::{
 };
 
 const MIB: usize = 1 << 20;
-/// What a bomb may cost in processor time, also unoptimised, the healthy client's share included.
+/// The CPU time limit for one bomb, in an unoptimized build and including the healthy client's load.
 const PUT_OUT: Duration = Duration::from_secs(20);
 
 pub(crate) fn gzip(bytes: &[u8]) -> Vec<u8> {
@@ -30,7 +30,7 @@ fn lz4(bytes: &[u8]) -> Vec<u8> {
     encoder.finish().unwrap()
 }
 
-/// What a record of `size` zeros begins with; the zeros and one more follow.
+/// The encoded start of a record whose value is `size` zeros. The value and one more zero byte must follow.
 fn head_of_zeros(size: usize) -> Vec<u8> {
     let mut fields = vec![0, 0, 0, 1];
     put_varint(&mut fields, size as i64);
@@ -40,8 +40,8 @@ fn head_of_zeros(size: usize) -> Vec<u8> {
     framed
 }
 
-/// One record of `times` MiB of zeros and a little, each MiB compressed by itself: streams that follow
-/// each other open as one.
+/// A batch with one record of slightly more than `times` MiB of zeros. Each MiB is compressed separately, because
+/// concatenated streams decompress as one.
 fn bomb(codec: i16, compress: impl Fn(&[u8]) -> Vec<u8>, times: usize) -> Bytes {
     let zeros = compress(&vec![0; MIB]);
     let mut records = compress(&head_of_zeros(times * MIB));
@@ -61,17 +61,17 @@ fn around(records: &[u8], codec: i16) -> Bytes {
 }
 
 #[test]
-fn bombs_are_put_out() {
+fn decompression_bombs_use_bounded_resources() {
     let scene = Scene::start(&[]);
     let topic = scene.topic("bombs");
     let zstd = |bytes: &[u8]| zstd::stream::encode_all(bytes, 1).unwrap();
     let raw_snappy = |bytes: &[u8]| snap::raw::Encoder::new().compress_vec(bytes).unwrap();
     let large = ErrorCode::MessageTooLarge;
     let invalid = ErrorCode::InvalidRecord;
-    // A frame of blocks of one repeated byte, as dense as LZ4 can be.
+    // An LZ4 frame of one repeated byte, which gives the highest ratio that LZ4 can reach.
     let dense_lz4 = lz4(&[head_of_zeros(40 * MIB), vec![0; 40 * MIB + 1]].concat());
     let dense_snappy = raw_snappy(&[head_of_zeros(8 * MIB), vec![0; 8 * MIB + 1]].concat());
-    // xerial's framing around a block that claims 4 GiB.
+    // Xerial's Snappy framing around a block that declares 4 GiB.
     let claim = [
         &b"\x82SNAPPY\0\0\0\0\x01\0\0\0\x01\0\0\0\x06"[..],
         &[0xff, 0xff, 0xff, 0xff, 0x0f, 0],
@@ -81,7 +81,7 @@ fn bombs_are_put_out() {
         ("gzip, 60 MiB", bomb(1, gzip, 60), vec![large]),
         ("zstd, 2,000 MiB", bomb(4, zstd, 2000), vec![large]),
         ("snappy, a claim of 4 GiB", around(&claim, 2), vec![invalid]),
-        // These two cannot open to more than 22 and 255 times what they are: nothing to put out.
+        // These two codecs cannot expand more than 22 and 255 times, so the batches are accepted.
         ("snappy, 8 MiB", around(&dense_snappy, 2), vec![ErrorCode::None]),
         ("lz4, 40 MiB", around(&dense_lz4, 3), vec![ErrorCode::None]),
     ];
@@ -107,9 +107,9 @@ fn bombs_are_put_out() {
     }
 }
 
-/// More bombs at a time than there are threads: whoever sends small batches does not wait for them.
+/// With more concurrent bombs than threads, clients that send small batches still do not wait.
 #[test]
-fn bombs_in_a_crowd_disturb_nobody() {
+fn many_concurrent_bombs_do_not_delay_other_clients() {
     let scene = Scene::start(&[]);
     let topic = scene.topic("crowd");
     let batch = bomb(1, gzip, 20);

@@ -1,5 +1,5 @@
-//! What takes a second broker: too few in-sync replicas, epochs that are over, and a broker that slept
-//! through the deletion of a topic.
+//! Cases that need a second broker: too few in-sync replicas, stale epochs, and a broker that was down while a topic
+//! was deleted.
 
 use std::{
     path::PathBuf,
@@ -27,10 +27,10 @@ use harness::{
     text, topic_name,
 };
 
-/// A change in the cluster has reached everybody within this, however busy the machine is.
+/// The timeout for a metadata change to reach every broker, allowing for a busy machine.
 const SETTLED: Duration = Duration::from_secs(60);
 
-/// Node 1, which is broker and controller, and broker 2 beside it.
+/// A cluster of node 1, which is both broker and controller, and broker 2.
 struct Two {
     scene: Scene,
     second: ServerNode,
@@ -64,7 +64,7 @@ impl Two {
         client(self.port)
     }
 
-    /// A topic of one partition with these replicas, the first of which leads.
+    /// Creates a topic of one partition with these replicas. The first replica leads.
     fn topic(&self, name: &str, replicas: &[i32], min_isr: &str) -> Result<Topic, ErrorCode> {
         let assigned = replicas.iter().map(|id| (*id).into()).collect();
         let request = CreateTopicsRequest::default()
@@ -111,7 +111,7 @@ fn start_second(dir: &TempDir, port: u16, voters: &str) -> ServerNode {
     second
 }
 
-/// Asks until the answer is `expected`.
+/// Repeats a request until it returns `expected`.
 fn eventually(what: &str, expected: ErrorCode, mut ask: impl FnMut() -> i16) {
     let deadline = Instant::now() + SETTLED;
     loop {
@@ -129,7 +129,7 @@ fn produce_once(client: &mut Client, topic: &Topic, acks: i16) -> i16 {
 }
 
 #[test]
-fn too_few_in_sync_replicas_and_epochs_that_are_over() {
+fn not_enough_replicas_and_stale_epochs_are_rejected() {
     let mut two = Two::start();
     let topic = two.topic("two-of-two", &[1, 2], "2").unwrap();
     let follows = two.topic("led-by-two", &[2, 1], "1").unwrap();
@@ -142,11 +142,12 @@ fn too_few_in_sync_replicas_and_epochs_that_are_over() {
     });
     let last = produce(&mut first, &topic, batch(&[b"acknowledged"]));
 
-    // Broker 2 stops for longer than a request, and is dead before it would answer: what waits for it has
-    // been appended.
+    // Broker 2 is paused and then killed before it can replicate, so the waiting batch is appended but not acknowledged
+    // by it.
     two.second.signal("STOP");
     let waiting = first.send(13, &produce_request(13, &topic, -1, batch(&[b"waits"])));
-    // It is in the log once a record of somebody else's comes to lie behind it; acks=1 waits for nobody.
+    // The batch is in the log once another client's record gets a later offset. With acks=1, that client does not wait
+    // for broker 2.
     let mut other = two.scene.client();
     let mut others = 0;
     eventually("the record that waits is appended", ErrorCode::None, || {
@@ -180,7 +181,7 @@ fn too_few_in_sync_replicas_and_epochs_that_are_over() {
     assert_eq!(produce_once(&mut first, &topic, 1), 0);
     two.scene.after("the same with acks=1", "NONE");
 
-    // Broker 1 leads what broker 2 led, in a later epoch.
+    // Broker 1 takes over broker 2's partition in a later epoch.
     eventually("broker 1 leads", ErrorCode::None, || {
         produce_once(&mut first, &follows, -1)
     });
@@ -199,7 +200,7 @@ fn too_few_in_sync_replicas_and_epochs_that_are_over() {
     assert_eq!(code, i32::from(fenced.code()));
     two.scene.after("replication in a stale epoch", fenced.name());
 
-    // What was refused is taken again once broker 2 is back.
+    // The rejected request succeeds once broker 2 is back.
     two.restart_second();
     eventually("both are back", ErrorCode::None, || {
         produce_once(&mut first, &topic, -1)
@@ -214,7 +215,7 @@ fn too_few_in_sync_replicas_and_epochs_that_are_over() {
     two.scene.after("ISR = min.insync.replicas again", "NONE");
 }
 
-/// What a broker answers to a fetch of the topic by its name.
+/// A broker's response to a fetch that names the topic.
 fn fetch_by_name(client: &mut Client, name: &str) -> (i16, i64, usize) {
     let request = FetchRequest::default().with_max_bytes(1 << 20).with_topics(vec![
         FetchTopic::default()
@@ -230,7 +231,7 @@ fn fetch_by_name(client: &mut Client, name: &str) -> (i16, i64, usize) {
 /// A broker that was down while a topic was deleted and created again never serves the old data, whoever
 /// leads the new topic.
 #[test]
-fn a_topic_deleted_and_recreated_behind_a_broker_s_back() {
+fn a_broker_that_missed_a_topic_recreation_serves_no_old_data() {
     let mut two = Two::start();
     let mut second = two.to_second();
     let moved = two.topic("moved", &[2], "1").unwrap();
@@ -248,7 +249,7 @@ fn a_topic_deleted_and_recreated_behind_a_broker_s_back() {
         two.delete(topic);
     }
     let moved_again = two.topic("moved", &[1], "1").unwrap();
-    // A broker that is down may not be given replicas, or it may: both are right.
+    // The controller may or may not assign replicas to a broker that is down. Both are valid.
     let early = two.topic("stays", &[2], "1");
     two.restart_second();
     let stays_again = match early {
@@ -257,14 +258,14 @@ fn a_topic_deleted_and_recreated_behind_a_broker_s_back() {
     };
 
     let (mut first, mut second) = (two.scene.client(), two.to_second());
-    // By the old ids there is nothing.
+    // The old topic ids are unknown.
     for topic in [&moved, &stays] {
         let response = fetch_from(&mut second, topic, 0);
         assert_eq!(response.error_code, ErrorCode::UnknownTopicId.code());
         assert!(response.records.is_none_or(|records| records.is_empty()));
     }
     two.scene.after("the old topic by its id", "UNKNOWN_TOPIC_ID");
-    // By name, broker 2 sends whoever asks to the new leader.
+    // For a fetch by name, broker 2 redirects the client to the new leader.
     let (code, _, bytes) = fetch_by_name(&mut second, "moved");
     assert_eq!((code, bytes), (ErrorCode::NotLeaderOrFollower.code(), 0));
     eventually("broker 1 leads", ErrorCode::None, || {
@@ -275,7 +276,7 @@ fn a_topic_deleted_and_recreated_behind_a_broker_s_back() {
         "a topic that moved to another broker, by its name",
         "NOT_LEADER_OR_FOLLOWER",
     );
-    // What it leads anew is empty.
+    // The new partition that broker 2 leads is empty.
     eventually("broker 2 serves", ErrorCode::None, || {
         fetch_by_name(&mut second, "stays").0
     });

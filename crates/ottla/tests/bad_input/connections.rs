@@ -1,4 +1,4 @@
-//! Connections that take their time, never read, or are too many.
+//! Connections that are slow, never read, or exceed the limits.
 
 use std::{
     net::Ipv4Addr,
@@ -11,9 +11,9 @@ use kafka_protocol::messages::ApiVersionsRequest;
 use crate::{ground::produce, reads::fetch_request, scene::Scene, strangers::max_lines};
 use harness::{Client, batch, text};
 
-/// Everything that waits for the server to lose its patience ends within this.
+/// The timeout for the server to close a connection.
 const LONG: Duration = Duration::from_secs(60);
-/// The nodes' `connections.max.idle.ms`, where it matters.
+/// The node's `connections.max.idle.ms` in the tests that depend on it.
 const IDLE: Duration = Duration::from_secs(5);
 const MOMENT: Duration = Duration::from_millis(20);
 
@@ -29,7 +29,7 @@ fn is_admitted(client: &mut Client) -> bool {
     client.receive_frame().is_ok()
 }
 
-/// How many Kafka connections the node says it has.
+/// The number of open Kafka connections that the node reports.
 fn open(scene: &Scene) -> usize {
     let page = scene.node.http_get("/metrics").unwrap_or_default();
     let line = page
@@ -38,7 +38,7 @@ fn open(scene: &Scene) -> usize {
     line.map_or(0, |value| value.trim().parse().unwrap())
 }
 
-/// Waits for so many Kafka connections.
+/// Waits until the node reports `count` Kafka connections.
 fn expect_open(scene: &Scene, count: usize, what: &str) {
     let deadline = Instant::now() + LONG;
     loop {
@@ -52,10 +52,10 @@ fn expect_open(scene: &Scene, count: usize, what: &str) {
 }
 
 #[test]
-fn those_who_take_their_time() {
+fn idle_and_slow_connections_are_closed() {
     let scene = Scene::impatient(IDLE);
     let began = Instant::now();
-    // All wait at once, each for the same limit.
+    // The connections wait concurrently for the same idle timeout.
     let head = [0, 0, 1, 0, 0, 18, 0, 4, 0, 0];
     let partial: [(&str, &[u8]); 8] = [
         ("silent from the start", b""),
@@ -83,12 +83,12 @@ fn those_who_take_their_time() {
     assert_eq!(idle.call(4, &versions()).error_code, 0);
     waiting.push(("idle after an answer", idle));
 
-    // A fetch that waits for longer than the limit is not idle.
+    // A fetch that waits for longer than the idle timeout does not count as idle.
     let topic = scene.topic("waits");
     let mut poller = scene.client();
     let long_poll = poller.send(16, &fetch_request(&topic, 0).with_max_wait_ms(10_000));
 
-    // Slow-loris: a byte now and then is no progress.
+    // Slowloris: an occasional byte does not reset the timeout.
     let mut loris = scene.client();
     loris.send_bytes(&1000_i32.to_be_bytes());
     let dripping = Instant::now();
@@ -101,7 +101,7 @@ fn those_who_take_their_time() {
     scene.after("slow-loris, a byte every 100 ms", &response);
 
     for (what, client) in waiting {
-        // Some protocols say goodbye: what matters is that it ends.
+        // Some protocols send a final message. Only the close matters.
         let rest = client.read_to_end();
         assert!(rest.is_ok(), "{what}: still open after {:?}", began.elapsed());
         scene.after(what, "closed");
@@ -112,9 +112,9 @@ fn those_who_take_their_time() {
     scene.after("a fetch that waits twice the idle limit", "answered");
 }
 
-/// Clients that ask for much and never read: each costs one answer, for as long as the limit.
+/// Clients that request a lot of data and never read it each hold one response, until the timeout.
 #[test]
-fn those_who_never_read() {
+fn clients_that_never_read_are_disconnected() {
     let scene = Scene::impatient(IDLE);
     let topic = scene.topic("unread");
     let mut producer = scene.client();
@@ -157,9 +157,9 @@ fn those_who_never_read() {
     );
 }
 
-/// More of them than there is memory for: what they hold is bounded, and each is closed in seconds.
+/// With more such clients than the memory budget allows, memory stays bounded and they are disconnected within seconds.
 #[test]
-fn a_crowd_that_never_reads() {
+fn many_clients_that_never_read_use_bounded_memory() {
     let scene = Scene::start(&["ottla.client.memory.bytes=33554432"]);
     let topic = scene.topic("unread");
     let mut producer = scene.client();
@@ -184,14 +184,14 @@ fn a_crowd_that_never_reads() {
         })
         .collect();
     let mut limit = 0;
-    // A few may stay for half a minute: they leave others enough.
+    // A few may stay for half a minute, because they leave enough memory for others.
     while open(&scene) > 1 + 4 {
         limit = limit.max(scene.resident_mib());
         assert!(began.elapsed() < LONG, "unread answers hold their connections");
         thread::sleep(MOMENT);
     }
     let (took, grown) = (began.elapsed(), limit.saturating_sub(before));
-    // Beside the budget: 40 connections' own buffers, and what the allocator keeps.
+    // The margin above the budget is for 40 connections' buffers and for memory that the allocator retains.
     assert!(grown < 120, "{grown} MiB for a budget of 32 MiB");
     drop(clients);
     scene.after(
@@ -201,11 +201,11 @@ fn a_crowd_that_never_reads() {
 }
 
 #[test]
-fn those_who_are_too_many() {
+fn connections_above_the_limits_are_closed() {
     let scene = Scene::start(&["max.connections=60", "max.connections.per.ip=40"]);
     let began = Instant::now();
     let from = |last: u8| Client::connect_from(Ipv4Addr::new(127, 0, 0, last), scene.node.address());
-    // A place that was left is given again in a moment.
+    // A closed connection's slot is released after a short delay.
     let place = |last: u8| {
         let deadline = Instant::now() + LONG;
         loop {
@@ -218,7 +218,7 @@ fn those_who_are_too_many() {
         }
     };
 
-    // The healthy client holds one place, from another address.
+    // The healthy client holds one slot, from another address.
     let here: Vec<Client> = (0..40).map(|_| place(2)).collect();
     from(2).expect_silent_close("the 41st from an address");
     scene.after("the 41st connection from an address, cap 40", "closed at once");
@@ -227,7 +227,7 @@ fn those_who_are_too_many() {
     drop(there.pop());
     there.push(place(4));
 
-    // All places are taken; the healthy client keeps its own.
+    // All slots are taken, and the healthy client keeps its own.
     for n in 0..2000 {
         from(5 + (n % 100) as u8).expect_silent_close("one of a crowd");
     }

@@ -1,4 +1,4 @@
-//! More HTTP/2 streams than a connection may have, and streams that end as soon as they began.
+//! HTTP/2 floods: more streams than a connection may have, and streams that are reset immediately.
 
 use std::collections::HashSet;
 
@@ -7,7 +7,7 @@ use bytes::{BufMut, BytesMut};
 use crate::scene::Scene;
 use harness::Client;
 
-/// Streams that one connection may have open, as the server's SETTINGS say.
+/// The maximum number of open streams per connection, as in the server's SETTINGS frame.
 const MAX_STREAMS: usize = 128;
 
 const HEADERS: u8 = 1;
@@ -29,7 +29,7 @@ fn put_frame(bytes: &mut BytesMut, kind: u8, flags: u8, stream: u32, payload: &[
     bytes.put_slice(payload);
 }
 
-/// The head of a gRPC call whose message is still to come.
+/// The headers of a gRPC call, without its message.
 fn head() -> Vec<u8> {
     let path = b"/ottla.v1.Admin/ListBrokers";
     // POST, http, and then a literal path, authority and content type (RFC 7541, 6.2.2).
@@ -39,7 +39,7 @@ fn head() -> Vec<u8> {
     block
 }
 
-/// Preface, SETTINGS, and so many calls that are begun.
+/// Connects and sends the preface, SETTINGS and the headers of `calls` calls.
 fn begun(scene: &Scene, calls: usize, reset: bool) -> Client {
     let mut bytes = BytesMut::from(&b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"[..]);
     put_frame(&mut bytes, SETTINGS, 0, 0, &[]);
@@ -56,7 +56,7 @@ fn begun(scene: &Scene, calls: usize, reset: bool) -> Client {
     client
 }
 
-/// The next frame: kind, flags, stream, payload. Nothing once the server has closed the connection.
+/// The next frame's type, flags, stream id and payload. `None` once the server has closed the connection.
 fn frame(client: &mut Client) -> Option<(u8, u8, u32, Vec<u8>)> {
     let head = client.receive_exact(9)?;
     let length = u32::from_be_bytes([0, head[0], head[1], head[2]]) as usize;
@@ -66,7 +66,7 @@ fn frame(client: &mut Client) -> Option<(u8, u8, u32, Vec<u8>)> {
 }
 
 #[test]
-fn more_streams_than_a_connection_may_have() {
+fn http2_streams_above_the_limit_are_rejected() {
     const MORE: usize = 500;
     let scene = Scene::start(&[]);
     let before = scene.resident_mib();
@@ -92,10 +92,10 @@ fn more_streams_than_a_connection_may_have() {
     );
 }
 
-/// What is begun and given up costs the server work for every stream: it may go on, or end the connection,
-/// but must not gather them.
+/// Each stream that is opened and reset costs the server work. It may continue or close the connection, but must not
+/// accumulate the streams.
 #[test]
-fn streams_that_end_as_they_begin() {
+fn rapidly_reset_http2_streams_do_not_accumulate() {
     const STREAMS: usize = 20_000;
     let scene = Scene::start(&[]);
     let before = scene.resident_mib();
@@ -108,7 +108,7 @@ fn streams_that_end_as_they_begin() {
                 break format!("GOAWAY {reason}");
             }
             Some(_) => {}
-            // Its farewell was overtaken by the reset for what it had not read.
+            // The TCP reset for unread data arrived before the server's GOAWAY.
             None => break "closed".to_owned(),
         }
     };

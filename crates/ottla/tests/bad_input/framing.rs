@@ -1,5 +1,5 @@
-//! Bytes that are no request: the connection is closed without a word, and nothing is reserved for what a
-//! client merely claims to send.
+//! Invalid request frames close the connection without a response, and no memory is reserved for sizes that a client
+//! only declares.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use kafka_protocol::messages::{
@@ -19,7 +19,7 @@ const LARGEST: i32 = 100 << 20;
 const METADATA: i16 = 3;
 const FETCH: i16 = 1;
 
-/// A frame's contents: header version 1 with a null client id, and a body.
+/// A request without its length prefix: header version 1 with a null client id, and a body.
 fn request(key: i16, version: i16, body: &[u8]) -> Bytes {
     let mut bytes = BytesMut::new();
     bytes.put_i16(key);
@@ -30,13 +30,13 @@ fn request(key: i16, version: i16, body: &[u8]) -> Bytes {
     bytes.freeze()
 }
 
-/// The same with the flexible header's (empty) tagged fields.
+/// Like `request`, with the empty tagged fields of a flexible header.
 fn flexible(key: i16, version: i16, body: &[u8]) -> Bytes {
     request(key, version, &[&[0], body].concat())
 }
 
 #[test]
-fn lengths_that_no_frame_has() {
+fn invalid_frame_lengths_close_the_connection() {
     let scene = Scene::shared();
     for length in [-1, i32::MIN, 0, 7, LARGEST + 1, i32::MAX] {
         let mut client = scene.client();
@@ -48,7 +48,7 @@ fn lengths_that_no_frame_has() {
 }
 
 #[test]
-fn a_promise_of_much_costs_nothing() {
+fn a_large_length_prefix_allocates_little_memory() {
     let scene = Scene::start(&[]);
     let before = scene.resident_mib();
     let clients: Vec<Client> = (0..100)
@@ -59,18 +59,18 @@ fn a_promise_of_much_costs_nothing() {
             client
         })
         .collect();
-    // They were accepted and read from: whoever comes later has been answered.
+    // A later client got its response, so the server has accepted and read from these connections.
     scene.after("100 × a length prefix of 100 MiB", "waits for the rest");
     scene.expect_given_back(before, 64, "bytes that never came");
     drop(clients);
 }
 
-/// A frame that really is that large is taken, and leaves nothing behind at a connection that idles.
+/// A frame that really is large is accepted, and its memory is released while the connection stays open.
 #[test]
-fn what_came_is_given_back() {
+fn memory_is_released_after_a_large_frame() {
     let scene = Scene::start(&[]);
     let before = scene.resident_mib();
-    // A record batch that is refused: 30 MiB where the topic allows one.
+    // A 30 MiB batch, which is rejected because the topic allows 1 MiB.
     let topic = scene.topic("given-back");
     let large = harness::batch(&[&vec![b'x'; 30 << 20]]);
     let clients: Vec<Client> = (0..8)
@@ -88,7 +88,7 @@ fn what_came_is_given_back() {
 }
 
 #[test]
-fn bodies_that_end_early() {
+fn truncated_bodies_close_the_connection() {
     let scene = Scene::shared();
     let topics = (0..3)
         .map(|n| MetadataRequestTopic::default().with_name(Some(topic_name(&format!("some-topic-{n}")))));
@@ -105,7 +105,7 @@ fn bodies_that_end_early() {
 }
 
 #[test]
-fn counts_and_varints_that_lie() {
+fn false_counts_and_varints_close_the_connection() {
     let scene = Scene::shared();
     let bodies: [(&str, Bytes); 8] = [
         (
@@ -144,7 +144,7 @@ fn counts_and_varints_that_lie() {
 }
 
 #[test]
-fn more_elements_than_a_request_may_have() {
+fn requests_with_too_many_elements_are_rejected() {
     let scene = Scene::shared();
     let before = scene.resident_mib();
     // 20 MiB of empty names would be gigabytes once decoded.
@@ -160,7 +160,7 @@ fn more_elements_than_a_request_may_have() {
 }
 
 #[test]
-fn apis_and_versions_that_are_not_served() {
+fn unsupported_apis_and_versions_close_the_connection() {
     let scene = Scene::shared();
     for (key, version) in [
         (-1, 0),
@@ -182,11 +182,11 @@ fn apis_and_versions_that_are_not_served() {
 }
 
 #[test]
-fn an_unknown_version_of_api_versions_is_responded_in_version_0() {
+fn an_unknown_api_versions_version_gets_a_version_0_response() {
     let scene = Scene::shared();
     for version in [5, 99, i16::MAX, -1] {
         let mut client = scene.client();
-        // The body is not looked at.
+        // The body is not parsed.
         client.send_frame(&request(18, version, &[0xff; 9]));
         let mut bytes = client.receive_frame().unwrap();
         assert_eq!(ResponseHeader::decode(&mut bytes, 0).unwrap().correlation_id, 77);
@@ -199,7 +199,7 @@ fn an_unknown_version_of_api_versions_is_responded_in_version_0() {
             .map(|api| (api.api_key, api.min_version, api.max_version))
             .collect();
         assert_eq!(keys, [(18, 0, 4)]);
-        // The connection goes on.
+        // The connection stays usable.
         let request = ApiVersionsRequest::default()
             .with_client_software_name(text("test"))
             .with_client_software_version(text("1"));

@@ -1,5 +1,4 @@
-//! The client beside all the bad ones: it produces and consumes without a pause that matters, and must
-//! never see an error.
+//! A well-behaved client that produces and consumes continuously during the tests, and must never see an error.
 
 use std::{
     net::SocketAddr,
@@ -19,9 +18,9 @@ use crate::{
 };
 use harness::{Client, batch, records_of};
 
-/// Between two rounds: it shall see every moment, not take the machine.
+/// The pause between rounds. It is short enough to notice any disruption, without using a whole CPU.
 const BREATH: Duration = Duration::from_millis(3);
-/// Nothing that a healthy client asks for takes longer, however busy the machine is.
+/// The timeout for the healthy client's requests, allowing for a busy machine.
 const UNDISTURBED: Duration = Duration::from_secs(45);
 
 /// What the client has done so far.
@@ -32,14 +31,15 @@ struct Progress {
     stop: AtomicBool,
 }
 
-/// A client on a thread of its own.
+/// The healthy client, which runs on its own thread.
 pub(crate) struct Healthy {
     progress: Arc<Progress>,
     thread: Mutex<Option<JoinHandle<()>>>,
 }
 
 impl Healthy {
-    /// The client connects anew after a pause of its own as long as `rested`: it may have been too long.
+    /// Starts the client. It reconnects if it was itself idle for `rested`, because the server may have closed its
+    /// connection.
     pub(crate) fn start(address: SocketAddr, topic: Topic, rested: Duration) -> Self {
         let progress = Arc::<Progress>::default();
         let shared = Arc::clone(&progress);
@@ -50,8 +50,8 @@ impl Healthy {
         }
     }
 
-    /// Waits until two more rounds have gone well, and returns how long the slowest since the last call
-    /// took: one of the two began after this call did.
+    /// Waits until two more rounds have succeeded, so that one of them began after this call. Returns the duration of
+    /// the slowest round since the previous call.
     pub(crate) fn expect_progress(&self, what: &str) -> Duration {
         let from = self.progress.rounds.load(Ordering::SeqCst);
         let deadline = Instant::now() + 2 * UNDISTURBED;
@@ -82,13 +82,13 @@ impl Drop for Healthy {
     fn drop(&mut self) {
         self.progress.stop.store(true, Ordering::SeqCst);
         if let Some(thread) = self.thread.lock().unwrap().take() {
-            // What went wrong with it has been reported by `expect_progress`.
+            // `expect_progress` has already reported any failure.
             let _ = thread.join();
         }
     }
 }
 
-/// Writes a record with acks=all, reads it back, again and again over one connection.
+/// Repeatedly writes a record with acks=all and reads it back, over one connection.
 fn run(address: SocketAddr, topic: &Topic, rested: Duration, progress: &Progress) {
     let mut client = Client::connect(address);
     let mut last = Instant::now();

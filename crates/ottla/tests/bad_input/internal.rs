@@ -1,5 +1,5 @@
-//! Who comes to the internal ports and is not who it should be: another cluster's node, a broker that
-//! another run of it has replaced, a leader whose epoch is over.
+//! Invalid peers on the inter-broker and controller ports: a node of another cluster, a broker with a stale broker
+//! epoch, and a leader with a stale leader epoch.
 
 use std::net::SocketAddr;
 
@@ -24,13 +24,13 @@ use tonic::{
 
 use crate::{ground::Topic, scene::Scene};
 
-/// `ottla dev` has its broker's internal port so far above its client port,
+/// The offset of the inter-broker port from the client port in `ottla dev`.
 const BROKER: u16 = 10_000;
-/// and its controller's so far.
+/// The offset of the controller's port from the client port in `ottla dev`.
 const CONTROLLER: u16 = 10_100;
 const CLIENTS: u16 = 0;
 
-/// A conversation with one node's ports.
+/// A gRPC client for one node's ports.
 struct Talk {
     runtime: Runtime,
     address: SocketAddr,
@@ -59,7 +59,7 @@ impl Talk {
         self.runtime.block_on(connecting).unwrap()
     }
 
-    /// The greeting of a node 9 of this cluster.
+    /// The handshake of a node 9 in this cluster.
     fn hello(&self) -> InternalHello {
         InternalHello {
             cluster_id: self.cluster_id.clone(),
@@ -73,7 +73,7 @@ impl Talk {
         }
     }
 
-    /// The greeting of a member of the controllers' quorum.
+    /// The handshake of a member of the controller quorum.
     fn member_hello(&self) -> InternalHello {
         let mut node = NodeClient::new(self.channel(CONTROLLER));
         let hello = Some(self.hello());
@@ -99,7 +99,7 @@ impl Talk {
         self.runtime.block_on(probed).map(drop)
     }
 
-    /// How a replication stream begins whose follower wants the topic's one partition.
+    /// The first message of a replication stream, in which a follower requests the topic's only partition.
     fn fetch(&self, topic: &Topic, node_id: i32, broker_epoch: i64, leader_epoch: i32) -> FollowerMessage {
         let hello = InternalHello {
             node_id,
@@ -125,8 +125,8 @@ impl Talk {
         }
     }
 
-    /// Opens a replication stream with this message; the code that the leader gives for the partition, or
-    /// how it refuses the stream.
+    /// Opens a replication stream with this message. Returns the leader's error code for the partition, or the status
+    /// with which it rejects the stream.
     fn replicate(&self, first: FollowerMessage) -> Result<i32, Status> {
         let mut replication = ReplicationClient::new(self.channel(BROKER));
         self.runtime.block_on(async {
@@ -154,7 +154,7 @@ fn refused(row: &str, scene: &Scene, result: Result<impl std::fmt::Debug, Status
 }
 
 #[test]
-fn nodes_of_another_cluster() {
+fn nodes_with_a_mismatched_handshake_are_rejected() {
     let scene = Scene::shared();
     let talk = Talk::with(&scene);
     let wrong: [(&str, InternalHello, &str); 3] = [
@@ -242,7 +242,7 @@ fn nodes_of_another_cluster() {
 }
 
 #[test]
-fn raft_messages_that_are_none() {
+fn malformed_raft_messages_are_rejected() {
     let scene = Scene::shared();
     let talk = Talk::with(&scene);
     let mut raft = RaftClient::new(talk.channel(CONTROLLER));
@@ -270,7 +270,7 @@ fn raft_messages_that_are_none() {
 }
 
 #[test]
-fn forged_replication() {
+fn forged_replication_requests_are_rejected() {
     let scene = Scene::shared();
     let talk = Talk::with(&scene);
     let topic = scene.topic("forged-replication");
@@ -305,17 +305,17 @@ fn forged_replication() {
         "replication in leader epoch 7, the current one is 0",
         expected.name(),
     );
-    // Stale epochs: see the two brokers.
+    // Stale epochs are tested in `brokers.rs`.
 }
 
-/// What the leader, broker 1, answers to a follower that takes `leader_epoch` for the current one.
+/// The error code that the leader, broker 1, returns to a follower that sends `leader_epoch` as the current epoch.
 pub(crate) fn replicate_in(scene: &Scene, topic: &Topic, leader_epoch: i32) -> i32 {
     let talk = Talk::with(scene);
     let fetch = talk.fetch(topic, 1, talk.broker_epoch(), leader_epoch);
     talk.replicate(fetch).unwrap()
 }
 
-/// What a sound request of the topic's leader says: nothing is to change.
+/// A valid AlterPartition entry from the topic's leader that changes nothing.
 fn sound(topic: &Topic, broker_epoch: i64) -> AlterPartition {
     AlterPartition {
         topic_id: topic.id.as_bytes().to_vec().into(),
@@ -333,7 +333,7 @@ fn code_of(error: Option<KafkaError>) -> ErrorCode {
 }
 
 #[test]
-fn forged_in_sync_sets() {
+fn forged_isr_changes_are_rejected() {
     let scene = Scene::shared();
     let talk = Talk::with(&scene);
     let topic = scene.topic("forged-isr");
@@ -363,7 +363,7 @@ fn forged_in_sync_sets() {
             requested_change(&|w| w.leader_epoch = -1),
             ErrorCode::FencedLeaderEpoch,
         ),
-        // Kafka's answer too: a controller that knows less than the leader is not the active one.
+        // Kafka returns this too: a controller whose state is older than the leader's cannot be the active one.
         (
             "leader epoch 7",
             requested_change(&|w| w.leader_epoch = 7),

@@ -1,8 +1,7 @@
-//! RELIABILITY's table of bad input, row by row, over real sockets against the real binary. After each
-//! row the process lives, its memory is bounded, and a healthy client that produces and consumes all the
-//! while has not noticed.
+//! Sends invalid input to the real binary over real sockets. After each case the process must be alive, its memory must
+//! be bounded, and a healthy client that produces and consumes throughout must be unaffected.
 //!
-//! `cargo test -p ottla --test bad_input -- --nocapture` prints what was answered to each row.
+//! `cargo test -p ottla --test bad_input -- --nocapture` prints the response to each case.
 
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails here")]
 

@@ -1,4 +1,4 @@
-//! Fetches, lookups and epochs that ask for what there is not.
+//! Fetches and offset lookups with invalid offsets, epochs and limits.
 
 use kafka_protocol::messages::{
     BrokerId, FetchRequest, ListOffsetsRequest, OffsetForLeaderEpochRequest,
@@ -30,7 +30,7 @@ pub(crate) fn fetch_request(topic: &Topic, from: i64) -> FetchRequest {
         ])
 }
 
-/// What the topic's one partition answers to a fetch.
+/// The fetch result for the topic's only partition.
 pub(crate) fn fetch_from(client: &mut Client, topic: &Topic, from: i64) -> PartitionData {
     only(client, &fetch_request(topic, from))
 }
@@ -46,7 +46,7 @@ fn name(code: i16) -> &'static str {
 }
 
 #[test]
-fn offsets_outside_the_log() {
+fn out_of_range_offsets_are_rejected() {
     let scene = Scene::shared();
     let topic = scene.topic("offsets-outside");
     let mut client = scene.client();
@@ -67,7 +67,7 @@ fn offsets_outside_the_log() {
 }
 
 #[test]
-fn epochs_that_never_were() {
+fn future_leader_epochs_are_rejected() {
     let scene = Scene::shared();
     let topic = scene.topic("epochs");
     let mut client = scene.client();
@@ -84,10 +84,10 @@ fn epochs_that_never_were() {
             name(expected),
         );
     }
-    // Stale epochs: see the two brokers.
+    // Stale epochs are tested in `brokers.rs`.
 }
 
-/// What ListOffsets answers to a client that takes `epoch` for the current one.
+/// The ListOffsets error for a client that sends `epoch` as the current leader epoch.
 pub(crate) fn list_offsets(client: &mut Client, topic: &Topic, epoch: i32) -> i16 {
     let ask = ListOffsetsRequest::default().with_topics(vec![
         ListOffsetsTopic::default()
@@ -101,7 +101,7 @@ pub(crate) fn list_offsets(client: &mut Client, topic: &Topic, epoch: i32) -> i1
     client.call(10, &ask).topics[0].partitions[0].error_code
 }
 
-/// What OffsetForLeaderEpoch answers to a client that takes `epoch` for the current one.
+/// The OffsetForLeaderEpoch error for a client that sends `epoch` as the current leader epoch.
 pub(crate) fn offset_for_epoch(client: &mut Client, topic: &Topic, epoch: i32) -> i16 {
     let ask = OffsetForLeaderEpochRequest::default()
         .with_replica_id(BrokerId(-1))
@@ -118,7 +118,7 @@ pub(crate) fn offset_for_epoch(client: &mut Client, topic: &Topic, epoch: i32) -
 }
 
 #[test]
-fn limits_and_identities_that_make_no_sense() {
+fn invalid_fetch_limits_and_replica_ids_are_handled() {
     let scene = Scene::shared();
     let topic = scene.topic("limits");
     let mut client = scene.client();

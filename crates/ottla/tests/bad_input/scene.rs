@@ -1,4 +1,4 @@
-//! A node, the healthy client beside it, and what must hold after each row.
+//! The test fixture: a node, a healthy client, and the checks that run after each case.
 
 use std::{
     collections::BTreeSet,
@@ -14,22 +14,22 @@ use crate::{
 };
 use harness::{Client, DevNode};
 
-/// What a node may ever have had resident, in bytes: an idle one has some 60 MiB. No row may come near a
-/// frame of 100 MiB for each of its connections, nor a bomb's contents.
+/// The limit for a node's peak resident memory, in bytes. An idle node has about 60 MiB. No case may allocate 100 MiB
+/// per connection, or a bomb's decompressed size.
 const PEAK: u64 = 600 << 20;
 const MIB: u64 = 1 << 20;
-/// What passes by itself has passed within this, however busy the machine is.
+/// The timeout for a transient condition to clear, allowing for a busy machine.
 const SETTLED: Duration = Duration::from_secs(60);
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
-/// Where a test takes place.
+/// A node under test, with a healthy client that uses it throughout.
 pub(crate) struct Scene {
     healthy: Healthy,
     pub(crate) node: DevNode,
 }
 
 impl Scene {
-    /// The scene that the tests share which need nothing special; as long as one of them lasts.
+    /// The fixture that tests without special settings share. It lives as long as one of them holds it.
     pub(crate) fn shared() -> Arc<Self> {
         static SCENE: Mutex<Weak<Scene>> = Mutex::new(Weak::new());
         let mut scene = SCENE.lock().unwrap_or_else(PoisonError::into_inner);
@@ -40,12 +40,12 @@ impl Scene {
         })
     }
 
-    /// A scene of a test's own, whose node has these configurations.
+    /// Starts a separate fixture whose node has these settings.
     pub(crate) fn start(settings: &[&str]) -> Self {
         Self::with_client_that_rests(settings, Duration::MAX)
     }
 
-    /// A scene of a test's own, whose node closes connections that are idle for so long.
+    /// Starts a separate fixture whose node has this idle timeout for connections.
     pub(crate) fn impatient(idle: Duration) -> Self {
         let setting = format!("connections.max.idle.ms={}", idle.as_millis());
         Self::with_client_that_rests(&[&setting], idle / 5)
@@ -59,7 +59,7 @@ impl Scene {
         Self { healthy, node }
     }
 
-    /// A topic with a name of the test's own.
+    /// Creates a topic. Each test must use its own name.
     pub(crate) fn topic(&self, name: &str) -> Topic {
         topic(&self.node, name)
     }
@@ -68,13 +68,13 @@ impl Scene {
         self.node.client()
     }
 
-    /// Megabytes that are resident now.
+    /// The node's current resident memory in MiB.
     pub(crate) fn resident_mib(&self) -> u64 {
         self.node.resident_memory().unwrap_or(0) / MIB
     }
 
-    /// Waits until at most so many megabytes more are resident than were `before`: what was needed for a
-    /// while is given back soon, not at once.
+    /// Waits until resident memory is at most `at_most` MiB above `before`. Freed memory is returned to the system
+    /// after a delay.
     pub(crate) fn expect_given_back(&self, before: u64, at_most: u64, what: &str) {
         let deadline = Instant::now() + SETTLED;
         loop {
@@ -87,16 +87,16 @@ impl Scene {
         }
     }
 
-    /// The processor time that the node has had.
+    /// The CPU time that the node has used.
     pub(crate) fn cpu_time(&self) -> Duration {
         self.node.cpu_time().unwrap_or_default()
     }
 
-    /// What holds after each row of the table; `response` is what the row got.
+    /// Checks that the node is still healthy after a test case. `response` describes the response that the case got.
     pub(crate) fn after(&self, row: &str, response: &str) {
         let deadline = Instant::now() + SETTLED;
         loop {
-            // Where a test has taken every place, they are given back in a moment.
+            // If a test has used all connection slots, they are released after a short delay.
             let alive = self.node.http_get("/livez").unwrap_or_default();
             if alive.starts_with("HTTP/1.1 200") {
                 break;
@@ -119,7 +119,7 @@ impl Scene {
         );
     }
 
-    /// Every directory below the node's place, relative to it.
+    /// Every directory under the node's data directory, as relative paths.
     pub(crate) fn directories(&self) -> BTreeSet<PathBuf> {
         let data = self.node.data();
         let root = data.parent().unwrap();

@@ -1,17 +1,17 @@
-//! gRPC requests that are small on the wire and would be large in memory: two bytes are an element that takes
-//! a hundred.
+//! gRPC requests that are small on the wire but would be large in memory, because a two-byte element takes a hundred
+//! bytes when decoded.
 
 use crate::{scene::Scene, strangers::call};
 
 const MIB: u64 = 1 << 20;
-/// The largest message.
+/// The maximum gRPC request size.
 const REQUEST: usize = 4 << 20;
-/// What such a request may add to the node's memory, its own bytes on their way included. Decoded, the first of
-/// them would take 235 MB.
+/// The limit for the memory that one such request may add, including its encoded bytes. The first request would take
+/// 235 MB if it were decoded.
 const ADDED: u64 = 128 * MIB;
 
 #[test]
-fn requests_of_many_small_things() {
+fn requests_with_many_tiny_elements_use_bounded_memory() {
     let scene = Scene::start(&[]);
     scene.after("nothing yet", "");
     let before = scene.node.peak_memory().unwrap_or(0);

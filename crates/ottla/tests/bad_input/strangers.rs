@@ -1,4 +1,4 @@
-//! Who comes to the client port and speaks something else, or knocks at services that are not there.
+//! Clients that use the wrong protocol on the client port, or call services that it does not have.
 
 use std::{
     thread,
@@ -16,18 +16,18 @@ use tonic::{Code, transport::Endpoint};
 use crate::scene::Scene;
 use harness::{Client, text};
 
-/// A line that was swallowed for the sake of an earlier one comes within this.
+/// The timeout for a rate-limited log line to appear.
 const SPOKEN: Duration = Duration::from_secs(60);
-/// One line of a kind in so long.
+/// The minimum interval between log lines of the same kind.
 const EVERY: Duration = Duration::from_secs(10);
 
-/// The most lines of a kind that are in a log which is so old.
+/// The maximum number of lines of one kind that the rate limit allows in a log of this age.
 pub(crate) fn max_lines(age: Duration) -> usize {
     1 + age.as_secs().div_ceil(EVERY.as_secs()) as usize
 }
 
-/// Sends strangers, fifty and then as many as it takes, until the log has the line; it has it once in a
-/// while and not once for each.
+/// Runs `stranger` at least fifty times, until the log has `line`. Checks that the line is rate-limited instead of
+/// being logged for each connection.
 fn one_line(scene: &Scene, what: &str, line: &str, stranger: impl Fn()) {
     let began = Instant::now();
     for _ in 0..50 {
@@ -49,7 +49,7 @@ fn one_line(scene: &Scene, what: &str, line: &str, stranger: impl Fn()) {
 }
 
 #[test]
-fn tls_sasl_and_ancient_clients() {
+fn tls_sasl_and_obsolete_clients_are_rejected_with_rate_limited_logs() {
     let scene = Scene::start(&[]);
     // A ClientHello's record and handshake headers; the rest does not matter.
     let hello = [0x16, 0x03, 0x01, 0x00, 0xc8, 0x01, 0x00, 0x00, 0xc4, 0x03, 0x03];
@@ -63,7 +63,7 @@ fn tls_sasl_and_ancient_clients() {
             client.expect_silent_close("a TLS hello");
         },
     );
-    // As Kafka answers where nobody logs in.
+    // Kafka responds the same way on a listener without SASL.
     let handshake = SaslHandshakeRequest::default().with_mechanism(text("PLAIN"));
     let refused = scene.client().call(1, &handshake);
     assert_eq!(refused.error_code, ErrorCode::IllegalSaslState.code());
@@ -116,7 +116,7 @@ fn http_is_served_on_the_same_port() {
     scene.after("a head of 2 MiB", "HTTP/1.1 4xx");
 }
 
-/// A gRPC call over HTTP/1: what the head of the answer says.
+/// Makes a gRPC call over HTTP/1 and returns the response headers.
 pub(crate) fn call(client: Client, path: &str, message: &[u8]) -> String {
     let mut client = client;
     let request = format!(
@@ -133,7 +133,7 @@ pub(crate) fn call(client: Client, path: &str, message: &[u8]) -> String {
 }
 
 #[test]
-fn the_cluster_s_own_services_are_not_on_the_client_port() {
+fn inter_node_services_are_not_served_on_the_client_port() {
     let scene = Scene::shared();
     for path in [
         "/ottla.v1.Raft/AppendEntries",
@@ -161,7 +161,7 @@ fn the_cluster_s_own_services_are_not_on_the_client_port() {
         assert!(response.contains("grpc-status: 12"), "{path}: {response}");
         scene.after(path, "UNIMPLEMENTED");
     }
-    // What the port does have answers otherwise, and so does the internal port.
+    // A service that the client port does have responds differently, and so does the inter-broker port.
     let listed = call(scene.client(), "/ottla.v1.Admin/ListBrokers", &[]);
     assert!(!listed.contains("grpc-status: 12"), "{listed}");
     let mut internal = scene.node.address();
@@ -171,7 +171,7 @@ fn the_cluster_s_own_services_are_not_on_the_client_port() {
 }
 
 #[test]
-fn a_grpc_message_above_the_cap() {
+fn oversized_grpc_messages_are_rejected() {
     let scene = Scene::shared();
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
@@ -199,7 +199,7 @@ fn a_grpc_message_above_the_cap() {
         &format!("{:?}: {}", status.code(), status.message()),
     );
 
-    // A message that only claims to be large.
+    // A message that only declares a large size.
     let mut body = BytesMut::new();
     body.put_u8(0);
     body.put_u32(u32::MAX);

@@ -1,4 +1,4 @@
-//! Names and numbers that no topic has. No directory is ever made from one.
+//! Invalid topic names, counts and settings. No directory is ever created for them.
 
 use std::path::Path;
 
@@ -37,7 +37,7 @@ fn wished(name: &str, partitions: i32, replication_factor: i16) -> CreatableTopi
 }
 
 #[test]
-fn names_that_are_none() {
+fn invalid_topic_names_are_rejected() {
     let scene = Scene::shared();
     let mut client = scene.client();
     let long = "x".repeat(250);
@@ -67,7 +67,7 @@ fn names_that_are_none() {
             id: Uuid::nil(),
         };
         let response = only_partition(client.call(9, &produce_request(9, &topic, -1, batch(&[b"x"]))));
-        // A real broker looks for the topic and does not judge its name.
+        // For Produce, Kafka only looks the topic up and does not validate its name.
         let unknown = ErrorCode::UnknownTopicOrPartition;
         assert_eq!(response.error_code, unknown.code(), "{what}: Produce");
         scene.after(
@@ -75,7 +75,7 @@ fn names_that_are_none() {
             &format!("{}; {}", invalid.name(), unknown.name()),
         );
     }
-    // Every directory below the data's is one of a topic that was created by a good name, or our own.
+    // Every directory belongs to a topic with a valid name, or to the node itself.
     for directory in scene.directories() {
         let name = directory.file_name().unwrap().to_str().unwrap();
         assert!(
@@ -96,7 +96,7 @@ fn names_that_are_none() {
     );
     assert!(!Path::new("/tmp/escape").exists() && !Path::new("/tmp/escape-0").exists());
 
-    // The longest name that is one can be created and written to.
+    // A topic with the longest valid name can be created and written to.
     let longest = "y".repeat(249);
     let topic = scene.topic(&longest);
     assert_eq!(produce(&mut client, &topic, batch(&[b"a"])), 0);
@@ -104,7 +104,7 @@ fn names_that_are_none() {
 }
 
 #[test]
-fn numbers_that_are_none() {
+fn invalid_topic_counts_and_settings_are_rejected() {
     let scene = Scene::shared();
     let mut client = scene.client();
     scene.topic("grows");
@@ -130,7 +130,7 @@ fn numbers_that_are_none() {
         );
         scene.after(&format!("CreatePartitions, {count}"), "INVALID_PARTITIONS");
     }
-    // Other tests have the same node, and what they needed for a while.
+    // The margin allows for other tests that share this node.
     scene.expect_given_back(before, 100, "numbers that are none");
 
     let many = create(&mut client, wished("numbers", 200_000, 1));

@@ -18,7 +18,7 @@ fn status(address: SocketAddr, line: &str, headers: &str) -> u16 {
 }
 
 #[test]
-fn no_port_serves_a_page_of_another_site() {
+fn every_port_rejects_cross_site_requests() {
     let node = DevNode::start(&[]);
     let cross_site = "Host: localhost\r\nOrigin: http://pages.example\r\nContent-Type: text/plain";
     let rebound = "Host: pages.example\r\nOrigin: http://pages.example\r\nContent-Type: application/grpc";

@@ -1,5 +1,5 @@
-//! Members that come and go while all of them read: partitions are handed over, nothing is lost, and where
-//! nobody dies nothing is printed twice. With each way that the library has to share partitions.
+//! Group members join and leave while consuming. No record is lost, and none is printed twice unless a member crashes.
+//! Each of librdkafka's rebalance protocols is tested.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -20,11 +20,11 @@ use tonic::transport::{Channel, Endpoint};
 use super::{TIMEOUT, consume};
 use harness::{DevNode, server_node::ServerNode};
 
-/// Divisible by all numbers of members that there are: everybody gets as much.
+/// The partition count. Every group size in these tests divides it, so that members get equal shares.
 const PARTITIONS: usize = 6;
-/// Records that are written between two looks at the members.
+/// The number of records written between two checks of the members.
 const BURST: usize = 2 * PARTITIONS;
-/// Lines of each member that show that it reads.
+/// The number of lines that a member must print to show that it is consuming.
 const SOME: usize = 20;
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
@@ -32,7 +32,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// `n % PARTITIONS`, at offset `n / PARTITIONS`.
 struct Topic<'a> {
     node: &'a DevNode,
-    /// Of the topic and of its group.
+    /// The name of both the topic and its group.
     name: &'static str,
     arguments: &'static [&'static str],
     written: usize,
@@ -44,11 +44,11 @@ struct Topic<'a> {
 
 struct Member {
     process: ServerNode,
-    log_limiter: PathBuf,
+    error_output: PathBuf,
 }
 
 impl Member {
-    /// The records that it has printed, in their order. A line that was cut off by a crash is none.
+    /// The records that the member has printed, in order. A line that was cut off by a crash is ignored.
     fn printed(&self) -> Vec<usize> {
         let log = self.process.log();
         let numbers = log.lines().filter_map(|line| line.strip_prefix("line "));
@@ -58,15 +58,15 @@ impl Member {
             .collect()
     }
 
-    /// Tells it to end, which it does in order.
+    /// Sends the member a signal and waits for its clean exit.
     fn end(mut self, signal: &str) -> Vec<usize> {
         self.process.signal(signal);
         let (status, _) = self
             .process
             .wait_for_exit(TIMEOUT, "a member that was told to end");
-        let log_limiter = fs::read_to_string(&self.log_limiter).unwrap();
-        assert!(status.success(), "{log_limiter}");
-        assert!(!log_limiter.contains("not committed"), "{log_limiter}");
+        let error_output = fs::read_to_string(&self.error_output).unwrap();
+        assert!(status.success(), "{error_output}");
+        assert!(!error_output.contains("not committed"), "{error_output}");
         self.printed()
     }
 }
@@ -114,15 +114,15 @@ impl<'a> Topic<'a> {
         self.member_with(name, &[])
     }
 
-    /// A member with settings of its own.
+    /// Starts a member with additional settings.
     fn member_with(&self, name: &str, settings: &[&str]) -> Member {
         let mut command = consume(self.node, self.name, self.arguments);
         command.args(settings).arg(self.name);
-        let log_limiter = self.dir.path().join(format!("{name}.err"));
+        let error_output = self.dir.path().join(format!("{name}.err"));
         let log = self.dir.path().join(format!("{name}.log"));
         Member {
-            process: ServerNode::spawn_apart(command, log, &log_limiter),
-            log_limiter,
+            process: ServerNode::spawn_apart(command, log, &error_output),
+            error_output,
         }
     }
 
@@ -150,7 +150,7 @@ impl<'a> Topic<'a> {
         group.unwrap().into_inner()
     }
 
-    /// Writes on until it holds of the group and of what each of these members has printed.
+    /// Keeps producing until the condition holds for the group and for what these members have printed.
     fn until(
         &mut self,
         what: &str,
@@ -166,7 +166,7 @@ impl<'a> Topic<'a> {
             }
             if Instant::now() >= deadline {
                 for member in members {
-                    eprintln!("{}", fs::read_to_string(&member.log_limiter).unwrap_or_default());
+                    eprintln!("{}", fs::read_to_string(&member.error_output).unwrap_or_default());
                 }
                 let counts: Vec<_> = printed.iter().map(Vec::len).collect();
                 panic!(
@@ -179,7 +179,7 @@ impl<'a> Topic<'a> {
         }
     }
 
-    /// Waits until these members, and no others, share the partitions evenly, and all of them print.
+    /// Waits until exactly these members share the partitions evenly, and all of them print records.
     fn until_shared_by(&mut self, members: &[&Member]) {
         let share = PARTITIONS / members.len();
         self.until("the partitions are shared", members, |group, _| {
@@ -198,18 +198,18 @@ impl<'a> Topic<'a> {
         });
     }
 
-    /// Waits until everything is printed that was written.
+    /// Waits until all records written so far have been printed.
     fn until_all_is_printed(&mut self, last: &Member, others: &[&[usize]]) {
         let written = self.written;
         let others: BTreeSet<usize> = others.iter().copied().flatten().copied().collect();
-        // What is written meanwhile is beyond it.
+        // Records written during the wait are not required.
         self.until("everything is printed", &[last], |_, printed| {
             let own: BTreeSet<usize> = printed[0].iter().copied().collect();
             (0..written).all(|n| own.contains(&n) || others.contains(&n))
         });
     }
 
-    /// What is committed, by partition.
+    /// The committed offsets, by partition.
     fn committed(group: &DescribeGroupResponse) -> BTreeMap<usize, usize> {
         let offsets = group.offsets.iter();
         offsets
@@ -217,8 +217,7 @@ impl<'a> Topic<'a> {
             .collect()
     }
 
-    /// What holds once the last member has left: each record that was printed is committed, and no other is.
-    /// There are no gaps between them.
+    /// Checks, after the last member has left, that exactly the printed records are committed, without gaps.
     fn expect_committed(&mut self, printed: &BTreeSet<usize>) {
         let group = self.group();
         assert_eq!(group.state, "Empty", "they left: {group:?}");
@@ -234,12 +233,12 @@ impl<'a> Topic<'a> {
     }
 }
 
-/// Everything that these have printed.
+/// All records that these members have printed.
 fn all<'a>(printed: impl IntoIterator<Item = &'a Vec<usize>>) -> BTreeSet<usize> {
     printed.into_iter().flatten().copied().collect()
 }
 
-/// The first so many records, without a gap in any partition.
+/// Checks that the printed records have no gap in any partition.
 fn expect_no_gap(printed: &BTreeSet<usize>) {
     for partition in 0..PARTITIONS {
         let of_partition = printed.iter().filter(|&n| n % PARTITIONS == partition);
@@ -249,8 +248,8 @@ fn expect_no_gap(printed: &BTreeSet<usize>) {
     }
 }
 
-/// Members join one after the other, and leave, one of them while another joins, and all read: each record is
-/// printed once.
+/// Members join one by one and leave cleanly, one of them while another joins. Each record must be printed exactly
+/// once.
 fn in_order(mut topic: Topic<'_>) {
     let first = topic.member("first");
     topic.until_shared_by(&[&first]);
@@ -276,7 +275,7 @@ fn in_order(mut topic: Topic<'_>) {
     topic.expect_committed(&printed);
 }
 
-/// One of two, which has these settings, is killed while both read: the other goes on from what was committed.
+/// One of two members, which has the `mortal` settings, is killed. The other must resume from the committed offsets.
 fn by_force(mut topic: Topic<'_>, mortal: &[&str]) {
     let heir = topic.member("heir");
     topic.until_shared_by(&[&heir]);
@@ -310,8 +309,8 @@ fn by_force(mut topic: Topic<'_>, mortal: &[&str]) {
     }
 }
 
-/// Settings of members that share among themselves: what happens is noticed soon. A session lasts 45 s: a member
-/// that lost it because the machine had more to do would print some records again.
+/// Settings for members that use eager rebalancing, with short intervals. The session timeout stays at 45 s, because a
+/// member that lost its session on a busy machine would print some records twice.
 const EAGER: &[&str] = &[
     "-X",
     "partition.assignment.strategy=range",
@@ -328,9 +327,9 @@ const COOPERATIVE: &[&str] = &[
     "-X",
     "auto.commit.interval.ms=100",
 ];
-/// The death of such a member is noticed soon.
+/// A short session timeout, so that the member's death is detected quickly.
 const MORTAL: &[&str] = &["-X", "session.timeout.ms=6000"];
-/// Settings of members of the KIP-848 protocol: the rest is the coordinator's.
+/// Settings for members that use the KIP-848 protocol. The coordinator controls their timeouts.
 const SERVED: &[&str] = &[
     "-X",
     "group.protocol=consumer",
@@ -339,21 +338,21 @@ const SERVED: &[&str] = &[
 ];
 
 #[test]
-fn eagerly() {
+fn eager_rebalances_lose_no_records() {
     let node = DevNode::shared();
     in_order(Topic::new(&node, "handed-eagerly", EAGER));
     by_force(Topic::new(&node, "taken-eagerly", EAGER), MORTAL);
 }
 
 #[test]
-fn cooperatively() {
+fn cooperative_rebalances_lose_no_records() {
     let node = DevNode::shared();
     in_order(Topic::new(&node, "handed-cooperatively", COOPERATIVE));
     by_force(Topic::new(&node, "taken-cooperatively", COOPERATIVE), MORTAL);
 }
 
 #[test]
-fn by_the_coordinator() {
+fn kip_848_rebalances_lose_no_records() {
     let eager = [
         "group.consumer.min.heartbeat.interval.ms=500",
         "group.consumer.heartbeat.interval.ms=500",
@@ -361,7 +360,7 @@ fn by_the_coordinator() {
     let node = DevNode::start(&eager);
     in_order(Topic::new(&node, "handed-by-it", SERVED));
     drop(node);
-    // The session is the coordinator's to choose, for all.
+    // With KIP-848, the session timeout is set on the coordinator for all members.
     let mortal = [
         "group.consumer.min.session.timeout.ms=6000",
         "group.consumer.session.timeout.ms=6000",

@@ -169,7 +169,7 @@ fn health_checks_succeed_only_with_enough_brokers() {
 }
 
 #[test]
-fn unsupported_options_are_named() {
+fn unsupported_options_are_reported() {
     for (line, word) in [
         (
             "kafka-topics --list --at-min-isr-partitions",

@@ -1,5 +1,4 @@
-//! `ottla consume --group`: what was printed is committed, no more and no less, and a member that is told
-//! to end leaves.
+//! `ottla consume --group` commits exactly the printed records, and leaves the group on a signal.
 
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails here")]
 
@@ -22,7 +21,7 @@ use protocol::grpc::v1::{
     admin_client::AdminClient, records_client::RecordsClient,
 };
 
-/// No step takes longer, however busy the machine is.
+/// The timeout for one step, allowing for a busy machine.
 const TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Writes these lines to a topic, in their order.
@@ -46,7 +45,7 @@ fn lines(from: usize, to: usize) -> Vec<String> {
     (from..to).map(|n| format!("line {n}")).collect()
 }
 
-/// A member of `group` from the first record on.
+/// The command for a member of `group` that starts at the earliest offset.
 fn consume(node: &DevNode, group: &str, arguments: &[&str]) -> Command {
     let mut command = ottla(&[
         "consume",
@@ -59,17 +58,17 @@ fn consume(node: &DevNode, group: &str, arguments: &[&str]) -> Command {
     command
 }
 
-/// What a member printed that ends by itself.
+/// Runs a member that exits on its own, and returns the lines that it printed.
 fn output(dir: &Path, command: Command) -> Vec<String> {
     let mut member = ServerNode::spawn(command, dir.join("member.log"));
     let (status, said) = member.wait_for_exit(TIMEOUT, "the member");
     assert!(status.success(), "{said}");
-    // What goes to standard error is beside the point here.
+    // Standard error output is ignored.
     let printed = said.lines().filter(|line| line.starts_with("line "));
     printed.map(str::to_owned).collect()
 }
 
-/// A group as its coordinator sees it.
+/// Describes a group at its coordinator.
 fn describe(node: &DevNode, group: &str) -> DescribeGroupResponse {
     let address = format!("http://{}", node.address());
     let request = DescribeGroupRequest {
@@ -81,7 +80,7 @@ fn describe(node: &DevNode, group: &str) -> DescribeGroupResponse {
     })
 }
 
-/// Committed for partition 0 of a topic.
+/// The committed offset of a topic's partition 0.
 fn committed(node: &DevNode, group: &str, topic: &str) -> Option<i64> {
     let described = describe(node, group);
     let mut offsets = described.offsets.iter();
@@ -91,7 +90,7 @@ fn committed(node: &DevNode, group: &str, topic: &str) -> Option<i64> {
 }
 
 #[test]
-fn a_count_commits_what_was_printed_and_the_next_goes_on() {
+fn count_commits_printed_records_and_the_next_run_resumes() {
     let node = DevNode::shared();
     let dir = tempfile::tempdir().unwrap();
     produce(&node, "counted", &lines(0, 100));
@@ -106,7 +105,7 @@ fn a_count_commits_what_was_printed_and_the_next_goes_on() {
 }
 
 #[test]
-fn a_member_that_is_told_to_end_commits_and_leaves() {
+fn a_signalled_member_commits_and_leaves() {
     let node = DevNode::shared();
     let dir = tempfile::tempdir().unwrap();
     for (signal, from, upto) in [("TERM", 0, 50), ("INT", 50, 80)] {
@@ -125,7 +124,7 @@ fn a_member_that_is_told_to_end_commits_and_leaves() {
 }
 
 #[test]
-fn topics_may_be_several_or_an_expression_and_nothing_is_committed_where_nobody_wants_it() {
+fn multiple_topics_patterns_and_disabled_commits_work() {
     let node = DevNode::shared();
     let dir = tempfile::tempdir().unwrap();
     produce(&node, "several-a", &lines(0, 3));
@@ -156,7 +155,7 @@ fn topics_may_be_several_or_an_expression_and_nothing_is_committed_where_nobody_
 }
 
 #[test]
-fn offsets_are_committed_while_a_member_reads() {
+fn offsets_are_committed_periodically() {
     let node = DevNode::shared();
     let dir = tempfile::tempdir().unwrap();
     produce(&node, "meanwhile", &lines(0, 20));
@@ -174,17 +173,17 @@ fn offsets_are_committed_while_a_member_reads() {
         assert!(Instant::now() < deadline, "{:?}", describe(&node, "reads"));
         thread::sleep(Duration::from_millis(50));
     }
-    // Nothing of it depends on an orderly end.
+    // The commits do not depend on a clean exit.
     member.kill();
     produce(&node, "meanwhile", &lines(20, 22));
-    // Its place is free when its session is over.
+    // The next member gets the partition once the killed member's session has expired.
     let command = consume(&node, "reads", &["meanwhile", "--count", "2"]);
     assert_eq!(output(dir.path(), command), lines(20, 22));
 }
 
-/// What was written over gRPC is read by librdkafka, whatever the codec.
+/// librdkafka can read records that were produced over gRPC, with every codec.
 #[test]
-fn a_stock_client_reads_what_came_over_grpc() {
+fn librdkafka_reads_records_produced_over_grpc() {
     let node = DevNode::shared();
     let dir = tempfile::tempdir().unwrap();
     let address = format!("http://{}", node.address());
@@ -210,7 +209,7 @@ fn a_stock_client_reads_what_came_over_grpc() {
     tokio::runtime::Runtime::new().unwrap().block_on(async {
         let mut records = RecordsClient::connect(address).await.unwrap();
         for (at, codec) in codecs.into_iter().enumerate() {
-            // A topic that is not there is created.
+            // The topic is created automatically.
             let request = ProduceRequest {
                 topic: "over-grpc".to_owned(),
                 records: (at * 100..(at + 1) * 100).map(record).collect(),

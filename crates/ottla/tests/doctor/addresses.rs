@@ -1,14 +1,14 @@
-//! Addresses that lead nowhere, or to the wrong node.
+//! Addresses that are unreachable or belong to the wrong node.
 
 use crate::cluster::DoctorCluster;
 use crate::run::{doctor, expect};
 use harness::{free_port, server_node::loopback};
 
-/// No query can be made of a name with an empty label, so none leaves the machine.
+/// A name with an empty label cannot be put in a DNS query, so no query leaves the machine.
 const NO_SUCH_HOST: &str = "kafka-4..invalid";
 
 #[test]
-fn wrong_advertised_addresses() {
+fn wrong_advertised_addresses_are_reported() {
     let cluster = DoctorCluster::with_controllers(1);
     let (port, closed) = (free_port(), free_port());
     let advertising = |id, address: String| {
@@ -44,7 +44,7 @@ fn wrong_advertised_addresses() {
 }
 
 #[test]
-fn wrong_internal_addresses() {
+fn wrong_inter_broker_addresses_are_reported() {
     let cluster = DoctorCluster::with_controllers(1);
     let (port, closed) = (free_port(), free_port());
     let advertising = |id, address: String| {

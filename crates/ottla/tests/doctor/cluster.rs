@@ -1,4 +1,4 @@
-//! Controllers, and brokers that a test adds with the settings that it wants.
+//! The doctor's test cluster: controllers, and brokers that each test adds with its own settings.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -35,7 +35,7 @@ impl DoctorCluster {
         self.broker_by(ottla(&["server"]), id, port, settings)
     }
 
-    /// The same, by a command that ends in `ottla server`.
+    /// Like `broker`, but runs a given command that ends in `ottla server`.
     pub(crate) fn broker_by(&self, server: Command, id: i32, port: u16, settings: &[&str]) -> ServerNode {
         let mut node = self.spawn_broker(server, id, port, settings);
         node.expect_ready(loopback(port), WAIT_TIMEOUT);
@@ -65,7 +65,7 @@ impl DoctorCluster {
     }
 }
 
-/// A slow broker is not to be fenced; a dead one is at once.
+/// A long session timeout, so that a slow broker is not fenced. A dead one is still fenced immediately.
 fn long_session() -> (&'static str, String) {
     ("broker.session.timeout.ms", "20000".to_owned())
 }
@@ -79,7 +79,7 @@ pub(crate) fn create_topic(port: u16, name: &str, replicas: u8) {
         format!("--bootstrap-server={}", loopback(port)),
     ]);
     let deadline = Instant::now() + WAIT_TIMEOUT;
-    // An election of controllers may come in between.
+    // Retry, because a controller election may interrupt the request.
     loop {
         let output = create.output().unwrap();
         if output.status.success() || format!("{output:?}").contains("TOPIC_ALREADY_EXISTS") {

@@ -1,10 +1,10 @@
-//! The report as text, and arguments that cannot be used.
+//! Tests of the text report and of invalid arguments.
 
 use harness::free_port;
 use harness::server_node::{loopback, ottla};
 
 #[test]
-fn a_report_has_the_problem_the_next_step_and_what_was_not_checked() {
+fn a_report_lists_the_problem_the_next_step_and_skipped_checks() {
     let closed = loopback(free_port()).to_string();
     let output = ottla(&["doctor", "--interval=1", "--bootstrap-server", &closed])
         .output()
@@ -23,7 +23,7 @@ fn a_report_has_the_problem_the_next_step_and_what_was_not_checked() {
 }
 
 #[test]
-fn bad_input_is_named() {
+fn invalid_arguments_are_reported() {
     let closed = loopback(free_port()).to_string();
     for (arguments, code, words) in [
         (

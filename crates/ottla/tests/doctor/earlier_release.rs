@@ -9,7 +9,7 @@ use tonic_prost::ProstCodec;
 
 use crate::run::{doctor, expect};
 
-/// Answers ListBrokers, as 0.1.0 does, and none of the later calls.
+/// A mock that serves ListBrokers, as 0.1.0 does, but none of the newer calls.
 fn old_broker() -> Router {
     let list = tower::service_fn(async |_: tonic::Request<ListBrokersRequest>| {
         let brokers = [(1, "0.2.0"), (2, "0.2.0"), (3, "0.1.0")].map(|(broker_id, version)| BrokerNode {
@@ -29,7 +29,7 @@ fn old_broker() -> Router {
 }
 
 #[test]
-fn versions_differ_and_old_nodes_could_not_be_checked() {
+fn mixed_versions_and_unchecked_old_nodes_are_reported() {
     let runtime = Runtime::new().unwrap();
     let listener = runtime.block_on(TcpListener::bind("127.0.0.1:0")).unwrap();
     let address = listener.local_addr().unwrap();

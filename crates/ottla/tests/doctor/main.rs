@@ -1,5 +1,5 @@
-//! `ottla doctor` against real processes: each problem is caused, and its sentence compared. Only nodes of an earlier
-//! release are mocks.
+//! Tests `ottla doctor` against real processes. Each test causes a problem and checks the reported text. Only nodes of
+//! an earlier release are mocks.
 
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails here")]
 

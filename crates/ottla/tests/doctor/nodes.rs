@@ -1,4 +1,4 @@
-//! Nodes that are gone, or whose machines have a problem.
+//! Nodes that are down, or whose machines have a problem.
 
 use std::{fs, net::TcpStream, path::PathBuf, process::Command, thread, time::Instant};
 
@@ -11,7 +11,7 @@ use harness::server_node::{Descriptors, client, loopback, ottla};
 use harness::{batch, free_port, topic_name};
 
 #[test]
-fn a_healthy_cluster_and_then_too_few_replicas() {
+fn a_partition_below_min_isr_is_reported() {
     let (cluster, port) = (DoctorCluster::with_controllers(1), free_port());
     let mut brokers = [cluster.broker(1, port, &[]), cluster.broker(2, free_port(), &[])];
     create_topic(port, "orders", 2);
@@ -118,7 +118,7 @@ fn two_voters_are_reported() {
 }
 
 #[test]
-fn a_lost_quorum() {
+fn a_lost_quorum_is_reported() {
     let (mut cluster, port) = (DoctorCluster::with_controllers(3), free_port());
     let _broker = cluster.broker(1, port, &[]);
     cluster.controllers.kill(&[102, 103]);
@@ -143,7 +143,7 @@ fn faketime() -> PathBuf {
 }
 
 #[test]
-fn a_full_disk_many_open_files_and_a_wrong_clock() {
+fn a_full_disk_many_open_files_and_clock_skew_are_reported() {
     let (cluster, port) = (DoctorCluster::with_controllers(1), free_port());
     let crowded = cluster.broker(1, port, &[]);
     crowded.limit_descriptors(Descriptors::AtMost(600));
@@ -172,7 +172,7 @@ fn a_full_disk_many_open_files_and_a_wrong_clock() {
 }
 
 #[test]
-fn a_disk_that_fills_up() {
+fn a_filling_disk_is_reported() {
     let (cluster, port) = (DoctorCluster::with_controllers(1), free_port());
     let disk = cluster.dir().join("1");
     fs::create_dir(&disk).unwrap();

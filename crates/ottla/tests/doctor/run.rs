@@ -1,5 +1,5 @@
-//! Runs the doctor until its report is the expected one: a cluster takes its time to notice a fault, and a busy machine
-//! has faults of its own.
+//! Runs the doctor until it gives the expected report. A cluster needs time to detect a fault, and a busy machine
+//! causes transient ones.
 
 use std::process::Command;
 use std::time::{Duration, Instant};
@@ -9,7 +9,7 @@ use serde_json::Value;
 
 use harness::server_node::ottla;
 
-/// However busy the machine is.
+/// The timeout for one step, allowing for a busy machine.
 pub(crate) const WAIT_TIMEOUT: Duration = Duration::from_secs(120);
 
 pub(crate) fn doctor(bootstrap: impl ToString) -> Command {
@@ -57,7 +57,7 @@ fn run(doctor: &mut Command) -> (String, String) {
     let lines: Vec<String> = findings
         .iter()
         .map(|found| format!("{}: {}", text(found, "check"), text(found, "problem")))
-        // How full the disk of the machine is that runs the tests is not up to them.
+        // The tests cannot control the free disk space of the machine that runs them.
         .filter(|line| !line.ends_with("% free."))
         .chain(unchecked.iter().map(|skipped| {
             format!(

@@ -1,4 +1,4 @@
-//! Listeners with TLS or SASL, and clients whose `--command-config` does not fit them.
+//! Listeners with TLS or SASL, and clients whose `--command-config` does not match them.
 
 use std::{process::Command, thread, time::Duration};
 
@@ -11,7 +11,7 @@ use harness::server_node::{ServerNode, loopback};
 
 const YEAR: Duration = Duration::from_secs(365 * 86_400);
 
-/// Broker 1, with a PLAINTEXT listener at `port`, and these too.
+/// Starts broker 1 with a PLAINTEXT listener at `port`, and the additional `listeners`.
 fn broker(cluster: &DoctorCluster, port: u16, listeners: &str, settings: &[&str]) -> ServerNode {
     let internal = port + 10_000;
     let listeners =
@@ -27,7 +27,8 @@ fn doctor_with(cluster: &DoctorCluster, port: u16, config: &str) -> Command {
     command
 }
 
-/// Each client is turned away at its port, with this check and reason. They wait for their second look together.
+/// Checks that each client is rejected at its port with the given check and reason. The doctors run concurrently,
+/// because each waits before it repeats its checks.
 fn expect_turned_away(cluster: &DoctorCluster, cases: &[(u16, &str, &str, &str)]) {
     thread::scope(|scope| {
         for &(port, config, check, reason) in cases {
@@ -39,7 +40,7 @@ fn expect_turned_away(cluster: &DoctorCluster, cases: &[(u16, &str, &str, &str)]
 }
 
 #[test]
-fn protocols_and_certificates() {
+fn protocol_and_certificate_problems_are_reported() {
     let cluster = DoctorCluster::with_controllers(1);
     let [ours, theirs] = ["ours", "theirs"].map(|name| CertificateAuthority::create(name, YEAR).unwrap());
     let trust = |name, ca: &CertificateAuthority| {
@@ -123,7 +124,7 @@ fn protocols_and_certificates() {
 }
 
 #[test]
-fn logins_and_rights() {
+fn login_and_permission_problems_are_reported() {
     let (cluster, port) = (DoctorCluster::with_controllers(1), free_port());
     let module = "sasl.jaas.config=org.apache.kafka.common.security.plain.PlainLoginModule required";
     let _broker = broker(

@@ -1,4 +1,4 @@
-//! Every broker takes every call, whoever leads or coordinates.
+//! Every broker serves every call, regardless of which broker is the leader or coordinator.
 
 use bytes::Bytes;
 use protocol::grpc::v1::{
@@ -13,7 +13,7 @@ use tonic_reflection::pb::v1::{
 
 use crate::cluster::{Cluster, from_earliest, next, read_out, run, to, value};
 
-/// Three partitions, each led by another broker and known to two.
+/// Three partitions with two replicas each, and a different leader for each.
 const SPREAD: [&[i32]; 3] = [&[1, 2], &[2, 3], &[3, 1]];
 
 fn header(key: &str, value: Option<&'static [u8]>) -> RecordHeader {
@@ -31,7 +31,7 @@ fn at(partition: i32, record: NewRecord) -> NewRecord {
 }
 
 #[test]
-fn records_come_back_from_every_broker_as_they_were_given() {
+fn records_round_trip_through_every_broker() {
     let cluster = Cluster::shared();
     run(async {
         cluster.topic("given", &SPREAD, &[]).await;
@@ -76,7 +76,7 @@ fn records_come_back_from_every_broker_as_they_were_given() {
 }
 
 #[test]
-fn every_acks_and_codec_is_taken() {
+fn every_acks_level_and_codec_is_accepted() {
     let cluster = Cluster::shared();
     run(async {
         cluster.topic("manners", &[&[2, 3]], &[]).await;
@@ -105,7 +105,7 @@ fn every_acks_and_codec_is_taken() {
                 }
             }
         }
-        // Without acknowledgements the last of them may not be committed yet.
+        // With acks=0, the last records may not be committed yet.
         let stream = cluster.records(3).fetch(from_earliest("manners")).await;
         let mut stream = stream.unwrap().into_inner();
         let mut at = 0;
@@ -125,7 +125,7 @@ fn every_acks_and_codec_is_taken() {
 }
 
 #[test]
-fn keys_decide_as_in_kafka_and_keyless_records_take_turns() {
+fn keys_are_partitioned_as_in_kafka_and_keyless_records_rotate() {
     let cluster = Cluster::shared();
     run(async {
         cluster.topic("keys", &[&[1], &[2], &[3], &[1], &[2]], &[]).await;
@@ -154,7 +154,7 @@ fn keys_decide_as_in_kafka_and_keyless_records_take_turns() {
 
         let mut client = cluster.records(3);
         let mut seen = std::collections::BTreeSet::new();
-        // Other tests take turns at the same broker.
+        // Other tests advance the same broker's round-robin counter.
         for _ in 0..200 {
             let request = to("keys", vec![value("a"), value("b")]);
             let response = client.produce(request).await.unwrap().into_inner();
@@ -169,7 +169,7 @@ fn keys_decide_as_in_kafka_and_keyless_records_take_turns() {
 }
 
 #[test]
-fn a_stream_begins_where_it_is_told() {
+fn a_stream_starts_at_the_requested_position() {
     let cluster = Cluster::shared();
     run(async {
         cluster.topic("begins", &[&[3, 1]], &[]).await;
@@ -196,7 +196,7 @@ fn a_stream_begins_where_it_is_told() {
             assert_eq!(found.first().map(|record| record.offset), first, "{start:?}");
             assert_eq!(found.len(), first.map_or(0, |first| 10 - first as usize));
         }
-        // What the partition says counts, not what the request says.
+        // A partition's own start position overrides the request's.
         let request = FetchRequest {
             partitions: vec![FetchPartition {
                 partition: 0,
@@ -213,7 +213,7 @@ fn a_stream_begins_where_it_is_told() {
 }
 
 #[test]
-fn offsets_are_committed_and_found_by_every_broker() {
+fn offsets_can_be_committed_and_fetched_through_every_broker() {
     let cluster = Cluster::shared();
     run(async {
         cluster.topic("offsets", &SPREAD, &[]).await;
@@ -276,7 +276,7 @@ fn offsets_are_committed_and_found_by_every_broker() {
 }
 
 #[test]
-fn the_service_is_listed_healthy_and_counted() {
+fn the_service_has_reflection_health_and_metrics() {
     let cluster = Cluster::shared();
     run(async {
         cluster.topic("counted", &[&[1]], &[]).await;

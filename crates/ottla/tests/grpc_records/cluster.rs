@@ -1,4 +1,4 @@
-//! Three brokers, and gRPC clients of each.
+//! A test cluster of three brokers, with gRPC clients for each.
 
 use std::{
     collections::BTreeMap,
@@ -22,17 +22,17 @@ use tonic::{
 
 use harness::{Client, DevNode};
 
-/// No step takes longer, however busy the machine is.
+/// The timeout for one step, allowing for a busy machine.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(180);
 
-/// Broker 1, which is the controller too, and brokers 2 and 3 beside it.
+/// Broker 1, which is also the controller, and brokers 2 and 3.
 pub(crate) struct Cluster {
     others: harness::Cluster,
     first: DevNode,
 }
 
 impl Cluster {
-    /// The cluster of the tests that leave it as it was.
+    /// The cluster shared by the tests that do not disturb it.
     pub(crate) fn shared() -> Arc<Self> {
         static CLUSTER: Mutex<Weak<Cluster>> = Mutex::new(Weak::new());
         let mut cluster = CLUSTER.lock().unwrap_or_else(PoisonError::into_inner);
@@ -52,7 +52,7 @@ impl Cluster {
         Self { others, first }
     }
 
-    /// Ends broker 2 or 3 as a crash would.
+    /// Kills broker 2 or 3 with SIGKILL.
     pub(crate) fn kill(&mut self, broker: usize) {
         self.others.kill(&[broker as i32]);
     }
@@ -66,7 +66,7 @@ impl Cluster {
         self.first.http_get(path).expect("an answer")
     }
 
-    /// Where clients reach a broker, by its number from 1 on.
+    /// A broker's client address. Brokers are numbered from 1.
     pub(crate) fn address(&self, broker: usize) -> SocketAddr {
         match broker {
             1 => self.first.address(),
@@ -74,14 +74,14 @@ impl Cluster {
         }
     }
 
-    /// A channel to a broker, by its number from 1 on.
+    /// A gRPC channel to a broker. Brokers are numbered from 1.
     pub(crate) fn channel(&self, broker: usize) -> Channel {
         Endpoint::from_shared(format!("http://{}", self.address(broker)))
             .unwrap()
             .connect_lazy()
     }
 
-    /// A connection of a Kafka client to a broker.
+    /// A Kafka protocol connection to a broker.
     pub(crate) fn kafka(&self, broker: usize) -> Client {
         Client::connect(self.address(broker))
     }
@@ -138,7 +138,7 @@ impl Cluster {
     }
 }
 
-/// Runs a test, which must come to an end.
+/// Runs an async test with a timeout.
 pub(crate) fn run(test: impl Future<Output = ()>) {
     tokio::runtime::Builder::new_multi_thread()
         .worker_threads(2)
@@ -167,7 +167,7 @@ pub(crate) fn to(topic: &str, records: Vec<NewRecord>) -> ProduceRequest {
     }
 }
 
-/// Everything from the first record on.
+/// A request to fetch a topic from the earliest offset.
 pub(crate) fn from_earliest(topic: &str) -> FetchRequest {
     FetchRequest {
         topic: topic.to_owned(),
@@ -176,13 +176,13 @@ pub(crate) fn from_earliest(topic: &str) -> FetchRequest {
     }
 }
 
-/// The next message of a stream, which must come.
+/// The next message of a stream. Panics on timeout.
 pub(crate) async fn next(stream: &mut Streaming<FetchResponse>) -> Result<Option<FetchResponse>, Status> {
     let message = tokio::time::timeout(TIMEOUT, stream.message()).await;
     message.expect("a message, or the stream's end")
 }
 
-/// Everything that comes until the stream ends by itself, by partition.
+/// Reads a stream to its end, and returns the records by partition.
 pub(crate) async fn read_out(
     mut stream: Streaming<FetchResponse>,
 ) -> BTreeMap<i32, Vec<protocol::grpc::v1::FetchedRecord>> {
@@ -196,7 +196,7 @@ pub(crate) async fn read_out(
     found
 }
 
-/// `google.rpc.Status` and `google.protobuf.Any`, as far as they are looked at.
+/// The fields of `google.rpc.Status` and `google.protobuf.Any` that the tests use.
 #[derive(Clone, PartialEq, Message)]
 struct RpcStatus {
     #[prost(message, repeated, tag = "3")]
@@ -211,7 +211,7 @@ struct Detail {
     value: Bytes,
 }
 
-/// A message among a status's details, by its name.
+/// Extracts the message with this type name from a status's details.
 pub(crate) fn detail<M: Message + Default>(status: &Status, name: &str) -> M {
     let told = RpcStatus::decode(status.details()).unwrap();
     let named = format!("type.googleapis.com/ottla.v1.{name}");
@@ -220,7 +220,7 @@ pub(crate) fn detail<M: Message + Default>(status: &Status, name: &str) -> M {
     M::decode(detail.value.clone()).unwrap()
 }
 
-/// Kafka's code in a status.
+/// The Kafka error code in a status.
 pub(crate) fn kafka_code(status: &Status) -> i32 {
     detail::<KafkaError>(status, "KafkaError").code
 }

@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 
 use crate::cluster::{Cluster, TIMEOUT, run, to, value};
 
-/// What a page of the console sends along.
+/// The headers that the console's own pages send.
 const OWN: [(&str, &str); 3] = [
     ("Host", "localhost:9092"),
     ("Ottla-Console", "1"),
@@ -42,7 +42,7 @@ impl Response {
     }
 }
 
-/// A request of HTTP/1.0, whose answer ends with the connection.
+/// Sends an HTTP/1.0 request, whose response ends when the connection closes.
 fn ask(cluster: &Cluster, broker: usize, line: &str, headers: &[(&str, &str)], body: &str) -> Response {
     let mut request = format!("{line} HTTP/1.0\r\nContent-Length: {}\r\n", body.len());
     for (name, value) in headers {
@@ -82,7 +82,7 @@ fn call(cluster: &Cluster, broker: usize, method: &str, request: &Value) -> Resp
 }
 
 #[test]
-fn the_pages_are_there_and_pages_of_others_are_not_let_in() {
+fn pages_are_served_and_cross_site_requests_are_rejected() {
     let cluster = Cluster::shared();
     let page = ask(&cluster, 2, "GET /", &[("Host", "127.0.0.1")], "");
     assert_eq!(page.status, 200, "{}", page.text());
@@ -122,7 +122,7 @@ fn the_pages_are_there_and_pages_of_others_are_not_let_in() {
 }
 
 #[test]
-fn json_has_every_byte_and_every_digit() {
+fn json_preserves_bytes_and_large_integers() {
     let cluster = Cluster::shared();
     run(async { cluster.topic("in-json", &[&[2, 3]], &[]).await });
     let records = json!([
@@ -205,7 +205,7 @@ fn json_has_every_byte_and_every_digit() {
 }
 
 #[test]
-fn one_record_is_found_among_a_hundred_thousand() {
+fn search_finds_one_record_among_a_hundred_thousand() {
     const RECORDS: usize = 100_000;
     let cluster = Cluster::shared();
     run(async {
@@ -245,7 +245,7 @@ fn one_record_is_found_among_a_hundred_thousand() {
     );
     assert_eq!(progress["end"], "ALL_SEARCHED");
 
-    // It goes on where it ended, and finds nothing twice.
+    // A resumed search continues where it stopped, and returns no record twice.
     let (mut numbers, mut ranges) = (Vec::new(), json!([]));
     for _ in 0..3 {
         let lines = search(json!({"topic": "haystack", "filter": "9999", "limit": 4, "ranges": ranges}));
@@ -265,7 +265,7 @@ fn one_record_is_found_among_a_hundred_thousand() {
 }
 
 #[test]
-fn the_overview_says_how_the_cluster_is() {
+fn overview_calls_report_health_and_topic_sizes() {
     let cluster = Cluster::shared();
     run(async {
         cluster.topic("seen", &[&[3, 1]], &[]).await;
@@ -287,7 +287,7 @@ fn the_overview_says_how_the_cluster_is() {
         "{health}"
     );
     let list = json!({"includeFigures": true});
-    // Another test may have asked a moment before the topic was there: answers are shared for a second.
+    // Statistics are cached for a second, and another test may have requested them before the topic existed.
     let deadline = std::time::Instant::now() + TIMEOUT;
     let size = loop {
         let topics = call(&cluster, 2, "Admin/ListTopics", &list).json();

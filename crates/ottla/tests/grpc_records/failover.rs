@@ -1,5 +1,5 @@
-//! A leader is killed, or hangs, while records are written and read: nothing is lost, repeated or out of
-//! order. And what a stream is told whose own broker ends.
+//! A leader is killed or hangs while records are produced and fetched. No record is lost, duplicated or reordered. Also
+//! tests the error that a stream gets when its own broker stops.
 
 use protocol::grpc::v1::{FetchRequest, FetchResponse, ProduceRequest};
 use tokio::sync::{mpsc, watch};
@@ -10,7 +10,7 @@ use crate::cluster::{Cluster, from_earliest, next, read_out, run, to, value};
 
 const RECORDS: usize = 3000;
 const PER_MESSAGE: usize = 10;
-/// So many have come through when the leader is lost, and so many more may be on their way.
+/// The number of records delivered before the leader is lost. As many more may be in flight.
 const LOST_AFTER: usize = 500;
 const ON_THEIR_WAY: usize = 200;
 
@@ -20,7 +20,7 @@ fn message(topic: &str, number: usize) -> ProduceRequest {
     to(topic, records.collect())
 }
 
-/// Takes the next message of a following stream, which must go on where the last one ended.
+/// Checks that a stream's message continues where the previous one ended.
 fn check(at: &mut usize, message: &FetchResponse) {
     for record in &message.records {
         assert_eq!(record.offset, *at as i64, "no offset twice, none left out");
@@ -30,7 +30,7 @@ fn check(at: &mut usize, message: &FetchResponse) {
     assert_eq!(message.next_offset, *at as i64);
 }
 
-/// Writes and reads by way of brokers 1 and 3 while broker 2, which leads, is lost.
+/// Produces and fetches through brokers 1 and 3 while the leader, broker 2, is lost.
 async fn lose_the_leader(cluster: &mut Cluster, lose: impl FnOnce(&mut Cluster)) {
     cluster
         .topic("outlives", &[&[2, 3, 1]], &[("min.insync.replicas", "2")])
@@ -46,7 +46,7 @@ async fn lose_the_leader(cluster: &mut Cluster, lose: impl FnOnce(&mut Cluster))
     let sending = tokio::spawn(async move {
         for number in 0..RECORDS / PER_MESSAGE {
             let due = |read: &usize| number * PER_MESSAGE < read + ON_THEIR_WAY;
-            // Either has ended: the stream's status, or the reader, will say why.
+            // The reader or the produce stream has ended, and will report the reason.
             if read.wait_for(due).await.is_err() || sender.send(message("outlives", number)).await.is_err() {
                 return;
             }
@@ -79,7 +79,7 @@ async fn lose_the_leader(cluster: &mut Cluster, lose: impl FnOnce(&mut Cluster))
         (0, RECORDS as i64 - 1)
     );
 
-    // The log has each of them once.
+    // The log has each record exactly once.
     let request = FetchRequest {
         stop_at_end: true,
         ..follow()
@@ -87,7 +87,7 @@ async fn lose_the_leader(cluster: &mut Cluster, lose: impl FnOnce(&mut Cluster))
     let stream = cluster.records(1).fetch(request).await.unwrap().into_inner();
     assert_eq!(read_out(stream).await[&0].len(), RECORDS);
 
-    // And single calls find the new leader, from both that are left.
+    // Unary calls also find the new leader, through both remaining brokers.
     for broker in [1, 3] {
         let request = to("outlives", vec![value("afterwards")]);
         let response = cluster
@@ -101,7 +101,7 @@ async fn lose_the_leader(cluster: &mut Cluster, lose: impl FnOnce(&mut Cluster))
 }
 
 #[test]
-fn streams_outlive_a_leader_that_dies() {
+fn streams_survive_a_leader_crash() {
     let mut cluster = Cluster::start();
     run(async {
         lose_the_leader(&mut cluster, |cluster| cluster.kill(2)).await;
@@ -109,7 +109,7 @@ fn streams_outlive_a_leader_that_dies() {
 }
 
 #[test]
-fn streams_outlive_a_leader_that_hangs_and_end_with_their_own_broker() {
+fn streams_survive_a_hung_leader_and_end_with_their_own_broker() {
     let mut cluster = Cluster::start();
     run(async {
         lose_the_leader(&mut cluster, |cluster| cluster.signal(2, "STOP")).await;

@@ -1,6 +1,6 @@
-//! A Kafka client that asks a broker for the offsets of a group which another one coordinates: it is told
-//! what the coordinator would tell it, also while the coordinator moves. Clients that are told
-//! NOT_COORDINATOR there never read (librdkafka), or read from the beginning (aiokafka).
+//! OffsetFetch at a broker that is not the group's coordinator returns the coordinator's response, even while the
+//! coordinator moves. After NOT_COORDINATOR, librdkafka would never consume, and aiokafka would start from the
+//! beginning.
 
 use std::{
     collections::BTreeSet,
@@ -18,10 +18,10 @@ use crate::cluster::{Cluster, TIMEOUT, run};
 use harness::{Client, text, topic_name};
 
 const BROKERS: [usize; 3] = [1, 2, 3];
-/// Between two questions.
+/// The delay between retries.
 const PAUSE: Duration = Duration::from_millis(50);
 
-/// Asks again until there is an answer.
+/// Retries until `ask` returns a value.
 fn until<T>(what: &str, mut ask: impl FnMut() -> Option<T>) -> T {
     let deadline = Instant::now() + TIMEOUT;
     loop {
@@ -33,7 +33,7 @@ fn until<T>(what: &str, mut ask: impl FnMut() -> Option<T>) -> T {
     }
 }
 
-/// The number of the group's coordinator, once there is one, as a broker knows it.
+/// Waits until the group has a coordinator, and returns its broker id.
 fn coordinator(client: &mut Client, group: &str) -> usize {
     until("no coordinator is found", || {
         let request = FindCoordinatorRequest::default().with_key(text(group));
@@ -42,8 +42,8 @@ fn coordinator(client: &mut Client, group: &str) -> usize {
     })
 }
 
-/// A group that broker `wanted` coordinates. Broker 1 is asked nothing: it would create the groups' topic with one
-/// replica, as `ottla dev` does.
+/// Finds a group that broker `wanted` coordinates. Broker 1 is not asked, because as an `ottla dev` node it would
+/// create `__consumer_offsets` with one replica.
 fn group_of(cluster: &Cluster, wanted: usize) -> String {
     let mut client = cluster.kafka(3);
     let group = (0..).map(|number| format!("group-{number}"));
@@ -53,8 +53,8 @@ fn group_of(cluster: &Cluster, wanted: usize) -> String {
         .expect("one of so many groups")
 }
 
-/// Commits for partition 0, at the coordinator; it may have to load its groups first, and on a busy machine it
-/// may be another one in a moment.
+/// Commits an offset for partition 0 at the coordinator. It retries, because the coordinator may still be loading, or
+/// may move on a busy machine.
 fn commit(cluster: &Cluster, group: &str, topic: &str, offset: i64) {
     until("the commit is refused", || {
         let coordinator = coordinator(&mut cluster.kafka(3), group);
@@ -75,7 +75,7 @@ fn commit(cluster: &Cluster, group: &str, topic: &str, offset: i64) {
     });
 }
 
-/// A question after partitions of a topic, or all that the group has, in each version's own form.
+/// An OffsetFetch request in the format of `version`, for some partitions of a topic or for all of the group's offsets.
 fn question(version: i16, group: &str, wanted: Option<(&str, &[i32])>) -> OffsetFetchRequest {
     if version < 8 {
         let topics = wanted.map(|(topic, partitions)| {
@@ -102,7 +102,7 @@ fn question(version: i16, group: &str, wanted: Option<(&str, &[i32])>) -> Offset
     OffsetFetchRequest::default().with_groups(vec![requested])
 }
 
-/// Error of the group, and offset and error of the first partition.
+/// The group's error code, and the offset and error code of the first partition.
 fn found(version: i16, response: &OffsetFetchResponse) -> (i16, Option<(i64, i16)>) {
     if version < 8 {
         let first = response.topics.first().and_then(|topic| topic.partitions.first());
@@ -115,7 +115,7 @@ fn found(version: i16, response: &OffsetFetchResponse) -> (i16, Option<(i64, i16
     (group.error_code, first)
 }
 
-/// What a broker tells once it does not say that it is to be asked again, which it may on a busy machine.
+/// A broker's OffsetFetch result, after retrying the retriable errors that a busy machine can cause.
 fn told(
     cluster: &Cluster,
     broker: usize,
@@ -136,7 +136,7 @@ fn told(
 }
 
 #[test]
-fn every_broker_tells_what_a_group_has_committed() {
+fn every_broker_serves_committed_offsets() {
     let cluster = Cluster::shared();
     run(async { cluster.topic("asked", &[&[1, 2, 3], &[2, 3, 1]], &[]).await });
     let group = group_of(&cluster, 2);
@@ -174,7 +174,7 @@ fn every_broker_tells_what_a_group_has_committed() {
 }
 
 #[test]
-fn what_is_asked_while_the_coordinator_moves_is_responded_or_to_be_asked_again() {
+fn offset_fetch_during_a_coordinator_move_succeeds_or_is_retriable() {
     let mut cluster = Cluster::start();
     run(async { cluster.topic("asked", &[&[1, 2, 3]], &[]).await });
     let group = group_of(&cluster, 2);

@@ -1,6 +1,6 @@
-//! Records over gRPC, against three brokers of the real binary: every broker takes every call, streams
-//! outlive the leaders of their partitions, and whatever is refused is refused with Kafka's error. And what
-//! brokers ask each other in the name of Kafka clients.
+//! Tests the gRPC records API against three brokers of the real binary. Every broker serves every call, streams survive
+//! leader failures, and rejections carry Kafka's error codes. Also tests the requests that brokers forward for Kafka
+//! clients.
 
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails here")]
 

@@ -1,4 +1,4 @@
-//! Quotas of bytes hold over gRPC too.
+//! Byte-rate quotas also apply over gRPC.
 
 use std::time::Duration;
 
@@ -20,7 +20,7 @@ async fn alter(cluster: &Cluster, request: AlterQuotasRequest) {
 }
 
 #[test]
-fn a_client_over_its_quota_waits_until_that_is_lifted() {
+fn a_client_over_its_quota_waits_until_the_quota_is_removed() {
     let cluster = Cluster::start();
     run(async {
         cluster.topic("rated", &[&[1]], &[]).await;
@@ -34,11 +34,11 @@ fn a_client_over_its_quota_waits_until_that_is_lifted() {
         alter(&cluster, tiny).await;
 
         records.produce(record()).await.expect("nothing was used so far");
-        let quota_policy = ProduceRequest {
+        let over_quota = ProduceRequest {
             timeout_ms: Some(200),
             ..record()
         };
-        let refused = records.produce(quota_policy).await.expect_err("over the quota");
+        let refused = records.produce(over_quota).await.expect_err("over the quota");
         assert_eq!(
             (refused.code(), kafka_code(&refused)),
             (Code::ResourceExhausted, 89)

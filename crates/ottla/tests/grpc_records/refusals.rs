@@ -1,4 +1,4 @@
-//! What is refused, with which status, and with which of Kafka's errors.
+//! Tests the gRPC status and Kafka error code of each kind of rejected request.
 
 use bytes::Bytes;
 use protocol::grpc::v1::{
@@ -14,7 +14,7 @@ fn told(status: &Status) -> (Code, i32) {
 }
 
 #[test]
-fn records_that_cannot_be_written() {
+fn invalid_produce_requests_are_rejected() {
     let cluster = Cluster::shared();
     run(async {
         cluster
@@ -29,7 +29,7 @@ fn records_that_cannot_be_written() {
             partition: Some(partition),
             ..value("v")
         };
-        // By a broker that leads nothing of it, and by the leader.
+        // Through a broker that does not lead the partition, and through the leader.
         for broker in [1, 2] {
             let mut client = cluster.records(broker);
             let keyless = client.produce(to("refuses", vec![value("v")])).await;
@@ -73,7 +73,7 @@ fn records_that_cannot_be_written() {
                 (Code::InvalidArgument, 42)
             );
 
-            // Some of many: the others are written.
+            // If only some records are invalid, the others are written.
             let some = client.produce(to("refuses", vec![keyed(5), keyed(0)])).await;
             let some = some.unwrap().into_inner();
             assert_eq!(some.failed, 1);
@@ -86,7 +86,7 @@ fn records_that_cannot_be_written() {
 }
 
 #[test]
-fn records_that_cannot_be_read() {
+fn invalid_fetch_requests_are_rejected() {
     let cluster = Cluster::shared();
     run(async {
         cluster.topic("unreadable", &[&[2, 3]], &[]).await;
@@ -130,7 +130,7 @@ fn records_that_cannot_be_read() {
 }
 
 #[test]
-fn offsets_that_cannot_be_committed() {
+fn invalid_offset_commits_are_rejected() {
     let cluster = Cluster::shared();
     run(async {
         cluster.topic("uncommitted", &[&[2, 3]], &[]).await;
@@ -164,7 +164,7 @@ fn offsets_that_cannot_be_committed() {
 }
 
 #[test]
-fn offsets_that_would_cost_more_than_they_say() {
+fn oversized_offset_requests_are_rejected() {
     let cluster = Cluster::shared();
     run(async {
         for broker in 1..=3 {

@@ -1,4 +1,4 @@
-//! Streams that follow a topic as it grows, is deleted and comes back, and streams that end.
+//! Tests of streams while their topic grows, is deleted or is created again, and of how streams end.
 
 use prost::Message;
 use protocol::grpc::v1::{
@@ -9,7 +9,7 @@ use tonic::Code;
 use crate::cluster::{Cluster, detail, from_earliest, kafka_code, next, run, to, value};
 
 #[test]
-fn a_stream_ends_with_its_topic() {
+fn a_stream_ends_when_its_topic_is_deleted() {
     let cluster = Cluster::shared();
     run(async {
         cluster.topic("ends", &[&[2, 3]], &[]).await;
@@ -45,7 +45,7 @@ fn a_stream_ends_with_its_topic() {
 }
 
 #[test]
-fn a_stream_finds_new_partitions() {
+fn a_stream_picks_up_new_partitions() {
     let cluster = Cluster::shared();
     run(async {
         cluster.topic("grows", &[&[1, 2]], &[]).await;
@@ -82,7 +82,7 @@ fn a_stream_finds_new_partitions() {
 }
 
 #[test]
-fn a_stream_of_many_is_summed_up_and_ends_with_the_first_failure() {
+fn produce_many_reports_totals_and_ends_at_the_first_failure() {
     let cluster = Cluster::shared();
     run(async {
         cluster.topic("many", &[&[1, 2], &[2, 3]], &[]).await;
@@ -109,7 +109,7 @@ fn a_stream_of_many_is_summed_up_and_ends_with_the_first_failure() {
             .collect();
         assert_eq!(of_partitions, [(0, 100, 0, 99), (1, 100, 0, 99)]);
 
-        // What fails is not in the way of what goes with it, but the stream is over.
+        // The other records in the failing message are written, but the stream then ends.
         let bad = ProduceRequest {
             timeout_ms: Some(20_000),
             ..message(7)
@@ -154,11 +154,11 @@ fn large_logs_are_read_in_bounded_messages() {
 }
 
 #[test]
-fn a_batch_of_many_parts_arrives_whole_and_in_messages_of_a_megabyte() {
+fn a_large_batch_is_split_into_messages_of_one_megabyte() {
     let cluster = Cluster::shared();
     run(async {
         cluster.topic("parts", &[&[3, 1]], &[]).await;
-        // Small on the wire once they are compressed, and just under a megabyte each.
+        // Each record is just under a megabyte, but small once compressed.
         let large = value(&"z".repeat(1_000_000));
         let many = ProduceRequest {
             compression: Compression::Zstd.into(),
@@ -186,7 +186,7 @@ fn a_batch_of_many_parts_arrives_whole_and_in_messages_of_a_megabyte() {
 }
 
 #[test]
-fn a_stream_of_many_that_ends_early_says_how_far_it_came() {
+fn a_failed_produce_many_reports_its_progress() {
     let cluster = Cluster::shared();
     run(async {
         cluster.topic("early", &[&[2, 3]], &[]).await;

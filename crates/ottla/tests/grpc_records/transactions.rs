@@ -1,4 +1,5 @@
-//! Transactions across brokers: what gRPC readers see of them, and how they end when topics go or coordinators are deposed.
+//! Transactions across brokers: what gRPC readers see, and how transactions end if topics are deleted or coordinators
+//! are deposed.
 
 use std::time::Duration;
 
@@ -120,7 +121,7 @@ impl<'a> Producer<'a> {
 }
 
 #[test]
-fn the_end_of_a_partition_is_its_last_stable_offset_for_every_committed_reader() {
+fn read_committed_readers_end_at_the_last_stable_offset() {
     run(async {
         let cluster = Cluster::shared();
         let topic = "open-transaction";
@@ -252,7 +253,7 @@ fn a_transaction_completes_although_its_topic_was_deleted() {
 }
 
 #[test]
-fn a_coordinator_that_wakes_up_deposed_gives_only_retriable_errors() {
+fn a_deposed_coordinator_returns_only_retriable_errors() {
     run(async {
         let cluster = Cluster::start();
         cluster.topic("orders", &[&[1]], &[]).await;

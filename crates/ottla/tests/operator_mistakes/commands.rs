@@ -30,7 +30,7 @@ fn wait_until(what: &str, mut holds: impl FnMut() -> bool) {
 }
 
 #[test]
-fn combined_nodes_are_not_stopped_at_the_cost_of_the_quorum() {
+fn shutting_down_combined_nodes_cannot_break_the_quorum() {
     let dir = tempfile::tempdir().unwrap();
     let ports = [1, 2, 3].map(|id| (id, free_port(), free_port()));
     let voters = ports
@@ -119,7 +119,7 @@ fn a_locked_out_administrator_gets_back_in_through_a_rescue_listener() {
     fs::write(&password, "sesame").unwrap();
     let as_admin = |arguments| run(at(scene.port, arguments).arg("--command-config").arg(&login));
 
-    // The cluster has no user, and formatting again says that it adds none.
+    // The cluster has no user, and formatting again reports that it adds none.
     let mut format = ottla(&[
         "format",
         "--ignore-formatted",

@@ -1,5 +1,5 @@
-//! Nodes that start from Kafka's files and variables: they format themselves, yet a lost volume gains no vote, and a
-//! directory of Kafka's is not touched.
+//! Nodes that start from Kafka's files and variables format themselves, but a lost volume gains no vote, and a
+//! directory written by Kafka is not modified.
 
 use std::collections::BTreeMap;
 
@@ -31,7 +31,7 @@ fn expect_log(node: &mut ServerNode, text: &str) {
 }
 
 #[test]
-fn blank_containers_found_one_quorum_and_blank_volumes_never_replace_it() {
+fn blank_containers_bootstrap_one_quorum_and_lost_volumes_never_replace_it() {
     let dir = tempfile::tempdir().unwrap();
     let (dir, ports) = (dir.path(), [free_port(), free_port(), free_port()]);
     let mut nodes = [0, 1, 2].map(|id| container(dir, id, &ports));
@@ -41,7 +41,7 @@ fn blank_containers_found_one_quorum_and_blank_volumes_never_replace_it() {
     let founders = nodes.iter().filter(|node| node.log().contains(BOOTSTRAPPED));
     assert_eq!(founders.count(), 1);
 
-    // A majority loses its volumes, the founder among them.
+    // A majority loses its volumes, including the node that bootstrapped the quorum.
     let [first, second, _third] = nodes;
     drop((first, second));
     for id in ["0", "1"] {
@@ -54,7 +54,7 @@ fn blank_containers_found_one_quorum_and_blank_volumes_never_replace_it() {
 }
 
 #[test]
-fn a_standalone_controller_founds_alone_unless_a_bootstrap_server_has_a_quorum() {
+fn a_standalone_controller_bootstraps_unless_a_quorum_exists() {
     let dir = tempfile::tempdir().unwrap();
     let ports = [free_port(), free_port()];
     let start = |id: usize| {
@@ -85,7 +85,7 @@ fn a_standalone_controller_founds_alone_unless_a_bootstrap_server_has_a_quorum()
     expect_log(&mut start(1), "belongs to a quorum");
 }
 
-/// Every name below `dir`, with each file's bytes.
+/// Every path under `dir`, with each file's contents.
 fn contents(dir: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
     let mut all = BTreeMap::new();
     for entry in fs::read_dir(dir).unwrap() {
@@ -99,7 +99,7 @@ fn contents(dir: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
 }
 
 #[test]
-fn no_command_changes_a_directory_of_kafka_or_its_neighbours() {
+fn no_command_modifies_a_kafka_directory_or_its_neighbours() {
     let (scratch, disks) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let (empty, kafka) = (disks.path().join("a"), disks.path().join("b"));
     fs::create_dir_all(kafka.join("orders-0")).unwrap();

@@ -1,4 +1,4 @@
-//! Logins where there are none, users' credentials and client quotas.
+//! SASL requests on a listener without SASL, SCRAM credentials and client quotas.
 
 use kafka_protocol::messages::{
     AlterClientQuotasRequest, AlterUserScramCredentialsRequest, DescribeClientQuotasRequest,
@@ -14,7 +14,7 @@ use harness::{Client, DevNode, text};
 
 const SHA_256: i8 = 1;
 
-/// The port asks nobody to log in: who does is told so, and may go on.
+/// The listener has no SASL, so the handshake gets an error and the connection stays usable.
 pub(crate) fn sasl_handshake(node: &DevNode, version: i16) {
     let mut client = node.client();
     let request = SaslHandshakeRequest::default().with_mechanism(text("PLAIN"));
@@ -91,7 +91,7 @@ pub(crate) fn describe_user_scram_credentials(node: &DevNode, version: i16) {
     assert_eq!(twice, ErrorCode::DuplicateResource.code());
 }
 
-/// Sets (`Some`) or removes a user's quota; the answer's code.
+/// Sets (`Some`) or removes a user's quota, and returns the error code.
 fn alter_quota(client: &mut Client, version: i16, user: Option<&str>, value: Option<f64>) -> i16 {
     let entity = EntityData::default()
         .with_entity_type(text("user"))
@@ -123,7 +123,7 @@ pub(crate) fn alter_client_quotas(node: &DevNode, version: i16) {
 
 pub(crate) fn describe_client_quotas(node: &DevNode, version: i16) {
     let mut client = node.client();
-    // So much that nobody else's test is slowed down.
+    // The quota is so high that it slows down no other test.
     let value = 1e12 + f64::from(version);
     assert_eq!(
         alter_quota(&mut client, version, Some("described"), Some(value)),

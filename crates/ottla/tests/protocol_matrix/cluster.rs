@@ -47,7 +47,7 @@ pub(crate) fn metadata(node: &DevNode, version: i16) {
     );
     assert!(partition.offline_replicas.is_empty());
 
-    // All topics: an empty list in version 0, null from then on; then an empty list is none.
+    // All topics are requested with an empty list in version 0. Later versions use null, and an empty list means none.
     let all = if version == 0 { Some(Vec::new()) } else { None };
     let response = client.call(version, &request.clone().with_topics(all));
     let names: Vec<_> = response
@@ -94,7 +94,7 @@ pub(crate) fn metadata(node: &DevNode, version: i16) {
         );
     }
 
-    // A topic that is asked for is created, within the same request or the next.
+    // A requested topic is auto-created, and appears in this response or the next.
     let wanted = format!("auto-created-{version}");
     let request = request.with_topics(Some(vec![by_name(&wanted)]));
     let created = (0..200).any(|_| client.call(version, &request).topics[0].error_code == 0);
@@ -138,13 +138,14 @@ pub(crate) fn api_versions(node: &DevNode, version: i16) {
         let nameless = client.call(version, &ApiVersionsRequest::default());
         assert_eq!(nameless.error_code, ErrorCode::InvalidRequest.code());
     }
-    // The connection lives on.
+    // The connection stays usable.
     assert_eq!(client.call(version, &request).error_code, 0);
 }
 
-/// A newer client than the broker is told what to ask with, in a version that every client reads.
+/// A client that is newer than the broker gets the supported versions in a version 0 response, which every client can
+/// read.
 #[test]
-fn an_unknown_api_versions_version_is_responded_in_version_0() {
+fn an_unknown_api_versions_version_gets_a_version_0_response() {
     let node = DevNode::shared();
     let mut client = node.client();
     for version in [5, 99, i16::MAX, -1] {
@@ -167,9 +168,9 @@ fn an_unknown_api_versions_version_is_responded_in_version_0() {
     assert_eq!(client.call(0, &ApiVersionsRequest::default()).error_code, 0);
 }
 
-/// Requests that were sent together are answered one after the other, whatever they are.
+/// Pipelined requests get their responses in order, whatever their APIs.
 #[test]
-fn pipelined_requests_are_responded_in_order() {
+fn pipelined_requests_get_responses_in_order() {
     let node = DevNode::shared();
     let mut client = node.client();
     let metadata = MetadataRequest::default().with_topics(None);

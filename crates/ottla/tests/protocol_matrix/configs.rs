@@ -12,7 +12,7 @@ use harness::{Client, DevNode, text};
 
 const TOPIC: i8 = 2;
 const BROKER: i8 = 4;
-/// `config_source` of a topic's own value, and of Kafka's default.
+/// The `config_source` values for a topic override and for the default.
 const SET_FOR_TOPIC: i8 = 1;
 const DEFAULT: i8 = 5;
 
@@ -76,7 +76,7 @@ fn describe(
     client.call(version, &request).results.remove(0)
 }
 
-/// A topic's value and where it comes from.
+/// The value of a topic's configuration key, and its source.
 fn value(client: &mut Client, topic: &str, key: &str) -> (String, i8) {
     let config = describe(client, 4, TOPIC, topic, Some(&[key])).configs.remove(0);
     (config.value.unwrap().to_string(), config.config_source)
@@ -115,7 +115,7 @@ pub(crate) fn alter_configs(node: &DevNode, version: i16) {
         value(&mut client, &topic.name, "retention.ms"),
         ("5000".to_owned(), SET_FOR_TOPIC)
     );
-    // The old call replaces all: what is not named goes back to its default.
+    // AlterConfigs replaces the whole configuration, so omitted keys return to their defaults.
     assert_eq!(alter(&mut client, "segment.bytes", Some("2000000"), false), 0);
     assert_eq!(value(&mut client, &topic.name, "retention.ms").1, DEFAULT);
     assert_eq!(value(&mut client, &topic.name, "segment.bytes").1, SET_FOR_TOPIC);
@@ -213,10 +213,10 @@ fn change(client: &mut Client, topic: &str, changes: &[(&str, i8, Option<&str>)]
     client.call(1, &request).responses.remove(0).error_code
 }
 
-/// MirrorMaker 2 takes every key back that has its default at the source, beside what is set there: one refusal
-/// would keep all the others from being mirrored.
+/// MirrorMaker 2 deletes every key that has its default at the source, in the same request that sets the others. One
+/// rejected key would keep all of them from being mirrored.
 #[test]
-fn what_asks_for_nothing_is_granted() {
+fn config_changes_without_effect_are_accepted() {
     const SET: i8 = 0;
     const DELETE: i8 = 1;
     const SUBTRACT: i8 = 3;

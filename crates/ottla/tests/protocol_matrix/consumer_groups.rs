@@ -1,4 +1,4 @@
-//! The protocol of KIP-848: a member comes, is given its partitions, lives, and goes; the group described.
+//! The KIP-848 protocol: a member joins, gets its assignment, sends heartbeats and leaves, and the group is described.
 
 use kafka_protocol::messages::{
     ConsumerGroupDescribeRequest, ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse,
@@ -12,10 +12,10 @@ use crate::{
 };
 use harness::{Client, DevNode, text, topic_name};
 
-/// The epoch of a member that goes.
+/// The member epoch that means leaving the group.
 pub(crate) const LEAVES: i32 = -1;
 
-/// A member of a group, and what it reads.
+/// A group member and the topic that it subscribes to.
 pub(crate) struct Member {
     version: i16,
     group: String,
@@ -24,9 +24,9 @@ pub(crate) struct Member {
 }
 
 impl Member {
-    /// One that has not joined yet, with a topic of its own.
+    /// Creates a member that has not joined yet, with its own topic.
     pub(crate) fn new(node: &DevNode, version: i16, group: &str, topic_name: &str) -> Self {
-        // Members make their ids themselves from version 1 on (KIP-1082).
+        // From version 1, members generate their own ids (KIP-1082).
         let id = if version >= 1 {
             Uuid::new_v4().to_string()
         } else {
@@ -40,7 +40,7 @@ impl Member {
         }
     }
 
-    /// That nothing is new.
+    /// A heartbeat without changes.
     pub(crate) fn beat(&self, epoch: i32) -> ConsumerGroupHeartbeatRequest {
         ConsumerGroupHeartbeatRequest::default()
             .with_group_id(group_id(&self.group))
@@ -48,7 +48,7 @@ impl Member {
             .with_member_epoch(epoch)
     }
 
-    /// That it comes.
+    /// The first heartbeat, which joins the group.
     fn first(&self) -> ConsumerGroupHeartbeatRequest {
         self.beat(0)
             .with_rebalance_timeout_ms(30_000)
@@ -64,8 +64,8 @@ impl Member {
         client.call(self.version, request)
     }
 
-    /// Comes, and has the topic's one partition, if not at once: a topic can be used a moment before the
-    /// coordinator of a group has heard of it. Its epoch.
+    /// Joins, waits until the topic's only partition is assigned, and returns the member epoch. The wait is needed
+    /// because the coordinator may learn of a new topic slightly later.
     pub(crate) fn join(&mut self, client: &mut Client) -> i32 {
         let mut response = self.send(client, &self.first());
         assert_eq!(response.error_code, 0, "{:?}", response.error_message);
@@ -88,7 +88,7 @@ impl Member {
     }
 }
 
-/// What an answer assigns: partitions by topic.
+/// The assignment in a response, as partitions by topic.
 fn assigned(response: &ConsumerGroupHeartbeatResponse) -> Vec<(Uuid, Vec<i32>)> {
     let topics = response
         .assignment

@@ -1,4 +1,4 @@
-//! When a fetch is answered, and what that costs.
+//! Tests when a waiting fetch returns, and how much it reads.
 
 use std::time::{Duration, Instant};
 
@@ -14,7 +14,7 @@ use harness::{DevNode, batch, records_of};
 
 const VERSION: i16 = 12;
 
-/// A fetch that waited for it would end the test.
+/// A `max_wait_ms` so long that the test fails if a fetch waits for it.
 const LONG_MS: i32 = 300_000;
 
 fn bytes(response: &FetchResponse) -> usize {
@@ -23,9 +23,9 @@ fn bytes(response: &FetchResponse) -> usize {
     partition.records.as_ref().map_or(0, bytes::Bytes::len)
 }
 
-/// Epochs 0 and −1 ask for everything, whatever session they name (KIP-227); kafka-go names −1.
+/// Session epochs 0 and −1 request a full fetch with any session id (KIP-227). kafka-go sends the id −1.
 #[test]
-fn a_full_fetch_is_responded_whatever_session_it_names() {
+fn a_full_fetch_succeeds_with_any_session_id() {
     let node = DevNode::shared();
     let topic = topic(&node, "fetch-full");
     let mut client = node.client();
@@ -48,7 +48,7 @@ fn a_full_fetch_is_responded_whatever_session_it_names() {
 }
 
 #[test]
-fn a_fetch_of_nothing_does_not_wait() {
+fn an_empty_fetch_does_not_wait() {
     let node = DevNode::shared();
     let request = FetchRequest::default()
         .with_min_bytes(1)
@@ -57,9 +57,9 @@ fn a_fetch_of_nothing_does_not_wait() {
     assert!(node.client().call(VERSION, &request).responses.is_empty());
 }
 
-/// Whole batches fill a limit never quite, and waiting would not bring more.
+/// Whole batches rarely fill the limit exactly, and waiting would not add more.
 #[test]
-fn a_partition_that_has_more_than_its_limit_is_ready() {
+fn a_partition_with_more_data_than_its_limit_ends_the_wait() {
     let node = DevNode::shared();
     let topic = topic(&node, "fetch-limit");
     let mut client = node.client();
@@ -76,15 +76,15 @@ fn a_partition_that_has_more_than_its_limit_is_ready() {
     assert!(bytes(&response) < limit as usize);
     let records = response.responses[0].partitions[0].records.clone().unwrap();
     assert_eq!(records_of(&records).len(), 3);
-    // The same where the answer as a whole has the limit.
+    // The same applies to the limit for the whole response.
     request.topics[0].partitions[0].partition_max_bytes = 1 << 20;
     let response = client.call(VERSION, &request.with_max_bytes(limit));
     assert!(bytes(&response) < limit as usize);
 }
 
-/// What is there already is not read again at each append: that would cost the square of what is waited for.
+/// Existing records are not read again on each append, which would take quadratic time.
 #[test]
-fn waiting_for_many_bytes_reads_them_about_twice() {
+fn a_waiting_fetch_reads_its_bytes_about_twice() {
     const BATCHES: usize = 400;
     let node = DevNode::start(&[]);
     let topic = topic(&node, "fetch-many");
@@ -105,13 +105,13 @@ fn waiting_for_many_bytes_reads_them_about_twice() {
     let response = consumer.receive::<FetchRequest>(VERSION, waiting);
     assert!(bytes(&response) >= wanted as usize);
     let read = node.bytes_read().unwrap() - before;
-    // From the producer's socket once, and from the log once to count and once to answer.
+    // The bytes are read once from the producer's socket, once from the log for counting, and once for the response.
     assert!(read < 8 * wanted as u64, "{read} bytes were read for {wanted}");
 }
 
-/// Before version 10 clients could not know of Zstandard (KIP-110).
+/// Clients support Zstandard only from Fetch version 10 (KIP-110).
 #[test]
-fn old_clients_are_told_that_they_cannot_read_a_topic_of_zstandard() {
+fn old_clients_get_an_error_for_a_zstd_topic() {
     let node = DevNode::shared();
     let topic = topic(&node, "fetch-zstd");
     let mut client = node.client();

@@ -1,4 +1,4 @@
-//! What cases stand on: topics with records in them.
+//! Helpers that create topics and produce records for the test cases.
 
 use std::{
     thread,
@@ -18,10 +18,10 @@ use uuid::Uuid;
 
 use harness::{Client, DevNode, topic_name};
 
-/// Less than a client's patience, so that an answer says what took too long.
+/// The request timeout. It is shorter than the client's, so that a slow operation gets an error response.
 pub(crate) const TIMEOUT_MS: i32 = 50_000;
 
-/// A topic of a case's own.
+/// A topic that belongs to one test case.
 pub(crate) struct Topic {
     pub(crate) name: String,
     pub(crate) id: Uuid,
@@ -47,7 +47,7 @@ pub(crate) fn topic(node: &DevNode, name: &str) -> Topic {
     }
 }
 
-/// Asks again and again until it is so.
+/// Polls `condition` until it holds.
 pub(crate) fn wait_for(what: &str, mut condition: impl FnMut() -> bool) {
     let deadline = Instant::now() + Duration::from_secs(60);
     while !condition() {
@@ -66,7 +66,7 @@ fn earliest(client: &mut Client, name: &str) -> ErrorCode {
     ErrorCode::from_code(response.topics[0].partitions[0].error_code).unwrap()
 }
 
-/// A produce request to the topic's one partition, as `version` names topics.
+/// A produce request for the topic's only partition, by name or by id as `version` requires.
 pub(crate) fn produce_request(version: i16, topic: &Topic, acks: i16, batch: Bytes) -> ProduceRequest {
     let data = TopicProduceData::default()
         .with_partition_data(vec![PartitionProduceData::default().with_records(Some(batch))]);
@@ -81,7 +81,7 @@ pub(crate) fn produce_request(version: i16, topic: &Topic, acks: i16, batch: Byt
         .with_topic_data(vec![data])
 }
 
-/// The one partition of a produce answer.
+/// The only partition of a produce response.
 pub(crate) fn only_partition(mut response: ProduceResponse) -> PartitionProduceResponse {
     assert_eq!(response.responses.len(), 1);
     let mut topic = response.responses.remove(0);

@@ -1,4 +1,4 @@
-//! `ottla groups`: what people see of groups and do to them.
+//! Tests of `ottla groups`.
 
 use std::process::{Command, Output};
 
@@ -24,7 +24,7 @@ fn ottla_groups(node: &DevNode, arguments: &[&str]) -> Output {
     command.output().expect("the binary runs")
 }
 
-/// The rows of a call that must succeed.
+/// Runs a command that must succeed, and returns its rows.
 pub(crate) fn rows(node: &DevNode, arguments: &[&str]) -> Vec<Value> {
     let output = ottla_groups(node, arguments);
     let said = String::from_utf8_lossy(&output.stderr);
@@ -32,7 +32,7 @@ pub(crate) fn rows(node: &DevNode, arguments: &[&str]) -> Vec<Value> {
     serde_json::from_slice(&output.stdout).expect("JSON")
 }
 
-/// What a call says that must not succeed.
+/// Runs a command that must fail, and returns its error output.
 pub(crate) fn refused(node: &DevNode, arguments: &[&str]) -> String {
     let output = ottla_groups(node, arguments);
     assert!(!output.status.success(), "{arguments:?}");
@@ -40,7 +40,7 @@ pub(crate) fn refused(node: &DevNode, arguments: &[&str]) -> String {
 }
 
 #[test]
-fn groups_on_the_command_line() {
+fn the_groups_command_administers_groups() {
     let node = DevNode::shared();
     let (with_members, idle) = ("cli-members", "cli-idle");
     let topic = topic(&node, "cli-topic").name;
@@ -75,7 +75,7 @@ fn groups_on_the_command_line() {
     let both = rows(&node, &["describe", idle, with_members]);
     let names: Vec<_> = both.iter().map(|row| &row["group"]).collect();
     assert_eq!(names, [idle, with_members], "as they were asked for");
-    // Others come and go meanwhile.
+    // Other tests create and delete groups concurrently.
     let all = rows(&node, &["lag"]);
     assert!(all.iter().any(|row| row["group"] == idle), "{all:?}");
     let lag = rows(&node, &["lag", idle]);

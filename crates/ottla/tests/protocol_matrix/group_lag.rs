@@ -1,4 +1,4 @@
-//! The lag of groups among the metrics of a running broker, in records and in seconds.
+//! Tests of the consumer lag metrics of a running broker, in records and in seconds.
 
 use kafka_protocol::messages::HeartbeatRequest;
 
@@ -11,7 +11,7 @@ use crate::{
 };
 use harness::{DevNode, batch};
 
-/// A series of one partition, as long as it is shown.
+/// The value of one partition's series, if it is exported.
 fn shown(node: &DevNode, metric: &str, group: &str, topic: &str) -> Option<f64> {
     let page = node.http_get("/metrics").expect("an answer");
     let series = format!(r#"{metric}{{group="{group}",topic="{topic}",partition="0"}} "#);
@@ -20,7 +20,7 @@ fn shown(node: &DevNode, metric: &str, group: &str, topic: &str) -> Option<f64> 
 }
 
 #[test]
-fn lag_in_records_and_in_seconds() {
+fn lag_is_exported_in_records_and_seconds() {
     let node = DevNode::shared();
     let group = "lags";
     let topic = topic(&node, "of-lags");
@@ -79,7 +79,7 @@ fn an_assigned_partition_without_a_commit_has_lag() {
 }
 
 #[test]
-fn markers_and_aborted_records_do_not_age() {
+fn markers_and_aborted_records_add_no_time_lag() {
     let (node, group) = (DevNode::shared(), "before-markers");
     let topic = topic(&node, "of-before-markers");
     let mut writer = Writer::new(&node, 4, "aborts-before-markers");
@@ -88,7 +88,8 @@ fn markers_and_aborted_records_do_not_age() {
     wait_for("the marker", || stable(&node, 17, &topic).0 == 2);
     let mut client = coordinator(&node, group);
     assert_eq!(commit(&mut client, 9, group, &topic.name, 0).0, 0);
-    // The first measurement shows zero seconds for any lag. A real record shows when the second has happened.
+    // The first measurement shows zero seconds for any lag. The lag of a real record shows when the second measurement
+    // has run.
     let other = crate::ground::topic(&node, "beside-before-markers");
     produce(&mut client, &other, batch(&[b"v"]));
     assert_eq!(commit(&mut client, 9, group, &other.name, 0).0, 0);

@@ -1,4 +1,4 @@
-//! What groups commit: kept, fetched, forgotten.
+//! Committing, fetching and deleting group offsets.
 
 use kafka_protocol::messages::{
     OffsetCommitRequest, OffsetDeleteRequest, OffsetFetchRequest,
@@ -14,7 +14,7 @@ use crate::{
 };
 use harness::{Client, DevNode, text, topic_name};
 
-/// Commits as a consumer without membership; the errors of the topic's partitions 0 and 9.
+/// Commits as a consumer that is not a group member. Returns the error codes for partitions 0 and 9.
 pub(crate) fn commit(client: &mut Client, version: i16, group: &str, topic: &str, offset: i64) -> (i16, i16) {
     let partition = |index: i32| {
         let partition = OffsetCommitRequestPartition::default()
@@ -41,7 +41,7 @@ pub(crate) fn commit(client: &mut Client, version: i16, group: &str, topic: &str
     (codes[0].error_code, codes[1].error_code)
 }
 
-/// What is committed for partition 0: offset, epoch, metadata.
+/// The committed offset, leader epoch and metadata of partition 0.
 pub(crate) fn committed(
     client: &mut Client,
     version: i16,
@@ -115,7 +115,7 @@ pub(crate) fn offset_commit(node: &DevNode, version: i16) {
     let epoch = if version >= 6 { 3 } else { -1 };
     let expected = Some((5, epoch, "note".to_owned()));
     assert_eq!(committed(&mut client, 9, &group, Some(&topic)), expected);
-    // A member's commit needs the member.
+    // A commit with a member id requires that member to exist.
     let stranger = OffsetCommitRequest::default()
         .with_group_id(group_id(&group))
         .with_generation_id_or_member_epoch(4)

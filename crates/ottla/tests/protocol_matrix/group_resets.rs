@@ -1,5 +1,5 @@
-//! `ottla groups reset-offsets`, said and done: to every target, for groups of both protocols, and refused while
-//! they have members.
+//! `ottla groups reset-offsets`, as a dry run and executed: for every target and both group protocols. It is rejected
+//! while the group has members.
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -17,15 +17,15 @@ use crate::{
 };
 use harness::{Client, DevNode, batch_with, text};
 
-/// Every record is an hour younger than the one before; the last is an hour old.
+/// The number of records. They are one hour apart, and the last is one hour old.
 const RECORDS: i64 = 10;
-/// The first that is kept.
+/// The log start offset.
 const FIRST: i64 = 2;
 const HOUR: Duration = Duration::from_secs(3600);
-/// What groups have committed before they are reset.
+/// The groups' committed offset before a reset.
 const BEFORE: i64 = 5;
 
-/// Where to, and the offset that it is.
+/// The reset options, each with the offset that it should select.
 const TARGETS: [(&[&str], i64); 12] = [
     (&["--to-earliest"], FIRST),
     (&["--to-latest"], RECORDS),
@@ -46,7 +46,7 @@ fn hours_ago(hours: u32) -> i64 {
     time.duration_since(UNIX_EPOCH).unwrap().as_millis() as i64
 }
 
-/// Writes the records; their times.
+/// Produces the records, and returns their timestamps.
 fn fill(node: &DevNode, topic: &Topic) -> Vec<i64> {
     let mut client = node.client();
     let times: Vec<i64> = (1..=RECORDS as u32).rev().map(hours_ago).collect();
@@ -85,7 +85,7 @@ impl Group<'_> {
         [&["reset-offsets", self.name][..], more].concat()
     }
 
-    /// Resets, and is told of the one partition: what was committed, and what is.
+    /// Runs a reset, and returns the partition's offsets before and after it.
     fn reset(&self, more: &[&str]) -> (Value, Value) {
         let mut told = rows(self.node, &self.arguments(more));
         assert_eq!(told.len(), 1, "{more:?}: {told:?}");
@@ -97,12 +97,12 @@ impl Group<'_> {
         (row["before"].take(), row["after"].take())
     }
 
-    /// Goes everywhere; records were written at these times.
+    /// Checks a reset to every target. `times` are the records' timestamps.
     fn goes_to_every_target(&mut self, times: &[i64]) {
         let topic = self.topic.clone();
         let only = [topic.clone(), format!("{topic}:0")];
         for (at, (to, expected)) in TARGETS.into_iter().enumerate() {
-            // All that the group has committed for, a topic, or a partition.
+            // The scope is all of the group's committed partitions, one topic or one partition.
             let mut more = to.to_vec();
             if let Some(only) = at.checked_sub(1).and_then(|at| only.get(at % 3)) {
                 more.extend(["--topic", only.as_str()]);
@@ -124,7 +124,7 @@ impl Group<'_> {
         );
     }
 
-    /// Is refused, said or done, whatever is reset. `lives` keeps the member alive.
+    /// Checks that every kind of reset is rejected, as a dry run and executed. `lives` keeps the member alive.
     fn is_rejected(&mut self, mut lives: impl FnMut(&mut Client)) {
         let topic = self.topic.clone();
         for (to, _) in TARGETS {
@@ -145,7 +145,7 @@ impl Group<'_> {
 }
 
 #[test]
-fn a_classic_group_is_reset_once_its_members_are_gone() {
+fn a_classic_group_can_be_reset_once_it_is_empty() {
     let node = DevNode::shared();
     let name = "reset-classic";
     let topic = topic(&node, "of-reset-classic");
@@ -172,7 +172,7 @@ fn a_classic_group_is_reset_once_its_members_are_gone() {
 }
 
 #[test]
-fn a_group_of_kip_848_is_reset_once_its_members_are_gone() {
+fn a_kip_848_group_can_be_reset_once_it_is_empty() {
     let node = DevNode::shared();
     let name = "reset-consumer";
     let mut client = coordinator(&node, name);
@@ -197,7 +197,7 @@ fn a_group_of_kip_848_is_reset_once_its_members_are_gone() {
 }
 
 #[test]
-fn what_is_not_there_is_not_reset() {
+fn a_missing_group_is_reset_only_with_an_explicit_topic() {
     let node = DevNode::shared();
     let name = "reset-nothing";
     let topic = topic(&node, "of-reset-nothing");
@@ -218,7 +218,7 @@ fn what_is_not_there_is_not_reset() {
     assert!(output.contains("UNKNOWN_TOPIC_OR_PARTITION"), "{output}");
     assert_eq!(group.committed(), -1);
 
-    // A group that is yet to come can be told where to begin.
+    // A group that does not exist yet can be given a start offset.
     let begin = ["--to-offset", "4", "--topic", &topic.name];
     assert_eq!(group.reset(&begin), (Value::Null, 4.into()));
     assert_eq!(group.committed(), -1);

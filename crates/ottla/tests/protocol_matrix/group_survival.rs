@@ -1,4 +1,4 @@
-//! A coordinator that dies with `kill -9` and comes back: its groups are as their members know them.
+//! A coordinator is killed with `kill -9` and restarted. Its groups keep their members and offsets.
 
 use kafka_protocol::messages::{
     HeartbeatRequest, OffsetCommitRequest,
@@ -12,7 +12,7 @@ use crate::{
 };
 use harness::{Client, DevNode, text, topic_name};
 
-/// Commits as a member of generation 1; the error of partition 0.
+/// Commits as a member of generation 1, and returns the error code for partition 0.
 fn commit(client: &mut Client, group: &str, member: &str, topic: &str, offset: i64) -> i16 {
     let partition = OffsetCommitRequestPartition::default().with_committed_offset(offset);
     let request = OffsetCommitRequest::default()
@@ -28,7 +28,7 @@ fn commit(client: &mut Client, group: &str, member: &str, topic: &str, offset: i
 }
 
 #[test]
-fn members_and_their_commits_outlive_the_coordinator() {
+fn members_and_offsets_survive_a_coordinator_crash() {
     let mut node = DevNode::start(&[]);
     let group = "survivors";
     let topic = topic(&node, "survived").name;

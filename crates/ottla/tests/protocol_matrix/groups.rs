@@ -1,4 +1,4 @@
-//! The classic group protocol: members come, are given their assignments, live and go.
+//! The classic group protocol: members join, get their assignments, send heartbeats and leave.
 
 use bytes::Bytes;
 use kafka_protocol::messages::{
@@ -15,7 +15,7 @@ use harness::{Client, DevNode, text};
 const METADATA: &[u8] = b"what the member says";
 const ASSIGNMENT: &[u8] = b"what the leader gives it";
 
-/// A group's name as the codec crate takes it.
+/// Converts a group id to the codec crate's type.
 pub(crate) fn group_id(name: &str) -> GroupId {
     GroupId(text(name))
 }
@@ -85,7 +85,7 @@ fn join_request(version: i16, group: &str, member: &str) -> JoinGroupRequest {
     }
 }
 
-/// Joins as the only member, the way the version asks for.
+/// Joins as the only member, with the steps that `version` requires.
 pub(crate) fn join(client: &mut Client, version: i16, group: &str) -> JoinGroupResponse {
     let first = client.call(version, &join_request(version, group, ""));
     if version < 4 {
@@ -145,7 +145,7 @@ pub(crate) fn sync_request(version: i16, group: &str, member: &str) -> SyncGroup
     }
 }
 
-/// A stable group of one member, whose id is returned.
+/// Creates a stable group with one member, and returns the member id.
 pub(crate) fn stable(client: &mut Client, group: &str) -> String {
     let joined = join(client, 9, group);
     assert_eq!(joined.error_code, 0);
@@ -247,7 +247,7 @@ pub(crate) fn list_groups(node: &DevNode, version: i16) {
     let group = format!("list-{version}");
     let mut client = coordinator(node, &group);
     stable(&mut client, &group);
-    // Groups of other partitions may still be loaded.
+    // Other `__consumer_offsets` partitions may still be loading.
     wait_for("all groups", || {
         client.call(version, &ListGroupsRequest::default()).error_code == 0
     });

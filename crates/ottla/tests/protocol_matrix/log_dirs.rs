@@ -11,7 +11,7 @@ use protocol::ErrorCode;
 use crate::ground::{produce, topic};
 use harness::{Client, DevNode, batch, text, topic_name};
 
-/// The node's only directory, as far as the topic goes; `None`: everything.
+/// Describes the node's only log directory, for one topic or, with `None`, for all.
 fn describe(client: &mut Client, version: i16, topic: Option<(&str, i32)>) -> DescribeLogDirsResult {
     let topics = topic.map(|(name, partition)| {
         vec![

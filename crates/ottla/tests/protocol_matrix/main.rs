@@ -1,5 +1,5 @@
-//! Every (API, version) that the broker advertises gets a valid request from the codec crate's client
-//! side; the answer is decoded in that version and looked at. An API without a case here fails.
+//! Sends a valid request, encoded by the codec crate, for every API version that the broker advertises. The response is
+//! decoded in that version and checked. An API without a test case fails.
 
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails here")]
 
@@ -28,7 +28,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use harness::{DevNode, text};
 use kafka_protocol::messages::{ApiKey, ApiVersionsRequest};
 
-/// What must be advertised, no more and no less.
+/// The exact APIs and version ranges that must be advertised.
 const ADVERTISED: [(ApiKey, i16, i16); 57] = [
     (ApiKey::Produce, 0, 13),
     (ApiKey::Fetch, 4, 17),
@@ -89,7 +89,7 @@ const ADVERTISED: [(ApiKey, i16, i16); 57] = [
     (ApiKey::RemoveRaftVoter, 0, 0),
 ];
 
-/// Sends one API's requests in one version and looks at the answers.
+/// A test case, which sends one API's requests in one version and checks the responses.
 type Case = fn(&DevNode, i16);
 
 fn case_of(key: ApiKey) -> Option<Case> {
@@ -156,7 +156,7 @@ fn case_of(key: ApiKey) -> Option<Case> {
 }
 
 #[test]
-fn every_advertised_version_is_responded() {
+fn every_advertised_version_is_served() {
     let node = DevNode::shared();
     let request = ApiVersionsRequest::default()
         .with_client_software_name(text("test"))
@@ -180,7 +180,7 @@ fn every_advertised_version_is_responded() {
     for (key, from, to) in advertised {
         let case = case_of(key).unwrap_or_else(|| panic!("{key:?} is advertised and has no case"));
         for version in from..=to {
-            // One line for each failure: a handler's bugs come in versions.
+            // Collect every failure, because a handler's bug usually affects several versions.
             if let Err(panic) = catch_unwind(AssertUnwindSafe(|| case(&node, version))) {
                 let why = panic
                     .downcast_ref::<String>()

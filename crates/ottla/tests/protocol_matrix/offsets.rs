@@ -1,4 +1,4 @@
-//! ListOffsets, OffsetForLeaderEpoch and DeleteRecords: questions about a log's ends and middle.
+//! ListOffsets, OffsetForLeaderEpoch and DeleteRecords.
 
 use kafka_protocol::messages::{
     DeleteRecordsRequest, ListOffsetsRequest, OffsetForLeaderEpochRequest,

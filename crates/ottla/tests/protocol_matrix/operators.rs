@@ -1,5 +1,5 @@
-//! What Kafka's tools for operators ask: access control, reassignments, the quorum, registrations, features, and what
-//! has a configuration.
+//! The requests of Kafka's admin tools: ACLs, reassignments, the quorum, broker registrations, features and
+//! configuration resources.
 
 use kafka_protocol::messages::{
     AddRaftVoterRequest, AlterPartitionReassignmentsRequest, BrokerId, CreateAclsRequest, DeleteAclsRequest,
@@ -48,7 +48,7 @@ pub(crate) fn delete_acls(node: &DevNode, version: i16) {
     );
 }
 
-/// The one answer to a wish about partition 0.
+/// Requests a reassignment of partition 0, and returns its error code.
 fn reassign(node: &DevNode, version: i16, topic: TopicName, replicas: Option<&[i32]>) -> ErrorCode {
     let replicas = replicas.map(|ids| ids.iter().copied().map(BrokerId).collect());
     let partition = ReassignablePartition::default().with_replicas(replicas);
@@ -119,7 +119,7 @@ pub(crate) fn unregister_broker(node: &DevNode, version: i16) {
     assert_eq!(response.error_code, ErrorCode::BrokerIdNotRegistered.code());
 }
 
-/// Nobody answers at the address; and a cluster of that name is not this one.
+/// Tests AddRaftVoter with an unreachable address, and with another cluster's id.
 pub(crate) fn add_raft_voter(node: &DevNode, version: i16) {
     let listener = Listener::default()
         .with_name(text("CONTROLLER"))

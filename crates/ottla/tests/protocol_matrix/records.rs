@@ -1,4 +1,4 @@
-//! Produce and Fetch: what was sent is what comes back, in every pair of versions.
+//! Produce and Fetch: records round-trip in every pair of versions.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use kafka_protocol::messages::{
@@ -18,7 +18,7 @@ use crate::{
 };
 use harness::{Client, DevNode, batch, batch_with, records_of, topic_name};
 
-/// Versions 0–2 are advertised for old librdkafka's sake, and close the connection.
+/// The first Produce version that is served. Versions 0–2 are advertised for old librdkafka, but close the connection.
 const FIRST_SERVED: i16 = 3;
 
 pub(crate) fn produce(node: &DevNode, version: i16) {
@@ -55,12 +55,12 @@ pub(crate) fn produce(node: &DevNode, version: i16) {
     let second = only_partition(client.call(version, &produce_request(version, &topic, 1, batch(&[b"c"]))));
     assert_eq!((second.error_code, second.base_offset), (0, 2));
 
-    // acks=0 has no answer: the next one is to the next request.
+    // acks=0 has no response, so the next response belongs to the next request.
     client.send(version, &produce_request(version, &topic, 0, batch(&[b"d"])));
     let after = only_partition(client.call(version, &produce_request(version, &topic, -1, batch(&[b"e"]))));
     assert_eq!((after.error_code, after.base_offset), (0, 4));
 
-    // Five requests at once are appended and answered in their order.
+    // Five pipelined requests are appended and get their responses in order.
     let sent: Vec<i32> = (0..5)
         .map(|_| client.send(version, &produce_request(version, &topic, -1, batch(&[b"p"]))))
         .collect();
@@ -86,7 +86,7 @@ pub(crate) fn produce(node: &DevNode, version: i16) {
     transactions::produce(node, version);
 }
 
-/// A producer's sequence numbers: the same batch twice is stored once, a gap is refused.
+/// Tests an idempotent producer: a duplicate batch is stored once, and a sequence gap is rejected.
 fn idempotent(version: i16, node: &DevNode, client: &mut Client) {
     let topic = topic(node, &format!("produce-idempotent-{version}"));
     let id = client
@@ -119,7 +119,7 @@ fn idempotent(version: i16, node: &DevNode, client: &mut Client) {
     }
 }
 
-/// The second batch is on its way when the first is refused. Taken, it would shut the first one out for ever.
+/// The second batch is in flight when the first is rejected. If it were appended, the first could never be.
 #[test]
 fn a_batch_does_not_overtake_a_rejected_one() {
     const VERSION: i16 = 10;
@@ -170,7 +170,7 @@ pub(crate) fn fetch(node: &DevNode, version: i16) {
         produce_batch(&mut client, &topic, batch.clone());
     }
 
-    // From the beginning, and from inside a batch: the whole batch comes.
+    // A fetch from the start of a batch or from inside it returns the whole batch.
     for from in [0, 1] {
         for isolation in [0, 1] {
             let request = fetch_request(version, &topic, from).with_isolation_level(isolation);
@@ -195,13 +195,13 @@ pub(crate) fn fetch(node: &DevNode, version: i16) {
     );
     assert_eq!(records_of(&response.records.unwrap())[0].0.base_offset, Offset(2));
 
-    // A first batch beyond every limit comes all the same, and nothing after it.
+    // A first batch that exceeds every limit is still returned, but nothing after it.
     let mut tight = fetch_request(version, &topic, 0).with_max_bytes(1);
     tight.topics[0].partitions[0].partition_max_bytes = 1;
     let response = partition(version, &topic, client.call(version, &tight));
     assert_eq!(records_of(&response.records.unwrap()).len(), 1);
 
-    // At the end there is nothing: empty, not null.
+    // At the end of the log, the records are empty, not null.
     let response = partition(
         version,
         &topic,
@@ -212,7 +212,7 @@ pub(crate) fn fetch(node: &DevNode, version: i16) {
         (0, Some(&[][..]))
     );
 
-    // A fetch that waits is woken by what is produced: it would wait for longer than the client.
+    // A produce request wakes a waiting fetch, which would otherwise outlast the client's timeout.
     let waiting = fetch_request(version, &topic, 3).with_max_wait_ms(300_000);
     let correlation_id = client.send(version, &waiting);
     produce_batch(&mut node.client(), &topic, batch(&[b"d"]));
@@ -247,7 +247,7 @@ pub(crate) fn fetch(node: &DevNode, version: i16) {
     assert_eq!(refused.records.as_deref(), Some(&[][..]));
 
     if version >= 7 {
-        // A session is declined when asked for, and unknown when used.
+        // A request for a fetch session is declined, and a session id is reported as unknown.
         let response = client.call(version, &fetch_request(version, &topic, 0).with_session_epoch(0));
         assert_eq!((response.error_code, response.session_id), (0, 0));
         let unknown = fetch_request(version, &topic, 0)
@@ -257,7 +257,7 @@ pub(crate) fn fetch(node: &DevNode, version: i16) {
         assert_eq!(response.error_code, ErrorCode::FetchSessionIdNotFound.code());
     }
     if version >= 9 {
-        // A client that knows of a newer leader than this broker does.
+        // A client with a newer leader epoch than this broker has.
         let mut early = fetch_request(version, &topic, 0);
         early.topics[0].partitions[0].current_leader_epoch = 1000;
         let response = partition(version, &topic, client.call(version, &early));
@@ -283,7 +283,7 @@ pub(crate) fn fetch_request(version: i16, topic: &Topic, from: i64) -> FetchRequ
         .with_topics(vec![wanted])
 }
 
-/// The one partition of a fetch answer.
+/// The only partition of a fetch response.
 fn partition(version: i16, topic: &Topic, mut response: FetchResponse) -> PartitionData {
     assert_eq!((response.error_code, response.session_id), (0, 0));
     assert_eq!(response.responses.len(), 1);

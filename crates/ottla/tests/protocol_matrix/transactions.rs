@@ -1,4 +1,4 @@
-//! Transactions: producers that begin, write, commit offsets and end, in every version, and what operators see of them.
+//! Transactions in every API version: producers begin, write, commit offsets and end them, and operators describe them.
 
 use kafka_protocol::messages::{
     AddOffsetsToTxnRequest, AddPartitionsToTxnRequest, DescribeProducersRequest, DescribeTransactionsRequest,
@@ -23,12 +23,12 @@ use harness::{Client, DevNode, batch_with, text, topic_name};
 
 /// Set on batches that belong to a transaction.
 const TRANSACTIONAL: i16 = 0x10;
-/// The first version of Produce whose batches add their partition.
+/// The first Produce version that implicitly adds a batch's partition to the transaction.
 const ADDS_PARTITIONS: i16 = 12;
-/// A version of Produce before that.
+/// A Produce version that uses transaction protocol V1.
 pub(crate) const FIRST_PROTOCOL: i16 = 11;
 
-/// A transactional client between two requests.
+/// The state of a transactional producer.
 pub(crate) struct Writer {
     client: Client,
     id: TransactionalId,
@@ -38,7 +38,7 @@ pub(crate) struct Writer {
 }
 
 impl Writer {
-    /// Has found its coordinator and got its identity.
+    /// Creates a producer that has found its coordinator and has its producer id.
     pub(crate) fn new(node: &DevNode, version: i16, name: &str) -> Self {
         let mut client = node.client();
         let find = FindCoordinatorRequest::default()
@@ -87,7 +87,7 @@ impl Writer {
             .collect()
     }
 
-    /// Sends one record of the transaction; the error and the offset.
+    /// Produces one record in the transaction, and returns the error code and the offset.
     pub(crate) fn write(&mut self, version: i16, topic: &Topic) -> (i16, i64) {
         let header = BatchBuilder {
             attributes: TRANSACTIONAL,
@@ -103,7 +103,7 @@ impl Writer {
         (response.error_code, response.base_offset)
     }
 
-    /// Commits or aborts, and goes on as the answer says.
+    /// Commits or aborts, and adopts the producer id and epoch from the response.
     pub(crate) fn end(&mut self, version: i16, committed: bool) -> i16 {
         let request = EndTxnRequest::default()
             .with_transactional_id(self.id.clone())
@@ -120,7 +120,7 @@ impl Writer {
     }
 }
 
-/// The last stable offset and the first offsets of aborted transactions, as a reader of committed records is told.
+/// The last stable offset and the first offsets of aborted transactions, from a read-committed fetch.
 pub(crate) fn stable(node: &DevNode, version: i16, topic: &Topic) -> (i64, Option<Vec<i64>>) {
     let request = fetch_request(version, topic, 0).with_isolation_level(1);
     let response = node.client().call::<FetchRequest>(version, &request);
@@ -131,7 +131,7 @@ pub(crate) fn stable(node: &DevNode, version: i16, topic: &Topic) -> (i64, Optio
     (partition.last_stable_offset, aborted.map(first_offsets))
 }
 
-/// A batch is taken into a transaction that knows its partition, and into no other.
+/// A transactional batch is accepted only if its partition belongs to the transaction.
 pub(crate) fn produce(node: &DevNode, version: i16) {
     let topic = topic(node, &format!("produce-in-transaction-{version}"));
     let mut writer = Writer::new(node, 4, &format!("produce-{version}"));
@@ -153,7 +153,7 @@ pub(crate) fn produce(node: &DevNode, version: i16) {
     wait_for("the marker", || stable(node, 17, &topic) == (3, Some(vec![])));
 }
 
-/// What is aborted is named, in each version of Fetch.
+/// Every Fetch version lists the aborted transactions.
 pub(crate) fn fetch(node: &DevNode, version: i16) {
     let topic = topic(node, &format!("fetch-aborted-{version}"));
     let mut writer = Writer::new(node, 4, &format!("fetch-{version}"));
@@ -195,7 +195,7 @@ pub(crate) fn end(node: &DevNode, version: i16) {
     let produce = if version >= 5 { 13 } else { FIRST_PROTOCOL };
     for committed in [true, false] {
         if version < 5 {
-            // The last transaction's markers are still on their way.
+            // The previous transaction's markers may still be in flight.
             let again = ErrorCode::ConcurrentTransactions.code();
             wait_for("the next transaction", || {
                 writer.add(3, &[(&topic.name, 0)]) != [again]
@@ -234,7 +234,7 @@ fn add_group(writer: &mut Writer, version: i16, group: &str) -> i16 {
     writer.client.call(version, &request).error_code
 }
 
-/// Offsets count from the commit on.
+/// Transactional offsets take effect when the transaction commits.
 pub(crate) fn offset_commit(node: &DevNode, version: i16) {
     let group = format!("offsets-in-transaction-{version}");
     let topic = topic(node, &group).name;
@@ -265,7 +265,8 @@ pub(crate) fn offset_commit(node: &DevNode, version: i16) {
     wait_for("the offset", || offset() == Some(7));
 }
 
-/// A marker for a producer that has nothing open changes nothing; that is how operators end what hangs.
+/// A marker for a producer without an open transaction changes nothing. Operators use this API to end hanging
+/// transactions.
 pub(crate) fn write_markers(node: &DevNode, version: i16) {
     let topic = topic(node, "write-markers");
     let to = |name: &str| {
@@ -371,7 +372,7 @@ pub(crate) fn list(node: &DevNode, version: i16) {
     assert_eq!(writer.end(5, true), 0);
 }
 
-/// Whoever comes with the id later takes the place of whoever came earlier.
+/// A new producer with the same transactional id fences the previous one.
 pub(crate) fn init_producer_id(node: &DevNode, version: i16) {
     let name = format!("init-{version}");
     let first = Writer::new(node, version, &name);

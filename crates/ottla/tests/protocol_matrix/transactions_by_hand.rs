@@ -1,5 +1,5 @@
-//! `ottla transactions`, and what gRPC readers see: a transaction that nobody will end is found and ended, one that is
-//! alive is left alone.
+//! `ottla transactions`, checked with gRPC readers: a hanging transaction is found and aborted, and a live one is not
+//! affected.
 
 use std::process::{Command, Output};
 
@@ -23,7 +23,7 @@ fn ottla_transactions(node: &DevNode, arguments: &[&str]) -> Output {
     command.output().expect("the binary runs")
 }
 
-/// What a call prints that must succeed.
+/// Runs a command that must succeed, and returns its output.
 fn output(node: &DevNode, arguments: &[&str]) -> String {
     let output = ottla_transactions(node, arguments);
     let errors = String::from_utf8_lossy(&output.stderr);
@@ -64,8 +64,8 @@ fn offsets(node: &DevNode, topic: &str, isolation: IsolationLevel) -> Vec<i64> {
 }
 
 #[test]
-fn what_hangs_is_found_and_ended() {
-    // Without the question to the coordinator, a batch that comes late begins a transaction that nobody knows.
+fn a_hanging_transaction_is_found_and_aborted() {
+    // Without transaction verification, a late batch begins a transaction that no coordinator knows.
     let node = DevNode::start(&["transaction.partition.verification.enable=false"]);
     let topic = topic(&node, "hangs");
     let mut late = Writer::new(&node, 4, "late");
@@ -97,7 +97,7 @@ fn what_hangs_is_found_and_ended() {
     assert!(refused(&node, &abort("0")).contains("no open transaction"));
     assert!(rows(&node, &hanging).is_empty());
 
-    // The marker of the first one is at offset 2.
+    // The first transaction's marker is at offset 2.
     assert_eq!(alive.write(13, &topic), (0, 3));
     let ongoing = rows(&node, &["list", "--state", "ongoing"]);
     assert_eq!(ongoing.len(), 1, "{ongoing:?}");

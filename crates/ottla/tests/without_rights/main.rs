@@ -1,8 +1,8 @@
-//! Every API and version, asked by somebody who may do nothing: the answer says so, has no data, and is the same for what
-//! exists and for what does not.
+//! Sends every API and version as a client without any permission. The response must be an authorization error, contain
+//! no data, and be the same whether or not the resource exists.
 //!
-//! `OTTLA_JUDGE=host:port` has a running Apache Kafka answer instead, with the same two settings: what is expected here is
-//! what it does (`tests/clients/test_security_rights.py`).
+//! With `OTTLA_JUDGE=host:port`, the requests go to a running Apache Kafka with the same two settings, to confirm that
+//! the expected responses are Kafka's (`tests/clients/test_security_rights.py`).
 
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails here")]
 
@@ -25,12 +25,12 @@ use protocol::ErrorCode;
 use requests::{Answered, EXISTS, MISSING, about};
 
 const AUTHORIZER: &str = "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer";
-/// Until there are ACLs everybody may do everything: whoever comes first gives itself the rights.
+/// Everything is allowed until ACLs exist, so that the first client can grant itself permissions.
 const OPEN_AT_FIRST: &str = "allow.everyone.if.no.acl.found=true";
-/// From where nobody may do anything once there are ACLs.
+/// A client address that has no permissions once ACLs exist.
 const STRANGER: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 9);
 
-/// Kafka's numbers: everything, allowed, for the resource of exactly this name.
+/// Kafka's ACL codes for the operation ALL, the permission ALLOW and the pattern type LITERAL.
 const ALL: i8 = 2;
 const ALLOW: i8 = 3;
 const LITERAL: i8 = 3;
@@ -64,7 +64,7 @@ fn make_what_exists(client: &mut Client) {
             .with_key(text(EXISTS))
             .with_key_type(key_type);
         let mut made = made;
-        // A coordinator that has just come to be reads its log first.
+        // A new coordinator must load its log first.
         while !made {
             let found = client.call(3, &find).error_code == 0;
             let code = match key_type {
@@ -76,7 +76,7 @@ fn make_what_exists(client: &mut Client) {
     }
 }
 
-/// Everything for everybody who comes from this machine's usual address, and from nowhere else.
+/// Adds ACLs that allow everything from this machine's usual loopback address, and nothing from any other.
 fn close(client: &mut Client) {
     let acl = |resource_type, name| {
         AclCreation::default()
@@ -107,7 +107,7 @@ fn ask(address: SocketAddr, request: &Bytes) -> Vec<u8> {
     stranger.receive_frame().expect("an answer").to_vec()
 }
 
-/// The answer with one name in the place of another, which is as long.
+/// Replaces a name in a response with another name of the same length.
 fn renamed(response: &[u8], from: &str, to: &str) -> Vec<u8> {
     let mut renamed = response.to_vec();
     for at in 0..response.len().saturating_sub(from.len() - 1) {
@@ -124,7 +124,7 @@ fn check(address: SocketAddr, key: ApiKey, version: i16) {
     };
     let (other, _) = about(key, version, MISSING).expect("the same API");
     let (exists, missing) = (ask(address, &request), ask(address, &other));
-    // Kafka's sentences name the connection, which is another one each time.
+    // Kafka's error messages include the connection, which differs each time.
     let sentence = b"Request Request(";
     let differs_by_itself = exists.windows(sentence.len()).any(|bytes| bytes == sentence);
     assert!(
@@ -145,7 +145,7 @@ fn check(address: SocketAddr, key: ApiKey, version: i16) {
 }
 
 #[test]
-fn who_may_do_nothing_learns_nothing() {
+fn an_unauthorized_client_learns_nothing_from_any_api() {
     let validate = std::env::var("OTTLA_JUDGE").ok();
     let node = validate
         .is_none()
@@ -163,7 +163,7 @@ fn who_may_do_nothing_learns_nothing() {
         .with_client_software_version(text("1"));
     let mut failures = Vec::new();
     for api in admin.call(4, &versions).api_keys {
-        // A judge has more than is asked of it here.
+        // Apache Kafka has APIs that Ottla does not serve.
         let Some(served) = broker::api::kafka::api::find(api.api_key) else {
             continue;
         };
@@ -181,12 +181,12 @@ fn who_may_do_nothing_learns_nothing() {
     }
     assert!(failures.is_empty(), "\n{}", failures.join("\n"));
 
-    // All topics are those that one may see.
+    // A request for all topics returns only those that the client may describe.
     let mut stranger = Client::connect_from(STRANGER, address);
     let everything = MetadataRequest::default().with_topics(None);
     assert_eq!(stranger.call(12, &everything).topics.len(), 0);
     assert_eq!(admin.call(12, &everything).topics[0].error_code, 0);
-    // By id one that exists is refused, without its name.
+    // A request by id for an existing topic is denied without revealing its name.
     let id = admin.call(12, &everything).topics.iter().find_map(|topic| {
         let named = topic.name.as_ref().is_some_and(|name| name.as_str() == EXISTS);
         named.then_some(topic.topic_id)
@@ -201,7 +201,7 @@ fn who_may_do_nothing_learns_nothing() {
         (refused, &None)
     );
 
-    // What was refused is in the log, with who asked.
+    // Denials are logged with the client's identity.
     if let Some(node) = node {
         let log = node.log();
         assert!(log.contains("refused") && log.contains("127.0.0.9"), "{log}");

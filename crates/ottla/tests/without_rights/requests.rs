@@ -1,4 +1,4 @@
-//! One request of each API and version, about something of a given name.
+//! Builds one request for each API and version that refers to a resource with a given name.
 
 use bytes::Bytes;
 use kafka_protocol::messages::*;
@@ -10,17 +10,17 @@ use protocol::ErrorCode::{
 
 use harness::{batch, frame, text, topic_name};
 
-/// A topic, a group and a transactional id that are there.
+/// The name of a topic, a group and a transactional id that exist.
 pub(crate) const EXISTS: &str = "hidden-things-a";
-/// Nothing has this name, which is as long.
+/// A name of the same length that no resource has.
 pub(crate) const MISSING: &str = "hidden-things-b";
 
-/// How somebody without rights is answered.
+/// The expected response to an unauthorized client.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Answered {
-    /// With this error.
+    /// The response has this error.
     With(ErrorCode),
-    /// With lists that have nothing in them.
+    /// The response has empty lists.
     WithNothing,
 }
 
@@ -34,7 +34,8 @@ fn group(name: &str) -> GroupId {
     GroupId(text(name))
 }
 
-/// The request, and how it is answered. `None`: the API is for everybody, or names things by ids alone in this version.
+/// The request and its expected response. `None` if the API needs no permission, or if this version refers to resources
+/// only by id.
 pub(crate) fn about(key: ApiKey, version: i16, name: &str) -> Option<(Bytes, Answered)> {
     let requested = match key {
         ApiKey::Produce | ApiKey::Fetch | ApiKey::ListOffsets | ApiKey::OffsetForLeaderEpoch => {
@@ -67,7 +68,7 @@ pub(crate) fn about(key: ApiKey, version: i16, name: &str) -> Option<(Bytes, Ans
         | ApiKey::DeleteGroups
         | ApiKey::ConsumerGroupHeartbeat
         | ApiKey::ConsumerGroupDescribe => groups(key, version, name),
-        // For everybody: what is served, who the brokers are, and logging in.
+        // These APIs need no permission.
         ApiKey::ApiVersions | ApiKey::DescribeCluster | ApiKey::SaslHandshake | ApiKey::SaslAuthenticate => {
             return None;
         }
@@ -81,7 +82,7 @@ type Asked = (Bytes, Answered);
 fn records(key: ApiKey, version: i16, name: &str) -> Option<Asked> {
     let topic = topic_name(name);
     let request = match key {
-        // The oldest are advertised for old clients' sake and close the connection; the newest go by id.
+        // The oldest versions are only advertised and close the connection. The newest use topic ids.
         ApiKey::Produce if !(3..13).contains(&version) => return None,
         ApiKey::Produce => {
             let partition =
@@ -496,7 +497,7 @@ fn cluster(key: ApiKey, version: i16, name: &str) -> Asked {
         }
         ApiKey::DescribeLogDirs => {
             let request = frame(version, 1, &DescribeLogDirsRequest::default().with_topics(None));
-            // The oldest have no field for an error of the whole.
+            // The oldest versions have no top-level error field.
             let responded = if version >= 3 {
                 With(OfCluster)
             } else {

@@ -294,7 +294,7 @@ fn no_response_or_metric_names_a_topic_that_the_caller_may_not_describe() {
     retry_until("lag is measured", || {
         metrics(Ipv4Addr::LOCALHOST, node.address()).contains(SECRET)
     });
-    // The client port and the internal one.
+    // The client port and the inter-broker port.
     for distance in [0, 10_000] {
         let mut address = node.address();
         address.set_port(address.port() + distance);
@@ -328,7 +328,7 @@ fn no_response_or_metric_names_a_topic_that_the_caller_may_not_describe() {
 }
 
 #[test]
-fn a_key_keeps_named_series_open() {
+fn a_setting_makes_metrics_with_topic_names_public() {
     let node = start(&["ottla.metrics.names.public=true"]);
     retry_until("lag is shown", || {
         metrics(STRANGER, node.address()).contains(SECRET)

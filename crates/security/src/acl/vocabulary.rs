@@ -141,7 +141,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn words_are_read_in_every_usual_spelling() {
+    fn names_are_parsed_in_every_common_spelling() {
         for text in ["TRANSACTIONAL_ID", "transactional-id", "TransactionalId"] {
             assert_eq!(ResourceType::from_text(text), Some(ResourceType::TransactionalId));
         }

@@ -202,7 +202,7 @@ mod tests {
     }
 
     #[test]
-    fn jvm_options_are_split_as_operators_quote_them() {
+    fn jvm_options_are_split_with_quoting() {
         for (options, expected) in [
             ("-Dp=/old\n -Xmx1g -Dp=/a", "/a"),
             ("-Dp=\"/a b\" -Dq=1", "/a b"),

@@ -123,7 +123,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_server_s_users_are_read() {
+    fn server_users_are_parsed() {
         let module = LoginModule::parse(
             "org.apache.kafka.common.security.plain.PlainLoginModule required\n \
              username=\"admin\" password='x;=\"' user_alice=\"a\\\"b\" user_bob=plain ;",
@@ -150,7 +150,7 @@ mod tests {
     }
 
     #[test]
-    fn mistakes_are_named_without_the_secrets() {
+    fn errors_omit_secrets() {
         for (text, error) in [
             ("", InvalidJaas::Empty),
             ("Module", InvalidJaas::Flag),

@@ -164,7 +164,7 @@ mod tests {
     }
 
     #[test]
-    fn the_first_matching_rule_names_the_user() {
+    fn the_first_matching_rule_gives_the_user_name() {
         for (rules, principal, expected) in [
             ("DEFAULT", "alice@HOME", Some("alice")),
             ("DEFAULT", "app/host@HOME", Some("app")),

@@ -27,7 +27,7 @@ fn key(byte: u8) -> KerberosKey {
 /// Each entry is a principal, an encryption type and a version, which is also every byte of the key.
 fn keytab_file(entries: &[(&str, u8, u8)]) -> Vec<u8> {
     let counted = |bytes: &[u8]| [&[0, bytes.len() as u8], bytes].concat();
-    // It begins with the space of a removed entry.
+    // The file begins with the hole left by a removed entry.
     let mut file = vec![5, 2, 0xff, 0xff, 0xff, 0xfe, 0, 0];
     for &(principal, encryption_type, version) in entries {
         let KerberosName { components, realm } = name(principal);
@@ -225,7 +225,7 @@ fn valid_tickets_are_accepted_up_to_the_clock_skew() {
 }
 
 #[test]
-fn each_defect_of_a_ticket_or_authenticator_is_named() {
+fn each_ticket_or_authenticator_defect_has_its_own_error() {
     let foreign = "alice@OTHER";
     for (login, expected) in [
         (
@@ -357,7 +357,7 @@ fn a_full_replay_cache_rejects_dropped_entries_and_accepts_new_ones() {
 }
 
 #[test]
-fn mutual_authentication_repeats_the_time_and_changes_the_key() {
+fn mutual_authentication_echoes_the_time_and_uses_a_subkey() {
     let mut context = accept_once(&TestLogin {
         is_mutual: true,
         ..VALID

@@ -217,7 +217,7 @@ mod tests {
     }
 
     #[test]
-    fn the_first_rule_that_fits_counts() {
+    fn the_first_matching_rule_applies() {
         let rules = "RULE:^CN=(.*?),OU=ServiceUsers.*$/$1/,\
                      RULE:^CN=(.*?),OU=(.*?),O=(.*?),L=(.*?),ST=(.*?),C=(.*?)$/$1@$2/L , \
                      RULE:^.*[Cc][Nn]=([a-zA-Z0-9.]*).*$/$1/U,DEFAULT";
@@ -235,7 +235,7 @@ mod tests {
     }
 
     #[test]
-    fn whole_names_fit_or_nobody_is_let_in() {
+    fn rules_must_match_the_whole_name() {
         assert_eq!(map("RULE:CN=(.*)/$1/", "CN=a").as_deref(), Some("User:a"));
         assert_eq!(map("RULE:CN=a/admin/", "CN=ab"), None);
         assert_eq!(map("RULE:CN=a/admin/", "O=x,CN=a"), None);
@@ -243,7 +243,7 @@ mod tests {
     }
 
     #[test]
-    fn groups_are_put_as_java_does() {
+    fn group_references_expand_as_in_java() {
         for (replacement, user) in [
             ("$1x", "User:ax"),
             ("$12", "User:a2"),
@@ -273,7 +273,7 @@ mod tests {
     }
 
     #[test]
-    fn mistakes_are_shown_where_they_begin() {
+    fn errors_show_where_the_invalid_rule_begins() {
         let shape = |at: &str| InvalidMapping::Shape(at.to_owned());
         for (rules, at) in [
             ("default", "default"),

@@ -66,7 +66,7 @@ mod tests {
     const SECOND: Duration = Duration::from_secs(1);
 
     #[test]
-    fn a_debt_has_to_be_paid_before_the_next_change() {
+    fn an_overdrawn_bucket_delays_the_next_mutation() {
         let (rate, now) = (2.0, Instant::now());
         let mut bucket = MutationTokenBucket::new(rate, now);
         bucket.take(22.0, rate, now);

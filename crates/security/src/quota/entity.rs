@@ -149,7 +149,7 @@ mod tests {
     }
 
     #[test]
-    fn entities_that_nobody_is_are_rejected() {
+    fn invalid_entities_are_rejected() {
         let entity = |user, ip| QuotaEntity {
             user,
             client_id: None,
@@ -166,7 +166,7 @@ mod tests {
     }
 
     #[test]
-    fn each_quota_has_its_entities_and_values() {
+    fn each_quota_key_validates_its_entity_and_value() {
         let user = QuotaEntity {
             user: Some(name("alice")),
             ..QuotaEntity::default()

@@ -82,13 +82,13 @@ mod tests {
     const SECOND: Duration = Duration::from_secs(1);
 
     #[test]
-    fn what_is_used_at_once_may_be_ten_seconds_worth() {
+    fn a_burst_may_use_ten_seconds_of_quota() {
         let now = Instant::now();
         let mut windows = RateWindows::default();
         windows.note(1000.0, now);
         assert_eq!(windows.wait(100.0, now), Duration::ZERO);
         windows.note(500.0, now);
-        // 1,500 at 100 a second take 15 s, 10 of which count as over.
+        // 1,500 units at 100 per second take 15 s, of which the 10 s of past windows are deducted.
         assert_eq!(windows.wait(100.0, now), 5 * SECOND);
         assert_eq!(
             windows.wait(100.0, now + 5 * SECOND),
@@ -100,7 +100,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_not_given_is_taken_back() {
+    fn unserved_usage_is_refunded() {
         let now = Instant::now();
         let mut windows = RateWindows::default();
         windows.note(5000.0, now);
@@ -109,7 +109,7 @@ mod tests {
     }
 
     proptest! {
-        /// Whoever waits as long as it is told stays within its limit over time, where it takes a little at a time.
+        /// A client that uses small amounts and waits for each throttle time stays within its limit over time.
         #[test]
         fn the_limit_holds_over_time(amounts in prop::collection::vec(1..50_u32, 100..300)) {
             let (limit, began) = (100.0, Instant::now());

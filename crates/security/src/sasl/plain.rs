@@ -43,7 +43,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn it_has_three_parts_and_means_one_user() {
+    fn a_message_has_three_parts_and_one_user() {
         let alice = PlainMessage {
             user: "alice".to_owned(),
             password: Secret::new("pass word"),

@@ -1,4 +1,4 @@
-//! Logins from the first request on: every order of messages, and again after a while.
+//! Tests of whole SASL logins, with messages in every order, and of re-authentication.
 
 use std::collections::BTreeMap;
 use std::num::NonZeroU32;
@@ -26,7 +26,7 @@ fn settings(max_reauth: Option<Duration>) -> SaslSettings {
     }
 }
 
-/// A client, with a broker that finds out what is asked.
+/// A test client, and a broker side that performs the credential lookups.
 struct Talk {
     login: LoginStateMachine,
     now: Instant,
@@ -98,7 +98,7 @@ fn done(step: Result<LoginAction, LoginFailureReason>) -> Option<Duration> {
 }
 
 #[test]
-fn versions_a_handshake_and_a_password_are_a_login() {
+fn api_versions_handshake_and_password_complete_a_login() {
     let mut talk = Talk::new(None);
     let versions = |requested| LoginRequest::Versions(requested);
     assert!(matches!(
@@ -117,7 +117,7 @@ fn versions_a_handshake_and_a_password_are_a_login() {
 }
 
 #[test]
-fn scram_takes_two_messages_and_proves_both_sides() {
+fn scram_takes_two_messages_and_authenticates_both_sides() {
     for (version, framing) in [(0, SaslFraming::Bare), (1, SaslFraming::Requests)] {
         let mut talk = Talk::new(None);
         assert_eq!(talk.login.framing(), SaslFraming::Requests);
@@ -137,7 +137,7 @@ fn scram_takes_two_messages_and_proves_both_sides() {
 }
 
 #[test]
-fn a_wrong_password_ends_the_login() {
+fn a_wrong_password_fails_the_login() {
     for message in ["\0alice\0Secret", "\0bob\0secret"] {
         let mut talk = Talk::new(None);
         assert!(matches!(
@@ -152,9 +152,9 @@ fn a_wrong_password_ends_the_login() {
     }
 }
 
-/// RFC 7628: the refusal is an answer, and the client has to say that it heard it.
+/// RFC 7628: the rejection is sent as a challenge, which the client must acknowledge.
 #[test]
-fn a_rejected_token_is_responded_before_the_end() {
+fn a_rejected_token_gets_an_error_challenge_before_the_failure() {
     let token = |text: &str| format!("n,,\x01auth=Bearer {text}\x01\x01").into_bytes();
     let mut talk = Talk::new(None);
     talk.handshake(1, SaslMechanism::OAuthBearer).expect("enabled");
@@ -169,7 +169,7 @@ fn a_rejected_token_is_responded_before_the_end() {
 
     let mut talk = Talk::new(Some(600 * SECOND));
     talk.handshake(1, SaslMechanism::OAuthBearer).expect("enabled");
-    // The token's rest is the shorter one.
+    // The token's remaining lifetime is shorter than the session lifetime, so it applies.
     assert_eq!(
         done(talk.on_message(LoginRequest::Token(&token("good")))),
         Some(60 * SECOND)
@@ -183,7 +183,7 @@ fn a_rejected_token_is_responded_before_the_end() {
 }
 
 #[test]
-fn mechanisms_that_are_not_enabled_are_rejected_by_name() {
+fn disabled_mechanisms_are_rejected_by_name() {
     for name in ["SCRAM-SHA-512", "GSSAPI", "plain", ""] {
         let handshake = LoginRequest::Handshake {
             version: 1,
@@ -194,9 +194,9 @@ fn mechanisms_that_are_not_enabled_are_rejected_by_name() {
     }
 }
 
-/// CVE-2026-33557 and its kind: whatever comes before a proof, nobody is logged in.
+/// Guards against flaws such as CVE-2026-33557: no request before the proof of identity logs a client in.
 #[test]
-fn nothing_but_a_login_comes_before_it() {
+fn other_requests_are_rejected_before_login() {
     let versions = LoginRequest::Versions(ApiVersionsSupport::Known);
     for early in [LoginRequest::Other, LoginRequest::Token(b"\0alice\0secret")] {
         assert!(matches!(
@@ -220,7 +220,7 @@ fn nothing_but_a_login_comes_before_it() {
 }
 
 #[test]
-fn a_login_is_renewed_by_its_own_user_and_mechanism() {
+fn reauthentication_works_with_the_same_user_and_mechanism() {
     let mut talk = Talk::new(Some(10 * SECOND));
     assert_eq!(done(talk.plain("\0alice\0secret")), Some(10 * SECOND));
     talk.now += 9 * SECOND;
@@ -248,7 +248,7 @@ fn a_login_is_renewed_by_its_own_user_and_mechanism() {
 }
 
 #[test]
-fn a_connection_stays_its_users() {
+fn reauthentication_cannot_change_the_user_or_mechanism() {
     let mut talk = Talk::new(Some(10 * SECOND));
     done(talk.plain("\0alice\0secret"));
     assert!(talk.login.try_begin_reauthentication(talk.now));
@@ -269,7 +269,7 @@ fn a_connection_stays_its_users() {
 }
 
 #[test]
-fn a_login_that_holds_for_ever_is_not_renewed() {
+fn a_session_without_expiry_cannot_reauthenticate() {
     let mut talk = Talk::new(None);
     assert!(!talk.login.try_begin_reauthentication(talk.now), "there is none yet");
     done(talk.plain("\0alice\0secret"));
@@ -279,9 +279,9 @@ fn a_login_that_holds_for_ever_is_not_renewed() {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(64))]
 
-    /// Whatever a client sends that does not know the password, it is nobody.
+    /// A client that does not know the password is never authenticated, whatever it sends.
     #[test]
-    fn no_order_of_messages_makes_a_user(
+    fn no_message_sequence_authenticates_without_the_password(
         steps in prop::collection::vec((0..7_u8, prop::collection::vec(any::<u8>(), 0..20)), 1..12)
     ) {
         let mut talk = Talk::new(Some(SECOND));

@@ -45,7 +45,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_decoy_looks_like_the_others_and_stays_the_same() {
+    fn a_decoy_resembles_real_credentials_and_is_stable() {
         let mechanism = ScramMechanism::Sha512;
         let iterations = NonZeroU32::new(8192).expect("not 0");
         for salt in [&b"1a2b3c4d5e"[..], &[0xff; 100]] {

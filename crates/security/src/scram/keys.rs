@@ -114,7 +114,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_credential_knows_its_password() {
+    fn a_credential_matches_only_its_password() {
         let iterations = NonZeroU32::new(4096).expect("not 0");
         for mechanism in ScramMechanism::ALL {
             let credential =

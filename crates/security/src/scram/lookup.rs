@@ -35,7 +35,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn passwords_are_checked_against_whichever_credential_there_is() {
+    fn passwords_are_checked_against_any_available_credential() {
         let credential = |mechanism, password| {
             let iterations = NonZeroU32::new(4096).expect("not 0");
             ScramCredential::from_password(mechanism, b"salt".to_vec(), iterations, password)

@@ -199,7 +199,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_come_back_as_they_were() {
+    fn escaped_names_round_trip() {
         for name in ["user", "a,b=c", "=2C", "=", "ä ö", "=3D,"] {
             assert_eq!(unescape(&escape(name)).as_deref(), Ok(name));
         }
@@ -209,7 +209,7 @@ mod tests {
     }
 
     #[test]
-    fn first_messages_are_read() {
+    fn client_first_messages_are_parsed() {
         let read =
             |text: &str| ClientFirst::read(text.as_bytes()).map(|first| (first.user, first.gs2_header.len()));
         assert_eq!(read("n,,n=user,r=abc"), Ok(("user".into(), 3)));

@@ -1,4 +1,4 @@
-//! Whole exchanges: the example of RFC 7677, clients with habits of their own, and altered messages.
+//! Tests of whole SCRAM exchanges: the RFC 7677 example, clients that deviate from the RFC, and altered messages.
 
 use std::num::NonZeroU32;
 
@@ -17,7 +17,7 @@ fn credential(mechanism: ScramMechanism) -> ScramCredential {
 
 /// RFC 7677, section 3.
 #[test]
-fn the_example_of_the_rfc() {
+fn the_rfc_7677_example_passes() {
     let mechanism = ScramMechanism::Sha256;
     let salt = BASE64.decode("W22ZaJ0SNY7soEsUEjb6gQ==").expect("Base64");
     let credential = ScramCredential::from_password(mechanism, salt, ITERATIONS, "pencil");
@@ -46,7 +46,7 @@ fn the_example_of_the_rfc() {
     assert_eq!(proof.check(b"e=other-error"), Err(ScramError::Server));
 }
 
-/// Signs a final message as a client does that builds it in its own way.
+/// Signs a client-final message that the test has built itself.
 fn signed(first_bare: &str, challenge: &ScramChallenge, without_proof: &str) -> Vec<u8> {
     let mechanism = ScramMechanism::Sha256;
     let salted = salted_password(mechanism, "pencil", b"a salt", ITERATIONS);
@@ -66,7 +66,7 @@ fn challenge(first: &str) -> ScramChallenge {
 }
 
 #[test]
-fn clients_with_habits_of_their_own_log_in() {
+fn known_client_deviations_are_accepted() {
     let plain = challenge("n,,n=user,r=CLIENT");
     let own_id = challenge("n,a=user,n=user,r=CLIENT");
     let unaware = challenge("y,,n=user,r=CLIENT");
@@ -75,7 +75,7 @@ fn clients_with_habits_of_their_own_log_in() {
         // librdkafka before 2.6.1
         (&plain, "c=biws,r=CLIENTCLIENTSERVER"),
         (&plain, "c=biws,r=CLIENTSERVER,x=extension"),
-        // franz-go, and as the RFC has it
+        // franz-go, which follows the RFC
         (&own_id, "c=biws,r=CLIENTSERVER"),
         (&own_id, "c=bixhPXVzZXIs,r=CLIENTSERVER"),
         (&unaware, "c=eSws,r=CLIENTSERVER"),
@@ -85,7 +85,7 @@ fn clients_with_habits_of_their_own_log_in() {
     }
 }
 
-/// A proof is good for one exchange alone.
+/// A proof is valid for only one exchange.
 #[test]
 fn nonces_and_bindings_are_checked() {
     let challenge = challenge("n,,n=user,r=CLIENT");
@@ -105,7 +105,7 @@ fn nonces_and_bindings_are_checked() {
 }
 
 #[test]
-fn nobody_logs_in_as_a_user_who_does_not_exist() {
+fn an_unknown_user_cannot_log_in() {
     let mechanism = ScramMechanism::Sha256;
     let client = ScramClient::new(mechanism, "nobody", Secret::new(""), "CLIENT");
     let server = ScramServer::begin(mechanism, &client.message()).expect("well formed");
@@ -121,9 +121,9 @@ fn nobody_logs_in_as_a_user_who_does_not_exist() {
     );
 }
 
-/// A server that wants few iterations wants to guess the password from what it is told.
+/// A low iteration count would let a malicious server guess the password from the client's proof.
 #[test]
-fn clients_hash_often_enough() {
+fn the_client_rejects_a_low_iteration_count() {
     let client = ScramClient::new(ScramMechanism::Sha256, "user", Secret::new("pencil"), "CLIENT");
     for (server_first, error) in [
         (
@@ -145,7 +145,7 @@ fn clients_hash_often_enough() {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(200))]
 
-    /// Whatever is changed in a client's final message, it proves nothing any more, and nothing panics.
+    /// Any change to the client-final message invalidates it, and causes no panic.
     #[test]
     fn an_altered_proof_is_rejected(at in any::<prop::sample::Index>(), to in any::<u8>()) {
         let challenge = challenge("n,,n=user,r=CLIENT");

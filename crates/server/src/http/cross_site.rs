@@ -116,7 +116,7 @@ mod tests {
     }
 
     #[test]
-    fn only_what_a_grpc_client_sends_reaches_a_method() {
+    fn only_requests_from_grpc_clients_reach_a_method() {
         let (grpc, origin) = (
             ("content-type", "application/grpc"),
             ("origin", "http://pages.example"),
@@ -149,7 +149,7 @@ mod tests {
     }
 
     #[test]
-    fn pages_are_for_scrapers_and_for_browsers_that_ask_directly() {
+    fn pages_are_served_to_scrapers_and_direct_browser_requests() {
         let is_foreign = |headers: &[_]| is_from_other_site(&request("GET", Version::HTTP_11, headers));
         let browser = ("accept-language", "");
         assert!(!is_foreign(&[

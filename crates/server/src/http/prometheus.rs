@@ -124,7 +124,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn series_come_and_go_behind_what_is_recorded() {
+    fn removable_series_follow_the_recorded_ones() {
         let recorder = recorder();
         metrics::with_local_recorder(&recorder, || metrics::counter!("recorded_total").increment(3));
         let passing = RemovableMetricSeries::default();

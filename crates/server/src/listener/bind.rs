@@ -78,7 +78,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn without_a_host_both_kinds_of_addresses_are_listened_on() {
+    async fn an_empty_host_binds_ipv4_and_ipv6() {
         let everywhere = bind(&HostPort::new("", 0)).await.unwrap();
         let address = everywhere.local_addr().unwrap();
         let port = address.port();
@@ -92,7 +92,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_port_in_use_is_named() {
+    async fn a_port_in_use_is_reported() {
         let first = bind(&HostPort::new("127.0.0.1", 0)).await.unwrap();
         let taken = HostPort::new("127.0.0.1", first.local_addr().unwrap().port());
         let message = bind(&taken).await.unwrap_err().to_string();

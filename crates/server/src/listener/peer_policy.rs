@@ -308,7 +308,7 @@ mod tests {
     }
 
     #[test]
-    fn certificates_decide_who_is_a_node() {
+    fn certificates_determine_node_access() {
         use NodeAuthentication as By;
         use PeerCertificateIdentity::{Guest, NoCertificate, Plain};
         let node = PeerCertificateIdentity::Node(BrokerId(1));

@@ -54,7 +54,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn first_bytes_tell_the_protocol() {
+    fn the_protocol_is_detected_from_the_first_bytes() {
         assert_eq!(classify(b""), None);
         assert_eq!(classify(&[0, 0, 0, 40]), Some(DetectedProtocol::Kafka));
         assert_eq!(

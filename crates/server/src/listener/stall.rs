@@ -121,7 +121,7 @@ mod tests {
     const LIMIT: Duration = Duration::from_secs(5);
 
     #[tokio::test(start_paused = true)]
-    async fn a_peer_that_does_not_read_is_given_up() {
+    async fn a_peer_that_stops_reading_times_out() {
         let (ours, _theirs) = duplex(10);
         let mut stream = WriteTimeoutStream::new(ours, || LIMIT);
         let began = Instant::now();
@@ -131,7 +131,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_slow_one_is_not() {
+    async fn a_slow_reader_does_not_time_out() {
         let (ours, mut theirs) = duplex(10);
         let mut stream = WriteTimeoutStream::new(ours, || LIMIT);
         let reader = tokio::spawn(async move {

@@ -166,7 +166,7 @@ async fn openssl_stores_and_encrypted_keys_are_read() {
 }
 
 #[test]
-fn a_chain_is_put_in_order_whatever_the_text_looks_like() {
+fn an_unordered_chain_is_sorted() {
     let pki = Pki::new();
     pki.issue("middle", "ca", CA);
     pki.issue("own", "middle", LOCALHOST);

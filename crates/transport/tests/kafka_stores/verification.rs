@@ -152,7 +152,7 @@ async fn only_a_valid_ca_is_an_intermediate() {
 }
 
 #[tokio::test]
-async fn a_pinned_certificate_is_trusted_and_issues_others_only_as_a_ca() {
+async fn a_pinned_certificate_is_trusted_and_can_issue_only_if_it_is_a_ca() {
     let pki = with_server();
     for (issuer, extensions, may_issue) in [
         ("pinned", CA, true),
@@ -232,7 +232,7 @@ async fn host_names_are_checked_as_in_java() {
 }
 
 #[tokio::test]
-async fn a_client_certificate_cannot_pass_for_a_node_by_its_common_name() {
+async fn a_client_certificate_cannot_impersonate_a_node_by_common_name() {
     let pki = Pki::new();
     pki.issue("node", "ca", "subjectAltName=URI:ottla://node/1");
     pki.issue("localhost", "ca", "");

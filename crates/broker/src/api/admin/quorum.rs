@@ -110,7 +110,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn members_are_measured_by_the_active_controller() {
+    fn member_lag_is_relative_to_the_active_controller() {
         let member = |node_id, log_end_offset, last_seen_ms| QuorumMember {
             node_id,
             directory_id: DirectoryId::ZERO.to_vec().into(),

@@ -188,7 +188,7 @@ mod tests {
 
     use super::*;
 
-    /// The response body of a handler that echoes the request, with access until `lost` is cancelled.
+    /// The response body of a handler that echoes the request. The caller has access until `lost` is cancelled.
     async fn echo(path: &str, media_type: &'static str, body: Body, lost: &CancellationToken) -> Body {
         let lost = lost.clone();
         let limit = move |request: Request, next: Next| {
@@ -205,7 +205,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn each_kind_of_stream_ends_with_the_status() {
+    async fn every_stream_type_ends_with_the_error_status() {
         let lost = CancellationToken::new();
         let large = || Body::from(vec![0; 3 * PIECE_BYTES]);
         let mut grpc = echo("/ottla.v1.Records/Search", "application/grpc", large(), &lost).await;

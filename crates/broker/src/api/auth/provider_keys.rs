@@ -210,7 +210,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_changed_file_is_read_again_but_not_all_the_time() {
+    async fn a_changed_key_file_is_reloaded_with_a_rate_limit() {
         let file = tempfile::NamedTempFile::new().expect("a file");
         let url = format!("file://{}", file.path().display());
         std::fs::write(&file, KEYS).expect("written");
@@ -247,7 +247,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_silent_provider_delays_only_unknown_keys() {
+    async fn an_unresponsive_provider_delays_only_tokens_with_unknown_keys() {
         let first = LoadedJwks {
             keys: Arc::new(KeySet::read(KEYS.as_bytes()).expect("a key")),
             tried: Some(Instant::now()),
@@ -260,7 +260,7 @@ mod tests {
     }
 
     #[test]
-    fn without_keys_there_is_no_start() {
+    fn an_unusable_key_source_fails_startup() {
         let file = tempfile::NamedTempFile::new().expect("a file");
         let empty = format!("file:{}", file.path().display());
         for (url, says) in [

@@ -204,7 +204,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_failover_within_the_session_timeout_is_not_noticed() {
+    async fn a_failover_within_the_session_timeout_rejects_no_requests() {
         let (guard, app, timeout) = (guard(true, true), Principal::user("app"), Duration::from_secs(3));
         assert_eq!(guard.check(&app), Err(StaleMetadataError), "no metadata yet");
         let mut image = metadata::ClusterImage::default();

@@ -369,7 +369,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_password_is_remembered_until_credentials_change() {
+    fn a_password_is_cached_until_credentials_change() {
         let credentials = |password| {
             let (mechanism, iterations) = (ScramMechanism::Sha256, NonZeroU32::MIN);
             let credential =

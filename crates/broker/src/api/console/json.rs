@@ -155,7 +155,7 @@ mod tests {
     }
 
     #[test]
-    fn numbers_bytes_and_nulls_are_exact() {
+    fn json_preserves_numbers_bytes_and_nulls() {
         let response = FetchResponse {
             next_offset: 9_007_199_254_740_993,
             records: vec![FetchedRecord {
@@ -184,7 +184,7 @@ mod tests {
     }
 
     #[test]
-    fn requests_are_read_as_protobuf_maps_them() {
+    fn requests_follow_the_protobuf_json_mapping() {
         let fetch = method(RECORDS, "Fetch");
         let read = fetch
             .read_requests(br#"{"topic":"t","offset":"9007199254740993","stopAtEnd":true}"#)
@@ -218,7 +218,7 @@ mod tests {
     }
 
     #[test]
-    fn many_small_things_are_rejected_unread() {
+    fn requests_with_too_many_elements_are_rejected_before_parsing() {
         assert_eq!(parts(br#"{"a":["},{",1],"b\"":{}}"#), 7);
         let list = format!("{{\"names\":[{}\"\"]}}", "\"\",".repeat(MAX_PARTS));
         let error = method("ottla.v1.Admin", "DescribeTopics").read_requests(list.as_bytes());
@@ -227,7 +227,7 @@ mod tests {
 
     /// Read-only console access depends on these annotations.
     #[test]
-    fn methods_say_whether_they_change_anything() {
+    fn methods_declare_whether_they_have_side_effects() {
         for service in ["ottla.v1.Admin", RECORDS] {
             for method in DESCRIPTORS
                 .get_service_by_name(service)

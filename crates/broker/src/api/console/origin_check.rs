@@ -19,8 +19,8 @@ use server::http::origin::{AllowedHostNames, is_own_origin, split_authority};
 use super::Console;
 use super::failure::ConsoleApiError;
 
-/// The custom header that every console API request must carry. A page from another site cannot send it without a CORS
-/// preflight.
+/// The custom header that every POST to the console's API must carry. A page from another site cannot send it without a
+/// CORS preflight.
 const CONSOLE: HeaderName = HeaderName::from_static("ottla-console");
 /// The header in which a browser reports the calling page's relation to this origin.
 const FETCH_SITE: HeaderName = HeaderName::from_static("sec-fetch-site");
@@ -119,7 +119,7 @@ mod tests {
     }
 
     #[test]
-    fn hosts_are_those_that_the_broker_knows() {
+    fn only_known_host_names_are_accepted() {
         for host in [
             "localhost:9092",
             "LOCALHOST",
@@ -150,7 +150,7 @@ mod tests {
     }
 
     #[test]
-    fn pages_of_others_are_rejected() {
+    fn cross_site_requests_are_rejected() {
         let host = ("host", "localhost:9092");
         for (origin, let_in) in [
             ("http://localhost:9092", true),
@@ -185,7 +185,7 @@ mod tests {
     }
 
     #[test]
-    fn calls_say_that_they_are_meant() {
+    fn api_calls_need_the_console_header_and_a_json_content_type() {
         let host = ("host", "localhost:9092");
         let (json, ours) = (
             ("content-type", "application/json; charset=utf-8"),

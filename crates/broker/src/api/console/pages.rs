@@ -84,7 +84,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn there_is_a_page_and_everything_that_it_names() {
+    fn the_index_page_and_all_files_it_references_exist() {
         let page = FILES.iter().find(|file| file.path.is_empty()).expect("a page");
         let page = std::str::from_utf8(page.content).expect("text");
         let named = page
@@ -98,7 +98,7 @@ mod tests {
     }
 
     #[test]
-    fn files_are_compressed_for_those_who_take_it() {
+    fn files_are_compressed_if_the_client_accepts_gzip() {
         let requested = |encodings: &'static str| {
             let mut headers = HeaderMap::new();
             headers.insert(header::ACCEPT_ENCODING, HeaderValue::from_static(encodings));

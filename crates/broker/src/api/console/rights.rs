@@ -68,7 +68,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn changes_need_acls_or_this_machine() {
+    fn changes_require_acls_or_a_local_client() {
         let (none, mut proxied) = (HeaderMap::new(), HeaderMap::new());
         proxied.insert("x-forwarded-for", HeaderValue::from_static("10.0.0.7"));
         let granted = |access, validated, address: &str, headers: &HeaderMap| {

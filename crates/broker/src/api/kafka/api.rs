@@ -139,7 +139,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn keys_ascend_and_ranges_are_not_empty() {
+    fn api_keys_ascend_and_version_ranges_are_not_empty() {
         for pair in APIS.windows(2) {
             assert!((pair[0].key as i16) < pair[1].key as i16);
         }

@@ -68,7 +68,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_sets_are_what_a_kafka_broker_sends() {
+    fn authorized_operation_bits_match_kafka() {
         let all = |operations| bits(operations, |_| true);
         assert_eq!((all(&OF_TOPIC), all(&OF_CLUSTER)), (0x0df8, 0x1fa0));
         assert_eq!(bits(&OF_TOPIC, |operation| operation == Read), 1 << 3);

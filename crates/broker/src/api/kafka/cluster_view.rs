@@ -127,7 +127,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn nobody_is_hinted_at_where_nobody_leads() {
+    fn a_leaderless_partition_has_no_leader_hint() {
         let mut partition = PartitionRegistration {
             replicas: vec![BrokerId(1), BrokerId(2)],
             directories: Vec::new(),

@@ -166,7 +166,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn resources_are_read_as_kafka_numbers_them() {
+    fn resource_types_use_kafka_codes() {
         assert_eq!(parse(BROKER, ""), Ok(ConfigResource::ClusterDefault));
         assert_eq!(parse(BROKER, "3"), Ok(ConfigResource::Broker(BrokerId(3))));
         assert!(matches!(parse(TOPIC, "t"), Ok(ConfigResource::Topic(_))));

@@ -249,7 +249,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_version_decodes_to_what_was_meant() {
+    fn every_version_round_trips_through_the_codec() {
         for version in 4..=17 {
             let mut partition = FetchedPartition::failed(PartitionIndex(3), ErrorCode::NotLeaderOrFollower);
             partition.current_leader = Some((BrokerId(2), LeaderEpoch(9)));

@@ -175,7 +175,7 @@ mod tests {
     }
 
     #[test]
-    fn frames_are_cut_at_their_length() {
+    fn frames_are_split_by_their_length_prefix() {
         let mut buffer = BytesMut::from(&b"\0\0\0\x08abcdefgh\0\0"[..]);
         let mut decoder = FrameDecoder::new(100);
         assert_eq!(
@@ -186,7 +186,7 @@ mod tests {
     }
 
     #[test]
-    fn hostile_lengths_are_rejected_before_any_allocation() {
+    fn invalid_lengths_are_rejected_before_allocation() {
         for prefix in [-1, i32::MIN, 0, 7, 101, i32::MAX] {
             assert!(
                 matches!(decode(&prefix.to_be_bytes()), Err(FrameError::Length { .. })),
@@ -196,7 +196,7 @@ mod tests {
     }
 
     #[test]
-    fn a_login_s_messages_are_small_and_may_be_empty() {
+    fn login_frames_are_small_and_may_be_empty() {
         let mut decoder = FrameDecoder::new(1000);
         let mut buffer = BytesMut::from(&b"\0\0\0\0\0\0\0\x01a\0\0\0\x65"[..]);
         decoder.expect(FrameSizeLimits::tokens(100));
@@ -207,7 +207,7 @@ mod tests {
     }
 
     #[test]
-    fn a_large_frame_leaves_nothing_behind() {
+    fn the_buffer_is_released_after_a_large_frame() {
         let mut buffer = BytesMut::from(&(1_000_000_i32).to_be_bytes()[..]);
         buffer.resize(4 + 1_000_000, 0);
         buffer.extend_from_slice(b"\0\0");
@@ -220,7 +220,7 @@ mod tests {
     }
 
     #[test]
-    fn a_promise_of_much_reserves_little() {
+    fn a_large_length_prefix_allocates_little_memory() {
         let mut buffer = BytesMut::from(&(90 * 1024 * 1024_i32).to_be_bytes()[..]);
         let mut decoder = FrameDecoder::new(100 * 1024 * 1024);
         assert_eq!(decode_large(&mut decoder, &mut buffer), None);
@@ -228,7 +228,7 @@ mod tests {
     }
 
     #[test]
-    fn the_size_of_the_last_frame_is_reserved_at_once_within_bounds() {
+    fn preallocation_follows_the_previous_frame_size_up_to_a_limit() {
         let mut decoder = FrameDecoder::new(100 << 20);
         for (size, limit) in [(1 << 20, 1 << 20), (10 << 20, READ_AHEAD_PROVED), (8, READ_AHEAD)] {
             let mut buffer = BytesMut::from(&i32::to_be_bytes(size)[..]);

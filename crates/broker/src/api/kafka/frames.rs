@@ -160,7 +160,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_large_request_waits_until_another_one_is_responded() {
+    async fn a_large_request_waits_until_another_releases_its_memory() {
         let memory = ClientMemoryPool::new(4 * MIB);
         let (theirs, ours) = duplex(MIB);
         let (mut client, mut other) = (theirs, duplex(MIB));
@@ -196,7 +196,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn half_a_request_is_kept_for_seconds() {
+    async fn a_stalled_partial_request_times_out() {
         let memory = ClientMemoryPool::new(64 * MIB);
         let (mut client, ours) = duplex(MIB);
         let mut frames = FrameReader::new(

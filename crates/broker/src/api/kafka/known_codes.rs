@@ -39,7 +39,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_code_is_converted_up_to_the_version_before_the_one_that_knows_it() {
+    fn error_codes_are_converted_for_versions_that_predate_them() {
         for (key, last, later, earlier) in [
             (
                 ApiKey::Produce,

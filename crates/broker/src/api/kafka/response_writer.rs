@@ -153,7 +153,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn chunks_arrive_whole_however_the_writes_are_cut() {
+    async fn chunks_survive_partial_writes() {
         let chunks =
             [2, 0, COPY_STEP + 1, 3, 0].map(|len| (0..len).map(|at| (at % 251) as u8).collect::<Bytes>());
         for room in [1000, 2 * COPY_STEP] {
@@ -165,7 +165,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_client_that_reads_nothing_is_given_up() {
+    async fn a_client_that_stops_reading_times_out() {
         let (ours, _theirs) = duplex(10);
         let error = write(ours, &[vec![0; 100].into()]).await.expect_err("stalled");
         assert_eq!(error.kind(), io::ErrorKind::TimedOut);

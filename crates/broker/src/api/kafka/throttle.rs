@@ -149,7 +149,7 @@ mod tests {
                         let with = without.clone().with_throttle_time_ms(0x0102_0304);
                         told(api, version, &without, &with)
                     })*
-                    // These have no such field, or not at a fixed place.
+                    // These APIs have no throttle time field, or not at a fixed position.
                     ApiKey::ApiVersions
                     | ApiKey::WriteTxnMarkers
                     | ApiKey::DescribeQuorum
@@ -217,7 +217,7 @@ mod tests {
     }
 
     #[test]
-    fn every_answer_tells_where_it_can() {
+    fn the_throttle_time_is_set_in_every_response_that_has_the_field() {
         for api in APIS {
             for version in api.served_from..=api.to {
                 assert!(
@@ -230,7 +230,7 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_that_is_held_back_is_empty() {
+    fn a_throttled_fetch_response_is_empty() {
         let full = encode(
             7,
             12,

@@ -48,7 +48,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn timeouts_are_read_as_the_protocol_has_them() {
+    fn grpc_timeout_headers_are_parsed() {
         for (text, expected) in [
             ("1H", Some(Duration::from_secs(3600))),
             ("2M", Some(Duration::from_secs(120))),
@@ -68,7 +68,7 @@ mod tests {
     }
 
     #[test]
-    fn the_sooner_end_counts() {
+    fn the_earlier_deadline_applies() {
         let soon = Instant::now() + Duration::from_millis(5);
         assert_eq!(of_attempt(Some(60_000), Some(soon)), soon);
         assert!(of_attempt(Some(u32::MAX), None) <= Instant::now() + LONGEST);

@@ -345,7 +345,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_small_on_the_wire_is_not_in_memory() {
+    fn request_size_counts_the_memory_overhead_of_records_and_headers() {
         assert_eq!(
             check(&ProduceRequest::default()).expect("empty"),
             MESSAGE_OVERHEAD
@@ -359,7 +359,7 @@ mod tests {
 
     /// Valid requests must pass the decoder's limit, whose error is less precise.
     #[test]
-    fn nothing_that_is_allowed_is_too_much_to_decode() {
+    fn the_largest_valid_request_passes_the_decoder_limit() {
         let fits = |request: &ProduceRequest| {
             check(request).expect("it is allowed");
             footprint(&request.encode_to_vec(), ProduceRequest::PARTS) <= RECORDS_MEMORY

@@ -65,7 +65,7 @@ mod tests {
 
     /// The cases of Kafka's own `UtilsTest.testMurmur2`.
     #[test]
-    fn hashes_are_those_of_the_java_client() {
+    fn murmur2_matches_the_java_client() {
         for (key, expected) in [
             ("21", -973_932_308),
             ("foobar", -790_332_482),

@@ -151,7 +151,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_copy_has_the_same_bytes() {
+    fn a_resent_record_has_identical_bytes() {
         let record = StoredRecord {
             key: Some(Bytes::new()),
             value: None,

@@ -133,7 +133,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn details_say_what_kafka_would_have_said() {
+    fn status_details_carry_the_kafka_error() {
         let status = refused(ErrorCode::NotEnoughReplicas, "one is down");
         assert_eq!(status.code(), Code::Unavailable);
         assert_eq!(status.message(), "NOT_ENOUGH_REPLICAS: one is down");
@@ -150,15 +150,15 @@ mod tests {
     }
 
     #[test]
-    fn every_error_has_a_status_and_none_is_ok() {
+    fn every_error_maps_to_a_non_ok_status() {
         for &error in ErrorCode::ALL.iter().filter(|error| !error.is_none()) {
             assert_ne!(code(error), Code::Ok, "{error}");
         }
     }
 
-    /// The table in the .proto is what clients go by.
+    /// Clients rely on the table in the .proto file.
     #[test]
-    fn the_documented_table_is_the_real_one() {
+    fn the_documented_status_table_matches_the_code() {
         let proto = include_str!("../../../../../proto/ottla/v1/records.proto");
         let table = proto
             .lines()

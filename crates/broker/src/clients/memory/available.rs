@@ -52,14 +52,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_machine_s_memory() {
+    fn total_memory_is_parsed_from_meminfo() {
         let text = "MemTotal:       24590328 kB\nMemFree:        1032 kB\n";
         assert_eq!(memory_total(text), Some(24_590_328 * 1024));
         assert_eq!(memory_total("MemFree: 3 kB\n"), None);
     }
 
     #[test]
-    fn every_group_around_the_process_counts() {
+    fn limit_files_include_all_ancestor_cgroups() {
         let files = group_files("0::/system.slice/ottla.service\n");
         let expected = [
             "memory.max",
@@ -72,7 +72,7 @@ mod tests {
     }
 
     #[test]
-    fn there_is_some() {
+    fn the_default_budget_is_positive() {
         assert!(usual() > 1 << 20);
     }
 }

@@ -185,14 +185,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn dates_are_readable_whatever_a_clock_says() {
+    fn any_timestamp_formats_as_a_date() {
         assert_eq!(date(0).to_string(), "Thu, 01 Jan 1970 00:00:00 GMT");
         assert_eq!(date(-5).to_string(), "Thu, 01 Jan 1970 00:00:00 GMT");
         assert!(date(i64::MAX).to_string().contains("9999"));
     }
 
     #[test]
-    fn the_cluster_s_word_is_what_storage_deletes_by() {
+    fn storage_deletes_by_the_cluster_time() {
         let clock = ClusterClock::new();
         assert_eq!(clock.now_ms(), None);
         let month_ms = 30 * 24 * 3_600_000;

@@ -166,7 +166,7 @@ mod tests {
     }
 
     #[test]
-    fn competing_and_replaced_quorums_are_rejected_after_a_restart_too() {
+    fn competing_and_replaced_quorums_stay_rejected_after_a_restart() {
         let dir = tempfile::tempdir().unwrap();
         let restarted = || AcceptedQuorumRecovery::read(&[dir.path().to_owned()]);
         restarted().reserve_space();

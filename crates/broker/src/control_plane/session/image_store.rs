@@ -203,7 +203,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn waiting_ends_with_the_offset_or_the_deadline() {
+    async fn waiting_ends_at_the_offset_or_the_deadline() {
         let store = MetadataImageStore::new();
         store.publish(image_at(3));
         let soon = Instant::now() + Duration::from_secs(1);

@@ -123,7 +123,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_torn_write_leaves_the_position_before_it() {
+    fn a_torn_write_keeps_the_previous_position() {
         let dir = tempfile::tempdir().unwrap();
         let lineage = Some(LineageId::random());
         let at = |offset| MetadataLogPosition {

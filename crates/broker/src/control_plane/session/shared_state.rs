@@ -175,7 +175,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn after_a_resignation_only_a_registration_makes_images_count() {
+    async fn after_resigning_images_apply_only_after_a_new_registration() {
         let standing = SessionState::new(Arc::new(Replicas::default()));
         let mut ready = standing.ready.subscribe();
         let register = |registered| {
@@ -206,7 +206,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_fenced_broker_has_no_lease_to_lose() {
+    async fn a_fenced_broker_starts_no_session_timer() {
         let status = SessionState::new(Arc::new(Replicas::default()));
         let mut ready = status.ready.subscribe();
         status.ready.send_replace(Some(image(true)));

@@ -82,7 +82,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_has_changed_much_is_told_now_and_then() {
+    fn only_significant_size_changes_are_reported_at_intervals() {
         let topic = TopicId::random();
         let of = |partition, mib: u64| (TopicPartition::new(topic, PartitionIndex(partition)), mib << 20);
         let mut update = ReportedReplicaSizes::default();

@@ -47,7 +47,7 @@ mod tests {
     }
 
     #[test]
-    fn only_lasting_growth_is_a_trend() {
+    fn only_sustained_growth_is_a_trend() {
         assert_eq!(rate(13, |second| 100 * second), Some(100.0));
         assert_eq!(rate(12, |second| 100 * second), None, "too few samples");
         assert_eq!(rate(13, |second| second / 10 * 5000), None, "one import");

@@ -140,7 +140,7 @@ mod tests {
     }
 
     #[test]
-    fn searches_are_limited_and_take_turns() {
+    fn searches_are_limited_and_rotate() {
         let (mut unread, now) = (FirstUnconsumedOffsetCache::default(), Instant::now());
         let places = (0..)
             .take(MAX_SEARCHES + 7)

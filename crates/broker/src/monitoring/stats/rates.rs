@@ -83,7 +83,7 @@ mod tests {
     }
 
     #[test]
-    fn two_looks_make_a_rate_for_as_long_as_it_tells_of_now() {
+    fn a_rate_needs_two_recent_samples() {
         let (start, second) = (Instant::now(), Duration::from_secs(1));
         let mut rates = TrafficRateTracker::default();
         let bytes_in =

@@ -41,7 +41,7 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn who_asks_within_a_second_gets_the_same() {
+    async fn callers_within_one_second_share_the_result() {
         let (shared, made) = (CachedResult::default(), AtomicUsize::new(0));
         let make = || async {
             tokio::time::sleep(Duration::from_millis(300)).await;

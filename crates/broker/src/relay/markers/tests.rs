@@ -1,5 +1,6 @@
-//! A real coordinator and its markers in a cluster where leaders move, partitions vanish, and answers and reports are
-//! lost: no marker is on its way once the coordinator takes a transaction for complete, and in the end all are.
+//! Tests the marker writer with a real coordinator while leaders move, partitions are deleted, and responses and
+//! reports are lost. No marker may be in flight once the coordinator considers a transaction complete, and every
+//! transaction must eventually complete.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -22,19 +23,19 @@ use super::pending::{
 
 const PLACES: i32 = 4;
 
-/// What happens next. Numbers pick one of what there is.
+/// One event in a generated scenario. A number selects one of the markers or reports in flight.
 #[derive(Clone, Debug)]
 enum Step {
-    /// A client begins a transaction, writes to the partitions of this mask, and ends it.
+    /// A client begins a transaction, writes to the partitions in the bit mask, and ends the transaction.
     Transaction {
         client: u8,
         partitions: u8,
         end: TransactionOutcome,
     },
     Written(usize),
-    /// It may have been written, or not.
+    /// A marker's response is lost, so the marker may or may not have been written.
     Lost(usize),
-    /// A partition knows a later coordinator.
+    /// A partition rejects a marker because it has seen a newer coordinator epoch.
     Fenced(usize),
     Reported(usize),
     NotReported(usize),
@@ -43,9 +44,9 @@ enum Step {
         to: LeaderLocation,
     },
     Passes(Duration),
-    /// The metadata check that is running completes.
+    /// The running metadata refresh completes.
     Checked,
-    /// The coordinator loses its partition and is given it again.
+    /// The coordinator loses its partition and then loads it again.
     Reloads,
 }
 
@@ -85,7 +86,7 @@ struct World {
     log: Vec<CoordinatorRecord>,
     pending: PendingMarkers,
     places: BTreeMap<TopicNameAndPartition, LeaderLocation>,
-    /// On their way.
+    /// The markers in flight.
     sent: Vec<InFlightMarker>,
     reports: Vec<WriteTxnMarkersProgressReport>,
     check: Option<MetadataRefreshId>,
@@ -157,7 +158,7 @@ impl World {
         self.shard.loaded(self.time());
     }
 
-    /// Commits what the coordinator decided, and passes its orders on.
+    /// Commits the coordinator's records, and passes its marker commands to the writer.
     fn commit(&mut self, outcome: TransactionCoordinatorResult) -> Option<TransactionReplyResult> {
         self.log.extend(outcome.records);
         for order in outcome.commands {
@@ -211,7 +212,7 @@ impl World {
         };
         match self.ask(TransactionRequest::End(end)) {
             Ok(TransactionReply::Producer(next)) => drop(self.producers.insert(client, next)),
-            // It had no partitions, and has never begun.
+            // The transaction had no partitions, so it never began.
             Err(ErrorCode::InvalidTxnState) => {}
             other => panic!("{other:?}"),
         }
@@ -263,7 +264,7 @@ impl World {
         self.go_on();
     }
 
-    /// Lets coordinator and markers do what is due.
+    /// Lets the coordinator and the marker writer do the work that is due.
     fn go_on(&mut self) {
         while self
             .shard
@@ -313,7 +314,7 @@ impl World {
         }
     }
 
-    /// From here on nothing goes wrong.
+    /// Runs to completion without further faults.
     fn settle(&mut self) {
         let tp = TopicPartition::new(TopicId(Uuid::nil()), PartitionIndex(0));
         for whereabouts in self.places.values_mut() {
@@ -359,7 +360,7 @@ fn commit_in_partition_0(client: u8) -> Step {
 }
 
 #[test]
-fn a_marker_waits_for_a_partition_that_a_lagging_image_lacks() {
+fn a_marker_waits_for_a_partition_missing_from_a_lagging_image() {
     let mut world = committed_in_unknown_partition();
     world.take(Step::Passes(Duration::from_secs(600)));
     assert!(world.reports.is_empty() && world.is_being_ended(&client_id(0)));
@@ -369,7 +370,7 @@ fn a_marker_waits_for_a_partition_that_a_lagging_image_lacks() {
 }
 
 #[test]
-fn a_marker_is_dropped_only_after_a_check_that_began_after_its_order() {
+fn a_marker_is_dropped_only_after_a_metadata_refresh_that_follows_its_command() {
     let mut world = committed_in_unknown_partition();
     world.take(commit_in_partition_0(1));
     for (step, being_ended) in [
@@ -390,7 +391,7 @@ fn a_marker_is_dropped_only_after_a_check_that_began_after_its_order() {
 
 proptest! {
     #[test]
-    fn every_transaction_ends_and_no_marker_comes_late(
+    fn every_transaction_completes_with_no_marker_in_flight(
         is_second in any::<bool>(),
         steps in proptest::collection::vec(step(), 1..120),
     ) {

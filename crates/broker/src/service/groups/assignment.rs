@@ -47,7 +47,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn topics_and_partitions_are_read() {
+    fn assignments_are_parsed() {
         let bytes = [
             &[0, 1][..],
             &[0, 0, 0, 1],
@@ -71,7 +71,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn foreign_bytes_never_panic(bytes in proptest::collection::vec(any::<u8>(), 0..100)) {
+        fn arbitrary_bytes_never_panic(bytes in proptest::collection::vec(any::<u8>(), 0..100)) {
             let _ = read(&bytes);
         }
     }

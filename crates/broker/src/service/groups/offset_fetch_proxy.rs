@@ -272,7 +272,7 @@ mod tests {
     }
 
     #[test]
-    fn a_question_is_relayed_as_it_was_asked() {
+    fn a_proxied_request_round_trips() {
         let named = OffsetFetchRequestTopics::default()
             .with_name(topic_name("t".to_owned()))
             .with_partition_indexes(vec![3, 1]);
@@ -294,7 +294,7 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_comes_back_as_it_was_given() {
+    fn a_proxied_response_round_trips() {
         let partition = |index: i32, offset: i64, epoch: i32, metadata: &str, error: ErrorCode| {
             OffsetFetchResponsePartitions::default()
                 .with_partition_index(index)
@@ -317,7 +317,7 @@ mod tests {
     }
 
     #[test]
-    fn a_partition_that_is_named_again_is_not_relayed() {
+    fn a_request_with_a_duplicate_partition_is_not_proxied() {
         let named = |topics: &[(&'static str, &[i32])]| {
             let topics = topics.iter().map(|&(name, partitions)| {
                 OffsetFetchRequestTopics::default()
@@ -334,7 +334,7 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_that_is_too_large_is_not_built() {
+    fn an_oversized_response_is_not_built() {
         let metadata = StrBytes::from_string("m".repeat(4096));
         let topics = |partitions: usize| {
             // These values have the longest encoding.
@@ -357,7 +357,7 @@ mod tests {
     }
 
     #[test]
-    fn a_client_asks_elsewhere_only_where_asking_here_again_is_of_no_use() {
+    fn not_coordinator_is_returned_only_if_proxying_is_impossible() {
         use ErrorCode::{
             CoordinatorLoadInProgress, CoordinatorNotAvailable, NotCoordinator, RequestTimedOut,
             StaleMemberEpoch,
@@ -378,7 +378,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_only_about_the_way_is_told_from_answers() {
+    fn routing_errors_are_distinguished_from_coordinator_results() {
         for code in [
             ErrorCode::NotCoordinator,
             ErrorCode::CoordinatorNotAvailable,

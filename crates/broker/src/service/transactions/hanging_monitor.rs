@@ -82,7 +82,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_transaction_is_told_of_until_it_is_gone() {
+    fn a_hanging_transaction_is_logged_once_while_it_lasts() {
         let at = |first_offset| HangingTransaction {
             topic: "t".to_owned(),
             first_offset,

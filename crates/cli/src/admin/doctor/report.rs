@@ -206,7 +206,7 @@ mod tests {
     }
 
     #[test]
-    fn a_problem_counts_when_seen_twice() {
+    fn a_problem_is_reported_only_if_seen_twice() {
         let first = report("broker 1", "95 s ahead.");
         let again = report("broker 1", "96 s ahead.");
         assert_eq!(again.clone().confirmed_by(&first), again);
@@ -220,7 +220,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_node_says_cannot_control_the_terminal() {
+    fn text_from_nodes_is_escaped() {
         let mut report = report("broker 1", "\x1b[2J.");
         report.skip("broker 2", "a\nb");
         assert_eq!(

@@ -71,7 +71,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_plan_reads_however_it_was_saved() {
+    fn a_plan_is_parsed_regardless_of_how_it_was_saved() {
         let plain = r#"{"version":1,"partitions":[{"topic":"t","partition":0,"replicas":[2,3],"log_dirs":["any","any"]}]}"#;
         let saved = format!("\u{feff}{}\r\n", plain.replace(',', ",\r\n  "));
         let read = parse(plain).expect("a plan");
@@ -83,7 +83,7 @@ mod tests {
     }
 
     #[test]
-    fn what_it_cannot_do_is_said() {
+    fn unsupported_plans_are_rejected_with_a_reason() {
         for (text, words) in [
             (r#"{"version":2,"partitions":[]}"#, "version is 2"),
             (

@@ -1,4 +1,4 @@
-//! Tests of what is on the screen after some keys.
+//! Tests of the screen contents after key presses.
 
 use std::time::{Duration, Instant};
 
@@ -90,7 +90,7 @@ fn cluster() -> ClusterSnapshot {
     known
 }
 
-/// The lines that are not blank, with single spaces, seven seconds after the last answer.
+/// The non-blank lines of the screen with spaces collapsed, seven seconds after the last response.
 fn screen_of_size(known: &ClusterSnapshot, keys: &str, (width, height): (u16, u16)) -> Vec<String> {
     let mut terminal = Terminal::new(TestBackend::new(width, height)).unwrap();
     let now = known.source.as_ref().unwrap().1 + Duration::from_secs(7);
@@ -115,7 +115,7 @@ fn screen(known: &ClusterSnapshot, keys: &str) -> Vec<String> {
 }
 
 #[test]
-fn the_overview_has_everything_at_80_by_24() {
+fn the_overview_fits_an_80_by_24_terminal() {
     assert_eq!(
         screen(&cluster(), ""),
         [
@@ -137,7 +137,7 @@ fn the_overview_has_everything_at_80_by_24() {
 }
 
 #[test]
-fn keys_change_page_order_and_search() {
+fn keys_switch_pages_sort_and_search() {
     for (keys, first_row) in [
         ("gt", "orders"),
         ("gts", "logs"),
@@ -171,7 +171,7 @@ fn scrolling_stops_at_both_ends() {
 }
 
 #[test]
-fn old_data_stays_and_is_called_old() {
+fn stale_data_stays_visible_and_is_marked() {
     let mut known = cluster();
     known.topics.update(Err(CallError::TimedOut));
     assert_eq!(
@@ -185,7 +185,7 @@ fn old_data_stays_and_is_called_old() {
 }
 
 #[test]
-fn no_name_controls_the_terminal() {
+fn control_characters_in_names_are_escaped() {
     let name = "\x1b[2J\u{202e}";
     let mut known = cluster();
     add_topic(&mut known, name, 0.0, 0.0);
@@ -205,7 +205,7 @@ fn no_name_controls_the_terminal() {
 }
 
 #[test]
-fn small_terminals_lose_columns_and_no_digits() {
+fn small_terminals_drop_columns_without_truncating_numbers() {
     assert_eq!(screen_of_size(&cluster(), "gt", (40, 10))[4], "orders ok 3.0 GiB");
     for size in [(1, 1), (3, 50), (200, 2), (20, 6)] {
         let after_every_page = screen_of_size(&cluster(), "\tj\tj\tj\t??", size);
@@ -214,7 +214,7 @@ fn small_terminals_lose_columns_and_no_digits() {
 }
 
 #[test]
-fn groups_take_turns_to_be_asked_for_their_lag() {
+fn group_lag_is_polled_in_rotation() {
     let mut known = cluster();
     add_group(&mut known, "new");
     let requested = known.lags["billing"].requested;

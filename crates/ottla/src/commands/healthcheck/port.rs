@@ -97,7 +97,7 @@ mod tests {
     }
 
     #[test]
-    fn the_port_follows_the_listeners() {
+    fn the_port_is_chosen_from_the_listeners() {
         let broker = "process.roles=broker,controller listener.security.protocol.map=INTERNAL:PLAINTEXT,CONTROLLER:PLAINTEXT \
             inter.broker.listener.name=INTERNAL listeners=SSL://:5,INTERNAL://[::]:6,CONTROLLER://:7";
         assert_eq!(port_of(broker), ("127.0.0.1:5".to_owned(), true));

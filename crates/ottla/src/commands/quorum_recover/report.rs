@@ -118,7 +118,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_silent_node_is_named() {
+    fn every_unresponsive_node_is_listed() {
         let report = |metadata| BrokerMetadataQueryResult {
             address: "host:1".to_owned(),
             metadata,

@@ -1,4 +1,4 @@
-//! Whole set-ups, from files and variables to a node's configuration.
+//! Tests of loading a node's whole configuration from files and environment variables.
 
 use std::fs;
 
@@ -56,7 +56,7 @@ fn a_complete_file_ignores_kafka_variables_and_is_not_formatted() {
 }
 
 #[test]
-fn ottla_variables_beat_kafka_variables_which_beat_the_mounted_file() {
+fn ottla_variables_override_kafka_variables_which_override_the_mounted_file() {
     let set_up = SetUp::with_files(&[("mnt/shared/config/server.properties", COMBINED)]);
     let properties = set_up
         .load(
@@ -82,7 +82,7 @@ fn ottla_variables_beat_kafka_variables_which_beat_the_mounted_file() {
 }
 
 #[test]
-fn no_variables_make_one_node() {
+fn an_empty_environment_configures_a_single_node() {
     let node = NodeConfig::from_properties(from_variables("").expect("valid")).expect("complete");
     let (broker, controller) = (node.broker.expect("broker"), node.controller.expect("controller"));
     assert_eq!(
@@ -95,7 +95,7 @@ fn no_variables_make_one_node() {
 }
 
 #[test]
-fn a_node_of_a_larger_cluster_never_becomes_a_cluster_of_its_own() {
+fn a_cluster_member_never_becomes_a_single_node_cluster() {
     for (variables, needle) in [
         (
             "KAFKA_CONTROLLER_QUORUM_VOTERS=1@a:1,2@b:1 KAFKA_NODE_ID=1",
@@ -158,7 +158,7 @@ fn a_zookeeper_mode_file_runs_as_one_node_with_a_notice() {
 }
 
 #[test]
-fn files_are_read_as_kafka_reads_them() {
+fn properties_files_are_parsed_as_in_kafka() {
     let file = format!(
         "\u{feff}# comment\n{COMBINED}broker.rack=north \t\nconfluent.tier.enable=false\nbroker.id=2\n"
     );
@@ -172,7 +172,7 @@ fn files_are_read_as_kafka_reads_them() {
 }
 
 #[test]
-fn confluent_s_secret_files_become_keys() {
+fn confluent_secret_files_become_keys() {
     let set_up = SetUp::with_files(&[("etc/kafka/secrets/creds", "s3cret\n")]);
     let properties = set_up
         .load(
@@ -194,7 +194,7 @@ const BITNAMI: &str = "KAFKA_CFG_NODE_ID=0 KAFKA_CFG_PROCESS_ROLES=controller,br
     KAFKA_CFG_CONTROLLER_QUORUM_VOTERS=0@kafka:9093 KAFKA_CFG_LISTENERS=CLIENT://:9092,CONTROLLER://:9093,INTERNAL://:9094";
 
 #[test]
-fn bitnami_s_users_become_jaas_entries_and_scram_users() {
+fn bitnami_users_become_jaas_entries_and_scram_users() {
     let set_up = SetUp::with_files(&[("run/secrets/passwords", "a\"1,b2\n")]);
     let variables = format!(
         "{BITNAMI} KAFKA_CFG_LISTENER_SECURITY_PROTOCOL_MAP=CLIENT:SASL_PLAINTEXT,CONTROLLER:SASL_PLAINTEXT,INTERNAL:SASL_PLAINTEXT \
@@ -236,7 +236,7 @@ fn bitnami_s_users_become_jaas_entries_and_scram_users() {
 }
 
 #[test]
-fn bitnami_s_default_user_exists_only_in_its_own_set_ups_and_is_reported() {
+fn the_bitnami_default_user_exists_only_in_bitnami_setups_and_is_reported() {
     let map = "LISTENER_SECURITY_PROTOCOL_MAP=CLIENT:SASL_PLAINTEXT";
     let bitnami = from_variables(&format!("{BITNAMI} KAFKA_CFG_{map}")).expect("valid");
     assert!(bitnami.notices[0].contains("default password"));
@@ -259,7 +259,7 @@ fn bitnami_s_default_user_exists_only_in_its_own_set_ups_and_is_reported() {
 }
 
 #[test]
-fn bitnami_s_generated_jaas_file_may_be_absent_only_if_users_are_named() {
+fn the_bitnami_jaas_file_may_be_absent_only_if_users_are_configured() {
     let variables = format!(
         "{BITNAMI} KAFKA_CFG_LISTENER_SECURITY_PROTOCOL_MAP=CLIENT:SASL_PLAINTEXT \
          KAFKA_OPTS=-Djava.security.auth.login.config=/opt/bitnami/kafka/config/kafka_jaas.conf"
@@ -278,7 +278,7 @@ fn bitnami_s_generated_jaas_file_may_be_absent_only_if_users_are_named() {
 }
 
 #[test]
-fn bitnami_s_certificates_are_found() {
+fn bitnami_certificates_are_found() {
     let variables = format!(
         "{BITNAMI} KAFKA_CFG_LISTENER_SECURITY_PROTOCOL_MAP=CLIENT:SSL KAFKA_CERTIFICATE_PASSWORD=pw"
     );
@@ -320,7 +320,7 @@ fn a_single_zookeeper_mode_broker_keeps_its_id() {
 }
 
 #[test]
-fn bitnami_s_controller_listener_serves_no_clients_even_without_roles_or_listeners() {
+fn the_bitnami_controller_listener_never_serves_clients() {
     for variables in [
         "KAFKA_ENABLE_KRAFT=yes KAFKA_CFG_LISTENERS=PLAINTEXT://:9092,CONTROLLER://:9093",
         "KAFKA_CFG_NODE_ID=0 KAFKA_CFG_CONTROLLER_QUORUM_VOTERS=0@a:9093,1@b:9093",

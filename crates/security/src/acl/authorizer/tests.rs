@@ -1,4 +1,4 @@
-//! Kafka's rules by example, and the index against a plain scan.
+//! Tests Kafka's ACL rules by example, and compares the index with a linear scan.
 
 use proptest::prelude::*;
 
@@ -44,7 +44,7 @@ fn may(acls: &AclSet, user: &str, operation: Operation, topic: &str) -> bool {
 }
 
 #[test]
-fn denials_win_and_allowances_imply() {
+fn deny_wins_and_allow_implies_related_operations() {
     let acls = set(&[
         "allow alice read prefixed orders-",
         "deny alice read literal orders-secret",
@@ -63,13 +63,13 @@ fn denials_win_and_allowances_imply() {
 }
 
 #[test]
-fn a_star_is_special_as_a_literal_alone() {
+fn a_star_is_a_wildcard_only_in_literal_patterns() {
     let acls = set(&["allow alice read prefixed *"]);
     assert!(may(&acls, "alice", Operation::Read, "*x") && !may(&acls, "alice", Operation::Read, "x"));
 }
 
 #[test]
-fn super_users_may_and_without_acls_the_setting_decides() {
+fn super_users_are_allowed_and_the_default_applies_without_acls() {
     let (admin, acls) = (Principal::user("admin"), set(&["deny * all literal secret"]));
     let resource = |name| AclResource {
         resource_type: ResourceType::Topic,
@@ -123,7 +123,7 @@ fn any_acl() -> impl Strategy<Value = AclBinding> {
     )
 }
 
-/// What Kafka's documentation says, over every ACL.
+/// A reference implementation that applies Kafka's documented rules to every ACL.
 fn by_scan(acls: &[AclBinding], user: &str, operation: Operation, topic: &str) -> bool {
     let concerning = acls.iter().filter(|acl| match acl.pattern_type {
         PatternType::Literal => acl.resource_name == topic || acl.resource_name == "*",
@@ -151,7 +151,7 @@ fn by_scan(acls: &[AclBinding], user: &str, operation: Operation, topic: &str) -
 
 proptest! {
     #[test]
-    fn the_index_answers_as_a_scan_does(acls in prop::collection::vec(any_acl(), 0..12), gone in 0usize..12) {
+    fn the_index_agrees_with_a_linear_scan(acls in prop::collection::vec(any_acl(), 0..12), gone in 0usize..12) {
         let mut set = AclSet::default();
         let mut all: Vec<AclBinding> = Vec::new();
         for acl in acls {
@@ -174,7 +174,7 @@ proptest! {
                 prop_assert_eq!(may(&set, "alice", operation, topic), by_scan(&all, "alice", operation, topic));
             }
         }
-        // Whatever is allowed somewhere is allowed on some topic.
+        // If an operation is allowed on a given topic, `allows_some` must be true as well.
         let client = AclSubject { principal: &Principal::user("alice"), address: [127, 0, 0, 1].into() };
         let some = Authorizer::default().allows_some(&set, client, Operation::Write, ResourceType::Topic);
         for topic in ["a", "ab", "abc", "b", "ä", "a*", "z"] {

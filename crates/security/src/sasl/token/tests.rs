@@ -1,4 +1,4 @@
-//! Tokens as a provider signs them, and as others would like to.
+//! Tests of valid and forged tokens.
 
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
@@ -52,7 +52,7 @@ fn settings() -> OAuthBearerSettings {
     }
 }
 
-/// The claims of a good token, with `changes`; null takes a claim away.
+/// The claims of a valid token with `changes` applied. A null value removes a claim.
 fn claims(changes: &Value) -> Value {
     let now = NOW.as_secs();
     let mut claims = json!({
@@ -75,7 +75,7 @@ fn validate(changes: &Value) -> Result<Token, TokenError> {
 }
 
 #[test]
-fn a_token_tells_whose_it_is_and_for_how_long() {
+fn a_valid_token_yields_its_subject_and_lifetime() {
     let alice = |seconds| {
         Ok(Token {
             subject: "alice".to_owned(),
@@ -93,7 +93,7 @@ fn a_token_tells_whose_it_is_and_for_how_long() {
 }
 
 #[test]
-fn claims_are_there_and_of_their_type() {
+fn missing_or_mistyped_claims_are_rejected() {
     for name in ["sub", "iss", "aud", "iat", "exp"] {
         for value in [json!(null), json!({}), json!(true), json!([1])] {
             assert_eq!(
@@ -132,9 +132,9 @@ fn times_issuer_and_audience_are_validated() {
     assert_eq!(validate(&json!({"aud": []})), Err(TokenError::Audience(vec![])));
 }
 
-/// CVE-2026-33557, CVE-2026-110985 and their kind: a token that nobody trusted signed.
+/// Guards against flaws such as CVE-2026-33557 and CVE-2026-110985: tokens without a trusted signature.
 #[test]
-fn only_the_providers_signature_counts() {
+fn only_signatures_by_the_provider_are_accepted() {
     let (provider, stranger) = (Provider::new(), Provider::new());
     let (keys, settings, claims) = (provider.keys("1"), settings(), claims(&json!({})));
     let validate = |token: &str| verify(token, &keys, &settings, NOW).map(|token| token.subject);
@@ -187,7 +187,7 @@ fn only_the_providers_signature_counts() {
 }
 
 #[test]
-fn a_key_set_without_keys_is_none() {
+fn a_key_set_without_usable_keys_is_rejected() {
     assert_eq!(
         KeySet::read(br#"{"keys": []}"#).err(),
         Some(InvalidJwksError::NoKey)

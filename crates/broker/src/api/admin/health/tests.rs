@@ -1,4 +1,4 @@
-//! Health of hand-built cluster images.
+//! Tests of the health report, on cluster images that are built in the test.
 
 use std::sync::Arc;
 
@@ -10,7 +10,7 @@ use protocol::{
 
 use super::*;
 
-/// A topic with one partition for each list of in-sync replicas, of three; the first of each leads.
+/// A cluster with one topic of three replicas, and one partition for each given ISR. The first ISR member leads.
 fn image(partitions: &[&[i32]]) -> ClusterImage {
     let topic = TopicId::random();
     let name = "orders".parse().expect("a topic's name");
@@ -94,7 +94,7 @@ fn a_healthy_cluster_has_no_problems() {
 }
 
 #[test]
-fn partitions_are_counted_by_what_is_wrong_and_the_worst_comes_first() {
+fn problem_partitions_are_counted_by_kind_with_the_worst_first() {
     let health = validate(&image(&[&[1, 2], &[1], &[], &[3, 2, 1]]), Vec::new());
     assert_eq!(
         kinds(&health),
@@ -121,7 +121,7 @@ fn partitions_are_counted_by_what_is_wrong_and_the_worst_comes_first() {
 }
 
 #[test]
-fn disks_are_told_before_they_are_full() {
+fn low_disk_space_is_reported_before_the_disk_is_full() {
     let disks = vec![
         (BrokerId(1), Ok(vec![disk(9, "")])),
         (BrokerId(2), Ok(vec![disk(4, ""), disk(50, "I/O error")])),
@@ -167,7 +167,7 @@ fn expect_advice(image: &ClusterImage, disks: LogDirsByBroker, kind: &str, expec
 }
 
 #[test]
-fn a_lost_only_copy_is_named_and_no_other_broker_is_blamed() {
+fn a_lost_sole_replica_is_reported_without_blaming_other_brokers() {
     let mut image = image(&[&[]]);
     change(&mut image, |partition| {
         partition.elr = vec![BrokerId(2)];
@@ -204,7 +204,7 @@ fn a_down_broker_is_blamed_only_if_it_explains_every_partition() {
 }
 
 #[test]
-fn a_throttle_is_named_with_the_command_that_removes_it() {
+fn a_throttle_is_reported_with_the_command_that_removes_it() {
     for (end, holder) in [("follower", 3), ("leader", 1)] {
         let mut image = image(&[&[1, 2]]);
         let rate = format!("{end}.replication.throttled.rate");
@@ -235,7 +235,7 @@ fn a_throttle_is_named_with_the_command_that_removes_it() {
 }
 
 #[test]
-fn a_replica_on_a_full_disk_or_an_unregistered_broker_is_not_said_to_catch_up() {
+fn a_replica_on_a_full_disk_or_unregistered_broker_is_not_reported_as_catching_up() {
     let mut image = image(&[&[1, 2]]);
     let full = BrokerLogDirectory {
         full: "it is full".to_owned(),
@@ -252,7 +252,7 @@ fn a_replica_on_a_full_disk_or_an_unregistered_broker_is_not_said_to_catch_up() 
 }
 
 #[test]
-fn a_move_behind_a_low_throttle_is_a_note() {
+fn a_reassignment_with_a_low_throttle_is_informational() {
     let mut image = image(&[&[1, 2]]);
     let tp = change(&mut image, |partition| partition.adding = vec![BrokerId(3)]);
     image.reassigned.insert(tp);
@@ -307,6 +307,6 @@ fn even_and_shrunken_voter_sets_are_reported() {
 }
 
 #[test]
-fn a_topic_that_looks_like_an_option_is_separated() {
+fn a_topic_name_with_a_leading_hyphen_is_not_passed_as_an_option() {
     assert_eq!([argument("-x"), argument("x")], ["-- -x", "x"]);
 }

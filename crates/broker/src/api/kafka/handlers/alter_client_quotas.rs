@@ -107,7 +107,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn entities_are_read_as_kafka_does() {
+    fn quota_entities_are_parsed_as_in_kafka() {
         let part = |kind: &'static str, name: Option<&'static str>| {
             EntityData::default()
                 .with_entity_type(StrBytes::from_static_str(kind))

@@ -153,7 +153,7 @@ mod tests {
     }
 
     #[test]
-    fn a_salted_password_becomes_keys_and_goes_no_further() {
+    fn only_keys_derived_from_the_salted_password_are_forwarded() {
         let message = AlterUserScramCredentialsRequest::default().with_upsertions(vec![
             upsertion("alice", 1, &[7; 32]),
             upsertion("bob", 2, &[7; 32]),

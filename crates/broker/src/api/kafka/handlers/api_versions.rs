@@ -105,9 +105,9 @@ mod tests {
     }
 
     #[test]
-    fn an_unknown_version_is_responded_in_version_0() {
+    fn an_unknown_version_gets_a_version_0_response() {
         let bytes = unsupported(5).expect("encodes").chunks.concat();
-        // length, correlation id, error 35, one key: 18, 0–4.
+        // Length, correlation id, error 35 (UNSUPPORTED_VERSION), and one API: key 18, versions 0–4.
         assert_eq!(
             bytes,
             [0, 0, 0, 16, 0, 0, 0, 5, 0, 35, 0, 0, 0, 1, 0, 18, 0, 0, 0, 4]

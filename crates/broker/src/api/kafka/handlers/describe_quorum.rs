@@ -128,7 +128,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_log_of_the_controllers_is_told_and_nothing_else() {
+    fn only_the_metadata_log_is_described() {
         let member = |node_id, log_end_offset| QuorumMember {
             node_id,
             directory_id: DirectoryId::ZERO.to_vec().into(),

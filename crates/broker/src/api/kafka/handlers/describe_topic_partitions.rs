@@ -197,7 +197,7 @@ mod tests {
 
     use super::*;
 
-    /// Topics of these sizes, without leaders.
+    /// A metadata view of topics with these partition counts, without leaders.
     fn view(topics: &[(&str, i32)]) -> AuthorizedMetadataView {
         let partition = Arc::new(PartitionRegistration {
             replicas: Vec::new(),
@@ -238,7 +238,7 @@ mod tests {
             }))
     }
 
-    /// Topic, error and partitions, in order; and the cursor.
+    /// One response page: each topic's name, error code and partitions, and the next cursor.
     type Page = (Vec<(String, i16, Vec<i32>)>, Option<(String, i32)>);
 
     fn page(view: &AuthorizedMetadataView, message: &DescribeTopicPartitionsRequest, limit: usize) -> Page {
@@ -255,7 +255,7 @@ mod tests {
     }
 
     #[test]
-    fn pages_follow_one_another_over_topics_in_order_of_name() {
+    fn pages_cover_topics_in_name_order() {
         let view = view(&[("b", 3), ("a", 2), ("c", 1)]);
         let (first, next) = page(&view, &requested(&[], None), 3);
         assert_eq!(
@@ -278,7 +278,7 @@ mod tests {
     }
 
     #[test]
-    fn a_page_has_at_least_one_partition_and_at_most_as_many_as_the_broker_allows() {
+    fn page_size_is_between_one_and_the_broker_limit() {
         let sizes = [i32::MIN, -1, 0, 1, 2, 3, i32::MAX].map(|requested| page_size(requested, 2));
         assert_eq!(sizes, [1, 1, 1, 1, 2, 2, 2]);
         assert_eq!(page_size(5, 0), 1);
@@ -295,7 +295,7 @@ mod tests {
     }
 
     #[test]
-    fn a_topic_that_is_gone_is_an_error_where_it_was_asked_for_by_name() {
+    fn a_deleted_topic_is_an_error_only_if_requested_by_name() {
         let view = view(&[("a", 1)]);
         let (topics, next) = page(&view, &requested(&["b", "a", "a", "x/y"], None), 10);
         let missing = ErrorCode::UnknownTopicOrPartition.code();
@@ -315,7 +315,7 @@ mod tests {
     }
 
     #[test]
-    fn a_cursor_before_the_first_partition_is_rejected() {
+    fn a_cursor_with_a_negative_partition_is_rejected() {
         let (topics, next) = page(&view(&[("a", 1)]), &requested(&["a"], Some(("a", -1))), 10);
         assert_eq!(
             topics,

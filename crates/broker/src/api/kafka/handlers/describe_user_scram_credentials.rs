@@ -92,7 +92,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn users_are_described_unless_they_are_unknown_or_named_twice() {
+    fn unknown_and_duplicate_users_get_errors() {
         let login = ScramCredentialInfo {
             mechanism: ScramMechanism::Sha512,
             iterations: 8192,

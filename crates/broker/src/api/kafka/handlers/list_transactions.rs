@@ -75,7 +75,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn filters_are_those_of_kafka() {
+    fn filters_match_as_in_kafka() {
         let nothing = filter(&ListTransactionsRequest::default()).expect("no pattern");
         assert_eq!((nothing.statuses, nothing.longer_than_ms), (None, None));
         let named = |names: &[&'static str]| {

@@ -122,7 +122,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn groups_with_several_entries_are_told_from_others() {
+    fn duplicate_groups_are_detected() {
         let group = |name: &'static str| {
             OffsetFetchRequestGroup::default().with_group_id(GroupId(StrBytes::from_static_str(name)))
         };

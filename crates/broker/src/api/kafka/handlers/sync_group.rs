@@ -39,7 +39,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn from_version_5_on_the_protocol_is_named() {
+    fn version_5_requires_the_protocol_type_and_name() {
         let text = |text: Option<&'static str>| text.map(StrBytes::from_static_str);
         let named = |version, kind, name| {
             let message = SyncGroupRequest::default()

@@ -103,7 +103,7 @@ mod tests {
     }
 
     #[test]
-    fn a_rejection_is_told_for_its_feature_and_from_version_2_for_the_whole() {
+    fn errors_are_per_feature_and_top_level_from_version_2() {
         let old = response(1, refused());
         let codes: Vec<_> = old.results.iter().map(|result| result.error_code).collect();
         assert_eq!((old.error_code, &codes[..]), (0, &[0, 95][..]));

@@ -32,7 +32,7 @@ fn batch(sequence: i32) -> BatchSequenceRange {
 }
 
 #[test]
-fn a_rejection_is_passed_on_until_the_producer_begins_again() {
+fn a_rejection_propagates_to_later_batches_until_the_producer_retries() {
     let (mut refused, now) = (RejectedProduceBatches::default(), Instant::now());
     refused.reject(batch(i32::MAX - 1), NOT_LEADER, now);
     assert_eq!(refused.arrive(batch(i32::MAX), now), Some(NOT_LEADER));
@@ -43,7 +43,7 @@ fn a_rejection_is_passed_on_until_the_producer_begins_again() {
 }
 
 #[test]
-fn a_producer_that_went_on_at_another_broker_is_rejected_once_at_most() {
+fn a_batch_after_a_rejected_one_is_failed_at_most_once() {
     let (mut refused, now) = (RejectedProduceBatches::default(), Instant::now());
     refused.reject(batch(3), NOT_LEADER, now);
     assert_eq!(refused.arrive(batch(4), now), Some(NOT_LEADER));
@@ -55,7 +55,7 @@ fn a_producer_that_went_on_at_another_broker_is_rejected_once_at_most() {
 }
 
 #[test]
-fn other_partitions_producers_and_epochs_are_not_held_up() {
+fn other_partitions_producers_and_epochs_are_unaffected() {
     let (mut refused, now) = (RejectedProduceBatches::default(), Instant::now());
     refused.reject(batch(3), NOT_LEADER, now);
     let of = |producer_id, producer_epoch| BatchBuilder {
@@ -70,7 +70,7 @@ fn other_partitions_producers_and_epochs_are_not_held_up() {
 }
 
 #[test]
-fn a_gap_that_no_retry_closes_is_a_gap() {
+fn permanent_errors_are_not_propagated_to_the_next_batch() {
     for error in [ErrorCode::MessageTooLarge, ErrorCode::CorruptMessage, GAP] {
         let (mut refused, now) = (RejectedProduceBatches::default(), Instant::now());
         assert_eq!(refused.reject(batch(3), error, now), error);
@@ -153,7 +153,7 @@ impl Model {
                 let mut outcome = outcome?;
                 self.begun.pop_front();
                 if !self.rejected_early.contains(&sequence) {
-                    // A leader that resigns acknowledges nothing, appended or not.
+                    // A leader that has resigned fails every batch, whether or not it was appended.
                     outcome = outcome.and(if self.resigned { Err(NOT_LEADER) } else { Ok(()) });
                     outcome = outcome.map_err(|error| self.refused.reject(batch(sequence), error, now));
                 }
@@ -192,7 +192,7 @@ fn step() -> impl Strategy<Value = Step> {
 
 proptest! {
     #[test]
-    fn a_producer_that_loses_nothing_hears_of_no_gap_and_gets_on(steps in prop::collection::vec(step(), 0..400)) {
+    fn a_correct_producer_sees_no_sequence_gap_and_makes_progress(steps in prop::collection::vec(step(), 0..400)) {
         let (mut model, now) = (Model::default(), Instant::now());
         for step in steps {
             model.take(step, now);

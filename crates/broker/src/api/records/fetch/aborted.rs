@@ -77,7 +77,7 @@ mod tests {
     }
 
     #[test]
-    fn what_lies_between_an_aborted_transactions_first_record_and_its_marker_is_hidden() {
+    fn batches_of_aborted_transactions_are_hidden() {
         let aborted = |producer_id, first_offset| AbortedTransaction {
             producer_id: ProducerId(producer_id),
             first_offset: Offset(first_offset),

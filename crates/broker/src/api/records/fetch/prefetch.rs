@@ -73,7 +73,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn what_is_not_needed_is_there_for_others() {
+    async fn unused_reserved_memory_is_released_to_other_streams() {
         let ahead = PrefetchBudget::of(100);
         let mut first = ahead.take(80).await;
         assert!(!first.waited);

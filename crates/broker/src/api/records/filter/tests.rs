@@ -25,7 +25,7 @@ fn matches(filter: &str, record: &FilterInput<'_>) -> bool {
 }
 
 #[test]
-fn terms_mean_what_they_say() {
+fn each_term_matches_the_expected_records() {
     for (filter, expected) in [
         ("", true),
         ("order", true),
@@ -67,7 +67,7 @@ fn terms_mean_what_they_say() {
 }
 
 #[test]
-fn fields_of_json_are_found_and_not_rounded() {
+fn json_fields_are_compared_without_rounding() {
     for (filter, expected) in [
         ("json.id = 9007199254740993", true),
         ("json.id = 9007199254740992", false),
@@ -102,7 +102,7 @@ fn fields_of_json_are_found_and_not_rounded() {
 }
 
 #[test]
-fn terms_are_joined() {
+fn boolean_operators_combine_terms() {
     for (filter, expected) in [
         ("order and nothing", false),
         ("order nothing", false),
@@ -147,7 +147,7 @@ fn null_and_empty_differ() {
 }
 
 #[test]
-fn what_cannot_be_read_is_named_with_its_place() {
+fn syntax_errors_report_their_position() {
     let deep = "(".repeat(MAX_DEPTH + 1);
     let nots = "not ".repeat(MAX_DEPTH + 1) + "a";
     let many = "a ".repeat(MAX_TERMS + 1);
@@ -182,7 +182,7 @@ fn what_cannot_be_read_is_named_with_its_place() {
 }
 
 #[test]
-fn usual_regular_expressions_are_not_too_large() {
+fn common_regular_expressions_fit_the_size_limit() {
     assert!(matches(r#"key ~ "(?i)^ORDER-\w+$""#, &record()));
     assert!(!matches(r#"value ~ "\w+@\w+\.\w{2,10}""#, &record()));
 }

@@ -73,7 +73,7 @@ mod tests {
     }
 
     #[test]
-    fn the_newest_of_all_partitions_come_first_and_the_rest_comes_again() {
+    fn newest_first_merge_returns_the_remaining_ranges() {
         let round = || {
             vec![
                 found(0, (0, 100), (90, 100), &[(99, 50), (95, 10)]),
@@ -96,7 +96,7 @@ mod tests {
     }
 
     #[test]
-    fn the_oldest_come_first_where_that_is_wanted() {
+    fn oldest_first_merge_orders_by_timestamp() {
         let round = vec![
             found(0, (0, 100), (0, 10), &[(1, 5), (2, 7)]),
             found(1, (4, 9), (4, 9), &[(4, 5), (8, 6)]),

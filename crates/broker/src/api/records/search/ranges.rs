@@ -111,7 +111,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn parts_follow_each_other_until_nothing_is_left() {
+    fn consecutive_subranges_cover_the_whole_range() {
         for order in [ResultOrder::NewestFirst, ResultOrder::OldestFirst] {
             let mut left = OffsetRange {
                 partition: PartitionIndex(0),
@@ -134,7 +134,7 @@ mod tests {
     }
 
     #[test]
-    fn rounds_grow_until_they_cost_enough() {
+    fn the_scan_size_grows_until_it_reaches_the_byte_target() {
         let mut pace = AdaptiveOffsetsPerScan::new(50);
         let mut rounds = 0;
         // A hundred bytes a record, four partitions.

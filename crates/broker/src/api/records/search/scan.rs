@@ -236,7 +236,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_found_is_in_order_and_where_it_ends_is_known() {
+    fn matches_are_ordered_and_the_scanned_range_is_reported() {
         let (newest, oldest) = (ResultOrder::NewestFirst, ResultOrder::OldestFirst);
         let found = |filter, order, within, limit| {
             let (part, offsets, _) = search(filter, order, within, limit);
@@ -259,7 +259,7 @@ mod tests {
     }
 
     #[test]
-    fn damaged_batches_are_counted_and_passed() {
+    fn corrupt_batches_are_counted_and_skipped() {
         let (_, offsets, cost) = search("value ~ ^v.9$", ResultOrder::OldestFirst, part(0, 100), 100);
         assert_eq!(offsets, [9, 19, 39, 49, 59, 69, 79, 89, 99]);
         assert_eq!((cost.offsets, cost.unreadable), (100, 1));

@@ -43,7 +43,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_response_read_after_a_pause_proves_nothing_yet() {
+    fn a_response_read_after_a_pause_does_not_renew_the_lease_at_once() {
         let timings = SessionTimings {
             heartbeat: Duration::from_millis(500),
             timeout: Duration::from_secs(3),

@@ -126,7 +126,7 @@ mod tests {
     }
 
     #[test]
-    fn a_response_counts_once_the_access_rules_at_its_offset_are_in_effect() {
+    fn a_heartbeat_response_counts_once_its_acls_are_applied() {
         let start = Instant::now();
         let at = |seconds| start + Duration::from_secs(seconds);
         let mut freshness = MetadataFreshness::default();

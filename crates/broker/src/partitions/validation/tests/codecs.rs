@@ -3,7 +3,7 @@
 use super::*;
 
 #[test]
-fn a_sound_batch_passes_as_it_is_in_every_codec() {
+fn a_valid_batch_passes_unchanged_in_every_codec() {
     for codec in CODECS {
         let batch = compressed(&plain(&three()), codec);
         let validated = validate(batch.clone(), &rules()).expect("sound");
@@ -43,7 +43,7 @@ fn recompression_keeps_every_byte_of_the_records() {
 
 /// As in Kafka, the delete horizon flag is ignored, and recompression drops it.
 #[test]
-fn a_delete_horizon_that_a_client_claims_passes_and_goes_with_recompression() {
+fn a_client_delete_horizon_is_accepted_and_dropped_on_recompression() {
     let claims = BatchBuilder {
         attributes: 0x40,
         ..builder(&three())
@@ -61,7 +61,7 @@ fn a_delete_horizon_that_a_client_claims_passes_and_goes_with_recompression() {
 }
 
 #[test]
-fn recompression_stops_at_the_topics_limit() {
+fn recompression_stops_at_the_topic_size_limit() {
     let records = [rec(0, None, Some(&vec![b'x'; 100_000]))];
     let batch = compressed(&plain(&records), Compression::Zstd);
     let rules = RecordValidationRules {
@@ -73,7 +73,7 @@ fn recompression_stops_at_the_topics_limit() {
 }
 
 #[test]
-fn what_other_writers_compress_opens() {
+fn output_of_other_compressors_is_decompressed() {
     let records = framed(&three());
     let mut gzip = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::best());
     gzip.write_all(&records).expect("to memory");
@@ -97,7 +97,7 @@ fn what_other_writers_compress_opens() {
 
 /// Valid codec variants that only some clients can read are stored in a form that all can.
 #[test]
-fn what_some_clients_cannot_read_is_compressed_again() {
+fn formats_that_some_clients_cannot_read_are_recompressed() {
     let records = framed(&three());
     let lz4 = |info: lz4_flex::frame::FrameInfo| {
         let mut encoder = lz4_flex::frame::FrameEncoder::with_frame_info(info, Vec::new());
@@ -153,7 +153,7 @@ fn what_some_clients_cannot_read_is_compressed_again() {
 }
 
 #[test]
-fn the_broker_compresses_as_hard_as_it_is_told() {
+fn the_configured_compression_level_is_used() {
     let text: String = (0..4000)
         .flat_map(|n| [n * n % 977, n * 31 % 613])
         .fold(String::new(), |text, number| {
@@ -180,7 +180,7 @@ fn the_broker_compresses_as_hard_as_it_is_told() {
 }
 
 #[test]
-fn a_topic_bounds_what_its_batches_open_to() {
+fn the_topic_limits_the_decompressed_size() {
     let batch = compressed(&around(&zeros(100_000), 0, 1), Compression::Gzip);
     let rules = |max_decompressed_bytes| RecordValidationRules {
         max_decompressed_bytes,
@@ -217,7 +217,7 @@ pub(super) fn zeros(size: usize) -> Vec<u8> {
 }
 
 #[test]
-fn what_opens_to_too_much_is_too_large() {
+fn excessive_decompressed_size_is_rejected_as_too_large() {
     let bomb = zeros(20 << 20);
     let honest = zeros(8 << 20);
     for codec in [Compression::Gzip, Compression::Zstd] {

@@ -27,7 +27,7 @@ const CODECS: [Compression; 5] = [
     Compression::Zstd,
 ];
 
-/// A record to be framed.
+/// A record to encode into a test batch.
 #[derive(Clone, Debug)]
 struct Rec {
     timestamp_delta: i64,

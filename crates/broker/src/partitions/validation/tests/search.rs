@@ -1,9 +1,9 @@
-//! Looking records up by time.
+//! Tests of record lookup by timestamp.
 
 use super::*;
 
 #[test]
-fn records_are_found_by_time() {
+fn records_are_found_by_timestamp() {
     let mut records = three();
     records[0].timestamp_delta = 10;
     for codec in CODECS {
@@ -33,7 +33,7 @@ fn records_are_found_by_time() {
 }
 
 #[test]
-fn compacted_batches_are_searched_over_their_holes() {
+fn search_handles_offset_gaps_in_compacted_batches() {
     let records = [rec(2, Some(b"k"), None), rec(7, Some(b"l"), None)];
     let batch = forged(&plain(&records), |b| {
         b[23..27].copy_from_slice(&9_i32.to_be_bytes());

@@ -7,7 +7,7 @@ use super::*;
 /// The seeds cover every codec with every topic compression, plus some invalid batches. `OTTLA_WRITE_SEEDS=1` writes
 /// them. Compressor output changes between releases, so the test only checks that they exist.
 #[test]
-fn seeds_of_the_fuzzer_are_there() {
+fn fuzz_seeds_exist() {
     let corpus = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../fuzz/corpus/record_batch");
     let keyed = [rec(0, Some(b"a"), None), rec(1, Some(b"b"), Some(b"value"))];
     let mut seeds = Vec::new();

@@ -21,7 +21,7 @@ fn a_wrong_max_timestamp_is_corrected() {
 }
 
 #[test]
-fn records_without_a_timestamp_have_no_largest() {
+fn records_without_timestamps_have_no_max_timestamp() {
     let batch = BatchBuilder::default().build_records(&[(None, Some(b"v"))]);
     let validated = validate(batch.into(), &rules()).expect("sound");
     assert_eq!(
@@ -31,7 +31,7 @@ fn records_without_a_timestamp_have_no_largest() {
 }
 
 #[test]
-fn damage_is_a_corrupt_message() {
+fn corruption_gives_corrupt_message() {
     let batch = plain(&three());
     let mut flipped = batch.to_vec();
     *flipped.last_mut().expect("not empty") ^= 1;
@@ -50,7 +50,7 @@ fn damage_is_a_corrupt_message() {
 }
 
 #[test]
-fn headers_that_contradict_themselves_are_invalid_records() {
+fn inconsistent_headers_give_invalid_record() {
     let batch = plain(&three());
     refused(Bytes::new(), &rules(), ErrorCode::InvalidRecord);
     refused(
@@ -113,7 +113,7 @@ fn headers_that_contradict_themselves_are_invalid_records() {
 }
 
 #[test]
-fn counts_that_agree_with_each_other_and_not_with_the_records_are_invalid_records() {
+fn a_record_count_that_differs_from_the_records_gives_invalid_record() {
     for codec in CODECS {
         for count in [1, 2, 4, 1000, i32::MAX] {
             let batch = forged(&plain(&three()), |b| {
@@ -135,7 +135,7 @@ fn counts_that_agree_with_each_other_and_not_with_the_records_are_invalid_record
 }
 
 #[test]
-fn framing_is_checked_field_by_field() {
+fn every_record_field_is_validated() {
     let one = |records: &[u8]| refused(around(records, 0, 1), &rules(), ErrorCode::InvalidRecord);
     let what = |records: &[u8]| match one(records) {
         RecordError::Malformed { index: 0, what } => what,
@@ -177,7 +177,7 @@ fn framing_is_checked_field_by_field() {
 }
 
 #[test]
-fn bounds_on_timestamps_name_the_records() {
+fn timestamp_violations_identify_the_records() {
     let mut records = three();
     records[0].timestamp_delta = 3_600_001;
     records[2].timestamp_delta = -1001;
@@ -212,7 +212,7 @@ fn plain_at(records: &[Rec], base_timestamp: i64) -> Bytes {
 }
 
 #[test]
-fn extreme_timestamps_overflow_nothing() {
+fn extreme_timestamps_do_not_overflow() {
     for base in [i64::MIN, i64::MAX, -1, 0] {
         for delta in [i64::MIN, i64::MAX, -1, 0] {
             for now_ms in [i64::MIN, i64::MAX, 0] {
@@ -226,7 +226,7 @@ fn extreme_timestamps_overflow_nothing() {
 }
 
 #[test]
-fn compacted_topics_want_keys() {
+fn compacted_topics_require_keys() {
     let rules = RecordValidationRules {
         compacted: true,
         ..rules()
@@ -249,7 +249,7 @@ fn compacted_topics_want_keys() {
 }
 
 #[test]
-fn the_number_of_named_faults_is_bounded() {
+fn the_number_of_record_errors_is_limited() {
     let records: Vec<Rec> = (0..5000).map(|delta| rec(delta, None, None)).collect();
     let rules = RecordValidationRules {
         compacted: true,
@@ -261,7 +261,7 @@ fn the_number_of_named_faults_is_bounded() {
 }
 
 #[test]
-fn size_is_checked_with_the_header() {
+fn the_size_limit_includes_the_batch_header() {
     let batch = plain(&three());
     let mut rules = rules();
     rules.max_message_bytes = batch.len();
@@ -271,7 +271,7 @@ fn size_is_checked_with_the_header() {
 }
 
 #[test]
-fn zstd_comes_with_produce_version_seven() {
+fn zstd_requires_produce_version_7() {
     let rules = RecordValidationRules {
         zstd: false,
         ..rules()
@@ -282,7 +282,7 @@ fn zstd_comes_with_produce_version_seven() {
 }
 
 #[test]
-fn header_only_trusts_the_records_and_nothing_else() {
+fn header_only_validation_skips_only_the_records() {
     let rules = RecordValidationRules {
         header_only: true,
         ..rules()

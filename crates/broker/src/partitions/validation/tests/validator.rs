@@ -14,7 +14,7 @@ fn large(size: usize) -> Bytes {
 }
 
 #[test]
-fn what_is_small_is_validated_at_once() {
+fn small_batches_are_validated_inline() {
     for codec in CODECS {
         let batch = compressed(&plain(&three()), codec);
         let validated = validate_briefly(&batch, &rules()).expect("small");
@@ -27,7 +27,7 @@ fn what_is_small_is_validated_at_once() {
 }
 
 #[test]
-fn what_is_large_or_opens_to_much_or_is_compressed_again_is_not() {
+fn large_or_recompressed_batches_are_not_validated_inline() {
     assert!(validate_briefly(&large(1 << 20), &rules()).is_none());
     for codec in [Compression::Gzip, Compression::Lz4, Compression::Zstd] {
         let batch = compressed(&large(1 << 20), codec);
@@ -43,7 +43,7 @@ fn what_is_large_or_opens_to_much_or_is_compressed_again_is_not() {
 }
 
 #[tokio::test]
-async fn a_bomb_is_opened_on_another_thread() {
+async fn a_decompression_bomb_is_validated_on_a_blocking_thread() {
     let bomb = compressed(&large(20 << 20), Compression::Zstd);
     let validator = BatchValidator::new();
     // On a busy machine, the blocking thread may finish before the first poll.

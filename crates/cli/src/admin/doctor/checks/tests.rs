@@ -1,4 +1,4 @@
-//! Tests of the judgement: a healthy observation with one thing changed.
+//! Tests of the doctor's checks. Each changes one thing in the data of a healthy cluster.
 
 use protocol::BrokerId;
 use protocol::grpc::v1::{
@@ -111,13 +111,13 @@ fn advertised(cluster: &mut CollectedClusterDiagnostics, id: i32) -> &mut Probed
 }
 
 #[test]
-fn an_open_internal_port_beside_an_authorizer_is_reported() {
+fn an_unauthenticated_inter_broker_port_with_an_authorizer_is_reported() {
     let found = problems(|cluster| diagnosis(cluster, 2).internal_port_bypasses_acls = true);
     let expected = "The internal listener of broker 2 requires no certificate. Anyone who can connect to it can bypass the ACLs.";
     assert_eq!(found, [expected]);
 }
 
-/// Changes what the brokers `from` have seen of the node `to`.
+/// Changes the result of the connection checks from the brokers `from` to the node `to`.
 fn seen(cluster: &mut CollectedClusterDiagnostics, from: &[i32], to: i32, change: impl Fn(&mut PeerDiagnosis)) {
     for id in from {
         let diagnosis = diagnosis(cluster, *id);
@@ -152,7 +152,7 @@ fn a_healthy_cluster_has_an_empty_report() {
 }
 
 #[test]
-fn advertised_addresses_must_lead_to_their_brokers() {
+fn advertised_addresses_must_reach_their_brokers() {
     let found = problems(|cluster| {
         diagnosis(cluster, 1).listeners[0].falls_back_to_localhost = true;
         if let ProbeOutcome::Responded(listener, clock) = &mut advertised(cluster, 2).outcome {
@@ -172,7 +172,7 @@ fn advertised_addresses_must_lead_to_their_brokers() {
 }
 
 #[test]
-fn a_dead_bootstrap_server_is_critical_only_without_another() {
+fn a_dead_bootstrap_server_is_critical_only_if_no_other_works() {
     for (cluster, level) in [
         (Some(healthy()), FindingSeverity::Warning),
         (None, FindingSeverity::Critical),
@@ -191,7 +191,7 @@ fn a_dead_bootstrap_server_is_critical_only_without_another() {
 }
 
 #[test]
-fn a_closed_connection_names_the_way_back_from_a_runtime_limit() {
+fn a_closed_connection_gets_advice_on_dynamic_connection_limits() {
     let report = validate(&CollectedDiagnostics {
         security: ClientSecurity::default(),
         bootstrap: vec![ProbedAddress {
@@ -221,7 +221,7 @@ fn a_controller_that_some_broker_reaches_counts_for_the_quorum() {
 }
 
 #[test]
-fn no_active_controller_is_said_unless_a_lost_majority_explains_it() {
+fn no_active_controller_is_reported_unless_a_lost_majority_explains_it() {
     let without = |ids: &[i32]| {
         problems(|cluster| {
             health_problem(cluster, "no-controller");
@@ -256,7 +256,7 @@ fn a_fenced_broker_is_one_problem() {
 }
 
 #[test]
-fn partitions_below_min_isr_are_summed_up_by_topic() {
+fn partitions_below_min_isr_are_grouped_by_topic() {
     let found = problems(|cluster| {
         let problem = health_problem(cluster, "under-min-isr");
         problem.topic.push_str("orders");
@@ -277,7 +277,7 @@ fn partitions_below_min_isr_are_summed_up_by_topic() {
 }
 
 #[test]
-fn what_runs_out_is_reported_from_its_threshold_on() {
+fn low_resources_are_reported_at_their_thresholds() {
     let disk = |hours: u64| DiskDiagnosis {
         path: "/data".to_owned(),
         usable_bytes: hours * 3600,
@@ -318,7 +318,7 @@ fn an_internal_topic_is_not_offered_for_shrinking() {
 }
 
 #[test]
-fn a_slow_answer_is_not_a_wrong_clock() {
+fn a_slow_response_is_not_clock_skew() {
     let with_error = |error_ms| {
         problems(|cluster| {
             seen(cluster, &BROKERS, 101, |peer| {
@@ -334,7 +334,7 @@ fn a_slow_answer_is_not_a_wrong_clock() {
 }
 
 #[test]
-fn where_all_nodes_agree_this_machine_is_wrong() {
+fn skew_against_all_nodes_is_blamed_on_the_local_clock() {
     let found = problems(|cluster| {
         for contact in cluster
             .advertised
@@ -354,7 +354,7 @@ fn where_all_nodes_agree_this_machine_is_wrong() {
 }
 
 #[test]
-fn the_rarer_versions_are_named() {
+fn minority_versions_are_reported() {
     let found = problems(|cluster| {
         "0.1".clone_into(&mut cluster.brokers.as_mut().unwrap()[2].version);
         seen(cluster, &BROKERS, 101, |peer| {
@@ -368,7 +368,7 @@ fn the_rarer_versions_are_named() {
 }
 
 #[test]
-fn nodes_of_an_earlier_release_could_not_be_checked() {
+fn nodes_of_an_earlier_release_are_reported_as_unchecked() {
     let report = report(|cluster| {
         seen(cluster, &BROKERS, 101, |peer| peer.process = None);
         cluster
