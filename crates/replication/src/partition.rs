@@ -1,18 +1,18 @@
-//! One replica of one partition: the shell around [`PartitionState`] and a [`Log`].
+//! One replica of one partition: connects the [`PartitionState`] state machine to its [`Log`].
 //!
 //! ```text
-//!  requests, streams            strand (disk threads, in order)          flush threads
+//!  requests, streams            serial executor (disk threads)            flush threads
 //!  append ──────────────▶ append to the log ─┐                     ┌─ fdatasync is done
 //!  follower fetch ─┐      append replicated ─┤                     │
 //!  tick, ISR reply ┤      truncate, new role ┤                     │
 //!                  ▼                         ▼                     ▼
-//!     PartitionCore (one mutex, held for microseconds): view of the log, PartitionState, waiters
+//!     mutable state (one mutex, held for microseconds): cached offsets, PartitionState, waiters
 //!                  │
 //!                  ▼ after the mutex: produce responses, listeners, ISR proposals, flush requests
 //! ```
-//! Every operation that changes the log end offset runs on the partition's strand, and updates the core's *view* of the
-//! log under the mutex. Every event therefore sees consistent offsets, and the high watermark is never computed from a
-//! log that is being truncated.
+//! Every operation that changes the log end offset runs on the partition's serial executor, and updates the cached
+//! offsets under the mutex. Every event therefore sees consistent offsets, and the high watermark is never computed
+//! from a log that is being truncated.
 
 mod append;
 mod cleanup;

@@ -191,7 +191,7 @@ fn the_controller_chooses_replicas_for_a_new_replication_factor() {
     );
     cluster.set_isr(tp, &replicas);
     cluster.set_isr(tp, &[replicas[0], replicas[2]]);
-    // The replica on the broker with the fewest records is removed.
+    // The replica that is not in sync is removed.
     assert_eq!(ask(&mut cluster, vec![factor(2)], true), [ErrorCode::None]);
     assert_eq!(lists(&cluster, tp).0, [replicas[0], replicas[2]]);
     for impossible in [6, -1] {
