@@ -1,4 +1,4 @@
-//! A broker alone: produce, read, positions, deletion, restart.
+//! Tests with a single broker: produce, fetch, offset lookups, deletion and restart.
 
 mod support;
 

@@ -163,7 +163,7 @@ async fn the_old_leaders_uncommitted_records_are_truncated_after_a_failover() {
     append(&nodes[0].broker.partition(tp), &["kept"], Acks::All)
         .await
         .expect("kept");
-    // The leader is alone from here on, and appends what nobody will ever read.
+    // From here on the leader has no followers, and appends records that are never committed.
     let one = nodes.remove(0);
     for node in &nodes {
         node.fetchers.shutdown();
@@ -203,7 +203,7 @@ async fn an_idle_follower_stays_in_sync() {
     append(&nodes[0].broker.partition(tp), &["a"], Acks::All)
         .await
         .expect("kept");
-    // The other partition keeps the stream busy for longer than an idle one may be silent.
+    // The other partition keeps the stream busy for longer than its idle timeout.
     let until = tokio::time::Instant::now() + support::LAG_MAX + Duration::from_secs(1);
     while tokio::time::Instant::now() < until {
         append(&nodes[0].broker.partition(busy), &["b"], Acks::All)

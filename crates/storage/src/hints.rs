@@ -133,7 +133,8 @@ mod tests {
         )
     }
 
-    /// sled's threads let go of its lock some time after the drop; a restart would have ended them.
+    /// Closes the store and waits for its lock. sled's threads release it some time after the drop, whereas a real
+    /// restart would end them.
     fn close(store: PersistentHighWatermarkCache, path: &Path) {
         drop(store);
         let file = fs::File::open(path.join("db")).expect("sled's file");

@@ -1,4 +1,4 @@
-//! Reads from the page cache and `sendfile`, judged by the plain read.
+//! Tests that page cache reads and `sendfile` agree with the plain read.
 
 mod support;
 
@@ -39,7 +39,7 @@ fn in_file(log: &Arc<Log>) -> FileRange {
     }
 }
 
-/// What a peer would get.
+/// The bytes that a peer would receive.
 fn sent(records: Records) -> Vec<u8> {
     let mut range = match records {
         Records::Memory(bytes) => return bytes.to_vec(),
@@ -60,7 +60,7 @@ fn first_segment(log: &Log) -> File {
     File::options().read(true).write(true).open(path).expect("there")
 }
 
-/// Three large batches. `None` on a file system without `RWF_NOWAIT`, which leaves every read to the plain way.
+/// A log of three large batches. `None` on a file system without `RWF_NOWAIT`, where every read is a plain read.
 fn filled() -> Option<TestLog> {
     let test = TestLog::new(LogConfig::default());
     for _ in 0..3 {
@@ -219,7 +219,7 @@ fn a_range_is_verified_again_when_it_is_read_from_the_disk() {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(48))]
 
-    /// Either of the two may stop a few batches earlier, by what it knows of the index.
+    /// Either read may stop a few batches earlier, depending on which index entries it has.
     #[test]
     fn a_cached_read_agrees_with_the_plain_one(
         batches in prop::collection::vec((0..2_i64, 1..4_usize, prop_oneof![1..200_usize, 5_000..40_000_usize]), 1..30),

@@ -1,5 +1,5 @@
-//! Readers, a writer that truncates, a flusher and retention at once: no reader may ever see a batch that
-//! is not whole, not the one of its offset, or from before a truncation it began after.
+//! Runs readers, a truncating writer, a flusher and retention concurrently. No reader may see a partial batch, a batch
+//! at the wrong offset, or a batch that was truncated before the read began.
 
 mod support;
 

@@ -1,4 +1,4 @@
-//! What a log makes of a damaged disk: torn tails are cut, anything else is refused or reported.
+//! Tests for recovery from a damaged disk: torn tails are truncated, and any other damage is rejected or reported.
 
 mod support;
 
@@ -78,7 +78,8 @@ proptest! {
         fs::write(&path, &torn).expect("damage");
         let layout = layout(&bytes);
         let begins = |batch: usize| layout.get(batch).map_or(bytes.len(), |&(.., position)| position);
-        // By content, not by `cut`: what follows the cut may happen to be what was cut off (a batch may end in zeroes).
+        // Compare contents rather than use `cut`, because the garbage may happen to equal the removed bytes (a batch
+        // may end in zeroes).
         let kept = (0..layout.len())
             .take_while(|&batch| torn.get(begins(batch)..begins(batch + 1)) == bytes.get(begins(batch)..begins(batch + 1)))
             .count();
@@ -89,10 +90,10 @@ proptest! {
         prop_assert_eq!(log.log_end_offset(), Offset(end));
         prop_assert_eq!(log.durable_offset(), Offset(end));
         prop_assert_eq!(report.bytes_cut, (torn.len() - valid) as u64);
-        // A mere prefix of a batch is what a crash leaves behind.
+        // A crash can leave a prefix of a batch, so that is not data loss.
         prop_assert!(garbage != 0 || !report.lost);
         prop_assert_eq!(read_all(&log, 0, 1 << 20).last().map(|last| last.1), Some(end - 1));
-        // The log goes on, and stays what it is.
+        // The log accepts further appends, and keeps its contents.
         lead(&log, batch(1, 10), 50);
         log.forget_loss().expect("told");
         let (log, again) = log.reopen(unclean());
@@ -105,7 +106,8 @@ proptest! {
         let at = at.index(bytes.len());
         let layout = layout(&bytes);
         let &(base, _, position) = layout.iter().rev().find(|&&(.., position)| position <= at).expect("a batch");
-        // Base offset and leader epoch lie outside the checksum: a larger one cannot be told from compaction.
+        // The checksum does not cover the base offset and leader epoch, and a larger value is indistinguishable from
+        // compaction.
         prop_assume!(!matches!(at - position, 0..8 | 12..16));
         bytes[at] ^= 1 << bit;
         fs::write(&path, &bytes).expect("damage");
@@ -125,7 +127,7 @@ proptest! {
         prop_assume!(!matches!(at - position, 0..8 | 12..16));
         bytes[at] ^= 1 << bit;
         fs::write(&path, &bytes).expect("damage");
-        // The batches before it are served, then the damage is named.
+        // The batches before the damage are served, and then the damage is reported.
         prop_assert_eq!(read_all_until_error(&log, layout[0].0), base);
         let is_corrupt = matches!(try_read(&log, base, i64::MAX, 1 << 20), Err(StorageError::Corrupt { .. }));
         prop_assert!(is_corrupt);
@@ -253,7 +255,7 @@ fn a_wrong_index_does_not_cause_wrong_reads() {
     for (path, bytes) in segment_files(&log) {
         let index = path.with_extension("index");
         if let Ok(entries) = fs::read(&index) {
-            // Sane to look at, but between the batches.
+            // The entries look plausible, but point between the batches.
             let shifted: Vec<u8> = entries
                 .chunks(8)
                 .flat_map(|entry| {

@@ -1,4 +1,4 @@
-//! Group commit: who is told what, and how many flushes it takes.
+//! Tests for group commit: which listeners are notified of which offset, and how many flushes that takes.
 
 mod support;
 
@@ -15,7 +15,7 @@ struct Told(mpsc::Sender<Result<Offset, FlushFailed>>);
 
 impl FlushListener for Told {
     fn flushed(&self, result: Result<Offset, FlushFailed>) {
-        // A test that has seen enough no longer listens.
+        // The test may have stopped listening.
         let _ = self.0.send(result);
     }
 }
@@ -57,7 +57,7 @@ fn all_listeners_get_the_durable_offset() {
     }
 }
 
-/// Asks again from within, as a leader does that has more to flush.
+/// A listener that requests another flush from its callback, like a leader with more to flush.
 struct Again {
     flusher: Arc<Flusher>,
     log: Arc<Log>,

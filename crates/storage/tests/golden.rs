@@ -1,5 +1,5 @@
-//! The files of a segment, byte for byte as Kafka writes them. The bytes below were computed apart from
-//! this code, from Kafka's description of its format.
+//! The files of a segment, byte for byte as Kafka writes them. The bytes below were computed independently of this
+//! code, from Kafka's description of its format.
 
 mod support;
 

@@ -259,7 +259,7 @@ fn a_duplicate_batch_gets_its_original_offsets() {
     ));
     assert_eq!(log.log_end_offset(), Offset(6));
 
-    // Truncation takes back what the producer wrote.
+    // Truncation also reverts the producer's state.
     log.truncate_to(Offset(2)).expect("truncate");
     assert_eq!(
         log.producer(ProducerId(9)).expect("known").last_sequence(),
@@ -444,7 +444,7 @@ fn retention_deletes_old_and_surplus_segments_below_the_high_watermark() {
     }
     assert!(log.delete_expired(Some(0), Offset(80)).expect("retain") > 0);
     assert!((2000..3000).contains(&log.size_bytes()), "{}", log.size_bytes());
-    // Without room for anything the active segment goes too, once all of it is committed.
+    // With a size limit of zero, the active segment is deleted too, once all of it is committed.
     log.set_config(LogConfig {
         retention_ms: None,
         retention_bytes: Some(0),
@@ -504,7 +504,7 @@ fn a_segment_rolls_by_age() {
     assert_eq!(log.segment_count(), 1);
     lead(&log, valued("x", 15_001), 0);
     assert_eq!(log.segment_count(), 2);
-    // What gets no more records rolls by the clock.
+    // An idle segment rolls by wall-clock time.
     assert!(!log.roll_if_due(1_010_000).expect("roll"));
     assert!(log.roll_if_due(1_010_001).expect("roll"));
     assert_eq!(log.segment_count(), 3);

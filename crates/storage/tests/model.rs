@@ -1,4 +1,4 @@
-//! A log against the simplest thing that could be one: a list of batches.
+//! Tests a log against the simplest possible model: a list of batches.
 
 mod support;
 
@@ -87,7 +87,7 @@ fn step() -> impl Strategy<Value = Step> {
     ]
 }
 
-/// A batch as it must lie in the log.
+/// A batch as the log must store it.
 #[derive(Clone, Debug)]
 struct Stored {
     header: BatchHeader,
@@ -100,7 +100,7 @@ struct Model {
     end: i64,
     epoch: i32,
     appended: usize,
-    /// Retention and restarts make what is known of producers depend on snapshots.
+    /// After retention or a restart, the producer state depends on snapshots.
     knows_producers: bool,
 }
 
@@ -117,7 +117,7 @@ impl Model {
         });
     }
 
-    /// A batch of its own kind: no two have the same bytes.
+    /// A unique batch: no two have the same bytes.
     fn fresh(&mut self, records: usize, len: usize) -> Vec<u8> {
         self.appended += 1;
         let value = format!("{}{}", self.appended, "x".repeat(len));
@@ -131,7 +131,7 @@ impl Model {
 
     fn truncate(&mut self, offset: i64) {
         self.batches.retain(|batch| batch.header.last_offset().0 < offset);
-        // The end is where the first batch began that went, or stays.
+        // The new end is the start of the first removed batch, or is unchanged.
         self.end = self.end.min(offset);
     }
 
@@ -264,7 +264,7 @@ fn run(steps: Vec<Step>) {
                 let offset = model.pick(at);
                 log.truncate_to(Offset(offset)).expect("truncate");
                 model.truncate(offset);
-                // A batch that straddled the offset went whole; gaps end where a batch ended.
+                // A batch that straddled the offset was removed whole. A gap ends where a batch ended.
                 let kept = model
                     .batches
                     .last()

@@ -266,7 +266,7 @@ mod tests {
         tail.forget_below(Offset(3));
         assert!(tail.find(Offset(0), usize::MAX).is_none());
         assert!(tail.find(Offset(3), usize::MAX).is_some());
-        // A gap: something was appended that the tail was not given.
+        // A gap: a batch was appended to the log but not to the cache.
         tail.push(piece(9, b"v"));
         assert!(tail.find(Offset(3), usize::MAX).is_none());
         assert!(tail.find(Offset(9), usize::MAX).is_some());

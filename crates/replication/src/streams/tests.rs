@@ -419,7 +419,7 @@ async fn a_message_that_takes_longer_than_the_timeout_arrives() {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
     pair.register(LEADER, 1, &listener.local_addr().expect("bound").to_string());
     let leader = pair.port.as_ref().expect("it serves").address;
-    // One HTTP/2 frame of 136 kB, which takes 14 ticks. The other lane's stream waits behind it.
+    // One HTTP/2 frame of 136 kB, which takes 14 ticks. The other stream waits behind it.
     tokio::spawn(slow_link(listener, leader, 10_000));
     let all = partitions(2);
     pair.partitions.produce(all[0], 2_000);
@@ -437,7 +437,7 @@ async fn a_diverged_follower_truncates_to_where_the_logs_agree() {
     pair.partitions.produce(partition, 5);
     pair.partitions.with(partition, |model| {
         model.follower = model.leader[..3].to_vec();
-        // Appended by a leader whose records nobody else has.
+        // Appended by a former leader, and never replicated.
         model
             .follower
             .extend([(LeaderEpoch(0), -1), (LeaderEpoch(1), -2), (LeaderEpoch(1), -3)]);

@@ -188,7 +188,7 @@ async fn a_tombstone_waits_for_a_replica_that_is_down_and_then_leaves_an_idle_pa
     put(&leader, "deleted", None).await;
     put(&leader, "stays", Some("x")).await;
     nodes.iter().for_each(start_cleaner);
-    // Only the leader rolls: the followers do so because it waits for them.
+    // Only the leader rolls explicitly. The followers roll because the leader waits for their compaction.
     compact(&nodes[0], tp).await;
     for node in &nodes {
         let log = node.broker.partition(tp).log();

@@ -175,7 +175,7 @@ mod tests {
         assert_eq!((put, map.len(), map.slots.len()), (90, 90, 100));
         assert_eq!(map.get(b"absent"), None);
         assert_eq!(map.end(), Offset(5));
-        // What is expected to be small takes little, whatever is allowed.
+        // A map for few expected keys uses little memory, whatever the limit.
         assert_eq!(
             OffsetMapBuilder::new(1 << 40, 0.9, 9, Offset(0)).map.slots.len(),
             16

@@ -274,7 +274,7 @@ mod tests {
             "a segment is dirty from its beginning"
         );
         assert_eq!(at(Some(40)).cleanable_bytes, 0);
-        // A checkpoint outside the log is none.
+        // A checkpointed offset outside the log is ignored.
         assert_eq!(at(Some(51)).first_dirty, Offset(0));
         let later = CleanableBounds {
             log_start: Offset(15),

@@ -83,7 +83,7 @@ mod tests {
             throttle.take(100, start + Duration::from_millis(500)),
             Duration::from_millis(100)
         );
-        // A long pause earns no more than a burst.
+        // A long idle period allows only one burst.
         let later = start + Duration::from_secs(100);
         assert_eq!(throttle.take(1300, later), Duration::from_secs(1));
         throttle.set_rate(f64::INFINITY);

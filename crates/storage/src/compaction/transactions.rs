@@ -155,7 +155,7 @@ mod tests {
         );
         assert!(!walk.on_marker(&marker(5, 2), Some(MarkerType::Commit)));
         assert_eq!(walk.take_kept(), [aborted(1, 0, 4)]);
-        // Nothing is left of these.
+        // No batches of these transactions remain.
         assert!(walk.on_marker(&marker(6, 2), Some(MarkerType::Commit)));
         assert!(walk.on_marker(&marker(12, 1), Some(MarkerType::Abort)));
         assert!(walk.on_marker(&marker(13, 1), None));

@@ -1,4 +1,4 @@
-//! The printed text, line by line, and what is said about damage.
+//! Tests for the dump output, line by line, and for how it reports corruption.
 
 use std::fs;
 
@@ -281,7 +281,7 @@ fn only_segment_files_are_printed() {
     }
 }
 
-/// What is said where nothing can be printed; not even a title is.
+/// Returns the error for a file that cannot be dumped. Not even a heading is printed.
 fn refused(path: &Path) -> String {
     let mut out = Vec::new();
     let error = dump_segment(path, &DumpOptions::default(), &mut out).expect_err("a file is missing");

@@ -194,7 +194,7 @@ mod tests {
         assert!(!epochs.assign(LeaderEpoch(4), Offset(35)));
         assert!(epochs.assign(LeaderEpoch(6), Offset(20)));
         assert_eq!(epochs, cache(&[(1, 0), (6, 20)]));
-        // A leader whose epoch wrote nothing leaves no trace once the next one starts there.
+        // An epoch without records is dropped once the next one starts at the same offset.
         assert!(epochs.assign(LeaderEpoch(7), Offset(20)));
         assert_eq!(epochs, cache(&[(1, 0), (7, 20)]));
     }

@@ -1,4 +1,4 @@
-//! What shrinks, when, and for whom it does not.
+//! Tests for when a file is freed in steps, and when it must not be.
 
 use std::{cell::RefCell, fs, io, rc::Rc};
 
@@ -10,10 +10,10 @@ use crate::fs::disk::faults;
 use crate::test_support::{TestLog, batch, lead, small};
 use crate::{LogConfig, ReadRequest};
 
-/// Of a file that is large.
+/// The length of a file that counts as large.
 pub(crate) const LEN: u64 = 2 * STEP_BYTES + 7;
 
-/// A large file, and a descriptor that shows what becomes of it.
+/// Creates a large file, and returns a descriptor through which the test observes its size.
 fn large_file() -> (tempfile::TempDir, PathBuf, File) {
     let dir = tempfile::tempdir().expect("a folder");
     let path = dir.path().join("large");
@@ -26,7 +26,7 @@ fn len(file: &File) -> u64 {
     file.metadata().expect("open").len()
 }
 
-/// What is left of a file of `whole` bytes that was removed gradually.
+/// The size that a file of `whole` bytes has after the last step of a gradual removal.
 pub(crate) fn last_step_of(whole: u64) -> u64 {
     if rustix::param::page_size() == PAGE_BYTES {
         STEP_BYTES

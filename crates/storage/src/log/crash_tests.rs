@@ -1,8 +1,8 @@
-//! Crashes and failures at each single file operation of a log.
+//! Tests crashes and I/O errors at each file operation of a log.
 //!
-//! A crash is an image of the log's directory just before the operation; each image is opened and must
-//! hold what the log had promised by then. A failure is the operation's error; the log must stay usable,
-//! or say that it has failed, as the operation demands.
+//! A crash is simulated by a copy (image) of the log's directory just before the operation. Each image is opened, and
+//! must contain everything that the log had guaranteed by then. For an I/O error, the log must either stay usable or
+//! report that it has failed, depending on the operation.
 
 use std::{
     cell::{Cell, RefCell},
@@ -134,7 +134,7 @@ fn a_crash_during_truncation_leaves_a_prefix_and_restores_no_batches() {
     let (last, _) = open(&images[images.len() - 1], 7);
     assert_eq!(last.log_end_offset(), Offset(7));
 
-    // What is appended next, and nothing of what was truncated, survives every crash from here on.
+    // From here on, the next append survives every crash, and no truncated batch reappears.
     let images = self::images(&log, || {
         for sequence in 7..30 {
             lead(&log, sequenced(1, 0, sequence), 9);
@@ -214,8 +214,8 @@ fn a_crash_during_retention_loses_only_deleted_records() {
     }
 }
 
-/// A segment that comes back has its transaction index, or records of aborted transactions would count. That of the
-/// first one, which is cut, is made anew by whoever opens the log.
+/// A segment that reappears must have its transaction index, or aborted records would become visible. The index of the
+/// first segment, which is truncated, is rebuilt when the log is opened.
 #[test]
 fn a_crash_in_a_truncation_leaves_no_segment_without_its_transaction_index() {
     let log = TestLog::new(small());
@@ -252,7 +252,7 @@ fn a_crash_in_a_truncation_leaves_no_segment_without_its_transaction_index() {
     assert!(left.contains(&2) && left.contains(&(bases.len() - 1)), "{left:?}");
 }
 
-/// What retention could not rename is not forgotten: nobody else would delete it before the next start.
+/// Files that retention could not rename are retried, because nothing else would delete them before the next startup.
 #[test]
 fn a_deletion_that_fails_half_way_is_finished_later() {
     let log = TestLog::new(small());
@@ -283,7 +283,7 @@ fn a_deletion_that_fails_half_way_is_finished_later() {
     assert_eq!(logs(), 1);
 }
 
-/// Nor does it take a segment that begins where one of them began.
+/// The retry must not delete a new segment that has the same base offset as an old one.
 #[test]
 fn a_failed_deletion_does_not_affect_a_reset_log() {
     let TestLog { dir: _dir, log } = TestLog::new(small());
@@ -308,8 +308,7 @@ fn a_failed_deletion_does_not_affect_a_reset_log() {
     assert_eq!(read_all(&log, second.0, 1 << 20).len(), 1);
 }
 
-/// Retention may have hundreds of files to rename and to unlink: whoever appends must not wait for one of
-/// them.
+/// Retention may have hundreds of files to rename and unlink. Appends must not wait for any of them.
 #[test]
 fn retention_does_not_block_appends() {
     let TestLog { dir: _dir, log } = TestLog::new(LogConfig {
@@ -386,7 +385,7 @@ fn a_crash_during_a_clean_close_is_an_unclean_shutdown() {
     }
 }
 
-/// Lets the `nth` operation of a kind, on files that end like this, fail.
+/// Makes the `nth` operation of the given kind fail, on files with the given suffix.
 fn failing(
     kind: &'static str,
     ending: &'static str,
@@ -551,7 +550,8 @@ fn a_truncation_that_cannot_begin_changes_nothing() {
     assert!(path.exists());
 }
 
-/// A flush of an older generation publishes nothing: the truncation comes while the flush is at the disk.
+/// The truncation happens while the flush is waiting for the disk, so the flush belongs to an older generation and must
+/// advance no offset.
 #[test]
 fn a_flush_that_overlaps_a_truncation_advances_no_offset() {
     let TestLog { dir: _dir, log } = TestLog::new(small());
@@ -565,7 +565,7 @@ fn a_flush_that_overlaps_a_truncation_advances_no_offset() {
         move |operation, path| {
             if operation == "sync" && path.to_string_lossy().ends_with(".log") && !crossed {
                 crossed = true;
-                // On another thread, as it happens, so that the hook does not meet itself.
+                // Use another thread, as in production, so that the hook is not re-entered.
                 let log = Arc::clone(&crossing);
                 let truncation = std::thread::spawn(move || {
                     log.truncate_to(Offset(2)).expect("truncate");
@@ -585,7 +585,8 @@ fn a_flush_that_overlaps_a_truncation_advances_no_offset() {
     assert_eq!(log.flush().expect("flush"), Offset(5));
 }
 
-/// A copy in its place would not be synced, and a second power loss would take what producers wrote in deleted segments.
+/// A replacement copy would not be synced, so a second power loss would lose the state of producers that wrote only to
+/// deleted segments.
 #[test]
 fn recovery_does_not_replace_the_snapshot_at_the_start_of_the_log() {
     use std::os::unix::fs::MetadataExt;

@@ -265,7 +265,7 @@ mod tests {
         test_support::{TestLog, lead, small, try_read},
     };
 
-    /// Batches of one segment, every other of which the index knows.
+    /// A log with one segment, in which every other batch has an index entry.
     fn one_segment() -> TestLog {
         TestLog::new(LogConfig {
             segment_bytes: 1 << 20,
@@ -273,7 +273,7 @@ mod tests {
         })
     }
 
-    /// Ten batches of one record each; the size of one.
+    /// Appends ten batches of one record each, and returns the size of one.
     fn ten_batches(log: &Log) -> usize {
         for i in 0..10_u8 {
             let value = [b'0' + i; 30];
@@ -294,7 +294,7 @@ mod tests {
         fs::write(&path, bytes).expect("write");
     }
 
-    /// The offsets that a reader gets who goes on behind every damage.
+    /// The offsets that a reader gets if it resumes after every corrupt range.
     fn readable(log: &Log) -> Vec<i64> {
         let (mut from, mut all) = (log.log_start_offset(), Vec::new());
         let mut again = false;
@@ -306,7 +306,7 @@ mod tests {
                     from = read.next_offset;
                     again = false;
                 }
-                // A base offset beyond the end is not told from a batch that is just being appended.
+                // A base offset beyond the log end cannot be distinguished from a batch that is being appended.
                 Ok(_) | Err(StorageError::Corrupt { .. }) => {
                     let requested = if again { from.next() } else { from };
                     let next = log.offset_after_corruption(requested).expect("searched");
@@ -341,7 +341,7 @@ mod tests {
         }
     }
 
-    /// Base offsets lie outside the checksum: which of two is wrong cannot be told.
+    /// The checksum does not cover base offsets, so it is unknown which of the two is wrong.
     #[test]
     fn two_overlapping_batches_are_skipped() {
         let log = one_segment();
@@ -365,7 +365,7 @@ mod tests {
         assert_eq!(readable(&log), expected);
     }
 
-    /// Its indexes cannot be made anew.
+    /// The segment's indexes cannot be rebuilt.
     #[test]
     fn corruption_is_skipped_in_a_segment_without_indexes() {
         let log = one_segment();
@@ -409,7 +409,7 @@ mod tests {
             overwrite(&log, damaged * size + 7, 9);
             assert_eq!(readable(&log), all_but(&[damaged as i64]));
         }
-        // The last of a segment: the next one tells.
+        // For the last batch of a segment, the next segment's base offset reveals the corruption.
         let log = one_segment();
         let size = ten_batches(&log);
         log.roll(0).expect("roll");
@@ -451,7 +451,7 @@ mod tests {
         }
     }
 
-    /// Nor may it lead back to where the reader was, or before the log's start.
+    /// The result must not be below the reader's position or the log start offset.
     #[test]
     fn an_offset_inside_a_valid_batch_is_unchanged() {
         let log = one_segment();
@@ -490,7 +490,7 @@ mod tests {
             lead(&log, batch.into(), 1);
         }
         log.flush().expect("flush");
-        // A batch's length counts from behind itself.
+        // A batch's length counts the bytes after the length field.
         overwrite(&log, 11, (at - 12) as u8);
         for requested in 0..2 {
             assert_eq!(
@@ -513,7 +513,7 @@ mod tests {
             header
         };
         let log = one_segment();
-        // Each claims all that follows, up to one more that agrees.
+        // Each fake header claims all following bytes, up to a final header that is consistent with it.
         let fakes = (0..FAKES).flat_map(|i| header(0, (FAKES - i) * HEADER_LEN));
         let value: Vec<u8> = fakes.chain(header(1, HEADER_LEN)).collect();
         let batch = BatchBuilder::default().build_records(&[(Some(b"k"), Some(&value))]);

@@ -1,4 +1,5 @@
-//! What a power loss leaves of the names in a log's directory: one may be back that was removed, and another gone.
+//! Tests for the effects of a power loss on a log's directory entries: a removed file may reappear, and a new one may
+//! be missing.
 
 use std::{cell::RefCell, fs, path::Path, rc::Rc};
 
@@ -13,8 +14,8 @@ use crate::test_support::{
     TestLog, batch, lead, read_all, sequenced, small, synced_below, try_lead, try_read,
 };
 
-/// Of the segments that retention deletes a power loss may bring back an old one, and none up to the log's end:
-/// there is nothing to read, as at the end, until something is appended.
+/// After a power loss, one old segment that retention deleted may reappear, with a gap from there to the log end. A
+/// read in the gap returns nothing, as at the log end, until a record is appended.
 #[test]
 fn a_trailing_gap_is_skipped_once_later_records_exist() {
     let log = TestLog::new(small());
@@ -47,7 +48,7 @@ fn a_trailing_gap_is_skipped_once_later_records_exist() {
     assert_eq!((read.first, read.next_offset.0), (Some(Offset(40)), 41));
 }
 
-/// The file operations of `body`, each with the name that it is about.
+/// The file operations of `body`, each with the affected file name.
 fn operations_of(body: impl FnOnce()) -> Vec<String> {
     let operations = Rc::new(RefCell::new(Vec::new()));
     let seen = Rc::clone(&operations);
@@ -60,7 +61,7 @@ fn operations_of(body: impl FnOnce()) -> Vec<String> {
     operations.take()
 }
 
-/// A log of four batches that are synced; the fifth is lost, and the segment that began behind it is there.
+/// A log of four synced batches. The fifth is lost, but the segment that began after it exists.
 fn with_a_segment_behind_a_gap() -> TestLog {
     let log = TestLog::new(small());
     for sequence in 0..4 {
@@ -79,8 +80,8 @@ fn cut(path: &Path, len: u64) {
     file.set_len(len).expect("cut");
 }
 
-/// An empty segment is removed without a byte being cut: that it is gone must be durable before batches are
-/// appended across the offset where it began.
+/// An empty segment is removed without truncating any bytes. The removal must be durable before batches are appended
+/// across its base offset.
 #[test]
 fn recovery_durably_removes_segments_before_any_append() {
     let TestLog { dir: _dir, log } = with_a_segment_behind_a_gap();
@@ -96,7 +97,7 @@ fn recovery_durably_removes_segments_before_any_append() {
     assert!(removed < synced, "{operations:?}");
 }
 
-/// Where it came back nevertheless, it is removed once more: kept, it would begin within a batch.
+/// If the segment reappears anyway, it is removed again, because it would begin inside a batch.
 #[test]
 fn a_segment_that_overlaps_the_previous_one_is_removed() {
     let TestLog { dir: _dir, log } = with_a_segment_behind_a_gap();
@@ -124,7 +125,7 @@ fn a_segment_that_overlaps_the_previous_one_is_removed() {
     }
 }
 
-/// The producer snapshot where a log begins tells of batches that are deleted. A clean close writes it again.
+/// The producer snapshot at the log start offset describes deleted batches. A clean close rewrites it.
 #[test]
 fn a_producer_snapshot_survives_being_rewritten() {
     let log = TestLog::new(small());
@@ -154,8 +155,8 @@ fn a_producer_snapshot_survives_being_rewritten() {
     }
 }
 
-/// A start removes the producer snapshot of an end that was lost. Whoever starts after it finds nothing to remove,
-/// and must sync all the same what it was left.
+/// A startup removes the producer snapshot of a lost log end. The next startup finds nothing to remove, but must still
+/// sync that removal.
 #[test]
 fn removals_by_one_startup_become_durable_with_a_later_flush() {
     let TestLog { dir: _dir, log } = TestLog::new(small());
@@ -180,7 +181,8 @@ fn removals_by_one_startup_become_durable_with_a_later_flush() {
     );
 }
 
-/// Checkpoints are written every few seconds: one from before a truncation says that more is synced than there is.
+/// Checkpoints are written every few seconds, so one from before a truncation claims that more is synced than really
+/// is.
 #[test]
 fn a_checkpoint_from_before_a_truncation_is_ignored() {
     let TestLog { dir: _dir, log } = TestLog::new(small());
@@ -204,7 +206,7 @@ fn a_checkpoint_from_before_a_truncation_is_ignored() {
     let before = elsewhere.path().join("t-0");
     copy(&dir, &before);
 
-    // The process was killed: what was never synced is synced before it counts as durable.
+    // The process was killed, so unsynced data is synced before it counts as durable.
     let mut opened = None;
     let operations = operations_of(|| opened = Some(Log::open(&dir, small(), checkpoint)));
     let (log, report) = opened.expect("opened").expect("opens");
@@ -213,7 +215,7 @@ fn a_checkpoint_from_before_a_truncation_is_ignored() {
     assert_eq!((log.durable_offset(), report.lost), (Offset(10), false));
     drop(log);
 
-    // The power failed: of the two last batches there are a header, and zeroes in the body's place.
+    // The power failed, so the last two batches have a header, and zeroes instead of their records.
     let active = before.join(name);
     cut(&active, synced + 62);
     fs::OpenOptions::new()
@@ -227,8 +229,8 @@ fn a_checkpoint_from_before_a_truncation_is_ignored() {
     assert!(report.lost, "that was a whole header once");
 }
 
-/// Nobody knows a recovery point of a log that is younger than the last checkpoint. Its second segment
-/// may be on the disk, and the end of its first one not.
+/// A log that is newer than the last checkpoint has no checkpointed recovery point. Its second segment may be on disk
+/// while the end of its first is not.
 #[test]
 fn a_new_log_that_lost_the_end_of_its_first_segment_ends_there() {
     for torn in [false, true] {
@@ -245,7 +247,8 @@ fn a_new_log_that_lost_the_end_of_its_first_segment_ends_there() {
     }
 }
 
-/// A log without checkpoints, such as a controller's, never has a hole: what lies before a segment is synced first.
+/// A log without checkpoints, such as a controller's, never has a gap, because all earlier data is synced before a new
+/// segment is created.
 #[test]
 fn a_standalone_log_is_synced_up_to_its_last_segment() {
     let dir = tempfile::tempdir().expect("temp dir");
@@ -288,8 +291,8 @@ fn a_standalone_log_is_synced_up_to_its_last_segment() {
     assert!(ends.contains(&1) && ends.last() == Some(&5), "{ends:?}");
 }
 
-/// DeleteRecords took three segments, and the name of the oldest came back: it lies below the start, and what was
-/// acknowledged behind the hole stays.
+/// DeleteRecords removed three segments, and the oldest reappeared. It is below the log start offset, and the
+/// acknowledged records after the gap must be kept.
 #[test]
 fn a_deletion_is_not_mistaken_for_data_loss() {
     let TestLog { dir: _dir, log } = TestLog::new(small());
@@ -319,7 +322,8 @@ fn a_deletion_is_not_mistaken_for_data_loss() {
     assert_eq!(held.len(), 5);
 }
 
-/// A controller that installs a snapshot begins its log anew beyond the old one. Stopped on the way, it has lost nothing.
+/// A controller that installs a snapshot restarts its log beyond the old end. If that is interrupted, no data has been
+/// lost.
 #[test]
 fn an_interrupted_full_reset_is_not_data_loss() {
     let dir = tempfile::tempdir().expect("temp dir");
@@ -362,7 +366,8 @@ fn an_interrupted_full_reset_is_not_data_loss() {
     }
 }
 
-/// Once a loss is told the log is what it is: the next start does not tell it again, and takes no damage for synced.
+/// Once a loss has been reported, the remaining log is the new baseline. The next startup does not report the loss
+/// again, and does not treat a torn tail as synced.
 #[test]
 fn a_log_that_lost_its_end_recovers_from_the_remaining_data() {
     let TestLog { dir: _dir, log } = TestLog::new(small());
@@ -396,7 +401,7 @@ fn a_log_that_lost_its_end_recovers_from_the_remaining_data() {
     assert_eq!((log.log_end_offset(), report.lost), (Offset(9), false));
 }
 
-/// A log of two batches, the second of which a failed sync was to write.
+/// A log of two batches, in which the sync of the second failed.
 fn with_a_failed_sync() -> (TestLog, PowerLossRecorder) {
     let log = TestLog::new(small());
     lead(&log, sequenced(1, 0, 0), 0);
@@ -411,8 +416,8 @@ fn with_a_failed_sync() -> (TestLog, PowerLossRecorder) {
     (log, journal)
 }
 
-/// Where a log ends after a power loss that had a failed sync, and then a process that was told, and said, that its second
-/// batch is durable.
+/// Returns the log end offset after this sequence: a sync fails, the next process reports the second batch as durable,
+/// and the power fails.
 fn end_after_a_failed_sync(options: OpenOptions) -> Offset {
     let (TestLog { dir: _dir, log }, journal) = with_a_failed_sync();
     let dir = log.dir();
@@ -434,11 +439,12 @@ fn end_after_a_failed_sync(options: OpenOptions) -> Offset {
     log.log_end_offset()
 }
 
-/// The bytes of the second batch are there for the next process to read, and on no disk. It repeats what its producer
-/// sent before, and is told that the log has it.
+/// The next process can read the second batch from the page cache, but it is not on disk. If the producer retries it,
+/// the log acknowledges it as a duplicate.
 #[test]
 fn data_of_a_failed_sync_is_rewritten_before_it_counts_as_durable() {
-    // With a later recovery point, or a clean end, another process was there, which did not know either.
+    // A later recovery point or a clean shutdown means that another process ran in between, and did not know of the
+    // failure either.
     for (clean_shutdown, recovery_point) in [(false, 1), (false, 2), (true, 2)] {
         let options = OpenOptions {
             clean_shutdown,
@@ -450,7 +456,7 @@ fn data_of_a_failed_sync_is_rewritten_before_it_counts_as_durable() {
     }
 }
 
-/// The write-back of a process that was killed has failed, and the first sync of the next one hears of it.
+/// The write-back of a killed process has failed, and the next process's first sync returns that error.
 #[test]
 fn an_error_of_an_earlier_process_does_not_prevent_opening() {
     let TestLog { dir: _dir, log } = TestLog::new(small());
@@ -466,7 +472,7 @@ fn an_error_of_an_earlier_process_does_not_prevent_opening() {
     assert_eq!(log.durable_offset(), Offset(1));
 }
 
-/// Indexes and snapshots that could not be synced for want of space are not taken for synced by the next flush.
+/// Indexes and snapshots whose sync ran out of space must not be treated as synced by the next flush.
 #[test]
 fn small_files_are_rewritten_after_a_sync_ran_out_of_space() {
     let log = TestLog::new(small());

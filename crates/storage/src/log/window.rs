@@ -255,7 +255,7 @@ mod tests {
             select(&buffer, 1, 6, 9999),
             BatchSelection::Damaged { at: 0, .. }
         ));
-        // One that became larger would make the reader wait for good.
+        // A last offset that became larger would make the reader wait forever.
         let mut buffer = batch(4, 2);
         buffer[25] = 1;
         assert!(matches!(

@@ -211,7 +211,7 @@ mod tests {
             LogDirEntry::Suffixed(DirectorySuffix::Delete)
         );
         assert!(is_suffixed_of(&deleted, &short));
-        // Cut to fit, it may look like another partition's.
+        // When it is truncated to fit, the name may look like another partition's.
         let long = partition(&format!("{}-12345678", "x".repeat(208)), 1);
         let path = suffixed_dir(Path::new(""), &long, DirectorySuffix::Stray);
         let name = path.to_str().expect("ASCII");

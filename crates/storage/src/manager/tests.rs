@@ -47,9 +47,9 @@ fn topic(name: &str) -> TopicName {
     TopicName::new(name).expect("valid name")
 }
 
-/// An id that no other topic of the test has: as unordered as a random one, and the same in every run.
+/// A topic id that is unique within the test. Such ids are unordered like random ones, but the same in every run.
 fn topic_id() -> TopicId {
-    /// Odd: no two multiples of it are the same.
+    /// The stride is odd, so all its multiples are distinct.
     const STRIDE: u128 = 0x9e37_79b9_7f4a_7c15_f39c_c060_5ced_c835;
     thread_local! {
         static LAST: Cell<u128> = const { Cell::new(0) };

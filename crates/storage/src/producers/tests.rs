@@ -1,4 +1,4 @@
-//! Kafka's rules one by one, and any history against a model that remembers everything.
+//! Tests for Kafka's sequence rules, one by one and with random histories against a model that remembers every batch.
 
 use proptest::prelude::*;
 use protocol::LeaderEpoch;
@@ -162,7 +162,7 @@ fn idle_producers_expire_by_the_monotonic_clock_not_their_timestamps() {
     assert_eq!(state.expire(i64::MAX, hour), 0);
 }
 
-/// Everything that was appended, in order: the slow truth that five batches stand for.
+/// Every appended batch, in order. The state's last five batches must give the same results.
 #[derive(Default)]
 struct Model {
     batches: Vec<BatchHeader>,

@@ -140,7 +140,7 @@ mod tests {
         assert_eq!(segment.newest().expect("from the file"), largest);
         fs::remove_file(segment.path(FileKind::TimeIndex)).expect("it was there");
         assert_eq!(segment.newest().expect("remembered"), largest);
-        // A truncation writes on in it, and it is sealed anew.
+        // After a truncation, the segment is appended to and sealed again.
         segment.set_indexes(SegmentIndexes::new(Offset(7), 0));
         assert_eq!(segment.newest().expect("in memory"), None);
         segment.drop_indexes();

@@ -1,4 +1,4 @@
-//! What the tests of logs share: batches, options, and a log in a temp dir.
+//! Shared support for the log tests: batches, options, and a log in a temporary directory.
 #![allow(dead_code, reason = "each test binary uses its part of the module")]
 
 use bytes::Bytes;
@@ -19,7 +19,7 @@ pub(crate) fn batch(count: usize, len: usize) -> Bytes {
     BatchBuilder::default().build_records(&records).into()
 }
 
-/// A batch of one record that is told by its value, at a time.
+/// A batch of one record with this value and timestamp.
 pub(crate) fn valued(value: &str, timestamp: i64) -> Bytes {
     let builder = BatchBuilder {
         base_timestamp: timestamp,
@@ -40,7 +40,7 @@ pub(crate) fn sequenced(producer_id: i64, producer_epoch: i16, base_sequence: i3
     builder.build_records(&[(None, Some(b"v"))]).into()
 }
 
-/// A batch as a leader has placed it.
+/// A batch with the offsets and epoch that a leader has assigned.
 pub(crate) fn placed(base_offset: i64, epoch: i32, count: usize, len: usize) -> Bytes {
     let value = vec![b'p'; len];
     let builder = BatchBuilder {
@@ -53,7 +53,7 @@ pub(crate) fn placed(base_offset: i64, epoch: i32, count: usize, len: usize) -> 
         .into()
 }
 
-/// How a log is opened that was not closed properly and of which no checkpoint tells.
+/// The options for opening a log after an unclean shutdown, without a checkpoint.
 pub(crate) fn unclean() -> OpenOptions {
     OpenOptions {
         recovery_point: None,
@@ -123,7 +123,7 @@ impl TestLog {
 
 pub(crate) fn try_lead(log: &Log, batches: Bytes, epoch: i32) -> Result<AppendOutcome, AppendError> {
     let header = BatchHeader::parse(&batches);
-    // Control records are a transaction's end; and nobody asks a coordinator about its beginning.
+    // Control batches are transaction markers. Other batches skip verification with the coordinator.
     let origin = match header {
         Ok(header) if header.is_control() => AppendOrigin::Marker(TransactionVersion::V1),
         _ => AppendOrigin::Client(TransactionVerificationStatus::Unverified),

@@ -7,7 +7,7 @@ use crate::{EventContext, FollowerFetchDecision, FollowerFetchError, FollowerSta
 
 #[test]
 fn a_follower_that_lacks_the_start_of_the_log_is_reset_and_does_not_join() {
-    // Empty beyond, at and before the leader's end, and with records.
+    // Empty logs above, at and below the leader's log end offset, and logs with records.
     for (start, end) in [(50, 50), (10, 10), (6, 6), (6, 10)] {
         let mut replica = Replica::leading(10, &[1, 2]);
         assert_eq!(

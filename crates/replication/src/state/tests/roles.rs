@@ -70,10 +70,10 @@ fn an_image_from_before_the_resignation_makes_no_leader() {
     replica.state.resign();
     let (transition, _) = replica.apply_with(&record(Some(ME), 5, 8, &[1, 2]), 2, false);
     assert_eq!(transition, RoleTransition::Stale);
-    // Nor does one that gives it another leadership.
+    // Neither does an old image that names a later leader epoch.
     replica.apply_with(&record(Some(ME), 6, 9, &[1, 2]), 2, false);
     assert_eq!(replica.state.check_append(None), Err(RoleError::NotLeader));
-    // The next one does.
+    // The next image does make it the leader.
     let (transition, _) = replica.apply(&record(Some(ME), 6, 9, &[1, 2]));
     assert!(matches!(transition, RoleTransition::BecameLeader { .. }));
 }

@@ -1,5 +1,5 @@
 //! Tests both stream state machines against each other on in-memory logs, with delayed messages, broken connections,
-//! leader changes, lane changes and slow disks.
+//! leader changes, switches between the in-sync and the catch-up stream and slow disks.
 
 mod world;
 
@@ -207,7 +207,7 @@ fn a_throttled_partition_does_not_block_others() {
         world.step(&Step::Throttle(0, leader, follower));
         for index in [0, 1] {
             world.step(&Step::Produce(index, 3));
-            // Other replicas advance the high watermark, so this replica lags and stays on this lane.
+            // Other replicas advance the high watermark, so this replica lags and stays on the catch-up stream.
             world.with(index, |model| model.high_watermark = 3);
         }
         let copied = |world: &World| [0, 1].map(|index| world.with(index, |model| model.follower.len()));
@@ -272,9 +272,9 @@ fn unsent_records_cannot_be_acknowledged() {
     world.with(0, |model| assert_eq!(model.high_watermark, 0));
 }
 
-/// Three partitions catch up on one lane, where the updates for one are queued before those for the others. Each moves
-/// to the other lane when it reaches the high watermark, and its updates in flight are dropped. It must then stay on
-/// that lane. If it returned, the three could invalidate each other's updates forever.
+/// Three partitions catch up on one stream, where the updates for one are queued before those for the others. Each
+/// switches to the in-sync stream when it reaches the high watermark, and its updates in flight are dropped. It must
+/// then stay on that stream. If it switched back, the three could invalidate each other's updates forever.
 #[test]
 fn a_replica_at_the_high_watermark_switches_streams_once() {
     let lane = ReplicationStreamKind::CatchingUp;
@@ -339,7 +339,7 @@ fn a_replica_at_the_high_watermark_switches_streams_once() {
     assert_eq!(world.stream(ReplicationStreamKind::InSync).follower.len(), 3);
 }
 
-/// The replica leaves the ISR, and its old lane learns that late: the other lane has already repaired the log and
+/// The replica leaves the ISR, and its old stream learns that late: the other stream has already truncated the log and
 /// replicated records that are now committed. The leader's earlier divergence response must not truncate them.
 #[test]
 fn a_stale_divergence_response_does_not_truncate_the_log() {
@@ -367,7 +367,7 @@ fn a_stale_divergence_response_does_not_truncate_the_log() {
             world.now < MonotonicTime(60_000),
             "nothing keeps the log from being mended"
         );
-        // The lane must acknowledge an append before it handles its completion, or it would release the replica too
+        // The stream must acknowledge an append before it handles its completion, or it would release the replica too
         // early.
         let done: &[Act] = match world.stream(lane).done.front() {
             Some(Done::Repaired { .. }) => &[Act::Done],

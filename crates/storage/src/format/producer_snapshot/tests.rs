@@ -1,4 +1,4 @@
-//! Golden bytes, damage, and which file is loaded.
+//! Tests for golden bytes, corruption, and which snapshot file is loaded.
 
 use proptest::prelude::*;
 use protocol::{LeaderEpoch, batch::BatchHeader};

@@ -451,8 +451,8 @@ mod tests {
     use super::*;
     use crate::fs::disk;
 
-    /// What `body` can leave of a directory in which there is a synced file `old` of one byte: its names, and
-    /// the bytes of each.
+    /// Simulates power losses during `body` in a directory with one synced one-byte file, `old`. Returns the possible
+    /// outcomes as file names and their contents.
     fn left(order: DirectoryWriteOrdering, body: impl FnOnce(&Path)) -> Vec<BTreeMap<String, Vec<u8>>> {
         let dir = tempfile::tempdir().expect("temp dir");
         fs::write(dir.path().join("old"), b"o").expect("write");

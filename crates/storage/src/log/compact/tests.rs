@@ -1,4 +1,4 @@
-//! What a cleaning keeps of a log, and what it leaves alone.
+//! Tests for which records compaction retains, and which parts of a log it does not touch.
 
 mod beside;
 mod crashes;
@@ -42,7 +42,7 @@ const CODECS: [Compression; 5] = [
 struct Read {
     offset: i64,
     epoch: i32,
-    /// Of a transaction's end.
+    /// Whether the record is a transaction marker.
     control: bool,
     timestamp: i64,
     key: Option<Vec<u8>>,
@@ -107,7 +107,7 @@ fn batches_from(log: &Log, mut from: i64) -> Vec<(BatchHeader, Bytes)> {
     while from < log.log_end_offset().0 {
         let read = try_read(log, from, i64::MAX, 1 << 20).expect("read");
         if read.first.is_none() {
-            // A crash may leave an old segment of those that retention deleted, and not the ones up to the end.
+            // A crash may restore an old segment that retention deleted, and leave a gap from there to the log end.
             let active = log.active();
             assert_eq!(
                 (active.base(), active.size()),
@@ -127,7 +127,7 @@ fn records(log: &Log) -> Vec<Read> {
     records_from(log, log.log_start_offset().0)
 }
 
-/// The records of the batches from the one on that holds `from`.
+/// The records of all batches, starting with the one that contains `from`.
 fn records_from(log: &Log, from: i64) -> Vec<Read> {
     let mut all = Vec::new();
     for (header, batch) in batches_from(log, from) {
@@ -157,7 +157,7 @@ fn records_from(log: &Log, from: i64) -> Vec<Read> {
     all
 }
 
-/// What each key says last; a tombstone says nothing.
+/// The latest value of each key. Keys that end in a tombstone are omitted.
 fn last_of_each<'a>(records: impl IntoIterator<Item = &'a Read>) -> BTreeMap<Vec<u8>, Vec<u8>> {
     let mut map = BTreeMap::new();
     for record in records.into_iter().filter(|record| !record.control) {
@@ -174,7 +174,7 @@ fn try_compact(log: &Log, stable: i64, now_ms: i64, map_bytes: u64) -> Result<Co
     compact_by(log, stable, now_ms, now_ms, map_bytes)
 }
 
-/// On a machine whose clock shows `now_ms`, while most of the cluster's show `cluster_ms`.
+/// Compacts on a machine whose clock shows `now_ms`, while the majority of the cluster's clocks show `cluster_ms`.
 fn compact_by(
     log: &Log,
     stable: i64,
@@ -224,7 +224,7 @@ fn assert_sound_files(dir: &Path) {
         let Some((base, kind)) = FileKind::parse(&name) else {
             continue;
         };
-        // The active segment's indexes are in memory: what their files say is from before.
+        // The active segment's indexes are in memory, so its index files are stale.
         let is_index = matches!(kind, FileKind::OffsetIndex | FileKind::TimeIndex);
         let counts = matches!(kind, FileKind::Log | FileKind::TransactionIndex);
         if counts || is_index && Some(base) < active {
@@ -265,7 +265,7 @@ fn the_last_record_of_each_key_is_retained_unchanged() {
         assert_sound_files(&log.dir());
         assert_eq!(log.first_dirty_offset(), Some(Offset(6)));
         assert_eq!(compact(&log, 0).bytes_written, 0, "nothing is left to do");
-        // Epochs, and the search by time, are what they were.
+        // Leader epochs and timestamp lookups are unchanged.
         assert_eq!(log.epoch_at(Offset(0)), Some(LeaderEpoch(1)));
         let found = log.offset_for_timestamp(150).expect("search").expect("some");
         assert_eq!((found.offset, found.timestamp), (Offset(3), 200));
@@ -316,7 +316,7 @@ fn tombstones_are_removed_delete_retention_after_their_first_compaction() {
     assert_eq!(offsets(&log), [1]);
     assert_eq!(header.delete_horizon(), Some(now + DAY));
     assert_eq!(records(&log)[0].timestamp, 1000, "relative to the horizon now");
-    // Another dirty segment each time, or there is nothing to clean.
+    // Add a dirty segment each time, or there would be nothing to compact.
     put(&log, "b", Some("x"));
     log.roll(0).expect("roll");
     compact(&log, now + DAY - 1);
@@ -327,8 +327,8 @@ fn tombstones_are_removed_delete_retention_after_their_first_compaction() {
     assert_eq!(offsets(&log), [2, 3]);
 }
 
-/// Else the tombstone goes as soon as the clock is put right, and a replica that was away for a moment keeps for ever
-/// what it had deleted.
+/// Otherwise the tombstone would be removed as soon as the clock is corrected, and a replica that was briefly down
+/// would keep the deleted record forever.
 #[test]
 fn a_lagging_clock_does_not_shorten_tombstone_retention() {
     let log = TestLog::new(config());
@@ -428,7 +428,7 @@ fn an_interrupted_compaction_leaves_no_files() {
     assert!(matches!(stopped, Err(CompactError::Interrupted)));
     stopping.store(false, Ordering::Release);
     assert_eq!(log.first_dirty_offset(), None);
-    // Segments that are gone by the time the new one is there.
+    // These segments are deleted before the compacted one is swapped in.
     log.advance_log_start(Offset(8)).expect("advance");
     log.compact(&dirtiness, 0, &resources)
         .expect("there is nothing left to clean");
@@ -437,7 +437,8 @@ fn an_interrupted_compaction_leaves_no_files() {
 
 #[test]
 fn compaction_never_hides_corruption() {
-    // In a record, and in base offsets, which no checksum covers: what is before and behind them tells.
+    // Corrupt a record, and base offsets. No checksum covers base offsets, so the neighbouring batches must reveal
+    // that.
     for at in [65, 74, 222] {
         let log = TestLog::new(config());
         for _ in 0..4 {
@@ -463,7 +464,7 @@ fn compaction_never_hides_corruption() {
     }
 }
 
-/// What lies between was never compacted here, though a checkpoint of a longer log says so.
+/// The records in between were never compacted on this replica, although the checkpoint of a longer log says so.
 #[test]
 fn a_checkpoint_beyond_the_log_end_is_ignored() {
     let log = TestLog::new(small());
@@ -474,7 +475,7 @@ fn a_checkpoint_beyond_the_log_end_is_ignored() {
     assert_eq!(log.first_dirty_offset(), Some(Offset(1)));
 }
 
-/// What was found out about a log says nothing about what is in it after a cut.
+/// Statistics from before a truncation say nothing about the log's contents after it.
 #[test]
 fn dirty_stats_from_before_a_truncation_are_invalid() {
     let log = TestLog::new(small());

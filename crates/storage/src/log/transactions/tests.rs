@@ -1,4 +1,4 @@
-//! What consumers of committed records get of a log, whatever happens to it.
+//! Tests for what `read_committed` consumers get from a log, across restarts, truncations and lost files.
 
 use std::{
     fs,
@@ -53,7 +53,7 @@ fn aborted(log: &Log, from: i64, upper: i64) -> Vec<(i64, i64)> {
 }
 
 /// Offsets 0 to 10: producer 1 from 0 to its abort at 7, 2 from 1 to its abort at 3, 3 from 4 to its commit at 8.
-/// Segments begin at 0, 3 and 6; 9 and 10 are of nobody's transaction and of one of producer 2 that is open.
+/// Segments begin at 0, 3 and 6; 9 and 10 are a non-transactional record and an open transaction of producer 2.
 fn mixed() -> TestLog {
     let log = TestLog::new(small());
     let batches = [
@@ -78,7 +78,7 @@ fn mixed() -> TestLog {
     log
 }
 
-/// What is aborted in a log of [`mixed`], read from each segment.
+/// Asserts the aborted transactions of a [`mixed`] log, reading from each segment.
 fn assert_mixed(log: &Log) {
     assert_eq!(log.last_stable_offset(Offset(11)), Offset(10));
     assert_eq!(aborted(log, 0, 10), [(1, 0), (2, 1)]);
@@ -129,7 +129,7 @@ fn aborted_transactions_survive_every_kind_of_restart() {
         super::super::crash_tests::copy(&log.dir(), &path);
         let (again, _) = Log::open(&path, small(), synced_below(recovery_point)).expect("opens");
         assert_mixed(&again);
-        // What memory holds of the active segment comes to the disk when it is sealed.
+        // The active segment's in-memory transaction index is written to disk when the segment is sealed.
         again.roll(0).expect("roll");
         assert_mixed(&again);
     }
@@ -137,7 +137,7 @@ fn aborted_transactions_survive_every_kind_of_restart() {
     assert_mixed(&log);
 }
 
-/// The marker went: whoever leads sends it again, or another one.
+/// After the marker is truncated, the new leader sends it again, or sends a different one.
 #[test]
 fn truncating_a_marker_reopens_its_transaction() {
     let log = mixed();
@@ -159,7 +159,7 @@ fn truncating_a_marker_reopens_its_transaction() {
     assert_eq!(aborted(&log, 0, 4), []);
 }
 
-/// A transaction holds nobody up who deletes records; the log's start is where consumers go on.
+/// An open transaction does not block DeleteRecords. Consumers continue at the log start offset.
 #[test]
 fn records_can_be_deleted_past_open_transactions() {
     let log = TestLog::new(small());
@@ -179,7 +179,7 @@ fn records_can_be_deleted_past_open_transactions() {
     assert_eq!(aborted(&log, 2, 4), [(1, 0)]);
 }
 
-/// What released versions left has no transaction index, or an empty one.
+/// Logs from earlier releases have no transaction index, or an empty one.
 #[test]
 fn a_log_that_predates_transactions_has_no_aborted_ones() {
     let log = TestLog::new(small());
@@ -298,7 +298,7 @@ fn indexes_truncated_at_an_entry_boundary_are_rebuilt() {
     assert_eq!(found.map(|found| found.offset), Some(Offset(5)));
 }
 
-/// A move between disks renames the old log's directory while reads are still on their way.
+/// A log directory move renames the old log's directory while reads are still in flight.
 #[test]
 fn a_read_whose_directory_was_renamed_under_it_misses_no_aborted_transaction() {
     let log = mixed();
@@ -378,7 +378,8 @@ fn segments_without_summaries_are_read_from_the_page_cache() {
     }
 }
 
-/// The power fails anywhere while transactions are aborted, segments sealed, and the log cut and written anew.
+/// The power fails at any point while transactions are aborted, segments are sealed, and the log is truncated and
+/// rewritten.
 #[test]
 fn aborted_records_stay_aborted_after_a_power_loss() {
     let log = TestLog::new(small());

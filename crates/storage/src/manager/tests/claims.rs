@@ -1,4 +1,4 @@
-//! A replica that lies in several directories: the metadata says which of them it is.
+//! Tests for a replica that exists in several log directories, where the metadata decides which copy is used.
 
 use super::*;
 use crate::fs::disk::faults;
@@ -46,7 +46,7 @@ impl Ground {
             if value == "old" {
                 copy(&first, &second);
             }
-            // The second directory is away while the replica is written to.
+            // The second directory is offline while the replica is written.
             let (here, away) = (dir.path().join("b"), dir.path().join("away"));
             if value == "old" {
                 fs::rename(&here, &away).expect("rename");
@@ -67,7 +67,7 @@ impl Ground {
         }
     }
 
-    /// The next run.
+    /// Restarts the log manager.
     fn restart(self) -> (Self, StartupReport) {
         let Self {
             dir,
@@ -98,7 +98,7 @@ impl Ground {
         self.dir.path().join(name)
     }
 
-    /// Which directories have something under the partition's name, and which something stray.
+    /// The log directories that have a directory with the partition's name, and those that have a stray copy.
     fn lies_in(&self) -> (Vec<&str>, Vec<&str>) {
         let names = ["a", "b", "c"];
         let here = names
@@ -196,7 +196,7 @@ fn a_replica_in_directories_that_the_metadata_does_not_name_is_offline_and_nothi
         "{unknown:?}"
     );
     assert_eq!(ground.lies_in(), (vec!["a", "b"], vec![]));
-    // The metadata's word may come later.
+    // The metadata may name the directory later.
     let log = ground.create(Some(ground.ids[1])).expect("it is there");
     assert_eq!(log.log_end_offset(), Offset(1));
 }
@@ -275,7 +275,7 @@ fn a_replica_whose_named_directory_goes_offline_is_not_taken_from_another() {
         "{refused:?}"
     );
     assert_eq!(ground.lies_in(), (vec!["a", "b"], vec![]));
-    // And the other way round: what is offline cannot be renamed, and waits for the next start.
+    // Conversely, a copy in an offline directory cannot be renamed, and waits for the next startup.
     let ground = Ground::new();
     ground.manager.directories[1].health().fail(&"on purpose");
     let log = ground.create(Some(ground.ids[0])).expect("it is there");

@@ -139,7 +139,7 @@ fn cleaner_threads_start_and_stop_with_their_settings() {
     manager.close(None);
 }
 
-/// Whose cleaner threads are the test's own calls of `clean_dirtiest`.
+/// A manager without cleaner threads. The test calls `clean_dirtiest` itself.
 fn without_threads(dir: &Path) -> Arc<LogManager> {
     let mut config = quick(dir);
     config.cleaner.threads = 0;
@@ -200,7 +200,7 @@ fn a_rebuilt_or_truncated_log_is_compacted_again() {
 fn deleting_a_log_stops_its_compaction() {
     let dir = tempfile::tempdir().expect("temp dir");
     let mut config = quick(dir.path());
-    // A batch takes a day.
+    // At this rate, one batch takes a day.
     config.cleaner.max_bytes_per_second = 0.001;
     let (manager, _) = LogManager::open(config, BOOT).expect("new");
     let deleted = partition(0);
@@ -265,7 +265,7 @@ fn a_log_whose_dirty_stats_fail_is_reported() {
     let manager = without_threads(dir.path());
     let damaged = partition(0);
     let log = dirty_log(&manager, damaged);
-    // Whether it is due depends on its first batch, whose magic byte is none.
+    // Whether the log is due depends on its first batch, whose magic byte is invalid.
     log.set_config(LogConfig {
         max_compaction_lag: Some(Duration::from_millis(1)),
         ..compacted()

@@ -145,7 +145,7 @@ fn partitions_are_created_and_deleted_concurrently() {
             scope.spawn(|| {
                 for _ in 0..5 {
                     let partition = partition(0);
-                    // Another thread may take the name meanwhile and put this log aside.
+                    // Another thread may take the name meanwhile and make this log a stray.
                     create(&manager, partition, "contested");
                     manager.delete(partition).expect("delete");
                     manager.checkpoint();

@@ -1,4 +1,4 @@
-//! Log directories that fail: what goes with them, and what goes on.
+//! Tests for log directory failures: which logs go offline, and which keep working.
 
 use std::{
     io,
@@ -101,7 +101,7 @@ fn a_lost_directory_affects_only_its_own_logs() {
     pair.assert_second_is_offline();
     assert!(!pair.manager.all_offline());
 
-    // New logs go where there is a disk, and what may come back is not built anew.
+    // New logs go to the working disk, and a replica that may return is not rebuilt.
     let new = partition(2);
     let create = |partition, home| {
         pair.manager
@@ -150,7 +150,7 @@ fn a_restored_directory_is_used_again_after_a_restart() {
         matches!(refused, Err(StorageError::Offline { .. })),
         "{refused:?}"
     );
-    // What lies elsewhere may be older than what is offline.
+    // A copy in another directory may be older than the offline one.
     let refused = manager.create(
         partitions[0],
         &topic("orders"),

@@ -1,4 +1,4 @@
-//! What a start says of losses, and for how long.
+//! Tests for which data loss a startup reports, and for how long.
 
 use super::*;
 use crate::format::FileKind;
@@ -20,7 +20,7 @@ fn an_unclean_shutdown_is_reported_and_keeps_all_records() {
     assert!(report.damaged.is_empty() && report.failed.is_empty());
     assert!(contains(&manager.get(partition).expect("found again"), "a value"));
     drop(manager);
-    // Killed before it could tell anybody: the next start must.
+    // The process is killed before it reports the loss, so the next startup must report it.
     let (manager, report) = LogManager::open(config(dir.path()), "boot-2").expect("ours");
     assert!(!report.clean && !report.same_boot);
     manager.losses_are_known().expect("noted");
@@ -54,7 +54,7 @@ fn a_loss_is_reported_until_it_is_acknowledged() {
     let (manager, report) = start();
     assert_eq!((report.damaged, report.same_boot), (vec![partition], true));
     drop(manager);
-    // The log is sound by now, and shorter than it was.
+    // The log is valid now, but shorter than it was.
     let (manager, report) = start();
     assert_eq!(report.damaged, [partition]);
     assert!(!report.clean && !report.same_boot);
@@ -81,7 +81,7 @@ fn segment(dir: &Path, base: i64) -> PathBuf {
     dir.join(format!("orders-0/{base:020}.log"))
 }
 
-/// The broker was closed properly, and nothing else would look at them.
+/// The broker shut down cleanly, so recovery would not otherwise inspect the segments.
 #[test]
 fn manually_removed_segments_are_reported_at_every_startup() {
     for (gone, told) in [
@@ -104,7 +104,7 @@ fn manually_removed_segments_are_reported_at_every_startup() {
             assert!(manager.get(partition).is_none());
             manager.close(None);
         }
-        // Somebody decides to go on with what is left.
+        // An operator decides to continue with the remaining segments.
         fs::remove_file(dir.path().join("orders-0/segments-missing")).expect("as the error says");
         let (manager, _) = open(dir.path());
         assert_eq!(manager.get(partition).expect("open").log_end_offset(), Offset(5));

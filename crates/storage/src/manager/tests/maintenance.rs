@@ -1,4 +1,4 @@
-//! What goes on by itself.
+//! Tests for background maintenance: checkpoints, file removal and retention.
 
 use super::*;
 
@@ -123,7 +123,7 @@ fn a_log_is_checked_while_it_has_time_based_work_pending() {
             ..LogConfig::default()
         });
     };
-    // Whether a flush is due, and whether it is looked at again.
+    // Returns whether a flush is due, and whether the log is checked again.
     let look = |now_ms| {
         let is_due = log.has_pending_work() && log.pending_work(now_ms).is_flush_due;
         (is_due, log.has_pending_work())

@@ -12,7 +12,7 @@ const NAMES: [&str; 2] = ["orders", "orders.v2"];
 enum Step {
     /// A topic takes the name, if no other has it.
     Create(usize),
-    /// Another topic takes the name, whoever has it.
+    /// Another topic takes the name, even if it is in use.
     Replace(usize),
     Append(usize),
     Roll(usize),
@@ -50,10 +50,10 @@ fn step() -> impl Strategy<Value = Step> {
 #[derive(Clone, Debug)]
 struct Expected {
     partition: TopicPartition,
-    /// One value an offset, from offset 0.
+    /// One value per offset, starting at offset 0.
     values: Vec<String>,
     log_start: i64,
-    /// The log start of the last checkpoint: what a crash falls back to.
+    /// The log start offset in the last checkpoint, to which a crash may revert.
     checkpointed_start: i64,
 }
 
@@ -175,11 +175,11 @@ impl World {
                 .as_ref()
                 .and_then(|manager| manager.get(expected.partition));
             let start = log.expect("every partition is found again").log_start_offset().0;
-            // Deleted records may show again after a crash, kept ones may never be gone.
+            // Deleted records may reappear after a crash, but retained ones must never be lost.
             assert!((expected.checkpointed_start..=expected.log_start).contains(&start));
             expected.log_start = start;
         }
-        // A start writes what it found.
+        // A startup writes a checkpoint of the offsets that it found.
         self.noted_starts();
     }
 

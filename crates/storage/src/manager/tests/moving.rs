@@ -1,4 +1,4 @@
-//! Moving a log to another directory: the swap, stopped before any of its steps, and what is left then.
+//! Tests for moving a log to another directory, with the swap interrupted before each of its steps.
 
 use std::{
     io,
@@ -63,14 +63,14 @@ impl Ground {
         future
     }
 
-    /// Puts the future in the place of the current log.
+    /// Replaces the current log with the future log.
     fn swap(&self) -> Result<(), StorageError> {
         let current = self.manager.get(self.partition).expect("there");
         let (future, _) = self.manager.future(self.partition).expect("there");
         self.manager.complete_move(self.partition, (&current, &future))
     }
 
-    /// The next run.
+    /// Restarts the log manager.
     fn restart(self) -> Self {
         let Self { dir, manager, .. } = &self;
         let config = both(dir);
@@ -93,7 +93,7 @@ impl Ground {
         }
     }
 
-    /// The replica as the metadata wants it, which names `home`.
+    /// Opens the replica as the metadata requests it, in the directory `home`.
     fn replica(&self, home: DirectoryId) -> Arc<Log> {
         self.manager
             .create(self.partition, &topic("orders"), Some(home), LogConfig::default())
@@ -218,7 +218,7 @@ fn removing_a_replica_removes_its_future_log() {
     assert!(ground.manager.future(ground.partition).is_none());
 }
 
-/// From the `fatal`-th file operation on nothing works, as for a process that dies there.
+/// Makes every file operation fail from the `fatal`-th on, which simulates a process that dies there.
 fn stopped_at<T>(fatal: usize, body: impl FnOnce() -> T) -> (T, usize) {
     let steps = Arc::new(AtomicUsize::new(0));
     let count = Arc::clone(&steps);
@@ -241,7 +241,7 @@ fn a_swap_interrupted_at_any_step_leaves_one_complete_replica() {
         let (done, steps) = stopped_at(fatal, || ground.swap().is_ok());
         let ground = ground.restart();
         assert!(ground.claims() <= 1, "step {fatal}");
-        // Whatever the future is worth, the old one is not removed before the new one has its place.
+        // Whatever state the future log is in, the old log is not removed until the new one has replaced it.
         ground.manager.remove_due(MonotonicClock::now());
         let kept = ending_with(&ground.dir.path().join("a"), "-stray");
         assert!(ground.claims() == 1 || kept == 1, "step {fatal}");
@@ -321,7 +321,7 @@ fn a_future_log_is_not_used_if_the_metadata_names_another_directory() {
     assert!(has_all(&manager.get(partition).expect("there")));
 }
 
-/// An error of the disk itself.
+/// An I/O error that indicates a failed disk.
 fn broken() -> io::Error {
     io::Error::from_raw_os_error(rustix::io::Errno::IO.raw_os_error())
 }
@@ -369,7 +369,7 @@ fn the_log_start_does_not_go_back_when_a_log_moves() {
     assert_eq!(start(&ground), Offset(1));
 }
 
-/// DeleteRecords is answered while a log is about to move, and the process ends between the two renames.
+/// DeleteRecords completes while a log is about to move, and the process dies between the two renames.
 #[test]
 fn records_deleted_during_a_move_stay_deleted_after_any_interruption() {
     for fatal in 0.. {

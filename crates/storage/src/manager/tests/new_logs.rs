@@ -1,4 +1,5 @@
-//! Many logs that are created together: in which order they reach the disk, and what a failure of any step leaves.
+//! Tests for creating many logs as a batch: the order in which they reach the disk, and the result of a failure at any
+//! step.
 
 use std::{cell::RefCell, rc::Rc};
 
@@ -18,7 +19,7 @@ fn orders(count: usize) -> Vec<LogCreationRequest> {
     (0..).take(count).map(new).collect()
 }
 
-/// The operations on the disk that `body` makes.
+/// The disk operations that `body` performs.
 fn steps(body: impl FnOnce()) -> Vec<&'static str> {
     let steps = Rc::new(RefCell::new(Vec::new()));
     let noted = Rc::clone(&steps);
@@ -30,7 +31,7 @@ fn steps(body: impl FnOnce()) -> Vec<&'static str> {
     steps.take()
 }
 
-/// Each takes a record that is still there after a kill, and nothing else is left behind.
+/// Asserts that each log accepts a record that survives a kill, and that no other files are left.
 fn assert_usable(manager: Arc<LogManager>, dir: &Path, logs: &[LogCreationRequest]) {
     for new in logs {
         let log = create(&manager, new.partition, "orders");

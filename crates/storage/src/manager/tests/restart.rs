@@ -1,4 +1,4 @@
-//! What a start finds, and what it refuses.
+//! Tests for what startup finds in the log directories, and what it rejects.
 
 use super::*;
 
@@ -28,7 +28,7 @@ fn a_clean_restart_finds_all_logs_and_the_broker_epoch() {
     }
 }
 
-/// Retention must never go by the defaults that a log was found with.
+/// Retention must never use the default settings with which a log is loaded.
 #[test]
 fn a_loaded_log_gets_its_config_before_it_is_used() {
     let dir = tempfile::tempdir().expect("temp dir");
@@ -162,7 +162,8 @@ fn only_a_damaged_replica_is_offline_until_it_is_rebuilt() {
     assert_eq!(manager.directory_of(bad), Some(manager.directories()[0]));
     let refused = manager.create(bad, &topic("orders"), None, LogConfig::default());
     assert!(matches!(refused, Err(StorageError::Failed { .. })));
-    // Its recovery point is kept: without it the next start would cut instead of complaining.
+    // The recovery point is kept. Without it, the next startup would truncate the log instead of reporting the
+    // corruption.
     manager.checkpoint();
     let points = checkpoint::read_offsets(&dir.path().join(RECOVERY_POINTS))
         .expect("read")
@@ -367,7 +368,7 @@ fn a_replica_that_lacked_space_opens_on_retry() {
     );
     assert_eq!(manager.offline().len(), 1);
 
-    // One that lost records meanwhile must not come back unnoticed.
+    // A log that lost records meanwhile must not come back without that being reported.
     fs::write(dir.path().join("orders-1/00000000000000000000.log"), "").expect("cut");
     for _ in 0..2 {
         let refused = manager.create(cut, &topic("orders"), None, LogConfig::default());
@@ -405,7 +406,7 @@ fn a_missing_partition_is_not_replaced_by_an_empty_one_while_needed() {
         log.flush().expect("flush");
         manager.close(Some(BrokerEpoch(7)));
         drop((log, manager));
-        // A check of the file system has moved it, or has emptied it.
+        // Simulate an fsck that has moved or emptied the directory.
         fs::rename(dir.path().join("orders-0"), dir.path().join("#123")).expect("rename");
         if let Some(files) = remains {
             fs::create_dir(dir.path().join("orders-0")).expect("mkdir");
@@ -414,7 +415,7 @@ fn a_missing_partition_is_not_replaced_by_an_empty_one_while_needed() {
             }
         }
         if earlier {
-            // It was here before, and was put aside then.
+            // An earlier copy of the partition became a stray.
             let stray = dir.path().join("orders-0.0123456789abcdef-stray");
             fs::create_dir(&stray).expect("mkdir");
             partition_metadata::store(&stray, partition.topic_id).expect("write");
@@ -465,11 +466,11 @@ fn a_missing_partition_does_not_block_another_topic_with_its_name() {
             fs::create_dir(dir.path().join("orders-0")).expect("mkdir");
         }
         if !known {
-            // As an earlier version leaves it.
+            // An earlier version does not write this file.
             fs::remove_file(dir.path().join(checkpoint::TOPIC_IDS)).expect("remove");
         }
 
-        // The topic was deleted and made again meanwhile.
+        // The topic was deleted and recreated meanwhile.
         let (manager, _) = open(dir.path());
         let again = partition(0);
         let made = manager.create(again, &topic("orders"), None, LogConfig::default());
@@ -493,7 +494,7 @@ fn a_missing_partition_does_not_block_another_topic_with_its_name() {
     }
 }
 
-/// Two log directories, and what is to be made in them.
+/// A configuration with two log directories, and their paths.
 fn two(dir: &tempfile::TempDir) -> (LogManagerConfig, [PathBuf; 2]) {
     let dirs = [dir.path().join("a"), dir.path().join("b")];
     let config = LogManagerConfig {
@@ -509,7 +510,7 @@ fn another_topic_with_the_same_name_does_not_hide_a_missing_replica() {
     let (config, dirs) = two(&dir);
     let aside = dir.path().join("aside");
     let topics = [partition(0), partition(0)];
-    // The first topic's disk is away while that topic is deleted and the second one of its name made.
+    // The first topic's disk is offline while that topic is deleted and a second one with the same name is created.
     for (id, home) in [(topics[0], 1), (topics[1], 0)] {
         let (manager, _) = LogManager::open(config.clone(), BOOT).expect("ours");
         let home = Some(manager.directories()[home]);
@@ -562,7 +563,7 @@ fn a_partition_with_an_unreadable_topic_id_stays_in_place() {
     let (manager, _) = open(dir.path());
     manager.close(None);
     drop(manager);
-    // Reading it fails as on a bad disk, and nothing tells whether it counts.
+    // Reading the file fails as on a bad disk, so it is unknown whether the replica is still needed.
     let unreadable = dir.path().join("orders-0").join(partition_metadata::FILE_NAME);
     fs::create_dir_all(unreadable).expect("mkdir");
     let (manager, _) = open(dir.path());
@@ -623,7 +624,7 @@ fn a_directory_records_its_last_broker_epoch() {
     assert_eq!(told, [None, None]);
     manager.note_broker_epoch(BrokerEpoch(5)).expect("noted");
     drop(manager);
-    // Killed; the second directory is put back as it was.
+    // The process is killed, and the second directory is restored from a backup.
     let backup = fs::read(dirs[1].join("last-broker-epoch")).expect("there");
     let (manager, told) = epochs();
     assert_eq!(told, [Some(BrokerEpoch(5)); 2]);
@@ -633,7 +634,7 @@ fn a_directory_records_its_last_broker_epoch() {
     let (manager, told) = epochs();
     assert_eq!(told, [Some(BrokerEpoch(8)), Some(BrokerEpoch(5))]);
 
-    // An earlier version knows the epoch only where it closes cleanly.
+    // An earlier version records the broker epoch only on a clean shutdown.
     manager.close(Some(BrokerEpoch(11)));
     drop(manager);
     fs::remove_file(dirs[0].join("last-broker-epoch")).expect("remove");

@@ -1,11 +1,11 @@
-//! Replicas that lacked only space or descriptors come back by themselves.
+//! Tests that replicas that failed only for lack of disk space or file descriptors are retried automatically.
 
 use std::{io, sync::Mutex};
 
 use super::*;
 use crate::fs::disk::faults;
 
-/// Lets every operation in `dir` fail like this.
+/// Makes every operation in `dir` fail with this error.
 fn lacking(
     errno: rustix::io::Errno,
     dir: &Path,

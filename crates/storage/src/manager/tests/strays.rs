@@ -1,10 +1,10 @@
-//! What lies aside: kept however long it takes, taken back, listed, and removed on request.
+//! Tests for stray replicas: they are kept indefinitely, restored, listed, and removed on request.
 
 use super::*;
 
 const YEAR: Duration = Duration::from_secs(365 * 24 * 60 * 60);
 
-/// A manager with one partition of one record, which was put aside as the metadata did not know it.
+/// A manager with one partition of one record, which became a stray because the metadata did not list it.
 fn one_aside(dir: &Path) -> (Arc<LogManager>, TopicPartition) {
     let (manager, _) = open(dir);
     let partition = partition(3);
@@ -50,7 +50,7 @@ fn strays_never_expire() {
     }
 }
 
-/// The metadata that did not know it was wrong, for a moment or until after a restart.
+/// The metadata that omitted the replica was wrong, either briefly or until after a restart.
 #[test]
 fn a_reassigned_stray_is_restored_completely() {
     for restart in [false, true] {
@@ -179,7 +179,7 @@ fn a_stray_without_a_topic_id_is_restored_once_it_has_one() {
     let partition = partition(0);
     append(&create(&manager, partition, "orders"), "a value");
     drop(manager);
-    // Nothing else tells it: no checkpoint was written yet.
+    // Nothing else records the topic id, because no checkpoint has been written yet.
     fs::remove_file(dir.path().join("orders-0").join(partition_metadata::FILE_NAME)).expect("remove");
     let (manager, report) = open(dir.path());
     assert_eq!(report.unidentified.len(), 1);

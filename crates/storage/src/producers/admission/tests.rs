@@ -1,4 +1,4 @@
-//! Who may append what, rule by rule, and any history of transactions against a model.
+//! Tests for transaction validation of appends, rule by rule and with random histories against a model.
 
 use proptest::prelude::*;
 use protocol::batch::TransactionOutcome;
@@ -146,7 +146,7 @@ fn only_the_first_batch_of_a_transaction_needs_a_guard() {
     assert_eq!(partition.append(inside, PLAIN, 0, 2), NEW);
 }
 
-/// A batch that was late: its coordinator was asked before the transaction ended, and answered that it was open.
+/// A late batch: the coordinator verified it before the transaction ended, and responded that the transaction was open.
 #[test]
 fn a_batch_is_never_appended_after_the_end_of_its_transaction() {
     for had_data in [false, true] {
@@ -179,7 +179,7 @@ fn a_batch_is_never_appended_after_the_end_of_its_transaction() {
     );
 }
 
-/// A producer of V2 goes on to its next transaction while the last one's markers are on their way.
+/// A V2 producer starts its next transaction while the previous one's markers are still in flight.
 #[test]
 fn a_marker_does_not_invalidate_a_guard_of_the_next_epoch() {
     let mut partition = Partition::default();
@@ -187,13 +187,13 @@ fn a_marker_does_not_invalidate_a_guard_of_the_next_epoch() {
     assert_eq!(partition.append(first, TRANSACTIONAL, 0, 0), NEW);
     let next = partition.guard(TransactionVersion::V2, 1);
     partition.end(TransactionVersion::V2, 1, 7).expect("ends");
-    // The sender did not hear that it was written.
+    // The coordinator did not receive the response, and resends the marker.
     partition.end(TransactionVersion::V2, 1, 7).expect("again");
     assert_eq!(
         partition.append(AppendOrigin::Client(next), TRANSACTIONAL, 1, 0),
         NEW
     );
-    // Repeated once more, it must not end the transaction that goes on now.
+    // If the marker is resent once more, it must not end the current transaction.
     assert_eq!(partition.end(TransactionVersion::V2, 1, 7), Err(fenced(1, 1)));
     partition.end(TransactionVersion::V2, 2, 7).expect("ends");
 }
@@ -305,7 +305,7 @@ fn only_markers_may_be_control_records() {
     assert_eq!(partition.append(marker, TRANSACTIONAL, 0, 0), refused);
 }
 
-/// What happens in a partition with a few producers.
+/// One operation in a partition with a few producers.
 #[derive(Clone, Copy, Debug)]
 enum Step {
     Write(i64),
@@ -332,7 +332,7 @@ struct Transaction {
 }
 
 proptest! {
-    /// The last stable offset by its definition; it never goes back, and a snapshot loses nothing.
+    /// Checks the last stable offset against its definition. It never decreases, and a snapshot preserves it.
     #[test]
     fn stable_offsets_are_committed_and_decided(steps in proptest::collection::vec(any_step(), 0..80)) {
         let mut state = ProducerState::new();
@@ -371,7 +371,7 @@ proptest! {
                 Step::Restart => {
                     let again = ProducerState::from_snapshot(&state.snapshot_bytes()).expect("own bytes");
                     prop_assert_eq!(&again, &state);
-                    // What ended before a start counts as settled.
+                    // Transactions that ended before a restart count as final.
                     transactions.retain(|t| t.marker.is_none());
                     state = again;
                 }
@@ -386,7 +386,7 @@ proptest! {
     }
 }
 
-/// Offsets that a group commits in a transaction have no sequence of their own, which would tell that they come late.
+/// Transactional offset commits have no sequence numbers that would reveal that they are late.
 #[test]
 fn verification_of_one_transaction_does_not_admit_a_batch_to_the_next() {
     let mut partition = Partition::default();

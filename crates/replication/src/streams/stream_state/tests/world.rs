@@ -1,5 +1,5 @@
-//! A model of a leader and one follower with both lanes between them: the messages and work in flight, and the steps
-//! that deliver them.
+//! A model of a leader and one follower with both replication streams (lanes) between them: the messages and work in
+//! flight, and the steps that deliver them.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, VecDeque};
@@ -86,10 +86,10 @@ fn wait(is_throttled: bool) -> Duration {
     if is_throttled { LOOK } else { Duration::ZERO }
 }
 
-/// One action of a lane.
+/// One action of a replication stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Act {
-    /// The follower's lane takes the next assignment.
+    /// The follower's stream takes the next assignment.
     Command,
     Speak,
     ToLeader,
@@ -100,7 +100,7 @@ pub(super) enum Act {
     LogOperation,
     /// The next log operation fails, for example on a full disk.
     Reject,
-    /// The lane receives the result of an operation.
+    /// The stream receives the result of a log operation.
     Done,
     Reconnect,
 }
@@ -136,25 +136,25 @@ pub(super) enum Step {
     /// Sets whether the partition is throttled on the leader and on the follower.
     Throttle(usize, bool, bool),
     Flush(usize),
-    /// The metadata assigns the replica to a lane again, in the same leader epoch.
+    /// The metadata assigns the replica to a stream again, in the same leader epoch.
     Reassign(usize, ReplicationStreamKind),
     On(ReplicationStreamKind, Act),
-    /// Milliseconds.
+    /// Advances the clock by this many milliseconds.
     Pass(u16),
 }
 
-/// A command to a lane, as `FetcherManager` would send it.
+/// A command to a follower's stream, as `FetcherManager` would send it.
 #[derive(Clone, Copy, Debug)]
 enum Command {
     Assign(TopicPartition, LeaderEpoch, Serial),
     Unassign(TopicPartition),
 }
 
-/// Tells one assignment of a partition from another one.
+/// A number that distinguishes successive assignments of a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Serial(u64);
 
-/// The result of a log operation that the lane has not received yet.
+/// The result of a log operation that the stream has not received yet.
 #[derive(Debug)]
 pub(super) enum Done {
     Appended {
@@ -261,7 +261,7 @@ impl Stream {
         self.follower.connected(now);
     }
 
-    /// Bytes of batches that the follower's credit must have covered.
+    /// The bytes of batches in transit, which the follower's flow-control credit must have covered.
     fn bytes_on_their_way(&self) -> usize {
         let sent: usize = self.to_follower.iter().map(PartitionUpdate::batch_bytes).sum();
         let appending: usize = self
@@ -289,7 +289,7 @@ pub(super) struct World {
     pub(super) models: Models,
     in_sync: Stream,
     catching_up: Stream,
-    /// The lane of each partition, and the serial number of that assignment.
+    /// The stream of each partition, and the serial number of that assignment.
     places: BTreeMap<TopicPartition, (ReplicationStreamKind, Serial)>,
     pub(super) now: MonotonicTime,
     serial: u64,
@@ -392,7 +392,7 @@ impl World {
         }
     }
 
-    /// Runs these actions on one lane, in order.
+    /// Runs these actions on one stream, in order.
     pub(super) fn on(&mut self, lane: ReplicationStreamKind, acts: &[Act]) {
         for &act in acts {
             self.step(&Step::On(lane, act));
@@ -417,7 +417,7 @@ impl World {
         self.assign(partition(index), lane);
     }
 
-    /// Queues an assignment, which the lane sees with its next command. The lanes are independent.
+    /// Queues an assignment, which the stream sees with its next command. The two streams are independent.
     fn assign(&mut self, partition: TopicPartition, lane: ReplicationStreamKind) {
         self.serial += 1;
         let serial = Serial(self.serial);
@@ -504,7 +504,7 @@ impl World {
         }
     }
 
-    /// Collects the log operations and lane changes that a lane's follower requests.
+    /// Collects the log operations and stream switches that the follower requests on one stream.
     fn take_wishes(&mut self, lane: ReplicationStreamKind) {
         let stream = self.stream(lane);
         while let Some(work) = stream.follower.take_work() {

@@ -1,4 +1,4 @@
-//! Readers and writers beside a cleaning.
+//! Tests for reads and writes that run concurrently with compaction.
 
 use std::sync::{Arc, atomic::AtomicI64};
 
@@ -6,7 +6,7 @@ use super::*;
 use crate::ReadRequest;
 use crate::gradual_removal::tests::{LEN, last_step_of};
 
-/// Tells the others, also when it panics, that a thread is done.
+/// Signals to the other threads that a thread has finished, even if it panics.
 struct Done<'a>(&'a AtomicBool);
 
 impl Drop for Done<'_> {
@@ -15,7 +15,7 @@ impl Drop for Done<'_> {
     }
 }
 
-/// Whoever has a segment goes on reading it, also after it was replaced.
+/// A reader that holds a segment can keep reading it after it has been replaced.
 #[test]
 fn readers_of_replaced_segments_are_not_disturbed() {
     let log = TestLog::new(config());
@@ -23,7 +23,7 @@ fn readers_of_replaced_segments_are_not_disturbed() {
         put(&log, "a", Some("x"));
     }
     log.roll(0).expect("roll");
-    // Notes where the read ended, for the next one.
+    // The read caches its end position for the next one.
     let some = |from| {
         log.read(ReadRequest {
             from: Offset(from),
@@ -35,7 +35,7 @@ fn readers_of_replaced_segments_are_not_disturbed() {
     let old = log.segments.load_full();
     assert_eq!(some(0).expect("read").first, Some(Offset(0)));
     compact(&log, 0);
-    // What was in the hole is not waited for, and a hint of the old segment is not followed.
+    // Reads skip the gap, and do not use the position that was cached for the old segment.
     for from in 1..20 {
         let read = some(from).expect("read");
         let first = read.first.expect("the last batch of each segment stays");
@@ -74,8 +74,8 @@ fn a_replaced_segment_shrinks_only_without_readers() {
     }
 }
 
-/// Old or new, never a mix: every walk from the beginning meets, of each key, ever larger values up to
-/// at least the one that was the last when the walk began.
+/// A reader sees the old or the new segments, never a mix. Every scan from the start sees increasing values for each
+/// key, up to at least the value that was the latest when the scan began.
 #[test]
 fn reads_concurrent_with_compaction_miss_no_records() {
     const KEYS: i64 = 7;
@@ -148,8 +148,8 @@ fn trimming<T>(log: &Arc<Log>, nth: usize, start: i64, body: impl FnOnce() -> T)
     crate::fs::disk::faults::with(trim, body)
 }
 
-/// What a cleaning finds gone because retention, or DeleteRecords, has taken it, says nothing about the log:
-/// it begins again at once.
+/// Segments that retention or DeleteRecords removes during a compaction are not an error. The compaction is
+/// interrupted, and can restart immediately.
 #[test]
 fn advancing_the_log_start_interrupts_a_compaction() {
     for nth in 1..=4 {
@@ -178,7 +178,7 @@ fn advancing_the_log_start_interrupts_a_compaction() {
     }
 }
 
-/// Nor does what is found out about it before.
+/// Segments that are removed while the dirty statistics are computed are not an error either.
 #[test]
 fn dirty_stats_can_be_computed_while_the_log_start_advances() {
     let TestLog { dir: _dir, log } = TestLog::new(LogConfig {

@@ -1,4 +1,4 @@
-//! Crashes and failures at each single file operation of a cleaning.
+//! Tests crashes and I/O errors at each file operation of a compaction.
 
 use rustix::io::Errno;
 
@@ -16,7 +16,7 @@ fn wide() -> LogConfig {
     }
 }
 
-/// Three segments of eight records that become one, and an empty one behind them.
+/// Three segments of eight records that compact into one, followed by an empty segment.
 fn three_segments() -> TestLog {
     let log = TestLog::new(wide());
     for round in 0..3 {
@@ -30,7 +30,7 @@ fn three_segments() -> TestLog {
     log
 }
 
-/// What a start makes of an image of the log.
+/// Recovers a crash image of the log, as a startup would.
 #[track_caller]
 fn recovered(dir: &Path, recovery_point: Option<Offset>) -> Vec<Read> {
     let options = crate::OpenOptions {
@@ -87,8 +87,8 @@ fn a_crash_during_compaction_leaves_the_old_or_the_new_segments() {
     assert!(turned);
 }
 
-/// What was not synced may be gone, each file by itself: an fsync of files or of the directory that is missing
-/// shows here.
+/// Unsynced changes may be lost independently for each file, so this detects a missing fsync of a file or of the
+/// directory.
 #[test]
 fn a_power_loss_during_compaction_leaves_the_old_or_the_new_segments() {
     const SEEDS: u64 = 12;
@@ -109,7 +109,7 @@ fn a_power_loss_during_compaction_leaves_the_old_or_the_new_segments() {
             let dir = spare.path().join("t-0");
             moment.leave(DirectoryWriteOrdering::Files, seed * 1000 + at as u64, &dir);
             let found = recovered(&dir, Some(Offset(END)));
-            // A checkpoint may tell of a cleaning that is done: it stays done.
+            // If a checkpoint records the compaction as complete, it must stay complete.
             let allowed = found == after || found == before && at < last;
             assert!(allowed, "before {}, {seed}: {found:?}", moment.before);
         }
@@ -159,7 +159,7 @@ fn an_io_error_during_compaction_fails_the_compaction_or_the_log() {
     assert!(refused > 10 && failed > 3, "{refused} refused, {failed} failed");
 }
 
-/// The old segments must not go for a new one that is not there.
+/// The old segments must not be removed if the new one is missing.
 #[test]
 fn a_vanished_output_segment_replaces_nothing() {
     for kind in [FileKind::Log, FileKind::OffsetIndex, FileKind::TimeIndex] {

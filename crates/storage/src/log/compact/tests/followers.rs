@@ -1,4 +1,4 @@
-//! Compacted logs that are copied to followers, and cut by them.
+//! Tests for compacted logs that followers copy and truncate.
 
 use super::*;
 use crate::format::{CLEANER_CHECKPOINT_VOID_FILE, EPOCH_CHECKPOINT_FILE};
@@ -22,7 +22,7 @@ fn a_restarted_follower_accepts_the_gaps_of_a_compacted_log() {
     let (follower, report) = follower.reopen(synced_below(0));
     assert!(!report.lost);
     assert_eq!(records(&follower), records(&log));
-    // Cleaned by itself, it comes to the same records.
+    // When the follower compacts its own log, it gets the same records.
     follower.roll(0).expect("roll");
     log.roll(0).expect("roll");
     compact(&follower, 0);
@@ -40,7 +40,7 @@ fn truncation_lowers_the_first_dirty_offset() {
     compact(&log, 0);
     assert_eq!(offsets(&log), [5]);
     log.truncate_to(Offset(3)).expect("into what was cleaned");
-    // Where the epoch begins is still there.
+    // The batch at which the epoch begins is still there.
     assert_eq!(log.log_end_offset(), Offset(1));
     put(&log, "a", Some("y"));
     put(&log, "a", Some("z"));
@@ -49,7 +49,7 @@ fn truncation_lowers_the_first_dirty_offset() {
     assert_eq!(offsets(&log), [2]);
 }
 
-/// What was truncated and written anew would pass for clean, by a checkpoint from before.
+/// Otherwise a checkpoint from before the truncation would mark the rewritten records as compacted.
 #[test]
 fn a_checkpoint_from_before_a_truncation_is_ignored() {
     let log = TestLog::new(config());
@@ -78,7 +78,7 @@ fn a_checkpoint_from_before_a_truncation_is_ignored() {
     assert_eq!(log.first_dirty_offset(), Some(Offset(7)));
 }
 
-/// By the epochs a follower is told what to truncate: they must not move with the records.
+/// Followers use epoch start offsets to truncate, so compaction must not move them.
 #[test]
 fn epoch_start_offsets_outlive_their_records() {
     let log = TestLog::new(config());

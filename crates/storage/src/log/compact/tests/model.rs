@@ -1,9 +1,9 @@
-//! Compaction against a model: what each key says last, whatever else happens to the log, and wherever it
-//! crashes or loses its power.
+//! Tests compaction against a model of each key's latest value, under any other log operations, crashes and power
+//! losses.
 //!
-//! The histories are the same each time; `PROPTEST_CASES` asks for so many others, and `PROPTEST_RNG_SEED` for the ones of
-//! that seed. `OTTLA_CLEANED_SEGMENTS` names a folder that the cleaned logs of the first few are copied to, for Kafka's own
-//! tools to read.
+//! The histories are the same in every run. `PROPTEST_CASES` runs that many other histories, and `PROPTEST_RNG_SEED`
+//! selects their seed. `OTTLA_CLEANED_SEGMENTS` names a directory to which the first few compacted logs are copied, for
+//! Kafka's own tools to read.
 
 mod checks;
 mod world;
@@ -17,7 +17,7 @@ use super::*;
 use crate::fs::disk::faults;
 use world::{Crash, World};
 
-/// Histories, unless somebody asks for others.
+/// The default number of histories.
 const CASES: u32 = 40;
 
 fn histories() -> ProptestConfig {
@@ -35,7 +35,7 @@ fn histories() -> ProptestConfig {
     }
 }
 
-/// One thing that happens to a log.
+/// One operation on the log.
 #[derive(Clone, Debug)]
 enum Step {
     Append {
@@ -43,7 +43,7 @@ enum Step {
         codec: usize,
         /// An idempotent producer.
         producer: Option<i64>,
-        /// By how much the clock of the one who wrote is slow.
+        /// How many hours the producer's clock is behind.
         late_hours: i64,
         new_epoch: bool,
     },
@@ -63,7 +63,7 @@ enum Step {
         hours: i64,
         map_slots: u64,
     },
-    /// `retention.ms`, where the topic has it.
+    /// Applies `retention.ms`, if the topic has it.
     Retain,
     DeleteRecords {
         at: prop::sample::Index,
@@ -71,11 +71,11 @@ enum Step {
     Truncate {
         at: prop::sample::Index,
     },
-    /// The process ends, properly or not.
+    /// The process stops, cleanly or not, and restarts.
     Reopen {
         properly: bool,
     },
-    /// A sync fails, and with it the log, which the next process opens.
+    /// A sync fails, which fails the log, and the next process opens it.
     FailSync,
 }
 
@@ -121,12 +121,12 @@ fn any_history() -> impl Strategy<Value = (bool, History)> {
     (any::<bool>(), steps)
 }
 
-/// Lives through a history, and looks after each step whether all is there.
+/// Runs a history, and checks the invariants after each step.
 fn live(deletes: bool, history: History) {
     live_with(deletes, history, |_| {});
 }
 
-/// The same; `meddle` does something to the log's directory after each step.
+/// Like [`live`], but calls `meddle` on the log's directory after each step.
 fn live_with(deletes: bool, history: History, meddle: impl Fn(&Path)) {
     let mut world = World::new(deletes);
     faults::with(world.journal.hook(), || {
@@ -142,14 +142,15 @@ fn live_with(deletes: bool, history: History, meddle: impl Fn(&Path)) {
 proptest! {
     #![proptest_config(histories())]
 
-    /// Show 3: whatever is written, cleaned, deleted, cut and crashed, each key says what it said last.
+    /// Each key keeps its latest value, whatever is written, compacted, deleted or truncated, and despite crashes.
     #[test]
     fn a_compacted_log_is_equivalent_to_the_full_log((deletes, history) in any_history()) {
         live(deletes, history);
     }
 }
 
-/// The control: what a failed sync was to write is missed after a power loss, unless it is written again.
+/// A negative control: without rewriting, the data of a failed sync is lost in a power loss, and the model detects
+/// that.
 #[test]
 fn the_model_detects_an_ignored_sync_failure() {
     let config = ProptestConfig {
@@ -190,7 +191,8 @@ proptest! {
     }
 }
 
-/// The control: if the summary confirms that a lost index was empty, aborted records count, and that is noticed.
+/// A negative control: if the summary claims that a lost index was empty, aborted records become visible, and the model
+/// detects that.
 #[test]
 fn the_model_detects_a_lost_transaction_index() {
     let config = ProptestConfig {

@@ -1,4 +1,4 @@
-//! Idempotent producers: what a cleaning must leave of them, so that a batch that is sent again is known.
+//! Tests that compaction retains enough of an idempotent producer's batches for a retry to be recognized.
 
 use protocol::ProducerEpoch;
 
@@ -15,7 +15,7 @@ fn produce(log: &Log, producer_id: i64, producer_epoch: i16, base_sequence: i32)
     lead(log, keyed(builder, Compression::Zstd, &[(b"k", Some(b"1"))]), 1);
 }
 
-/// As in a copy that another replica was given: it knows producers by their batches alone.
+/// Removes the producer snapshots. The log then knows producers only from their batches, like a follower's copy.
 fn forget_snapshots(log: &Log) {
     for entry in fs::read_dir(log.dir()).expect("list") {
         let path = entry.expect("entry").path();
@@ -48,11 +48,11 @@ fn the_last_batch_of_a_producer_is_retained_even_if_empty() {
     }
 }
 
-/// A truncation may take what is not committed, and then the batch before it is the last: were it gone,
-/// its retry would be written a second time.
+/// A truncation may remove the uncommitted batches, which makes the previous batch the producer's last. If compaction
+/// had removed it, its retry would be appended a second time.
 #[test]
 fn the_last_committed_batch_of_a_producer_is_retained_despite_later_ones() {
-    // The same producer goes on, or a newer instance of it.
+    // Either the same producer instance continues, or a newer one does.
     for (epoch, sequence) in [(0, 1), (1, 0)] {
         let log = TestLog::new(config());
         put(&log, "first", Some("of its leader epoch"));
@@ -74,7 +74,7 @@ fn the_last_committed_batch_of_a_producer_is_retained_despite_later_ones() {
     }
 }
 
-/// Who is forgotten at the log's end is not kept alive by what an older snapshot says.
+/// A producer that has expired at the log end is not kept alive by an older snapshot.
 #[test]
 fn batches_of_expired_producers_are_removed() {
     let log = TestLog::new(config());

@@ -13,7 +13,7 @@ fn below(offset: i64) -> TombstoneRemovalBounds {
     }
 }
 
-/// Cleans for as long as a cleaner thread would. Returns how often.
+/// Compacts for as long as a cleaner thread would, and returns the number of runs.
 fn clean_while_due(log: &Log, removal: TombstoneRemovalBounds, now_ms: i64) -> usize {
     log.flush().expect("flush");
     let resources = CompactionResources {

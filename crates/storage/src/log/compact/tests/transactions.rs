@@ -33,8 +33,8 @@ fn a_marker_outlives_its_transaction_by_delete_retention() {
         [0, 2, 3, 4],
         "its data are gone, the marker is not"
     );
-    // The emptied batch stays as its producer's last. Forgotten, it goes; the next cleaning finds the
-    // marker alone, and its horizon begins.
+    // The emptied batch is retained as its producer's last. Once the producer expires, it is removed. The next
+    // compaction finds the marker without data, and sets its delete horizon.
     assert_eq!(log.expire_producers(0, Duration::ZERO), 1);
     for (round, left) in [
         (2, vec![0, 2, 3, 4, 5]),
@@ -65,7 +65,7 @@ fn an_aborted_record_never_supersedes_another() {
     let marker = of_transaction(0x30, -1).build_records(&[(Some(&[0, 0, 0, 0]), Some(&[0; 6]))]);
     lead(&log, marker.into(), 1);
     log.flush().expect("flush");
-    // The marker is not committed: it may be cut, and another may come.
+    // The marker is not committed, so it may be truncated and replaced by another.
     try_compact(&log, 2, 0, 1 << 20).expect("compacts");
     assert_eq!(offsets(&log), [0, 1, 2]);
     // The marker's segment is not cleaned yet.

@@ -1,4 +1,4 @@
-//! What must hold of a log, by what was written to it.
+//! The invariants of a log, checked against what was written to it.
 
 use std::{
     collections::{BTreeSet, HashMap},
@@ -10,20 +10,20 @@ use std::{
 use super::{world::Written, *};
 use crate::{ReadCommittedResult, ReadRequest};
 
-/// Logs that are shown to other tools.
+/// The number of logs that are exported for other tools.
 const SHOWN: usize = 8;
 
-/// What lies in the log, as it is read.
+/// The log's contents as read back.
 pub(super) struct Holding {
     records: Vec<Read>,
-    /// Of each record that lies in a batch with a delete horizon: that, ms since 1970.
+    /// The delete horizon of each record whose batch has one, in ms since 1970.
     horizons: HashMap<i64, i64>,
-    /// Of each record, where its batch ends.
+    /// The end offset of each record's batch.
     ends: HashMap<i64, i64>,
 }
 
-/// The offsets that a consumer of committed records drops, batch by batch: it knows whose transactions were
-/// aborted from the list that comes with each answer, and that they end with the next marker.
+/// The offsets that a `read_committed` consumer drops, batch by batch. It learns the aborted transactions from the list
+/// in each response, and ends each at the producer's next marker.
 fn dropped_by_consumer(log: &Log, stable: i64) -> Vec<RangeInclusive<i64>> {
     let (mut dropped, mut from) = (Vec::new(), log.log_start_offset());
     while from.0 < stable {
@@ -86,7 +86,7 @@ impl World {
         }
     }
 
-    /// What holds at any time.
+    /// Checks the invariants that hold at all times.
     pub(super) fn check(&self) {
         let (start, left) = (self.log.log_start_offset().0, self.left());
         let aborted = self.aborted();
@@ -96,7 +96,7 @@ impl World {
             last_of_each(left.iter().filter(counts)),
             last_of_each(written().filter(counts))
         );
-        // What is left is what was written: offset, epoch, time, key, value, headers.
+        // Each remaining record equals the written one in offset, epoch, timestamp, key, value and headers.
         let mut all = written();
         for record in &left {
             assert!(all.any(|original| original == record), "{record:?}");
@@ -130,11 +130,12 @@ impl World {
         }
     }
 
-    /// Consumers of committed records get all that is decided and counts, and nothing else.
+    /// Checks that `read_committed` consumers get exactly the records of committed transactions and the
+    /// non-transactional ones.
     fn check_committed(&self, left: &[Read]) {
         let stable = self.log.last_stable_offset(Offset(self.stable)).0;
         let open = (10..12).filter_map(|producer| self.open_transaction(producer));
-        // What ended above the high watermark holds them up too, where it is remembered.
+        // A transaction whose marker is above the high watermark holds consumers back too, if the log still tracks it.
         let latest = open.chain([self.stable]).min().unwrap_or(self.stable);
         assert!(
             stable <= latest.max(self.log.log_start_offset().0),
@@ -158,7 +159,7 @@ impl World {
         }
     }
 
-    /// The end of a transaction stays as long as a record of it.
+    /// Checks that a transaction's marker is retained as long as any of its records.
     fn check_markers(&self, left: &[Read]) {
         let offsets: BTreeSet<_> = left.iter().map(|record| record.offset).collect();
         for (at, record) in self.written.iter().enumerate() {
@@ -182,7 +183,7 @@ impl World {
         }
     }
 
-    /// Searches by time find what a walk would.
+    /// Checks that timestamp lookups agree with a full scan.
     fn check_times(&self, left: &[Read]) {
         let found = |at: Option<crate::TimestampedOffset>| at.map(|found| (found.timestamp, found.offset.0));
         let first_from = |time: i64| {
@@ -199,8 +200,8 @@ impl World {
         }
     }
 
-    /// What a cleaning that came to its end has made of what was there before: of the records below where it
-    /// ended, exactly the last of each key, without tombstones whose time is over.
+    /// Checks the result of a completed compaction. Below its end offset, exactly the last record of each key remains,
+    /// except for expired tombstones.
     pub(super) fn check_cleaned(&self, before: &Holding, done: &CompactionStats) {
         let (cleaned_to, aborted) = (done.cleaned_to.0, self.aborted());
         let counts = |record: &&Read| {
@@ -233,7 +234,7 @@ impl World {
             let offset = tombstone.offset;
             let horizon = match before.horizons.get(&offset) {
                 Some(&begun) => begun,
-                // What it deletes is gone now.
+                // The records that the tombstone deletes are gone now.
                 None if before.ends[&offset] <= cleaned_to => self.now + DAY,
                 None => continue,
             };
@@ -245,7 +246,7 @@ impl World {
         }
     }
 
-    /// Of a log that is cleaned up to its active segment: one record of each key.
+    /// Checks that a log that is compacted up to its active segment has one record per key.
     pub(super) fn check_compacted(&self) {
         let left = self.left();
         let data: Vec<_> = left.iter().filter(|record| !record.control).collect();
@@ -255,7 +256,7 @@ impl World {
         assert!(data.iter().all(|record| !aborted.contains(&record.offset)));
     }
 
-    /// Copies the log for other tools to read, if somebody asks for it.
+    /// Copies the log for other tools to read, if `OTTLA_CLEANED_SEGMENTS` is set.
     pub(super) fn show(&self) {
         static LOGS: AtomicUsize = AtomicUsize::new(0);
         let Some(folder) = std::env::var_os("OTTLA_CLEANED_SEGMENTS").map(PathBuf::from) else {

@@ -1,4 +1,4 @@
-//! The log, and all that was ever written to it.
+//! The log under test, and the model of everything that was written to it.
 
 use std::{collections::HashSet, time::Duration};
 
@@ -14,25 +14,25 @@ use crate::fs::disk::power_loss::{CrashPoint, DirectoryWriteOrdering, PowerLossR
 pub(super) const HOUR: i64 = 3_600_000;
 /// How long records stay in topics that delete them.
 const RETENTION: Duration = Duration::from_millis(60 * HOUR as u64);
-/// Times that a recovery is crashed in its turn, at most.
+/// The maximum number of times that a recovery is itself crashed.
 const CRASHES_MAX: u64 = 3;
 
-/// Where a step ends before its end.
+/// The point at which a crash interrupts a step.
 #[derive(Clone, Debug)]
 pub(super) struct Crash {
     pub(super) moment: prop::sample::Index,
-    /// The machine stops, and not only the process.
+    /// Whether the machine loses power, rather than only the process dying.
     pub(super) power: bool,
     pub(super) seed: u64,
 }
 
-/// A record, or the end of a transaction, as it was written.
+/// A record or a transaction marker, as it was written.
 #[derive(Clone, Debug)]
 pub(super) struct Written {
     pub(super) read: Read,
-    /// Whose transaction it belongs to, or ends.
+    /// The producer whose transaction it belongs to or ends.
     pub(super) transaction: Option<i64>,
-    /// What the end of a transaction says.
+    /// For a marker, whether it commits.
     pub(super) commits: bool,
 }
 
@@ -51,13 +51,13 @@ pub(super) struct World {
     pub(super) produced: Vec<Produced>,
     pub(super) now: i64,
     epoch: i32,
-    /// What was acknowledged: no crash takes it.
+    /// The end of the acknowledged records, which must survive every crash.
     durable: i64,
-    /// Nothing below may be cut: it may have been cleaned by.
+    /// The offset below which the log may not be truncated, because compaction may have relied on those records.
     pub(super) stable: i64,
-    /// Where the log was asked to start.
+    /// The requested log start offset.
     start: Offset,
-    /// What the last checkpoint says, which may be from long ago.
+    /// The contents of the last checkpoint, which may be old.
     checkpoint: Checkpoint,
 }
 
@@ -180,7 +180,7 @@ impl World {
             Step::FailSync => {
                 self.journal.fail_sync(Some(".log"));
                 let flushed = self.log.flush();
-                // Where nothing was to be synced, nothing has failed.
+                // If there was nothing to sync, nothing has failed.
                 if !self.journal.fail_sync(None) {
                     flushed.expect_err("the sync has failed");
                     self.reopen(false);
@@ -190,7 +190,7 @@ impl World {
         self.durable = self.log.durable_offset().0.max(self.log.log_start_offset().0);
     }
 
-    /// The batch's sequence follows; it counts as produced from here on.
+    /// Gives the batch the producer's next sequence, and records it as produced.
     fn sequenced(&mut self, builder: BatchBuilder, producer: i64, records: usize) -> BatchBuilder {
         let last = self
             .produced
@@ -261,7 +261,7 @@ impl World {
         self.append_batch(crash, marker.into(), Some(producer), commits);
     }
 
-    /// Where a producer's transaction began that has not ended.
+    /// The first offset of a producer's open transaction.
     pub(super) fn open_transaction(&self, producer: i64) -> Option<i64> {
         let own = self
             .written
@@ -296,7 +296,7 @@ impl World {
     }
 
     fn compact(&mut self, crash: Option<Crash>, map_slots: u64) {
-        // What was acknowledged; the rest may still be cut.
+        // Only acknowledged records count, because the rest may still be truncated.
         self.log.flush().expect("flush");
         self.durable = self.log.durable_offset().0;
         self.stable = self.durable;
@@ -312,8 +312,8 @@ impl World {
         }
     }
 
-    /// A crash leaves the log's start where it was, on its way, or where a checkpoint told long ago: whoever asked
-    /// asks again.
+    /// Requests the log start offset again. A crash may leave it at its old value, partly advanced, or at an old
+    /// checkpoint.
     fn ask_for_start(&mut self) {
         assert!(self.log.log_start_offset() <= self.start);
         // Whatever is left can be read.
@@ -335,7 +335,7 @@ impl World {
         let end = self.log.log_end_offset().0;
         let to = lowest + at.index((end - lowest) as usize + 1) as i64;
         let mut kept = to;
-        // The newest segments go first, and what a file system may lose of that is the end of it.
+        // The newest segments are removed first, and the file system can lose only the last of those removals.
         self.perform(crash, DirectoryWriteOrdering::Directory, |log| {
             log.truncate_to(Offset(to)).expect("truncate");
             kept = log.log_end_offset().0;
@@ -343,7 +343,7 @@ impl World {
         assert!(kept >= lowest, "what is stable ends with a batch");
     }
 
-    /// What is at or above the log's end is not written any more.
+    /// Removes the records at or above the log end offset from the model.
     fn forget_above(&mut self) {
         let end = self.log.log_end_offset().0;
         self.written.retain(|written| written.read.offset < end);
@@ -357,8 +357,8 @@ impl World {
         });
     }
 
-    /// Does something to the log, up to a crash if there is to be one; `action` returns what was written by
-    /// it when it is done.
+    /// Runs an operation on the log, up to the crash if there is one. `action` returns what it has written once it
+    /// completes.
     fn perform_writing(
         &mut self,
         crash: Option<Crash>,
@@ -382,7 +382,7 @@ impl World {
         self.forget_above();
     }
 
-    /// Opens what a crash leaves, which may be crashed in its turn.
+    /// Opens the files that a crash leaves. The recovery may itself be crashed.
     fn recover(
         &mut self,
         crash: &Crash,
@@ -412,7 +412,7 @@ impl World {
             let (log, report) = opened
                 .expect("opened")
                 .unwrap_or_else(|error| panic!("{whence}: {error}"));
-            // Without its power a log may seem to have lost what nobody was promised.
+            // After a power loss, a log may report the loss of records that were never acknowledged.
             assert!(crash.power || !report.lost, "{whence}");
             let end = log.log_end_offset().0;
             assert!(
@@ -433,7 +433,7 @@ impl World {
         self.checkpoint = Checkpoint::of(&self.log);
     }
 
-    /// The process ends and begins again.
+    /// Stops the process and restarts it.
     fn reopen(&mut self, properly: bool) {
         let end = self.log.log_end_offset();
         if properly {
@@ -454,7 +454,7 @@ impl World {
         self.checkpoint = Checkpoint::of(&self.log);
     }
 
-    /// Cleans all there is, and looks at it once more.
+    /// Compacts the whole log, and checks it once more.
     pub(super) fn finish(&mut self) {
         for producer in 10..12 {
             self.end_transaction(producer, true, None);
