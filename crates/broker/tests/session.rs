@@ -91,7 +91,7 @@ impl Broker {
         let images = MetadataImageStore::new();
         let (sender, told) = mpsc::unbounded_channel();
         let stop = CancellationToken::new();
-        let introduction = BrokerRegistrationInfo {
+        let registration_info = BrokerRegistrationInfo {
             listeners: Vec::new(),
             internal_address: String::from("127.0.0.1:1"),
             rack: None,
@@ -118,7 +118,7 @@ impl Broker {
         let session = session::start(
             SessionDependencies {
                 identity,
-                introduction,
+                registration_info,
                 timings,
                 locator,
                 images: images.clone(),

@@ -109,7 +109,7 @@ pub(crate) async fn add_or_verify_locally(
             version,
         }),
     };
-    match broker.transactions.call_coordinator_once(id.as_str(), request).await? {
+    match broker.transactions.ask(id.as_str(), request).await? {
         TransactionReply::Missing(missing) => Ok(missing),
         TransactionReply::Done => Ok(TransactionPartitions::default()),
         other => {

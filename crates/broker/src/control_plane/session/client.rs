@@ -107,7 +107,7 @@ pub struct SessionDependencies {
     /// This node's identity.
     pub identity: Arc<NodeIdentity>,
     /// The registration data for the controller.
-    pub introduction: BrokerRegistrationInfo,
+    pub registration_info: BrokerRegistrationInfo,
     /// The intervals and timeouts of the session with the controller.
     pub timings: SessionTimings,
     /// Finds the active controller.
@@ -125,7 +125,7 @@ pub struct SessionDependencies {
 impl std::fmt::Debug for SessionDependencies {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("SessionParts")
-            .field("introduction", &self.introduction)
+            .field("registration_info", &self.registration_info)
             .field("timings", &self.timings)
             .finish_non_exhaustive()
     }
@@ -136,7 +136,7 @@ impl std::fmt::Debug for SessionDependencies {
 pub fn start(parts: SessionDependencies, stop: CancellationToken) -> SessionHandle {
     let SessionDependencies {
         identity,
-        introduction,
+        registration_info,
         timings,
         locator,
         images,
@@ -149,11 +149,11 @@ pub fn start(parts: SessionDependencies, stop: CancellationToken) -> SessionHand
     let status = shared.status.subscribe();
     tokio::spawn(apply_images(Arc::clone(&shared), images.clone(), stop.clone()));
     tokio::spawn(watch_lease(Arc::clone(&shared), timings.timeout, stop.clone()));
-    locator.announce(&introduction.internal_address);
+    locator.announce(&registration_info.internal_address);
     let client = ControllerSessionClient {
         memory: LocalMetadataState::new(identity.node_id(), store),
         identity,
-        introduction,
+        registration_info,
         timings,
         locator,
         images,
@@ -171,7 +171,7 @@ pub fn start(parts: SessionDependencies, stop: CancellationToken) -> SessionHand
 
 struct ControllerSessionClient {
     identity: Arc<NodeIdentity>,
-    introduction: BrokerRegistrationInfo,
+    registration_info: BrokerRegistrationInfo,
     timings: SessionTimings,
     locator: ControllerLocator,
     images: MetadataImageStore,
@@ -398,7 +398,7 @@ impl ControllerSessionClient {
     }
 
     fn register(&self, active: &ActiveController) -> Register {
-        let introduction = &self.introduction;
+        let registration_info = &self.registration_info;
         let last = self.memory.last_entry();
         let mut hello = self.identity.hello(Some(active.id));
         if let Some(lineage) = last.and_then(|last| last.lineage) {
@@ -406,10 +406,10 @@ impl ControllerSessionClient {
         }
         Register {
             hello: Some(hello),
-            listeners: introduction.listeners.clone(),
-            internal_address: introduction.internal_address.clone(),
-            rack: introduction.rack.clone().unwrap_or_default(),
-            log_dirs: introduction
+            listeners: registration_info.listeners.clone(),
+            internal_address: registration_info.internal_address.clone(),
+            rack: registration_info.rack.clone().unwrap_or_default(),
+            log_dirs: registration_info
                 .log_dirs
                 .iter()
                 .map(|dir| dir.to_vec().into())
@@ -418,18 +418,18 @@ impl ControllerSessionClient {
             metadata_offset: last.map_or(-1, |last| last.offset.get()),
             metadata_epoch: last.map_or(-1, |last| last.epoch.get()),
             highest_controller_epoch: self.memory.highest_epoch.get(),
-            may_have_lost_data: introduction.may_have_lost_data,
-            damaged: introduction.damaged.iter().map(to_wire).collect(),
-            unusable_log_dirs: u32::try_from(introduction.unusable_log_dirs).unwrap_or(u32::MAX),
-            static_flush_messages: introduction.static_flush_messages.unwrap_or(0),
-            log_dir_epochs: introduction
+            may_have_lost_data: registration_info.may_have_lost_data,
+            damaged: registration_info.damaged.iter().map(to_wire).collect(),
+            unusable_log_dirs: u32::try_from(registration_info.unusable_log_dirs).unwrap_or(u32::MAX),
+            static_flush_messages: registration_info.static_flush_messages.unwrap_or(0),
+            log_dir_epochs: registration_info
                 .log_dir_epochs
                 .iter()
                 .map(|epoch| epoch.map_or(-1, BrokerEpoch::get))
                 .collect(),
-            log_dir_runs: introduction.log_dir_runs.clone(),
+            log_dir_runs: registration_info.log_dir_runs.clone(),
             // Zero means no limit, so a broker without capacity reports one.
-            max_replicas: introduction.max_replicas.map_or(0, |limit| limit.max(1)),
+            max_replicas: registration_info.max_replicas.map_or(0, |limit| limit.max(1)),
         }
     }
 
@@ -492,8 +492,8 @@ impl ControllerSessionClient {
                             }
                             info!(controller = %active.id, broker_epoch = %epoch, "registered");
                             // Report it only once: the registration that carried it is committed.
-                            self.introduction.may_have_lost_data = false;
-                            self.introduction.damaged.clear();
+                            self.registration_info.may_have_lost_data = false;
+                            self.registration_info.damaged.clear();
                             if session_protocol.is_trusted() {
                                 self.broker_epoch.send_replace(Some(epoch));
                             }
