@@ -27,7 +27,7 @@ const MAX_NAMES: usize = 100;
 #[derive(Clone, Debug)]
 pub(crate) struct CallerScopedBrokerService {
     broker: Arc<BrokerContext>,
-    validate: CallerAuthorizer,
+    caller_authorizer: CallerAuthorizer,
 }
 
 /// The authorizer, if configured, and the caller that it checks.
@@ -74,17 +74,17 @@ impl Deref for AuthorizedTopic<'_> {
 impl CallerScopedBrokerService {
     pub(crate) fn new(broker: Arc<BrokerContext>, caller: Caller) -> Self {
         let authorizer = broker.config.authorizer.clone();
-        let validate = CallerAuthorizer {
+        let caller_authorizer = CallerAuthorizer {
             authorizer,
             caller,
             missing_permission: None,
         };
-        Self { broker, validate }
+        Self { broker, caller_authorizer }
     }
 
     /// Reports denied permissions to the request's [`MissingPermission`] extension, if it has one.
     pub(crate) fn notifying<T>(mut self, request: &tonic::Request<T>) -> Self {
-        self.validate.missing_permission = request.extensions().get::<MissingPermission>().cloned();
+        self.caller_authorizer.missing_permission = request.extensions().get::<MissingPermission>().cloned();
         self
     }
 
@@ -94,7 +94,7 @@ impl CallerScopedBrokerService {
     }
 
     pub(super) fn caller(&self) -> &Caller {
-        &self.validate.caller
+        &self.caller_authorizer.caller
     }
 
     /// The current metadata image, filtered by the caller's permissions. It is empty until the first metadata arrives.
@@ -104,13 +104,13 @@ impl CallerScopedBrokerService {
 
     /// The caller's view of the given metadata image, filtered by its permissions.
     pub(crate) fn view_of(&self, image: Arc<ClusterImage>) -> AuthorizedMetadataView {
-        let validate = self.validate.clone();
-        AuthorizedMetadataView { image, validate }
+        let caller_authorizer = self.caller_authorizer.clone();
+        AuthorizedMetadataView { image, caller_authorizer }
     }
 
     /// Whether there is an authorizer.
     pub(crate) fn has_authorizer(&self) -> bool {
-        self.validate.authorizer.is_some()
+        self.caller_authorizer.authorizer.is_some()
     }
 
     /// Authorizes an operation. A denial is written to the audit log.
@@ -120,7 +120,7 @@ impl CallerScopedBrokerService {
         resource: AclResource<'_>,
     ) -> Result<AuthorizationGrant, ErrorCode> {
         let image = self.broker.images.current();
-        self.validate.authorize(&image, operation, resource)
+        self.caller_authorizer.authorize(&image, operation, resource)
     }
 
     /// Authorizes an operation on the cluster.
@@ -148,7 +148,7 @@ impl CallerScopedBrokerService {
 
     /// Whether the operation is allowed on at least one topic.
     pub(crate) fn may_with_some_topic(&self, operation: Operation) -> bool {
-        let Some((authorizer, client)) = self.validate.validated() else {
+        let Some((authorizer, client)) = self.caller_authorizer.validated() else {
             return true;
         };
         let image = self.broker.images.current();
@@ -163,14 +163,14 @@ impl CallerScopedBrokerService {
         let mut of = of.into_iter();
         let named: Vec<&str> = of.by_ref().take(MAX_NAMES).collect();
         let more = of.count();
-        tracing::info!(target: AUDIT, caller = %self.validate.caller, operation, of = ?named, more, "change");
+        tracing::info!(target: AUDIT, caller = %self.caller_authorizer.caller, operation, of = ?named, more, "change");
     }
 
     /// Logs a routine client operation at debug level.
     pub(super) fn log_operation<'a>(&self, operation: &'static str, of: impl IntoIterator<Item = &'a str>) {
         if tracing::enabled!(tracing::Level::DEBUG) {
             let of: Vec<&str> = of.into_iter().collect();
-            tracing::debug!(caller = %self.validate.caller, operation, ?of, "a client performed a routine administrative operation");
+            tracing::debug!(caller = %self.caller_authorizer.caller, operation, ?of, "a client performed a routine administrative operation");
         }
     }
 }
@@ -243,7 +243,7 @@ const fn rejection(resource_type: ResourceType) -> ErrorCode {
 #[derive(Clone, Debug)]
 pub(crate) struct AuthorizedMetadataView {
     image: Arc<ClusterImage>,
-    validate: CallerAuthorizer,
+    caller_authorizer: CallerAuthorizer,
 }
 
 impl AuthorizedMetadataView {
@@ -277,7 +277,7 @@ impl AuthorizedMetadataView {
         operation: Operation,
     ) -> Result<AuthorizationGrant, ErrorCode> {
         let resource = of(ResourceType::Topic, name);
-        self.validate.authorize(&self.image, operation, resource)
+        self.caller_authorizer.authorize(&self.image, operation, resource)
     }
 
     /// Like [`Self::topic`], but takes a topic name.
@@ -308,24 +308,24 @@ impl AuthorizedMetadataView {
     /// Whether an operation is allowed on a topic name, whether or not the topic exists. Writes no audit line.
     pub(crate) fn may_with_topic(&self, name: &str, operation: Operation) -> bool {
         let resource = of(ResourceType::Topic, name);
-        self.validate.may(&self.image, operation, resource)
+        self.caller_authorizer.may(&self.image, operation, resource)
     }
 
     /// Whether an operation is allowed on a group.
     pub(crate) fn may_with_group(&self, group: &str, operation: Operation) -> bool {
         let resource = of(ResourceType::Group, group);
-        self.validate.may(&self.image, operation, resource)
+        self.caller_authorizer.may(&self.image, operation, resource)
     }
 
     /// Whether an operation is allowed on a transactional id.
     pub(crate) fn may_with_transactional_id(&self, id: &str, operation: Operation) -> bool {
         let resource = of(ResourceType::TransactionalId, id);
-        self.validate.may(&self.image, operation, resource)
+        self.caller_authorizer.may(&self.image, operation, resource)
     }
 
     /// Whether an operation is allowed on the cluster.
     pub(crate) fn may_with_cluster(&self, operation: Operation) -> bool {
-        self.validate.may(&self.image, operation, THE_CLUSTER)
+        self.caller_authorizer.may(&self.image, operation, THE_CLUSTER)
     }
 
     /// The broker list, which every client may see.
@@ -394,12 +394,12 @@ impl AuthorizedMetadataView {
             client_id: kafka_protocol::protocol::StrBytes::default(),
             quota_policy: crate::clients::caller::QuotaViolationPolicy::Reject,
         };
-        let validate = CallerAuthorizer {
+        let caller_authorizer = CallerAuthorizer {
             authorizer: None,
             caller,
             missing_permission: None,
         };
         let image = Arc::new(image);
-        Self { image, validate }
+        Self { image, caller_authorizer }
     }
 }
