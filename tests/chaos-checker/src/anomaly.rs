@@ -1,4 +1,4 @@
-//! What must not happen, and how it is told.
+//! The anomalies that the checker detects, and their descriptions.
 
 use serde::Serialize;
 
@@ -8,123 +8,123 @@ use crate::history::{Holder, Key, Partition, Process, Value, Version};
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, thiserror::Error)]
 #[serde(tag = "anomaly", rename_all = "kebab-case")]
 pub enum Anomaly {
-    /// Acknowledged at an offset that readers have passed, and read by nobody.
+    /// A value was acknowledged at an offset that readers have passed, but was never read.
     #[error(
         "lost-write: partition {partition}: value {value} was acknowledged at offset {offset}, readers came as far as {read_up_to}, nobody was given it"
     )]
     LostWrite {
-        /// Where.
+        /// The partition.
         partition: Partition,
-        /// What.
+        /// The value.
         value: Value,
-        /// The last offset that it was acknowledged at.
+        /// The last offset at which the value was acknowledged.
         offset: i64,
-        /// The highest offset that anybody was given.
+        /// The highest offset that any reader received.
         read_up_to: i64,
     },
-    /// Acknowledged, and never read, by the final read neither.
+    /// A value was acknowledged but never read, not even by the final read.
     #[error("unseen: partition {partition}: value {value} was acknowledged ({}) and is not there at the end", offset_text(*.offset))]
     Unseen {
-        /// Where.
+        /// The partition.
         partition: Partition,
-        /// What.
+        /// The value.
         value: Value,
-        /// Where it was acknowledged, if the client was told.
+        /// The offset at which the value was acknowledged, if the client learned it.
         offset: Option<i64>,
     },
-    /// Somebody was given it, and at the end it is not there: it was shown before it was safe. Jepsen
-    /// has no name for it, its lost-write takes any read for presence.
+    /// A reader received a value that is missing at the end, so it was exposed before it was committed. Jepsen has no
+    /// name for this, because its lost-write check treats any read as proof of presence.
     #[error(
         "vanished: partition {partition}: value {value} was read at offset {offset} and is not there at the end"
     )]
     Vanished {
-        /// Where.
+        /// The partition.
         partition: Partition,
-        /// What.
+        /// The value.
         value: Value,
-        /// The last offset that it was read at.
+        /// The last offset at which the value was read.
         offset: i64,
     },
     /// One offset with two values.
     #[error("inconsistent-offsets: partition {partition}: offset {offset} held values {values:?}")]
     InconsistentOffset {
-        /// Where.
+        /// The partition.
         partition: Partition,
         /// The offset.
         offset: i64,
-        /// All that it held.
+        /// All values that were seen at the offset.
         values: Vec<Value>,
     },
-    /// Of a transaction, some is there at the end and some is not.
+    /// A transaction is only partly present at the end.
     #[error(
         "torn: value {present} in partition {partition} is there at the end, and {absent} in partition {other}, of the same transaction, is not"
     )]
     Torn {
-        /// Where it is.
+        /// The partition of the value that is present.
         partition: Partition,
-        /// What is there.
+        /// A value of the transaction that is present.
         present: Value,
-        /// Where something is missing.
+        /// The partition of the value that is missing.
         other: Partition,
-        /// What.
+        /// A value of the transaction that is missing.
         absent: Value,
     },
     /// One value at two offsets.
     #[error("duplicate: partition {partition}: value {value} is at offsets {offsets:?}")]
     Duplicate {
-        /// Where.
+        /// The partition.
         partition: Partition,
-        /// What.
+        /// The value.
         value: Value,
-        /// Everywhere it is.
+        /// All offsets at which the value was seen.
         offsets: Vec<i64>,
     },
-    /// A refused value was read (Adya's G1a, without a transaction).
+    /// A rejected value was read (Adya's G1a, without a transaction).
     #[error("aborted-read: partition {partition}: value {value} was refused and is at offset {offset}")]
     AbortedRead {
-        /// Where.
+        /// The partition.
         partition: Partition,
-        /// What.
+        /// The value.
         value: Value,
-        /// Where it was read.
+        /// The offset at which it was read.
         offset: i64,
     },
-    /// A value was read that nobody had sent to this partition.
+    /// A value was read that was never sent to this partition.
     #[error("phantom: partition {partition}: value {value} at offset {offset} was never sent there")]
     Phantom {
-        /// Where.
+        /// The partition.
         partition: Partition,
-        /// What.
+        /// The value.
         value: Value,
-        /// Where it was read.
+        /// The offset at which it was read.
         offset: i64,
     },
-    /// A reader was not given records that lie between two which it was given one after the other.
+    /// A reader skipped records between two that it received consecutively.
     #[error(
         "poll-skip: partition {partition}: process {process} was given offset {to} after {from}, {missed} in between were passed over"
     )]
     PollSkip {
-        /// Where.
+        /// The partition.
         partition: Partition,
-        /// Who.
+        /// The client process.
         process: Process,
-        /// Given first.
+        /// The offset that the reader received first.
         from: i64,
-        /// Given next.
+        /// The offset that the reader received next.
         to: i64,
-        /// How many records are known in between.
+        /// The number of known records in between.
         missed: usize,
     },
-    /// A reader was given an offset that does not lie behind the one before it.
+    /// A reader received an offset that is not greater than the previous one.
     #[error("nonmonotonic-poll: partition {partition}: process {process} was given offset {to} after {from}")]
     NonmonotonicPoll {
-        /// Where.
+        /// The partition.
         partition: Partition,
-        /// Who.
+        /// The client process.
         process: Process,
-        /// Given first.
+        /// The offset that the reader received first.
         from: i64,
-        /// Given next.
+        /// The offset that the reader received next.
         to: i64,
     },
     /// A process's later send was acknowledged at an earlier offset.
@@ -132,178 +132,179 @@ pub enum Anomaly {
         "nonmonotonic-send: partition {partition}: process {process} sent a value to offset {to} after one to {from}"
     )]
     NonmonotonicSend {
-        /// Where.
+        /// The partition.
         partition: Partition,
-        /// Who.
+        /// The client process.
         process: Process,
-        /// Of the value that was sent first.
+        /// The offset of the value that was sent first.
         from: i64,
-        /// Of the value that was sent next.
+        /// The offset of the value that was sent next.
         to: i64,
     },
-    /// The history does not say what the partition held at the end, so nothing is proven.
+    /// The history has no final read of the partition, so it is inconclusive.
     #[error("no-final-read: partition {partition}: nobody read it to its end")]
     NoFinalRead {
-        /// Which.
+        /// The partition.
         partition: Partition,
     },
-    /// A key of the compacted topic was written, and at the end nobody knows it.
+    /// A key of the compacted topic was written, but is missing at the end.
     #[error(
         "key-lost: partition {partition}: {holder}: key {key} is not there, and version {version} was written ({}) and never deleted",
         offset_text(*.offset)
     )]
     KeyLost {
-        /// Where.
+        /// The partition.
         partition: Partition,
-        /// Who does not have it.
+        /// The replica or client view that lacks the key.
         holder: Holder,
-        /// What.
+        /// The key.
         key: Key,
-        /// The last write of it that is known to have happened.
+        /// The version of the key's last write that is known to have happened.
         version: Version,
-        /// Where that was, if anybody was told.
+        /// The offset of that write, if any client learned it.
         offset: Option<i64>,
     },
-    /// A key of the compacted topic stands as it was before its last write.
+    /// A key of the compacted topic has a value from before its last write.
     #[error(
         "key-stale: partition {partition}: {holder}: key {key} has version {found} from offset {found_at}, and version {version} was written after it ({})",
         offset_text(*.offset)
     )]
     KeyStale {
-        /// Where.
+        /// The partition.
         partition: Partition,
-        /// Who has it so.
+        /// The replica or client view that has the stale value.
         holder: Holder,
-        /// What.
+        /// The key.
         key: Key,
-        /// What it has.
+        /// The version that was found.
         found: Version,
-        /// From where.
+        /// The offset of the version that was found.
         found_at: i64,
-        /// The last write of it that is known to have happened.
+        /// The version of the key's last write that is known to have happened.
         version: Version,
-        /// Where that was, if anybody was told.
+        /// The offset of that write, if any client learned it.
         offset: Option<i64>,
     },
-    /// A key of the compacted topic was deleted, the tombstone is gone, and what it deleted is there.
+    /// A key of the compacted topic was deleted, but its tombstone is gone and the deleted value is present.
     #[error(
         "key-resurrected: partition {partition}: {holder}: key {key} has version {found} from offset {found_at}, and version {version} deleted it ({})",
         offset_text(*.offset)
     )]
     KeyResurrected {
-        /// Where.
+        /// The partition.
         partition: Partition,
-        /// Who has it.
+        /// The replica or client view that has the deleted value.
         holder: Holder,
-        /// What.
+        /// The key.
         key: Key,
-        /// What it has.
+        /// The version that was found.
         found: Version,
-        /// From where.
+        /// The offset of the version that was found.
         found_at: i64,
-        /// The tombstone.
+        /// The tombstone's version.
         version: Version,
-        /// Where that was, if anybody was told.
+        /// The offset of that write, if any client learned it.
         offset: Option<i64>,
     },
-    /// Behind a write of a key lies an earlier one, or the same again.
+    /// A write of a key is followed in the log by an earlier write, or by the same one again.
     #[error(
         "key-went-back: partition {partition}: key {key} has version {from} at offset {from_at} and version {to} behind it, at {to_at}"
     )]
     KeyWentBack {
-        /// Where.
+        /// The partition.
         partition: Partition,
-        /// What.
+        /// The key.
         key: Key,
-        /// The version in front.
+        /// The version at the lower offset.
         from: Version,
-        /// Its offset.
+        /// The lower offset.
         from_at: i64,
-        /// The version behind it.
+        /// The version at the higher offset.
         to: Version,
-        /// Its offset.
+        /// The higher offset.
         to_at: i64,
     },
-    /// A record of the compacted topic was read that nobody sent so, or that was refused.
+    /// A record of the compacted topic was read that was never sent, or that was rejected.
     #[error(
         "key-phantom: partition {partition}: version {version} of key {key} at offset {offset} was never sent so, or refused"
     )]
     KeyPhantom {
-        /// Where.
+        /// The partition.
         partition: Partition,
-        /// Of which key.
+        /// The key.
         key: Key,
-        /// Which of its writes.
+        /// The version, which identifies the write among those of its key.
         version: Version,
-        /// Where it was read.
+        /// The offset at which it was read.
         offset: i64,
     },
     /// One offset of the compacted topic with two writes.
     #[error("key-offsets: partition {partition}: offset {offset} held versions of keys {held:?}")]
     KeyOffset {
-        /// Where.
+        /// The partition.
         partition: Partition,
         /// The offset.
         offset: i64,
-        /// Keys and versions.
+        /// The keys and versions that were seen at the offset.
         held: Vec<(Key, Version)>,
     },
-    /// A reader of the compacted topic was not given last values that no cleaning can have taken.
+    /// A reader of the compacted topic skipped keys' latest values, which compaction cannot have removed.
     #[error(
         "key-skip: partition {partition}: process {process} was given offset {to} after {from}, {missed} last values in between were passed over"
     )]
     KeySkip {
-        /// Where.
+        /// The partition.
         partition: Partition,
-        /// Who.
+        /// The client process.
         process: Process,
-        /// Given first.
+        /// The offset that the reader received first.
         from: i64,
-        /// Given next.
+        /// The offset that the reader received next.
         to: i64,
-        /// How many keys have their last value in between.
+        /// The number of keys whose latest value is in between.
         missed: usize,
     },
-    /// A reader of the compacted topic was given an offset that does not lie behind the one before it.
+    /// A reader of the compacted topic received an offset that is not greater than the previous one.
     #[error("key-thrown-back: partition {partition}: process {process} was given offset {to} after {from}")]
     KeyThrownBack {
-        /// Where.
+        /// The partition.
         partition: Partition,
-        /// Who; where replicas' files were read, whoever did it.
+        /// The reader or, if replicas' files were read, the process that read them.
         process: Process,
-        /// Given first.
+        /// The offset that the reader received first.
         from: i64,
-        /// Given next.
+        /// The offset that the reader received next.
         to: i64,
     },
-    /// Holders of a partition of the compacted topic do not agree on a key.
+    /// The replicas and clients of a partition of the compacted topic disagree on a key.
     #[error("key-diverged: partition {partition}: key {key} is {}", versions_text(.versions))]
     KeyDiverged {
-        /// Where.
+        /// The partition.
         partition: Partition,
-        /// Which.
+        /// The key.
         key: Key,
-        /// Who has which version; `None` where the key is absent or deleted.
+        /// The version that each replica or client view has; `None` if the key is absent or deleted.
         versions: Vec<(Holder, Option<Version>)>,
     },
-    /// A holder has every write that was overwritten: its log was never cleaned, and nothing is proven.
+    /// A replica or client view still has every superseded write. Its log was never compacted, so the run is
+    /// inconclusive.
     #[error(
         "not-compacted: partition {partition}: {holder} still has all of {superseded} writes that others overwrote"
     )]
     NotCompacted {
-        /// Where.
+        /// The partition.
         partition: Partition,
-        /// Who.
+        /// The replica or client view that was not compacted.
         holder: Holder,
-        /// Acknowledged writes behind which there is another of the same key.
+        /// The number of acknowledged writes that a later write of the same key supersedes.
         superseded: usize,
     },
-    /// The history does not say what clients, or what replicas, had of the compacted topic at the end.
+    /// The history has no final read of the compacted topic, either by clients or from the replicas.
     #[error("key-no-final-read: partition {partition}: nobody read to its end what {missing} have")]
     KeyNoFinalRead {
-        /// Which.
+        /// The partition.
         partition: Partition,
-        /// `clients` or `replicas`.
+        /// Which final read is missing: `clients` or `replicas`.
         missing: &'static str,
     },
 }
@@ -327,7 +328,7 @@ fn offset_text(offset: Option<i64>) -> String {
 }
 
 impl Anomaly {
-    /// The anomaly's name, as its text begins.
+    /// The anomaly's name, with which its description begins.
     pub const fn kind(&self) -> &'static str {
         match self {
             Self::LostWrite { .. } => "lost-write",
@@ -356,7 +357,7 @@ impl Anomaly {
         }
     }
 
-    /// Whether an acknowledged record, or one that was shown to a reader, is gone.
+    /// Whether a record that was acknowledged, or that a reader received, is gone.
     pub const fn is_loss(&self) -> bool {
         matches!(
             self,

@@ -1,4 +1,4 @@
-//! The rules: a history in, every anomaly out, each with what one needs to look for it in the logs.
+//! The rules. They take a history and return every anomaly, with the details needed to find it in the logs.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
@@ -11,25 +11,25 @@ use crate::{
     partition_log::PartitionLog,
 };
 
-/// What becomes of an anomaly that some clients may cause themselves.
+/// How to treat an anomaly that some client configurations can cause themselves.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Verdict {
-    /// It is an anomaly.
+    /// It is reported as an anomaly.
     Forbidden,
-    /// It is told, and is no failure.
+    /// It is counted, but is not a failure.
     Counted,
 }
 
-/// What the producers of a history promised.
+/// The guarantees that a history's producers are configured for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Rules {
-    /// One value at two offsets: forbidden with idempotence (unless the producer gave a record up), a
-    /// retry's ordinary effect without.
+    /// How to treat one value at two offsets. With idempotence it is forbidden, unless the producer abandoned a record.
+    /// Without idempotence it is a normal effect of retries.
     pub duplicates: Verdict,
-    /// Acknowledgements out of the order of sending: likewise.
+    /// How to treat acknowledgements that are out of send order. As with duplicates, idempotence forbids them.
     pub reordered_sends: Verdict,
-    /// Deleted keys that are there again. Forbidden, unless a replica was away for longer than tombstones
-    /// are kept (`delete.retention.ms`): it never hears of those that went meanwhile.
+    /// How to treat deleted keys that reappear. They are forbidden, unless a replica was down for longer than
+    /// tombstones are retained (`delete.retention.ms`) and so never received those that were removed meanwhile.
     pub resurrections: Verdict,
 }
 
@@ -54,7 +54,7 @@ impl Rules {
             Anomaly::KeyWentBack { from, to, .. } if from == to => self.duplicates,
             Anomaly::KeyWentBack { .. } => self.reordered_sends,
             Anomaly::KeyResurrected { .. } => self.resurrections,
-            // One that has forgotten the key, and one that has not.
+            // One holder no longer has the key, and another still has it.
             Anomaly::KeyDiverged { versions, .. }
                 if versions.iter().any(|(_, version)| version.is_none()) =>
             {
@@ -65,46 +65,46 @@ impl Rules {
     }
 }
 
-/// How much a history holds.
+/// The numbers of values in a history.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct Counts {
     /// Values sent.
     pub sent: usize,
     /// Values acknowledged.
     pub acknowledged: usize,
-    /// Values refused for good.
+    /// Values that were definitely rejected.
     pub refused: usize,
-    /// Values of which nobody knows, those without any answer included.
+    /// Values with an unknown outcome, including those without any response.
     pub unknown: usize,
-    /// Records given to readers before the end.
+    /// Records that readers received before the final read.
     pub polled: usize,
-    /// Records that were there at the end.
+    /// Records in the final read.
     pub at_the_end: usize,
 }
 
 /// How many transactions a history holds, by how they ended.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct TransactionCounts {
-    /// Their commit was acknowledged.
+    /// Transactions whose commit was acknowledged.
     pub committed: usize,
-    /// Aborted, or left by their producer.
+    /// Transactions that were aborted, or abandoned by their producer.
     pub aborted: usize,
-    /// Nobody knows.
+    /// Transactions with an unknown outcome.
     pub unknown: usize,
 }
 
-/// What came out.
+/// The result of checking a history.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct Report {
-    /// How much there was to judge.
+    /// The numbers of values that were checked.
     pub counts: Counts,
-    /// The same of the compacted topic.
+    /// The numbers of writes to the compacted topic that were checked.
     pub keys: KeyCounts,
-    /// How its transactions ended.
+    /// The numbers of transactions, by outcome.
     pub transactions: TransactionCounts,
-    /// What must not be.
+    /// The anomalies that are failures.
     pub anomalies: Vec<Anomaly>,
-    /// What [`Rules`] allow, and what one may want to know of.
+    /// The anomalies that the [`Rules`] allow, for information.
     pub counted: Vec<Anomaly>,
 }
 
@@ -114,12 +114,12 @@ impl Report {
         by_kind(&self.anomalies)
     }
 
-    /// How often each kind was found where the producers may have caused it.
+    /// How often each kind of allowed anomaly, which producers may have caused themselves, was found.
     pub fn counted_by_kind(&self) -> BTreeMap<&'static str, usize> {
         by_kind(&self.counted)
     }
 
-    /// Whether an acknowledged record, or one that was shown to a reader, is gone.
+    /// Whether a record that was acknowledged, or that a reader received, is gone.
     pub fn has_loss(&self) -> bool {
         self.anomalies.iter().any(Anomaly::is_loss)
     }
@@ -133,7 +133,7 @@ fn by_kind(anomalies: &[Anomaly]) -> BTreeMap<&'static str, usize> {
     kinds
 }
 
-/// Judges a history.
+/// Checks a history.
 pub fn check(history: &[Entry], rules: Rules) -> Report {
     let logs = gather(history);
     let mut found = Vec::new();
@@ -161,15 +161,15 @@ pub fn check(history: &[Entry], rules: Rules) -> Report {
     }
 }
 
-/// How librdkafka says that it gave a record up on its own.
+/// The error with which librdkafka reports that a record timed out in the client.
 const TIMED_OUT: &str = "MessageTimedOut";
 
-/// Every process that gave a record up: it was refused for good, or its time was up at the client. librdkafka
-/// then gives the producer a new epoch, and with it new sequences to batches that are still to be sent again,
-/// on every partition: in the new epoch no broker can know them as the duplicates that they may be.
+/// The processes that abandoned a record, because it was rejected or timed out in the client. librdkafka then bumps the
+/// producer epoch and gives new sequences to the batches that await a retry, on every partition. In the new epoch, no
+/// broker can recognize them as duplicates.
 fn renewed(history: &[Entry]) -> BTreeSet<Process> {
     let gave_up = |outcome: &Outcome| match outcome {
-        // An aborted transaction is given up as a whole, and nothing of it is sent again.
+        // An aborted transaction is abandoned as a whole, and none of it is retried.
         Outcome::Refused { error } => error != ABORTED,
         Outcome::Unknown { error } => error.contains(TIMED_OUT),
         Outcome::Acknowledged { .. } => false,
@@ -196,7 +196,7 @@ fn values_of(history: &[Entry], processes: &BTreeSet<Process>) -> BTreeSet<Value
         .collect()
 }
 
-/// A duplicate that its own producer may have caused; it is counted.
+/// Whether the anomaly is a duplicate that its own producer may have caused. It is then only counted.
 fn excused(anomaly: &Anomaly, values_renewed: &BTreeSet<Value>) -> bool {
     matches!(anomaly, Anomaly::Duplicate { value, .. } if values_renewed.contains(value))
 }
@@ -247,7 +247,7 @@ fn count(history: &[Entry], logs: &BTreeMap<Partition, PartitionLog>) -> Counts 
 fn count_transactions(history: &[Entry], logs: &BTreeMap<Partition, PartitionLog>) -> TransactionCounts {
     let mut counts = TransactionCounts::default();
     let ends = history.iter().filter_map(|entry| match &entry.event {
-        // Its values have one answer.
+        // All values of a transaction have the same outcome.
         Event::Together { values } => values.first(),
         _ => None,
     });
@@ -262,7 +262,7 @@ fn count_transactions(history: &[Entry], logs: &BTreeMap<Partition, PartitionLog
     counts
 }
 
-/// What became of each value that was sent.
+/// Checks the fate of each value that was sent.
 fn values(partition: Partition, log: &PartitionLog, found: &mut Vec<Anomaly>) {
     if log.at_the_end.is_none() {
         found.push(Anomaly::NoFinalRead { partition });
@@ -280,7 +280,7 @@ fn values(partition: Partition, log: &PartitionLog, found: &mut Vec<Anomaly>) {
                 value,
                 offset,
             }),
-            // Whoever was given it proves that it was committed, whatever its sender was told.
+            // A read proves that the value was committed, whatever response its sender got.
             (_, Some(offset)) => {
                 if log.at_the_end.as_ref().is_some_and(|end| !end.contains(&value)) {
                     lost.push(Anomaly::Vanished {
@@ -318,12 +318,12 @@ fn values(partition: Partition, log: &PartitionLog, found: &mut Vec<Anomaly>) {
             });
         }
     }
-    // Hash maps have no order; a report has one.
+    // Sort, so that the report does not depend on hash map order.
     lost.sort();
     found.append(&mut lost);
 }
 
-/// Of a transaction all is there at the end, or nothing.
+/// Checks that each transaction is either completely present at the end, or completely absent.
 fn together(history: &[Entry], logs: &BTreeMap<Partition, PartitionLog>, found: &mut Vec<Anomaly>) {
     let is_there = |&(partition, value): &(Partition, Value)| {
         let at_the_end = logs.get(&partition).and_then(|log| log.at_the_end.as_ref());
@@ -346,7 +346,7 @@ fn together(history: &[Entry], logs: &BTreeMap<Partition, PartitionLog>, found: 
     }
 }
 
-/// One offset a value, one value an offset.
+/// Checks that each value has one offset, and each offset one value.
 fn places(partition: Partition, log: &PartitionLog, found: &mut Vec<Anomaly>) {
     for (&offset, values) in log.offsets.iter().filter(|(_, values)| values.len() > 1) {
         found.push(Anomaly::InconsistentOffset {
@@ -369,7 +369,7 @@ fn places(partition: Partition, log: &PartitionLog, found: &mut Vec<Anomaly>) {
     found.append(&mut duplicates);
 }
 
-/// What one process sends one after the other lies one after the other.
+/// Checks that each process's values are in the log in the order in which it sent them.
 fn sends(partition: Partition, log: &PartitionLog, found: &mut Vec<Anomaly>) {
     for (&process, values) in &log.sent_by {
         let acknowledged: Vec<i64> = values
@@ -387,8 +387,8 @@ fn sends(partition: Partition, log: &PartitionLog, found: &mut Vec<Anomaly>) {
     }
 }
 
-/// Readers are given every record, in order. Offsets that nobody ever saw (control records, what
-/// compaction took) count as no record: positions are ranks among the offsets that are known.
+/// Checks that readers receive every record, in order. Offsets that no client ever saw (control records and compacted
+/// records) are not counted, so positions are ranks among the known offsets.
 fn polls(history: &[Entry], logs: &BTreeMap<Partition, PartitionLog>, found: &mut Vec<Anomaly>) {
     let ranks: BTreeMap<Partition, HashMap<i64, usize>> = logs
         .iter()

@@ -1,9 +1,9 @@
-//! The rules of a compacted topic: of each key, the last write counts, and it is never taken back.
+//! The rules for a compacted topic: the last write of each key must survive, and must never be reverted.
 //!
-//! Offsets say which write is the last, since those that were acknowledged or read have one. A write of which
-//! nobody knows may be there or not; after its process has ended it may even arrive behind those of the
-//! process that took the key over. What compaction takes when is its own affair: any write behind which there
-//! is another of its key may be gone or not, and so may a tombstone.
+//! Offsets determine which write is the last, because every write that was acknowledged or read has one. A write with
+//! an unknown outcome may or may not be present. After its process has ended, it may even arrive after the writes of
+//! the process that took over the key. Compaction may run at any time, so any superseded write, and any tombstone, may
+//! or may not have been removed.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
@@ -15,7 +15,7 @@ use crate::{
     key_log::{KeyLog, KeySend},
 };
 
-/// How much a history holds of a compacted topic.
+/// The numbers of keys and writes of the compacted topic in a history.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct KeyCounts {
     /// Keys that were written.
@@ -26,29 +26,30 @@ pub struct KeyCounts {
     pub tombstones: usize,
     /// Writes acknowledged.
     pub acknowledged: usize,
-    /// Writes of which nobody knows.
+    /// Writes with an unknown outcome.
     pub unknown: usize,
-    /// Records given to readers before the end.
+    /// Records that readers received before the final read.
     pub polled: usize,
-    /// Records that clients were given at the end.
+    /// Records in the clients' final read.
     pub at_the_end: usize,
     /// Keys that have a value for clients at the end.
     pub live: usize,
-    /// Acknowledged tombstones that were their key's last write and of which clients were given nothing at
-    /// the end: their time was over.
+    /// Acknowledged tombstones that were their key's last write, and that had expired and been removed by the final
+    /// read.
     pub tombstones_gone: usize,
 }
 
-/// What came out.
+/// The result of checking the compacted topic.
 #[derive(Debug, Default)]
 pub(crate) struct Findings {
     pub(crate) counts: KeyCounts,
     pub(crate) found: Vec<Anomaly>,
-    /// What a producer may have caused itself, or a write that came late.
+    /// The anomalies that a producer may have caused itself, or that a late write explains.
     pub(crate) excused: Vec<Anomaly>,
 }
 
-/// Judges what a history says of the compacted topic. `renewed` are the processes that gave a record up.
+/// Checks the compacted topic's part of a history. `renewed` lists the processes that abandoned a record and so got a
+/// new producer epoch.
 pub(crate) fn check(history: &[Entry], renewed: &BTreeSet<Process>) -> Findings {
     let logs = gather(history);
     let mut findings = Findings::default();
@@ -110,11 +111,11 @@ fn gather(history: &[Entry]) -> BTreeMap<Partition, KeyLog> {
 #[derive(Clone, Copy, Debug)]
 struct Known {
     version: Version,
-    /// Where, if anybody was told.
+    /// The write's offset, if any client learned it.
     offset: Option<i64>,
 }
 
-/// One partition, with what its rules need.
+/// One partition of the compacted topic, with the data that its rules need.
 struct Judge<'a> {
     partition: Partition,
     log: &'a KeyLog,
@@ -122,7 +123,7 @@ struct Judge<'a> {
 }
 
 impl Judge<'_> {
-    /// Only what was sent is read, and an offset has one record.
+    /// Checks that only sent records are read, and that each offset has one record.
     fn reads(&self, found: &mut Vec<Anomaly>) {
         for &(key, version, tombstone, offset) in &self.log.read {
             let sent = |send: &KeySend| send.tombstone == tombstone && !send.is_rejected();
@@ -144,12 +145,12 @@ impl Judge<'_> {
         }
     }
 
-    /// Along the offsets, those that compaction took included, each key's versions rise.
+    /// Checks that each key's versions increase with the offset, including at offsets that compaction has removed.
     fn order(&self, findings: &mut Findings) {
         let mut highest: BTreeMap<Key, BTreeMap<Process, (Version, i64)>> = BTreeMap::new();
         for (&offset, held) in &self.log.offsets {
             for &(key, version) in held {
-                // What nobody sent is told elsewhere.
+                // Records that were never sent are reported by another rule.
                 let Some(send) = self.log.send(key, version) else {
                     continue;
                 };
@@ -157,7 +158,7 @@ impl Judge<'_> {
                 let in_front = highest
                     .iter()
                     .filter(|(_, (in_front, _))| *in_front >= version)
-                    // Its own process's is the one that has fewer excuses.
+                    // Prefer the same process's write, because fewer explanations apply to it.
                     .max_by_key(|(process, _)| **process == send.process)
                     .map(|(&process, &(version, offset))| (process, version, offset));
                 if let Some((process, from, from_at)) = in_front {
@@ -182,8 +183,7 @@ impl Judge<'_> {
         }
     }
 
-    /// At the end each holder has each key as it was last written, or as somebody wrote it later of whom
-    /// nobody knows.
+    /// Checks that at the end, each holder has each key's last known write, or a later write with an unknown outcome.
     fn ends(&self, found: &mut Vec<Anomaly>) {
         for (&holder, records) in &self.log.at_the_end {
             let last = last_of_each_key(records);
@@ -248,7 +248,7 @@ impl Judge<'_> {
         }));
     }
 
-    /// The last write of a key that has an offset, and the last one that was acknowledged without.
+    /// The key's last write with a known offset, and its last write that was acknowledged without an offset.
     fn last_known(&self, key: Key) -> Vec<Known> {
         let placed = self.log.known.get(&key).and_then(BTreeMap::last_key_value);
         let placed = placed.map(|(&offset, &version)| Known {
@@ -262,7 +262,7 @@ impl Judge<'_> {
         placed.into_iter().chain(somewhere).collect()
     }
 
-    /// Whether a record may stand for its key although that write happened.
+    /// Whether a record may be its key's final value even though the `known` write happened.
     fn is_no_older(&self, last: &KeyRecord, known: Known) -> bool {
         match known.offset {
             Some(offset) => last.offset >= offset,
@@ -273,7 +273,7 @@ impl Judge<'_> {
         }
     }
 
-    /// Whether a key may have been deleted at or after that write.
+    /// Whether a key may have been deleted by the `known` write or a later one.
     fn may_be_deleted(&self, key: Key, known: Version) -> bool {
         let Some(sends) = self.log.sends.get(&key) else {
             return false;
@@ -289,13 +289,13 @@ impl Judge<'_> {
             })
     }
 
-    /// Whether anybody knows where a write is.
+    /// Whether a write's offset is known.
     fn is_placed(&self, key: Key, version: Version) -> bool {
         let places = self.log.known.get(&key);
         places.is_some_and(|places| places.values().any(|&placed| placed == version))
     }
 
-    /// Holders clean at different times, and have the same value for each key, or none.
+    /// Checks that all holders have the same value for each key, or none, although they compact at different times.
     fn agreement(&self, found: &mut Vec<Anomaly>) {
         let is_permanent: Vec<_> = self
             .log
@@ -325,7 +325,7 @@ impl Judge<'_> {
         }
     }
 
-    /// A log that was cleaned has lost something that it may lose.
+    /// Checks that each log was compacted, that is, that it has lost at least one superseded write.
     fn cleaning(&self, found: &mut Vec<Anomaly>) {
         let superseded = self.log.superseded();
         for (&holder, records) in &self.log.at_the_end {

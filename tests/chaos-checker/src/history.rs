@@ -11,26 +11,26 @@ use std::{fmt, io::BufRead};
 
 use serde::{Deserialize, Serialize};
 
-/// A client as it saw itself: one that is made anew (after a crash, say) is another process.
+/// The id of one client instance. A client that is recreated, for example after a crash, is a new process.
 pub type Process = u32;
-/// A partition of the one topic that a history is about; in events of keys, of its compacted topic.
+/// A partition of the history's topic or, in events about keys, of its compacted topic.
 pub type Partition = i32;
-/// What a record carried; unique over the history.
+/// A record's value, which is unique within the history.
 pub type Value = u64;
 /// A key of the compacted topic.
 pub type Key = u32;
-/// Which of its key's writes a record of the compacted topic is: each has a higher one than those that
-/// were invoked before it.
+/// The number of a write among the writes of its key. Each write has a higher version than those that were invoked
+/// before it.
 pub type Version = u64;
 
 /// One line of a history.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Entry {
-    /// Milliseconds since the run began; for people, no rule looks at it.
+    /// The milliseconds since the run began. It is only informational, and no rule uses it.
     pub at_ms: u64,
-    /// Whose event it is.
+    /// The process that the event belongs to.
     pub process: Process,
-    /// What happened. Events of one process are in its own order.
+    /// The event. The events of one process are in the order in which they happened.
     #[serde(flatten)]
     pub event: Event,
 }
@@ -41,113 +41,113 @@ pub struct Entry {
 pub enum Event {
     /// A value is about to be sent. From here on it may be read.
     Invoked {
-        /// Where to.
+        /// The partition.
         partition: Partition,
-        /// What.
+        /// The value.
         value: Value,
     },
-    /// How the sending ended. One that never ended counts as [`Outcome::Unknown`].
+    /// The outcome of a send. A send without such an event counts as [`Outcome::Unknown`].
     Answered {
-        /// Where the value was sent to.
+        /// The partition.
         partition: Partition,
-        /// Which value.
+        /// The value.
         value: Value,
-        /// How it ended.
+        /// The outcome of the send.
         outcome: Outcome,
     },
-    /// These values, sent before, were sent in one transaction: all of them are there, or none.
+    /// These values, which were sent earlier, belong to one transaction. Either all of them must be present, or none.
     Together {
-        /// Each with its partition.
+        /// The values, each with its partition.
         values: Vec<(Partition, Value)>,
     },
-    /// The process chose where it reads on: its next poll of this partition follows no earlier one.
+    /// The process seeks, so its next poll of this partition need not follow the previous one.
     Assigned {
-        /// Of which partition.
+        /// The partition.
         partition: Partition,
     },
-    /// The process was given these records, in this order, by one poll.
+    /// One poll returned these records to the process, in this order.
     Polled {
-        /// Of which partition.
+        /// The partition.
         partition: Partition,
         /// Offset and value of each.
         records: Vec<(i64, Value)>,
     },
-    /// After everything was healed and nobody wrote any more: the partition from its beginning to its end.
+    /// The final read of the whole partition, after all faults were healed and all producers had stopped.
     FinalRead {
-        /// Which partition.
+        /// The partition.
         partition: Partition,
         /// Offset and value of each record.
         records: Vec<(i64, Value)>,
     },
     /// A write of the compacted topic is about to be sent. From here on it may be read.
     KeyInvoked {
-        /// Where to. A key stays in one partition.
+        /// The partition. A key always goes to the same one.
         partition: Partition,
-        /// Of which key.
+        /// The key.
         key: Key,
-        /// Which of its writes.
+        /// The version, which identifies the write among those of its key.
         version: Version,
         /// Whether it deletes the key.
         tombstone: bool,
     },
-    /// How the sending of such a write ended; as [`Event::Answered`].
+    /// The outcome of a write to the compacted topic, like [`Event::Answered`].
     KeyAnswered {
-        /// Where it was sent to.
+        /// The partition.
         partition: Partition,
-        /// Of which key.
+        /// The key.
         key: Key,
-        /// Which of its writes.
+        /// The version, which identifies the write among those of its key.
         version: Version,
-        /// How it ended.
+        /// The outcome of the send.
         outcome: Outcome,
     },
     /// As [`Event::Assigned`], for the compacted topic.
     KeyAssigned {
-        /// Of which partition.
+        /// The partition.
         partition: Partition,
     },
     /// As [`Event::Polled`], for the compacted topic.
     KeysPolled {
-        /// Of which partition.
+        /// The partition.
         partition: Partition,
-        /// In the order in which they were given.
+        /// The records, in the order in which they were received.
         records: Vec<KeyRecord>,
     },
-    /// After everything was healed and nobody wrote any more: what one holder of a partition of the
-    /// compacted topic has, from its beginning to its end.
+    /// The full contents of one holder of a partition of the compacted topic, after all faults were healed and all
+    /// producers had stopped.
     KeysAtTheEnd {
-        /// Which partition.
+        /// The partition.
         partition: Partition,
-        /// Who has it.
+        /// The replica or client view that was read.
         holder: Holder,
-        /// All of it, in its order.
+        /// All records, in offset order.
         records: Vec<KeyRecord>,
     },
-    /// For people: a fault, a client's error. No rule looks at it.
+    /// A note for people, such as a fault or a client's error. No rule uses it.
     Note {
-        /// What there is to say.
+        /// The note's text.
         text: String,
     },
 }
 
-/// A record of the compacted topic, as somebody read it.
+/// A record of the compacted topic, as it was read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KeyRecord {
-    /// Where it is.
+    /// The record's offset.
     pub offset: i64,
-    /// Of which key.
+    /// The key.
     pub key: Key,
-    /// Which of its writes.
+    /// The version, which identifies the write among those of its key.
     pub version: Version,
     /// Whether it deletes the key.
     pub tombstone: bool,
 }
 
-/// Who has what a log is at the end.
+/// The source of a final read of the compacted topic: the clients' view, or one replica's files.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Holder {
-    /// What a client is given that reads from the leader.
+    /// The records that a client reads from the leader.
     Clients,
     /// The files of this broker.
     Replica(u32),
@@ -162,27 +162,27 @@ impl fmt::Display for Holder {
     }
 }
 
-/// The error of values whose transaction was aborted, or never asked to be committed.
+/// The error recorded for values whose transaction was aborted, or whose commit was never requested.
 pub const ABORTED: &str = "aborted";
 
-/// How a send ended.
+/// The outcome of a send.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Outcome {
-    /// The cluster has it.
+    /// The cluster acknowledged the record.
     Acknowledged {
-        /// Where; not every client says so for every answer.
+        /// The record's offset. Not every client reports it for every response.
         offset: Option<i64>,
     },
-    /// The cluster definitely does not have it and never will. Few errors are that clear: a timeout, or
-    /// `NOT_ENOUGH_REPLICAS_AFTER_APPEND`, is not.
+    /// The record definitely is not in the log and never will be. Few errors are that certain: a timeout or
+    /// `NOT_ENOUGH_REPLICAS_AFTER_APPEND` is not.
     Refused {
-        /// What was answered.
+        /// The error in the response.
         error: String,
     },
-    /// It may be there or not, now or later.
+    /// The record may or may not be in the log, now or later.
     Unknown {
-        /// What was answered, or what the client made of silence.
+        /// The error in the response, or the client's own error if there was no response.
         error: String,
     },
 }
@@ -193,31 +193,31 @@ pub enum HistoryError {
     /// The file could not be read.
     #[error("line {line}: {source}")]
     Io {
-        /// Counted from 1.
+        /// The line number, starting at 1.
         line: usize,
-        /// What the system said.
+        /// The I/O error.
         #[source]
         source: std::io::Error,
     },
-    /// The line is no entry.
+    /// The line is not a valid entry.
     #[error("line {line}: {source}")]
     Malformed {
-        /// Counted from 1.
+        /// The line number, starting at 1.
         line: usize,
-        /// What is wrong with it.
+        /// The parse error.
         #[source]
         source: serde_json::Error,
     },
 }
 
 impl Entry {
-    /// The entry's line, without its end.
+    /// The entry as a line of JSON, without the newline.
     pub fn to_line(&self) -> String {
         serde_json::to_string(self).expect("an entry has no map with keys that are no strings")
     }
 }
 
-/// Reads a history; empty lines are passed over.
+/// Reads a history, skipping empty lines.
 pub fn read_history(lines: impl BufRead) -> Result<Vec<Entry>, HistoryError> {
     let mut entries = Vec::new();
     for (index, line) in lines.lines().enumerate() {

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::history::{Holder, Key, KeyRecord, Outcome, Process, Version};
 
-/// A write, and how its sending ended; no outcome while it has not.
+/// A write and its outcome, if it has one yet.
 #[derive(Clone, Debug)]
 pub(crate) struct KeySend {
     pub(crate) process: Process,
@@ -14,7 +14,7 @@ pub(crate) struct KeySend {
 }
 
 impl KeySend {
-    /// Nobody knows whether it is there: it may also come late.
+    /// Whether the outcome is unknown, in which case the write may also arrive late.
     pub(crate) const fn is_open(&self) -> bool {
         matches!(self.outcome, Some(Outcome::Unknown { .. }) | None)
     }
@@ -29,11 +29,11 @@ impl KeySend {
 pub(crate) struct KeyLog {
     /// Every write that was sent.
     pub(crate) sends: BTreeMap<Key, BTreeMap<Version, KeySend>>,
-    /// Every offset that was acknowledged or read, with all that it held.
+    /// Every offset that was acknowledged or read, with all writes that were seen at it.
     pub(crate) offsets: BTreeMap<i64, BTreeSet<(Key, Version)>>,
-    /// Where clients know each key's writes to be: they were acknowledged there, or given to a reader.
+    /// The offsets of each key's writes, as far as clients learned them from acknowledgements or reads.
     pub(crate) known: BTreeMap<Key, BTreeMap<i64, Version>>,
-    /// The last write of each key that was acknowledged by somebody who did not say where.
+    /// The last write of each key that was acknowledged without an offset.
     pub(crate) known_somewhere: BTreeMap<Key, Version>,
     /// All that was read, with its offset.
     pub(crate) read: BTreeSet<(Key, Version, bool, i64)>,
@@ -84,7 +84,7 @@ impl KeyLog {
         self.sends.get(&key)?.get(&version)
     }
 
-    /// The acknowledged writes behind which there is another acknowledged one of the same key, by offset.
+    /// The offsets of the acknowledged writes that a later acknowledged write of the same key supersedes.
     pub(crate) fn superseded(&self) -> BTreeSet<i64> {
         self.known
             .values()

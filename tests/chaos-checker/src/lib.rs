@@ -1,16 +1,14 @@
-//! The judge of chaos runs: a [`history`] of what clients saw goes in, [anomalies](crate::anomaly) come out.
+//! The checker for chaos runs. It takes a [`history`] of what clients saw, and returns the [anomalies](crate::anomaly).
 //!
-//! **Owns** the history's format (JSON lines) and the rules. It is pure: no clock, no file, no cluster, so
-//! that a recorded history can be judged again after the rules have changed, and so that each rule can be
-//! shown to notice what it is there for.
+//! **Owns** the history's format (JSON lines) and the rules. It uses no clock, file or cluster, so that a recorded
+//! history can be checked again after the rules have changed, and so that each rule can be tested on its own.
 //!
-//! **Never** knows which faults were injected or what the cluster did: only what was sent, what was
-//! answered, and what was read. The rules are those of Jepsen's Kafka workload, re-implemented; what goes beyond
-//! them says so where it stands.
+//! **Never** knows which faults were injected or what the cluster did, only what was sent, acknowledged and read. The
+//! rules reimplement those of Jepsen's Kafka workload. Rules that go beyond it say so.
 //!
-//! A *value* is written once at most, to one partition: whoever records a history guarantees that. A history
-//! may be about a second, compacted topic too, where what counts is not each record but the last of each
-//! key; its events and anomalies speak of keys.
+//! A *value* is written at most once, to one partition, which the recorder of a history must guarantee. A history may
+//! also cover a second, compacted topic, in which only the last record of each key counts. Its events and anomalies
+//! refer to keys.
 
 pub mod anomaly;
 mod check;

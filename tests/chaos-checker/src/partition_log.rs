@@ -7,17 +7,17 @@ use crate::history::{Outcome, Process, Value};
 /// What a history says about one partition.
 #[derive(Debug, Default)]
 pub(crate) struct PartitionLog {
-    /// Every offset that was acknowledged or read, with all that it held.
+    /// Every offset that was acknowledged or read, with all values that were seen at it.
     pub(crate) offsets: BTreeMap<i64, BTreeSet<Value>>,
-    /// The same, the other way round.
+    /// The offsets at which each value was acknowledged or read.
     pub(crate) places: HashMap<Value, BTreeSet<i64>>,
-    /// How each value's sending ended; `None` while it has not.
+    /// The outcome of each value's send; `None` while it has none.
     pub(crate) sends: HashMap<Value, Option<Outcome>>,
     /// Each process's values in the order of sending.
     pub(crate) sent_by: BTreeMap<Process, Vec<Value>>,
     /// Offsets at which each value was read.
     pub(crate) read_at: HashMap<Value, BTreeSet<i64>>,
-    /// What was there at the end, once somebody looked.
+    /// The values in the final read, if there was one.
     pub(crate) at_the_end: Option<HashSet<Value>>,
 }
 
@@ -48,7 +48,7 @@ impl PartitionLog {
             .extend(records.iter().map(|&(_, value)| value));
     }
 
-    /// The highest offset that anybody was given.
+    /// The highest offset that any reader received.
     pub(crate) fn read_up_to(&self) -> Option<i64> {
         self.read_at
             .values()
@@ -56,7 +56,7 @@ impl PartitionLog {
             .max()
     }
 
-    /// The offset of an acknowledged value, for processes that were told.
+    /// The offset at which a value was acknowledged, if the client learned it.
     pub(crate) fn acknowledged_at(&self, value: Value) -> Option<i64> {
         match self.sends.get(&value) {
             Some(Some(Outcome::Acknowledged { offset })) => *offset,

@@ -1,4 +1,4 @@
-//! Random histories of a log that behaves: never an anomaly; with one thing wrong: always one.
+//! Tests with random histories: a correct log never has an anomaly, and a log with one injected error always has one.
 
 use chaos_checker::{Anomaly, Entry, Event, Outcome, Rules, check, read_history};
 use proptest::{prelude::*, sample::Index};
@@ -8,20 +8,21 @@ const LAST_READER: u32 = 99;
 /// What one step of the world does.
 #[derive(Clone, Debug)]
 enum Step {
-    /// A producer sends to a partition; the log takes it or not, the producer learns of it or not.
+    /// A producer sends to a partition. The log may or may not append the value, and the producer may or may not get a
+    /// response.
     Send {
         producer: u32,
         partition: i32,
         taken: bool,
         told: bool,
     },
-    /// A reader reads on.
+    /// A reader polls.
     Poll {
         reader: u32,
         partition: i32,
         limit: usize,
     },
-    /// A reader goes back to some earlier offset.
+    /// A reader seeks back to an earlier offset.
     Assign { reader: u32, partition: i32, to: Index },
 }
 
@@ -118,7 +119,7 @@ fn play(steps: &[Step]) -> (Vec<Entry>, [Vec<u64>; 2]) {
     (history, logs)
 }
 
-/// Takes a value out of everything that anybody read.
+/// Removes a value from all reads.
 fn forget(history: &mut [Entry], gone: u64) {
     for entry in history {
         if let Event::Polled { records, .. } | Event::FinalRead { records, .. } = &mut entry.event {

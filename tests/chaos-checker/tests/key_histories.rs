@@ -1,4 +1,5 @@
-//! Random histories of a compacted log that behaves: never an anomaly; with one thing wrong: always one.
+//! Tests with random histories: a correct compacted log never has an anomaly, and one with an injected error always has
+//! one.
 
 use std::collections::BTreeMap;
 
@@ -19,19 +20,19 @@ enum Step {
     },
     /// The producer ends, and another takes its keys over.
     Die,
-    /// What ended producers had on their way arrives.
+    /// The in-flight writes of ended producers arrive.
     Arrive,
     /// A holder's log is cleaned up to its end.
     Clean { holder: usize, tombstones: bool },
-    /// A reader is given all that the first holder has behind what it was given before.
+    /// A reader receives the first holder's records after its last position.
     Poll,
 }
 
 #[derive(Clone, Copy, Debug)]
 enum Fate {
-    /// Appended; the producer learns of it or not.
+    /// The write is appended. The producer may or may not get the response.
     Taken { told: bool },
-    /// Nobody knows; it arrives once its producer has ended, if ever.
+    /// The outcome is unknown. The write arrives after its producer has ended, if at all.
     OnItsWay,
 }
 
@@ -51,7 +52,7 @@ fn step() -> impl Strategy<Value = Step> {
     ]
 }
 
-/// A key's writes that a dead producer had on its way must not be followed by others of that producer.
+/// The simulated log and producers. A producer sends no further writes after one that is still in flight.
 #[derive(Debug, Default)]
 struct World {
     history: Vec<Entry>,
@@ -59,7 +60,7 @@ struct World {
     versions: BTreeMap<u32, u64>,
     next_offset: i64,
     logs: [Vec<KeyRecord>; HOLDERS.len()],
-    /// Of the producer that lives, and of those that do not.
+    /// The in-flight writes of the live producer, and of the ended ones.
     on_their_way: (Vec<KeyRecord>, Vec<KeyRecord>),
     position: i64,
 }
@@ -101,7 +102,7 @@ impl World {
             tombstone,
         };
         self.log_message(self.process, invoked);
-        // Behind what is on its way in order; a producer sends nothing past it.
+        // A producer keeps its writes in order, so it sends nothing past one that is in flight.
         let blocked = !self.on_their_way.0.is_empty();
         let outcome = match disposition {
             Fate::Taken { told } if !blocked => {

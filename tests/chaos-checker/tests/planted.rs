@@ -1,4 +1,4 @@
-//! Each anomaly, planted into a small sound history: found, by its name, and nothing else with it.
+//! Plants each anomaly into a small correct history, and checks that exactly that anomaly is found.
 
 use chaos_checker::{ABORTED, Anomaly, Entry, Event, Outcome, Report, Rules, check, read_history};
 
@@ -123,7 +123,7 @@ fn offsets_that_no_reader_saw_are_not_skips() {
 fn an_acknowledged_value_that_readers_skipped_is_a_lost_write() {
     let mut history = three();
     history.push(at_the_end(&[THREE[0], THREE[2]]));
-    // The reader who passed it saw the gap too.
+    // The reader that skipped the value also reports the gap.
     finds(&history, &["lost-write", "poll-skip"]);
 }
 
@@ -213,7 +213,7 @@ fn a_record_withheld_from_a_reader_is_a_skip() {
     let mut history = three();
     history.extend([polled(&THREE[..1]), polled(&THREE[2..]), at_the_end(&THREE)]);
     finds(&history, &["poll-skip"]);
-    // Within one poll as between two.
+    // The rule applies within one poll as it does between two.
     let mut history = three();
     history.extend([polled(&[THREE[0], THREE[2]]), at_the_end(&THREE)]);
     finds(&history, &["poll-skip"]);
@@ -258,7 +258,7 @@ fn a_malformed_line_is_reported() {
     assert!(error.to_string().starts_with("line 3: "), "{error}");
 }
 
-/// Values 100 and 101, sent in one transaction that ended so.
+/// Values 100 and 101, sent in one transaction with this outcome.
 fn together(outcome: &Outcome) -> Vec<Entry> {
     let values = [100, 101];
     let mut history: Vec<_> = values.map(invoked).into();

@@ -1,5 +1,5 @@
-//! Each anomaly of a compacted topic, planted into a small sound history: found, by its name, with what else
-//! must come of it and nothing more.
+//! Plants each anomaly of a compacted topic into a small correct history, and checks that exactly that anomaly and its
+//! consequences are found.
 
 use chaos_checker::{
     Anomaly, Entry, Event, Holder, KeyRecord, Outcome, Report, Rules, Verdict, check, read_history,
@@ -18,7 +18,7 @@ fn entry(process: u32, event: Event) -> Entry {
     }
 }
 
-/// A write of a process, and how it ended.
+/// A write by a process, and its outcome.
 fn sent(process: u32, key: u32, version: u64, tombstone: bool, outcome: Outcome) -> [Entry; 2] {
     let invoked = Event::KeyInvoked {
         partition: 0,
@@ -47,7 +47,7 @@ fn unknown() -> Outcome {
     }
 }
 
-/// After which librdkafka begins a new producer epoch.
+/// The timeout after which librdkafka bumps the producer epoch.
 fn timed_out() -> Outcome {
     Outcome::Unknown {
         error: "Message production error: MessageTimedOut".to_owned(),
@@ -117,8 +117,8 @@ fn held(holder: Holder, records: &[KeyRecord]) -> Entry {
     entry(LAST_READER, event)
 }
 
-/// The six, cleaned by everybody in his own way: clients are given a tombstone, replica 1 has it no more,
-/// replica 2 has what it deleted too. `more` is behind that.
+/// Adds the final reads of the six writes, each compacted differently: clients get the tombstone, replica 1 no longer
+/// has it, and replica 2 also has the record that it deleted. The records in `more` follow.
 fn end(history: &mut Vec<Entry>, more: &[KeyRecord]) {
     let with = |records: &[KeyRecord]| [records, more].concat();
     history.extend([
@@ -131,7 +131,7 @@ fn end(history: &mut Vec<Entry>, more: &[KeyRecord]) {
     ]);
 }
 
-/// The six, and all holders have the same.
+/// The six writes, with the same final records for all holders.
 fn end_with(records: &[KeyRecord]) -> Vec<Entry> {
     let mut history = six();
     let holders = [Holder::Clients, Holder::Replica(1), Holder::Replica(2)];
@@ -139,7 +139,7 @@ fn end_with(records: &[KeyRecord]) -> Vec<Entry> {
     history
 }
 
-/// The six, and replica 2 alone has something else.
+/// The six writes, with different final records for replica 2 only.
 fn end_where_replica_2_has(records: &[KeyRecord]) -> Vec<Entry> {
     let mut history = six();
     history.extend([
@@ -196,7 +196,7 @@ fn a_missing_key_is_reported_as_lost() {
     let lost = ["key-lost", "key-lost", "key-lost"];
     finds(&end_with(&[KEY_1, LAST]), &lost);
     assert!(validate(&end_with(&[KEY_1, LAST])).has_loss());
-    // One replica's loss is a loss, whoever leads.
+    // A loss on one replica is reported, whichever replica leads.
     finds(
         &end_where_replica_2_has(&[KEY_1, LAST]),
         &["key-lost", "key-diverged"],
@@ -249,14 +249,14 @@ fn an_acknowledgement_without_an_offset_must_be_kept_too() {
 fn a_resurrected_key_is_detected() {
     let history = end_where_replica_2_has(&[KEY_2, KEY_1, value(3, 3, 1), LAST]);
     finds(&history, &["key-resurrected", "key-diverged"]);
-    // Where a replica was away for longer than tombstones are kept, it never heard of it.
+    // A replica that was down for longer than tombstones are retained never received the tombstone.
     let rules = Rules {
         resurrections: Verdict::Counted,
         ..Rules::IDEMPOTENT
     };
     let report = check(&history, rules);
     assert_eq!((report.anomalies.len(), report.counted.len()), (0, 2));
-    // Which excuses nothing else.
+    // That allowance covers no other anomaly.
     let stale = end_where_replica_2_has(&[value(0, 1, 1), KEY_2, LAST]);
     assert_eq!(check(&stale, rules).anomalies.len(), 2);
 }
@@ -272,17 +272,17 @@ fn a_missing_key_needs_a_tombstone_that_may_have_been_last() {
         history
     };
     finds(&gone_with(sent(PRODUCER, 2, 2, true, unknown())), &[]);
-    // It did not happen.
+    // The tombstone was rejected.
     finds(
         &gone_with(sent(PRODUCER, 2, 2, true, refused())),
         &["key-lost"; 2],
     );
-    // It is no tombstone.
+    // The write is not a tombstone.
     finds(
         &gone_with(sent(PRODUCER, 2, 2, false, unknown())),
         &["key-lost"; 2],
     );
-    // It was in front, by its process's order; a process that has ended may still have had it on its way.
+    // The tombstone came earlier in its process's order. A process that has ended may still have had it in flight.
     finds(
         &gone_with(sent(PRODUCER, 2, 0, true, unknown())),
         &["key-lost"; 2],
@@ -295,13 +295,13 @@ fn a_key_version_regression_is_detected() {
     let mut history = six();
     end(&mut history, &[value(6, 1, 1)]);
     finds(&history, &["key-went-back"]);
-    // The same again.
+    // The same version appears twice.
     let mut history = six();
     end(&mut history, &[value(6, 1, 2)]);
     finds(&history, &["key-went-back"]);
     let lenient = check(&history, Rules::AT_LEAST_ONCE);
     assert_eq!((lenient.anomalies.len(), lenient.counted.len()), (0, 1));
-    // Also where compaction has taken it since.
+    // The regression is found even if compaction has since removed the record.
     let mut history = six();
     history.push(polled(&[value(6, 1, 1)]));
     history.extend(sent(PRODUCER, 1, 3, false, at(7)));
@@ -354,7 +354,7 @@ fn a_write_that_was_never_sent_is_a_phantom() {
 fn two_writes_at_one_offset_are_detected() {
     let mut history = end_where_replica_2_has(&[value(1, 4, 1), KEY_1, LAST]);
     history.extend(sent(PRODUCER, 4, 1, false, unknown()));
-    // It stands where key 2 stood, which replica 2 has no more.
+    // The record takes the offset of key 2, which replica 2 therefore lacks.
     let more = ["key-lost", "key-diverged", "key-diverged"];
     finds(&history, &[&["key-offsets"][..], &more].concat());
 }
@@ -369,7 +369,7 @@ fn a_last_value_withheld_from_a_reader_is_a_skip() {
     };
     finds(&with(&[polled(&[KEY_2]), polled(&[LAST])]), &["key-skip"]);
     finds(&with(&[polled(&[KEY_2, LAST])]), &["key-skip"]);
-    // What compaction may have taken by then, a tombstone too, is no skip.
+    // Records that compaction may have removed by then, including a tombstone, are not skips.
     finds(&with(&[polled(&[KEY_2, KEY_1, LAST])]), &[]);
 }
 
@@ -406,7 +406,7 @@ fn replica_disagreement_is_detected_even_if_both_are_plausible() {
 fn a_log_that_was_never_compacted_is_inconclusive() {
     let all = [value(0, 1, 1), KEY_2, KEY_1, value(3, 3, 1), KEY_3, LAST];
     finds(&end_where_replica_2_has(&all), &["not-compacted"]);
-    // Nor does one in which there is nothing to clean.
+    // A log with nothing to compact is inconclusive too.
     let mut history: Vec<_> = sent(PRODUCER, 1, 1, false, at(0)).into();
     let holders = [Holder::Clients, Holder::Replica(1)];
     history.extend(holders.map(|holder| held(holder, &[value(0, 1, 1)])));

@@ -65,17 +65,17 @@ enum Command {
     Run {
         #[command(flatten)]
         place: Place,
-        /// The same seed is the same schedule of faults.
+        /// The seed, which determines the schedule of faults.
         #[arg(long)]
         seed: u64,
-        /// Which kinds of faults.
+        /// The set of fault kinds to inject.
         #[arg(long, value_enum, default_value_t)]
         deck: Deck,
         /// How long faults are injected, in seconds; healing and checking come after.
         #[arg(long)]
         seconds: u64,
     },
-    /// Lose records on purpose; succeeds when the checker notices.
+    /// Lose records on purpose. Succeeds if the checker detects the loss.
     Control {
         #[command(flatten)]
         place: Place,
@@ -83,18 +83,18 @@ enum Command {
         #[arg(long, default_value = "1", value_parser = ["1", "all"])]
         acks: String,
     },
-    /// Have a batch arrive after its transaction was aborted, at leaders that do not ask whose it is; succeeds when
-    /// the checker notices that readers were given it.
+    /// Make a batch arrive after its transaction was aborted, at leaders that do not verify transactions. Succeeds if
+    /// the checker detects that readers received it.
     ControlTransactions {
         #[command(flatten)]
         place: Place,
-        /// Have the leaders ask, as they do by default: then nothing may be noticed.
+        /// Let the leaders verify transactions, as they do by default. The checker must then find nothing.
         #[arg(long)]
         guarded: bool,
     },
-    /// Judge a recorded history again.
+    /// Check a recorded history again.
     Check {
-        /// JSON lines, as a run leaves them.
+        /// The history file that a run has written, as JSON lines.
         history: PathBuf,
     },
 }

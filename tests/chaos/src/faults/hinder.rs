@@ -15,7 +15,7 @@ use crate::{
 const RESERVE: &str = "ottla.disk.reserve.bytes";
 const EXABYTE: u64 = 1 << 60;
 
-/// An active hindrance that has to be undone.
+/// An active slow-disk, network, disk-space or clock fault that has to be undone.
 #[derive(Debug)]
 enum Hindered {
     Disk(Victim),

@@ -30,22 +30,22 @@ pub(crate) struct Shape {
     pub(crate) session_timeout: Duration,
 }
 
-/// Which kinds of faults there are.
+/// A set of fault kinds, from which a run's schedule is drawn.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::ValueEnum)]
 pub(crate) enum Deck {
-    /// Deaths, pauses, restarts, disks that are gone.
+    /// Kills, pauses, restarts and wiped disks.
     #[default]
     Usual,
-    /// Slow disks, connections that are silent in one direction, wrong clocks, settings that change all the time.
+    /// Slow disks, connections that are blocked in one direction, wrong clocks, and constantly changing settings.
     Slow,
-    /// Everyday mistakes of those who run a cluster.
+    /// Common operator mistakes.
     Operator,
-    /// As the usual one, while replicas move from broker to broker all the time.
+    /// The usual faults, during continuous partition reassignments.
     Moving,
-    /// As the usual one, and controllers are replaced for good.
+    /// The usual faults, plus permanent replacement of controllers.
     Voters,
-    /// Brokers are lost for good, join and are drained, replicas and controllers are exchanged; in the middle of each comes a
-    /// death, a pause, a silent link or a full disk.
+    /// Brokers are lost permanently, join and are drained, and replicas and controllers are replaced. A kill, a pause,
+    /// a blocked link or a full disk interrupts each of these.
     Healing,
 }
 
