@@ -1,5 +1,5 @@
 //! A simulated broker. It runs the real partition and stream state machines on a simulated disk, and reimplements the
-//! shells of `replication` and of the broker's session in virtual time.
+//! I/O code of `replication` and of the broker's session in virtual time.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -38,11 +38,11 @@ pub(crate) struct Broker {
     pub(crate) id: Node,
     pub(crate) disk: Disk,
     pub(crate) process: Option<Process>,
-    /// [`Mutation::AcksUnsynced`].
+    /// Whether the bug [`Mutation::AcksUnsynced`] is injected.
     pub(crate) pretends: bool,
-    /// [`Mutation::AppendsWhileAsking`].
+    /// Whether the bug [`Mutation::AppendsWhileAsking`] is injected.
     pub(crate) careless: bool,
-    /// [`Mutation::IgnoresFollowerLogStart`].
+    /// Whether the bug [`Mutation::IgnoresFollowerLogStart`] is injected.
     pub(crate) hides_log_start: bool,
     /// The disk was wiped, and the broker has not registered since.
     pub(crate) wiped: bool,

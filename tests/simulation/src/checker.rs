@@ -43,8 +43,8 @@ pub(crate) struct History {
     pub(crate) loss: Option<AcceptedLoss>,
 }
 
-/// A recovery command that may lose committed records. The history starts again with the first leader after it that
-/// commits a record.
+/// A data loss that an operator accepted by running a recovery command. The checked history restarts with the first
+/// leader after it that commits a record.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct AcceptedLoss {
     /// The first leader epoch of the new history.

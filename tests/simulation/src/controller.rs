@@ -105,7 +105,7 @@ pub(crate) struct Active {
     pub(crate) in_flight: VecDeque<Proposal>,
     /// The entries appended since the checker last ran.
     pub(crate) appended: Vec<Appended>,
-    /// The sequence number of the claim's last entry.
+    /// The sequence number of the last entry since this controller's leadership claim.
     sequence: u64,
     rejections: Rejections,
     defaults: NodeDefaults,
@@ -235,7 +235,8 @@ impl Active {
         }
     }
 
-    /// Continues under a new claim after a rejected proposal. Like the real event loop, it keeps the existing sessions.
+    /// Continues under a new leadership claim entry after a rejected proposal. Like the real event loop, it keeps the
+    /// existing sessions.
     pub(crate) fn resume(
         &mut self,
         claim: ClaimId,

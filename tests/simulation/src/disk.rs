@@ -252,7 +252,7 @@ pub(crate) fn decode(batches: Bytes) -> Vec<Record> {
         .collect()
 }
 
-/// A log's epoch lookup for the pure core.
+/// A log's leader epoch lookup for the partition state machine.
 pub(crate) struct Epochs<'a> {
     pub(crate) log: &'a Log,
     /// A mutation that treats every follower's log as a prefix of this one.

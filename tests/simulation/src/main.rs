@@ -14,17 +14,16 @@ struct Arguments {
     /// The first seed.
     #[arg(long, default_value_t = 0)]
     from: u64,
-    /// A fault in the adapter, which the invariants must find: acks-unsynced, skips-truncation,
-    /// keeps-directory, acks-alone, forgets-sequences, appends-while-asking, reads-another-history, adopts-answers,
-    /// leads-by-old-images, unnumbered, removes-unassigned-copies, ignores-follower-log-start; or
-    /// eager-producers, a habit of clients.
+    /// A bug to inject, which the invariants must detect: acks-unsynced, skips-truncation, keeps-directory, acks-alone,
+    /// forgets-sequences, appends-while-asking, reads-another-history, adopts-answers, leads-by-old-images, unnumbered,
+    /// removes-unassigned-copies or ignores-follower-log-start. eager-producers selects a client behaviour instead.
     #[arg(long, value_parser = mutation)]
     mutation: Option<Mutation>,
-    /// Simulate transactions: clients, coordinators and partitions, in a world of their own.
+    /// Run the separate simulation of transactions, with clients, coordinators and partitions.
     #[arg(long, conflicts_with = "mutation")]
     transactions: bool,
-    /// With --transactions, a rule to take out, which the invariants must find: unknown-means-deleted,
-    /// removal-ignores-replicas, and others that an unknown name lists.
+    /// With --transactions, a safeguard to remove, which the invariants must detect, such as unknown-means-deleted or
+    /// removal-ignores-replicas. An unknown name prints the full list.
     #[arg(long, requires = "transactions")]
     fault: Option<transactions::Fault>,
 }

@@ -15,7 +15,7 @@ use crate::serving::Validated;
 /// A `node.id`: brokers from 1, controllers from 101.
 pub(crate) type Node = i32;
 
-/// The ids that controllers can have. The first three found the quorum.
+/// The ids that controllers can have. The first three bootstrap the quorum.
 pub(crate) const CONTROLLERS: [Node; 5] = [101, 102, 103, 104, 105];
 
 /// One connection. Messages are ordered within each direction, but not across connections.

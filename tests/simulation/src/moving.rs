@@ -1,7 +1,7 @@
 //! Replica moves between a broker's two directories, reimplementing `replication::manager::moves` and
 //! `storage::LogManager`. Copying is instantaneous here, because the risks are in the final switch.
 //!
-//! A replica is held from before the controller is asked to record the new directory until the response is known.
+//! A replica is paused from before the controller is asked to record the new directory until the response is known.
 //! Meanwhile it is neither appended to nor truncated, and does not change its role. The copy then replaces the log.
 
 use metadata::PartitionRegistration;
@@ -74,7 +74,7 @@ impl Disk {
 }
 
 impl Process {
-    /// Whether the replica is held until the controller responds.
+    /// Whether the replica is paused until the controller responds.
     pub(crate) fn holds(&self, tp: TopicPartition) -> bool {
         let asking = self.asking.get(&tp);
         asking.is_some_and(|asking| asking.purpose != Purpose::Tell)
@@ -145,7 +145,7 @@ impl Broker {
         process.ask(self.id, &self.disk, context);
     }
 
-    /// Whether the replica is held for a move. The `careless` mutation never holds it.
+    /// Whether the replica is paused for a directory move. With the `careless` mutation, it never is.
     pub(crate) fn is_held(&self, tp: TopicPartition) -> bool {
         !self.careless && self.process.as_ref().is_some_and(|process| process.holds(tp))
     }

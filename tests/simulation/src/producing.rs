@@ -1,4 +1,4 @@
-//! How a leader appends and acknowledges a client's write. This models the shell of `replication::Partition` around
+//! How a leader appends and acknowledges a client's write. This models the I/O code of `replication::Partition` around
 //! `PartitionState` and `storage::ProducerState`.
 
 use protocol::{LeaderEpoch, Offset, TopicPartition};

@@ -72,7 +72,8 @@ impl World {
         ClaimId(uuid::Uuid::from_u128(u128::from(self.context.fresh())))
     }
 
-    /// Writes a new claim after a controller notices a rejected proposal. Later proposals may already be in the log.
+    /// Writes a new leadership claim entry after a controller notices a rejected proposal. Later proposals may already
+    /// be in the log.
     fn claim_again(&mut self, at: usize, refused: Proposal) {
         let mut lost = vec![refused];
         lost.extend(std::mem::take(&mut self.actives[at].in_flight));

@@ -1,8 +1,9 @@
 //! All controllers are lost, and an operator runs `ottla quorum recover`.
 //!
-//! The product's code selects the metadata, continues it, and decides whether the recovered controller may become active. One
-//! controller may survive, with its whole log or from a backup. Brokers that are down or paused are silent. If one of them has
-//! newer metadata, it rejects the recovered quorum until the operator removes its stored metadata.
+//! The product's code selects the metadata, continues it, and decides whether the recovered controller may become
+//! active. One controller may survive, with its whole log or from a backup. Brokers that are down or paused do not
+//! respond. If one of them has newer metadata, it rejects the recovered quorum until the operator removes its stored
+//! metadata.
 //!
 //! RecoveryKeepsMetadata: the recovery starts from metadata that is at least as new as any that it was offered.
 
@@ -206,8 +207,8 @@ impl World {
         self.after(delay, Event::QuorumLoss(QuorumLoss::Activate { survivor }));
     }
 
-    /// Whether a silent broker has followed an unrelated recovery with higher leader epochs. If that broker is
-    /// overridden and then elected, its log rejects appends. The product relies on the clock to prevent this.
+    /// Whether a broker that did not respond has followed an unrelated recovery with higher leader epochs. If that
+    /// broker is overridden and then elected, its log rejects appends. The product relies on the clock to prevent this.
     fn lowers_leader_epochs(&self, image: &ClusterImage) -> bool {
         let mut logs = self
             .brokers

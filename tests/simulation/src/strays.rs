@@ -1,4 +1,5 @@
-//! Copies that the metadata does not assign to their broker: the shell around `replication::replica_removal`.
+//! Copies that the metadata does not assign to their broker. This module carries out the decisions of
+//! `replication::replica_removal`.
 
 use metadata::ClusterImage;
 use protocol::BrokerId;

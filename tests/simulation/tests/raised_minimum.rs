@@ -1,5 +1,6 @@
-//! A leader that hears of a higher `min.insync.replicas` later than of the controller's answer about its ISR, which was
-//! decided by it: the real decisions on one side, the real partition on the other.
+//! Tests a leader that receives the controller's AlterPartition response before it learns of the higher
+//! `min.insync.replicas` that the controller used. It runs the real controller decisions against the real partition
+//! state machine.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -25,7 +26,7 @@ const LEADER: BrokerId = BrokerId(1);
 const FOLLOWER: BrokerId = BrokerId(2);
 const LAG_MAX: Duration = Duration::from_secs(10);
 
-/// Every record is of the leader's epoch.
+/// An epoch lookup in which every record has the leader's epoch.
 struct SoleEpoch;
 
 impl EpochLookup for SoleEpoch {
@@ -78,7 +79,7 @@ fn cluster(tp: TopicPartition) -> ClusterImage {
     image
 }
 
-/// The leader's replica with its log, and what it has heard of the metadata.
+/// The leader's replica, with its log and the metadata that it has received.
 struct Leader {
     state: PartitionState,
     known: ClusterImage,
@@ -114,7 +115,7 @@ impl Leader {
         self.event(|state, facts| state.apply_registration(&assignment, facts));
     }
 
-    /// Until the leader wants the follower, which stands still, to leave.
+    /// Advances time until the leader proposes to remove the stalled follower from the ISR.
     fn wait_for_proposal(&mut self) -> AlterIsr {
         loop {
             self.now = self.now.after(Duration::from_millis(500));
@@ -191,7 +192,7 @@ fn records_that_an_elr_member_lacks_are_not_acknowledged_under_the_old_min_isr()
         .expect("it leads");
     assert_eq!(leader.state.high_watermark(), Offset(7));
 
-    // The follower stands still, and the minimum is raised. Only the controller knows.
+    // The follower stalls, and `min.insync.replicas` is raised. Only the controller knows of that.
     leader.end = 12;
     let defaults = NodeDefaults::of_broker(BrokerId(101), BTreeMap::new());
     let decide = |image| DecisionContext {
@@ -212,7 +213,7 @@ fn records_that_an_elr_member_lacks_are_not_acknowledged_under_the_old_min_isr()
         (&[LEADER][..], &[FOLLOWER][..])
     );
 
-    // The answer comes first. The follower may be elected, so what it lacks is not committed.
+    // The response arrives first. The follower may be elected, so records that it lacks must not be committed.
     let altered = AlteredPartition {
         leader: partition.leader,
         leader_epoch: partition.leader_epoch,
@@ -222,7 +223,7 @@ fn records_that_an_elr_member_lacks_are_not_acknowledged_under_the_old_min_isr()
     leader.event(|state, facts| state.on_alter_isr_result(&change, Ok(altered), facts));
     leader.event(PartitionState::on_log_progress);
     assert_eq!(leader.state.high_watermark(), Offset(7));
-    // Nor when the metadata comes, which brings the new minimum too.
+    // They are not committed when the metadata arrives either, because it also brings the new minimum.
     leader.learn(tp, &after);
     leader.event(PartitionState::on_log_progress);
     assert_eq!(leader.state.high_watermark(), Offset(7));

@@ -1,10 +1,10 @@
-//! Seeds that must hold, the same trace for the same seed, and controls that must fail.
+//! Tests that seeds keep all invariants, that a seed always gives the same trace, and that injected bugs are detected.
 //!
-//! Longer runs are the same code: `cargo run --release -p simulation -- --seeds 2000`.
+//! Longer runs use the same code: `cargo run --release -p simulation -- --seeds 2000`.
 
 use simulation::{Counts, Mutation, Settings, command, run};
 
-/// The first violation in these seeds: the invariant's name, and a sentence.
+/// The first violation in these seeds: the invariant's name and a description.
 fn first_violation(
     seeds: std::ops::Range<u64>,
     mutation: Option<Mutation>,
@@ -30,7 +30,7 @@ fn default_seeds_keep_all_invariants() {
     }
 }
 
-/// From here on, half of the seeds exchange replicas too.
+/// In this range, half of the seeds also reassign partitions.
 #[test]
 fn seeds_with_reassignments_keep_all_invariants() {
     if let Some((_, what)) = first_violation(100..125, None) {
@@ -38,11 +38,11 @@ fn seeds_with_reassignments_keep_all_invariants() {
     }
 }
 
-/// From here on, a third of the seeds have the balancer, a broker that joins, and one that is lost for good.
+/// In this range, a third of the seeds have the balancer, a broker that joins, and one that is lost permanently.
 #[test]
 fn seeds_with_automatic_rebuilding_keep_all_invariants() {
     let mut counts = Counts::default();
-    // In 1210, the move of a replica ends just before the last look.
+    // In seed 1210, a replica move ends just before the final check.
     for seed in (125..150).chain([1210]) {
         let settings = Settings { seed, mutation: None };
         let report = run(settings);
@@ -80,7 +80,7 @@ fn seeds_with_operator_commands_keep_all_invariants() {
     assert!(!covered.contains(&0), "{counts}");
 }
 
-/// The seed violates `invariant` with the mutation, and holds without it.
+/// Asserts that the seed violates `invariant` with the mutation, and no invariant without it.
 fn is_found_by_seed(seed: u64, mutation: Mutation, invariant: &str) {
     let violated = |mutation| first_violation(seed..seed + 1, mutation);
     assert_eq!(violated(None), None);
@@ -112,7 +112,7 @@ fn the_same_seed_gives_the_same_trace() {
     }
 }
 
-/// One of a hundred seeds shows it, and the invariant that it violates is one of `by`.
+/// Asserts that one of a hundred seeds detects the mutation, through one of the invariants in `by`.
 fn is_found(mutation: Mutation, by: &[&str]) {
     let Some((invariant, what)) = first_violation(0..100, Some(mutation)) else {
         panic!("{} goes unnoticed", mutation.name());
@@ -189,9 +189,9 @@ fn detects_building_on_a_rejected_proposal() {
     is_found(Mutation::Unnumbered, &["NothingRefusedHasEffect"]);
 }
 
-/// Kafka's rule for producers that a leader knows nothing of (KIP-360), by which a first batch that was refused
-/// and overtaken can never be written (KAFKA-14359, KAFKA-15591). Should this go unnoticed one day because that
-/// rule was tightened, simulated producers need their caution no more.
+/// Under Kafka's rule for producers that a leader does not know (KIP-360), a first batch that was rejected and
+/// overtaken can never be written (KAFKA-14359, KAFKA-15591). If this test ever fails because that rule was tightened,
+/// the simulated producers no longer need to send their first batch alone.
 #[test]
 fn detects_a_reordered_first_batch() {
     is_found(

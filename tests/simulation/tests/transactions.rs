@@ -1,10 +1,10 @@
-//! Transactions hold what they promise, by seed; and would not, if a rule were taken out.
+//! Tests that seeds keep the transaction invariants, and that removing a safeguard is detected.
 //!
-//! Longer runs are the same code: `cargo run --release -p simulation -- --transactions --seeds 10000`.
+//! Longer runs use the same code: `cargo run --release -p simulation -- --transactions --seeds 10000`.
 
 use simulation::transactions::{Fault, run};
 
-/// The first violation in these seeds: the invariant's name, and a sentence.
+/// The first violation in these seeds: the invariant's name and a description.
 fn first_violation(seeds: std::ops::Range<u64>, fault: Option<Fault>) -> Option<(&'static str, String)> {
     seeds.into_iter().find_map(|seed| {
         let (invariant, what) = run(seed, fault).violation?;
@@ -19,12 +19,13 @@ fn default_seeds_keep_all_invariants() {
     }
 }
 
-/// Seeds that have found something.
+/// Seeds that once found a bug.
 #[test]
 fn regression_seeds_keep_all_invariants() {
-    // A commit of offsets asked about its transaction, was held up, and entered the next one, which had the same epoch.
+    // An offset commit was verified against its transaction, was delayed, and joined the next transaction, which had
+    // the same epoch.
     assert_eq!(run(726, None).violation, None);
-    // The same, while the partition was led by another broker in between.
+    // The same bug, but another broker led the partition in between.
     assert_eq!(run(9887, None).violation, None);
 }
 
@@ -35,7 +36,7 @@ fn the_same_seed_gives_the_same_run() {
     }
 }
 
-/// One of two hundred seeds shows it, and the invariant that breaks is one of `by`.
+/// Asserts that one of two hundred seeds detects the fault, through one of the invariants in `by`.
 fn is_found(fault: Fault, by: &[&str]) {
     let Some((invariant, what)) = first_violation(0..200, Some(fault)) else {
         panic!("{fault:?} goes unnoticed");
@@ -88,7 +89,7 @@ fn detects_markers_that_a_new_coordinator_forgets() {
     );
 }
 
-/// The seed breaks `invariant` with the rule taken out, and nothing with it.
+/// Asserts that the seed violates `invariant` with the safeguard removed, and no invariant with it.
 fn fails_only_without_the_rule(seed: u64, fault: Fault, invariant: &str) {
     let violation = run(seed, Some(fault)).violation;
     assert_eq!(

@@ -1,4 +1,4 @@
-//! Data outlives machines whose clocks are wrong, by seed; and would not, if brokers trusted them.
+//! Tests that data survives machines with wrong clocks, and that it would not if brokers trusted those clocks.
 
 use simulation::clocks::{ClockFault, run};
 

@@ -1,5 +1,5 @@
-//! IsrHoldsWholeLog: no member of the ISR starts later than a leader has let the log start. Otherwise, electing it would
-//! lose records that nobody has deleted. LeaderCandidateCompleteness covers the other end of the log.
+//! IsrHoldsWholeLog: no ISR member's log start offset is above the highest one that any leader has had. Otherwise,
+//! electing it would lose records that nobody has deleted. LeaderCandidateCompleteness covers the other end of the log.
 
 use metadata::ClusterImage;
 
