@@ -107,7 +107,7 @@ pub struct Controller;
 
 impl Controller {
     /// Starts a controller on its formatted directory. The caller must serve [`ControllerHandle::routes`] on the
-    /// internal port immediately. The controller runs until `stop` is cancelled; then await
+    /// controller listener immediately. The controller runs until `stop` is cancelled; then await
     /// [`ControllerHandle::stopped`].
     pub async fn start(
         config: ControllerConfig,
@@ -276,7 +276,7 @@ impl ControllerHandle {
         self.images.clone()
     }
 
-    /// The gRPC routes that a controller serves on its internal port: `Raft`, `BrokerSession`, `Controller` and `Node`.
+    /// The gRPC routes that a controller serves on its listener: `Raft`, `BrokerSession`, `Controller` and `Node`.
     pub fn routes(&self) -> Routes {
         self.routes
             .clone()

@@ -297,7 +297,7 @@ pub fn unregister(view: DecisionContext<'_>, broker: BrokerId) -> Result<Control
 }
 
 /// Removes replicas that failed on a live broker (a disk error) from the ISR and leadership. A replica that no other
-/// can replace stays in the ELR, because its data may be readable after a repair. This decision never elects a failed
+/// can replace stays in the ELR, because its data may be readable after a repair. This function never elects a failed
 /// replica.
 pub fn fail_replicas(
     view: DecisionContext<'_>,

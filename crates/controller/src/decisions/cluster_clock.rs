@@ -36,7 +36,8 @@ const FRESH_MS: u64 = 200;
 pub struct ClusterClock {
     /// How far each broker's clock is ahead of [`MonotonicTime`]. The last value is kept when a broker goes down.
     ahead_ms: BTreeMap<BrokerId, i64>,
-    /// When the cluster time was last computed from the brokers' clocks, and how far it was ahead of [`MonotonicTime`].
+    /// When the time that a majority of the brokers' clocks have reached was last computed, and how far it was ahead of
+    /// [`MonotonicTime`].
     agreed: Option<(MonotonicTime, Option<i64>)>,
 }
 

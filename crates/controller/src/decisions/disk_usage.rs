@@ -51,7 +51,7 @@ pub(super) struct DiskSpace {
 static UNKNOWN: LazyLock<DiskUsage> = LazyLock::new(DiskUsage::default);
 
 impl DiskUsage {
-    /// An empty instance, for decisions that place no replicas.
+    /// An instance without any disk usage reports, for requests that place no replicas.
     pub fn unknown() -> &'static Self {
         &UNKNOWN
     }

@@ -29,7 +29,7 @@ pub struct TooManyReplicas {
 static NONE: ReplicaLimits = ReplicaLimits(BTreeMap::new());
 
 impl ReplicaLimits {
-    /// An empty instance, for decisions that place no replicas.
+    /// An instance without any limits, for requests that place no replicas.
     pub fn none() -> &'static Self {
         &NONE
     }

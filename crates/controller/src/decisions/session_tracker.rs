@@ -181,7 +181,7 @@ impl SessionTracker {
     }
 
     /// Handles a heartbeat. The broker has applied the metadata log up to `applied`, and `fenced` is its state in the
-    /// speculative image.
+    /// metadata, including uncommitted changes.
     pub fn heartbeat(
         &mut self,
         broker: BrokerId,

@@ -11,7 +11,7 @@ pub(crate) const ENTRY_BYTES: usize = 768 << 10;
 /// The encoding overhead of one metadata record in a log entry (its protobuf field tag and length), in bytes.
 const RECORD_OVERHEAD: usize = 6;
 
-/// The metadata records that one controller decision produced, and the waiter to notify when they are committed.
+/// The metadata records that one request or event produced, and the waiter to notify when they are committed.
 #[derive(Debug)]
 pub(crate) struct UnproposedMetadataRecords<T> {
     /// The records, which must become visible together.
@@ -29,8 +29,8 @@ pub(crate) struct BatchedProposal<T> {
     pub(crate) waiting: Vec<T>,
 }
 
-/// Packs each decision's records, in order, into log entries of at most `limit` bytes. A single larger record gets an
-/// entry of its own.
+/// Packs groups of metadata records, in order, into log entries of at most `limit` bytes. A single larger record gets
+/// an entry of its own.
 pub(crate) fn pack<T>(groups: Vec<UnproposedMetadataRecords<T>>, limit: usize) -> Vec<BatchedProposal<T>> {
     let mut entries = Vec::new();
     let mut open = BatchedProposal {

@@ -44,7 +44,7 @@ pub(super) enum LeadershipState {
         /// Raft term.
         kept: Option<Box<ActiveControllerState>>,
     },
-    /// This controller is active and makes decisions.
+    /// This controller is active and may change metadata.
     Active(Box<ActiveControllerState>),
     /// Raft rejected one of this controller's proposals, so no later proposal can take effect until the controller
     /// commits a new leadership claim, the log entry that makes it active. The broker sessions stay open.

@@ -74,7 +74,7 @@ pub struct BrokerMetadataQueryResult {
 /// A controller that responds and has a metadata log.
 #[derive(Clone, Debug)]
 pub struct RunningController {
-    /// The controller's internal address.
+    /// The address of the controller's listener.
     pub address: String,
     /// Its committed metadata; `None` if it could not be read. Older versions do not serve it.
     pub image: Option<Arc<ClusterImage>>,

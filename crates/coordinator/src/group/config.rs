@@ -36,7 +36,7 @@ pub struct GroupConfig {
     /// `offsets.retention.check.interval.ms`: the interval between checks for expired offsets and groups.
     pub offsets_retention_check_interval_ms: u64,
     /// How long a new member may wait for its first rebalance before it must rejoin. The coordinator cannot tell
-    /// whether the client of a parked request is still alive. This is a constant in Kafka.
+    /// whether the client of a waiting JoinGroup request is still alive. This is a constant in Kafka.
     pub new_member_join_timeout_ms: u64,
     /// The maximum size of one record, and of all records of one commit, in bytes. It must not exceed the maximum batch
     /// size of `__consumer_offsets` minus the batch header.

@@ -33,8 +33,8 @@ impl LogManager {
             .collect()
     }
 
-    /// The space of each online log directory at its last check, with the reserve subtracted from the usable bytes. Not
-    /// blocking.
+    /// The space of each online log directory at its last check. The usable bytes exclude the disk reserve, which is
+    /// kept free by rejecting produce requests. Not blocking.
     pub fn space_above_reserve(&self) -> Vec<(DirectoryId, DirectorySpace)> {
         let online = self.directories.iter().filter(|home| !home.is_offline());
         let space = online.filter_map(|home| {

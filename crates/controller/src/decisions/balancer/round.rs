@@ -22,7 +22,8 @@ pub(super) struct BalancingRound<'a> {
     pub(super) now: MonotonicTime,
     pub(super) absences: &'a DowntimeTracker,
     pub(super) placer: ReplicaPlacer<'a>,
-    /// Brokers that replicas must leave: down for longer than the recovery delay, unregistered or drained.
+    /// The brokers that replicas must leave: those that are unregistered, drained, or down for longer than
+    /// `ottla.replica.recovery.delay.ms`.
     pub(super) leaving: BTreeSet<BrokerId>,
     /// The replicas being copied by reassignments that do not fit on their destination broker's disk.
     pub(super) without_space: BTreeSet<(TopicPartition, BrokerId)>,

@@ -145,7 +145,8 @@ impl ActiveControllerState {
         self.tracker.next_deadline()
     }
 
-    /// Runs a request against the speculative metadata image, and queues the resulting records.
+    /// Computes a request's metadata records from the metadata including uncommitted changes, and queues them for
+    /// proposal to Raft.
     pub(super) fn operate(&mut self, operation: Box<dyn ControllerOperation>) {
         let OperationRecordsAndResponse { records, response } = operation.decide(self.view());
         self.take(records, CommitWaiter::ResponseCallback(response));
@@ -191,7 +192,8 @@ impl ActiveControllerState {
         balance
     }
 
-    /// Handles a new committed image. If nothing is pending or in flight, the speculative image is reset to it.
+    /// Handles a new committed metadata image. If no records are queued or in flight, the working image that includes
+    /// uncommitted changes is reset to it.
     pub(super) fn committed(&mut self, image: &ClusterImage, nothing_in_flight: bool) {
         if nothing_in_flight && self.decided.is_empty() && self.packed.is_empty() {
             debug_assert!(

@@ -9,8 +9,8 @@ use super::ActiveControllerState;
 use crate::decisions::MonotonicTime;
 
 impl ActiveControllerState {
-    /// Discards the uncommitted changes, that is, every decision that is not in the metadata image `committed`. They
-    /// are never proposed again.
+    /// Discards the queued and in-flight metadata records that are not in the image `committed`. They are never
+    /// proposed again.
     pub(in crate::event_loop) fn drop_speculation(&mut self, committed: &ClusterImage) {
         self.speculative = committed.clone();
         self.fail_decided();

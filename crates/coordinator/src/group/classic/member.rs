@@ -81,8 +81,8 @@ impl ClassicMember {
         }
     }
 
-    /// Applies a newer record. In-memory state is kept: the parked requests, and the member's other protocols if its
-    /// metadata for the selected protocol is unchanged.
+    /// Applies a newer record. In-memory state is kept: the member's waiting JoinGroup and SyncGroup requests, and the
+    /// member's other protocols if its metadata for the selected protocol is unchanged.
     pub(super) fn apply_record(&mut self, record: &MemberMetadata, protocol: &Arc<str>) {
         let before = std::mem::replace(self, Self::replayed(record, protocol));
         if before.metadata(protocol) == record.subscription && !before.protocols.is_empty() {

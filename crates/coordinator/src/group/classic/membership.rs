@@ -22,8 +22,8 @@ use crate::group::{
     request::{GroupReply, RequestCorrelationToken},
 };
 
-/// The error for a parked request that a newer request from the same member replaces. It makes the client rejoin, if
-/// the client is still waiting.
+/// The error for a waiting JoinGroup or SyncGroup request that a newer request from the same member replaces. It makes
+/// the client rejoin, if the client is still waiting.
 const SUPERSEDED: ErrorCode = ErrorCode::RebalanceInProgress;
 
 impl ClassicGroup {
@@ -150,7 +150,8 @@ impl ClassicGroup {
         }
     }
 
-    /// Removes a member or a pending member. Its parked requests are rejected, so that a live client can join again.
+    /// Removes a member or a pending member. Its waiting JoinGroup and SyncGroup requests are rejected, so that a live
+    /// client can join again.
     pub(super) fn remove(&mut self, member_id: &MemberId, fx: &mut GroupEventContext<'_>) {
         self.pending.remove(member_id);
         self.pending_sync.remove(member_id);

@@ -196,8 +196,8 @@ impl ClassicGroup {
     /// Applies a group record. This is the only way to complete a generation or empty the group, both when handling
     /// requests and when replaying the log.
     ///
-    /// Existing members keep their in-memory state: their parked requests, and their protocols other than the selected
-    /// one.
+    /// Existing members keep their in-memory state: their waiting JoinGroup and SyncGroup requests, and their protocols
+    /// other than the selected one.
     pub(super) fn apply(&mut self, record: Option<Arc<GroupMetadata>>) {
         let Some(record) = record else {
             *self = Self::new(self.id.clone());

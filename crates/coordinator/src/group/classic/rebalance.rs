@@ -162,7 +162,7 @@ impl ClassicGroup {
         }
     }
 
-    /// Responds to each parked SyncGroup request with the member's assignment.
+    /// Responds to each waiting SyncGroup request with the member's assignment.
     pub(super) fn send_assignments(&mut self, fx: &mut GroupEventContext<'_>) {
         let ids: Vec<MemberId> = self.members.keys().cloned().collect();
         for member_id in ids {
