@@ -231,7 +231,9 @@ mod tests {
     proptest! {
         /// For any sequence of changes, any two majorities of consecutive memberships share a voter.
         #[test]
-        fn majorities_of_consecutive_memberships_overlap(steps in proptest::collection::vec((0..3u8, 0..5usize, 0..3usize), 1..40)) {
+        fn majorities_of_consecutive_memberships_overlap(
+            steps in proptest::collection::vec((0..3u8, 0..5usize, 0..3usize), 1..40),
+        ) {
             let disks: Vec<Vec<_>> = (0..5)
                 .map(|node| (0..3).map(|_| voter(101 + node, DirectoryId::random())).collect())
                 .collect();

@@ -132,7 +132,9 @@ mod tests {
 
     proptest! {
         #[test]
-        fn arbitrary_payloads_never_panic(mut bytes in proptest::collection::vec(any::<u8>(), 0..200), cut in 0usize..300) {
+        fn arbitrary_payloads_never_panic(
+            mut bytes in proptest::collection::vec(any::<u8>(), 0..200), cut in 0usize..300,
+        ) {
             let _ = append_from_payload(&bytes.clone().into());
             let mut whole = append_to_payload(&append(3)).unwrap().to_vec();
             whole.truncate(cut);

@@ -233,7 +233,9 @@ mod tests {
 
     proptest! {
         #[test]
-        fn epochs_stay_ordered_in_any_history(steps in proptest::collection::vec((0..4_u8, 0..9_i32, 0..50_i64), 0..40)) {
+        fn epochs_stay_ordered_in_any_history(
+            steps in proptest::collection::vec((0..4_u8, 0..9_i32, 0..50_i64), 0..40),
+        ) {
             let mut epochs = EpochCache::default();
             for (what, epoch, offset) in steps {
                 match what {

@@ -164,7 +164,9 @@ fn unreadable_records_get_specific_errors() {
 
 proptest! {
     #[test]
-    fn arbitrary_bytes_that_decode_also_round_trip(version in 0..2_u8, bytes in prop::collection::vec(any::<u8>(), 0..200)) {
+    fn arbitrary_bytes_that_decode_also_round_trip(
+        version in 0..2_u8, bytes in prop::collection::vec(any::<u8>(), 0..200),
+    ) {
         let value = [&[0, version], &bytes[..]].concat();
         if let Ok((id, Some(read))) = decode(KEY, Some(&value)) {
             let again = encode(&id, Some(&read), TransactionFeatureLevel::Tagged);
