@@ -108,7 +108,9 @@ fn resolve_lookup(question: CredentialLookupRequest) -> CredentialLookupResult {
             }))
         }
         CredentialLookupRequest::Token(_) => CredentialLookupResult::Token(Err(TokenError::Signature)),
-        CredentialLookupRequest::Ticket(_) => CredentialLookupResult::Ticket(Err(KerberosError::OtherMechanism)),
+        CredentialLookupRequest::Ticket(_) => {
+            CredentialLookupResult::Ticket(Err(KerberosError::OtherMechanism))
+        }
     }
 }
 
@@ -146,7 +148,10 @@ pub fn run(data: &[u8]) {
         if let LoginAction::Done { principal, .. } = step {
             assert_eq!(principal, Principal::user(USER));
             now += Duration::from_secs(2);
-            assert!(login.try_begin_reauthentication(now), "every login here ends once");
+            assert!(
+                login.try_begin_reauthentication(now),
+                "every login here ends once"
+            );
         }
     }
 }

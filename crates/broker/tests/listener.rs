@@ -10,8 +10,8 @@ use protocol::BrokerId;
 use security::tls::{CertificateRenewalPolicy, ClientAuth, KeyStore, TlsSettings, TlsVersion, TrustStore};
 use server::http::{Readiness, recorder, router};
 use server::listener::{
-    ClientServices, ConnectionLimiter, KafkaService, ListenerServices, InterNodeServices, Peer, InterNodeAccessPolicy,
-    SniffedStream, TlsMode, bind, serve,
+    ClientServices, ConnectionLimiter, InterNodeAccessPolicy, InterNodeServices, KafkaService,
+    ListenerServices, Peer, SniffedStream, TlsMode, bind, serve,
 };
 use tokio::io::{AsyncReadExt, AsyncWriteExt, copy, split};
 use tokio::net::TcpStream;
@@ -22,7 +22,9 @@ use tokio_util::task::TaskTracker;
 use tonic::transport::Endpoint;
 use tonic_health::pb::HealthCheckRequest;
 use tonic_health::pb::health_client::HealthClient;
-use transport::{CertificateAuthority, CertificateSubject, ClientTls, Dialer, InterNodeListenerSecurity, ServerTls};
+use transport::{
+    CertificateAuthority, CertificateSubject, ClientTls, Dialer, InterNodeListenerSecurity, ServerTls,
+};
 
 const SOON: Duration = Duration::from_secs(60);
 

@@ -134,7 +134,9 @@ impl ConfigProvider {
                 other.starts_with(&own) && **other != key && **other != format!("{own}class")
             };
             match settings.keys().find(is_unknown) {
-                Some(unknown) => bail!("unknown configuration key {unknown:?}; this config provider has only {key}"),
+                Some(unknown) => {
+                    bail!("unknown configuration key {unknown:?}; this config provider has only {key}")
+                }
                 None => Ok(settings
                     .get(&key)
                     .map(|value| value.trim())

@@ -153,7 +153,11 @@ impl ControllerService {
         let offset = Offset(header.committed_offset);
         let limit = Duration::from_millis(timeout_ms.into()).min(VISIBLE_TIMEOUT);
         // An error means that the loop has stopped or the timeout has expired.
-        let _ = timeout(limit, applied.wait_for(|applied| applied.is_applied_by_all(offset))).await;
+        let _ = timeout(
+            limit,
+            applied.wait_for(|applied| applied.is_applied_by_all(offset)),
+        )
+        .await;
     }
 }
 

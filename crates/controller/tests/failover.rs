@@ -111,8 +111,7 @@ async fn acknowledged_changes_survive_every_leader_change() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_broker_that_dies_with_the_controller_is_fenced_before_its_session_timeout()
-{
+async fn a_broker_that_dies_with_the_controller_is_fenced_before_its_session_timeout() {
     let mut quorum = Quorum::start(3).await;
     let (mut dying, mut living) = (FakeBroker::new(1).await, FakeBroker::new(2).await);
     quorum.join(&mut dying).await;

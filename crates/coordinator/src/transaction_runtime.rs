@@ -13,8 +13,8 @@ use crate::runtime::{
 };
 use crate::transaction::record::{self, RecordError};
 use crate::transaction::{
-    WriteTxnMarkersCommand, TransactionConfig, TransactionCoordinatorResult, TransactionFeatureLevel,
-    TransactionReplyResult, TransactionRequest, TransactionShard,
+    TransactionConfig, TransactionCoordinatorResult, TransactionFeatureLevel, TransactionReplyResult,
+    TransactionRequest, TransactionShard, WriteTxnMarkersCommand,
 };
 
 /// Keeps the transaction configuration up to date with the finalized level of [`TRANSACTION_VERSION`].

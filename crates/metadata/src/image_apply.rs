@@ -180,7 +180,9 @@ impl ClusterImage {
         })?;
         if entry.makes_claim {
             if claim.is_zero() {
-                return Err(damaged("the id in the controller's leadership record is all zeroes".to_owned()));
+                return Err(damaged(
+                    "the id in the controller's leadership record is all zeroes".to_owned(),
+                ));
             }
             next.claim = claim;
             next.claim_history.record(offset, (epoch, claim));

@@ -12,7 +12,7 @@ use protocol::{
 use crate::{
     ApplyError, AssignmentOrigin, ClusterImage, DeletedTopics, access,
     claim_history::ControllerLeadershipHistory,
-    image_apply::{self, RecordDecodeError, LogEntryOrSnapshot},
+    image_apply::{self, LogEntryOrSnapshot, RecordDecodeError},
     records,
 };
 

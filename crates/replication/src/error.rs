@@ -74,7 +74,9 @@ pub enum FollowerFetchError {
     RetentionPending,
     /// The follower is in the ELR, and its log starts later than the leader's. It must leave the ELR before its log is
     /// copied again from the leader, because it could otherwise be elected while its log is empty.
-    #[error("the follower is an eligible leader replica (ELR) but lacks the first records of the leader's log")]
+    #[error(
+        "the follower is an eligible leader replica (ELR) but lacks the first records of the leader's log"
+    )]
     IncompleteLog,
 }
 
@@ -210,8 +212,10 @@ pub enum ReplicationError {
     Role(#[from] RoleError),
     /// The batches do not start at the follower's log end offset. The follower restarts replication from its log end
     /// offset.
-    #[error("the batches from the leader must be appended at offset {previous}, but the follower's log ends at \
-        {log_end}")]
+    #[error(
+        "the batches from the leader must be appended at offset {previous}, but the follower's log ends at \
+        {log_end}"
+    )]
     NotNext {
         /// The log end offset that the leader assumed the follower to have.
         previous: Offset,
@@ -228,8 +232,10 @@ pub enum ReplicationError {
     #[error("the replicated batches are corrupt")]
     Damaged,
     /// A batch has a later epoch than the leader that sent it, so it cannot belong to that leader's log.
-    #[error("a replicated batch has leader epoch {found}, which is newer than the sending leader's epoch \
-        {leader_epoch}")]
+    #[error(
+        "a replicated batch has leader epoch {found}, which is newer than the sending leader's epoch \
+        {leader_epoch}"
+    )]
     LaterEpoch {
         /// The batch's leader epoch.
         found: LeaderEpoch,

@@ -36,9 +36,9 @@ mod waiters;
 pub use bulk_queue::ReplicaCopyConcurrencyLimiter;
 pub use error::{FollowerFetchError, PartitionAppendError, PartitionReadError, ReplicationError, RoleError};
 pub use exchange::{
-    AlterIsr, AlteredPartition, BatchesForFollower, DirectoryAssignmentError, LogDirAssignmentChannel,
-    FollowerFetch, FollowerFetchDecision, FollowerSnapshot, FollowerStatus, IsrChannel, IsrError,
-    LeaderOffsets, LogPosition, ProgressListener, ReplicaFetcher,
+    AlterIsr, AlteredPartition, BatchesForFollower, DirectoryAssignmentError, FollowerFetch,
+    FollowerFetchDecision, FollowerSnapshot, FollowerStatus, IsrChannel, IsrError, LeaderOffsets,
+    LogDirAssignmentChannel, LogPosition, ProgressListener, ReplicaFetcher,
 };
 pub use listeners::ListenerSubscription;
 pub use manager::{LogDirectory, ReplicaLogDescription, ReplicaManager, ReplicaManagerConfig};
@@ -54,7 +54,7 @@ pub use state::{
 };
 pub use storage::{
     AbortedTransaction, AppendOrigin, CompactionProgress, OpenTransaction, ProducerEntry, TimestampedOffset,
-    TombstoneRemovalBounds, TransactionVerificationStatus, TransactionVerification, VerificationGuard,
+    TombstoneRemovalBounds, TransactionVerification, TransactionVerificationStatus, VerificationGuard,
 };
 pub use time::MonotonicTime;
 pub use waiters::AppendResult;

@@ -101,8 +101,10 @@ pub(crate) enum LogDirMoveError {
     #[error("{0}")]
     Full(FullDisk),
     /// The future log did not catch up with the current log even though writes to the replica were paused.
-    #[error("the future log did not catch up with the current log, although appends to the replica were paused for \
-        the log directory move")]
+    #[error(
+        "the future log did not catch up with the current log, although appends to the replica were paused for \
+        the log directory move"
+    )]
     Stuck,
 }
 

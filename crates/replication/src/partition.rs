@@ -56,7 +56,7 @@ use crate::{
     listeners::{ListenerSubscription, ProgressChangeKind, ProgressListeners},
     metric_names,
     shared::SharedReplicaContext,
-    waiters::{ProduceWaiters, CompletedProduceResponse},
+    waiters::{CompletedProduceResponse, ProduceWaiters},
 };
 use delete::PendingDeleteRecords;
 use tail::TailCache;

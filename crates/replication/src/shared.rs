@@ -13,7 +13,7 @@ use storage::LogManager;
 use tokio::sync::watch;
 
 use crate::{
-    LogDirAssignmentChannel, IsrChannel, MonotonicTime, ReplicaCopyConcurrencyLimiter, ReplicaFetcher,
+    IsrChannel, LogDirAssignmentChannel, MonotonicTime, ReplicaCopyConcurrencyLimiter, ReplicaFetcher,
     change_log::PartitionChangeLogLimiter,
     disk::{DiskQueueFull, DiskThreadPool},
     partition::TailCacheMemoryBudget,

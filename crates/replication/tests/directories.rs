@@ -15,9 +15,9 @@ use protocol::{
     ProducerId, TopicName, TopicPartition,
 };
 use replication::{
-    Acks, AppendOrigin, DirectoryAssignmentError, LogDirAssignmentChannel, EndTransaction, Partition,
-    PartitionAppendError, ProduceAppendRequest, RoleError, TransactionVerificationStatus,
-    TransactionVerification,
+    Acks, AppendOrigin, DirectoryAssignmentError, EndTransaction, LogDirAssignmentChannel, Partition,
+    PartitionAppendError, ProduceAppendRequest, RoleError, TransactionVerification,
+    TransactionVerificationStatus,
 };
 use support::{Broker, Cluster, ONE, TWO, append, eventually, produce, read_from, soon};
 use tokio::time::{Instant, timeout_at};

@@ -9,7 +9,7 @@ use protocol::{
 use replication::{
     AbortedTransaction, Acks, AppendOrigin, AppendResult, ClientReadRequest, EndTransaction, FetchIsolation,
     Partition, PartitionAppendError, PendingAppendHandle, ProduceAppendRequest, RoleError,
-    TransactionVerificationStatus, TransactionVerification,
+    TransactionVerification, TransactionVerificationStatus,
 };
 use support::{Broker, Cluster, ONE, TWO, append, read_from, replicate, soon};
 
@@ -121,7 +121,9 @@ async fn read_committed_waits_for_the_end_of_a_transaction() {
     let open = partition.open_transactions().unwrap();
     assert_eq!((open.len(), open[0].first_offset), (1, Offset(1)));
 
-    done(end(&partition, TransactionOutcome::Abort, 1, 3)).await.unwrap();
+    done(end(&partition, TransactionOutcome::Abort, 1, 3))
+        .await
+        .unwrap();
     assert_eq!(latest(&partition), Offset(5));
     let read = partition.read(committed_from(0)).await.unwrap();
     let aborted = AbortedTransaction {
@@ -153,7 +155,9 @@ async fn rejections_have_kafka_error_codes() {
     done(write(&partition, 4, 0)).await.unwrap();
     let early = write(&partition, 5, 0);
     assert_eq!(code(early).await, Err(ErrorCode::ConcurrentTransactions));
-    done(end(&partition, TransactionOutcome::Commit, 5, 3)).await.unwrap();
+    done(end(&partition, TransactionOutcome::Commit, 5, 3))
+        .await
+        .unwrap();
     let stranger = end(&partition, TransactionOutcome::Abort, 6, 2);
     assert_eq!(code(stranger).await, Err(ErrorCode::TransactionCoordinatorFenced));
     let older = end(&partition, TransactionOutcome::Abort, 4, 3);

@@ -309,7 +309,12 @@ mod tests {
             .collect()
     }
 
-    fn logs_in(users: &InterNodeLoginVerifier, cluster: &ScramCredentials, user: &str, password: &str) -> bool {
+    fn logs_in(
+        users: &InterNodeLoginVerifier,
+        cluster: &ScramCredentials,
+        user: &str,
+        password: &str,
+    ) -> bool {
         let client = ScramClient::new(Sha256, user, Secret::new(password), "client");
         let challenge = users.challenge(cluster, Sha256, &client.message(), "server");
         let challenge = challenge.expect("well formed");

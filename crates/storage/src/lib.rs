@@ -85,7 +85,8 @@ pub use manager::{
 };
 pub use producers::{
     AppendOrigin, OpenTransaction, ProducerBatch, ProducerEntry, ProducerError, ProducerState, SequenceCheck,
-    SequenceError, TransactionVerificationStatus, TransactionError, TransactionVerification, VerificationGuard,
+    SequenceError, TransactionError, TransactionVerification, TransactionVerificationStatus,
+    VerificationGuard,
 };
 pub use recovery::RecoveryReport;
 pub use space::FullDisk;

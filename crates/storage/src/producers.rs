@@ -16,7 +16,7 @@ use protocol::{
 };
 
 pub use admission::{
-    AppendOrigin, ProducerError, TransactionVerificationStatus, TransactionError, TransactionVerification,
+    AppendOrigin, ProducerError, TransactionError, TransactionVerification, TransactionVerificationStatus,
     VerificationGuard,
 };
 

@@ -42,7 +42,7 @@ pub use host_port::HostPort;
 pub use last_read::LastReadTime;
 pub use material::{TlsError, cipher_suite_names};
 pub use node::NodeTls;
-pub use node_security::{NodeAuthentication, InterNodeListenerSecurity, NodeSecurity, NodeSecurityError};
+pub use node_security::{InterNodeListenerSecurity, NodeAuthentication, NodeSecurity, NodeSecurityError};
 pub use own_process::own_process;
 pub use pem_export::{key_store_as_pem, trust_store_as_pem};
 pub use problem::CertificateProblem;

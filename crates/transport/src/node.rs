@@ -58,7 +58,9 @@ impl NodeTls {
     /// The connector that opens connections to other nodes with this TLS configuration.
     pub fn dialer(&self) -> Dialer {
         match &self.0 {
-            Some(both) if both.step != PlaintextToTlsMigrationStage::Accept => Dialer::tls(Arc::clone(&both.client)),
+            Some(both) if both.step != PlaintextToTlsMigrationStage::Accept => {
+                Dialer::tls(Arc::clone(&both.client))
+            }
             _ => Dialer::plain(),
         }
     }

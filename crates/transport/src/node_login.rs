@@ -125,7 +125,9 @@ fn unexpected(reply: SaslServerResponse) -> io::Error {
         SaslServerResponse::NoSasl => failed(
             "the listener does not use SASL: give it the same protocol in listener.security.protocol.map on all nodes",
         ),
-        SaslServerResponse::Challenge(_) | SaslServerResponse::Accepted(_) => failed("the other node sent a response that is not valid for the SASL mechanism"),
+        SaslServerResponse::Challenge(_) | SaslServerResponse::Accepted(_) => {
+            failed("the other node sent a response that is not valid for the SASL mechanism")
+        }
     }
 }
 
@@ -171,7 +173,12 @@ mod tests {
     #[tokio::test]
     async fn a_listener_without_sasl_gets_no_password() {
         for is_optional in [false, true] {
-            let (result, sent) = attempt(NodeSaslMechanism::Plain, &[SaslServerResponse::NoSasl], is_optional).await;
+            let (result, sent) = attempt(
+                NodeSaslMechanism::Plain,
+                &[SaslServerResponse::NoSasl],
+                is_optional,
+            )
+            .await;
             assert_eq!(result.is_ok(), is_optional);
             assert_eq!(sent, "OTLA\0\x05PLAIN");
         }
@@ -179,7 +186,10 @@ mod tests {
 
     #[tokio::test]
     async fn scram_rejects_a_server_that_skips_its_proof() {
-        let replies = [SaslServerResponse::Challenge(Vec::new()), SaslServerResponse::Accepted(Vec::new())];
+        let replies = [
+            SaslServerResponse::Challenge(Vec::new()),
+            SaslServerResponse::Accepted(Vec::new()),
+        ];
         let (result, sent) = attempt(NodeSaslMechanism::Scram(ScramMechanism::Sha512), &replies, false).await;
         assert_eq!(result.unwrap_err().kind(), io::ErrorKind::PermissionDenied);
         assert!(sent.contains("n=node") && !sent.contains("MARKER"), "{sent}");

@@ -5,10 +5,10 @@
 
 use std::sync::Arc;
 
-use security::node::{NodeListenerSettings, NodeSecuritySettings, InterNodeLoginVerifier};
+use security::node::{InterNodeLoginVerifier, NodeListenerSettings, NodeSecuritySettings};
 use security::tls::{ClientAuth, NodeTlsSettings, PlaintextToTlsMigrationStage, TlsSettings, TrustStore};
 
-use crate::dialer::{OutgoingSaslLogin, OutgoingConnectionSecurity};
+use crate::dialer::{OutgoingConnectionSecurity, OutgoingSaslLogin};
 use crate::{Certificate, ClientTls, Dialer, NODE_URI, NodeTls, ServerTls, TlsError};
 
 /// The subject names of the CAs that `ottla certificates` and `ottla format-quorum` create.
@@ -55,7 +55,9 @@ pub enum NodeAuthentication {
 
 /// The keys or certificates of a listener for nodes cannot be used.
 #[derive(Debug, thiserror::Error)]
-#[error("the certificates of the internal port cannot be used (listener {listener}, for traffic between nodes)")]
+#[error(
+    "the certificates of the internal port cannot be used (listener {listener}, for traffic between nodes)"
+)]
 pub struct NodeSecurityError {
     listener: String,
     source: TlsError,
@@ -112,10 +114,13 @@ impl NodeSecurity {
         // A password that is configured for TLS is never sent without it.
         let keeps_encryption = |owner: &NodeListenerSettings| owner.tls.is_none() || brokers.client.is_some();
         let login = match (&settings.brokers.login, &settings.controllers.login) {
-            (Some(login), _) => keeps_encryption(&settings.brokers).then(|| OutgoingSaslLogin::new(login.clone(), false)),
+            (Some(login), _) => {
+                keeps_encryption(&settings.brokers).then(|| OutgoingSaslLogin::new(login.clone(), false))
+            }
             // A dedicated controller need not know the inter-broker listener's login. Brokers accept its own instead.
             (None, Some(own)) if !settings.brokers.is_local => {
-                let login = keeps_encryption(&settings.controllers).then(|| OutgoingSaslLogin::new(own.clone(), true));
+                let login = keeps_encryption(&settings.controllers)
+                    .then(|| OutgoingSaslLogin::new(own.clone(), true));
                 if login.is_none() {
                     tracing::info!(
                         listener = settings.brokers.name,
@@ -176,7 +181,8 @@ fn with_users(
 ) -> InterNodeListenerSecurity {
     if let Some(sasl) = &settings.sasl {
         let own = [settings].into_iter().chain(other.iter().copied());
-        let users = InterNodeLoginVerifier::new(sasl.clone(), own.filter_map(|listener| listener.login.clone()));
+        let users =
+            InterNodeLoginVerifier::new(sasl.clone(), own.filter_map(|listener| listener.login.clone()));
         listener.authentication = NodeAuthentication::Sasl(Arc::new(users));
     }
     listener

@@ -20,7 +20,7 @@ use crate::rejected_client::explained;
 use crate::renewable::{ReloadOutcome, Reloadable};
 use crate::source::{TlsFileContents, TlsMaterialSource};
 use crate::trust::{ClientVerifier, HostCheck, TrustAnchors};
-use crate::validation::{ServerOrClientUsage, ExpectedNodeIdentity, StoreCertificates, unix_seconds};
+use crate::validation::{ExpectedNodeIdentity, ServerOrClientUsage, StoreCertificates, unix_seconds};
 
 /// The ALPN protocols offered to HTTP clients. Kafka clients do not use ALPN.
 const PROTOCOLS: [&[u8]; 2] = [b"h2", b"http/1.1"];

@@ -7,8 +7,8 @@ use std::time::{Duration, SystemTime};
 
 use protocol::BrokerId;
 use security::tls::{
-    CertificateRenewalPolicy, ClientAuth, KeyStore, NodeTlsSettings, StorePasswords, PlaintextToTlsMigrationStage,
-    TlsSettings, TlsVersion, TrustStore,
+    CertificateRenewalPolicy, ClientAuth, KeyStore, NodeTlsSettings, PlaintextToTlsMigrationStage,
+    StorePasswords, TlsSettings, TlsVersion, TrustStore,
 };
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
@@ -247,7 +247,9 @@ async fn presented(server: &ServerTls, dialer: &Dialer) -> Certificate {
 async fn a_rejected_node_certificate_is_used_in_neither_direction() {
     let (files, others) = (Files::new(), Files::new());
     let keys = files.issue("node", "good", Some(2));
-    let node = files.node(&keys, PlaintextToTlsMigrationStage::Require).expect("valid");
+    let node = files
+        .node(&keys, PlaintextToTlsMigrationStage::Require)
+        .expect("valid");
     let own = node.server().expect("TLS");
     let peer = files.server(&files.issue("peer", "peer", Some(1)), ClientAuth::Required);
     let read = |path: PathBuf| fs::read_to_string(path).expect("readable");

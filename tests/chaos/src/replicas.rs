@@ -12,7 +12,7 @@ use std::{
 use anyhow::{Context, bail};
 use chaos_checker::{KeyRecord, Partition};
 use protocol::batch::{BatchHeader, HEADER_LEN, verify_crc};
-use protocol::records::{DecompressionLimits, RequiredOffsetDeltaOrder, RecordIterator, open};
+use protocol::records::{DecompressionLimits, RecordIterator, RequiredOffsetDeltaOrder, open};
 use storage::format::{FileKind, SWAP_SUFFIX};
 
 use crate::reader::key_record;

@@ -271,7 +271,8 @@ impl World {
     fn note_lost_metadata(&mut self, recovered: &ClusterImage) {
         let mut is_lossy = false;
         for broker in &mut self.brokers {
-            if MetadataLogPosition::of(&broker.disk.metadata).is_none_or(|stored| stored.is_in_log_of(recovered))
+            if MetadataLogPosition::of(&broker.disk.metadata)
+                .is_none_or(|stored| stored.is_in_log_of(recovered))
             {
                 continue;
             }

@@ -45,8 +45,11 @@ impl InterBrokerForwardingService {
 
     /// Validates the handshake in a forwarded request and returns the calling broker's id.
     fn send_hello(&self, hello: Option<&InternalHello>) -> Result<BrokerId, Status> {
-        let hello =
-            hello.ok_or_else(|| Status::invalid_argument("the inter-node request has no node handshake (hello) that identifies its sender"))?;
+        let hello = hello.ok_or_else(|| {
+            Status::invalid_argument(
+                "the inter-node request has no node handshake (hello) that identifies its sender",
+            )
+        })?;
         self.identity.check(hello)?;
         Ok(BrokerId(hello.node_id))
     }

@@ -70,7 +70,9 @@ impl ClientQuotas {
             }
             // A client whose excess mutations are rejected is throttled on rejection, not on the request that incurs
             // the debt.
-            _ if caller.quota_policy == QuotaViolationPolicy::Delay || !used.mutation_throttle_time.is_zero() => {
+            _ if caller.quota_policy == QuotaViolationPolicy::Delay
+                || !used.mutation_throttle_time.is_zero() =>
+            {
                 waits.push(self.mutation_throttle_time(caller, used.api));
             }
             _ => {}

@@ -33,8 +33,11 @@ impl MetadataImageExportService {
     }
 
     fn check(&self, hello: Option<&InternalHello>) -> Result<(), Status> {
-        let hello =
-            hello.ok_or_else(|| Status::invalid_argument("the inter-node request has no node handshake (hello) that identifies its sender"))?;
+        let hello = hello.ok_or_else(|| {
+            Status::invalid_argument(
+                "the inter-node request has no node handshake (hello) that identifies its sender",
+            )
+        })?;
         Ok(self.identity.check(hello)?)
     }
 }
@@ -49,7 +52,9 @@ impl AppliedMetadata for MetadataImageExportService {
     ) -> Result<Response<Self::ReadStream>, Status> {
         self.check(request.get_ref().hello.as_ref())?;
         let image = self.store.image();
-        let image = image.ok_or_else(|| Status::not_found("this broker has no metadata yet: it has not received any from a controller"))?;
+        let image = image.ok_or_else(|| {
+            Status::not_found("this broker has no metadata yet: it has not received any from a controller")
+        })?;
         Ok(Response::new(iter(snapshot_chunks(&image)).map(Ok).boxed()))
     }
 

@@ -69,7 +69,9 @@ impl LogDirAssignmentChannel for AssignReplicasToDirsSender {
 }
 
 /// Extracts the result from the reply to an `AssignDirectories` request that had a single assignment.
-fn assignment_result(reply: Result<AssignDirectoriesReply, ControllerError>) -> Result<(), DirectoryAssignmentError> {
+fn assignment_result(
+    reply: Result<AssignDirectoriesReply, ControllerError>,
+) -> Result<(), DirectoryAssignmentError> {
     let code = match reply {
         Ok(reply) => {
             let result = reply
@@ -122,7 +124,10 @@ mod tests {
     #[test]
     fn unknown_outcomes_are_retried_and_rejections_are_not() {
         assert_eq!(assignment_result(Ok(reply(&[0]))), Ok(()));
-        assert_eq!(assignment_result(Ok(reply(&[]))), Err(DirectoryAssignmentError::Unknown));
+        assert_eq!(
+            assignment_result(Ok(reply(&[]))),
+            Err(DirectoryAssignmentError::Unknown)
+        );
         let rejected = Err(DirectoryAssignmentError::Refused(
             ErrorCode::UnknownTopicOrPartition,
         ));
@@ -131,7 +136,10 @@ mod tests {
             code: ErrorCode::StaleBrokerEpoch,
             message: String::new(),
         };
-        assert_eq!(assignment_result(Err(stale)), Err(DirectoryAssignmentError::Unknown));
+        assert_eq!(
+            assignment_result(Err(stale)),
+            Err(DirectoryAssignmentError::Unknown)
+        );
         assert_eq!(
             assignment_result(Err(ControllerError::NotYetVisible)),
             Err(DirectoryAssignmentError::Unknown)

@@ -63,8 +63,11 @@ impl Node for NodeProbeService {
         request: Request<ProbeRequest>,
     ) -> Result<Response<NodeProcess>, Status> {
         let hello = request.into_inner().hello;
-        let hello =
-            hello.ok_or_else(|| Status::invalid_argument("the inter-node request has no node handshake (hello) that identifies its sender"))?;
+        let hello = hello.ok_or_else(|| {
+            Status::invalid_argument(
+                "the inter-node request has no node handshake (hello) that identifies its sender",
+            )
+        })?;
         self.identity.check(&hello)?;
         Ok(Response::new(transport::own_process().await))
     }

@@ -132,7 +132,11 @@ async fn serve(blocks: Arc<ProducerIdBlockFetcher>, mut requests: mpsc::Receiver
 }
 
 /// Fails all waiting callers, so that the failed controller request is not repeated for each of them.
-fn reject(first: ProducerIdReplySender, requests: &mut mpsc::Receiver<ProducerIdReplySender>, code: ErrorCode) {
+fn reject(
+    first: ProducerIdReplySender,
+    requests: &mut mpsc::Receiver<ProducerIdReplySender>,
+    code: ErrorCode,
+) {
     let mut next = Some(first);
     while let Some(response) = next {
         let _ = response.send(Err(code));

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use coordinator::group::{RequestingClientInfo, GroupConfig, GroupReply, GroupRequest, GroupShard};
+use coordinator::group::{GroupConfig, GroupReply, GroupRequest, GroupShard, RequestingClientInfo};
 use coordinator::group_runtime::{GroupConfigAndTopicsPublisher, GroupRequestWithCaller};
 use coordinator::runtime::{self, ShardRegistry, placement};
 use metadata::ClusterImage;

@@ -38,13 +38,17 @@ impl LeadershipCheck {
         key: &str,
         response: StaleCoordinatorResponseSeverity,
     ) -> Result<(), ErrorCode> {
-        let newest = if response == StaleCoordinatorResponseSeverity::Ordinary && self.images.is_in_contact() {
+        let newest = if response == StaleCoordinatorResponseSeverity::Ordinary && self.images.is_in_contact()
+        {
             self.images.received()
         } else {
             let current = self.controller.current_received_image().await;
             current.map_err(|_| ErrorCode::CoordinatorNotAvailable)?
         };
-        match (self.leadership(image_at_request, key), self.leadership(&newest, key)) {
+        match (
+            self.leadership(image_at_request, key),
+            self.leadership(&newest, key),
+        ) {
             (Some(then), Some(now)) if then == now => Ok(()),
             // Another broker may have led in between.
             (Some((then, _)), Some((now, _))) if then == now => Err(ErrorCode::CoordinatorLoadInProgress),

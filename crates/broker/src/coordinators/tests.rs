@@ -21,7 +21,7 @@ use crate::config::GroupSettings;
 use crate::control_plane::controller_client::{ControllerClient, ControllerLocator};
 use crate::control_plane::identity::NodeIdentity;
 use crate::control_plane::session::{MetadataImageStore, SessionTimings};
-use coordinator::group::{RequestingClientInfo, GroupReply, GroupRequest, AuthorizedTopicsFilter};
+use coordinator::group::{AuthorizedTopicsFilter, GroupReply, GroupRequest, RequestingClientInfo};
 
 const ME: BrokerId = BrokerId(1);
 const OTHER: BrokerId = BrokerId(2);

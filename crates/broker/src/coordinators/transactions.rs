@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use coordinator::runtime::{self, ShardRegistry, placement};
 use coordinator::transaction::{
-    WriteTxnMarkersCommand, TransactionConfig, TransactionReply, TransactionRequest, TransactionShard,
-    TransactionStats,
+    TransactionConfig, TransactionReply, TransactionRequest, TransactionShard, TransactionStats,
+    WriteTxnMarkersCommand,
 };
 use coordinator::transaction_runtime::TransactionConfigPublisher;
 use metadata::ClusterImage;
@@ -116,7 +116,9 @@ impl TransactionCoordinator {
             _ if is_report => return reply,
             Err(error) if error.is_retriable() => return reply,
             Err(_) => StaleCoordinatorResponseSeverity::FinalError,
-            Ok(TransactionReply::Missing(missing)) if !missing.is_empty() => StaleCoordinatorResponseSeverity::FinalError,
+            Ok(TransactionReply::Missing(missing)) if !missing.is_empty() => {
+                StaleCoordinatorResponseSeverity::FinalError
+            }
             Ok(_) => StaleCoordinatorResponseSeverity::Ordinary,
         };
         self.leadership.confirm(&image, transactional_id, kind).await?;

@@ -31,10 +31,10 @@ use crate::control_plane::session::SessionStatus;
 use crate::peers;
 use crate::service::CallerScopedBrokerService;
 use server::http;
-use server::http::{TopicAndGroupMetricsAuthorizer, MetricsPage};
+use server::http::{MetricsPage, TopicAndGroupMetricsAuthorizer};
 use server::listener;
 use server::listener::{
-    ClientServices, ConnectionLimiter, ListenerServices, InterNodeServices, TlsMode, watch_certificate,
+    ClientServices, ConnectionLimiter, InterNodeServices, ListenerServices, TlsMode, watch_certificate,
 };
 use server::log_limiter::LogRateLimiter;
 
@@ -132,7 +132,10 @@ impl ListenerContext {
         ))
         .add_service(replication_server(leaders))
         .add_service(peers::admin::server(admin, identity()))
-        .add_service(InterBrokerForwardingService::server(identity(), Arc::clone(&self.context)))
+        .add_service(InterBrokerForwardingService::server(
+            identity(),
+            Arc::clone(&self.context),
+        ))
         .add_service(MetadataImageExportService::server(identity(), metadata()));
         InterNodeServices {
             web: self.web(INTERNAL_PORT, node),

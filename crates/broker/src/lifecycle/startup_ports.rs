@@ -24,8 +24,8 @@ use server::http;
 use server::http::Readiness;
 use server::listener;
 use server::listener::{
-    ClientServices, ConnectionLimiter, KafkaService, ListenerServices, InterNodeServices, Peer, InterNodeAccessPolicy,
-    SniffedStream,
+    ClientServices, ConnectionLimiter, InterNodeAccessPolicy, InterNodeServices, KafkaService,
+    ListenerServices, Peer, SniffedStream,
 };
 
 /// A temporary server that responds to health checks while the broker opens its logs. It stops when dropped, and the
@@ -157,7 +157,10 @@ mod tests {
         let any = HostPort::new("127.0.0.1", 0);
         let port = || BoundPort::bind(&any, TlsMode::Never);
         let (internal, client) = (port().await.unwrap(), port().await.unwrap());
-        let nodes = early.node_services(InterNodeAccessPolicy::new(InterNodeListenerSecurity::default(), None));
+        let nodes = early.node_services(InterNodeAccessPolicy::new(
+            InterNodeListenerSecurity::default(),
+            None,
+        ));
         early.serve(&internal, None, Some(nodes)).unwrap();
         let with_sasl = ListenerConfig {
             name: "CLIENTS".to_owned(),

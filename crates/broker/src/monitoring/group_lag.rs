@@ -225,7 +225,12 @@ impl EndOffsetSamples {
     /// Records a sample of the end offset of each partition in `places`, and forgets all other partitions because no
     /// group uses them any more. A partition whose leader did not respond keeps its samples, so its lag in seconds
     /// keeps growing.
-    fn take(&mut self, now: Instant, places: &BTreeSet<TopicNameAndPartition>, ends: BTreeMap<TopicNameAndPartition, i64>) {
+    fn take(
+        &mut self,
+        now: Instant,
+        places: &BTreeSet<TopicNameAndPartition>,
+        ends: BTreeMap<TopicNameAndPartition, i64>,
+    ) {
         self.0.retain(|place, _| places.contains(place));
         for (place, end) in ends {
             let samples = self.0.entry(place).or_default();

@@ -76,7 +76,8 @@ pub(crate) fn peer_of<T>(request: &Request<T>) -> Option<BrokerId> {
 
 /// Whether another broker forwarded the request on behalf of a client. Such a request is never forwarded again.
 pub(crate) fn is_forwarded<T>(request: &Request<T>, image: &ClusterImage) -> bool {
-    peer_of(request).is_some() || (has_first_release(image) && request.metadata().contains_key(FORWARDED_HEADER))
+    peer_of(request).is_some()
+        || (has_first_release(image) && request.metadata().contains_key(FORWARDED_HEADER))
 }
 
 /// Whether the cluster may still have brokers of Ottla's first release, which serve the admin API only on their client
@@ -92,8 +93,11 @@ pub(crate) fn server<A: Admin>(
 ) -> InterceptedService<AdminServer<A>, impl Interceptor + Clone> {
     AdminServer::with_interceptor(admin, move |mut request: Request<()>| {
         let hello = request.metadata().get_bin(HELLO_HEADER);
-        let hello =
-            hello.ok_or_else(|| Status::invalid_argument("the inter-node request has no node handshake (hello) that identifies its sender"))?;
+        let hello = hello.ok_or_else(|| {
+            Status::invalid_argument(
+                "the inter-node request has no node handshake (hello) that identifies its sender",
+            )
+        })?;
         let hello = hello
             .to_bytes()
             .ok()

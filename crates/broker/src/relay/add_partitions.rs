@@ -55,7 +55,9 @@ pub(crate) async fn join(
             Err(_) => Err(ErrorCode::RequestTimedOut),
         };
         match response {
-            Err(error) if is_transient(error, requested.version) && Instant::now() + backoff.pause <= give_up => {
+            Err(error)
+                if is_transient(error, requested.version) && Instant::now() + backoff.pause <= give_up =>
+            {
                 sleep(backoff.pause).await;
             }
             response => return response.map_err(|error| for_producer(error, requested.version)),

@@ -79,7 +79,10 @@ impl CallerScopedBrokerService {
             caller,
             missing_permission: None,
         };
-        Self { broker, caller_authorizer }
+        Self {
+            broker,
+            caller_authorizer,
+        }
     }
 
     /// Reports denied permissions to the request's [`MissingPermission`] extension, if it has one.
@@ -105,7 +108,10 @@ impl CallerScopedBrokerService {
     /// The caller's view of the given metadata image, filtered by its permissions.
     pub(crate) fn view_of(&self, image: Arc<ClusterImage>) -> AuthorizedMetadataView {
         let caller_authorizer = self.caller_authorizer.clone();
-        AuthorizedMetadataView { image, caller_authorizer }
+        AuthorizedMetadataView {
+            image,
+            caller_authorizer,
+        }
     }
 
     /// Whether there is an authorizer.
@@ -400,6 +406,9 @@ impl AuthorizedMetadataView {
             missing_permission: None,
         };
         let image = Arc::new(image);
-        Self { image, caller_authorizer }
+        Self {
+            image,
+            caller_authorizer,
+        }
     }
 }

@@ -29,7 +29,7 @@ pub(crate) use records::fetch::{FetchOptions, FetchPartition, FetchTopic, Partit
 pub(crate) use records::offset_search::{FoundOffset, OffsetSpec};
 pub(crate) use records::partition_offsets::LeaderOffsetLookup;
 pub(crate) use records::produce::{
-    CooperativeYieldBudget, ProduceOptions, PartitionRecordsToProduce, ProducerTransaction,
+    CooperativeYieldBudget, PartitionRecordsToProduce, ProduceOptions, ProducerTransaction,
 };
 pub(crate) use topics::configs::DescribeConfigsError;
 pub(crate) use topics::topic_ref::TopicRef;

@@ -7,7 +7,8 @@ use protocol::grpc::v1::{AdminDescribeBalanceRequest, Balance as Described, Stuc
 use serde_json::Value;
 
 use super::{
-    AuthenticatedAdminClient, ConnectionArgs, bootstrap::call, describe_full_brokers, output::OutputTable, response_of,
+    AuthenticatedAdminClient, ConnectionArgs, bootstrap::call, describe_full_brokers, output::OutputTable,
+    response_of,
 };
 
 /// The maximum number of partitions named in one line of output.
@@ -82,7 +83,11 @@ fn rows(balance: Described) -> OutputTable {
     for moved in balance.moves {
         let why = match moved.lack_room.as_slice() {
             [] => moved.reason,
-            full => format!("{}; waiting for disk space: {}", moved.reason, describe_full_brokers(full)),
+            full => format!(
+                "{}; waiting for disk space: {}",
+                moved.reason,
+                describe_full_brokers(full)
+            ),
         };
         rows.push([
             "moves".into(),
@@ -151,7 +156,11 @@ pub(super) fn by_reason<'a>(
     let named = groups.into_values().map(|(replica, partitions)| {
         let first = partitions.iter().take(MAX_PARTITIONS_LISTED);
         let names: Vec<_> = first.map(|(topic, index)| format!("{topic}-{index}")).collect();
-        let more = if partitions.len() > MAX_PARTITIONS_LISTED { " and more" } else { "" };
+        let more = if partitions.len() > MAX_PARTITIONS_LISTED {
+            " and more"
+        } else {
+            ""
+        };
         (replica, format!("{}{more}", names.join(", ")))
     });
     named.collect()

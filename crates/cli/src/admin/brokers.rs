@@ -122,8 +122,10 @@ impl BrokersArgs {
             }),
             BrokersCommand::Drain { id } => self.target.run(async |mut client| {
                 decommission::drain(&mut client, id).await?;
-                print_line!("broker {id} is being drained (its replicas move to other brokers): `ottla balance \
-                    status` shows the progress");
+                print_line!(
+                    "broker {id} is being drained (its replicas move to other brokers): `ottla balance \
+                    status` shows the progress"
+                );
                 Ok(ExitCode::SUCCESS)
             }),
             BrokersCommand::Resume { id } => self.target.run(async |mut client| {

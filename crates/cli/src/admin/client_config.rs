@@ -116,7 +116,8 @@ fn login(
             let file = properties
                 .get(key)
                 .and_then(|url| url.trim().strip_prefix("file:"));
-            let file = file.with_context(|| format!("{key} must name a file that contains an OAuth token: file:/…"))?;
+            let file = file
+                .with_context(|| format!("{key} must name a file that contains an OAuth token: file:/…"))?;
             // file:/path and file:///path are the same.
             let file = file.strip_prefix("//").unwrap_or(file);
             let token = fs::read_to_string(file).with_context(|| format!("cannot read {file}"))?;

@@ -14,7 +14,7 @@ use serde_json::Value;
 
 use super::balance::{explanation, stuck_lines, stuck_replicas};
 use super::{
-    AuthenticatedAdminClient, ConnectionArgs, OutputFormat, check, failure, describe_full_brokers, or_none,
+    AuthenticatedAdminClient, ConnectionArgs, OutputFormat, check, describe_full_brokers, failure, or_none,
     output::OutputTable, response_of,
 };
 use crate::printable::eprint_line;

@@ -17,7 +17,9 @@ use tokio_util::sync::CancellationToken;
 use super::KafkaClientArgs;
 use super::client_errors::ErrorRateLimiter;
 use super::lines::LineFormat;
-use super::printing::{OffsetCommitPolicy, PrintingConsumerContext, is_retriable_commit_error, is_broken_pipe};
+use super::printing::{
+    OffsetCommitPolicy, PrintingConsumerContext, is_broken_pipe, is_retriable_commit_error,
+};
 use crate::printable::eprint_line;
 use crate::signals;
 
@@ -277,7 +279,9 @@ impl ConsumeArgs {
                         break;
                     }
                 }
-                Some(Err(error)) if is_of_one_broker(&error) || self.group.is_some() && is_transient(&error) => {
+                Some(Err(error))
+                    if is_of_one_broker(&error) || self.group.is_some() && is_transient(&error) =>
+                {
                     let text = error.to_string();
                     if log_limiter.is_due(&text, Instant::now()) {
                         eprint_line!("ottla: {text}");
@@ -317,7 +321,9 @@ fn commit_before_exit(consumer: &BaseConsumer<PrintingConsumerContext>) -> anyho
     let deadline = Instant::now() + FINAL_COMMIT_TIMEOUT;
     loop {
         match consumer.context().commit(consumer) {
-            Err(error) if is_retriable_commit_error(&error) && Instant::now() < deadline => thread::sleep(POLL_TIMEOUT),
+            Err(error) if is_retriable_commit_error(&error) && Instant::now() < deadline => {
+                thread::sleep(POLL_TIMEOUT)
+            }
             committed => return committed.context("cannot commit the offsets of the printed records"),
         }
     }

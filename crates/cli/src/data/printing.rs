@@ -296,9 +296,15 @@ mod tests {
     #[test]
     fn a_commit_rejected_by_a_rebalance_is_retried() {
         let rejected = |code| anyhow::Error::new(KafkaError::ConsumerCommit(code)).context("told");
-        assert!(is_retriable_commit_error(&rejected(RDKafkaErrorCode::IllegalGeneration)));
-        assert!(!is_retriable_commit_error(&rejected(RDKafkaErrorCode::UnknownMemberId)));
-        assert!(!is_retriable_commit_error(&io::Error::from(ErrorKind::BrokenPipe).into()));
+        assert!(is_retriable_commit_error(&rejected(
+            RDKafkaErrorCode::IllegalGeneration
+        )));
+        assert!(!is_retriable_commit_error(&rejected(
+            RDKafkaErrorCode::UnknownMemberId
+        )));
+        assert!(!is_retriable_commit_error(
+            &io::Error::from(ErrorKind::BrokenPipe).into()
+        ));
     }
 
     #[test]

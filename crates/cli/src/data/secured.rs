@@ -35,8 +35,9 @@ pub(super) fn translate(properties: &HashMap<String, String>) -> anyhow::Result<
     }
     if let Some(url) = of("sasl.oauthbearer.token.endpoint.url") {
         let file = url.strip_prefix("file:");
-        let file =
-            file.context("sasl.oauthbearer.token.endpoint.url must name a file that contains an OAuth token: file:/…")?;
+        let file = file.context(
+            "sasl.oauthbearer.token.endpoint.url must name a file that contains an OAuth token: file:/…",
+        )?;
         translated.push((token::FILE_PROPERTY, file.to_owned()));
     }
     Ok(translated)

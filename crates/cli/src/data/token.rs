@@ -17,7 +17,9 @@ const TOKEN_LIFETIME: Duration = Duration::from_secs(30);
 
 /// Reads the current OAuth token from the token file.
 pub(super) fn read(file: Option<&str>) -> Result<OAuthToken, Box<dyn Error>> {
-    let file = file.ok_or("sasl.oauthbearer.token.endpoint.url must name a file that contains an OAuth token: file:/…")?;
+    let file = file.ok_or(
+        "sasl.oauthbearer.token.endpoint.url must name a file that contains an OAuth token: file:/…",
+    )?;
     let token = fs::read_to_string(file).map_err(|error| format!("cannot read {file}: {error}"))?;
     let until = SystemTime::now().duration_since(UNIX_EPOCH)? + TOKEN_LIFETIME;
     Ok(OAuthToken {

@@ -82,7 +82,9 @@ impl KafkaConfigsArgs {
             SelectedConfigEntities::Quotas(selection) if self.alter => {
                 alter_entity(&mut session.admin, selection, changes).await
             }
-            SelectedConfigEntities::Quotas(selection) => describe_entities(&mut session.admin, selection).await,
+            SelectedConfigEntities::Quotas(selection) => {
+                describe_entities(&mut session.admin, selection).await
+            }
         })?;
         Ok(ExitCode::SUCCESS)
     }

@@ -77,7 +77,8 @@ impl ConsoleToolClientSettings {
         let merged = changes_connection
             .then(|| in_memory_file(&properties))
             .transpose();
-        let merged = merged.context("cannot merge the client properties from the command line and the configuration file")?;
+        let merged = merged
+            .context("cannot merge the client properties from the command line and the configuration file")?;
         let merged_path = merged
             .as_ref()
             .map(|file| format!("/proc/self/fd/{}", file.as_raw_fd()).into());

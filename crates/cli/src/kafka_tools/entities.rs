@@ -131,7 +131,8 @@ impl EntityFlags {
             parts.iter().all(|(_, name)| name.as_deref() != Some("")),
             "an entity name is empty; use --entity-default for the default entity"
         );
-        let resource = |scope, name: &Option<String>| Ok(SelectedConfigEntities::Resource(scope, name.clone()));
+        let resource =
+            |scope, name: &Option<String>| Ok(SelectedConfigEntities::Resource(scope, name.clone()));
         match parts.as_slice() {
             [] => bail!("no entity is selected; pass --entity-type and --entity-name"),
             [(Brokers, Some(name))] if name == DEFAULT => {

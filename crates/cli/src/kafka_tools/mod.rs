@@ -54,9 +54,9 @@ pub fn dispatch(arguments: Vec<OsString>) -> ToolDispatchOutcome {
         #[cfg(feature = "librdkafka")]
         "kafka-console-consumer" => run(name, arguments, console_consumer::ConsoleConsumer::run),
         #[cfg(not(feature = "librdkafka"))]
-        "kafka-console-producer" | "kafka-console-consumer" => {
-            Err(anyhow::anyhow!("this command is not available, because this build lacks the Cargo feature librdkafka"))
-        }
+        "kafka-console-producer" | "kafka-console-consumer" => Err(anyhow::anyhow!(
+            "this command is not available, because this build lacks the Cargo feature librdkafka"
+        )),
         "kafka-storage" => match storage_arguments(&arguments) {
             Ok(arguments) => return ToolDispatchOutcome::Ottla(arguments),
             Err(error) => Err(error),

@@ -125,7 +125,9 @@ fn new_isr(
             .get(&broker)
             .ok_or_else(|| ineligible("the broker is not registered"))?;
         if registration.epoch != BrokerEpoch(member.broker_epoch) {
-            return Err(ineligible("the broker has registered again, with a new broker epoch, since its replica caught up"));
+            return Err(ineligible(
+                "the broker has registered again, with a new broker epoch, since its replica caught up",
+            ));
         }
         if registration.fenced {
             return Err(ineligible("the broker is fenced"));

@@ -20,7 +20,7 @@ use super::{
     absent::is_to_be_replaced,
     directories::{DirectoryReplicaCounts, moved_to},
     features::check_levels,
-    found_directories::{ReplicaLogDirLocation, BrokerReportedLogDirs, placeholder_for, version_of},
+    found_directories::{BrokerReportedLogDirs, ReplicaLogDirLocation, placeholder_for, version_of},
     partition_change::{PartitionChange, partitions_of},
 };
 
@@ -97,7 +97,9 @@ pub fn register(
             ReplicaLogDirLocation::Known(directory) => (directory, false),
             ReplicaLogDirLocation::Unusable(kept_as) => (kept_as, false),
             ReplicaLogDirLocation::Unassigned => (filling.take_emptiest(), false),
-            ReplicaLogDirLocation::Absent { kept_as, .. } if !change.has_other_leader_candidate(id) => (kept_as, false),
+            ReplicaLogDirLocation::Absent { kept_as, .. } if !change.has_other_leader_candidate(id) => {
+                (kept_as, false)
+            }
             ReplicaLogDirLocation::Absent { instead, .. } => {
                 (instead.unwrap_or_else(|| filling.take_emptiest()), true)
             }

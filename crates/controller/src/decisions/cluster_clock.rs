@@ -93,7 +93,10 @@ fn same(one_ms: i64, other_ms: i64) -> bool {
 
 /// Computes the cluster time: the latest time that more than half of `clocks` have reached. Each clock is paired with
 /// its broker's host, so that brokers on one machine count once.
-fn majority_time<'a>(clocks: impl Iterator<Item = (&'a str, Option<i64>)>, controller_ms: i64) -> Option<i64> {
+fn majority_time<'a>(
+    clocks: impl Iterator<Item = (&'a str, Option<i64>)>,
+    controller_ms: i64,
+) -> Option<i64> {
     let mut by_host: BTreeMap<&str, Vec<Option<i64>>> = BTreeMap::new();
     for (host, clock) in clocks {
         if clock.is_none_or(|clock| clock >= EARLIEST_MS) {

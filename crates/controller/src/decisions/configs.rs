@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use metadata::{
     ClusterImage, ConfigResource,
     configs::{
-        CleanerSettings, ConfigError, ConfigScope, ConfigType, SessionAndHeartbeatOverrides, NodeDefaults,
+        CleanerSettings, ConfigError, ConfigScope, ConfigType, NodeDefaults, SessionAndHeartbeatOverrides,
         TopicSettings, config_kind, effective_value, is_own_mark, list_items, validate,
     },
     records,

@@ -105,7 +105,10 @@ pub fn recover_partitions(
         }
     });
     let reply = results.collect();
-    ControllerResult { records: new_records, reply }
+    ControllerResult {
+        records: new_records,
+        reply,
+    }
 }
 
 fn recover(

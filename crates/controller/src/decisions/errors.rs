@@ -327,8 +327,10 @@ pub enum TopicError {
     NullValue(String),
     /// The controller's records for the request cannot be applied to the metadata image from which they were computed.
     /// This is a bug.
-    #[error("internal error: the metadata records that the controller generated for this request conflict with the \
-        metadata: {0}")]
+    #[error(
+        "internal error: the metadata records that the controller generated for this request conflict with the \
+        metadata: {0}"
+    )]
     Apply(#[from] ApplyError),
 }
 
@@ -363,8 +365,10 @@ pub enum AlterConfigsError {
     Config(#[from] ConfigError),
     /// The controller's records for the request cannot be applied to the metadata image from which they were computed.
     /// This is a bug.
-    #[error("internal error: the metadata records that the controller generated for this request conflict with the \
-        metadata: {0}")]
+    #[error(
+        "internal error: the metadata records that the controller generated for this request conflict with the \
+        metadata: {0}"
+    )]
     Apply(#[from] ApplyError),
 }
 

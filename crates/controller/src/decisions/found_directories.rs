@@ -12,7 +12,7 @@
 use metadata::BrokerRegistration;
 use protocol::{BrokerEpoch, DirectoryId, grpc::v1::Register};
 
-use super::absent::{absent, is_absent, last_epoch, is_placeholder_for, unusable};
+use super::absent::{absent, is_absent, is_placeholder_for, last_epoch, unusable};
 
 /// The suffix (semver build metadata) on the version string of a broker that records its broker epoch in every log
 /// directory.
@@ -101,7 +101,8 @@ impl BrokerReportedLogDirs {
                 ReplicaLogDirLocation::Unassigned
             };
         }
-        let is_meant = |dir: &&BrokerReportedLogDir| dir.id == assigned || is_placeholder_for(assigned, dir.id);
+        let is_meant =
+            |dir: &&BrokerReportedLogDir| dir.id == assigned || is_placeholder_for(assigned, dir.id);
         match self.found.iter().find(is_meant) {
             Some(dir) if dir.is_up_to_date(assigned) => ReplicaLogDirLocation::Known(dir.id),
             None if self.some_are_unusable => ReplicaLogDirLocation::Unusable(unusable(assigned, self.last)),
@@ -141,7 +142,11 @@ fn records_epochs(broker: &BrokerRegistration) -> bool {
 
 /// The version string that is stored in the broker's registration.
 pub(super) fn version_of(request: &Register) -> String {
-    let suffix = if reports_epochs(request) { RECORDS_EPOCHS_SUFFIX } else { "" };
+    let suffix = if reports_epochs(request) {
+        RECORDS_EPOCHS_SUFFIX
+    } else {
+        ""
+    };
     format!("{}{suffix}", request.version)
 }
 

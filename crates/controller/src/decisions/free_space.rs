@@ -70,7 +70,12 @@ impl<'a> FreeSpace<'a> {
     }
 
     /// How well a replica of `size` bytes fits into the directory.
-    pub(super) fn fit_in(&self, broker: BrokerId, directory: DirectoryId, size: u64) -> FreeSpaceRatingForReplica {
+    pub(super) fn fit_in(
+        &self,
+        broker: BrokerId,
+        directory: DirectoryId,
+        size: u64,
+    ) -> FreeSpaceRatingForReplica {
         if self.view.disks.full.contains(broker, directory) {
             return FreeSpaceRatingForReplica::TooLarge;
         }

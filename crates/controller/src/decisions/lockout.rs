@@ -109,7 +109,8 @@ impl<'a> AdminLockoutGuard<'a> {
             return BTreeSet::new();
         };
         let super_users = &self.authorizer.super_users;
-        let can_log_in = |principal| self.can_log_in(&after, principal, PrincipalsAssumedAbleToLogIn::Subjects);
+        let can_log_in =
+            |principal| self.can_log_in(&after, principal, PrincipalsAssumedAbleToLogIn::Subjects);
         if super_users.iter().any(can_log_in) {
             return BTreeSet::new();
         }
@@ -123,7 +124,11 @@ impl<'a> AdminLockoutGuard<'a> {
         lost.iter().map(|principal| principal.name().to_owned()).collect()
     }
 
-    fn administrators(&self, image: &ClusterImage, external: PrincipalsAssumedAbleToLogIn) -> BTreeSet<Principal> {
+    fn administrators(
+        &self,
+        image: &ClusterImage,
+        external: PrincipalsAssumedAbleToLogIn,
+    ) -> BTreeSet<Principal> {
         // Collect every possible administrator, with the addresses from which it could be allowed. `User:*` stands for
         // the principals that are not known here.
         let mut candidates = BTreeSet::new();
@@ -170,7 +175,9 @@ impl<'a> AdminLockoutGuard<'a> {
             image.scram_credentials.contains_key(&key)
         };
         let is_external = match external {
-            PrincipalsAssumedAbleToLogIn::Any => self.policy.accepts_certificates || self.policy.accepts_tokens,
+            PrincipalsAssumedAbleToLogIn::Any => {
+                self.policy.accepts_certificates || self.policy.accepts_tokens
+            }
             PrincipalsAssumedAbleToLogIn::Subjects => {
                 self.policy.accepts_certificates && principal.name().contains('=')
             }

@@ -13,7 +13,7 @@ use protocol::{
 
 use super::{
     DecisionContext,
-    absent::{is_to_be_replaced, is_placeholder_for},
+    absent::{is_placeholder_for, is_to_be_replaced},
     directories::moved_to,
 };
 
@@ -280,7 +280,9 @@ impl<'a> PartitionChange<'a> {
             let is_waiting = is_to_be_replaced(*directory) && id != leader && self.leaving != Some(id);
             let is_live = eligible(id) || self.view.is_eligible(id);
             let broker = self.view.image.brokers.get(&id).filter(|_| is_waiting && is_live);
-            if let Some(place) = broker.and_then(|broker| self.choose_replacement_directory(broker, *directory)) {
+            if let Some(place) =
+                broker.and_then(|broker| self.choose_replacement_directory(broker, *directory))
+            {
                 *directory = place;
                 self.new.isr.retain(|&member| member != id);
                 self.lost.push(id);
@@ -291,8 +293,15 @@ impl<'a> PartitionChange<'a> {
 
     /// Chooses the log directory in which to rebuild a replica whose own directory is missing. It prefers a stale copy
     /// of the missing directory, such as a restored backup, if the broker has one.
-    fn choose_replacement_directory(&self, broker: &BrokerRegistration, waited_for: DirectoryId) -> Option<DirectoryId> {
-        let copy = broker.log_dirs.iter().find(|&&id| is_placeholder_for(waited_for, id));
+    fn choose_replacement_directory(
+        &self,
+        broker: &BrokerRegistration,
+        waited_for: DirectoryId,
+    ) -> Option<DirectoryId> {
+        let copy = broker
+            .log_dirs
+            .iter()
+            .find(|&&id| is_placeholder_for(waited_for, id));
         // Spread by partition index, which is roughly even without counting replicas.
         let nth = usize::try_from(self.tp.partition.get()).unwrap_or(0);
         let any = || broker.log_dirs.get(nth.checked_rem(broker.log_dirs.len())?);

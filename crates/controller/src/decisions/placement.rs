@@ -8,7 +8,7 @@ use protocol::{BrokerId, DirectoryId, TopicPartition};
 use super::{
     DecisionContext,
     directories::DirectoryReplicaCounts,
-    free_space::{FreeSpaceRatingForReplica, FreeSpace},
+    free_space::{FreeSpace, FreeSpaceRatingForReplica},
 };
 
 /// Why a partition cannot be placed on the available brokers.
@@ -243,7 +243,8 @@ impl<'a> ReplicaPlacer<'a> {
                 .zip(topic.iter_mut())
                 .filter(|(candidate, _)| (candidate.live || !leads) && !replicas.contains(&candidate.id));
             let best = free.min_by_key(|(candidate, own)| {
-                let tie_breaker = mix(seed ^ mix((partition as u64) << 32 | u64::from(candidate.id.get() as u32)));
+                let tie_breaker =
+                    mix(seed ^ mix((partition as u64) << 32 | u64::from(candidate.id.get() as u32)));
                 let total = candidate.total;
                 if leads {
                     (

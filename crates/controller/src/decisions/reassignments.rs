@@ -58,7 +58,10 @@ pub fn alter_reassignments(
         }
     });
     let reply = results.collect();
-    ControllerResult { records: new_records, reply }
+    ControllerResult {
+        records: new_records,
+        reply,
+    }
 }
 
 fn alter(

@@ -334,16 +334,17 @@ impl SessionTracker {
     /// Starts the liveness probes that are due for brokers without a connected session.
     fn probe_due(&mut self, now: MonotonicTime) -> Vec<SessionAction> {
         let free = PROBES_AT_ONCE.saturating_sub(self.probes_in_flight());
-        let mut due: Vec<_> = self
-            .brokers
-            .iter_mut()
-            .filter_map(|(&broker, entry)| match entry.state {
-                SessionConnectionState::Disconnected {
-                    probe: ProbeState::Due(at),
-                } if at <= now => Some((at, broker, entry)),
-                SessionConnectionState::Disconnected { .. } | SessionConnectionState::Connected { .. } => None,
-            })
-            .collect();
+        let mut due: Vec<_> =
+            self.brokers
+                .iter_mut()
+                .filter_map(|(&broker, entry)| match entry.state {
+                    SessionConnectionState::Disconnected {
+                        probe: ProbeState::Due(at),
+                    } if at <= now => Some((at, broker, entry)),
+                    SessionConnectionState::Disconnected { .. }
+                    | SessionConnectionState::Connected { .. } => None,
+                })
+                .collect();
         due.sort_by_key(|&(at, broker, _)| (at, broker));
         due.into_iter()
             .take(free)

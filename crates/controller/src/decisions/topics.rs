@@ -168,7 +168,11 @@ pub fn create_partitions(
         };
         NamedError {
             name: requested_change.name.clone(),
-            error: Some(new_records.err().map_or_else(success, |error| kafka_error(&error))),
+            error: Some(
+                new_records
+                    .err()
+                    .map_or_else(success, |error| kafka_error(&error)),
+            ),
         }
     });
     let reply = results.collect();
@@ -274,7 +278,10 @@ pub fn delete_topics(
         }
     });
     let reply = results.collect();
-    ControllerResult { records: new_records, reply }
+    ControllerResult {
+        records: new_records,
+        reply,
+    }
 }
 
 fn find(view: DecisionContext<'_>, named: &TopicRef) -> Result<(TopicId, TopicName), TopicError> {

@@ -35,7 +35,9 @@ pub(crate) enum CallError {
     )]
     OutcomeUnknown,
     /// The request's records conflict with the metadata image, which is a bug.
-    #[error("the metadata records that the controller generated for this request conflict with the metadata: {0}")]
+    #[error(
+        "the metadata records that the controller generated for this request conflict with the metadata: {0}"
+    )]
     Contradiction(String),
     /// The controller is stopping.
     #[error("the controller is stopping")]

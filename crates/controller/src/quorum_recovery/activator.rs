@@ -171,7 +171,10 @@ impl QuorumRecoveryActivator {
         let (position, recovery) = match reply.metadata {
             Some(status) if status.starting => return ProbedNodeState::Unresponsive,
             Some(status) if is_controller => (None, status.recovery.map(|recovery| recovery.start_offset)),
-            Some(status) => (MetadataLogPosition::from_status(&status), status.accepted_recovery),
+            Some(status) => (
+                MetadataLogPosition::from_status(&status),
+                status.accepted_recovery,
+            ),
             None if is_controller => (None, None),
             // An older broker reports its position only with its whole image.
             None => {

@@ -32,7 +32,9 @@ use self::peers::RecoveryPeerClient;
 use self::selection::{ControllerMetadataImage, MetadataSelectionError, SelectedMetadata, select_base};
 pub(crate) use self::service::MetadataImageExportService;
 pub(crate) use self::supersession::QuorumReplacementWatcher;
-pub use self::survey::{BrokerAppliedMetadata, BrokerMetadataQueryResult, KnownNodes, MetadataFoundOnNodes, RunningController};
+pub use self::survey::{
+    BrokerAppliedMetadata, BrokerMetadataQueryResult, KnownNodes, MetadataFoundOnNodes, RunningController,
+};
 use crate::raft::{MetadataLogRecoveryError, OfflineMetadataLog, RecoveredLogState};
 use crate::removal;
 

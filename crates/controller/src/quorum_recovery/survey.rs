@@ -218,7 +218,10 @@ impl MetadataFoundOnNodes {
                     known.address = address;
                 }
             }
-            _ => drop(self.brokers.insert(id, BrokerMetadataQueryResult { address, metadata })),
+            _ => drop(
+                self.brokers
+                    .insert(id, BrokerMetadataQueryResult { address, metadata }),
+            ),
         }
     }
 

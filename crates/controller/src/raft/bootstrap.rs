@@ -434,7 +434,11 @@ mod tests {
         stands(false, &IDS.map(|id| (id, None)))
     }
 
-    fn decision(own: i32, directory: DirectoryId, responses: &[(i32, VoterProbeResponse)]) -> BootstrapDecision {
+    fn decision(
+        own: i32,
+        directory: DirectoryId,
+        responses: &[(i32, VoterProbeResponse)],
+    ) -> BootstrapDecision {
         let responses = responses
             .iter()
             .map(|(id, response)| (BrokerId(*id), response.clone()));
@@ -553,7 +557,10 @@ mod tests {
         let anew = DirectoryId::random();
         let responses = BTreeMap::from([(IDS[0], VoterProbeResponse::HelloReceived(anew, None))]);
         let (after, mismatched_directories) = learn(pinned.clone(), &list(), &responses);
-        assert_eq!((after, mismatched_directories), (pinned, BTreeMap::from([(IDS[0], anew)])));
+        assert_eq!(
+            (after, mismatched_directories),
+            (pinned, BTreeMap::from([(IDS[0], anew)]))
+        );
     }
 
     #[test]

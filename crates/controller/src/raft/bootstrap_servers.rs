@@ -41,7 +41,9 @@ pub(super) fn check_all_blank(
     {
         let reason = match result {
             Ok((_, VoterProbeResponse::HelloReceived(_, Some(status)))) if !status.has_log => continue,
-            Ok((id, _)) => format!("node {id} does not report that it is a controller with an empty metadata log"),
+            Ok((id, _)) => {
+                format!("node {id} does not report that it is a controller with an empty metadata log")
+            }
             Err(reason) => reason.clone(),
         };
         let address = address.clone();

@@ -10,7 +10,7 @@ use openraft::entry::RaftEntry;
 use protocol::batch::{self, BatchBuilder, BatchError, BatchHeader, BatchIterator};
 use protocol::{LeaderEpoch, Offset};
 
-use super::types::{MetadataLogCommand, Entry, Membership, log_id};
+use super::types::{Entry, Membership, MetadataLogCommand, log_id};
 
 /// Attribute bit 5: the batch holds control records.
 const CONTROL: i16 = 0x20;

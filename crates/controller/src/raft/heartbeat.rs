@@ -70,7 +70,9 @@ impl AckedLogPosition {
     /// Whether this follower has already acknowledged every entry up to `last` as durable to the leader that holds
     /// `vote`.
     fn holds(&self, vote: Vote, last: Option<LogId>) -> bool {
-        self.0.lock().is_some_and(|(of, acked)| of == vote && last <= acked)
+        self.0
+            .lock()
+            .is_some_and(|(of, acked)| of == vote && last <= acked)
     }
 
     fn record_ack(&self, vote: Vote, last: Option<LogId>) {

@@ -372,7 +372,12 @@ impl<W: Write> ChecksummedIo<W> {
         let length = u32::try_from(bytes.len())
             .ok()
             .filter(|&length| length <= MAX_FRAME)
-            .ok_or_else(|| io::Error::new(io::ErrorKind::InvalidInput, "a metadata snapshot's entry is too large"))?;
+            .ok_or_else(|| {
+                io::Error::new(
+                    io::ErrorKind::InvalidInput,
+                    "a metadata snapshot's entry is too large",
+                )
+            })?;
         self.write(&length.to_be_bytes())?;
         self.write(bytes)
     }

@@ -19,7 +19,9 @@ use tokio::sync::watch;
 
 use super::codec::CodecError;
 use super::snapshot::{SnapshotDirectory, SnapshotFile};
-use super::types::{EntryAppliedResponse, Entry, LogId, Payload, Snapshot, SnapshotMeta, StoredMembership, TypeConfig};
+use super::types::{
+    Entry, EntryAppliedResponse, LogId, Payload, Snapshot, SnapshotMeta, StoredMembership, TypeConfig,
+};
 
 /// Counts records that were skipped because they contradict the image (Kafka: `MetadataErrorCount`).
 const CONTRADICTIONS: &str = "ottla_controller_metadata_errors_total";

@@ -10,7 +10,7 @@ use tempfile::TempDir;
 use super::log_store::LogStore;
 use super::snapshot::SnapshotDirectory;
 use super::state_machine::StateMachine;
-use super::types::{MetadataLogCommand, Entry, Payload, TypeConfig, Vote, log_id};
+use super::types::{Entry, MetadataLogCommand, Payload, TypeConfig, Vote, log_id};
 
 struct DiskStoreBuilder;
 

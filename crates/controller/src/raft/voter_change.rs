@@ -192,7 +192,10 @@ mod tests {
         assert_eq!(join(&both, &none, id, newcomer), Ok(None));
         let (other, same_id) = voter(102, DirectoryId::random());
         let rejected = join(&both, &none, other, same_id).expect_err("the id is taken");
-        assert!(matches!(rejected, VoterChangeError::Duplicate { .. }), "{rejected}");
+        assert!(
+            matches!(rejected, VoterChangeError::Duplicate { .. }),
+            "{rejected}"
+        );
     }
 
     #[test]
@@ -210,7 +213,10 @@ mod tests {
             assert_eq!(voter_ids(&without(id, Some(directory)).expect("found")).len(), 1);
             assert_eq!(without(id, None), without(id, Some(directory)));
             let rejected = without(id, Some(DirectoryId::random())).expect_err("another disk");
-            assert!(rejected.to_string().contains(&directory.to_string()), "{rejected}");
+            assert!(
+                rejected.to_string().contains(&directory.to_string()),
+                "{rejected}"
+            );
         }
         without(7, None).expect_err("nobody");
         let alone = without(102, None).expect("found");

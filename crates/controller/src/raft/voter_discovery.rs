@@ -19,8 +19,8 @@ use tokio_util::sync::CancellationToken;
 use tonic::Code;
 
 use super::bootstrap::{
-    BootstrapDecision, BootstrapWaitReason, LocalQuorumStatus, QuorumMembershipStatus, QuorumStatus, VoterProbeResponse,
-    check_membership, decide, learn,
+    BootstrapDecision, BootstrapWaitReason, LocalQuorumStatus, QuorumMembershipStatus, QuorumStatus,
+    VoterProbeResponse, check_membership, decide, learn,
 };
 use super::bootstrap_servers::{self, BootstrapServerProbeResult};
 use super::log_store::LogStore;
@@ -316,13 +316,17 @@ impl VoterDiscovery {
             self.awaits_brokers.send_replace(awaits_brokers);
             let reason = match attempt {
                 Ok(Ok(())) => {
-                    tracing::info!("the brokers have accepted the recovery of the controller quorum (`ottla quorum \
-                        recover`)");
+                    tracing::info!(
+                        "the brokers have accepted the recovery of the controller quorum (`ottla quorum \
+                        recover`)"
+                    );
                     return;
                 }
                 Ok(Err(blocked)) => blocked.to_string(),
-                Err(error) => format!("cannot record on disk that the brokers have accepted the quorum recovery: \
-                    {error}; retrying"),
+                Err(error) => format!(
+                    "cannot record on disk that the brokers have accepted the quorum recovery: \
+                    {error}; retrying"
+                ),
             };
             if self.waits.send_replace(Some(reason.clone())).as_ref() != Some(&reason) {
                 tracing::warn!("{reason}");
@@ -365,7 +369,10 @@ impl VoterDiscovery {
         let voters = self.known_voters();
         let others = voters.iter().filter(|voter| **voter != self.identity.node_id);
         let requested = others.map(async |&voter| (voter, self.ask(voter).await));
-        let (responses, ()) = tokio::join!(join_all(requested), self.check_for_quorum_recovery(&voters, is_first));
+        let (responses, ()) = tokio::join!(
+            join_all(requested),
+            self.check_for_quorum_recovery(&voters, is_first)
+        );
         let responses: BTreeMap<BrokerId, VoterProbeResponse> = responses.into_iter().collect();
         if !self.store.is_blank() {
             self.check_removal(&responses).await;
@@ -455,7 +462,10 @@ impl VoterDiscovery {
         if self.checks.is_empty() || self.bootstrap_mode == BootstrapMode::Joins {
             return Ok(());
         }
-        let (own, has_waited) = (self.identity.node_id, self.started.elapsed() >= QUORUM_CONTACT_TIMEOUT);
+        let (own, has_waited) = (
+            self.identity.node_id,
+            self.started.elapsed() >= QUORUM_CONTACT_TIMEOUT,
+        );
         let probes = join_all(
             self.checks
                 .servers
@@ -605,7 +615,10 @@ impl VoterDiscovery {
                     let image = self.images.borrow().clone();
                     self.supersession.on_status(&image, reply.metadata).await;
                 }
-                VoterProbeResponse::HelloReceived(peer.directory_id, reply.quorum.as_ref().map(QuorumStatus::from))
+                VoterProbeResponse::HelloReceived(
+                    peer.directory_id,
+                    reply.quorum.as_ref().map(QuorumStatus::from),
+                )
             }
             other => {
                 self.voters.missed(voter, &address, false);

@@ -504,7 +504,10 @@ mod tests {
         assert_eq!(send_hello(Some(raft_id)), Ok(()));
         for other in [None, Some(101)] {
             let rejected = send_hello(other).expect_err("it is meant for the voter of another disk");
-            assert!(matches!(rejected, HandshakeError::OtherMember { .. }), "{rejected}");
+            assert!(
+                matches!(rejected, HandshakeError::OtherMember { .. }),
+                "{rejected}"
+            );
         }
 
         voters.know(BTreeMap::new(), BTreeMap::from([(new.node_id, new.directory_id)]));

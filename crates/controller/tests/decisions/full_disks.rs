@@ -12,7 +12,8 @@ fn fill(cluster: &mut Cluster, ids: &[i32]) {
         assert!(full.notify(b(id), vec![dir(id as u128)]));
     }
     for &id in ids {
-        let relieved = decisions::demote_replicas_on_full_disks(cluster.view(), b(id), cluster.epoch(id), &full);
+        let relieved =
+            decisions::demote_replicas_on_full_disks(cluster.view(), b(id), cluster.epoch(id), &full);
         cluster.commit(relieved.expect("the current epoch"));
     }
 }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use controller::decisions::{self, FeatureSupportByNode, VotersInControlledShutdown, SupportedFeatureLevels};
+use controller::decisions::{self, FeatureSupportByNode, SupportedFeatureLevels, VotersInControlledShutdown};
 use metadata::{
     ConfigResource, access,
     configs::{BrokerConnectionLimits, NodeDefaults, address_connection_rate},

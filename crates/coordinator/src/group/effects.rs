@@ -6,7 +6,10 @@ use super::{
     config::GroupConfig,
     ids::{GroupId, MemberId},
     records::GroupStateChange,
-    request::{DeferredGroupResponse, RequestingClientInfo, GroupCoordinatorResult, GroupReply, AuthorizedTopicsFilter},
+    request::{
+        AuthorizedTopicsFilter, DeferredGroupResponse, GroupCoordinatorResult, GroupReply,
+        RequestingClientInfo,
+    },
     timers::{TimerKey, TimerQueue},
     topics::TopicsView,
 };

@@ -20,8 +20,8 @@ use super::{
     record_bounds,
     records::GroupStateChange,
     replies,
-    request::{RequestingClientInfo, GroupCoordinatorResult, GroupReply, GroupRequest},
-    shard::{Group, GroupWithOffsets, GroupShard},
+    request::{GroupCoordinatorResult, GroupReply, GroupRequest, RequestingClientInfo},
+    shard::{Group, GroupShard, GroupWithOffsets},
 };
 use crate::runtime::{CoordinatorRecord, EventTime, RequestCorrelationToken};
 

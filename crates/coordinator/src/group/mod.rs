@@ -46,12 +46,13 @@ pub use hidden_topics::hide_topics;
 pub use ids::{GenerationId, GroupEpoch, GroupId, InstanceId, MemberId};
 pub use records::{CoordinatorRecord, RecordError};
 pub use request::{
-    DeferredGroupResponse, EventTime, RequestingClientInfo, GroupCoordinatorResult, GroupReply, GroupRequest,
-    RequestCorrelationToken, ResponseSendCondition, AuthorizedTopicsFilter,
+    AuthorizedTopicsFilter, DeferredGroupResponse, EventTime, GroupCoordinatorResult, GroupReply,
+    GroupRequest, RequestCorrelationToken, RequestingClientInfo, ResponseSendCondition,
 };
 pub use shard::GroupShard;
 pub use subscription::{PatternError, TopicPattern};
 pub use topics::{TopicView, TopicsView};
 pub use views::{
-    GROUP_STATES, GroupKind, GroupLag, GroupLagSnapshot, GroupShardSnapshot, GroupSnapshot, PendingTransactionalOffset,
+    GROUP_STATES, GroupKind, GroupLag, GroupLagSnapshot, GroupShardSnapshot, GroupSnapshot,
+    PendingTransactionalOffset,
 };

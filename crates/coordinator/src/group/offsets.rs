@@ -152,7 +152,8 @@ impl GroupOffsets {
         pending_policy: PendingTransactionalOffsetPolicy,
     ) -> GroupReply {
         let fetched = |topic: &str, index: i32, value: Option<&OffsetValue>| {
-            if pending_policy == PendingTransactionalOffsetPolicy::Reject && self.waiting.has(topic, PartitionIndex(index))
+            if pending_policy == PendingTransactionalOffsetPolicy::Reject
+                && self.waiting.has(topic, PartitionIndex(index))
             {
                 fetched(index, None).with_error_code(ErrorCode::UnstableOffsetCommit.code())
             } else {

@@ -11,7 +11,9 @@ use super::{
 
 /// Pending transactional offsets, by topic and partition.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct PendingTransactionalOffsets(BTreeMap<Arc<str>, BTreeMap<PartitionIndex, Vec<PendingTransactionalOffsetEntry>>>);
+pub(super) struct PendingTransactionalOffsets(
+    BTreeMap<Arc<str>, BTreeMap<PartitionIndex, Vec<PendingTransactionalOffsetEntry>>>,
+);
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct PendingTransactionalOffsetEntry {

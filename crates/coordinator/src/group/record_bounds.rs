@@ -10,7 +10,7 @@ use protocol::ErrorCode;
 use super::{
     config::GroupConfig,
     ids::{MemberId, fits},
-    request::{RequestingClientInfo, GroupRequest},
+    request::{GroupRequest, RequestingClientInfo},
 };
 
 /// The maximum number of protocols per member. Clients have a handful, and comparing them takes quadratic time.

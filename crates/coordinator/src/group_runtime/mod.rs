@@ -13,8 +13,8 @@ use protocol::{CONSUMER_OFFSETS, ProducerId};
 use tokio::sync::watch;
 
 use crate::group::{
-    RequestingClientInfo, GroupConfig, GroupCoordinatorResult, GroupReply, GroupRequest, GroupShard, RecordError,
-    TopicsView,
+    GroupConfig, GroupCoordinatorResult, GroupReply, GroupRequest, GroupShard, RecordError,
+    RequestingClientInfo, TopicsView,
 };
 use crate::metric_names;
 use crate::runtime::{

@@ -4,7 +4,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use protocol::batch::{BatchError, BatchHeader, BatchIterator, EndMarker, HEADER_LEN};
-use protocol::records::{DecompressionLimits, RequiredOffsetDeltaOrder, RecordIterator, RecordIteratorError, open};
+use protocol::records::{
+    DecompressionLimits, RecordIterator, RecordIteratorError, RequiredOffsetDeltaOrder, open,
+};
 use protocol::{LeaderEpoch, Offset};
 use replication::{ClientReadRequest, FetchIsolation, Partition, PartitionReadError};
 use tokio::sync::Notify;

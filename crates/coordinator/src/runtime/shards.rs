@@ -218,7 +218,7 @@ fn submit<S: CoordinatorShard>(shard: &ShardHandle<S>, job: ShardJob<S>) -> Resu
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::group::{RequestingClientInfo, GroupRequest, GroupShard, AuthorizedTopicsFilter};
+    use crate::group::{AuthorizedTopicsFilter, GroupRequest, GroupShard, RequestingClientInfo};
     use crate::group_runtime::GroupRequestWithCaller;
     use kafka_protocol::messages::ListGroupsRequest;
     use kafka_protocol::protocol::StrBytes;

@@ -27,7 +27,7 @@ use tokio_util::sync::CancellationToken;
 use super::clock::{PausableClock, WallClock};
 use super::journal;
 use super::loader::{self, LoadError, LoadedShard};
-use super::pauses::{Backoff, AppendFailureBackoff};
+use super::pauses::{AppendFailureBackoff, Backoff};
 use super::shard::CoordinatorShard;
 use super::{
     CoordinatorRecord, CoordinatorResult, DeferredCommand, DeferredResponse, RequestCorrelationToken,
@@ -164,7 +164,9 @@ impl<S: CoordinatorShard> ShardTask<S> {
                     load_again.reset();
                     self.writes.loaded(Instant::now());
                     self.serving.store(true, Ordering::Release);
-                    let end = ActiveShardEventLoop::new(self, loaded, clock.clone()).serve(moved).await;
+                    let end = ActiveShardEventLoop::new(self, loaded, clock.clone())
+                        .serve(moved)
+                        .await;
                     self.serving.store(false, Ordering::Release);
                     match end {
                         ShardStopReason::Lost => return,

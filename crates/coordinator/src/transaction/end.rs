@@ -131,9 +131,9 @@ fn end_retried(
         (TransactionStatus::CompleteCommit, TransactionOutcome::Commit)
         | (TransactionStatus::CompleteAbort, TransactionOutcome::Abort) => {
             if known.producer.epoch <= ProducerIdAndEpoch::LAST_EPOCH {
-                return Ok(RespondOrWriteTransactionState::Response(TransactionReply::Producer(
-                    known.producer,
-                )));
+                return Ok(RespondOrWriteTransactionState::Response(
+                    TransactionReply::Producer(known.producer),
+                ));
             }
             // The coordinator aborted the transaction with the maximum epoch, and had no new producer id available.
             let mut rotated = known.completed(request.end, now.wall_ms);

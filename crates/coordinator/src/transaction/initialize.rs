@@ -28,7 +28,8 @@ impl TransactionShard {
         if known.status.ending().is_some() {
             return Err(ErrorCode::ConcurrentTransactions);
         }
-        let requester = InitProducerIdCallerKind::of(request.current, known).ok_or(ErrorCode::ProducerFenced)?;
+        let requester =
+            InitProducerIdCallerKind::of(request.current, known).ok_or(ErrorCode::ProducerFenced)?;
         if known.status == TransactionStatus::Ongoing {
             // The client retries, and receives its epoch once all markers are written.
             let aborted = self.abort_by_coordinator(known, requester, now);
@@ -40,9 +41,9 @@ impl TransactionShard {
         let producer = match requester {
             InitProducerIdCallerKind::Retrying if known.producer.epoch <= ProducerIdAndEpoch::LAST_EPOCH => {
                 if known.status == TransactionStatus::Empty {
-                    return Ok(RespondOrWriteTransactionState::Response(TransactionReply::Producer(
-                        known.producer,
-                    )));
+                    return Ok(RespondOrWriteTransactionState::Response(
+                        TransactionReply::Producer(known.producer),
+                    ));
                 }
                 known.producer
             }

@@ -3,8 +3,8 @@
 use protocol::batch::EndMarker;
 
 use super::{
-    WriteTxnMarkersCommand, WriteTxnMarkersCommandId, WriteTxnMarkersProgressReport, WriteTxnMarkersResult, TransactionCoordinatorResult,
-    TransactionPartitions, TransactionShard, TransactionalId,
+    TransactionCoordinatorResult, TransactionPartitions, TransactionShard, TransactionalId,
+    WriteTxnMarkersCommand, WriteTxnMarkersCommandId, WriteTxnMarkersProgressReport, WriteTxnMarkersResult,
 };
 use crate::runtime::{DeferredCommand, EventTime, ResponseSendCondition};
 

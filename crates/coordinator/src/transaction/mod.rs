@@ -44,9 +44,9 @@ pub use config::{TransactionConfig, TransactionFeatureLevel};
 pub use ids::{ProducerIdAndEpoch, TransactionalId};
 pub use partitions::TransactionPartitions;
 pub use request::{
-    AddPartitions, EndTransaction, InitializeProducer, WriteTxnMarkersCommand, WriteTxnMarkersCommandId, WriteTxnMarkersProgressReport,
-    WriteTxnMarkersResult, TransactionCoordinatorResult, TransactionReply, TransactionReplyResult, TransactionRequest,
-    VerifyPartitions,
+    AddPartitions, EndTransaction, InitializeProducer, TransactionCoordinatorResult, TransactionReply,
+    TransactionReplyResult, TransactionRequest, VerifyPartitions, WriteTxnMarkersCommand,
+    WriteTxnMarkersCommandId, WriteTxnMarkersProgressReport, WriteTxnMarkersResult,
 };
 pub use shard::TransactionShard;
 pub use state::{TransactionMetadata, TransactionStatus};

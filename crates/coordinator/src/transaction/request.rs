@@ -13,7 +13,8 @@ use super::{
 use crate::runtime;
 
 /// The records, responses and marker commands that an event produced.
-pub type TransactionCoordinatorResult = runtime::CoordinatorResult<TransactionReplyResult, WriteTxnMarkersCommand>;
+pub type TransactionCoordinatorResult =
+    runtime::CoordinatorResult<TransactionReplyResult, WriteTxnMarkersCommand>;
 
 /// A response or an error. The error codes are those of the latest versions of Kafka's APIs.
 pub type TransactionReplyResult = Result<TransactionReply, ErrorCode>;

@@ -158,7 +158,9 @@ impl TransactionShard {
             Err(rejected) if rejected.is_retriable() => (Err(rejected), ResponseSendCondition::Now),
             // Clients treat other errors as final, so they must not depend on state that a failover could undo.
             Err(rejected) => (Err(rejected), ResponseSendCondition::Committed),
-            Ok(RespondOrWriteTransactionState::Response(reply)) => (Ok(reply), ResponseSendCondition::Committed),
+            Ok(RespondOrWriteTransactionState::Response(reply)) => {
+                (Ok(reply), ResponseSendCondition::Committed)
+            }
             Ok(RespondOrWriteTransactionState::Write(transaction, reply)) => {
                 self.write(now, &id, transaction, outcome);
                 (reply, ResponseSendCondition::Committed)

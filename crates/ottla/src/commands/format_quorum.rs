@@ -311,7 +311,11 @@ mod tests {
         let first = [101, 102, 103].map(|id| identity(root, id).expect("formatted"));
         assert!(root.join("103").join(first_credentials::FILE_NAME).exists());
         assert!(first[0].cluster_id.is_some());
-        assert!(first.iter().all(|controller_dir| controller_dir.cluster_id == first[0].cluster_id));
+        assert!(
+            first
+                .iter()
+                .all(|controller_dir| controller_dir.cluster_id == first[0].cluster_id)
+        );
         quorum(root).run().expect("formatted directories");
         assert_eq!(
             first,
@@ -383,7 +387,10 @@ mod tests {
     #[test]
     fn controller_directory_arguments_are_parsed_and_validated() {
         let controller_dir: ControllerDirectory = "101=/a=b".parse().expect("well formed");
-        assert_eq!((controller_dir.node_id, controller_dir.dir), (BrokerId(101), PathBuf::from("/a=b")));
+        assert_eq!(
+            (controller_dir.node_id, controller_dir.dir),
+            (BrokerId(101), PathBuf::from("/a=b"))
+        );
         for bad in ["", "101", "101=", "x=/a", "-1=/a"] {
             assert!(bad.parse::<ControllerDirectory>().is_err(), "{bad}");
         }

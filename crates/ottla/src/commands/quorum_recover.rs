@@ -58,9 +58,9 @@ impl RecoverQuorumArgs {
 
     async fn recover(self, node: NodeConfig) -> anyhow::Result<ExitCode> {
         let own = node.node_id;
-        let settings = node
-            .controller
-            .with_context(|| format!("node {own} is not a controller; run this command with a controller's configuration"))?;
+        let settings = node.controller.with_context(|| {
+            format!("node {own} is not a controller; run this command with a controller's configuration")
+        })?;
         let security = NodeSecurity::load(&node.node_security)?;
         let voters = node.voters.iter();
         let survivor = SurvivingController::open(SurvivingControllerConfig {
@@ -99,7 +99,9 @@ impl RecoverQuorumArgs {
                 .brokers
                 .extend(found.into_iter().map(|(id, address)| (Some(id), address))),
             // The lock on the log proves that the controller is stopped, and the log names brokers.
-            Err(error) if survivor.has_log() => eprint_line!("warning: cannot listen on the controller's address to discover brokers: {error:#}"),
+            Err(error) if survivor.has_log() => eprint_line!(
+                "warning: cannot listen on the controller's address to discover brokers: {error:#}"
+            ),
             Err(error) => {
                 return Err(error.context(format!(
                     "cannot listen on the controller's address to discover brokers. Stop controller {own} if it runs"

@@ -7,8 +7,8 @@ use metadata::configs::{list_items, listener_prefix};
 use security::Secret;
 
 use super::{
-    container_files::ContainerFileSystem, draft::UnvalidatedNodeConfig, kafka_variables::EnvironmentVariables,
-    properties::InitialUser,
+    container_files::ContainerFileSystem, draft::UnvalidatedNodeConfig,
+    kafka_variables::EnvironmentVariables, properties::InitialUser,
 };
 
 /// Environment variables that identify a configuration written for Bitnami's Kafka image. Other `KAFKA_CFG_*` variables
@@ -105,7 +105,10 @@ impl BitnamiVariables {
         variables: &EnvironmentVariables,
         files: &ContainerFileSystem,
     ) -> anyhow::Result<Option<Self>> {
-        if !IDENTIFYING_VARIABLES.iter().any(|name| variables.contains_key(*name)) {
+        if !IDENTIFYING_VARIABLES
+            .iter()
+            .any(|name| variables.contains_key(*name))
+        {
             return Ok(None);
         }
         let mut own = BTreeMap::new();
@@ -151,7 +154,11 @@ impl BitnamiVariables {
     }
 
     /// Adds the key store, trust store and client authentication for the TLS listeners.
-    pub(super) fn add_tls(&self, draft: &mut UnvalidatedNodeConfig, files: &ContainerFileSystem) -> anyhow::Result<()> {
+    pub(super) fn add_tls(
+        &self,
+        draft: &mut UnvalidatedNodeConfig,
+        files: &ContainerFileSystem,
+    ) -> anyhow::Result<()> {
         let listeners = draft.listeners_with(|protocol| protocol.ends_with("SSL"));
         if listeners.is_empty() {
             return Ok(());

@@ -6,7 +6,10 @@ const SOURCE: &str = "container default";
 
 /// Adds default values to the configuration `draft`. Returns true if it configures no cluster and was therefore
 /// completed to run as a single node.
-pub(super) fn complete(draft: &mut UnvalidatedNodeConfig, container: Option<&KafkaVariables>) -> anyhow::Result<bool> {
+pub(super) fn complete(
+    draft: &mut UnvalidatedNodeConfig,
+    container: Option<&KafkaVariables>,
+) -> anyhow::Result<bool> {
     translate_broker_id(draft);
     if !draft.has("controller.quorum.voters") && single_node::has_quorum(draft) {
         draft.values.remove("controller.quorum.voters");

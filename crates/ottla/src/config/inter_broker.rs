@@ -8,7 +8,8 @@ use std::net::IpAddr;
 
 use anyhow::{Context, bail, ensure};
 use broker::config::{
-    ControllerVoter, HostPort, ListenerConfig, SecurityProtocol, InterBrokerListenerServingClients, InterBrokerListenerClientAccess,
+    ControllerVoter, HostPort, InterBrokerListenerClientAccess, InterBrokerListenerServingClients,
+    ListenerConfig, SecurityProtocol,
 };
 use protocol::BrokerId;
 use security::tls::ClientAuth;
@@ -255,7 +256,10 @@ mod tests {
     const TLS: &str = "ssl.keystore.type=PEM ssl.keystore.location=/k.pem ssl.truststore.type=PEM ssl.truststore.location=/ca.pem";
 
     /// Describes the inter-broker port and the clients that it admits, for space-separated settings.
-    fn sorted(controller: &str, settings: &str) -> anyhow::Result<(u16, Option<InterBrokerListenerClientAccess>)> {
+    fn sorted(
+        controller: &str,
+        settings: &str,
+    ) -> anyhow::Result<(u16, Option<InterBrokerListenerClientAccess>)> {
         let settings: Vec<_> = settings
             .split(' ')
             .filter_map(|setting| setting.split_once('='))

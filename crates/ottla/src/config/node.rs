@@ -558,7 +558,10 @@ mod tests {
         assert_eq!(with(&[map]).expect("valid").step, None);
         assert_eq!(
             [step("accept"), step("dial")],
-            [PlaintextToTlsMigrationStage::Accept, PlaintextToTlsMigrationStage::Dial]
+            [
+                PlaintextToTlsMigrationStage::Accept,
+                PlaintextToTlsMigrationStage::Dial
+            ]
         );
         let contradiction = [
             ("security.inter.broker.protocol", "SSL"),

@@ -125,7 +125,10 @@ pub(super) fn set_internal_topic_defaults(draft: &mut UnvalidatedNodeConfig) {
 }
 
 /// Makes this node the only voter, on a new loopback listener unless it has a controller listener. Returns its address.
-pub(super) fn add_controller(draft: &mut UnvalidatedNodeConfig, is_zookeeper_mode: bool) -> anyhow::Result<String> {
+pub(super) fn add_controller(
+    draft: &mut UnvalidatedNodeConfig,
+    is_zookeeper_mode: bool,
+) -> anyhow::Result<String> {
     let text = draft.get("listeners").unwrap_or_default().to_owned();
     let listeners = parse_list("listeners", &text)?;
     let names = draft.controller_listener_names();

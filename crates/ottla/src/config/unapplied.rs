@@ -91,7 +91,10 @@ fn respelled(key: &str, listeners: &BTreeSet<String>) -> Option<String> {
 }
 
 /// Normalizes the spelling of each listener's keys. Returns the per-listener keys that match no configured listener.
-pub(super) fn match_listener_keys(values: &mut ConfigValuesByKey, overrides: &ConfigValuesByKey) -> Vec<String> {
+pub(super) fn match_listener_keys(
+    values: &mut ConfigValuesByKey,
+    overrides: &ConfigValuesByKey,
+) -> Vec<String> {
     let lists = [
         "listeners",
         "controller.listener.names",

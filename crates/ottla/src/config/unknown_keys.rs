@@ -113,7 +113,9 @@ pub(super) fn may_be_secret(key: &str) -> bool {
 /// Why a key that Ottla does not define is ignored. `None` if it looks like a mistake in one of Kafka's keys.
 pub(super) fn reason_to_ignore(key: &str) -> Option<&'static str> {
     match key {
-        "max.message.bytes" => return Some("a topic configuration key; the broker's equivalent is message.max.bytes"),
+        "max.message.bytes" => {
+            return Some("a topic configuration key; the broker's equivalent is message.max.bytes");
+        }
         "replication.factor" => {
             return Some("a client configuration key; the broker's equivalent is default.replication.factor");
         }

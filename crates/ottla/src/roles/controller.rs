@@ -8,7 +8,7 @@ use metadata::configs::{NodeDefaults, node_default};
 use metrics_exporter_prometheus::PrometheusHandle;
 use protocol::IncarnationId;
 use server::http::Readiness;
-use server::listener::{ListenerServices, InterNodeServices, InterNodeAccessPolicy, warn_of_exposure};
+use server::listener::{InterNodeAccessPolicy, InterNodeServices, ListenerServices, warn_of_exposure};
 use server::{http, listener};
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
@@ -70,7 +70,9 @@ pub(super) async fn start(
             .collect(),
         formatting: match node.properties.auto_format {
             None => controller::StorageFormattingTrigger::Manual,
-            Some(_) if address.ip().is_loopback() => controller::StorageFormattingTrigger::AutomaticOnLoopback,
+            Some(_) if address.ip().is_loopback() => {
+                controller::StorageFormattingTrigger::AutomaticOnLoopback
+            }
             Some(_) => controller::StorageFormattingTrigger::Automatic,
         },
         address: settings.advertised.to_string(),

@@ -15,9 +15,9 @@ mod timestamp_search;
 
 pub use decompress::{DecompressionLimits, open};
 pub use iterator::{
-    MalformedRecordReason, RequiredOffsetDeltaOrder, RecordByteRange, RecordIterator, RecordIteratorError,
-    RecordView, put_with_timestamp_delta,
+    MalformedRecordReason, RecordByteRange, RecordIterator, RecordIteratorError, RecordView,
+    RequiredOffsetDeltaOrder, put_with_timestamp_delta,
 };
-pub use plain::{is_plain, decompress_leniently};
-pub use recompress::{TargetCodecAndLevel, RecompressError, recompress};
+pub use plain::{decompress_leniently, is_plain};
+pub use recompress::{RecompressError, TargetCodecAndLevel, recompress};
 pub use timestamp_search::{TimestampSearchError, first_at_or_after, largest_timestamp};

@@ -3,7 +3,7 @@
 use std::{io::BufRead, ops::ControlFlow};
 
 use super::decompress::{DecompressionLimits, open};
-use super::iterator::{MalformedRecordReason, RequiredOffsetDeltaOrder, RecordIterator, RecordIteratorError};
+use super::iterator::{MalformedRecordReason, RecordIterator, RecordIteratorError, RequiredOffsetDeltaOrder};
 use crate::{
     Offset,
     batch::{self, BatchError, BatchHeader, Compression, TimestampType},

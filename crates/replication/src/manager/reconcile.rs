@@ -15,8 +15,8 @@ use futures::StreamExt as _;
 use metadata::{
     ClusterImage, ConfigResource, PartitionRegistration, Topic,
     configs::{
-        CleanerSettings, ReplicationThrottleRates, ThrottleSide, TopicSettings, disk_reserve, follower_cache_bytes,
-        is_throttled, min_insync_replicas, move_bytes_per_second,
+        CleanerSettings, ReplicationThrottleRates, ThrottleSide, TopicSettings, disk_reserve,
+        follower_cache_bytes, is_throttled, min_insync_replicas, move_bytes_per_second,
     },
     delta::ImageDelta,
 };

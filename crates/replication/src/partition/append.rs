@@ -6,7 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use protocol::{LeaderEpoch, Offset};
 use storage::{
-    AppendError, AppendOrigin, AppendOutcome, LeaderAppend, TransactionVerificationStatus, TransactionError,
+    AppendError, AppendOrigin, AppendOutcome, LeaderAppend, TransactionError, TransactionVerificationStatus,
 };
 use tokio::sync::oneshot;
 use tokio::time::Instant;
@@ -113,7 +113,10 @@ impl Partition {
     /// Queues an append and returns immediately. Appends run in call order. A transactional batch is accepted only if
     /// its transaction is open in this partition. See [`Partition::append_from`].
     pub fn append(&self, request: ProduceAppendRequest) -> PendingAppendHandle {
-        self.append_from(AppendOrigin::Client(TransactionVerificationStatus::Inside), request)
+        self.append_from(
+            AppendOrigin::Client(TransactionVerificationStatus::Inside),
+            request,
+        )
     }
 
     /// Like [`Partition::append`], but `origin` says who sends the batches and thereby how they are validated.
@@ -138,7 +141,9 @@ impl Partition {
                     // Notify the followers of the records before waiting for the local flush.
                     let flush = std::mem::take(&mut after.flush);
                     partition.run_deferred(after);
-                    flush.then(|| -> DiskJobCompletionCallback { Box::new(move |blocking| partition.flush(blocking)) })
+                    flush.then(|| -> DiskJobCompletionCallback {
+                        Box::new(move |blocking| partition.flush(blocking))
+                    })
                 });
                 let senders = queued.err().and_then(|_| slot.lock().take());
                 senders.map(|senders| (senders, PartitionAppendError::Busy))
@@ -204,16 +209,22 @@ impl Partition {
         {
             let mut core = self.core.lock();
             core.refresh(&self.log.load(), after);
-            after.due.push(CompletedProduceResponse::new(senders.appended, Ok(result)));
+            after
+                .due
+                .push(CompletedProduceResponse::new(senders.appended, Ok(result)));
             // The broker may have resigned its leaderships during the write.
             match core.state.check_append(Some(epoch)) {
-                Err(why) => after.due.push(CompletedProduceResponse::new(senders.done, Err(why.into()))),
+                Err(why) => after
+                    .due
+                    .push(CompletedProduceResponse::new(senders.done, Err(why.into()))),
                 Ok(_) => {
                     if let Some(piece) = piece {
                         core.tail.push(piece);
                     }
                     match acks {
-                        Acks::None => after.due.push(CompletedProduceResponse::new(senders.done, Ok(result))),
+                        Acks::None => after
+                            .due
+                            .push(CompletedProduceResponse::new(senders.done, Ok(result))),
                         Acks::Leader => core.durable_here.wait(until, result, senders.done),
                         Acks::All => core.wait_committed(until, result, senders.done, after),
                     }

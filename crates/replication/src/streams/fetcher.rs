@@ -10,8 +10,8 @@ use tokio::sync::mpsc;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 use super::follower_stream::{
-    FollowerStreamCommand, FollowerStreamContext, FollowerStreamTask, PartitionToStreamAssignmentId,
-    MovePartitionToOtherStreamRequest,
+    FollowerStreamCommand, FollowerStreamContext, FollowerStreamTask, MovePartitionToOtherStreamRequest,
+    PartitionToStreamAssignmentId,
 };
 use super::link::LeaderConnector;
 use super::lost_leaders::DisconnectedLeaders;

@@ -87,7 +87,9 @@ pub enum WireError {
         value: i64,
     },
     /// A position whose offsets contradict each other.
-    #[error("durable (flushed) offset {durable} or log start offset {log_start} exceeds the log end offset {log_end}")]
+    #[error(
+        "durable (flushed) offset {durable} or log start offset {log_start} exceeds the log end offset {log_end}"
+    )]
     LogPosition {
         /// The durable (flushed) offset that the message reported.
         durable: i64,

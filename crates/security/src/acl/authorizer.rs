@@ -166,7 +166,9 @@ impl Authorizer {
                 rule.permission == Permission::Allow && matches_allowance(rule.operation, operation)
             })
         };
-        let covered = |name: &str| MatchingAclPrefixIterator::of(name, &of_type.prefixed).any(|(_, rules)| denied(rules));
+        let covered = |name: &str| {
+            MatchingAclPrefixIterator::of(name, &of_type.prefixed).any(|(_, rules)| denied(rules))
+        };
         let literal = of_type
             .literal
             .iter()

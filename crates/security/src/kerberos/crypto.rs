@@ -137,7 +137,8 @@ impl KerberosKey {
 
     pub(super) fn encrypt(&self, usage: KeyUsage, message: &[u8]) -> Vec<u8> {
         let plaintext = [&random_bytes(BLOCK), message].concat();
-        let ciphertext = AesCipher::new(&self.derive(usage, DerivedKeyKind::Encryption)).encrypt_cts(&plaintext);
+        let ciphertext =
+            AesCipher::new(&self.derive(usage, DerivedKeyKind::Encryption)).encrypt_cts(&plaintext);
         let mac = self.integrity(usage, &plaintext, &ciphertext);
         [ciphertext, mac].concat()
     }

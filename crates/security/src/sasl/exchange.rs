@@ -160,15 +160,18 @@ impl SaslExchange {
                     valid_for: None,
                 }))
             }
-            Self::AwaitingRejectionAck(error) if message == bearer::FAILURE_ACK => Err(LoginFailureReason::Token(error)),
+            Self::AwaitingRejectionAck(error) if message == bearer::FAILURE_ACK => {
+                Err(LoginFailureReason::Token(error))
+            }
             Self::AwaitingRejectionAck(_) => Err(LoginFailureReason::Malformed(
                 "after a rejected OAUTHBEARER token, the client must send a single byte",
             )),
-            Self::LookingUpCredential(_) | Self::CheckingPassword(_) | Self::ValidatingToken { .. } | Self::VerifyingTicket => {
-                Err(LoginFailureReason::UnexpectedRequest(
-                    "the client sent a message before the response to its previous one",
-                ))
-            }
+            Self::LookingUpCredential(_)
+            | Self::CheckingPassword(_)
+            | Self::ValidatingToken { .. }
+            | Self::VerifyingTicket => Err(LoginFailureReason::UnexpectedRequest(
+                "the client sent a message before the response to its previous one",
+            )),
         }
     }
 
@@ -186,15 +189,19 @@ impl SaslExchange {
             (Self::LookingUpCredential(server), CredentialLookupResult::Credential { credential, nonce }) => {
                 let challenge = server.challenge(credential, &nonce);
                 let message = challenge.message().to_vec();
-                Ok(ExchangeStep::SendChallenge(Self::Challenged(Box::new(challenge)), message))
+                Ok(ExchangeStep::SendChallenge(
+                    Self::Challenged(Box::new(challenge)),
+                    message,
+                ))
             }
-            (Self::CheckingPassword(user), CredentialLookupResult::Password(PasswordCheckResult::Correct)) => {
-                Ok(ExchangeStep::Authenticated(AuthenticatedUser {
-                    user,
-                    last: Vec::new(),
-                    valid_for: None,
-                }))
-            }
+            (
+                Self::CheckingPassword(user),
+                CredentialLookupResult::Password(PasswordCheckResult::Correct),
+            ) => Ok(ExchangeStep::Authenticated(AuthenticatedUser {
+                user,
+                last: Vec::new(),
+                valid_for: None,
+            })),
             (Self::CheckingPassword(user), CredentialLookupResult::Password(PasswordCheckResult::Wrong)) => {
                 Err(LoginFailureReason::Password { user })
             }
@@ -208,10 +215,9 @@ impl SaslExchange {
                     valid_for: Some(token.valid_for),
                 }))
             }
-            (Self::ValidatingToken { .. }, CredentialLookupResult::Token(Err(error))) => Ok(ExchangeStep::SendChallenge(
-                Self::AwaitingRejectionAck(error),
-                bearer::REJECTION.to_vec(),
-            )),
+            (Self::ValidatingToken { .. }, CredentialLookupResult::Token(Err(error))) => Ok(
+                ExchangeStep::SendChallenge(Self::AwaitingRejectionAck(error), bearer::REJECTION.to_vec()),
+            ),
             (Self::VerifyingTicket, CredentialLookupResult::Ticket(context)) => {
                 Ok(Self::continue_kerberos(context?))
             }

@@ -4,7 +4,9 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use super::exchange::{AuthenticatedUser, ExchangeStep, SaslExchange};
-use super::{CredentialLookupRequest, CredentialLookupResult, LoginFailureReason, SaslMechanism, SaslSettings};
+use super::{
+    CredentialLookupRequest, CredentialLookupResult, LoginFailureReason, SaslMechanism, SaslSettings,
+};
 use crate::Principal;
 
 /// The minimum interval between re-authentications.
@@ -135,7 +137,9 @@ impl LoginStateMachine {
         let Some(session) = &mut self.session else {
             return false;
         };
-        let early = session.renewed.is_some_and(|last| now < last + MIN_REAUTH_INTERVAL);
+        let early = session
+            .renewed
+            .is_some_and(|last| now < last + MIN_REAUTH_INTERVAL);
         if session.expires.is_none() || early {
             return false;
         }
@@ -158,9 +162,10 @@ impl LoginStateMachine {
                 };
                 Ok(LoginAction::Versions)
             }
-            (LoginState::Initial | LoginState::AwaitingHandshake, LoginRequest::Handshake { version, mechanism }) => {
-                self.on_handshake(version, mechanism)
-            }
+            (
+                LoginState::Initial | LoginState::AwaitingHandshake,
+                LoginRequest::Handshake { version, mechanism },
+            ) => self.on_handshake(version, mechanism),
             (
                 LoginState::Exchange {
                     mechanism,
@@ -176,10 +181,12 @@ impl LoginStateMachine {
                 let session = self.session.as_ref().expect("only who has logged in can stray");
                 Err(LoginFailureReason::OtherMechanism(session.principal.clone()))
             }
-            (_, LoginRequest::Versions(_)) => {
-                Err(LoginFailureReason::UnexpectedRequest("the client sent ApiVersions twice"))
+            (_, LoginRequest::Versions(_)) => Err(LoginFailureReason::UnexpectedRequest(
+                "the client sent ApiVersions twice",
+            )),
+            (_, LoginRequest::Handshake { .. }) => {
+                Err(LoginFailureReason::UnexpectedRequest("a second handshake"))
             }
-            (_, LoginRequest::Handshake { .. }) => Err(LoginFailureReason::UnexpectedRequest("a second handshake")),
             (_, LoginRequest::Token(_)) => Err(LoginFailureReason::UnexpectedRequest(
                 "the client sent SaslAuthenticate without a handshake (SaslHandshake)",
             )),

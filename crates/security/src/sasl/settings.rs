@@ -97,7 +97,12 @@ pub struct OAuthBearerSettings {
 impl SaslSettings {
     /// Checks a PLAIN login against the users in the listener's JAAS configuration or, if it has none, against the
     /// SCRAM credentials in the cluster's metadata.
-    pub fn check_password(&self, cluster: &ScramCredentials, user: &str, password: &Secret) -> PasswordCheckResult {
+    pub fn check_password(
+        &self,
+        cluster: &ScramCredentials,
+        user: &str,
+        password: &Secret,
+    ) -> PasswordCheckResult {
         let is_correct = match &self.plain_users {
             Some(users) => users.get(user).is_some_and(|expected| {
                 let (expected, given) = (expected.expose().as_bytes(), password.expose().as_bytes());

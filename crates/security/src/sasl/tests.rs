@@ -124,7 +124,9 @@ fn scram_takes_two_messages_and_authenticates_both_sides() {
         talk.handshake(version, SHA_256).expect("enabled");
         assert_eq!(talk.login.framing(), framing);
         let client = ScramClient::new(ScramMechanism::Sha256, "alice", Secret::new("secret"), "CLIENT");
-        let Ok(LoginAction::SendChallenge(challenge)) = talk.on_message(LoginRequest::Token(&client.message())) else {
+        let Ok(LoginAction::SendChallenge(challenge)) =
+            talk.on_message(LoginRequest::Token(&client.message()))
+        else {
             panic!("no challenge");
         };
         let proof = client.prove(&challenge).expect("our own server");
@@ -271,7 +273,10 @@ fn reauthentication_cannot_change_the_user_or_mechanism() {
 #[test]
 fn a_session_without_expiry_cannot_reauthenticate() {
     let mut talk = Talk::new(None);
-    assert!(!talk.login.try_begin_reauthentication(talk.now), "there is none yet");
+    assert!(
+        !talk.login.try_begin_reauthentication(talk.now),
+        "there is none yet"
+    );
     done(talk.plain("\0alice\0secret"));
     assert!(!talk.login.try_begin_reauthentication(talk.now + 100 * SECOND));
 }

@@ -55,9 +55,15 @@ impl ScramClient {
         if is_ours.is_none_or(str::is_empty) {
             return Err(ScramError::Nonce);
         }
-        let iterations = NonZeroU32::new(challenge.iterations).filter(|times| ITERATIONS.contains(&times.get()));
+        let iterations =
+            NonZeroU32::new(challenge.iterations).filter(|times| ITERATIONS.contains(&times.get()));
         let iterations = iterations.ok_or(ScramError::Unsupported("the iteration count"))?;
-        let salted = salted_password(self.mechanism, self.password.expose(), &challenge.salt, iterations);
+        let salted = salted_password(
+            self.mechanism,
+            self.password.expose(),
+            &challenge.salt,
+            iterations,
+        );
         let without_proof = format!("c=biws,r={}", challenge.nonce);
         let signed = [&self.first_bare, server_first, &without_proof].join(",");
         let client_key = client_key(self.mechanism, &salted);

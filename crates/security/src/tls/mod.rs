@@ -3,6 +3,6 @@
 mod settings;
 
 pub use settings::{
-    CertificateRenewalPolicy, ClientAuth, ClientTlsSettings, KeyStore, NodeTlsSettings, StorePasswords,
-    PlaintextToTlsMigrationStage, TlsSettings, TlsVersion, TrustStore,
+    CertificateRenewalPolicy, ClientAuth, ClientTlsSettings, KeyStore, NodeTlsSettings,
+    PlaintextToTlsMigrationStage, StorePasswords, TlsSettings, TlsVersion, TrustStore,
 };

@@ -231,7 +231,8 @@ impl ListenerState {
                         return debug!(peer = %address, "another node's SASL login timed out, or its connection closed during the login");
                     }
                     Ok(Err(error)) => {
-                        return self.should_log(address, &format!("another node's SASL login failed: {error}"));
+                        return self
+                            .should_log(address, &format!("another node's SASL login failed: {error}"));
                     }
                 }
             }
@@ -243,7 +244,10 @@ impl ListenerState {
             }
             (DetectedProtocol::Kafka, _) => return self.serve_kafka(stream, peer, &admission).await,
             (DetectedProtocol::Tls, _) => {
-                return self.should_log(address, "closed a connection that began a second TLS handshake inside its TLS session");
+                return self.should_log(
+                    address,
+                    "closed a connection that began a second TLS handshake inside its TLS session",
+                );
             }
         };
         let router = ConnectionRouter::new(Arc::clone(self), peer, login, admission);
@@ -264,7 +268,9 @@ impl ListenerState {
     fn log_rejected_client(&self, peer: SocketAddr, reason: &ClientAdmissionError) {
         match reason {
             ClientAdmissionError::Stopping => {}
-            ClientAdmissionError::Denied(InterNodeAccessError::NoTls) => self.should_log(peer, PLAINTEXT_ON_TLS),
+            ClientAdmissionError::Denied(InterNodeAccessError::NoTls) => {
+                self.should_log(peer, PLAINTEXT_ON_TLS)
+            }
             refused => {
                 if let Some(turn) = self.rejections.may_log() {
                     warn!(%peer, %refused, "connection refused{turn}");

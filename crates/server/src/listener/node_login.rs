@@ -4,13 +4,13 @@ use std::io;
 use std::sync::Arc;
 
 use security::Principal;
-use security::node::{NodeSaslMechanism, InterNodeLoginVerifier, nonce};
+use security::node::{InterNodeLoginVerifier, NodeSaslMechanism, nonce};
 use security::sasl::PlainMessage;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite};
 use transport::node_login::{MAGIC, SaslServerResponse, read_message};
 
 use super::peer_policy::InterNodeAccessError;
-use super::{Peer, InterNodeAccessPolicy};
+use super::{InterNodeAccessPolicy, Peer};
 
 /// The error message for a login with wrong credentials. The detailed reason is only logged.
 const WRONG_CREDENTIALS: &str = "the user or the password is wrong: check username and password in the listener's \
@@ -82,7 +82,8 @@ async fn exchange(
     let users = Arc::clone(users);
     match mechanism {
         NodeSaslMechanism::Plain => {
-            let PlainMessage { user, password } = PlainMessage::read(&message).map_err(invalid_credentials)?;
+            let PlainMessage { user, password } =
+                PlainMessage::read(&message).map_err(invalid_credentials)?;
             let name = user.clone();
             if users.is_own_password(&user, &password)
                 || policy

@@ -24,7 +24,7 @@ use security::scram::ScramCredentials;
 use security::{Principal, Secret};
 use tokio::sync::Semaphore;
 use tonic::Status;
-use transport::{NodeAuthentication, InterNodeListenerSecurity, PeerCertificateIdentity};
+use transport::{InterNodeListenerSecurity, NodeAuthentication, PeerCertificateIdentity};
 
 use super::{MetadataImageSource, Peer};
 use crate::login_failures::LoginFailures;
@@ -112,7 +112,11 @@ impl InterNodeAccessPolicy {
 
     /// Checks that `peer` may call the gRPC services that are reserved for cluster nodes. `login` is its SASL
     /// principal.
-    pub(super) fn check_node(&self, peer: &Peer, login: Option<&Principal>) -> Result<(), InterNodeAccessError> {
+    pub(super) fn check_node(
+        &self,
+        peer: &Peer,
+        login: Option<&Principal>,
+    ) -> Result<(), InterNodeAccessError> {
         match (&self.listener.authentication, peer.membership) {
             (
                 NodeAuthentication::NodeCertificate | NodeAuthentication::NodeOrClientCertificate,

@@ -22,7 +22,7 @@ use transport::PeerCertificateIdentity;
 
 use super::admission::{ClientAdmissionError, ConnectionAdmission};
 use super::peer_policy::InterNodeAccessError;
-use super::{Http2Windows, ListenerState, InterNodeServices, Peer};
+use super::{Http2Windows, InterNodeServices, ListenerState, Peer};
 use crate::metric_names;
 
 /// The gRPC metadata key with which a broker identifies itself in a call to the admin service.

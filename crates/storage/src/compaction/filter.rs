@@ -7,8 +7,8 @@ use protocol::batch::{
     BatchError, BatchHeader, CompactedHeaderFields, Compression, HEADER_LEN, TimestampType, emptied, thin,
 };
 use protocol::records::{
-    DecompressionLimits, RequiredOffsetDeltaOrder, RecompressError, RecordIterator, RecordIteratorError, RecordView,
-    open, put_with_timestamp_delta, recompress,
+    DecompressionLimits, RecompressError, RecordIterator, RecordIteratorError, RecordView,
+    RequiredOffsetDeltaOrder, open, put_with_timestamp_delta, recompress,
 };
 
 use super::offset_map::OffsetMap;
@@ -248,9 +248,11 @@ pub(crate) fn walk<'a>(
 ) -> Result<StoredRecordIterator<'a>, FilterError> {
     let records = &batch[HEADER_LEN..];
     Ok(match header.compression()? {
-        Compression::None => {
-            StoredRecordIterator::InPlace(RecordIterator::new(records, header, RequiredOffsetDeltaOrder::Ascending))
-        }
+        Compression::None => StoredRecordIterator::InPlace(RecordIterator::new(
+            records,
+            header,
+            RequiredOffsetDeltaOrder::Ascending,
+        )),
         codec => {
             let opened =
                 open(codec, records, DecompressionLimits::STORED).map_err(RecordIteratorError::from)?;

@@ -3,7 +3,7 @@
 use std::{fs::File, io::Write, os::unix::fs::FileExt, path::Path};
 
 use protocol::batch::{BatchHeader, Compression, HEADER_LEN, TimestampType, verify_crc};
-use protocol::records::{DecompressionLimits, RequiredOffsetDeltaOrder, RecordIterator, RecordView, open};
+use protocol::records::{DecompressionLimits, RecordIterator, RecordView, RequiredOffsetDeltaOrder, open};
 use protocol::{Offset, ProducerId};
 
 use super::{DumpError, DumpOptions, DumpSummary};

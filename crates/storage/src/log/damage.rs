@@ -161,7 +161,11 @@ impl Log {
 impl SegmentBytes<'_> {
     /// Scans from `begin`, a batch position from the index, and returns the base offset and position of the first
     /// matching batch.
-    fn first(&self, begin: u64, wanted: OffsetBoundsForBatchAfterCorruption) -> io::Result<Option<(Offset, u64)>> {
+    fn first(
+        &self,
+        begin: u64,
+        wanted: OffsetBoundsForBatchAfterCorruption,
+    ) -> io::Result<Option<(Offset, u64)>> {
         // As in a normal read, ignore an incorrect index.
         let fits = |(header, _): (BatchHeader, u64)| header.base_offset <= wanted.from;
         let begin = if self.whole_at(begin)?.is_some_and(fits) {

@@ -297,7 +297,13 @@ impl LogManager {
     }
 
     /// Handles a failure to compact a log or to compute its dirtiness.
-    fn put_off(&self, partition: TopicPartition, log: &Log, subject: LogRefAndTruncationCount, error: &CompactError) {
+    fn put_off(
+        &self,
+        partition: TopicPartition,
+        log: &Log,
+        subject: LogRefAndTruncationCount,
+        error: &CompactError,
+    ) {
         let dir = log.dir();
         let mut state = self.cleaners.state.lock();
         match error {

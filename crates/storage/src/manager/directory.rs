@@ -31,7 +31,7 @@ use crate::format::meta_properties::MetaProperties;
 use crate::format::{meta_properties, partition_metadata};
 use crate::fs::durable_file::sync_dir;
 use crate::fs::{disk, syncfs};
-use crate::health::{LogDirHealthChangeNotifier, DirectoryHealth};
+use crate::health::{DirectoryHealth, LogDirHealthChangeNotifier};
 
 const LOCK_FILE: &str = ".lock";
 /// The names that are ignored when checking whether a directory is empty. File systems and interrupted formatting

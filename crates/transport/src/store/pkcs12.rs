@@ -82,10 +82,7 @@ pub(super) fn read(
     Ok(contents)
 }
 
-fn open(
-    safe: &ContentInfo,
-    access: KeyStoreOrTrustStore<'_>,
-) -> Result<SafeContents, CertificateStoreError> {
+fn open(safe: &ContentInfo, access: KeyStoreOrTrustStore<'_>) -> Result<SafeContents, CertificateStoreError> {
     let content = safe.content.to_der()?;
     match safe.content_type {
         DATA => Ok(SafeContents::from_der(

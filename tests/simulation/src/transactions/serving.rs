@@ -2,12 +2,14 @@
 
 use std::time::Duration;
 
-use coordinator::group::{RequestingClientInfo, GroupReply, GroupRequest, GroupShard, AuthorizedTopicsFilter};
+use coordinator::group::{
+    AuthorizedTopicsFilter, GroupReply, GroupRequest, GroupShard, RequestingClientInfo,
+};
 use coordinator::group_runtime::{GroupConfigAndTopicMetadata, GroupRequestWithCaller};
 use coordinator::runtime::{EventTime, RequestCorrelationToken, TransactionalProducerContext};
 use coordinator::transaction::{
-    AddPartitions, WriteTxnMarkersProgressReport, ProducerIdAndEpoch, TransactionPartitions, TransactionReply,
-    TransactionRequest, TransactionShard, TransactionalId, VerifyPartitions,
+    AddPartitions, ProducerIdAndEpoch, TransactionPartitions, TransactionReply, TransactionRequest,
+    TransactionShard, TransactionalId, VerifyPartitions, WriteTxnMarkersProgressReport,
 };
 use kafka_protocol::messages::TxnOffsetCommitRequest;
 use kafka_protocol::messages::offset_fetch_request::{OffsetFetchRequestGroup, OffsetFetchRequestTopics};
@@ -18,13 +20,13 @@ use kafka_protocol::protocol::StrBytes;
 use protocol::batch::TransactionVersion;
 use protocol::{BrokerId, ErrorCode, LeaderEpoch, Offset, TopicId, TopicPartition};
 use replication::EndTransaction;
-use storage::producers::{AppendOrigin, TransactionVerificationStatus, TransactionVerification};
+use storage::producers::{AppendOrigin, TransactionVerification, TransactionVerificationStatus};
 
 use super::Fault;
 use super::client::{Place, Response};
 use super::host::{Host, Leaving, mark, replay};
 use super::log::{Content, Log, Writer};
-use super::pending::{InFlightMarker, LeaderLocation, TopicNameAndPartition as Named, PendingMarkers};
+use super::pending::{InFlightMarker, LeaderLocation, PendingMarkers, TopicNameAndPartition as Named};
 use super::topics::Topics;
 use super::world::{Event, Sender, World};
 
@@ -509,7 +511,9 @@ impl World {
         };
         let now = self.now();
         let host = self.groups.as_mut().ok_or(ErrorCode::NotCoordinator)?;
-        let outcome = host.shard.handle(now, &caller(8), RequestCorrelationToken(u64::MAX), request);
+        let outcome = host
+            .shard
+            .handle(now, &caller(8), RequestCorrelationToken(u64::MAX), request);
         let reply = outcome.replies.into_iter().next().map(|response| response.reply);
         let Some(GroupReply::FetchOffsets(reply)) = reply else {
             unreachable!("an answer about offsets");
@@ -680,7 +684,12 @@ impl World {
         }
     }
 
-    pub(super) fn reported(&mut self, seat: u64, report: &WriteTxnMarkersProgressReport, response: Result<(), ErrorCode>) {
+    pub(super) fn reported(
+        &mut self,
+        seat: u64,
+        report: &WriteTxnMarkersProgressReport,
+        response: Result<(), ErrorCode>,
+    ) {
         let now = self.instant();
         if let Some(Seat { markers, .. }) = self.seats.get_mut(&seat) {
             markers.reported(report, response, now);
@@ -720,7 +729,11 @@ fn find(
 /// the log does not record those.
 fn describe(shard: &mut TransactionShard, name: usize, now: EventTime) -> String {
     let id = TransactionalId::from(format!("copier-{name}").as_str());
-    let outcome = shard.handle(now, RequestCorrelationToken(u64::MAX), TransactionRequest::Describe(id));
+    let outcome = shard.handle(
+        now,
+        RequestCorrelationToken(u64::MAX),
+        TransactionRequest::Describe(id),
+    );
     let reply = outcome.replies.into_iter().next().map(|response| response.reply);
     match reply {
         Some(Ok(TransactionReply::Described(mut view))) => {

@@ -207,12 +207,7 @@ impl World {
     }
 
     /// Completes a check once the broker has reached the offset that the controller returned.
-    pub(super) fn check_metadata(
-        &mut self,
-        number: u64,
-        check: MetadataRefreshId,
-        offset: usize,
-    ) {
+    pub(super) fn check_metadata(&mut self, number: u64, check: MetadataRefreshId, offset: usize) {
         let Some(seat) = self.seats.get_mut(&number) else {
             return;
         };

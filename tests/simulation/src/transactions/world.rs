@@ -6,8 +6,9 @@ use std::collections::{BTreeMap, BinaryHeap};
 use coordinator::group::GroupShard;
 use coordinator::runtime::EventTime;
 use coordinator::transaction::{
-    WriteTxnMarkersProgressReport, ProducerIdAndEpoch, TransactionConfig, TransactionFeatureLevel, TransactionMetadata,
-    TransactionPartitions, TransactionRequest, TransactionShard, TransactionStatus, record,
+    ProducerIdAndEpoch, TransactionConfig, TransactionFeatureLevel, TransactionMetadata,
+    TransactionPartitions, TransactionRequest, TransactionShard, TransactionStatus,
+    WriteTxnMarkersProgressReport, record,
 };
 use protocol::batch::{TransactionOutcome, TransactionVersion};
 use protocol::{BrokerId, ErrorCode, LeaderEpoch, Offset, ProducerEpoch, ProducerId};

@@ -123,7 +123,11 @@ pub(super) fn topics(view: &AuthorizedMetadataView, include_internal: bool) -> L
 
 /// Adds each topic's statistics to a topic list. If another broker forwarded the request, only topics with a partition
 /// led by this broker are kept, because that broker sums the results of all leaders.
-pub(super) fn add_stats(listed: &mut ListTopicsResponse, known: &TopicStatsByName, forwarding: ForwardingPolicy) {
+pub(super) fn add_stats(
+    listed: &mut ListTopicsResponse,
+    known: &TopicStatsByName,
+    forwarding: ForwardingPolicy,
+) {
     for topic in &mut listed.topics {
         topic.figures = known.topics.get(&topic.name).copied();
         if forwarding == ForwardingPolicy::Cluster {

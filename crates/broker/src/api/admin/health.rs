@@ -115,7 +115,12 @@ fn problem(
 fn list(items: impl IntoIterator<Item = impl ToString>) -> String {
     const MAX_NAMES_LISTED: usize = 8;
     let items: Vec<String> = items.into_iter().map(|item| item.to_string()).collect();
-    let mut text = items.iter().take(MAX_NAMES_LISTED).cloned().collect::<Vec<_>>().join(", ");
+    let mut text = items
+        .iter()
+        .take(MAX_NAMES_LISTED)
+        .cloned()
+        .collect::<Vec<_>>()
+        .join(", ");
     if items.len() > MAX_NAMES_LISTED {
         let _ = write!(text, " and {} more", items.len() - MAX_NAMES_LISTED);
     }

@@ -61,7 +61,7 @@ use crate::control_plane::controller_client::ControllerError;
 use crate::peers::admin;
 use crate::relay::kafka_error;
 use crate::service::{
-    CallerScopedBrokerService, MetadataFreshnessCheckMethod, DescribeConfigsError, ForwardingPolicy,
+    CallerScopedBrokerService, DescribeConfigsError, ForwardingPolicy, MetadataFreshnessCheckMethod,
     NoMetadataYet,
 };
 

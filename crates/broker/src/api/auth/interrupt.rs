@@ -49,7 +49,8 @@ pub(super) async fn serve_until(
 ) -> Response {
     let end = end.boxed().shared();
     let is_grpc_stream = STREAMING.contains(request.uri().path());
-    let request = request.map(|body| InterruptibleBody::wrap(body, ResponseBodyFraming::Request, end.clone()));
+    let request =
+        request.map(|body| InterruptibleBody::wrap(body, ResponseBodyFraming::Request, end.clone()));
     let response = next.run(request).await;
     let framing = if is_grpc_stream {
         ResponseBodyFraming::Grpc

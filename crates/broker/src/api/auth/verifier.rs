@@ -9,7 +9,8 @@ use rand::RngExt;
 use rand::distr::Alphanumeric;
 use security::kerberos::{KerberosError, SecurityContext};
 use security::sasl::{
-    CredentialLookupRequest, CredentialLookupResult, PasswordCheckResult, SaslSettings, Token, TokenError, verify_token,
+    CredentialLookupRequest, CredentialLookupResult, PasswordCheckResult, SaslSettings, Token, TokenError,
+    verify_token,
 };
 use security::{Secret, scram};
 use server::login_failures::LoginFailures;
@@ -93,7 +94,9 @@ impl CredentialVerifier {
                 self.check_with(SaslSettings::check_password, user, password)
                     .await,
             ),
-            CredentialLookupRequest::Token(token) => CredentialLookupResult::Token(self.check_token(&token).await),
+            CredentialLookupRequest::Token(token) => {
+                CredentialLookupResult::Token(self.check_token(&token).await)
+            }
             CredentialLookupRequest::Ticket(token) => {
                 CredentialLookupResult::Ticket(self.check_ticket(token).await.map(Box::new))
             }

@@ -59,7 +59,9 @@ pub(crate) fn protect_during_startup(router: Router) -> Router {
 }
 
 fn is_open(request: &Request) -> bool {
-    UNAUTHENTICATED_PATHS.iter().any(|open| request.uri().path().starts_with(open))
+    UNAUTHENTICATED_PATHS
+        .iter()
+        .any(|open| request.uri().path().starts_with(open))
 }
 
 #[derive(Debug)]

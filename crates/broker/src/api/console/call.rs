@@ -234,7 +234,9 @@ mod tests {
     use tokio_util::sync::CancellationToken;
     use tower::ServiceExt;
 
-    use super::super::{AuthorizationMode, ConsoleBrokerInfo, ConsoleLoginMethod, ConsoleRights, AllowedHostNames};
+    use super::super::{
+        AllowedHostNames, AuthorizationMode, ConsoleBrokerInfo, ConsoleLoginMethod, ConsoleRights,
+    };
     use super::*;
     use crate::config::ConsoleAccess;
     use crate::control_plane::identity::NodeIdentity;

@@ -75,7 +75,8 @@ impl GrpcMethod {
                 ));
             }
             let message = DynamicMessage::deserialize_with_options(input.clone(), &mut rest, &REQUESTS);
-            let message = message.map_err(|error| format!("the JSON body is not a valid {} message: {error}", input.name()))?;
+            let message = message
+                .map_err(|error| format!("the JSON body is not a valid {} message: {error}", input.name()))?;
             messages.push(message.encode_to_vec().into());
         }
         if messages.is_empty() && !self.0.is_client_streaming() {

@@ -110,7 +110,8 @@ mod tests {
     use super::*;
 
     fn refused(method: &str, uri: &str, headers: &[(&str, &str)]) -> Option<String> {
-        let names = AllowedHostNames::new(["Kafka-1.example".to_owned(), "10.0.0.5".to_owned(), String::new()]);
+        let names =
+            AllowedHostNames::new(["Kafka-1.example".to_owned(), "10.0.0.5".to_owned(), String::new()]);
         let mut request = http::Request::builder().method(method).uri(uri);
         for (name, value) in headers {
             request = request.header(*name, *value);

@@ -29,7 +29,8 @@ pub struct KafkaApi {
 }
 
 /// A function that decodes a request body and starts its handler.
-pub(crate) type RequestHandlerFn = fn(RequestContext, Bytes) -> Result<RequestDispatchFuture, FatalRequestError>;
+pub(crate) type RequestHandlerFn =
+    fn(RequestContext, Bytes) -> Result<RequestDispatchFuture, FatalRequestError>;
 
 /// API names by key.
 static NAMES: LazyLock<BTreeMap<i16, String>> = LazyLock::new(|| {

@@ -16,7 +16,9 @@ use storage::TransferMode;
 use tokio::time::{Instant, sleep_until, timeout_at};
 use tokio_util::sync::CancellationToken;
 
-use super::dispatch::{RequestOrUnsupportedApiVersions, FatalRequestError, ResponseFuture, ValidatedRequestFrame};
+use super::dispatch::{
+    FatalRequestError, RequestOrUnsupportedApiVersions, ResponseFuture, ValidatedRequestFrame,
+};
 use super::frame::FrameError;
 use super::frames::{FrameReader, RequestFrame};
 use super::handlers::api_versions;
@@ -100,7 +102,9 @@ pub(crate) async fn serve(
     let (peer, log_limiter) = (info.peer, info.log_limiter.clone());
     match run(stream, broker, info, stop).await {
         Ok(()) => tracing::debug!(%peer, "connection closed by client"),
-        Err(DisconnectReason::Login(error @ (SaslLoginError::Disconnected | SaslLoginError::ConnectionFailed(_)))) => {
+        Err(DisconnectReason::Login(
+            error @ (SaslLoginError::Disconnected | SaslLoginError::ConnectionFailed(_)),
+        )) => {
             tracing::debug!(%peer, %error, "connection closed");
         }
         Err(DisconnectReason::Frame(FrameError::Io(error)) | DisconnectReason::Write(error)) => {
@@ -177,8 +181,11 @@ async fn run(
         if let Some(next) = held.take_if(may_start) {
             stale.check(&principal)?;
             let again = authenticator.as_mut();
-            let again =
-                again.and_then(|authenticator| authenticator.starts_reauthentication(&next).then_some(authenticator));
+            let again = again.and_then(|authenticator| {
+                authenticator
+                    .starts_reauthentication(&next)
+                    .then_some(authenticator)
+            });
             match (next, again) {
                 (RequestOrUnsupportedApiVersions::Request(checked), Some(authenticator)) => {
                     let versions = |checked| response(&broker, &client, checked);

@@ -12,12 +12,18 @@ const MAX_CONCURRENT_CALLS: usize = 32;
 /// Runs calls for many groups and returns the results in order. Concurrency is limited, so that one client cannot fill
 /// the request queue of a coordinator partition.
 pub(super) async fn each<T>(calls: impl Iterator<Item = impl Future<Output = T>>) -> Vec<T> {
-    futures::stream::iter(calls).buffered(MAX_CONCURRENT_CALLS).collect().await
+    futures::stream::iter(calls)
+        .buffered(MAX_CONCURRENT_CALLS)
+        .collect()
+        .await
 }
 
 /// Sends a request to the local group coordinator.
 pub(super) async fn ask(request: &RequestContext, requested: GroupRequest) -> GroupReply {
-    request.service.call_group_coordinator(request.version, requested).await
+    request
+        .service
+        .call_group_coordinator(request.version, requested)
+        .await
 }
 
 /// The error code for a coordinator reply of the wrong type.

@@ -23,7 +23,7 @@ use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
 use tokio::time::{Instant, timeout_at};
 
 use super::EncodedResponse;
-use super::dispatch::{self, RequestOrUnsupportedApiVersions, FatalRequestError, ValidatedRequestFrame};
+use super::dispatch::{self, FatalRequestError, RequestOrUnsupportedApiVersions, ValidatedRequestFrame};
 use super::frame::FrameSizeLimits;
 use super::frames::FrameReader;
 use super::handlers::api_versions;

@@ -119,7 +119,7 @@ pub(super) async fn compress(
 mod tests {
     use protocol::batch::{BatchHeader, verify_crc};
     use protocol::grpc::v1::RecordHeader;
-    use protocol::records::{RequiredOffsetDeltaOrder, RecordByteRange, RecordIterator};
+    use protocol::records::{RecordByteRange, RecordIterator, RequiredOffsetDeltaOrder};
 
     use super::*;
 
@@ -167,7 +167,11 @@ mod tests {
             (header.producer_id, header.base_sequence),
             (Some(ProducerId(7)), 11)
         );
-        let mut walk = RecordIterator::keeping(&batch[HEADER_LEN..], &header, RequiredOffsetDeltaOrder::Contiguous);
+        let mut walk = RecordIterator::keeping(
+            &batch[HEADER_LEN..],
+            &header,
+            RequiredOffsetDeltaOrder::Contiguous,
+        );
         let first = walk.next_record().expect("sound").expect("first");
         assert_eq!(first.key.map(|key| key.of(walk.record())), Some(&b"k"[..]));
         assert_eq!((first.value, first.timestamp), (None, 500));

@@ -84,7 +84,8 @@ async fn find(service: &CallerScopedBrokerService, request: &ResendRequest) -> R
         request.topic, request.partition, request.offset
     );
     let read = leaders::read(service, grant, there).await;
-    let read = read.map_err(|error| status::refused(error, format!("the record of {place} cannot be read")))?;
+    let read =
+        read.map_err(|error| status::refused(error, format!("the record of {place} cannot be read")))?;
     let (beside, offset) = (service.validator().clone(), request.offset);
     let found = beside.beside(move || pick(read.records, offset)).await;
     let found =

@@ -71,7 +71,10 @@ impl From<MetadataReadBarrierTimeout> for Status {
 pub(crate) fn kafka_error_of(status: &Status) -> Option<KafkaError> {
     let rpc_status = RpcStatus::decode(status.details()).ok()?;
     let name = RpcStatusDetail::of("KafkaError", &()).type_url;
-    let detail = rpc_status.details.into_iter().find(|detail| detail.type_url == name)?;
+    let detail = rpc_status
+        .details
+        .into_iter()
+        .find(|detail| detail.type_url == name)?;
     KafkaError::decode(detail.value).ok()
 }
 

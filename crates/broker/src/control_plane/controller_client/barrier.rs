@@ -13,7 +13,7 @@ use protocol::grpc::v1::AlterConfigsRequest;
 use tokio::sync::Mutex;
 use tokio::time::{Instant, timeout_at};
 
-use super::{ControllerClient, WaitForLocalMetadataPolicy, RetrySafety};
+use super::{ControllerClient, RetrySafety, WaitForLocalMetadataPolicy};
 
 /// The combined timeout for the controller's response and for this broker to catch up.
 const TIMEOUT: Duration = Duration::from_secs(2);
@@ -46,7 +46,9 @@ impl ControllerClient {
 
     /// Like [`Self::current_image`], returns a metadata image that contains everything committed before this call, but
     /// does not wait until this broker's replicas have applied it.
-    pub(crate) async fn current_received_image(&self) -> Result<Arc<ClusterImage>, MetadataReadBarrierTimeout> {
+    pub(crate) async fn current_received_image(
+        &self,
+    ) -> Result<Arc<ClusterImage>, MetadataReadBarrierTimeout> {
         let deadline = Instant::now() + TIMEOUT;
         let offset = self.committed_offset(deadline).await?;
         let received = self.images.wait_until_received(offset, deadline).await;

@@ -15,8 +15,10 @@ pub enum ControllerError {
     #[error("no response from the controller ({0}): the request may or may not have been applied")]
     OutcomeUnknown(String),
     /// The controller applied the request, but the result did not reach this broker's metadata in time.
-    #[error("the request was applied by the controller, but this broker has not seen the result yet in its own \
-        metadata")]
+    #[error(
+        "the request was applied by the controller, but this broker has not seen the result yet in its own \
+        metadata"
+    )]
     NotYetVisible,
     /// The controller rejected the whole request.
     #[error("{message}")]
@@ -35,7 +37,9 @@ impl ControllerError {
     /// Returns the error code for a Kafka client.
     pub fn code(&self) -> ErrorCode {
         match self {
-            Self::Unreachable(_) | Self::OutcomeUnknown(_) | Self::NotYetVisible => ErrorCode::RequestTimedOut,
+            Self::Unreachable(_) | Self::OutcomeUnknown(_) | Self::NotYetVisible => {
+                ErrorCode::RequestTimedOut
+            }
             Self::Rejected { code, .. } => *code,
             Self::Malformed(_) => ErrorCode::UnknownServerError,
         }

@@ -429,7 +429,11 @@ mod tests {
             );
             assert!(error.to_string().contains("another cluster"), "{error}");
         }
-        assert!(!no_controller_error(1, 3, Vec::new()).to_string().contains("refuse"));
+        assert!(
+            !no_controller_error(1, 3, Vec::new())
+                .to_string()
+                .contains("refuse")
+        );
     }
 
     #[test]

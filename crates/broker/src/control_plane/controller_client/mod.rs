@@ -272,9 +272,9 @@ impl ControllerClient {
         reply: &impl ControllerResponse,
         requested: &ActiveController,
     ) -> Result<RetryDecision, ControllerError> {
-        let header = reply
-            .header()
-            .ok_or_else(|| ControllerError::Malformed(String::from("the controller's response has no header")))?;
+        let header = reply.header().ok_or_else(|| {
+            ControllerError::Malformed(String::from("the controller's response has no header"))
+        })?;
         let error = header.error.clone().unwrap_or_default();
         let code = i16::try_from(error.code)
             .ok()

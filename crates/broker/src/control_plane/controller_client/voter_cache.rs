@@ -34,7 +34,8 @@ impl VoterAddress {
             id: BrokerId(voter.node_id),
             address: voter.address.clone(),
         });
-        reported.filter(|voter| voter.address.contains(':') && !voter.address.contains(['\n', '@']))
+        reported
+            .filter(|voter| voter.address.contains(':') && !voter.address.contains(['\n', '@']))
             .collect()
     }
 }

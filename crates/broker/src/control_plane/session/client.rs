@@ -81,7 +81,11 @@ impl SessionHandle {
                 if may_shut_down {
                     return true;
                 }
-                let wait_limit = if registered { bound } else { SHUTDOWN_CONNECT_TIMEOUT };
+                let wait_limit = if registered {
+                    bound
+                } else {
+                    SHUTDOWN_CONNECT_TIMEOUT
+                };
                 match timeout(wait_limit, status.changed()).await {
                     Ok(Ok(())) => {}
                     Ok(Err(_)) | Err(_) => return false,
@@ -342,7 +346,10 @@ impl ControllerSessionClient {
             }
         };
         let (end, after_registration) = self.run_session(&active, opened, outbound, inbound).await;
-        if !matches!(end, SessionEndReason::Fenced | SessionEndReason::MetadataConfirmed) {
+        if !matches!(
+            end,
+            SessionEndReason::Fenced | SessionEndReason::MetadataConfirmed
+        ) {
             self.locator.forget(&active);
         }
         let end = match end {
@@ -364,7 +371,9 @@ impl ControllerSessionClient {
     async fn confirm(&self, active: &ActiveController, rejected: RegistrationRejected) -> SessionEndReason {
         match self.locator.find().await {
             Ok(found) if found.id != active.id => {}
-            Ok(_) | Err(LocateControllerError::Rejected { .. }) => return SessionEndReason::Rejected(rejected),
+            Ok(_) | Err(LocateControllerError::Rejected { .. }) => {
+                return SessionEndReason::Rejected(rejected);
+            }
             Err(LocateControllerError::NoneActive { .. }) => {}
         }
         SessionEndReason::Broken(format!(

@@ -92,12 +92,14 @@ impl MetadataStore {
                 state.positions.push(stored_position);
                 // An older version does not update the stored image, and may have followed another quorum since.
                 let same_log = |image: &mut ClusterImage| {
-                    stored_position.lineage.is_none() || image.lineage.is_none() || image.lineage_id() == stored_position.lineage
+                    stored_position.lineage.is_none()
+                        || image.lineage.is_none()
+                        || image.lineage_id() == stored_position.lineage
                 };
                 if let Some(image) = stored.take_if(same_log) {
-                    state
-                        .positions
-                        .extend(MetadataLogPosition::of(&image).filter(|at| at.offset > stored_position.offset));
+                    state.positions.extend(
+                        MetadataLogPosition::of(&image).filter(|at| at.offset > stored_position.offset),
+                    );
                     state.earlier.push((*id, Arc::new(image)));
                 }
             }
@@ -170,7 +172,10 @@ impl MetadataStore {
 
     /// Rejects a metadata image from an old controller quorum, if this broker has agreed to follow a quorum that `ottla
     /// quorum recover` rebuilt to replace it.
-    pub(super) fn check_not_replaced(&self, image: &ClusterImage) -> Result<(), QuorumSupersededByRecoveryError> {
+    pub(super) fn check_not_replaced(
+        &self,
+        image: &ClusterImage,
+    ) -> Result<(), QuorumSupersededByRecoveryError> {
         if !self.accepted.replaces(image) {
             return Ok(());
         }

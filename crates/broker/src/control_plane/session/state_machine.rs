@@ -201,7 +201,9 @@ impl<'a> ControllerSessionStateMachine<'a> {
             Some(Message::Refused(error)) => {
                 let code = i16::try_from(error.code).ok().and_then(ErrorCode::from_code);
                 Err(match code {
-                    Some(ErrorCode::DuplicateBrokerRegistration) => SessionEndReason::DuplicateNodeId(error.message),
+                    Some(ErrorCode::DuplicateBrokerRegistration) => {
+                        SessionEndReason::DuplicateNodeId(error.message)
+                    }
                     Some(code) if code.is_retriable() => SessionEndReason::Broken(error.message),
                     Some(ErrorCode::UnknownServerError) => {
                         SessionEndReason::Rejected(self.foreign(error.message))
@@ -231,7 +233,10 @@ impl<'a> ControllerSessionStateMachine<'a> {
                     reason,
                     "the controller's metadata log does not contain the last entry that this broker has applied"
                 );
-                self.memory.store.foreign(DIVERGED_LOG_MESSAGE.to_owned(), known).into()
+                self.memory
+                    .store
+                    .foreign(DIVERGED_LOG_MESSAGE.to_owned(), known)
+                    .into()
             }
             None => RegistrationRejected::ByController(reason),
         }
@@ -247,7 +252,9 @@ impl<'a> ControllerSessionStateMachine<'a> {
         let cluster_id = match registered.controller {
             Some(hello) if !hello.cluster_id.is_empty() => {
                 Some(ClusterId::new(hello.cluster_id).map_err(|error| {
-                    SessionEndReason::Broken(format!("invalid cluster id in the controller's handshake: {error}"))
+                    SessionEndReason::Broken(format!(
+                        "invalid cluster id in the controller's handshake: {error}"
+                    ))
                 })?)
             }
             _ => None,
@@ -433,7 +440,9 @@ mod tests {
             epoch: LeaderEpoch(1),
             offset: Offset(offset),
         };
-        LastAppliedMetadataOffsetFile::open(dir.path()).write(position).unwrap();
+        LastAppliedMetadataOffsetFile::open(dir.path())
+            .write(position)
+            .unwrap();
         let store = MetadataStore::open(&[(dir.path().to_owned(), protocol::DirectoryId::ZERO)]);
         (dir, LocalMetadataState::new(BrokerId(1), Arc::new(store)))
     }

@@ -78,7 +78,9 @@ async fn probe_peer(
         .await
         .map_err(|_| ConnectFailure::TimedOut)?;
     response.map_err(|status: tonic::Status| match status.code() {
-        Code::Unimplemented => ConnectFailure::Other("the address is not a node's internal port (an inter-broker or controller listener)".to_owned()),
+        Code::Unimplemented => ConnectFailure::Other(
+            "the address is not a node's internal port (an inter-broker or controller listener)".to_owned(),
+        ),
         _ => ConnectFailure::Other(status.message().to_owned()),
     })
 }

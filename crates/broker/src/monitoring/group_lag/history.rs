@@ -117,7 +117,12 @@ impl LagHistory {
 }
 
 impl GroupHistory {
-    fn take(&mut self, now: Instant, now_ms: i64, places: Vec<(TopicNameAndPartition, Option<i64>, ConsumerLag)>) {
+    fn take(
+        &mut self,
+        now: Instant,
+        now_ms: i64,
+        places: Vec<(TopicNameAndPartition, Option<i64>, ConsumerLag)>,
+    ) {
         let mut before = std::mem::take(&mut self.places);
         for (place, committed, lag) in places {
             let known = before.remove(&place).filter(|known| known.committed == committed);
@@ -172,12 +177,18 @@ impl GroupHistory {
         let Some(last) = self.samples.back() else {
             return LagTrend::TrendUnknown;
         };
-        let is_stuck =
-            |place: &PartitionProgress| place.waiting_since.is_some_and(|since| last.at - since >= STUCK_THRESHOLD);
+        let is_stuck = |place: &PartitionProgress| {
+            place
+                .waiting_since
+                .is_some_and(|since| last.at - since >= STUCK_THRESHOLD)
+        };
         if self.places.values().any(is_stuck) {
             return LagTrend::Stuck;
         }
-        let recent = self.samples.iter().filter(|sample| last.at - sample.at <= TREND_WINDOW);
+        let recent = self
+            .samples
+            .iter()
+            .filter(|sample| last.at - sample.at <= TREND_WINDOW);
         let recent: Vec<&GroupLagSample> = recent.collect();
         if recent.len() < 3 {
             return LagTrend::TrendUnknown;

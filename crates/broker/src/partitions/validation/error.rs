@@ -79,7 +79,10 @@ pub enum RecordError {
         what: MalformedRecordReason,
     },
     /// Some well-formed records are invalid, which rejects the whole batch.
-    #[error("one or more records have been rejected: {}", FirstRecordErrorsDisplay(faults))]
+    #[error(
+        "one or more records have been rejected: {}",
+        FirstRecordErrorsDisplay(faults)
+    )]
     Records {
         /// The errors of the first thousand invalid records.
         faults: Vec<RecordViolation>,

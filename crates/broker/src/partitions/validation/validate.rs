@@ -7,8 +7,8 @@ use metadata::configs::TopicCompression;
 use protocol::batch;
 use protocol::batch::{BatchError, BatchHeader, Compression, TimestampType};
 use protocol::records::{
-    TargetCodecAndLevel, DecompressionLimits, MalformedRecordReason, RequiredOffsetDeltaOrder, RecompressError,
-    RecordIterator, RecordIteratorError, is_plain, open, decompress_leniently, recompress,
+    DecompressionLimits, MalformedRecordReason, RecompressError, RecordIterator, RecordIteratorError,
+    RequiredOffsetDeltaOrder, TargetCodecAndLevel, decompress_leniently, is_plain, open, recompress,
 };
 
 use super::{

@@ -13,7 +13,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use coordinator::transaction::{
-    WriteTxnMarkersCommand, WriteTxnMarkersProgressReport, WriteTxnMarkersResult, ProducerIdAndEpoch, TransactionPartitions, TransactionalId,
+    ProducerIdAndEpoch, TransactionPartitions, TransactionalId, WriteTxnMarkersCommand,
+    WriteTxnMarkersProgressReport, WriteTxnMarkersResult,
 };
 use metadata::ClusterImage;
 use protocol::batch::{EndMarker, TransactionVersion};
@@ -198,7 +199,12 @@ impl PendingMarkers {
     }
 
     /// Records whether the transaction coordinator accepted a report of which markers were written.
-    pub(super) fn reported(&mut self, report: &WriteTxnMarkersProgressReport, response: Result<(), ErrorCode>, now: Instant) {
+    pub(super) fn reported(
+        &mut self,
+        report: &WriteTxnMarkersProgressReport,
+        response: Result<(), ErrorCode>,
+        now: Instant,
+    ) {
         let id = &report.transactional_id;
         let Some(pending) = self.pending.get_mut(id) else {
             return;
@@ -338,10 +344,17 @@ impl PendingWriteTxnMarkersCommand {
         self.markers.insert(place.clone(), waits);
     }
 
-    fn reported(&mut self, reported_result: &WriteTxnMarkersResult, response: Result<(), ErrorCode>, now: Instant) {
+    fn reported(
+        &mut self,
+        reported_result: &WriteTxnMarkersResult,
+        response: Result<(), ErrorCode>,
+        now: Instant,
+    ) {
         self.reporting = ReportToCoordinatorState::From(now);
         match (response, reported_result) {
-            (Ok(()), WriteTxnMarkersResult::Finished(partitions)) => self.settled = self.settled.without(partitions),
+            (Ok(()), WriteTxnMarkersResult::Finished(partitions)) => {
+                self.settled = self.settled.without(partitions)
+            }
             // The coordinator or its successor issues a new command for the remaining markers.
             (Ok(()), WriteTxnMarkersResult::Fenced) | (Err(ErrorCode::NotCoordinator), _) => {
                 self.status = WriteTxnMarkersCommandState::Finished;
@@ -376,12 +389,16 @@ impl PendingWriteTxnMarkersCommand {
             WriteTxnMarkersCommandState::Fenced if self.on_their_way == 0 => {
                 self.report(now, WriteTxnMarkersResult::Fenced, todo)
             }
-            WriteTxnMarkersCommandState::Finished | WriteTxnMarkersCommandState::Fenced => NextMarkerAttemptTime::Event,
+            WriteTxnMarkersCommandState::Finished | WriteTxnMarkersCommandState::Fenced => {
+                NextMarkerAttemptTime::Event
+            }
             WriteTxnMarkersCommandState::Writing => {
                 let again = self.send(now, find, checked, todo);
                 let reported = self.report_finished_partitions(now, todo);
                 match (again, reported) {
-                    (Some(again), NextMarkerAttemptTime::At(report)) => NextMarkerAttemptTime::At(again.min(report)),
+                    (Some(again), NextMarkerAttemptTime::At(report)) => {
+                        NextMarkerAttemptTime::At(again.min(report))
+                    }
                     (Some(again), _) => NextMarkerAttemptTime::At(again),
                     (None, reported) => reported,
                 }
@@ -436,7 +453,11 @@ impl PendingWriteTxnMarkersCommand {
 
     /// Reports to the coordinator the partitions whose transaction markers have a final result. It first waits for
     /// markers that are on their first attempt, but not for those that are being retried.
-    fn report_finished_partitions(&mut self, now: Instant, todo: &mut MarkerRequestsReadyToSend) -> NextMarkerAttemptTime {
+    fn report_finished_partitions(
+        &mut self,
+        now: Instant,
+        todo: &mut MarkerRequestsReadyToSend,
+    ) -> NextMarkerAttemptTime {
         if self.markers.is_empty() && self.settled.is_empty() {
             return NextMarkerAttemptTime::Done;
         }
@@ -450,7 +471,12 @@ impl PendingWriteTxnMarkersCommand {
         self.report(now, WriteTxnMarkersResult::Finished(self.settled.clone()), todo)
     }
 
-    fn report(&mut self, now: Instant, markers: WriteTxnMarkersResult, todo: &mut MarkerRequestsReadyToSend) -> NextMarkerAttemptTime {
+    fn report(
+        &mut self,
+        now: Instant,
+        markers: WriteTxnMarkersResult,
+        todo: &mut MarkerRequestsReadyToSend,
+    ) -> NextMarkerAttemptTime {
         match self.reporting {
             ReportToCoordinatorState::From(then) if now < then => return NextMarkerAttemptTime::At(then),
             ReportToCoordinatorState::InFlight => return NextMarkerAttemptTime::Event,

@@ -7,9 +7,10 @@ use std::time::Duration;
 
 use coordinator::runtime::{CoordinatorRecord, EventTime, RequestCorrelationToken};
 use coordinator::transaction::{
-    AddPartitions, EndTransaction, InitializeProducer, WriteTxnMarkersProgressReport, ProducerIdAndEpoch, TransactionConfig,
+    AddPartitions, EndTransaction, InitializeProducer, ProducerIdAndEpoch, TransactionConfig,
     TransactionCoordinatorResult, TransactionFeatureLevel, TransactionPartitions, TransactionReply,
     TransactionReplyResult, TransactionRequest, TransactionShard, TransactionStatus, TransactionalId,
+    WriteTxnMarkersProgressReport,
 };
 use proptest::prelude::*;
 use protocol::batch::{TransactionOutcome, TransactionVersion};
@@ -18,7 +19,7 @@ use tokio::time::Instant;
 use uuid::Uuid;
 
 use super::pending::{
-    InFlightMarker, LeaderLocation, MetadataRefreshId, TopicNameAndPartition, PendingMarkers,
+    InFlightMarker, LeaderLocation, MetadataRefreshId, PendingMarkers, TopicNameAndPartition,
 };
 
 const PLACES: i32 = 4;
@@ -168,7 +169,9 @@ impl World {
     }
 
     fn ask(&mut self, request: TransactionRequest) -> TransactionReplyResult {
-        let outcome = self.shard.handle(self.time(), RequestCorrelationToken(0), request);
+        let outcome = self
+            .shard
+            .handle(self.time(), RequestCorrelationToken(0), request);
         self.commit(outcome).expect("an answer")
     }
 

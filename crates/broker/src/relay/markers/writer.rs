@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use coordinator::transaction::{WriteTxnMarkersProgressReport, TransactionRequest};
+use coordinator::transaction::{TransactionRequest, WriteTxnMarkersProgressReport};
 use futures::StreamExt;
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
@@ -70,7 +70,9 @@ pub(crate) async fn write_markers(
         }
         for event in received_events.drain(..) {
             match event {
-                MarkerWriterEvent::ResponseReceived(sent, response) => pending.responded(&sent, response, now),
+                MarkerWriterEvent::ResponseReceived(sent, response) => {
+                    pending.responded(&sent, response, now)
+                }
                 MarkerWriterEvent::Reported(report, response) => pending.reported(&report, response, now),
                 MarkerWriterEvent::MetadataChecked(check) => pending.metadata_checked(check),
             }
@@ -83,7 +85,11 @@ pub(crate) async fn write_markers(
         }
         let todo = pending.due(now, |place| LeaderLocation::of(&image, place));
         if let Some(check) = todo.check {
-            work.push(Box::pin(check_metadata(Arc::clone(&broker), check, event_sender.clone())));
+            work.push(Box::pin(check_metadata(
+                Arc::clone(&broker),
+                check,
+                event_sender.clone(),
+            )));
         }
         for (leader, mut markers) in todo.calls {
             while !markers.is_empty() {
@@ -94,7 +100,11 @@ pub(crate) async fn write_markers(
             }
         }
         for report in todo.reports {
-            work.push(Box::pin(notify(Arc::clone(&broker), report, event_sender.clone())));
+            work.push(Box::pin(notify(
+                Arc::clone(&broker),
+                report,
+                event_sender.clone(),
+            )));
         }
     }
 }
@@ -140,7 +150,8 @@ async fn send(
     };
     let mut unanswered: Vec<Option<InFlightMarker>> = markers.into_iter().map(Some).collect();
     // The receiver is gone if the broker is shutting down.
-    let notify = |sent, response| drop(event_sender.send(MarkerWriterEvent::ResponseReceived(sent, response)));
+    let notify =
+        |sent, response| drop(event_sender.send(MarkerWriterEvent::ResponseReceived(sent, response)));
     while let Some((index, response)) = responses.next().await {
         if let Some(sent) = unanswered.get_mut(index).and_then(Option::take) {
             notify(sent, response);
@@ -152,7 +163,11 @@ async fn send(
     }
 }
 
-async fn notify(broker: Arc<BrokerContext>, report: WriteTxnMarkersProgressReport, event_sender: MarkerEventSender) {
+async fn notify(
+    broker: Arc<BrokerContext>,
+    report: WriteTxnMarkersProgressReport,
+    event_sender: MarkerEventSender,
+) {
     let request = TransactionRequest::Report(report.clone());
     let response = broker
         .transactions

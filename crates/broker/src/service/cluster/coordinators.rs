@@ -43,7 +43,8 @@ impl CallerScopedBrokerService {
                 CONSUMER_OFFSETS
             }
             CoordinatorType::Transaction => {
-                transactions_served(&self.image()).map_err(|error| (error, TRANSACTIONS_UNAVAILABLE_MESSAGE.to_owned()))?;
+                transactions_served(&self.image())
+                    .map_err(|error| (error, TRANSACTIONS_UNAVAILABLE_MESSAGE.to_owned()))?;
                 self.broker(AuthorizationGrant::FREE)
                     .transactions
                     .ensure_topic()

@@ -68,7 +68,10 @@ impl CallerScopedBrokerService {
     /// election, for at most [`replication::streams::DISCONNECTED_BROKER_BACKOFF`]. The client has often just lost that leader too, and a
     /// new one is elected within tens of milliseconds. Returning the dead leader would delay the client until its next
     /// refresh, by a second or more.
-    pub(crate) async fn view_after_elections(&self, requested: Option<&[TopicRef]>) -> AuthorizedMetadataView {
+    pub(crate) async fn view_after_elections(
+        &self,
+        requested: Option<&[TopicRef]>,
+    ) -> AuthorizedMetadataView {
         self.view_of(self.image_after_elections(requested).await)
     }
 

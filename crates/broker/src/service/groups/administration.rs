@@ -14,7 +14,7 @@ use tokio::time::Instant;
 use tonic::Status;
 
 use super::PAUSE;
-use super::coordinator_lookup::{RetryableCoordinatorCall, CoordinatorCallOptions, CoordinatorLocation};
+use super::coordinator_lookup::{CoordinatorCallOptions, CoordinatorLocation, RetryableCoordinatorCall};
 use crate::relay::kafka_error;
 use crate::service::{CallerScopedBrokerService, ForwardingPolicy};
 
@@ -157,8 +157,7 @@ impl<C: GroupAdminCall> RetryableCoordinatorCall for RetryableGroupAdminCall<'_,
 
 /// The error for a call with an unknown outcome, including the reason.
 pub(super) fn unknown_outcome(group: &str, why: &str) -> KafkaError {
-    let text =
-        format!("{why}: the request may have been applied; describe group {group} before you retry");
+    let text = format!("{why}: the request may have been applied; describe group {group} before you retry");
     kafka_error(ErrorCode::RequestTimedOut, text)
 }
 
@@ -237,7 +236,11 @@ mod tests {
         let mut retry_state = RetryState::new(effect, Some(ErrorCode::GroupIdNotFound));
         let (end, before) = answers.split_last().expect("an answer");
         for &response in before {
-            assert_eq!(retry_state.validate(failed(response), false), None, "{response:?}");
+            assert_eq!(
+                retry_state.validate(failed(response), false),
+                None,
+                "{response:?}"
+            );
         }
         code(retry_state.validate(failed(*end), last))
     }

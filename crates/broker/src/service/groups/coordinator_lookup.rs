@@ -33,7 +33,10 @@ pub(super) trait RetryableCoordinatorCall {
     type Response;
 
     /// Makes one attempt to call the group's coordinator at this location.
-    fn attempt_call(&mut self, coordinator: CoordinatorLocation) -> impl Future<Output = Self::Response> + Send;
+    fn attempt_call(
+        &mut self,
+        coordinator: CoordinatorLocation,
+    ) -> impl Future<Output = Self::Response> + Send;
 
     /// The result of an attempt that found no coordinator.
     fn not_found(error: KafkaError) -> Self::Response;

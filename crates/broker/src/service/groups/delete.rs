@@ -8,7 +8,9 @@ use protocol::grpc::v1::{AdminDeleteGroupsRequest, AdminGroupResult};
 use security::acl::Operation;
 use tonic::Status;
 
-use super::administration::{GroupAdminCall, GroupAdminCallIdempotency, unknown_outcome_reason, unknown_outcome};
+use super::administration::{
+    GroupAdminCall, GroupAdminCallIdempotency, unknown_outcome, unknown_outcome_reason,
+};
 use super::group_error;
 use crate::service::CallerScopedBrokerService;
 use coordinator::group::{GroupReply, GroupRequest};

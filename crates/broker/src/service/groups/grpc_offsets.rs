@@ -163,8 +163,9 @@ impl CallerScopedBrokerService {
                     }
                 })
             };
-        let should_retry =
-            |response: &Result<CommittedResponse, KafkaError>| response.as_ref().is_err_and(is_coordinator_unavailable);
+        let should_retry = |response: &Result<CommittedResponse, KafkaError>| {
+            response.as_ref().is_err_and(is_coordinator_unavailable)
+        };
         let response = self.call_with_retries(&request.group_id, deadline, ask, should_retry);
         let mut response = response.await?;
         // A request for all offsets omits the topics that the caller may not describe.
@@ -215,7 +216,9 @@ fn has_unknown_outcome(attempt: &Result<Result<CommitResponse, KafkaError>, Stat
 
 /// Adjusts the result of a commit after an attempt with an unknown outcome. Later errors that imply that nothing was
 /// written become `REQUEST_TIMED_OUT`.
-fn after_unknown_outcome(attempt_result: Result<CommitResponse, KafkaError>) -> Result<CommitResponse, KafkaError> {
+fn after_unknown_outcome(
+    attempt_result: Result<CommitResponse, KafkaError>,
+) -> Result<CommitResponse, KafkaError> {
     let adjusted = |error: KafkaError| {
         // Members may have joined since the earlier attempt.
         if !is_coordinator_unavailable(&error) && code_of(&error) != ErrorCode::UnknownMemberId {
@@ -328,7 +331,8 @@ impl CallerScopedBrokerService {
             group: fetch,
             require_stable: false,
         };
-        let GroupReply::FetchOffsets(fetched) = self.call_group_coordinator(OFFSETS_API, requested).await else {
+        let GroupReply::FetchOffsets(fetched) = self.call_group_coordinator(OFFSETS_API, requested).await
+        else {
             return Err(kafka_error(ErrorCode::UnknownServerError, ""));
         };
         if let Some(error) = error_of(fetched.error_code, &request.group_id) {
@@ -562,12 +566,18 @@ mod tests {
             ErrorCode::RequestTimedOut,
             ErrorCode::RequestTimedOut,
         ];
-        assert_eq!(codes(after_unknown_outcome(Ok(last)).expect("a response")), expected);
+        assert_eq!(
+            codes(after_unknown_outcome(Ok(last)).expect("a response")),
+            expected
+        );
         for (output, adjusted) in [
             (ErrorCode::CoordinatorNotAvailable, ErrorCode::RequestTimedOut),
             (ErrorCode::InvalidGroupId, ErrorCode::InvalidGroupId),
         ] {
-            assert_eq!(code(after_unknown_outcome(Err(kafka_error(output, "")))), adjusted);
+            assert_eq!(
+                code(after_unknown_outcome(Err(kafka_error(output, "")))),
+                adjusted
+            );
         }
     }
 
@@ -585,7 +595,9 @@ mod tests {
         let status = status.expect_err("nobody is there");
         assert!(!is_permanent(&status), "{status:?}");
         assert!(!has_unknown_outcome(&Err(status)));
-        assert!(!has_unknown_outcome(&Err(Status::unimplemented("an older broker"))));
+        assert!(!has_unknown_outcome(&Err(Status::unimplemented(
+            "an older broker"
+        ))));
         // The oversized message may have been the response.
         assert!(has_unknown_outcome(&Err(Status::out_of_range("too large"))));
     }

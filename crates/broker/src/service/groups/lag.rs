@@ -45,7 +45,10 @@ impl GroupAdminCall for DescribeLagCall {
         }
     }
 
-    async fn call_remote(&self, mut coordinator: PeerAdminClient) -> Result<DescribeGroupLagResponse, Status> {
+    async fn call_remote(
+        &self,
+        mut coordinator: PeerAdminClient,
+    ) -> Result<DescribeGroupLagResponse, Status> {
         match coordinator.describe_group_lag(self.0.clone()).await {
             // Returning this status would cause pointless retries.
             Err(status) if status.code() == Code::Unimplemented => {

@@ -314,7 +314,8 @@ mod tests {
         );
         let rejected = listed(&[], &["share"]).expect_err("not here");
         assert!(
-            rejected.contains("\"share\" is not a valid group type") && rejected.contains("classic, consumer")
+            rejected.contains("\"share\" is not a valid group type")
+                && rejected.contains("classic, consumer")
         );
     }
 }

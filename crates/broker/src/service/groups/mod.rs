@@ -19,7 +19,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use coordinator::group::{RequestingClientInfo, GroupReply, GroupRequest, AuthorizedTopicsFilter};
+use coordinator::group::{AuthorizedTopicsFilter, GroupReply, GroupRequest, RequestingClientInfo};
 use kafka_protocol::messages::ListGroupsRequest;
 use kafka_protocol::messages::list_groups_response::ListedGroup;
 use kafka_protocol::protocol::StrBytes;
@@ -75,7 +75,11 @@ impl CallerScopedBrokerService {
     }
 
     /// Authorizes a request and sends it to the local group coordinator. `api_version` is the request's API version.
-    pub(crate) async fn call_group_coordinator(&self, api_version: i16, requested: GroupRequest) -> GroupReply {
+    pub(crate) async fn call_group_coordinator(
+        &self,
+        api_version: i16,
+        requested: GroupRequest,
+    ) -> GroupReply {
         // The coordinator rejects requests without a group id.
         let named = requested.group_id().unwrap_or_default();
         let grant = match self.authorize_group(required_operation(&requested), named) {

@@ -93,7 +93,9 @@ impl CallerScopedBrokerService {
                 }
                 .boxed()
             },
-            |response: &Result<Option<_>, KafkaError>| response.as_ref().is_err_and(is_coordinator_unavailable),
+            |response: &Result<Option<_>, KafkaError>| {
+                response.as_ref().is_err_and(is_coordinator_unavailable)
+            },
         );
         let response = response.await;
         let found = OffsetFetchResponseGroup::default().with_group_id(group.group_id);
@@ -140,7 +142,8 @@ impl CallerScopedBrokerService {
             group,
             require_stable,
         };
-        let GroupReply::FetchOffsets(fetched) = self.call_group_coordinator(OFFSETS_API, requested).await else {
+        let GroupReply::FetchOffsets(fetched) = self.call_group_coordinator(OFFSETS_API, requested).await
+        else {
             return Err(kafka_error(ErrorCode::UnknownServerError, ""));
         };
         match error_of(fetched.error_code, &fetched.group_id) {
@@ -371,7 +374,11 @@ mod tests {
             RequestTimedOut,
         ] {
             let response = Err(kafka_error(passing, ""));
-            assert_eq!(to_client_result(response), Err(CoordinatorLoadInProgress), "{passing}");
+            assert_eq!(
+                to_client_result(response),
+                Err(CoordinatorLoadInProgress),
+                "{passing}"
+            );
         }
         let stale = Err(kafka_error(StaleMemberEpoch, ""));
         assert_eq!(to_client_result(stale), Err(StaleMemberEpoch));

@@ -24,7 +24,7 @@ use security::acl::Operation;
 use tokio::time::Instant;
 
 use super::mismatch;
-use super::offset_fetch_proxy::{is_routing_error, is_relayed};
+use super::offset_fetch_proxy::{is_relayed, is_routing_error};
 use crate::service::access::AuthorizationGrant;
 use crate::service::{AuthorizedMetadataView, CallerScopedBrokerService};
 
@@ -110,7 +110,10 @@ impl CallerScopedBrokerService {
                 let partition_response = OffsetDeleteResponsePartition::default()
                     .with_partition_index(index)
                     .with_error_code(error.code());
-                rejected.entry(topic.name.clone()).or_default().push(partition_response);
+                rejected
+                    .entry(topic.name.clone())
+                    .or_default()
+                    .push(partition_response);
                 false
             });
         }

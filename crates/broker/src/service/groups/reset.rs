@@ -20,7 +20,8 @@ use security::acl::Operation;
 use tonic::{Response, Status};
 
 use super::administration::{
-    GroupAdminCall, GroupAdminCallIdempotency, GroupAdminResponse as _, unknown_outcome_reason, unknown_outcome,
+    GroupAdminCall, GroupAdminCallIdempotency, GroupAdminResponse as _, unknown_outcome,
+    unknown_outcome_reason,
 };
 use super::describe::CommittedOffsets;
 use super::group_error;
@@ -54,7 +55,10 @@ impl GroupAdminCall for ResetOffsetsCall {
         service.reset_offsets_here(&self.0).await
     }
 
-    async fn call_remote(&self, mut coordinator: PeerAdminClient) -> Result<ResetGroupOffsetsResponse, Status> {
+    async fn call_remote(
+        &self,
+        mut coordinator: PeerAdminClient,
+    ) -> Result<ResetGroupOffsetsResponse, Status> {
         let request = self.0.clone();
         let reply = coordinator.reset_group_offsets(request).await;
         reply.map(Response::into_inner)

@@ -9,7 +9,7 @@ use protocol::{BrokerId, ErrorCode};
 use tokio::time::{Instant, timeout_at};
 use tonic::Status;
 
-use super::coordinator_lookup::{RetryableCoordinatorCall, CoordinatorCallOptions, CoordinatorLocation};
+use super::coordinator_lookup::{CoordinatorCallOptions, CoordinatorLocation, RetryableCoordinatorCall};
 use crate::relay::{code_of, is_permanent, kafka_error};
 use crate::service::{CallerScopedBrokerService, ForwardingPolicy};
 

@@ -14,7 +14,7 @@ use tokio::time::Instant;
 use crate::partitions::append::AppendError;
 use crate::partitions::read::FetchLimits;
 use crate::partitions::validation::BatchValidator;
-use crate::relay::{AppendedBatch, PartitionReadRequest, LeaderAndCoordinatorRouter};
+use crate::relay::{AppendedBatch, LeaderAndCoordinatorRouter, PartitionReadRequest};
 use crate::service::CallerScopedBrokerService;
 use crate::service::access::AuthorizationGrant;
 

@@ -72,9 +72,12 @@ impl LeaderOffsetLookup<'_> {
         let deadline = Instant::now() + TIMEOUT;
         let mut answers = vec![None; queries.len()];
         loop {
-            self.query_leaders(&queries, &mut answers, forwarding, deadline).await;
+            self.query_leaders(&queries, &mut answers, forwarding, deadline)
+                .await;
             let unsettled = |response: &Option<OffsetAnswer>| response.as_ref().is_none_or(should_retry);
-            if forwarding == ForwardingPolicy::LocalOnly || Instant::now() >= deadline || !answers.iter().any(unsettled)
+            if forwarding == ForwardingPolicy::LocalOnly
+                || Instant::now() >= deadline
+                || !answers.iter().any(unsettled)
             {
                 break;
             }
@@ -102,7 +105,10 @@ impl LeaderOffsetLookup<'_> {
         let me = self.0.config.node_id;
         let mut elsewhere: BTreeMap<BrokerId, Vec<usize>> = BTreeMap::new();
         for (at, query) in queries.iter().enumerate() {
-            if answers[at].as_ref().is_some_and(|response| !should_retry(response)) {
+            if answers[at]
+                .as_ref()
+                .is_some_and(|response| !should_retry(response))
+            {
                 continue;
             }
             answers[at] = Some(match leader(&image, query) {
@@ -169,7 +175,11 @@ impl LeaderOffsetLookup<'_> {
                 offset,
                 error: None,
             },
-            Err(code) => failed(query, code, "the requested offset is not available from the partition's leader yet"),
+            Err(code) => failed(
+                query,
+                code,
+                "the requested offset is not available from the partition's leader yet",
+            ),
         }
     }
 

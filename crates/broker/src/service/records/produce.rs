@@ -9,7 +9,7 @@ use bytes::Bytes;
 use coordinator::transaction::{ProducerIdAndEpoch, TransactionPartitions, TransactionalId};
 use metadata::configs::verifies_partitions;
 use protocol::{ErrorCode, PartitionIndex, TopicName, batch::TransactionVersion};
-use replication::{Acks, PendingAppendHandle, TransactionVerificationStatus, TransactionVerification};
+use replication::{Acks, PendingAppendHandle, TransactionVerification, TransactionVerificationStatus};
 use security::acl::Operation;
 
 use crate::coordinators::transactions_served;
@@ -169,7 +169,9 @@ impl CallerScopedBrokerService {
             version == TransactionVersion::V1 && !verifies_partitions(image, &broker.config.node_defaults);
         let (permit, requested) = match validated.replica().join_transaction(id, epoch, version)? {
             TransactionVerification::Open => (TransactionVerificationStatus::Inside, None),
-            TransactionVerification::Ask(_) if nobody_asks => (TransactionVerificationStatus::Unverified, None),
+            TransactionVerification::Ask(_) if nobody_asks => {
+                (TransactionVerificationStatus::Unverified, None)
+            }
             TransactionVerification::Ask(guard) => (
                 TransactionVerificationStatus::Begin(guard),
                 Some((topic.name.clone(), partition)),

@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use coordinator::group::{RequestingClientInfo, GroupReply, GroupRequest};
+use coordinator::group::{GroupReply, GroupRequest, RequestingClientInfo};
 use metadata::ClusterImage;
 use protocol::grpc::v1::KafkaError;
 use protocol::{ErrorCode, PartitionIndex, TopicId};

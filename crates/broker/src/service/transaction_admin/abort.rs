@@ -54,7 +54,9 @@ impl TransactionAdmin<'_> {
                 Ok(coordinator) if coordinator == self.0.config.node_id => {
                     self.abort_as_coordinator(id, deadline).await
                 }
-                Ok(_) if forwarding == ForwardingPolicy::LocalOnly => Err(with_message(ErrorCode::NotCoordinator, id)),
+                Ok(_) if forwarding == ForwardingPolicy::LocalOnly => {
+                    Err(with_message(ErrorCode::NotCoordinator, id))
+                }
                 Ok(coordinator) => {
                     let transaction = Transaction::TransactionalId(id.to_owned());
                     self.pass_on(coordinator, transaction).await

@@ -77,7 +77,10 @@ impl TransactionAdmin<'_> {
     }
 
     /// Removes the transactions that a coordinator knows.
-    async fn retain_unknown_to_coordinators(self, open: &mut Vec<HangingTransaction>) -> Result<(), Vec<String>> {
+    async fn retain_unknown_to_coordinators(
+        self,
+        open: &mut Vec<HangingTransaction>,
+    ) -> Result<(), Vec<String>> {
         if !open.is_empty() {
             let known = self.known_to_coordinators(open).await?;
             open.retain(|open| !known.contains_key(&in_partition(open)));

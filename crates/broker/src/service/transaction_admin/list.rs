@@ -84,7 +84,10 @@ impl TransactionAdmin<'_> {
             let responses = futures::future::join_all(requested).await;
             let queried_coordinators = coordinators(&image);
             let mut all = merged(responses);
-            let without = queried_coordinators.iter().filter(|(_, leader, _)| leader.is_none()).count();
+            let without = queried_coordinators
+                .iter()
+                .filter(|(_, leader, _)| leader.is_none())
+                .count();
             if without > 0 {
                 all.unavailable.push(format!(
                     "{without} of {} partitions of {TRANSACTION_STATE} have no leader, so their transactions have \

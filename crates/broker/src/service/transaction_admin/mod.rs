@@ -58,7 +58,9 @@ impl CallerScopedBrokerService {
     ) -> DescribeTransactionResponse {
         match self.authorize_transactional_id(Operation::Describe, id) {
             Ok(grant) => {
-                let mut described = TransactionAdmin(self.broker(grant)).describe(id, forwarding).await;
+                let mut described = TransactionAdmin(self.broker(grant))
+                    .describe(id, forwarding)
+                    .await;
                 let view = self.view();
                 described
                     .partitions
@@ -103,7 +105,9 @@ impl CallerScopedBrokerService {
             None => "",
         };
         self.audit_change("abort transaction", [of]);
-        TransactionAdmin(self.broker(grant)).abort(request, forwarding).await
+        TransactionAdmin(self.broker(grant))
+            .abort(request, forwarding)
+            .await
     }
 }
 

@@ -90,6 +90,9 @@ mod tests {
         };
         let reported = notify(&[at(1), at(2)], &BTreeSet::new());
         assert_eq!(reported.len(), 2);
-        assert_eq!(notify(&[at(2)], &reported), BTreeSet::from([("t".to_owned(), 0, 2)]));
+        assert_eq!(
+            notify(&[at(2)], &reported),
+            BTreeSet::from([("t".to_owned(), 0, 2)])
+        );
     }
 }

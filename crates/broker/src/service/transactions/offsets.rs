@@ -13,7 +13,7 @@ use kafka_protocol::messages::{TxnOffsetCommitRequest, TxnOffsetCommitResponse};
 use metadata::configs::verifies_partitions;
 use protocol::batch::TransactionVersion;
 use protocol::{CONSUMER_OFFSETS, ErrorCode, ProducerEpoch, ProducerId, TopicPartition};
-use replication::{PartitionAppendError, TransactionVerificationStatus, TransactionVerification};
+use replication::{PartitionAppendError, TransactionVerification, TransactionVerificationStatus};
 use security::acl::Operation;
 
 use crate::coordinators::transactions_served;

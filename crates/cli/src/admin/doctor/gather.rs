@@ -11,7 +11,9 @@ use protocol::grpc::v1::{
     DiagnoseBrokerRequest, ListBrokersRequest,
 };
 
-use super::observation::{ClockOffset, CollectedClusterDiagnostics, CollectedDiagnostics, ProbeOutcome, ProbedAddress};
+use super::observation::{
+    ClockOffset, CollectedClusterDiagnostics, CollectedDiagnostics, ProbeOutcome, ProbedAddress,
+};
 use crate::admin::bootstrap::{CallError, call, connect};
 use crate::admin::{AuthenticatedAdminClient, ClientConfig};
 

@@ -133,8 +133,10 @@ impl DoctorReport {
                 let problem = finding.problem.trim_end_matches('.');
                 self.skip(
                     &finding.subject,
-                    format!("this problem was seen only once and may be transient, so run `ottla doctor` again: \
-                        {problem}"),
+                    format!(
+                        "this problem was seen only once and may be transient, so run `ottla doctor` again: \
+                        {problem}"
+                    ),
                 );
             }
         }

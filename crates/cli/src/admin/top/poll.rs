@@ -122,7 +122,10 @@ async fn groups_and_lags(client: &AuthenticatedAdminClient, snapshot: &Sender<Cl
                 },
             )
         });
-    let lags: Vec<_> = stream::iter(lags).buffer_unordered(MAX_CONCURRENT_LAG_REQUESTS).collect().await;
+    let lags: Vec<_> = stream::iter(lags)
+        .buffer_unordered(MAX_CONCURRENT_LAG_REQUESTS)
+        .collect()
+        .await;
     snapshot.send_modify(|known| known.lags.extend(lags));
 }
 

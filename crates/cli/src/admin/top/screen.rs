@@ -47,7 +47,10 @@ pub(super) fn draw(frame: &mut Frame<'_>, known: &ClusterSnapshot, view: &mut Vi
         frame.render_widget(line(&format!("{address}, {age} ago")).right_aligned(), source);
     }
     frame.render_widget(truncate_at_word(headline(known).bold()), health);
-    frame.render_widget(known.health.last.as_ref().map(figures).map(truncate_at_word), totals);
+    frame.render_widget(
+        known.health.last.as_ref().map(figures).map(truncate_at_word),
+        totals,
+    );
     frame.render_widget(notice.map(|notice| line(&notice).yellow()), notices);
     frame.render_widget(footer(view), bottom);
     let table = match view.page {
@@ -151,7 +154,8 @@ fn overview(frame: &mut Frame<'_>, area: Rect, known: &ClusterSnapshot, view: &m
     let problems: Vec<_> = health
         .flat_map(|health| health.problems.iter().chain(&health.notes))
         .collect();
-    let tables = [pages::nodes, pages::topics, pages::groups].map(|table| table(known).filtered_and_sorted(view));
+    let tables =
+        [pages::nodes, pages::topics, pages::groups].map(|table| table(known).filtered_and_sorted(view));
     let for_problems = (problems.len() * 2).min(usize::from(area.height / 4)) as u16;
     let for_nodes = (tables[0].rows.len() + 2).min(usize::from((area.height - for_problems) / 2)) as u16;
     let heights = [Length(for_problems), Length(for_nodes), Fill(1), Fill(1)];

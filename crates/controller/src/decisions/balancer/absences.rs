@@ -67,10 +67,17 @@ impl DowntimeTracker {
                     inherited,
                     found_down: is_first_round,
                 };
-                self.down_brokers.entry(broker.id).or_insert(down_brokers).back_since = None;
+                self.down_brokers
+                    .entry(broker.id)
+                    .or_insert(down_brokers)
+                    .back_since = None;
             } else if let Some(down_brokers) = self.down_brokers.get_mut(&broker.id) {
                 down_brokers.back_since.get_or_insert(now);
-                (down_brokers.given_up, down_brokers.inherited, down_brokers.found_down) = (false, false, false);
+                (
+                    down_brokers.given_up,
+                    down_brokers.inherited,
+                    down_brokers.found_down,
+                ) = (false, false, false);
             }
         }
         self.down_brokers.retain(|id, down_brokers| {
@@ -80,7 +87,11 @@ impl DowntimeTracker {
             image.brokers.contains_key(id) && !has_settled
         });
         self.is_outage = self.detect_outage(image);
-        for down_brokers in self.down_brokers.values_mut().filter(|down_brokers| down_brokers.back_since.is_none()) {
+        for down_brokers in self
+            .down_brokers
+            .values_mut()
+            .filter(|down_brokers| down_brokers.back_since.is_none())
+        {
             let is_overdue = down_brokers.recovery_in_ms(self.delay_ms, now) == Some(0);
             down_brokers.given_up = is_overdue && (down_brokers.given_up || !self.is_outage);
         }
@@ -106,7 +117,9 @@ impl DowntimeTracker {
                 .collect();
         }
         self.absent()
-            .filter(|(_, down_brokers)| !down_brokers.given_up && down_brokers.recovery_in_ms(self.delay_ms, now) == Some(0))
+            .filter(|(_, down_brokers)| {
+                !down_brokers.given_up && down_brokers.recovery_in_ms(self.delay_ms, now) == Some(0)
+            })
             .filter(|(id, _)| !metadata::configs::is_drained(image, *id))
             .map(|(id, _)| (id, ReassignmentObstacle::Outage))
             .collect()
@@ -126,12 +139,18 @@ impl DowntimeTracker {
     /// Whether the broker has been down for so long that reassignments to it should stop waiting for it.
     pub(super) fn is_lost_destination(&self, broker: BrokerId, now: MonotonicTime) -> bool {
         let timeout = DESTINATION_TIMEOUT_MS.min(self.grace_period_ms());
-        let down_brokers = self.down_brokers.get(&broker).filter(|down_brokers| down_brokers.back_since.is_none());
+        let down_brokers = self
+            .down_brokers
+            .get(&broker)
+            .filter(|down_brokers| down_brokers.back_since.is_none());
         down_brokers.is_some_and(|down_brokers| now >= down_brokers.since.plus(timeout))
     }
 
     fn absent(&self) -> impl Iterator<Item = (BrokerId, &BrokerDowntime)> {
-        let down_brokers = self.down_brokers.iter().map(|(&id, down_brokers)| (id, down_brokers));
+        let down_brokers = self
+            .down_brokers
+            .iter()
+            .map(|(&id, down_brokers)| (id, down_brokers));
         down_brokers.filter(|(_, down_brokers)| down_brokers.back_since.is_none())
     }
 
@@ -150,7 +169,9 @@ impl DowntimeTracker {
         };
         let counted: BTreeSet<_> = self
             .absent()
-            .filter(|(id, down_brokers)| !down_brokers.given_up && image.partitions_by_broker.contains_key(id))
+            .filter(|(id, down_brokers)| {
+                !down_brokers.given_up && image.partitions_by_broker.contains_key(id)
+            })
             .filter(|(id, down_brokers)| !down_brokers.found_down || has_rebuildable_replica(id))
             .map(|(id, _)| id)
             .collect();

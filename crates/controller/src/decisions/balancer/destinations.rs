@@ -115,7 +115,9 @@ fn best(
     let busy = || live().filter(|&id| !round.has_capacity(id)).filter_map(fit);
     match ranked.min() {
         // A nearly full disk must not get replicas just because the brokers with ample space are busy.
-        Some((FreeSpaceRatingForReplica::Tight, ..)) if busy().any(|fit| fit == FreeSpaceRatingForReplica::Ample) => {
+        Some((FreeSpaceRatingForReplica::Tight, ..))
+            if busy().any(|fit| fit == FreeSpaceRatingForReplica::Ample) =>
+        {
             Some(Err(NoDestinationReason::Busy))
         }
         Some((.., id)) => Some(Ok(id)),

@@ -97,7 +97,9 @@ impl LoadBalancingState {
             .collect();
         let mut replicas: Vec<_> = brokers.iter().map(|&id| (held_by(image, id), id)).collect();
         for _ in 0..MOVES {
-            if !self.replicas.needs_balancing(&replicas, COUNTS) || !move_one(round, &mut replicas, &is_in_cooldown) {
+            if !self.replicas.needs_balancing(&replicas, COUNTS)
+                || !move_one(round, &mut replicas, &is_in_cooldown)
+            {
                 break;
             }
         }
@@ -107,7 +109,9 @@ impl LoadBalancingState {
         let preferred = |&id: &BrokerId| (image.replica_counts.preferred_leader_of(id) as u64, id);
         let mut leaders: Vec<_> = brokers.iter().map(preferred).collect();
         for _ in 0..LEADERS {
-            if !self.leaders.needs_balancing(&leaders, COUNTS) || !move_one_preferred_leader(round, &mut leaders, &is_in_cooldown) {
+            if !self.leaders.needs_balancing(&leaders, COUNTS)
+                || !move_one_preferred_leader(round, &mut leaders, &is_in_cooldown)
+            {
                 break;
             }
         }
@@ -259,7 +263,9 @@ fn move_one(
     };
     let destination_candidates = destination_candidates(loads, limit);
     let candidates = movable(round, fullest, is_in_cooldown, |partition| {
-        destination_candidates.iter().any(|id| !partition.replicas.contains(id))
+        destination_candidates
+            .iter()
+            .any(|id| !partition.replicas.contains(id))
     });
     for at in 0..loads.len() {
         let (load, emptiest) = loads[at];
@@ -314,15 +320,19 @@ fn move_one_preferred_leader(
     let destination_candidates = destination_candidates(loads, limit);
     let candidates = movable(round, busiest, is_in_cooldown, |partition| {
         partition.preferred_leader() == Some(busiest)
-            && partition.replicas.iter().any(|id| destination_candidates.contains(id))
+            && partition
+                .replicas
+                .iter()
+                .any(|id| destination_candidates.contains(id))
     });
     for at in 0..loads.len() {
         let (load, least_loaded) = loads[at];
         if load + 1 >= limit {
             continue;
         }
-        let holds =
-            |(_, partition): &&(TopicPartition, &PartitionRegistration)| partition.replicas.contains(&least_loaded);
+        let holds = |(_, partition): &&(TopicPartition, &PartitionRegistration)| {
+            partition.replicas.contains(&least_loaded)
+        };
         let Some((tp, partition)) = candidates.iter().find(holds) else {
             continue;
         };

@@ -169,7 +169,8 @@ impl Balancer {
                 _ => None,
             };
             if let Some(&broker) = got {
-                self.cooldowns.insert((moved.partition, broker), now.plus(MOVE_COOLDOWN_MS));
+                self.cooldowns
+                    .insert((moved.partition, broker), now.plus(MOVE_COOLDOWN_MS));
             }
         }
     }

@@ -223,7 +223,9 @@ impl ActiveControllerState {
         let full = heartbeat.full_log_dirs.iter();
         let full = full.filter_map(|id| DirectoryId::from_slice(id)).collect();
         if self.disks.full.notify(broker, full) {
-            self.decide(|view| decisions::demote_replicas_on_full_disks(view, broker, epoch, &view.disks.full));
+            self.decide(|view| {
+                decisions::demote_replicas_on_full_disks(view, broker, epoch, &view.disks.full)
+            });
         }
     }
 

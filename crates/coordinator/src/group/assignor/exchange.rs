@@ -55,7 +55,11 @@ pub(super) fn exchange(units: &mut [CopartitionedPartitions], racks: &RackTable<
 /// Distributes the assignment units (partitions, or sets of co-partitioned partitions) that moved into each rack among
 /// the rack's members, so that each member receives as many as it gave away. A unit goes to its previous owner if
 /// possible, and otherwise to the first member with room.
-fn distribute(units: &mut [CopartitionedPartitions], now_in: impl Iterator<Item = RackIndex>, racks: &RackTable<'_>) {
+fn distribute(
+    units: &mut [CopartitionedPartitions],
+    now_in: impl Iterator<Item = RackIndex>,
+    racks: &RackTable<'_>,
+) {
     let came = units.iter_mut().zip(now_in);
     let mut came: Vec<(&mut CopartitionedPartitions, RackIndex)> = came
         .filter(|(unit, rack)| racks.of_member(unit.owner) != *rack)

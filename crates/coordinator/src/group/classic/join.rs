@@ -15,7 +15,7 @@ use crate::group::{
     effects::GroupEventContext,
     ids::{InstanceId, MAX_STRING_BYTES, MemberId, clip},
     replies,
-    request::{RequestingClientInfo, GroupReply, RequestCorrelationToken},
+    request::{GroupReply, RequestCorrelationToken, RequestingClientInfo},
     timers::TimerKey,
 };
 

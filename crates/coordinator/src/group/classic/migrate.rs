@@ -183,7 +183,11 @@ impl ClassicGroup {
 
     /// Starts a group that was downgraded to the classic protocol: writes the inherited generation, removes the
     /// departing members in `leaving_members`, and starts a rebalance.
-    pub(in super::super) fn begin(&mut self, leaving_members: &[FormerConsumerMember], fx: &mut GroupEventContext<'_>) {
+    pub(in super::super) fn begin(
+        &mut self,
+        leaving_members: &[FormerConsumerMember],
+        fx: &mut GroupEventContext<'_>,
+    ) {
         let fits = self.write_generation(Some(fx.now.wall_ms), fx);
         debug_assert!(fits, "the record size was checked before the downgrade");
         for former in leaving_members {

@@ -11,7 +11,7 @@ use crate::group::{
     effects::GroupEventContext,
     ids::MemberId,
     replies,
-    request::{RequestingClientInfo, GroupReply, RequestCorrelationToken},
+    request::{GroupReply, RequestCorrelationToken, RequestingClientInfo},
 };
 
 impl ClassicGroup {

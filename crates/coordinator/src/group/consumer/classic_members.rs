@@ -100,7 +100,11 @@ impl ConsumerGroup {
         // This is a cooperative member that does not know that it was removed, and others may own its partitions by
         // now. A member that was just given its id does know, whatever it reports. Rejecting it again would keep it out
         // forever.
-        if slot == JoiningMemberKind::New && !is_new_member && !owned.is_empty() && !fx.is_set(&issued_id_timer) {
+        if slot == JoiningMemberKind::New
+            && !is_new_member
+            && !owned.is_empty()
+            && !fx.is_set(&issued_id_timer)
+        {
             return Err(rejected(ErrorCode::UnknownMemberId));
         }
         let member_info = MemberSubscription {

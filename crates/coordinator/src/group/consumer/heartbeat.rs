@@ -274,7 +274,10 @@ mod tests {
 
     use super::*;
 
-    fn beat<'a>(caller: &'a RequestingClientInfo, body: &'a ConsumerGroupHeartbeatRequest) -> HeartbeatContext<'a> {
+    fn beat<'a>(
+        caller: &'a RequestingClientInfo,
+        body: &'a ConsumerGroupHeartbeatRequest,
+    ) -> HeartbeatContext<'a> {
         HeartbeatContext {
             caller,
             body,

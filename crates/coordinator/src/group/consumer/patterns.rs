@@ -66,7 +66,12 @@ pub(in super::super) fn fresh(
         return Ok(None);
     };
     if let Some(group) = group {
-        group.find_slot(heartbeat, &heartbeat.member_id(), heartbeat.owned().as_ref(), fx.config)?;
+        group.find_slot(
+            heartbeat,
+            &heartbeat.member_id(),
+            heartbeat.owned().as_ref(),
+            fx.config,
+        )?;
     }
     let rejected = |why: String| ConsumerGroupError::new(ErrorCode::InvalidRegularExpression, why);
     let compiled = TopicPattern::compile(pattern).map_err(|error| rejected(error.to_string()))?;

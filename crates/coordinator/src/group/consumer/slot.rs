@@ -55,7 +55,8 @@ impl ConsumerGroup {
                     .store
                     .subscription(holder.as_str())
                     .is_some_and(|holder| holder.classic.is_some());
-                let has_left_temporarily = self.store.current(holder.as_str()).epoch == GroupEpoch::STATIC_LEAVING;
+                let has_left_temporarily =
+                    self.store.current(holder.as_str()).epoch == GroupEpoch::STATIC_LEAVING;
                 if uses_classic_protocol || has_left_temporarily {
                     Ok(JoiningMemberKind::Replaces(holder.clone()))
                 } else if holder == id {

@@ -240,7 +240,10 @@ impl ConsumerGroup {
             instance: member_info.instance_id.as_ref(),
             rack: member_info.rack_id.as_deref(),
             topics: &wanted[topics],
-            assigned: self.store.target(id.as_str()).map_or(&EMPTY_ASSIGNMENT, AsRef::as_ref),
+            assigned: self
+                .store
+                .target(id.as_str())
+                .map_or(&EMPTY_ASSIGNMENT, AsRef::as_ref),
         });
         let problem = GroupSpec {
             members: members.collect(),

@@ -24,9 +24,10 @@ use protocol::{ErrorCode, TopicId, TopicName};
 use uuid::Uuid;
 
 use crate::group::{
-    CoordinatorRecord, DeferredGroupResponse, EventTime, RequestingClientInfo, GroupConfig, GroupCoordinatorResult,
-    GroupReply, GroupRequest, GroupShard, RequestCorrelationToken, ResponseSendCondition, TopicView, TopicsView,
-    AuthorizedTopicsFilter, embedded::Subscription, records::new_targets, shard::Group,
+    AuthorizedTopicsFilter, CoordinatorRecord, DeferredGroupResponse, EventTime, GroupConfig,
+    GroupCoordinatorResult, GroupReply, GroupRequest, GroupShard, RequestCorrelationToken,
+    RequestingClientInfo, ResponseSendCondition, TopicView, TopicsView, embedded::Subscription,
+    records::new_targets, shard::Group,
 };
 
 pub(super) const SESSION_MS: i32 = 10_000;
@@ -392,7 +393,11 @@ impl Bench {
         }
     }
 
-    pub(super) fn send_beat(&mut self, version: i16, body: ConsumerGroupHeartbeatRequest) -> RequestCorrelationToken {
+    pub(super) fn send_beat(
+        &mut self,
+        version: i16,
+        body: ConsumerGroupHeartbeatRequest,
+    ) -> RequestCorrelationToken {
         let fresh_member_id = Uuid::from_u128(self.versions.len() as u128);
         let request = GroupRequest::ConsumerHeartbeat {
             body,

@@ -320,7 +320,13 @@ impl World {
     }
 
     /// Handles a response that waited for the log to be committed up to `upto`.
-    fn take(&mut self, token: RequestCorrelationToken, requested: PendingRequest, reply: &GroupReply, upto: usize) {
+    fn take(
+        &mut self,
+        token: RequestCorrelationToken,
+        requested: PendingRequest,
+        reply: &GroupReply,
+        upto: usize,
+    ) {
         let client = requested.client;
         let error = error_of(reply);
         if let Some(offset) = requested.commits {

@@ -134,7 +134,8 @@ fn an_operator_removes_a_member_by_instance_id() {
 fn a_static_member_stays_in_the_group_through_a_missed_rebalance() {
     let mut bench = Bench::new();
     let body = static_join("", "b", &["range"]).with_session_timeout_ms(200_000);
-    let tokens: [RequestCorrelationToken; 2] = [bench.send_join(3, join("", &["range"])), bench.send_join(9, body)];
+    let tokens: [RequestCorrelationToken; 2] =
+        [bench.send_join(3, join("", &["range"])), bench.send_join(9, body)];
     bench.pass(6_000);
     let ids = tokens.map(|token| bench.joined(token).member_id.to_string());
     bench.send(5, GroupRequest::Sync(sync(&ids[1], 1, &[])));

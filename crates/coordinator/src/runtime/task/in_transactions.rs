@@ -10,9 +10,11 @@ use protocol::{Offset, ProducerId};
 use replication::{EndTransaction, PartitionAppendError, PendingAppendHandle};
 use tokio::sync::oneshot;
 
-use super::{ROUND_BYTES, ActiveShardEventLoop, ShardJob, journal, pop_if, reject};
+use super::{ActiveShardEventLoop, ROUND_BYTES, ShardJob, journal, pop_if, reject};
 use crate::runtime::shard::{CoordinatorShard, LogRecord};
-use crate::runtime::{CoordinatorRecord, DeferredResponse, RequestCorrelationToken, TransactionalProducerContext};
+use crate::runtime::{
+    CoordinatorRecord, DeferredResponse, RequestCorrelationToken, TransactionalProducerContext,
+};
 
 impl<S: CoordinatorShard> ShardJob<S> {
     /// Whether the job writes in a producer's transaction, or ends a transaction.

@@ -11,7 +11,7 @@ use kafka_protocol::protocol::StrBytes;
 use super::super::clock::tests::UnknownWallClock;
 use super::super::loader::tests::sole_leader;
 use super::*;
-use crate::group::{RequestingClientInfo, GroupReply, GroupRequest, GroupShard, AuthorizedTopicsFilter};
+use crate::group::{AuthorizedTopicsFilter, GroupReply, GroupRequest, GroupShard, RequestingClientInfo};
 use crate::group_runtime::{GroupConfigAndTopicMetadata, GroupRequestWithCaller};
 
 const DEADLINE: Duration = Duration::from_secs(30);

@@ -5,10 +5,10 @@ use protocol::{CoordinatorEpoch, ErrorCode, PartitionIndex, ProducerEpoch, Produ
 
 use crate::runtime::{CoordinatorRecord, EventTime, RequestCorrelationToken, ResponseSendCondition};
 use crate::transaction::{
-    AddPartitions, EndTransaction, InitializeProducer, WriteTxnMarkersCommand, WriteTxnMarkersProgressReport, WriteTxnMarkersResult,
-    ProducerIdAndEpoch, TransactionConfig, TransactionFeatureLevel, TransactionMetadata,
-    TransactionPartitions, TransactionReply, TransactionReplyResult, TransactionRequest, TransactionShard,
-    TransactionStatus, TransactionView, TransactionalId, record,
+    AddPartitions, EndTransaction, InitializeProducer, ProducerIdAndEpoch, TransactionConfig,
+    TransactionFeatureLevel, TransactionMetadata, TransactionPartitions, TransactionReply,
+    TransactionReplyResult, TransactionRequest, TransactionShard, TransactionStatus, TransactionView,
+    TransactionalId, WriteTxnMarkersCommand, WriteTxnMarkersProgressReport, WriteTxnMarkersResult, record,
 };
 
 pub(super) const TIMEOUT_MS: i32 = 60_000;
@@ -178,7 +178,10 @@ impl Bench {
     /// Reports all requested markers as written.
     pub(super) fn settle(&mut self) {
         for command in std::mem::take(&mut self.commands) {
-            self.report(&command, WriteTxnMarkersResult::Finished(command.partitions.clone()));
+            self.report(
+                &command,
+                WriteTxnMarkersResult::Finished(command.partitions.clone()),
+            );
         }
     }
 

@@ -6,7 +6,7 @@ use protocol::batch::TransactionVersion::{V1, V2};
 
 use super::bench::{Bench, add, end, initialize, partitions};
 use crate::transaction::{
-    WriteTxnMarkersResult, TransactionReply, TransactionRequest, TransactionStatus, VerifyPartitions,
+    TransactionReply, TransactionRequest, TransactionStatus, VerifyPartitions, WriteTxnMarkersResult,
 };
 
 #[test]

@@ -12,7 +12,7 @@ use protocol::grpc::v1::{NodeProcess, ProbeReply, ProbeRequest};
 use server::http;
 use server::http::Readiness;
 use server::listener;
-use server::listener::{ListenerServices, InterNodeServices, InterNodeAccessPolicy};
+use server::listener::{InterNodeAccessPolicy, InterNodeServices, ListenerServices};
 use tokio_util::sync::CancellationToken;
 use tonic::service::Routes;
 use tonic::{Request, Response, Status};
@@ -24,7 +24,8 @@ const DISCOVERY_TIMEOUT: Duration = Duration::from_secs(2);
 /// discover the others.
 const MAX_BROKERS: usize = 1_000;
 const MAX_ADDRESS_BYTES: usize = 300;
-const NOT_RUNNING: &str = "this controller is being recovered with `ottla quorum recover`, and serves no requests";
+const NOT_RUNNING: &str =
+    "this controller is being recovered with `ottla quorum recover`, and serves no requests";
 
 /// Listens briefly on the stopped controller's port. Returns the brokers that connected, with their inter-broker
 /// addresses.

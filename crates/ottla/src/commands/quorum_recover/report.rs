@@ -69,7 +69,11 @@ pub(super) fn nodes(survey: &MetadataFoundOnNodes, plan: Option<&QuorumRecoveryP
 }
 
 /// Describes the effects of the recovery and the possible data loss.
-pub(super) fn consequences(own: BrokerId, survey: &MetadataFoundOnNodes, plan: &QuorumRecoveryPlan) -> String {
+pub(super) fn consequences(
+    own: BrokerId,
+    survey: &MetadataFoundOnNodes,
+    plan: &QuorumRecoveryPlan,
+) -> String {
     let mut lines = vec![format!(
         "Controller {own} becomes the only voter. Metadata changes that are on none of the nodes above will be lost. \
          The other controllers lose their votes. Brokers keep their data."

@@ -17,7 +17,7 @@ use std::{
 
 use bytes::Bytes;
 use protocol::batch::{BatchBuilder, BatchHeader, BatchIterator, Compression, HEADER_LEN, put_varint};
-use protocol::records::{DecompressionLimits, RequiredOffsetDeltaOrder, RecordIterator, open, recompress};
+use protocol::records::{DecompressionLimits, RecordIterator, RequiredOffsetDeltaOrder, open, recompress};
 use protocol::{LeaderEpoch, Offset, ProducerId};
 
 use super::{CompactError, CompactionResources, CompactionStats, Log};

@@ -18,7 +18,10 @@ async fn handle(request: RequestContext, message: AddRaftVoterRequest) -> AddRaf
     // Ottla's controllers have one listener.
     let (code, text) = match message.listeners.first() {
         None => {
-            let why = format!("the AddRaftVoter request gives no listener for controller {}", message.voter_id);
+            let why = format!(
+                "the AddRaftVoter request gives no listener for controller {}",
+                message.voter_id
+            );
             admin::rejection(ErrorCode::InvalidRequest, why)
         }
         Some(listener) => {

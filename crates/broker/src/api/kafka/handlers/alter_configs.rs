@@ -26,7 +26,10 @@ async fn handle(request: RequestContext, message: AlterConfigsRequest) -> AlterC
     let alterations = message.resources.into_iter().map(|resource| {
         let configs = resource.configs.into_iter().map(|config| {
             if config.value.is_none() {
-                return Err((ErrorCode::InvalidRequest, format!("configuration {} has no value", config.name)));
+                return Err((
+                    ErrorCode::InvalidRequest,
+                    format!("configuration {} has no value", config.name),
+                ));
             }
             Ok(AlterConfig {
                 key: config.name.to_string(),

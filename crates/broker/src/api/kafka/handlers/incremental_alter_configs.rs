@@ -44,7 +44,10 @@ async fn handle(
                     }
                 };
                 if config.value.is_none() && op != ConfigOp::Delete {
-                    return Err((ErrorCode::InvalidRequest, format!("configuration {} has no value", config.name)));
+                    return Err((
+                        ErrorCode::InvalidRequest,
+                        format!("configuration {} has no value", config.name),
+                    ));
                 }
                 Ok(AlterConfig {
                     key: config.name.to_string(),

@@ -31,7 +31,9 @@ use crate::api::kafka::rejected_batches::BatchSequenceRange;
 use crate::api::kafka::topic_ref::TopicRef;
 use crate::api::kafka::{EncodedResponse, RequestContext, cluster_view, known_codes, topic_ref};
 use crate::partitions::append::AppendError;
-use crate::service::{CooperativeYieldBudget, ProduceOptions, PartitionRecordsToProduce, ProducerTransaction};
+use crate::service::{
+    CooperativeYieldBudget, PartitionRecordsToProduce, ProduceOptions, ProducerTransaction,
+};
 
 pub(crate) const API: KafkaApi = KafkaApi {
     key: ApiKey::Produce,

@@ -21,7 +21,7 @@ use tokio::time::Instant;
 use crate::api::kafka::RequestContext;
 use crate::api::kafka::api::KafkaApi;
 use crate::api::kafka::dispatch::run;
-use crate::service::{WriteTxnMarkersRequestEntry, TopicRef};
+use crate::service::{TopicRef, WriteTxnMarkersRequestEntry};
 
 pub(crate) const API: KafkaApi = KafkaApi::new(ApiKey::WriteTxnMarkers, 1, 1, |request, body| {
     run(request, body, handle)

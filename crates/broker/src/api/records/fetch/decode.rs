@@ -7,8 +7,8 @@ use prost::Message;
 use protocol::batch::{self, BatchHeader, Compression, TimestampType};
 use protocol::grpc::v1::{FetchedRecord, RecordHeader};
 use protocol::records::{
-    DecompressionLimits, RequiredOffsetDeltaOrder, RecordByteRange, RecordIterator, RecordIteratorError, RecordView,
-    open,
+    DecompressionLimits, RecordByteRange, RecordIterator, RecordIteratorError, RecordView,
+    RequiredOffsetDeltaOrder, open,
 };
 use protocol::{LeaderEpoch, Offset};
 
@@ -111,7 +111,11 @@ impl PartiallyReadBatch {
 
     /// Returns the next records that fit in `room` bytes. If `is_first_in_message` is set, the first record is returned even if it is
     /// larger.
-    pub(super) fn part(&mut self, room: usize, is_first_in_message: bool) -> Result<RecordChunk, BatchDecodeError> {
+    pub(super) fn part(
+        &mut self,
+        room: usize,
+        is_first_in_message: bool,
+    ) -> Result<RecordChunk, BatchDecodeError> {
         let mut part = RecordChunk {
             records: Vec::new(),
             next: self.from,

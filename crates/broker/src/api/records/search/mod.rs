@@ -116,7 +116,10 @@ impl RecordsService {
         } else {
             INITIAL_SCAN_OFFSETS
         };
-        let cut_to = request.cut_to_bytes.unwrap_or(MAX_RETURNED_FIELD_BYTES.0).min(MAX_RETURNED_FIELD_BYTES.1) as usize;
+        let cut_to = request
+            .cut_to_bytes
+            .unwrap_or(MAX_RETURNED_FIELD_BYTES.0)
+            .min(MAX_RETURNED_FIELD_BYTES.1) as usize;
         let wanted = SearchCriteria {
             filter,
             order,
@@ -198,7 +201,8 @@ impl RecordSearch {
         });
         let this = &*self;
         let scans = stream::iter(parts.collect::<Vec<_>>()).map(|(left, part)| this.scan_range(left, part));
-        let scans: Vec<(PartitionMatches, ScanCost)> = scans.buffered(MAX_CONCURRENT_PARTITIONS).try_collect().await?;
+        let scans: Vec<(PartitionMatches, ScanCost)> =
+            scans.buffered(MAX_CONCURRENT_PARTITIONS).try_collect().await?;
         let mut cost = ScanCost::default();
         let found = scans.into_iter().map(|(found, part)| {
             cost.bytes += part.bytes;
@@ -243,7 +247,12 @@ impl RecordSearch {
             let view = self.service.known_view()?;
             let topic = view.topic(&TopicRef::Id(self.topic), Operation::Read);
             let grant = topic
-                .map_err(|error| status::refused(error, "the topic is no longer readable: it was deleted, or the caller lost READ permission"))?
+                .map_err(|error| {
+                    status::refused(
+                        error,
+                        "the topic is no longer readable: it was deleted, or the caller lost READ permission",
+                    )
+                })?
                 .grant;
             let read = leaders::ReadFromLeaderParams {
                 tp,
@@ -297,7 +306,12 @@ impl RecordSearch {
         tp: TopicPartition,
     ) -> Result<i64, Status> {
         let topic = view.topic(&TopicRef::Id(tp.topic_id), Operation::Read);
-        let topic = topic.map_err(|error| status::refused(error, "the topic is no longer readable: it was deleted, or the caller lost READ permission"))?;
+        let topic = topic.map_err(|error| {
+            status::refused(
+                error,
+                "the topic is no longer readable: it was deleted, or the caller lost READ permission",
+            )
+        })?;
         let query = OffsetQuery {
             topic: topic.name.to_string(),
             partition: tp.partition.get(),

@@ -112,7 +112,10 @@ mod tests {
             emptied(&batch(5, 0)).to_vec(),
         ];
         let first = |log: &[Vec<u8>], aborted| scan(log.concat().into(), aborted, Offset(0));
-        assert_eq!(first(&log, &aborted), FirstRecordScanResult::NoneBefore(Offset(6)));
+        assert_eq!(
+            first(&log, &aborted),
+            FirstRecordScanResult::NoneBefore(Offset(6))
+        );
         assert_eq!(first(&log, &[]), FirstRecordScanResult::Record(Offset(1)));
         log.push(batch(9, TRANSACTIONAL));
         assert_eq!(

@@ -9,7 +9,9 @@ use transport::{ConnectFailure, TlsFailure};
 use super::names::listed;
 use crate::admin::bootstrap::CallError;
 use crate::admin::client_config::ClientSecurity;
-use crate::admin::doctor::observation::{CollectedClusterDiagnostics, CollectedDiagnostics, ProbeOutcome, ProbedAddress};
+use crate::admin::doctor::observation::{
+    CollectedClusterDiagnostics, CollectedDiagnostics, ProbeOutcome, ProbedAddress,
+};
 use crate::admin::doctor::report::{CheckKind, DoctorReport, Finding, FindingSeverity};
 
 /// Where a checked address came from: the bootstrap list or a broker's advertised listener.

@@ -18,9 +18,12 @@ pub(super) fn validate(cluster: &CollectedClusterDiagnostics, report: &mut Docto
     for (id, diagnosis) in cluster.diagnosed() {
         let node = NodeRole::Broker(id);
         open_files(node, diagnosis.process.as_ref(), report);
-        report
-            .findings
-            .extend(diagnosis.disks.iter().filter_map(|disk| disk_filling_finding(node, disk)));
+        report.findings.extend(
+            diagnosis
+                .disks
+                .iter()
+                .filter_map(|disk| disk_filling_finding(node, disk)),
+        );
         report
             .findings
             .extend(expiring(node, diagnosis.node_certificate_seconds_left));

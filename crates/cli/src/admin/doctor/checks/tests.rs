@@ -118,7 +118,12 @@ fn an_unauthenticated_inter_broker_port_with_an_authorizer_is_reported() {
 }
 
 /// Changes the result of the connection checks from the brokers `from` to the node `to`.
-fn seen(cluster: &mut CollectedClusterDiagnostics, from: &[i32], to: i32, change: impl Fn(&mut PeerDiagnosis)) {
+fn seen(
+    cluster: &mut CollectedClusterDiagnostics,
+    from: &[i32],
+    to: i32,
+    change: impl Fn(&mut PeerDiagnosis),
+) {
     for id in from {
         let diagnosis = diagnosis(cluster, *id);
         let peers = diagnosis.brokers.iter_mut().chain(&mut diagnosis.controllers);

@@ -11,9 +11,9 @@ use replication::TransactionVerificationStatus;
 
 use crate::{
     group::{
-        CoordinatorRecord, DeferredGroupResponse, EventTime, RequestingClientInfo, GroupConfig,
-        GroupCoordinatorResult, GroupReply, GroupRequest, GroupShard, RequestCorrelationToken, AuthorizedTopicsFilter,
-        tests::bench::text,
+        AuthorizedTopicsFilter, CoordinatorRecord, DeferredGroupResponse, EventTime, GroupConfig,
+        GroupCoordinatorResult, GroupReply, GroupRequest, GroupShard, RequestCorrelationToken,
+        RequestingClientInfo, tests::bench::text,
     },
     runtime::TransactionalProducerContext,
 };

@@ -12,7 +12,7 @@ use kafka_protocol::protocol::StrBytes;
 use metadata::ClusterImage;
 use protocol::batch::{EndMarker, TransactionOutcome, TransactionVersion};
 use protocol::{BrokerId, CoordinatorEpoch, ErrorCode, LeaderEpoch, PartitionIndex, ProducerEpoch};
-use replication::{Partition, TransactionVerificationStatus, TransactionVerification};
+use replication::{Partition, TransactionVerification, TransactionVerificationStatus};
 use tokio::sync::Notify;
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
@@ -25,7 +25,9 @@ use std::time::Duration;
 
 use super::super::tests::with_jobs;
 use super::*;
-use crate::group::{RequestingClientInfo, GroupReply, GroupRequest, GroupShard, GroupShardSnapshot, AuthorizedTopicsFilter};
+use crate::group::{
+    AuthorizedTopicsFilter, GroupReply, GroupRequest, GroupShard, GroupShardSnapshot, RequestingClientInfo,
+};
 use crate::group_runtime::{GroupConfigAndTopicMetadata, GroupRequestWithCaller};
 use crate::runtime::clock::{PausableClock, tests::UnknownWallClock};
 use crate::runtime::loader::tests::support::Broker;

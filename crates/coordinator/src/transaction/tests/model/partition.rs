@@ -6,7 +6,7 @@ use protocol::batch::TransactionVersion;
 use protocol::{CoordinatorEpoch, ProducerEpoch, ProducerId};
 
 use super::DisabledRule;
-use crate::transaction::{WriteTxnMarkersCommand, ProducerIdAndEpoch};
+use crate::transaction::{ProducerIdAndEpoch, WriteTxnMarkersCommand};
 
 /// The state of one producer.
 #[derive(Clone, Copy, Debug)]
@@ -44,7 +44,11 @@ impl Partition {
         AppendResult::Of(Some(*written.open.get_or_insert(transaction)))
     }
 
-    pub(super) fn mark(&mut self, command: &WriteTxnMarkersCommand, without: Option<DisabledRule>) -> AppendResult {
+    pub(super) fn mark(
+        &mut self,
+        command: &WriteTxnMarkersCommand,
+        without: Option<DisabledRule>,
+    ) -> AppendResult {
         let (producer, coordinator) = (command.producer, command.marker.coordinator_epoch);
         let Some(written) = self.0.get_mut(&producer.id) else {
             let written = ProducerState {

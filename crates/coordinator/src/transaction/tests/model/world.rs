@@ -12,9 +12,9 @@ use super::{DisabledRule, Violation};
 use crate::runtime::{CoordinatorRecord, EventTime, RequestCorrelationToken, ResponseSendCondition};
 use crate::transaction::tests::bench::{TIMEOUT_MS, partitions};
 use crate::transaction::{
-    WriteTxnMarkersCommand, WriteTxnMarkersProgressReport, WriteTxnMarkersResult, ProducerIdAndEpoch, TransactionConfig,
-    TransactionCoordinatorResult, TransactionFeatureLevel, TransactionMetadata, TransactionReply,
-    TransactionReplyResult, TransactionRequest, TransactionShard, TransactionStatus, record,
+    ProducerIdAndEpoch, TransactionConfig, TransactionCoordinatorResult, TransactionFeatureLevel,
+    TransactionMetadata, TransactionReply, TransactionReplyResult, TransactionRequest, TransactionShard,
+    TransactionStatus, WriteTxnMarkersCommand, WriteTxnMarkersProgressReport, WriteTxnMarkersResult, record,
 };
 
 /// The number of steps before fault injection stops.
@@ -263,7 +263,11 @@ impl World {
         self.tasks.push(command);
     }
 
-    fn on_message(&mut self, token: RequestCorrelationToken, reply: TransactionReplyResult) -> Result<(), Violation> {
+    fn on_message(
+        &mut self,
+        token: RequestCorrelationToken,
+        reply: TransactionReplyResult,
+    ) -> Result<(), Violation> {
         let Some((index, sent)) = self.requested.remove(&token) else {
             return Ok(());
         };

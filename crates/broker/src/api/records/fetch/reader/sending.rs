@@ -68,7 +68,9 @@ impl FetchStreamReader {
             loop {
                 let room = MESSAGE_BYTES.saturating_sub(bytes);
                 let is_first_in_message = message.records.is_empty();
-                let decoded = self.decode(&batch, open, cursor.next, room, is_first_in_message).await;
+                let decoded = self
+                    .decode(&batch, open, cursor.next, room, is_first_in_message)
+                    .await;
                 let (opened, part) = match decoded {
                     Ok(decoded) => decoded,
                     Err(error) => {
