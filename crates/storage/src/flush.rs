@@ -24,6 +24,20 @@ pub trait FlushListener: Send + Sync {
     fn flushed(&self, result: Result<Offset, FlushFailed>);
 }
 
+/// One log to flush and the listener to notify.
+pub struct FlushRequest {
+    /// The log to flush.
+    pub log: Arc<Log>,
+    /// Notified when the flush has finished.
+    pub listener: Arc<dyn FlushListener>,
+}
+
+impl fmt::Debug for FlushRequest {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("FlushRequest").finish_non_exhaustive()
+    }
+}
+
 /// Why a flush made nothing durable.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum FlushFailed {
@@ -44,6 +58,7 @@ pub struct Flusher {
 struct FlusherInner {
     state: Mutex<FlusherState>,
     wake: Condvar,
+    group_scope: Mutex<fn(&mut dyn FnMut())>,
 }
 
 #[derive(Default)]
@@ -92,6 +107,7 @@ impl Flusher {
                     ..FlusherState::default()
                 }),
                 wake: Condvar::new(),
+                group_scope: Mutex::new(|notify| notify()),
             }),
             threads: Mutex::default(),
         };
@@ -161,6 +177,27 @@ impl Flusher {
         }
     }
 
+    /// [`Flusher::request`] for several logs at once. Not blocking.
+    pub fn request_many(&self, requests: Vec<FlushRequest>) {
+        for FlushRequest { log, listener } in requests {
+            self.request(log, listener);
+        }
+    }
+
+    /// Like [`Flusher::request_many`], but the calling thread runs the group commit itself if one can start now.
+    pub fn run_or_request_many(&self, mut requests: Vec<FlushRequest>) {
+        let last = requests.pop();
+        self.request_many(requests);
+        if let Some(FlushRequest { log, listener }) = last {
+            self.run_or_request(log, listener);
+        }
+    }
+
+    /// Sets the function inside which all listeners of one group commit are notified. It must call its argument once.
+    pub fn set_group_scope(&self, scope: fn(&mut dyn FnMut())) {
+        *self.shared.group_scope.lock() = scope;
+    }
+
     /// Completes the pending requests and stops the threads. Later requests fail with [`FlushFailed::ShutDown`].
     pub fn shutdown(&self) {
         self.shared.state.lock().shut_down = true;
@@ -210,9 +247,12 @@ impl FlusherInner {
         }
         // Do this before the listeners run, so that their appends and requests go into the next flush immediately.
         self.ended(key);
-        for listener in listeners {
-            listener.flushed(result.clone());
-        }
+        let scope = *self.group_scope.lock();
+        scope(&mut || {
+            listeners
+                .iter()
+                .for_each(|listener| listener.flushed(result.clone()))
+        });
         self.state.lock().free += 1;
     }
 

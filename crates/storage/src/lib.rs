@@ -68,7 +68,7 @@ mod space;
 
 pub use compaction::{CompactionProgress, DirtyStats, FilterError, IoThrottler, TombstoneRemovalBounds};
 pub use error::{CorruptionKind, StorageError};
-pub use flush::{FlushFailed, FlushListener, Flusher};
+pub use flush::{FlushFailed, FlushListener, FlushRequest, Flusher};
 pub use format::clean_shutdown::boot_id;
 pub use fs::durable_file::{read_if_present, remove_durably, sync_dir, write_atomically, write_for_owner};
 pub use fs::paced_file::IncrementallySyncedFile;
