@@ -48,9 +48,9 @@ pub struct NodeListenerSettings {
     pub login: Option<InterNodeSaslCredentials>,
     /// The SASL logins that the listener accepts, if this node hosts it and it uses SASL.
     pub sasl: Option<SaslSettings>,
-    /// Whether a peer can authenticate with a certificate that contains a node id, even though this listener's own
-    /// certificate contains none.
-    pub accepts_node_certificates: bool,
+    /// Whether only the holders of node certificates are nodes, even if the listener's own certificate is an ordinary
+    /// one.
+    pub requires_node_certificates: bool,
 }
 
 /// A SASL mechanism with which a node can log in.

@@ -99,6 +99,7 @@ impl HealthCheckTls {
             keys,
             trust: None,
             passwords,
+            lenient_issuers: false,
         };
         let entries = KeyEntry::read(&source, &source.read()?, ServerOrClientUsage::Client)?;
         let verifier = AcceptAnyServerVerifier(provider(&[])?.signature_verification_algorithms);

@@ -11,6 +11,12 @@ use crate::{CertificateProblem, CertificateStoreError};
 /// Why TLS cannot be set up, or a renewed certificate is rejected.
 #[derive(Debug, thiserror::Error)]
 pub enum TlsError {
+    /// The listener requires node certificates, and its own certificate is an ordinary one.
+    #[error(
+        "{0}. To use ordinary certificates and ssl.client.auth as Kafka does, set \
+         ottla.inter.broker.listener.clients=true on every node"
+    )]
+    OrdinaryCertificate(Box<Self>),
     /// A file cannot be read.
     #[error("cannot read {}: {source}; check the path, and that this user may read the file", path.display())]
     File {

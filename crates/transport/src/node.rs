@@ -28,17 +28,27 @@ impl NodeTls {
     /// Reads the node's certificate and the cluster's CA certificates. Fails if other nodes require a node certificate
     /// and this certificate does not identify this node.
     pub fn new(settings: &NodeTlsSettings) -> Result<Self, TlsError> {
+        let node = ExpectedNodeIdentity {
+            id: BrokerId(settings.node_id),
+            hosts: settings.hosts.clone(),
+        };
+        Self::build(settings, Some(node))
+    }
+
+    /// As [`Self::new`], for a node whose own certificate does not identify it. Other nodes can call it, and reject its
+    /// calls.
+    pub(crate) fn without_identity(settings: &NodeTlsSettings) -> Result<Self, TlsError> {
+        Self::build(settings, None)
+    }
+
+    fn build(settings: &NodeTlsSettings, node: Option<ExpectedNodeIdentity>) -> Result<Self, TlsError> {
         let mut tls = settings.tls.clone();
         // Health checks need no certificate. Other calls are authorized per request.
         tls.client_auth = ClientAuth::Requested;
         if tls.trust.is_none() {
             return Err(TlsError::NoAuthority);
         }
-        let node = ExpectedNodeIdentity {
-            id: BrokerId(settings.node_id),
-            hosts: settings.hosts.clone(),
-        };
-        let server = Arc::new(ServerTls::for_node(tls, Some(node))?);
+        let server = Arc::new(ServerTls::for_node(tls, node)?);
         if settings.step == PlaintextToTlsMigrationStage::Require {
             server.check_node()?;
         }

@@ -1,15 +1,16 @@
 //! The loaded security of a node's inter-broker and controller listeners, for incoming and outgoing connections.
 //!
 //! A listener with TLS has one of two modes, which the node's own certificate selects. With a node certificate, only
-//! holders of node certificates are nodes. With an ordinary certificate, nodes are principals, as in Kafka.
+//! holders of node certificates are nodes. With an ordinary certificate, nodes are principals, as in Kafka, unless the
+//! settings require node certificates.
 
 use std::sync::Arc;
 
 use security::node::{InterNodeLoginVerifier, NodeListenerSettings, NodeSecuritySettings};
 use security::tls::{ClientAuth, NodeTlsSettings, PlaintextToTlsMigrationStage, TlsSettings, TrustStore};
 
-use crate::dialer::{OutgoingConnectionSecurity, OutgoingSaslLogin};
-use crate::{Certificate, ClientTls, Dialer, NODE_URI, NodeTls, ServerTls, TlsError};
+use crate::dialer::{Login, OutgoingConnectionSecurity};
+use crate::{Certificate, CertificateProblem, ClientTls, Dialer, NODE_URI, NodeTls, ServerTls, TlsError};
 
 /// The subject names of the CAs that `ottla certificates` and `ottla format-quorum` create.
 const OWN_AUTHORITIES: [&str; 2] = ["CN=Ottla CA", "CN=Ottla cluster CA"];
@@ -46,9 +47,6 @@ pub enum NodeAuthentication {
     NodeCertificate,
     /// Nodes authenticate with an ordinary client certificate, which is mapped to a principal.
     ClientCertificate,
-    /// Nodes authenticate with a certificate that contains their node id, or else with an ordinary client certificate
-    /// that is mapped to a principal.
-    NodeOrClientCertificate,
     /// Nodes authenticate with a SASL login.
     Sasl(Arc<InterNodeLoginVerifier>),
 }
@@ -256,14 +254,15 @@ fn load_tls(
     tls: &TlsSettings,
 ) -> Result<LoadedListenerSecurity, TlsError> {
     let has_sasl = listener.sasl.is_some() || listener.login.is_some();
+    let mut is_ordinary = false;
     if has_sasl || node.step.is_none() {
         let mut ordinary = tls.clone();
         ordinary.trust.get_or_insert(TrustStore::System);
         let server = Arc::new(ServerTls::with_client(ordinary)?);
-        if has_sasl || !is_meant_as_node_certificate(&server.certificate()) {
+        is_ordinary = !is_meant_as_node_certificate(&server.certificate());
+        if has_sasl || (is_ordinary && !listener.requires_node_certificates) {
             let authentication = match tls.client_auth {
                 ClientAuth::None => NodeAuthentication::None,
-                _ if listener.accepts_node_certificates => NodeAuthentication::NodeOrClientCertificate,
                 ClientAuth::Requested | ClientAuth::Required => NodeAuthentication::ClientCertificate,
             };
             return Ok(LoadedListenerSecurity {
@@ -275,12 +274,35 @@ fn load_tls(
             });
         }
     }
-    let certified = NodeTls::new(&NodeTlsSettings {
+    let settings = NodeTlsSettings {
         tls: tls.clone(),
         step: node.step.unwrap_or(PlaintextToTlsMigrationStage::Require),
         node_id: node.node_id,
         hosts: node.hosts.clone(),
-    })?;
+    };
+    let certified = match NodeTls::new(&settings) {
+        Err(
+            error @ TlsError::Invalid {
+                problem: CertificateProblem::WrongNode { .. },
+                ..
+            },
+        ) => {
+            let error = if is_ordinary {
+                TlsError::OrdinaryCertificate(Box::new(error))
+            } else {
+                error
+            };
+            // A broker could never register. A dedicated controller can serve brokers without calling anyone.
+            if node.brokers.is_local || !listener.requires_node_certificates {
+                return Err(error);
+            }
+            tracing::warn!(
+                "this controller serves only the holders of node certificates, and other nodes reject its own calls: {error}"
+            );
+            NodeTls::without_identity(&settings)?
+        }
+        certified => certified?,
+    };
     Ok(LoadedListenerSecurity {
         client: certified.dialer().route.tls,
         listener: InterNodeListenerSecurity {
@@ -317,6 +339,7 @@ mod tests {
         };
         let issued = authority.issue(&subject, valid).expect("a certificate");
         let tls = TlsSettings {
+            lenient_issuers: false,
             keys: KeyStore::Inline {
                 key: issued.key,
                 chain: Secret::new(issued.certificate),
@@ -401,16 +424,45 @@ mod tests {
         }
     }
 
+    fn requiring_node_certificates(node: Option<BrokerId>) -> NodeListenerSettings {
+        NodeListenerSettings {
+            requires_node_certificates: true,
+            ..ssl_listener(node)
+        }
+    }
+
     #[test]
-    fn a_controller_with_an_ordinary_certificate_can_accept_node_certificates() {
-        let own = NodeListenerSettings {
-            accepts_node_certificates: true,
-            ..ssl_listener(None)
-        };
-        let listener = loaded(NodeListenerSettings::default(), own).controllers;
-        assert!(matches!(
-            listener.authentication,
-            NodeAuthentication::NodeOrClientCertificate
-        ));
+    fn a_controller_requires_node_certificates_even_if_its_own_does_not_identify_it() {
+        for node in [None, Some(BrokerId(2))] {
+            let listener =
+                loaded(NodeListenerSettings::default(), requiring_node_certificates(node)).controllers;
+            assert!(matches!(
+                listener.authentication,
+                NodeAuthentication::NodeCertificate
+            ));
+        }
+    }
+
+    #[test]
+    fn a_broker_that_needs_a_node_certificate_names_the_setting_for_ordinary_ones() {
+        for (node, is_ordinary) in [(None, true), (Some(BrokerId(2)), false)] {
+            let settings = NodeSecuritySettings {
+                node_id: 1,
+                hosts: Vec::new(),
+                step: None,
+                brokers: requiring_node_certificates(node),
+                controllers: NodeListenerSettings::default(),
+            };
+            let error = NodeSecurity::load(&settings)
+                .expect_err("not node 1")
+                .source
+                .to_string();
+            assert!(error.contains("ottla://node/1"), "{error}");
+            assert_eq!(
+                error.contains("ottla.inter.broker.listener.clients=true"),
+                is_ordinary,
+                "{error}"
+            );
+        }
     }
 }

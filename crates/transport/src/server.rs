@@ -31,7 +31,18 @@ pub struct ServerTls {
     mapping: PrincipalMapping,
     /// The node that the certificate must identify. Set only for an inter-broker or controller listener.
     node: Option<ExpectedNodeIdentity>,
+    outgoing: OutgoingConnections,
     material: Reloadable<CurrentServerTls>,
+}
+
+/// The outgoing connections that use a listener's stores.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum OutgoingConnections {
+    None,
+    /// To nodes with ordinary certificates.
+    Ordinary,
+    /// To the nodes of a cluster with node certificates.
+    NodeCertificates,
 }
 
 struct CurrentServerTls {
@@ -52,38 +63,40 @@ impl fmt::Debug for ServerTls {
 impl ServerTls {
     /// Reads keys and certificates.
     pub fn new(settings: TlsSettings) -> Result<Self, TlsError> {
-        Self::build(settings, None, false)
+        Self::build(settings, None, OutgoingConnections::None)
     }
 
     /// As [`Self::new`], for a listener whose stores also serve the node's outgoing connections.
     pub(crate) fn with_client(settings: TlsSettings) -> Result<Self, TlsError> {
-        Self::build(settings, None, true)
+        Self::build(settings, None, OutgoingConnections::Ordinary)
     }
 
     pub(crate) fn for_node(
         settings: TlsSettings,
         node: Option<ExpectedNodeIdentity>,
     ) -> Result<Self, TlsError> {
-        Self::build(settings, node, true)
+        Self::build(settings, node, OutgoingConnections::NodeCertificates)
     }
 
     fn build(
         settings: TlsSettings,
         node: Option<ExpectedNodeIdentity>,
-        has_client: bool,
+        outgoing: OutgoingConnections,
     ) -> Result<Self, TlsError> {
         let source = TlsMaterialSource {
             keys: Some(settings.keys.clone()),
             trust: settings.trust.clone(),
             passwords: settings.passwords.clone(),
+            lenient_issuers: settings.lenient_issuers,
         };
         let material = Reloadable::new(source, |source, texts| {
-            CurrentServerTls::new(&settings, has_client, source, texts)
+            CurrentServerTls::new(&settings, outgoing, source, texts)
         })?;
         Ok(Self {
             mapping: PrincipalMapping::parse(&settings.principal_rules)?,
             settings,
             node,
+            outgoing,
             material,
         })
     }
@@ -141,7 +154,7 @@ impl ServerTls {
     pub fn renew_at(&self, now: SystemTime) -> ReloadOutcome {
         let (node, allowed) = (self.node.as_ref(), self.settings.renewal);
         self.material.renew(|source, texts, old| {
-            let new = CurrentServerTls::new(&self.settings, old.client.is_some(), source, texts)?;
+            let new = CurrentServerTls::new(&self.settings, self.outgoing, source, texts)?;
             new.stores
                 .validate_renewal(&old.stores, source, node, allowed, unix_seconds(now))?;
             Ok(new)
@@ -152,7 +165,7 @@ impl ServerTls {
 impl CurrentServerTls {
     fn new(
         settings: &TlsSettings,
-        has_client: bool,
+        outgoing: OutgoingConnections,
         source: &TlsMaterialSource,
         texts: &TlsFileContents,
     ) -> Result<Self, TlsError> {
@@ -167,6 +180,15 @@ impl CurrentServerTls {
                 source: error,
             })?;
         let trust = TrustAnchors::read(source, texts)?;
+        if let Some(trust) = trust.as_ref().filter(|trust| !trust.lenient_issuers.is_empty()) {
+            tracing::warn!(
+                trust_store = source.trust_place(),
+                certificates = trust.lenient_issuers.join(", "),
+                "these trusted certificates are not marked as CAs, but can issue others: reissue a CA with CA:TRUE and \
+                 keyCertSign, and a peer's certificate with CA:FALSE, or set ottla.inter.broker.listener.clients=true for \
+                 Kafka's rules"
+            );
+        }
         let required_trust = || {
             trust
                 .clone()
@@ -188,9 +210,11 @@ impl CurrentServerTls {
         config.alpn_protocols = PROTOCOLS.map(<[u8]>::to_vec).to_vec();
         let host_check = HostCheck {
             enabled: settings.verify_host_name,
-            expects_node: keys.certificate.node().is_some(),
+            expects_node: outgoing == OutgoingConnections::NodeCertificates
+                || keys.certificate.node().is_some(),
         };
-        let client = has_client.then(|| client::grpc_config(required_trust()?, host_check, &entries[..1]));
+        let client = (outgoing != OutgoingConnections::None)
+            .then(|| client::grpc_config(required_trust()?, host_check, &entries[..1]));
         Ok(Self {
             config: Arc::new(config),
             client: client.transpose()?,

@@ -13,6 +13,8 @@ pub(crate) struct TlsMaterialSource {
     pub(crate) keys: Option<KeyStore>,
     pub(crate) trust: Option<TrustStore>,
     pub(crate) passwords: StorePasswords,
+    /// Whether every certificate in a PEM trust store can issue others unless it has `CA:FALSE`.
+    pub(crate) lenient_issuers: bool,
 }
 
 impl From<&ClientTlsSettings> for TlsMaterialSource {
@@ -21,6 +23,7 @@ impl From<&ClientTlsSettings> for TlsMaterialSource {
             keys: settings.keys.clone(),
             trust: Some(settings.trust.clone()),
             passwords: settings.passwords.clone(),
+            lenient_issuers: true,
         }
     }
 }

@@ -860,7 +860,8 @@ pub static NODE_CONFIGS: &[ConfigDef] = &[
         Some("auto"),
         ValidValues::OneOf(&["auto", "true", "false"]),
         "Whether the inter-broker listener also serves clients and is advertised to them. `true` is Kafka's behaviour. \
-         `auto` serves them unless they could gain access that the other listeners deny them.",
+         `auto` serves them unless they could gain access that the other listeners deny them. \
+         `true` also applies Kafka's certificate rules to unencrypted PEM stores.",
     ),
     fixed(
         "ottla.internal.tls",
@@ -918,7 +919,8 @@ pub static NODE_CONFIGS: &[ConfigDef] = &[
         ConfigType::Boolean,
         Some("false"),
         ValidValues::Any,
-        "Confirms that a ZooKeeper-mode configuration with a `broker.id` above 1 describes the only broker of its cluster.",
+        "Confirms that a ZooKeeper-mode configuration describes the only broker of its cluster, although a setting such \
+         as `broker.id=2` suggests others.",
     ),
     fixed(
         "process.roles",

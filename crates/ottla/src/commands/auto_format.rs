@@ -6,15 +6,17 @@
 //! reject it, because its log has another lineage. Only the controller's directory is formatted here: a broker formats
 //! its own.
 
+use std::net::{TcpListener, ToSocketAddrs};
 use std::{fs, io, path::Path};
 
 use anyhow::{Context, bail, ensure};
+use broker::config::HostPort;
 use controller::{first_credentials, initial_controllers};
 use protocol::{ClusterId, DirectoryId};
 use storage::format::{kafka_directory, meta_properties};
 
 use super::{first_users, format, initial_quorum::InitialQuorum};
-use crate::config::{AutoFormatSettings, NodeConfig};
+use crate::config::{AutoFormatSettings, ControllerSettings, NodeConfig, replica_count_above_one};
 
 /// The cluster id that controllers use if none is configured. It is fixed because controllers must agree on a cluster
 /// id before they can communicate. The Apache Kafka container image has the same default.
@@ -68,6 +70,7 @@ pub(super) fn run(node: &mut NodeConfig, settings: &AutoFormatSettings) -> anyho
         Some(list) => InitialQuorum::of_list(node, list).context("KAFKA_INITIAL_CONTROLLERS")?,
         None => InitialQuorum::Configured,
     };
+    reject_unlisted_controllers(node, controller, &quorum)?;
     let cluster_id = match cluster_id {
         Some(id) => id,
         None if settings.is_single_node => ClusterId::new(DirectoryId::random().to_string())?,
@@ -89,6 +92,67 @@ pub(super) fn run(node: &mut NodeConfig, settings: &AutoFormatSettings) -> anyho
     meta_properties::format(dir, Some(&cluster_id), node.node_id, DirectoryId::random())?;
     tracing::info!(dir = %dir.display(), cluster = %cluster_id, "automatically formatted an empty directory for this node");
     Ok(())
+}
+
+/// Rejects a controller that would bootstrap a dynamic quorum alone and lists no other controller, although its settings
+/// suggest a larger cluster. After the loss of its volume, it would have nobody to ask whether the quorum exists.
+fn reject_unlisted_controllers(
+    node: &NodeConfig,
+    controller: &ControllerSettings,
+    quorum: &InitialQuorum,
+) -> anyhow::Result<()> {
+    let own_entry = match quorum {
+        InitialQuorum::Configured if node.voters.is_empty() => None,
+        InitialQuorum::Voters(voters) if voters.len() == 1 => Some(&voters[0].1),
+        _ => return Ok(()),
+    };
+    let (values, auto_join) = (&node.properties.values, "controller.quorum.auto.join.enable");
+    let sign = match replica_count_above_one(values) {
+        _ if values
+            .get(auto_join)
+            .is_some_and(|value| value.eq_ignore_ascii_case("true")) =>
+        {
+            format!("{auto_join}=true")
+        }
+        // A dedicated controller acknowledges no records, and brokers with data reject its new quorum.
+        Some((key, count)) if node.broker.is_some() => format!("{key}={count}"),
+        _ => return Ok(()),
+    };
+    let is_own = |address: &HostPort| {
+        own_entry == Some(&address.to_string())
+            || *address == controller.advertised
+            || (address.port == controller.listen.port && is_this_machine(address, &controller.listen))
+    };
+    ensure!(
+        !node
+            .known_controllers
+            .iter()
+            .all(|server| is_own(&server.address)),
+        "{sign} suggests a larger cluster, but controller.quorum.bootstrap.servers lists only this controller. On an empty \
+         volume, it cannot tell whether the cluster already exists, and could start a second one. List all controllers in \
+         that key. If this will remain the only controller, set controller.quorum.voters={}@{}",
+        node.node_id,
+        controller.advertised
+    );
+    Ok(())
+}
+
+/// Whether `address` resolves to an IP address of this machine on which a listener bound to `listen` accepts connections.
+fn is_this_machine(address: &HostPort, listen: &HostPort) -> bool {
+    let resolve = |address: &HostPort| -> Vec<_> {
+        let all = (address.host.as_str(), 0).to_socket_addrs();
+        all.into_iter().flatten().collect()
+    };
+    let bound = resolve(listen);
+    let is_wildcard = listen.host.is_empty() || bound.iter().any(|one| one.ip().is_unspecified());
+    let is_served = |one| {
+        if is_wildcard {
+            TcpListener::bind(one).is_ok()
+        } else {
+            bound.contains(one)
+        }
+    };
+    resolve(address).iter().any(is_served)
 }
 
 /// Fails unless the directory is empty, apart from hidden files such as `.gitkeep`, `lost+found`, and files left by an
@@ -160,6 +224,50 @@ mod tests {
         let error = start(root.path(), "1@a:2", Some("west")).expect_err("another cluster");
         assert!(error.to_string().contains("east"), "{error}");
         assert_eq!(identity(), Some(first));
+    }
+
+    #[test]
+    fn a_first_controller_of_a_larger_cluster_must_list_the_others() {
+        let (joins, replicas) = (
+            "controller.quorum.auto.join.enable=true",
+            "default.replication.factor=3",
+        );
+        let (own, first) = ("127.0.0.1:2", Some("1@127.0.0.1:2"));
+        for (servers, initial, setting, is_formatted) in [
+            (own, None, joins, false),
+            (own, first, joins, false),
+            (own, None, replicas, false),
+            (own, None, "default.replication.factor=1", true),
+            (own, Some("2@127.0.0.1:3"), joins, true),
+            ("127.0.0.1:2,127.0.0.1:3", first, joins, true),
+            ("127.0.0.1:3", None, joins, true),
+            ("192.0.2.1:2", None, joins, true),
+        ] {
+            let root = tempfile::tempdir().expect("temp dir");
+            let layers = ConfigLayers::default().with_values([
+                ("process.roles", "broker,controller".to_owned()),
+                ("node.id", "1".to_owned()),
+                ("controller.quorum.bootstrap.servers", servers.to_owned()),
+                ("listeners", "PLAINTEXT://:1,CONTROLLER://:2".to_owned()),
+                ("log.dirs", root.path().display().to_string()),
+            ]);
+            let properties = layers
+                .with_settings(&[setting.to_owned()])
+                .and_then(ConfigLayers::resolve);
+            let mut node = properties.and_then(NodeConfig::from_properties).expect("valid");
+            let settings = AutoFormatSettings {
+                initial_controllers: initial.map(str::to_owned),
+                ..AutoFormatSettings::default()
+            };
+            let error = run(&mut node, &settings).err().map(|error| error.to_string());
+            assert_eq!(
+                error.is_none(),
+                is_formatted,
+                "{servers} {initial:?} {setting}: {error:?}"
+            );
+            assert!(error.is_none_or(|error| error.starts_with(setting)));
+            assert_eq!(root.path().join("meta.properties").exists(), is_formatted);
+        }
     }
 
     #[test]

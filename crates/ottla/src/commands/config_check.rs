@@ -159,6 +159,7 @@ impl ConfigCheckReport {
 
     /// Checks the node's directories and key stores. Returns the errors that would prevent the node from starting.
     fn check_node(&mut self, node: &NodeConfig) -> Vec<anyhow::Error> {
+        self.notices.clone_from(&node.properties.notices);
         let mut errors = Vec::new();
         let auto_format = node.properties.auto_format.as_ref();
         let cluster_id = auto_format.and_then(|settings| settings.cluster_id.as_deref());

@@ -23,9 +23,8 @@ use super::security::client_listener;
 pub(super) const INTERNAL: &str = "INTERNAL";
 pub(super) const NAME_KEY: &str = "inter.broker.listener.name";
 pub(super) const PROTOCOL_KEY: &str = "security.inter.broker.protocol";
-const CLIENTS_KEY: &str = "ottla.inter.broker.listener.clients";
-/// The number that is added to a broker's first client port to get the port of its inter-broker listener, if none is
-/// configured.
+pub(super) const CLIENTS_KEY: &str = "ottla.inter.broker.listener.clients";
+/// The distance from a broker's client port to its internal port, if no configured listener serves inter-node traffic.
 const INTERNAL_PORT_DISTANCE: u16 = 10_000;
 
 /// A broker's listeners, by purpose.
@@ -39,23 +38,6 @@ pub(super) struct BrokerListeners {
     pub(super) shared: Option<InterBrokerListenerServingClients>,
 }
 
-/// The protocol of the inter-broker listener with this name.
-pub(super) fn protocol(
-    reader: &ConfigReader<'_>,
-    protocols: &ProtocolMap,
-    name: &str,
-) -> anyhow::Result<SecurityProtocol> {
-    let wanted = wanted_protocol(reader);
-    let protocol = protocols.of(name, wanted);
-    ensure!(
-        protocol != SecurityProtocol::Plaintext || wanted == SecurityProtocol::Plaintext,
-        "{PROTOCOL_KEY}={wanted} would have no effect, because listener.security.protocol.map makes the inter-broker \
-         listener {name} PLAINTEXT. Map {name} to {wanted}, name another listener in {NAME_KEY}, or remove the key",
-        wanted = wanted.name()
-    );
-    Ok(protocol)
-}
-
 /// `security.inter.broker.protocol`.
 pub(super) fn wanted_protocol(reader: &ConfigReader<'_>) -> SecurityProtocol {
     let named = reader.text(PROTOCOL_KEY);
@@ -64,13 +46,15 @@ pub(super) fn wanted_protocol(reader: &ConfigReader<'_>) -> SecurityProtocol {
         .unwrap_or(SecurityProtocol::Plaintext)
 }
 
-/// Reads `ottla.inter.broker.listener.clients`: whether the inter-broker listener also serves clients. Returns `None`
-/// for `auto`.
-pub(super) fn serves_clients(reader: &ConfigReader<'_>) -> anyhow::Result<Option<bool>> {
-    Ok(match reader.or_default(CLIENTS_KEY)?.trim() {
-        "auto" => None,
-        other => Some(other == "true"),
-    })
+/// `ottla.inter.broker.listener.clients`, or `None` for `auto`.
+fn serves_clients(reader: &ConfigReader<'_>) -> Option<bool> {
+    let value = reader.text(CLIENTS_KEY)?.trim();
+    (!value.eq_ignore_ascii_case("auto")).then(|| value.eq_ignore_ascii_case("true"))
+}
+
+/// Whether Kafka's meaning applies even to a configuration that 0.1.0 accepted.
+pub(super) fn wants_kafka_behaviour(reader: &ConfigReader<'_>) -> bool {
+    serves_clients(reader) == Some(true)
 }
 
 /// Splits the `listeners` of broker `node_id`, which exclude the controller listener, into client listeners and the
@@ -84,7 +68,7 @@ pub(super) fn sort_listeners(
     let Some(first) = listeners.first().cloned() else {
         bail!("listeners has no client listener, such as PLAINTEXT://:9092");
     };
-    let serves_clients = serves_clients(reader)?;
+    let serves_clients = serves_clients(reader);
     let is_wanted = serves_clients == Some(true);
     let build = |listeners: &[Listener]| -> anyhow::Result<Vec<ListenerConfig>> {
         let build = |listener: &Listener| {
@@ -134,7 +118,7 @@ pub(super) fn sort_listeners(
         serves_clients != Some(false) || !clients.is_empty(),
         "listeners has no client listener, such as PLAINTEXT://:9092: add one, or remove {CLIENTS_KEY}=false"
     );
-    let protocol = protocol(reader, protocols, &inter_broker.name)?;
+    let protocol = protocols.of(&inter_broker.name, wanted);
     let is_needed = is_client_listener || clients.is_empty();
     let bypasses_logins = protocol == SecurityProtocol::Plaintext && clients.iter().any(authenticates);
     if serves_clients == Some(false) || (bypasses_logins && !is_needed && !is_wanted) {
@@ -465,11 +449,6 @@ mod tests {
             (
                 "listeners=PLAINTEXT://:60000 authorizer.class.name=kafka.security.authorizer.AclAuthorizer",
                 "no internal port",
-            ),
-            (
-                "listeners=SASL_PLAINTEXT://:1,INTERNAL://:2 security.inter.broker.protocol=SASL_PLAINTEXT \
-                 listener.security.protocol.map=INTERNAL:PLAINTEXT",
-                "would have no effect",
             ),
         ] {
             let error = sorted("far", settings).expect_err(settings).to_string();

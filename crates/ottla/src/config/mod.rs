@@ -28,3 +28,4 @@ pub(crate) use layers::ConfigLayers;
 pub(crate) use load::{layers, load, no_initial_controllers};
 pub(crate) use node::{ControllerSettings, NodeConfig};
 pub(crate) use properties::{AutoFormatSettings, IgnoredConfigEntry, InitialUser, Properties};
+pub(crate) use single_node::replica_count_above_one;

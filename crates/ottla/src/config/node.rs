@@ -24,6 +24,7 @@ use super::{
     node_security::{NodeListeners, node_security},
     own_host::own_host,
     reader::ConfigReader,
+    released::keeps_broker_listeners,
     security::authorizer,
 };
 
@@ -104,13 +105,16 @@ impl NodeConfig {
             node_id,
             hosts: advertised.map(|address| address.host.clone()).collect(),
             inter_broker: inter_broker.as_deref(),
+            is_released_broker: (broker.as_ref().zip(inter_broker.as_ref()))
+                .is_some_and(|(broker, name)| keeps_broker_listeners(&reader, name, &broker.listeners)),
             controller: controller_name.unwrap_or(&controller_names[0]),
             is_controller: roles.controller,
             is_standalone: roles.broker
                 && roles.controller
                 && known.iter().all(|other| known.len() == 1 || other.id == node_id),
         };
-        let node_security = node_security(&reader, &protocols, node)?;
+        let mut with_notices = properties.clone();
+        let node_security = node_security(&reader, &protocols, node, &mut with_notices.notices)?;
         Ok(Self {
             node_id,
             voters,
@@ -119,7 +123,7 @@ impl NodeConfig {
             broker,
             node_security,
             authorizer: authorizer(&reader)?.map(Arc::new),
-            properties: properties.clone(),
+            properties: with_notices,
         })
     }
 }
@@ -304,6 +308,7 @@ fn broker(
         shutdown_min_isr_wait: reader.millis("ottla.controlled.shutdown.min.isr.wait.ms")?,
         replica_lag_time_max: reader.millis("replica.lag.time.max.ms")?,
         socket_request_max_bytes: reader.number("socket.request.max.bytes")?,
+        fetch_session_slots: reader.number("max.incremental.fetch.session.cache.slots")?,
         client_memory_bytes: usize::try_from(reader.number::<i64>("ottla.client.memory.bytes")?).ok(),
         connections: ConnectionLimits {
             total: reader.number("max.connections")?,
@@ -565,13 +570,14 @@ mod tests {
         );
         let contradiction = [
             ("security.inter.broker.protocol", "SSL"),
+            ("listeners", "INTERNAL://:1"),
             (
                 "listener.security.protocol.map",
                 "INTERNAL:PLAINTEXT,CONTROLLER:PLAINTEXT",
             ),
         ];
         let error = format!("{:#}", with(&contradiction).expect_err("SSL is not applied"));
-        assert!(error.contains("would have no effect"), "{error}");
+        assert!(error.contains("has no effect"), "{error}");
         let by_protocol = with(&[("security.inter.broker.protocol", "SSL")]).expect("valid");
         assert!(by_protocol.brokers.tls.is_some());
         for (key, value) in [

@@ -6,15 +6,15 @@ use anyhow::{Context, bail, ensure};
 use broker::config::SecurityProtocol;
 use protocol::BrokerId;
 use security::jaas::LoginModule;
-use security::node::{
-    InterNodeSaslCredentials, NodeListenerSettings, NodeSaslMechanism, NodeSecuritySettings,
-};
-use security::tls::{ClientAuth, PlaintextToTlsMigrationStage};
+use security::node::{NodeListenerSettings, NodeLogin, NodeSaslMechanism, NodeSecuritySettings};
+use security::tls::PlaintextToTlsMigrationStage;
 
-use super::inter_broker::{self, INTERNAL, NAME_KEY, PROTOCOL_KEY};
+use super::inter_broker::{
+    CLIENTS_KEY, INTERNAL, NAME_KEY, PROTOCOL_KEY, wanted_protocol, wants_kafka_behaviour,
+};
 use super::listeners::ProtocolMap;
 use super::reader::ConfigReader;
-use super::released::accepted_ssl_listener;
+use super::released::{accepted_ssl_listener, has_trust_store};
 use super::sasl::node_sasl;
 use super::security::listener_tls;
 
@@ -29,6 +29,8 @@ pub(super) struct NodeListeners<'a> {
     pub(super) hosts: Vec<String>,
     /// The name of the inter-broker listener, if the node is a broker.
     pub(super) inter_broker: Option<&'a str>,
+    /// Whether the node is a broker whose listeners keep the meaning that they had in 0.1.0.
+    pub(super) is_released_broker: bool,
     /// The name of the controller listener.
     pub(super) controller: &'a str,
     pub(super) is_controller: bool,
@@ -36,60 +38,33 @@ pub(super) struct NodeListeners<'a> {
     pub(super) is_standalone: bool,
 }
 
-/// Reads the security settings of the inter-broker listener and the controller listener.
+/// Reads the security settings of the inter-broker listener and the controller listener. Adds a notice for each setting
+/// that is not applied.
 pub(super) fn node_security(
     reader: &ConfigReader<'_>,
     protocols: &ProtocolMap,
     node: NodeListeners<'_>,
+    notices: &mut Vec<String>,
 ) -> anyhow::Result<NodeSecuritySettings> {
-    let read = |name: &str, protocol, mechanism_key, is_local| {
-        let settings = listener(
+    let (brokers, controllers) = if let Some(name) = node.inter_broker {
+        listeners_of_broker(reader, protocols, &node, name, notices)?
+    } else {
+        let protocol = protocols.of(node.controller, wanted_protocol(reader));
+        let mut controllers = listener(
             reader,
-            name,
+            node.controller,
             protocol,
-            mechanism_key,
-            (is_local, node.is_standalone),
-        );
-        settings.with_context(|| format!("listener {name}"))
-    };
-    let wanted = inter_broker::wanted_protocol(reader);
-    let (brokers, controllers) = match node.inter_broker {
-        Some(name) => {
-            let protocol = inter_broker::protocol(reader, protocols, name)?;
-            let brokers = read(name, protocol, BROKER_MECHANISM_KEY, true)?;
-            let protocol = protocols.of(
-                node.controller,
-                if node.is_controller { wanted } else { protocol },
-            );
-            let controllers = match read(
-                node.controller,
-                protocol,
-                CONTROLLER_MECHANISM_KEY,
-                node.is_controller,
-            ) {
-                // The broker may have only the inter-broker listener's stores.
-                Err(_)
-                    if !node.is_controller && protocol == SecurityProtocol::Ssl && brokers.tls.is_some() =>
-                {
-                    with_stores_of(&brokers, node.controller)
-                }
-                controllers => controllers?,
-            };
-            (brokers, controllers)
+            CONTROLLER_MECHANISM_KEY,
+            (true, false),
+        )
+        .with_context(|| format!("listener {}", node.controller))?;
+        if !wants_kafka_behaviour(reader) && accepted_ssl_listener(reader, protocols, node.controller) {
+            require_node_certificates(&mut controllers, notices);
         }
-        None => {
-            let protocol = protocols.of(node.controller, wanted);
-            let mut controllers = read(node.controller, protocol, CONTROLLER_MECHANISM_KEY, true)?;
-            if inter_broker::serves_clients(reader)? != Some(true)
-                && accepted_ssl_listener(reader, protocols, node.controller)
-            {
-                keep_requiring_certificates(reader, &mut controllers);
-            }
-            (
-                brokers_of_controller(reader, protocols, &controllers),
-                controllers,
-            )
-        }
+        (
+            brokers_of_controller(reader, protocols, &controllers),
+            controllers,
+        )
     };
     let step = reader.text(STEP_KEY).map(|step| match step.trim() {
         "accept" => PlaintextToTlsMigrationStage::Accept,
@@ -113,17 +88,93 @@ pub(super) fn node_security(
     })
 }
 
-/// Keeps the behaviour of Ottla 0.1.0 for a dedicated controller whose own certificate has no node URI: it still asks
-/// peers for a certificate, and accepts those that contain a node id.
-fn keep_requiring_certificates(reader: &ConfigReader<'_>, listener: &mut NodeListenerSettings) {
-    listener.accepts_node_certificates = true;
-    let is_unset = reader
-        .of_listener(&listener.name)
-        .text("ssl.client.auth")
-        .is_none();
-    if let Some(tls) = listener.tls.as_mut().filter(|_| is_unset) {
-        // Health checks need no certificate. The node services reject callers without one.
-        tls.client_auth = ClientAuth::Requested;
+/// A broker's settings for its inter-broker listener `name`, and for the controller listener.
+fn listeners_of_broker(
+    reader: &ConfigReader<'_>,
+    protocols: &ProtocolMap,
+    node: &NodeListeners<'_>,
+    name: &str,
+    notices: &mut Vec<String>,
+) -> anyhow::Result<(NodeListenerSettings, NodeListenerSettings)> {
+    let read = |name: &str, protocol, mechanism_key, is_local| {
+        listener(
+            reader,
+            name,
+            protocol,
+            mechanism_key,
+            (is_local, node.is_standalone),
+        )
+        .with_context(|| format!("listener {name}"))
+    };
+    let wanted = wanted_protocol(reader);
+    let protocol = protocols.of(name, wanted);
+    if protocol == SecurityProtocol::Plaintext && wanted != protocol {
+        let problem = format!(
+            "{PROTOCOL_KEY}={wanted} has no effect, because listener.security.protocol.map makes the inter-broker \
+             listener {name} PLAINTEXT. Map {name} to {wanted}, name another listener in {NAME_KEY}, or remove the key",
+            wanted = wanted.name()
+        );
+        ensure!(node.is_released_broker, problem);
+        notices.push(problem);
+    }
+    let mut brokers = read(name, protocol, BROKER_MECHANISM_KEY, true)?;
+    let is_released = node.is_released_broker && !protocol.has_sasl();
+    let protocol = protocols.of(
+        node.controller,
+        if node.is_controller { wanted } else { protocol },
+    );
+    // 0.1.0 ignored the map's entry for a listener that the node does not have.
+    let is_leftover = if protocol.has_sasl() {
+        reader.text(CONTROLLER_MECHANISM_KEY).is_none()
+    } else {
+        !has_trust_store(&reader.of_listener(node.controller))
+    };
+    let mut controllers = match read(
+        node.controller,
+        protocol,
+        CONTROLLER_MECHANISM_KEY,
+        node.is_controller,
+    ) {
+        // The broker may have only the inter-broker listener's stores.
+        Err(_) if !node.is_controller && protocol == SecurityProtocol::Ssl && brokers.tls.is_some() => {
+            with_stores_of(&brokers, node.controller)
+        }
+        Err(error) if !node.is_controller && is_released && is_leftover => {
+            notices.push(format!(
+                "the entry {}:{} in listener.security.protocol.map has no effect, and this broker connects to controllers \
+                 as it does to brokers. Correct the entry, or complete its settings: {error:#}",
+                node.controller,
+                protocol.name()
+            ));
+            with_stores_of(&brokers, node.controller)
+        }
+        controllers => controllers?,
+    };
+    // In 0.1.0, the two listeners of a combined node had the same stores.
+    let stores = |listener: &NodeListenerSettings| listener.tls.clone().map(|tls| (tls.keys, tls.trust));
+    if is_released
+        && accepted_ssl_listener(reader, protocols, name)
+        && (!node.is_controller || stores(&brokers) == stores(&controllers))
+    {
+        require_node_certificates(&mut brokers, notices);
+        if node.is_controller {
+            require_node_certificates(&mut controllers, notices);
+        }
+    }
+    Ok((brokers, controllers))
+}
+
+/// Applies the rules of 0.1.0 to an SSL listener. It served only the holders of node certificates, whatever its own
+/// certificate and `ssl.client.auth` were, and always checked the host names of other nodes.
+fn require_node_certificates(listener: &mut NodeListenerSettings, notices: &mut Vec<String>) {
+    listener.requires_node_certificates = true;
+    if let Some(tls) = listener.tls.as_mut().filter(|tls| !tls.verify_host_name) {
+        tls.verify_host_name = true;
+        notices.push(format!(
+            "the empty ssl.endpoint.identification.algorithm has no effect on listener {}, which uses node certificates. \
+             Set {CLIENTS_KEY}=true to disable the host check as Kafka does",
+            listener.name
+        ));
     }
 }
 
@@ -134,7 +185,13 @@ fn brokers_of_controller(
     protocols: &ProtocolMap,
     own: &NodeListenerSettings,
 ) -> NodeListenerSettings {
-    let named = reader.text(NAME_KEY).or_else(|| reader.text(PROTOCOL_KEY));
+    // As on a broker, INTERNAL takes precedence over the listener that is named after the protocol.
+    let keeps_internal = !wants_kafka_behaviour(reader)
+        && protocols
+            .get(INTERNAL)
+            .is_some_and(|protocol| !protocol.has_sasl());
+    let by_protocol = reader.text(PROTOCOL_KEY).filter(|_| !keeps_internal);
+    let named = reader.text(NAME_KEY).or(by_protocol);
     let name = named.map_or_else(|| INTERNAL.to_owned(), |name| name.trim().to_ascii_uppercase());
     let mut brokers = with_stores_of(own, &name);
     let Some(protocol) = protocols.get(&name) else {
@@ -176,7 +233,7 @@ fn listener(
             .then(|| login(&reader, name, mechanism_key, is_standalone))
             .transpose()?,
         sasl: (has_sasl && is_local).then(|| node_sasl(&reader)).transpose()?,
-        accepts_node_certificates: false,
+        requires_node_certificates: false,
     })
 }
 
@@ -239,6 +296,7 @@ mod tests {
             node_id: BrokerId(1),
             hosts: Vec::new(),
             inter_broker: (roles != "controller").then_some(INTERNAL),
+            is_released_broker: false,
             controller: "CONTROLLER",
             is_controller: roles != "broker",
             is_standalone: roles == "standalone",
@@ -247,6 +305,7 @@ mod tests {
             &reader,
             &ProtocolMap::parse(reader.text(MAP).map_or("", |map| map))?,
             node,
+            &mut Vec::new(),
         )
     }
 
@@ -312,36 +371,6 @@ mod tests {
             let alone = read("standalone", &settings).expect("valid");
             assert!(alone.brokers.login.expect("a login").is_generated);
             assert_eq!(read("controller", &settings).expect("valid").brokers.login, None);
-        }
-    }
-
-    #[test]
-    fn a_controller_with_pem_stores_requests_certificates_by_default() {
-        let stores = [
-            (MAP, "CONTROLLER:SSL"),
-            ("ssl.keystore.type", "PEM"),
-            ("ssl.truststore.type", "PEM"),
-            ("ssl.keystore.location", "/k.pem"),
-            ("ssl.truststore.location", "/ca.pem"),
-        ];
-        for (more, expected) in [
-            (("node.id", "1"), (ClientAuth::Requested, true)),
-            (("ssl.client.auth", "required"), (ClientAuth::Required, true)),
-            (("ssl.client.auth", "none"), (ClientAuth::None, true)),
-            (("ssl.keystore.type", "JKS"), (ClientAuth::None, false)),
-            (
-                ("ottla.inter.broker.listener.clients", "true"),
-                (ClientAuth::None, false),
-            ),
-        ] {
-            let own = read("controller", &[&stores[..], &[more]].concat())
-                .expect("valid")
-                .controllers;
-            assert_eq!(
-                (own.tls.expect("TLS").client_auth, own.accepts_node_certificates),
-                expected,
-                "{more:?}"
-            );
         }
     }
 

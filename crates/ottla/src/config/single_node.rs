@@ -1,7 +1,9 @@
 //! Completes a configuration without `process.roles` to one combined node: a ZooKeeper-mode file for a single broker, or a
 //! container without variables.
 
-use anyhow::{Context, ensure};
+use std::collections::BTreeMap;
+
+use anyhow::{Context, bail};
 
 use super::{draft::UnvalidatedNodeConfig, listeners::parse_list};
 
@@ -66,14 +68,9 @@ pub(super) fn translate_host_and_port(draft: &mut UnvalidatedNodeConfig) {
 /// Completes a configuration that has no roles, so that the node runs as a broker and as the cluster's only controller.
 pub(super) fn complete(draft: &mut UnvalidatedNodeConfig) -> anyhow::Result<()> {
     let is_zookeeper_mode = draft.has("zookeeper.connect");
-    for key in REPLICA_COUNTS {
-        // Each broker of a larger cluster would otherwise become a separate cluster.
-        let count = draft
-            .get(key)
-            .and_then(|value| value.parse::<i32>().ok())
-            .unwrap_or(1);
-        ensure!(
-            count <= 1,
+    // Each broker of a larger cluster would otherwise become a separate cluster.
+    if let Some((key, count)) = replica_count_above_one(&draft.values) {
+        bail!(
             "{key}={count} needs several brokers, but a configuration without process.roles runs as a single node. Set \
              process.roles, node.id and controller.quorum.voters on every node (docs/coming-from-kafka.md), or set {key}=1"
         );
@@ -98,18 +95,65 @@ pub(super) fn complete(draft: &mut UnvalidatedNodeConfig) -> anyhow::Result<()> 
     Ok(())
 }
 
-/// Rejects a broker whose id suggests that its cluster has other brokers, unless the operator sets
+/// A key and its value, if the value needs more than one broker.
+pub(crate) fn replica_count_above_one(values: &BTreeMap<String, String>) -> Option<(&'static str, i32)> {
+    let mut counts = REPLICA_COUNTS
+        .into_iter()
+        .filter_map(|key| Some((key, values.get(key)?.parse().ok()?)));
+    counts.find(|(_, count)| *count > 1)
+}
+
+/// Rejects a broker whose settings suggest that its cluster has other brokers, unless the operator sets
 /// `ottla.single.broker=true`.
 fn reject_further_broker(draft: &UnvalidatedNodeConfig) -> anyhow::Result<()> {
-    let id = draft.get("node.id").and_then(|id| id.parse().ok()).unwrap_or(1);
     let confirmation = draft.get("ottla.single.broker").unwrap_or_default();
-    ensure!(
-        id <= 1 || id == FIRST_GENERATED_ID || confirmation.eq_ignore_ascii_case("true"),
-        "broker.id={id} suggests a cluster of several brokers, but each ZooKeeper-mode broker would run as a separate \
-         cluster. Set process.roles, node.id and controller.quorum.voters on every node (docs/coming-from-kafka.md). If \
-         this is the only broker, set ottla.single.broker=true (OTTLA_OTTLA_SINGLE_BROKER=true)"
-    );
-    Ok(())
+    match sign_of_other_brokers(draft) {
+        Some(sign) if !confirmation.eq_ignore_ascii_case("true") => bail!(
+            "{sign} suggests a cluster of several brokers, but each ZooKeeper-mode broker would run as a separate \
+             cluster. Set process.roles, node.id and controller.quorum.voters on every node (docs/coming-from-kafka.md). If \
+             this is the only broker, set ottla.single.broker=true (OTTLA_OTTLA_SINGLE_BROKER=true)"
+        ),
+        _ => Ok(()),
+    }
+}
+
+/// Describes a setting that the only broker of a cluster rarely has.
+fn sign_of_other_brokers(draft: &UnvalidatedNodeConfig) -> Option<String> {
+    let id = draft.get("node.id").and_then(|id| id.parse().ok()).unwrap_or(1);
+    if id > 1 && id != FIRST_GENERATED_ID {
+        return Some(format!("broker.id={id}"));
+    }
+    if draft.list("zookeeper.connect").len() > 1 {
+        return Some("zookeeper.connect with several servers".to_owned());
+    }
+    if let Some(key) = ["broker.rack", "replica.selector.class"]
+        .into_iter()
+        .find(|key| draft.has(key))
+    {
+        return Some(key.to_owned());
+    }
+    // A malformed list is reported later.
+    let advertised = parse_list("advertised.listeners", draft.get("advertised.listeners")?).ok()?;
+    let mut hosts = advertised.into_iter().map(|listener| listener.address.host);
+    let host = hosts.find(|host| is_later_broker_name(host))?;
+    Some(format!("the advertised host {host}"))
+}
+
+/// Whether `host` is numbered like a broker other than the first, such as `kafka2` or `broker-03.example.com`. Larger
+/// numbers are often versions.
+fn is_later_broker_name(host: &str) -> bool {
+    let label = host.split('.').next().unwrap_or(host).to_ascii_lowercase();
+    let name = label.trim_end_matches(|c: char| c.is_ascii_digit());
+    // The pods of a StatefulSet are numbered from 0.
+    let second = if host.split('.').any(|label| label == "svc") {
+        1
+    } else {
+        2
+    };
+    (name.contains("kafka") || name.contains("broker"))
+        && label[name.len()..]
+            .parse::<u8>()
+            .is_ok_and(|number| (second..=9).contains(&number))
 }
 
 /// Defaults the internal topics' replication factors and minimum ISR to 1, as Kafka's sample files do for a single

@@ -13,7 +13,9 @@ use security::{
 
 use transport::cipher_suite_names;
 
-use super::{Properties, reader::ConfigReader};
+use super::{
+    Properties, inter_broker::wants_kafka_behaviour, reader::ConfigReader, released::accepted_stores,
+};
 
 const PROTOCOLS: &str = "ssl.enabled.protocols";
 const CIPHER_SUITES: &str = "ssl.cipher.suites";
@@ -33,6 +35,7 @@ pub(super) fn tls(reader: &ConfigReader<'_>, client_auth: ClientAuth) -> anyhow:
     Ok(TlsSettings {
         keys: key_store(reader)?,
         trust,
+        lenient_issuers: accepted_stores(reader) && !wants_kafka_behaviour(reader),
         client_auth,
         passwords: StorePasswords {
             key_store: reader.secret("ssl.keystore.password").cloned(),
@@ -202,6 +205,25 @@ mod tests {
         ));
         let both = [&inline[..], &[("ssl.keystore.location", "/k.pem")]].concat();
         assert!(read(&both).expect_err("both").to_string().contains("not both"));
+    }
+
+    #[test]
+    fn only_stores_that_the_first_release_read_keep_its_rules_for_issuers() {
+        let pem = [
+            ("ssl.keystore.type", "PEM"),
+            ("ssl.keystore.location", "/k.pem"),
+            ("ssl.truststore.type", "PEM"),
+            ("ssl.truststore.location", "/ca.pem"),
+        ];
+        for (more, expected) in [
+            (("ssl.client.auth", "required"), true),
+            (("ssl.keystore.type", "JKS"), false),
+            (("ssl.key.password", "secret"), false),
+            (("ottla.inter.broker.listener.clients", "true"), false),
+        ] {
+            let tls = read(&[&pem[..], &[more]].concat()).expect("valid");
+            assert_eq!(tls.lenient_issuers, expected, "{more:?}");
+        }
     }
 
     #[test]

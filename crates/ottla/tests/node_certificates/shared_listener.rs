@@ -109,7 +109,7 @@ impl SharedCluster {
         }
     }
 
-    /// Issues `NAME.pem` for each name, without node URIs, and `ca.pem`.
+    /// Issues `NAME.pem` for each name, and `ca.pem`. Only `node-ID` gets a node URI.
     fn issue(&self, names: &[&str]) {
         let valid = Duration::from_secs(86_400);
         let authority = CertificateAuthority::create("Example CA", valid).unwrap();
@@ -118,7 +118,9 @@ impl SharedCluster {
             let holder = CertificateSubject {
                 name: (*name).to_owned(),
                 hosts: vec!["127.0.0.1".to_owned()],
-                node: None,
+                node: name
+                    .strip_prefix("node-")
+                    .map(|id| protocol::BrokerId(id.parse().unwrap())),
             };
             self.write(
                 &format!("{name}.pem"),
@@ -356,6 +358,34 @@ fn ordinary_certificates_work_with_and_without_client_authentication() {
         assert_eq!(probe(&cluster.tls(None), port), anonymous);
         assert_eq!(probe(&Dialer::plain(), port), Code::Unauthenticated);
     }
+}
+
+#[test]
+fn a_controller_with_pem_stores_serves_only_node_certificates_until_kafka_s_behaviour_is_set() {
+    let mut cluster = SharedCluster::new(
+        &["controller"],
+        &[
+            "listener.security.protocol.map=CONTROLLER:SSL",
+            "ssl.keystore.type=PEM",
+            "ssl.truststore.type=PEM",
+            "ssl.keystore.location={dir}/controller.pem",
+            "ssl.truststore.location={dir}/ca.pem",
+            "ssl.client.auth=none",
+        ],
+    );
+    cluster.issue(&["controller", "alice", "node-2"]);
+    cluster.format(&[]);
+    cluster.start();
+    let (port, setting) = (cluster.nodes[0].2, "ottla.inter.broker.listener.clients=true");
+    assert_eq!(probe(&cluster.tls(Some("node-2")), port), Code::Ok);
+    assert_eq!(probe(&cluster.tls(Some("alice")), port), Code::Unauthenticated);
+    assert_eq!(probe(&cluster.tls(None), port), Code::Unauthenticated);
+    let log = fs::read_to_string(cluster.dir.path().join("0.log")).unwrap();
+    assert!(log.contains(setting), "{log}");
+
+    cluster.settings.push(setting.to_owned());
+    cluster.start();
+    assert_eq!(probe(&cluster.tls(None), port), Code::Ok);
 }
 
 #[test]

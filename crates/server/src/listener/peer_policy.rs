@@ -118,10 +118,7 @@ impl InterNodeAccessPolicy {
         login: Option<&Principal>,
     ) -> Result<(), InterNodeAccessError> {
         match (&self.listener.authentication, peer.membership) {
-            (
-                NodeAuthentication::NodeCertificate | NodeAuthentication::NodeOrClientCertificate,
-                PeerCertificateIdentity::Node(_),
-            ) => return Ok(()),
+            (NodeAuthentication::NodeCertificate, PeerCertificateIdentity::Node(_)) => return Ok(()),
             (NodeAuthentication::NodeCertificate, _) => return Err(InterNodeAccessError::NoNodeCertificate),
             _ => {}
         }
@@ -326,10 +323,6 @@ mod tests {
             (By::ClientCertificate, Guest, "alice", false),
             (By::ClientCertificate, node, "alice", false),
             (By::ClientCertificate, NoCertificate, "admin", false),
-            (By::NodeOrClientCertificate, node, "alice", true),
-            (By::NodeOrClientCertificate, Guest, "admin", true),
-            (By::NodeOrClientCertificate, Guest, "alice", false),
-            (By::NodeOrClientCertificate, NoCertificate, "admin", false),
         ] {
             let policy = policy(authentication.clone(), Some(NoAclPolicy::Reject));
             let result = policy.check_node(&peer(membership, user), None);

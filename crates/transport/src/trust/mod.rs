@@ -26,7 +26,7 @@ use x509_parser::prelude::{GeneralName, X509Certificate, X509Version};
 use crate::StoreContents;
 use crate::material::{TlsError, provider};
 use crate::source::{TlsFileContents, TlsMaterialSource};
-use crate::validation::{ServerOrClientUsage, check_usage, is_issuer, parse};
+use crate::validation::{ServerOrClientUsage, check_usage, describe, is_issuer, parse};
 
 pub(crate) use verifiers::{AcceptAnyServerVerifier, ClientVerifier, HostCheck, ServerVerifier};
 
@@ -41,6 +41,8 @@ pub(crate) struct TrustAnchors {
     /// The trusted certificates that may act as CAs, as opposed to those that are trusted only as a peer's own
     /// certificate.
     authorities: Vec<CertificateDer<'static>>,
+    /// Descriptions of the authorities that Java would only pin.
+    pub(crate) lenient_issuers: Vec<String>,
     roots: Arc<RootCertStore>,
     /// The verifier for client certificates, or `None` if the store has no CA certificates.
     client_verifier: Option<Arc<dyn ClientCertVerifier>>,
@@ -74,18 +76,20 @@ impl TrustAnchors {
         };
         let is_pem = |bytes: &[u8]| bytes.windows(PEM_START.len()).any(|window| window == PEM_START);
         let is_pem = texts.trust.as_ref().is_some_and(|bytes| is_pem(bytes));
-        Self::new(certificates, place, is_pem).map(|trust| Some(Arc::new(trust)))
+        Self::new(certificates, place, is_pem, source.lenient_issuers).map(|trust| Some(Arc::new(trust)))
     }
 
     fn new(
         certificates: Vec<CertificateDer<'static>>,
         place: String,
         is_pem: bool,
+        is_lenient: bool,
     ) -> Result<Self, TlsError> {
         if certificates.is_empty() {
             return Err(TlsError::NoCertificate(place));
         }
         let (mut roots, mut authorities) = (RootCertStore::empty(), Vec::new());
+        let mut lenient_issuers = Vec::new();
         for (at, der) in certificates.iter().enumerate() {
             let damaged = |why: &dyn std::fmt::Display| TlsError::Damaged {
                 place: place.clone(),
@@ -95,7 +99,13 @@ impl TrustAnchors {
             // A version 1 certificate cannot say that it is a CA, so only a root counts as one.
             let may_be_root =
                 parsed.version() == X509Version::V1 || (is_pem && is_unmarked_authority(&parsed));
-            if is_authority(&parsed) || (may_be_root && is_issuer(der, der)) {
+            let is_ca = is_authority(&parsed) || (may_be_root && is_issuer(der, der));
+            // Release 0.1.0 let every certificate of the store issue others.
+            let is_tolerated = !is_ca && is_pem && is_lenient && !denies_being_authority(&parsed);
+            if is_tolerated {
+                lenient_issuers.push(describe(der));
+            }
+            if is_ca || is_tolerated {
                 roots.add(der.clone()).map_err(|error| damaged(&error))?;
                 authorities.push(der.clone());
             }
@@ -109,6 +119,7 @@ impl TrustAnchors {
                 .ok(),
             certificates,
             authorities,
+            lenient_issuers,
             roots,
         })
     }
@@ -179,6 +190,11 @@ fn is_unmarked_authority(certificate: &X509Certificate<'_>) -> bool {
     matches!(certificate.basic_constraints(), Ok(None))
         && may_sign_certificates(certificate)
         && names.is_ok_and(|names| names.is_none_or(|names| !names.value.general_names.iter().any(is_host)))
+}
+
+/// Whether the certificate has `CA:FALSE`, or basic constraints that cannot be read.
+fn denies_being_authority(certificate: &X509Certificate<'_>) -> bool {
+    !certificate.is_ca() && !matches!(certificate.basic_constraints(), Ok(None))
 }
 
 fn may_sign_certificates(certificate: &X509Certificate<'_>) -> bool {

@@ -22,7 +22,7 @@ use crate::validation::{ServerOrClientUsage, parse};
 pub(crate) struct HostCheck {
     /// False if `ssl.endpoint.identification.algorithm` is empty.
     pub(crate) enabled: bool,
-    /// Whether the connecting side has a node certificate. If so, a server without a node certificate must list the
+    /// Whether the connecting side uses node certificates. If so, a server without a node certificate must list the
     /// host as an alternative name (not only as its common name), so that a client certificate from the same CA cannot
     /// impersonate a node.
     pub(crate) expects_node: bool,

@@ -194,6 +194,28 @@ async fn a_pinned_certificate_is_trusted_and_can_issue_only_if_it_is_a_ca() {
 }
 
 #[tokio::test]
+async fn with_lenient_issuers_only_ca_false_keeps_a_trusted_certificate_from_issuing() {
+    let pki = with_server();
+    let without_signing = format!("{CA}\nkeyUsage=digitalSignature");
+    for (issuer, extensions, may_issue) in [
+        ("trusted", LOCALHOST, true),
+        ("trusted", "keyUsage=digitalSignature", true),
+        ("trusted", &without_signing, true),
+        ("ca", "subjectKeyIdentifier=hash", true),
+        ("ca", "", true),
+        ("trusted", "basicConstraints=CA:FALSE", false),
+    ] {
+        pki.issue("trusted", issuer, extensions);
+        pki.issue("child", "trusted", LOCALHOST);
+        let mut settings = pki.settings("server.pem", "trusted.crt");
+        settings.lenient_issuers = true;
+        let server = ServerTls::new(settings).expect("valid stores");
+        let result = handshake(&server, &pki.client("child.pem", "ca.crt"), "localhost").await;
+        assert_eq!(result.is_ok(), may_issue, "{issuer} {extensions}");
+    }
+}
+
+#[tokio::test]
 async fn host_names_are_checked_as_in_java() {
     let pki = with_server();
     pki.issue(

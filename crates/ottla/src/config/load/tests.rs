@@ -320,7 +320,32 @@ fn a_single_zookeeper_mode_broker_keeps_its_id() {
 }
 
 #[test]
-fn the_bitnami_controller_listener_never_serves_clients() {
+fn a_zookeeper_mode_broker_with_signs_of_others_needs_a_confirmation() {
+    let host = |host: &str| format!("KAFKA_ADVERTISED_LISTENERS=PLAINTEXT://{host}:9092");
+    for (more, is_alone) in [
+        ("KAFKA_ZOOKEEPER_CONNECT=a:2181,b:2181/kafka".to_owned(), false),
+        ("KAFKA_BROKER_RACK=east".to_owned(), false),
+        (host("kafka2"), false),
+        (host("Broker-03.example.com"), false),
+        (host("kafka-1.kafka.default.svc.cluster.local"), false),
+        (host("kafka-0.kafka.default.svc.cluster.local"), true),
+        (host("kafka-1"), true),
+        (host("kafka38"), true),
+        (host("ec2"), true),
+        (host("10.0.0.2"), true),
+    ] {
+        for id in [-1, 0, 1] {
+            let variables = format!("KAFKA_ZOOKEEPER_CONNECT=zk:2181 KAFKA_BROKER_ID={id} {more}");
+            let error = from_variables(&variables).err().map(|error| error.to_string());
+            assert_eq!(error.is_none(), is_alone, "{variables}: {error:?}");
+            assert!(error.is_none_or(|error| error.contains("ottla.single.broker=true")));
+            from_variables(&format!("{variables} OTTLA_OTTLA_SINGLE_BROKER=true")).expect(&variables);
+        }
+    }
+}
+
+#[test]
+fn bitnami_s_controller_listener_serves_no_clients_even_without_roles_or_listeners() {
     for variables in [
         "KAFKA_ENABLE_KRAFT=yes KAFKA_CFG_LISTENERS=PLAINTEXT://:9092,CONTROLLER://:9093",
         "KAFKA_CFG_NODE_ID=0 KAFKA_CFG_CONTROLLER_QUORUM_VOTERS=0@a:9093,1@b:9093",
