@@ -76,7 +76,7 @@ async function licences() {
 function rustList(files) {
   const items = [...files.keys()].sort().map((name) => {
     const path = name === "index.html" ? "" : `console/${name}`;
-    const caching = /-[A-Z0-9]{8}\./.test(name) ? "Forever" : "AskEachTime";
+    const caching = /-[A-Z0-9]{8}\./.test(name) ? "Forever" : "Revalidate";
     return `    ConsoleFile {
         path: "${path}",
         media_type: "${MEDIA_TYPES[name.slice(name.lastIndexOf("."))]}",

@@ -15,13 +15,13 @@
     ConsoleFile {
         path: "console/icon.svg",
         media_type: "image/svg+xml",
-        caching: CachePolicy::AskEachTime,
+        caching: CachePolicy::Revalidate,
         content: include_bytes!("icon.svg"),
     },
     ConsoleFile {
         path: "",
         media_type: "text/html; charset=utf-8",
-        caching: CachePolicy::AskEachTime,
+        caching: CachePolicy::Revalidate,
         content: include_bytes!("index.html"),
     },
     ConsoleFile {
@@ -33,13 +33,13 @@
     ConsoleFile {
         path: "console/licences.txt",
         media_type: "text/plain; charset=utf-8",
-        caching: CachePolicy::AskEachTime,
+        caching: CachePolicy::Revalidate,
         content: include_bytes!("licences.txt"),
     },
     ConsoleFile {
         path: "console/start.js",
         media_type: "text/javascript; charset=utf-8",
-        caching: CachePolicy::AskEachTime,
+        caching: CachePolicy::Revalidate,
         content: include_bytes!("start.js"),
     },
     ConsoleFile {

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use security::node::{InterNodeLoginVerifier, NodeListenerSettings, NodeSecuritySettings};
 use security::tls::{ClientAuth, NodeTlsSettings, PlaintextToTlsMigrationStage, TlsSettings, TrustStore};
 
-use crate::dialer::{Login, OutgoingConnectionSecurity};
+use crate::dialer::{OutgoingConnectionSecurity, OutgoingSaslLogin};
 use crate::{Certificate, CertificateProblem, ClientTls, Dialer, NODE_URI, NodeTls, ServerTls, TlsError};
 
 /// The subject names of the CAs that `ottla certificates` and `ottla format-quorum` create.

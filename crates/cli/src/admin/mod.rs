@@ -9,10 +9,12 @@ mod cluster;
 mod configs;
 mod doctor;
 mod features;
+#[cfg(feature = "librdkafka")]
 mod full_disks;
 mod groups;
 mod leaders;
 mod login;
+#[cfg(feature = "librdkafka")]
 mod login_check;
 mod output;
 mod partitions;
@@ -48,6 +50,7 @@ pub use cluster::ClusterArgs;
 pub use configs::ConfigsArgs;
 pub use doctor::DoctorArgs;
 pub use features::FeaturesArgs;
+#[cfg(feature = "librdkafka")]
 pub(crate) use full_disks::full_disks_of_leaders;
 pub use groups::GroupsArgs;
 pub use leaders::LeadersArgs;

@@ -322,7 +322,7 @@ fn commit_before_exit(consumer: &BaseConsumer<PrintingConsumerContext>) -> anyho
     loop {
         match consumer.context().commit(consumer) {
             Err(error) if is_retriable_commit_error(&error) && Instant::now() < deadline => {
-                thread::sleep(POLL_TIMEOUT)
+                thread::sleep(POLL_TIMEOUT);
             }
             committed => return committed.context("cannot commit the offsets of the printed records"),
         }

@@ -92,9 +92,11 @@ pub(crate) enum Command {
     Balance(admin::BalanceArgs),
     /// Write lines from standard input to a topic.
     #[command(after_help = "Example:\n  ottla produce orders --key-separator : < orders.txt")]
+    #[cfg(feature = "librdkafka")]
     Produce(data::ProduceArgs),
     /// Print the records of a topic as lines.
     #[command(after_help = "Example:\n  ottla consume orders --from-beginning --exit")]
+    #[cfg(feature = "librdkafka")]
     Consume(data::ConsumeArgs),
     /// Print segment files of a log.
     #[command(after_help = "Example:\n  ottla dump-log --print-data-log orders-0/00000000000000000000.log")]

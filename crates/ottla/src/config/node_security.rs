@@ -6,7 +6,9 @@ use anyhow::{Context, bail, ensure};
 use broker::config::SecurityProtocol;
 use protocol::BrokerId;
 use security::jaas::LoginModule;
-use security::node::{NodeListenerSettings, NodeLogin, NodeSaslMechanism, NodeSecuritySettings};
+use security::node::{
+    InterNodeSaslCredentials, NodeListenerSettings, NodeSaslMechanism, NodeSecuritySettings,
+};
 use security::tls::PlaintextToTlsMigrationStage;
 
 use super::inter_broker::{

@@ -234,7 +234,7 @@ impl AesCipher {
     }
 
     fn encrypt(&self, block: AesBlock) -> AesBlock {
-        let mut block = aes::AesBlock::from(block);
+        let mut block = aes::Block::from(block);
         match self {
             Self::Aes128(cipher) => cipher.encrypt_block(&mut block),
             Self::Aes256(cipher) => cipher.encrypt_block(&mut block),
@@ -243,7 +243,7 @@ impl AesCipher {
     }
 
     fn decrypt(&self, block: AesBlock) -> AesBlock {
-        let mut block = aes::AesBlock::from(block);
+        let mut block = aes::Block::from(block);
         match self {
             Self::Aes128(cipher) => cipher.decrypt_block(&mut block),
             Self::Aes256(cipher) => cipher.decrypt_block(&mut block),

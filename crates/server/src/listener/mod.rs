@@ -269,7 +269,7 @@ impl ListenerState {
         match reason {
             ClientAdmissionError::Stopping => {}
             ClientAdmissionError::Denied(InterNodeAccessError::NoTls) => {
-                self.should_log(peer, PLAINTEXT_ON_TLS)
+                self.should_log(peer, PLAINTEXT_ON_TLS);
             }
             refused => {
                 if let Some(turn) = self.rejections.may_log() {

@@ -353,7 +353,7 @@ impl PendingWriteTxnMarkersCommand {
         self.reporting = ReportToCoordinatorState::From(now);
         match (response, reported_result) {
             (Ok(()), WriteTxnMarkersResult::Finished(partitions)) => {
-                self.settled = self.settled.without(partitions)
+                self.settled = self.settled.without(partitions);
             }
             // The coordinator or its successor issues a new command for the remaining markers.
             (Ok(()), WriteTxnMarkersResult::Fenced) | (Err(ErrorCode::NotCoordinator), _) => {

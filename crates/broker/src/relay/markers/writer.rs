@@ -71,7 +71,7 @@ pub(crate) async fn write_markers(
         for event in received_events.drain(..) {
             match event {
                 MarkerWriterEvent::ResponseReceived(sent, response) => {
-                    pending.responded(&sent, response, now)
+                    pending.responded(&sent, response, now);
                 }
                 MarkerWriterEvent::Reported(report, response) => pending.reported(&report, response, now),
                 MarkerWriterEvent::MetadataChecked(check) => pending.metadata_checked(check),

@@ -295,7 +295,7 @@ impl ActiveControllerState {
             Ok(ControllerResult { records, .. }) => self.take(records, CommitWaiter::Nobody),
             // The broker has registered again since. Its new session will report its state.
             Err(error) => {
-                tracing::debug!(%error, "not applying a broker state change, because the broker has registered again since")
+                tracing::debug!(%error, "not applying a broker state change, because the broker has registered again since");
             }
         }
     }

@@ -14,9 +14,9 @@ use super::*;
 /// A test shard. For each request it produces one record, one immediate command, and one command that waits until the
 /// record is committed.
 #[derive(Debug)]
-struct CommandTestShard;
+struct FakeCoordinatorShard;
 
-impl CoordinatorShard for CommandTestShard {
+impl CoordinatorShard for FakeCoordinatorShard {
     const TOPIC: &'static str = CONSUMER_OFFSETS;
     type Request = ();
     type Reply = ();
@@ -103,7 +103,7 @@ async fn a_command_is_sent_once_its_records_are_committed() {
     let (_context, context) = watch::channel(());
     let counted = Arc::clone(&sent);
     let stop = CancellationToken::new();
-    let task = ShardTask::<CommandTestShard> {
+    let task = ShardTask::<FakeCoordinatorShard> {
         partition: one.partition(tp),
         epoch: LeaderEpoch(0),
         queue: receiver,
