@@ -4,6 +4,7 @@
 #
 #   bench/compare.sh [--groups | --transactions | --workloads] [--quick] [--seconds 20] [--rounds 3] [--publish]
 #                    [--only ottla|kafka] [--out DIR] [--base-port P]
+#   bench/compare.sh --headline [OPTION…]      the README's table, starting with the keyed workload; --help lists its options
 #
 # --groups compares groups, commits, coordinators' failovers and the log cleaner instead of plain records, --transactions
 # what transactions take, --workloads small and compressed records, single ones and thousands of partitions too.
@@ -21,13 +22,24 @@ cd "$root"
 target=${CARGO_TARGET_DIR:-$root/target}
 out="$target/bench/$(date +%Y%m%d-%H%M%S)"
 passed=()
+module=compare
+if [ "${1:-}" = --headline ]; then
+  module=compare.headline
+  shift
+  passed=("$@")
+  set --
+  # These options need no binaries.
+  if [[ " ${passed[*]:-} " =~ \ (--from|--help|-h)[\ =] ]]; then
+    PYTHONPATH=bench PYTHONDONTWRITEBYTECODE=1 exec python3 -m $module "${passed[@]}"
+  fi
+fi
 while [ $# -gt 0 ]; do
   case "$1" in
     --quick) passed+=(--seconds 6 --rounds 1); shift ;;
     --publish | --groups | --transactions | --workloads) passed+=("$1"); shift ;;
     --seconds | --rounds | --only | --base-port) passed+=("$1" "${2:?"$1 needs a value"}"); shift 2 ;;
     --out) out=${2:?--out needs a folder}; shift 2 ;;
-    *) sed -n '2,15s/^# \{0,1\}//p' "${BASH_SOURCE[0]}" >&2; exit 2 ;;
+    *) sed -n '2,16s/^# \{0,1\}//p' "${BASH_SOURCE[0]}" >&2; exit 2 ;;
   esac
 done
 
@@ -43,14 +55,22 @@ if [ ! -e "$kafka/complete" ]; then
   touch "$kafka/complete"
 fi
 
+franz_go=$(sed -n 's|^require github.com/twmb/franz-go v||p' bench/keyed-load/go.mod)
+if [ $module = compare.headline ]; then
+  require go
+  keyed_load=$(realpath "$target/bench")/keyed-load
+  go -C bench/keyed-load build -trimpath -o "$keyed_load" . || exit 2
+  passed+=(--keyed-load "$keyed_load")
+fi
+
 commit=$(git rev-parse --short HEAD 2>/dev/null || echo unknown)
 git diff --quiet HEAD -- crates Cargo.lock 2>/dev/null || commit+=" with changes"
 librdkafka=$(sed -n '/^name = "rdkafka-sys"/{n;s/^version = ".*+\(.*\)"/\1/p}' Cargo.lock)
 versions=$(
-  printf '{"ottla": "%s", "kafka": "%s", "java": "%s", "librdkafka": "%s"}' \
+  printf '{"ottla": "%s", "kafka": "%s", "java": "%s", "librdkafka": "%s", "franz-go": "%s"}' \
     "$("$ottla" --version | sed 's/^ottla //')" "$kafka_version" \
-    "$(java -version 2>&1 | sed -n '2s/ *(.*//p')" "$librdkafka"
+    "$(java -version 2>&1 | sed -n 's/.* version "\([^"]*\)".*/Java \1/p')" "$librdkafka" "$franz_go"
 )
 
-exec python3 -m compare --out "$out" --ottla "$ottla" \
+exec python3 -m $module --out "$out" --ottla "$ottla" \
   --load "$load" --kafka "$kafka/libs" --versions "$versions" --commit "$commit" ${passed[@]+"${passed[@]}"}

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Lints the Python and shell files that scripts/lint-exempt.txt does not list: shellcheck, ruff, and mypy for Python that is not
-# a test. Installs each tool when there is a file for it.
+# a test. Also checks the Go load generator. Installs each tool when there is a file for it.
 #
 #   scripts/lint.sh
 set -euo pipefail
@@ -36,4 +36,14 @@ if [ ${#python_files[@]} -gt 0 ]; then
       --cache-dir "$venv/cache" "${typed_files[@]}"
   fi
 fi
+
+require go
+unformatted=$(gofmt -l bench/keyed-load)
+if [ -n "$unformatted" ]; then
+  echo "lint: run gofmt -w on $unformatted" >&2
+  exit 1
+fi
+again go -C bench/keyed-load mod download
+# -trimpath shares the build cache with the client tests, which use the same franz-go.
+go -C bench/keyed-load vet -trimpath .
 echo "lint: ok (${#shell_files[@]} shell and ${#python_files[@]} Python files)"

@@ -42,6 +42,8 @@ RUSTDOCFLAGS="-D warnings" cargo doc "${as_tested[@]}" --no-deps --locked --quie
 step "the console's pages: types, lints, tests, and that dist/ is what they make"
 (cd console && again npm ci --silent && npm run --silent check)
 (cd tests/console && ../../console/node_modules/.bin/biome lint --error-on-warnings .)
+step "the benchmark's tables"
+python3 -B -m unittest --quiet bench.compare.headline.test_report
 step "alert rules"
 deploy/check.sh rules
 step "tests of every crate"

@@ -1,6 +1,5 @@
 """The two sides. Both get the same properties file: Ottla's keys are Kafka's."""
 
-import os
 import shutil
 import subprocess
 import time
@@ -24,27 +23,31 @@ class Cluster:
 
     name = ""
 
-    def __init__(self, folder, base_port, properties, brokers=BROKERS):
-        """`properties` are added to every node's."""
+    def __init__(self, folder, base_port, properties, brokers=BROKERS, controllers=CONTROLLERS, keystore=None):
+        """`properties` are added to every node's. With a PEM `keystore`, each broker also has a TLS listener for clients."""
         self.folder = Path(folder)
         self.base_port = base_port
         self.properties = properties
-        self.brokers = brokers
+        self.brokers, self.controllers, self.keystore = brokers, controllers, keystore
         stride = max(10, self.brokers)
         self.internal_port, self.controller_port = base_port + stride, base_port + 2 * stride
         self.nodes = {"brokers": [], "controllers": []}
         self.bootstrap = ",".join(f"127.0.0.1:{base_port + i}" for i in range(self.brokers))
+        self.tls_port = base_port + 3 * stride
+        self.tls_bootstrap = ",".join(f"127.0.0.1:{self.tls_port + i}" for i in range(self.brokers))
 
     def ports(self):
         yield from range(self.base_port, self.base_port + self.brokers)
         yield from range(self.internal_port, self.internal_port + self.brokers)
-        yield from range(self.controller_port, self.controller_port + CONTROLLERS)
+        yield from range(self.controller_port, self.controller_port + self.controllers)
+        if self.keystore:
+            yield from range(self.tls_port, self.tls_port + self.brokers)
 
     def configure(self):
         """Writes every node's file; returns (role, name, path) of each."""
         for folder in ("config", "logs", "data"):
             (self.folder / folder).mkdir(parents=True, exist_ok=True)
-        voters = ",".join(f"{101 + i}@127.0.0.1:{self.controller_port + i}" for i in range(CONTROLLERS))
+        voters = ",".join(f"{101 + i}@127.0.0.1:{self.controller_port + i}" for i in range(self.controllers))
         common = {
             "controller.quorum.voters": voters,
             "controller.listener.names": "CONTROLLER",
@@ -52,8 +55,10 @@ class Cluster:
             # Deleted topics give their memory back before the next row.
             "log.segment.delete.delay.ms": 500,
         } | self.properties
+        if self.keystore:
+            common["listener.security.protocol.map"] += ",TLS:SSL"
         nodes = []
-        for i in range(CONTROLLERS):
+        for i in range(self.controllers):
             keys = {
                 "process.roles": "controller",
                 "node.id": 101 + i,
@@ -64,6 +69,8 @@ class Cluster:
             listeners = (
                 f"PLAINTEXT://127.0.0.1:{self.base_port + i},INTERNAL://127.0.0.1:{self.internal_port + i}"
             )
+            if self.keystore:
+                listeners += f",TLS://127.0.0.1:{self.tls_port + i}"
             keys = {
                 "process.roles": "broker",
                 "node.id": 1 + i,
@@ -71,6 +78,10 @@ class Cluster:
                 "advertised.listeners": listeners,
                 "inter.broker.listener.name": "INTERNAL",
             }
+            if self.keystore:
+                # Only for this listener, so that replication stays unencrypted.
+                keys["listener.name.tls.ssl.keystore.type"] = "PEM"
+                keys["listener.name.tls.ssl.keystore.location"] = self.keystore
             nodes.append(("brokers", f"broker-{1 + i}", keys))
         files = []
         for role, name, keys in nodes:
@@ -116,16 +127,9 @@ class Cluster:
         for node in self.all_nodes():
             node.kill()
 
-    def data_bytes(self):
-        """What the logs take on disk; files may vanish meanwhile."""
-        total = 0
-        for folder, _, names in os.walk(self.folder / "data"):
-            for name in names:
-                try:
-                    total += os.stat(os.path.join(folder, name)).st_blocks * 512
-                except FileNotFoundError:
-                    pass
-        return total
+    def stores(self, topic):
+        """Whether any broker still has a directory of the topic, including one that awaits deletion."""
+        return any(self.folder.glob(f"data/*/{topic}-[0-9]*"))
 
 
 class Ottla(Cluster):
@@ -133,8 +137,8 @@ class Ottla(Cluster):
 
     name = "ottla"
 
-    def __init__(self, folder, base_port, properties, program, brokers=BROKERS):
-        super().__init__(folder, base_port, properties, brokers)
+    def __init__(self, folder, base_port, properties, program, brokers=BROKERS, **layout):
+        super().__init__(folder, base_port, properties, brokers, **layout)
         self.program = program
 
     def format(self, files):
@@ -152,8 +156,8 @@ class Kafka(Cluster):
 
     name = "kafka"
 
-    def __init__(self, folder, base_port, properties, libraries, formatted):
-        super().__init__(folder, base_port, properties)
+    def __init__(self, folder, base_port, properties, libraries, formatted, **layout):
+        super().__init__(folder, base_port, properties, **layout)
         self.class_path = f"{libraries}/*"
         self.formatted = Path(formatted)
 

@@ -20,7 +20,6 @@ PACED_PER_SECOND = 1000
 SATURATING_NICENESS = 10
 # Until the files of a deleted topic have gone.
 SETTLE_SECONDS = 20
-SETTLED_BYTES = 256 << 20
 
 
 class Lengths:
@@ -89,7 +88,7 @@ class Turn:
         """And waits until its memory and its disk are free again."""
         self.client.call("delete-topic", *self.at(topic), timeout=60)
         deadline = time.monotonic() + SETTLE_SECONDS
-        while self.cluster.data_bytes() > SETTLED_BYTES and time.monotonic() < deadline:
+        while self.cluster.stores(topic) and time.monotonic() < deadline:
             time.sleep(0.2)
         self.settle()
 

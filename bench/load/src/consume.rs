@@ -14,7 +14,7 @@ use rdkafka::{
 };
 use serde_json::{Value, json};
 
-use crate::{client, usage::Sample, window::Window};
+use crate::{client, topics, usage::Sample, window::Window};
 
 /// The run fails if no record arrives for this long.
 const SILENCE: Duration = Duration::from_secs(10);
@@ -25,21 +25,27 @@ pub(crate) struct Load {
     pub(crate) topic: String,
     pub(crate) window: Window,
     pub(crate) newest: i64,
+    /// Other properties of librdkafka, as KEY=VALUE.
+    pub(crate) properties: Vec<String>,
 }
 
 /// Reads until the measurement window closes, and returns the results.
 pub(crate) fn run(load: &Load) -> anyhow::Result<Value> {
-    let consumer: BaseConsumer = client::config(&load.bootstrap)
+    let mut config = client::config(&load.bootstrap);
+    config
         .set("group.id", "ottla-bench")
         .set("enable.auto.commit", "false")
         .set("enable.auto.offset.store", "false")
         .set("enable.partition.eof", "true")
         // Otherwise a full queue makes librdkafka pause for a second, which would not measure the brokers.
         .set("fetch.queue.backoff.ms", "1")
-        // A fetch that has reached the log end delays the next pass for as long as it waits.
-        .set("fetch.wait.max.ms", "10")
-        .create()
-        .context("cannot create a consumer")?;
+        // A fetch that has reached the end holds up the next round for as long as it waits.
+        .set("fetch.wait.max.ms", "10");
+    for property in &load.properties {
+        let (key, value) = topics::key_value(property)?;
+        config.set(key, value);
+    }
+    let consumer: BaseConsumer = config.create().context("cannot create a consumer")?;
     let starts = starts(&consumer, load)?;
     let mut assignment = TopicPartitionList::new();
     for (&partition, &offset) in &starts {

@@ -173,6 +173,9 @@ enum Command {
         /// The number of newest records to read, across all partitions.
         #[arg(long, default_value_t = 524_288)]
         newest: i64,
+        /// A property of librdkafka, as often as needed.
+        #[arg(long = "property", value_name = "KEY=VALUE")]
+        properties: Vec<String>,
     },
     /// Run members of a group and print their events, until standard input ends.
     Members {
@@ -334,11 +337,13 @@ fn run(command: Command) -> anyhow::Result<serde_json::Value> {
             topic,
             window,
             newest,
+            properties,
         } => consume::run(&consume::Load {
             bootstrap: topic.cluster.bootstrap,
             topic: topic.topic,
             window,
             newest,
+            properties,
         }),
         Command::Members {
             topic,
