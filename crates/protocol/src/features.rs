@@ -14,6 +14,7 @@ use crate::grpc::v1::SupportedFeature;
 /// | 2 | numbered entries (`MetadataEntry.sequence`), the quorum's lineage (`ClusterRecord.lineage_id`), an empty `cleanup.policy` |
 /// | 3 | records for ACLs, SCRAM credentials and client quotas; partition reassignments |
 /// | 4 | recovery of a partition with an empty log on another broker (`PartitionRecord.log_reset_epoch`) |
+/// | 5 | brokers' write-ahead journals |
 pub const METADATA_VERSION: &str = "metadata.version";
 
 /// The level of `metadata.version` from which the active controller's log entries have sequence numbers, and the
@@ -32,8 +33,12 @@ pub const REASSIGNMENT: i16 = 3;
 /// the old log.
 pub const LOG_RESET: i16 = 4;
 
+/// The level of `metadata.version` from which brokers use write-ahead journals. After a crash, an older broker would
+/// ignore the journal and lose acknowledged records.
+pub const WRITE_AHEAD_JOURNAL: i16 = 5;
+
 /// The level of `metadata.version` that new clusters start with.
-pub const NEWEST_METADATA_VERSION: i16 = LOG_RESET;
+pub const NEWEST_METADATA_VERSION: i16 = WRITE_AHEAD_JOURNAL;
 
 /// The feature that maps a group id with a negative hash to a partition of `__consumer_offsets`. Level 1 uses Kafka's
 /// mapping, and level 0 that of commit b4c8e7f. New clusters start at 1. A cluster that already has the topic keeps its

@@ -14,9 +14,11 @@ use protocol::Offset;
 use crate::error::StorageError;
 use crate::format::FileKind;
 use crate::format::producer_snapshot::SnapshotError;
+use crate::journal::format::JournalFileId;
 
 mod batches;
 mod indexes;
+mod journal;
 mod producers;
 
 /// What to print besides the batches' headers.
@@ -28,7 +30,7 @@ pub struct DumpOptions {
     pub print_data: bool,
     /// `--verify-index-only`: print only the index entries that do not match the log.
     pub verify_only: bool,
-    /// `--max-bytes`: end after this many bytes of a `.log` file.
+    /// `--max-bytes`: end after this many bytes of a `.log` or `.journal` file.
     pub max_bytes: Option<u64>,
 }
 
@@ -55,7 +57,8 @@ impl DumpSummary {
 pub enum DumpError {
     /// The file name is not that of a segment file.
     #[error(
-        "{} is not a segment file: expected twenty digits and .log, .index, .timeindex, .txnindex or .snapshot",
+        "{} is not a segment file: expected twenty digits and .log, .index, .timeindex, .txnindex or .snapshot, \
+         or a .journal file with its original name",
         .0.display()
     )]
     NotASegmentFile(PathBuf),
@@ -83,13 +86,16 @@ pub enum DumpError {
     Output(#[from] io::Error),
 }
 
-/// Prints the segment file at `path` to `out`.
+/// Prints the segment file or journal file at `path` to `out`.
 pub fn dump_segment(
     path: &Path,
     options: &DumpOptions,
     out: &mut dyn Write,
 ) -> Result<DumpSummary, DumpError> {
     let name = path.file_name().and_then(OsStr::to_str).unwrap_or_default();
+    if let Some(id) = JournalFileId::from_file_name(name) {
+        return journal::dump(path, id, options, out);
+    }
     let Some((base, kind)) = FileKind::parse(name) else {
         return Err(DumpError::NotASegmentFile(path.to_owned()));
     };

@@ -1,8 +1,12 @@
-//! Group commit: a few threads that flush logs, so that many appends share one fdatasync.
+//! The flusher, which makes appends durable so that many of them share one fdatasync.
 //!
-//! Requests that arrive while a log is being flushed are collected, and the next flush completes all of them. A log has
-//! at most one flush running and one queued, regardless of the number of requests. The interface takes dirty files and
-//! returns durable offsets, so that a journal for all logs could replace the files.
+//! Small appends to several logs of a directory share a [group commit](group_commit) to its [journal](crate::journal).
+//! All other requests get a direct flush of the log's own files, on one of a few threads. Requests that arrive while a
+//! log is being flushed are collected, and the next flush completes all of them. A log has at most one direct flush
+//! running and one queued, regardless of the number of requests.
+
+mod group_commit;
+mod pacing;
 
 use std::{
     collections::{HashMap, VecDeque},
@@ -15,13 +19,26 @@ use std::{
 use parking_lot::{Condvar, Mutex};
 use protocol::Offset;
 
-use crate::{error::StorageError, log::Log, metric_names};
+use self::group_commit::GroupCommitQueue;
+use crate::{error::StorageError, journal::Journal, log::Log, metric_names};
 
 /// A listener that is notified when a flush that began after its request has finished.
 pub trait FlushListener: Send + Sync {
     /// Receives the offset below which the log is now durable. After a truncation, it may be lower than what was
     /// appended. This runs on the flushing thread with no lock held, and must be quick because other logs are waiting.
     fn flushed(&self, result: Result<Offset, FlushFailed>);
+}
+
+/// A listener for flushes that have no waiter. A log records its own flush failure.
+#[derive(Debug)]
+pub(crate) struct NoopFlushListener;
+
+impl FlushListener for NoopFlushListener {
+    fn flushed(&self, result: Result<Offset, FlushFailed>) {
+        if let Err(error) = result {
+            tracing::debug!(?error, "a background flush failed");
+        }
+    }
 }
 
 /// One log to flush and the listener to notify.
@@ -53,11 +70,14 @@ pub enum FlushFailed {
 pub struct Flusher {
     shared: Arc<FlusherInner>,
     threads: Mutex<Vec<JoinHandle<()>>>,
+    group_threads: Mutex<Vec<JoinHandle<()>>>,
 }
 
 struct FlusherInner {
     state: Mutex<FlusherState>,
     wake: Condvar,
+    /// One queue for each log directory.
+    groups: Vec<GroupCommitQueue>,
     group_scope: Mutex<fn(&mut dyn FnMut())>,
 }
 
@@ -98,8 +118,16 @@ impl fmt::Debug for Flusher {
 }
 
 impl Flusher {
-    /// Starts `threads` threads named `ottla-flush-N`, at least one: that many flushes run at once.
+    /// Starts `threads` threads named `ottla-flush-N`, at least one: that many direct flushes run at once.
     pub fn new(threads: usize) -> io::Result<Self> {
+        Self::with_journals(threads, std::iter::empty())
+    }
+
+    /// Like [`Flusher::new`], with another thread for the group commits of each journal.
+    pub(crate) fn with_journals(
+        threads: usize,
+        journals: impl Iterator<Item = Arc<Journal>>,
+    ) -> io::Result<Self> {
         let flusher = Self {
             shared: Arc::new(FlusherInner {
                 state: Mutex::new(FlusherState {
@@ -107,9 +135,11 @@ impl Flusher {
                     ..FlusherState::default()
                 }),
                 wake: Condvar::new(),
+                groups: journals.map(GroupCommitQueue::new).collect(),
                 group_scope: Mutex::new(|notify| notify()),
             }),
             threads: Mutex::default(),
+            group_threads: Mutex::default(),
         };
         for n in 0..threads.max(1) {
             let shared = Arc::clone(&flusher.shared);
@@ -118,78 +148,51 @@ impl Flusher {
                 .spawn(move || shared.run())?;
             flusher.threads.lock().push(thread);
         }
+        for n in 0..flusher.shared.groups.len() {
+            let shared = Arc::clone(&flusher.shared);
+            let thread = thread::Builder::new()
+                .name(format!("ottla-commit-{n}"))
+                .spawn(move || shared.groups[n].run(&shared))?;
+            flusher.group_threads.lock().push(thread);
+        }
         Ok(flusher)
     }
 
-    /// Requests a flush of `log` and notifies `done` afterwards. A listener that is already waiting for the log's next
-    /// flush is notified once. Not blocking.
-    pub fn request(&self, log: Arc<Log>, done: Arc<dyn FlushListener>) {
-        metrics::counter!(metric_names::FLUSH_REQUESTS_TOTAL).increment(1);
-        let mut state = self.shared.state.lock();
-        if state.shut_down {
-            drop(state);
-            done.flushed(Err(FlushFailed::ShutDown));
-            return;
-        }
-        let key = FlushQueueLogId(Arc::as_ptr(&log) as usize);
-        let requests = state.logs.entry(key).or_insert_with(|| FlushRequests {
-            log,
-            listeners: Vec::with_capacity(1),
-            running: false,
-        });
-        let is_first = requests.listeners.is_empty();
-        if is_first
-            || !requests
-                .listeners
-                .iter()
-                .any(|listener| Arc::ptr_eq(listener, &done))
-        {
-            requests.listeners.push(done);
-        }
-        // A log whose flush is running is queued again when that has ended.
-        if is_first && !requests.running {
-            state.queue.push_back(key);
-            self.shared.wake.notify_one();
-        }
+    /// Requests that everything appended to `log` becomes durable, and notifies `listener` afterwards. A listener that is
+    /// already waiting for the log's next flush may be notified only once. Not blocking.
+    pub fn request(&self, log: Arc<Log>, listener: Arc<dyn FlushListener>) {
+        self.request_many(vec![FlushRequest { log, listener }]);
     }
 
     /// Like [`Flusher::request`], but if the flush can start immediately, the calling thread runs it itself, so that no
     /// other thread has to wake up. Use it on a thread that has nothing else to do.
-    pub fn run_or_request(&self, log: Arc<Log>, done: Arc<dyn FlushListener>) {
-        let key = FlushQueueLogId(Arc::as_ptr(&log) as usize);
-        let mut state = self.shared.state.lock();
-        if state.shut_down || state.free <= state.queue.len() || state.logs.contains_key(&key) {
-            drop(state);
-            return self.request(log, done);
-        }
-        let requests = FlushRequests {
-            log,
-            listeners: vec![done],
-            running: false,
-        };
-        state.logs.insert(key, requests);
-        let turn = state.begin(key);
-        drop(state);
-        metrics::counter!(metric_names::FLUSH_REQUESTS_TOTAL).increment(1);
-        self.shared.flush(turn);
-        if !self.shared.state.lock().queue.is_empty() {
-            self.shared.wake.notify_one();
-        }
+    pub fn run_or_request(&self, log: Arc<Log>, listener: Arc<dyn FlushListener>) {
+        self.run_or_request_many(vec![FlushRequest { log, listener }]);
     }
 
-    /// [`Flusher::request`] for several logs at once. Not blocking.
-    pub fn request_many(&self, requests: Vec<FlushRequest>) {
-        for FlushRequest { log, listener } in requests {
-            self.request(log, listener);
+    /// [`Flusher::request`] for several logs at once. Pass all logs of one client request in one call, because the
+    /// number of calls is the measure of load by which group commits are delayed. Not blocking.
+    pub fn request_many(&self, mut requests: Vec<FlushRequest>) {
+        for group in &self.shared.groups {
+            group.submit(&mut requests, false);
         }
+        self.shared.enqueue(requests);
     }
 
-    /// Like [`Flusher::request_many`], but the calling thread runs the group commit itself if one can start now.
+    /// Like [`Flusher::request_many`], but the calling thread runs one group commit or flush itself if it can start now.
     pub fn run_or_request_many(&self, mut requests: Vec<FlushRequest>) {
-        let last = requests.pop();
-        self.request_many(requests);
-        if let Some(FlushRequest { log, listener }) = last {
-            self.run_or_request(log, listener);
+        let mut claimed = None;
+        for group in &self.shared.groups {
+            if group.submit(&mut requests, claimed.is_none()) {
+                claimed = Some(group);
+            }
+        }
+        if let Some(group) = claimed {
+            self.shared.enqueue(requests);
+            group.run_claimed(&self.shared);
+        } else if let Some(last) = requests.pop() {
+            self.shared.enqueue(requests);
+            self.shared.flush_or_enqueue(last);
         }
     }
 
@@ -200,13 +203,20 @@ impl Flusher {
 
     /// Completes the pending requests and stops the threads. Later requests fail with [`FlushFailed::ShutDown`].
     pub fn shutdown(&self) {
+        // Group commits end first, because they pass requests on to the flush threads.
+        self.shared.groups.iter().for_each(GroupCommitQueue::shut_down);
+        join_all(&self.group_threads);
         self.shared.state.lock().shut_down = true;
         self.shared.wake.notify_all();
-        for handle in self.threads.lock().drain(..) {
-            // The last owner may be a listener: a thread cannot wait for itself, and ends anyway.
-            if handle.thread().id() != thread::current().id() && handle.join().is_err() {
-                tracing::error!("a flush thread panicked");
-            }
+        join_all(&self.threads);
+    }
+}
+
+fn join_all(threads: &Mutex<Vec<JoinHandle<()>>>) {
+    for handle in threads.lock().drain(..) {
+        // The last owner may be a listener: a thread cannot wait for itself, and ends anyway.
+        if handle.thread().id() != thread::current().id() && handle.join().is_err() {
+            tracing::error!("a flush thread panicked");
         }
     }
 }
@@ -231,6 +241,71 @@ impl FlusherState {
 }
 
 impl FlusherInner {
+    /// Queues direct flushes.
+    fn enqueue(&self, requests: Vec<FlushRequest>) {
+        if requests.is_empty() {
+            return;
+        }
+        metrics::counter!(metric_names::FLUSH_REQUESTS_TOTAL).increment(requests.len() as u64);
+        let mut state = self.state.lock();
+        if state.shut_down {
+            drop(state);
+            for request in requests {
+                request.listener.flushed(Err(FlushFailed::ShutDown));
+            }
+            return;
+        }
+        for FlushRequest { log, listener } in requests {
+            let key = FlushQueueLogId(Arc::as_ptr(&log) as usize);
+            let waiting = state.logs.entry(key).or_insert_with(|| FlushRequests {
+                log,
+                listeners: Vec::with_capacity(1),
+                running: false,
+            });
+            let is_first = waiting.listeners.is_empty();
+            if !waiting
+                .listeners
+                .iter()
+                .any(|other| Arc::ptr_eq(other, &listener))
+            {
+                waiting.listeners.push(listener);
+            }
+            // A log whose flush is running is queued again when that has ended.
+            if is_first && !waiting.running {
+                state.queue.push_back(key);
+                self.wake.notify_one();
+            }
+        }
+    }
+
+    /// Runs a direct flush on the calling thread if it can start now, and otherwise queues it.
+    fn flush_or_enqueue(&self, request: FlushRequest) {
+        let key = FlushQueueLogId(Arc::as_ptr(&request.log) as usize);
+        let mut state = self.state.lock();
+        if state.shut_down || state.free <= state.queue.len() || state.logs.contains_key(&key) {
+            drop(state);
+            return self.enqueue(vec![request]);
+        }
+        let requests = FlushRequests {
+            log: request.log,
+            listeners: vec![request.listener],
+            running: false,
+        };
+        state.logs.insert(key, requests);
+        let job = state.begin(key);
+        drop(state);
+        metrics::counter!(metric_names::FLUSH_REQUESTS_TOTAL).increment(1);
+        self.flush(job);
+        if !self.state.lock().queue.is_empty() {
+            self.wake.notify_one();
+        }
+    }
+
+    fn in_group_scope(&self, notify: &mut dyn FnMut()) {
+        let scope = *self.group_scope.lock();
+        scope(notify);
+    }
+
     fn run(&self) {
         while let Some(turn) = self.next() {
             self.flush(turn);
@@ -247,11 +322,10 @@ impl FlusherInner {
         }
         // Do this before the listeners run, so that their appends and requests go into the next flush immediately.
         self.ended(key);
-        let scope = *self.group_scope.lock();
-        scope(&mut || {
-            listeners
-                .iter()
-                .for_each(|listener| listener.flushed(result.clone()))
+        self.in_group_scope(&mut || {
+            for listener in &listeners {
+                listener.flushed(result.clone());
+            }
         });
         self.state.lock().free += 1;
     }

@@ -14,8 +14,8 @@
 //! | Offset | Everything below it |
 //! |---|---|
 //! | log start | was deleted by retention, DeleteRecords or a purge |
-//! | recovery point | was in synced segments at the last flush; recovery scans from here |
-//! | durable offset | meets the `flush.messages` guarantee; truncation lowers this offset |
+//! | recovery point | is in synced segments; recovery scans from here |
+//! | durable offset | meets the `flush.messages` guarantee, in the segments or in the directory's journal; truncation lowers this offset |
 //! | log end | was appended and can be read |
 //!
 //! log start ≤ log end, and recovery point ≤ durable ≤ log end. The high watermark belongs to replication, and may be
@@ -56,6 +56,7 @@ mod gradual_removal;
 mod health;
 pub mod hints;
 mod index;
+mod journal;
 mod log;
 mod log_config;
 pub mod manager;

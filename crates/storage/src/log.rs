@@ -16,7 +16,10 @@ mod compact;
 #[cfg(test)]
 mod crash_tests;
 mod damage;
+#[cfg(test)]
+mod file_cache_tests;
 mod file_range;
+mod journaled;
 pub(crate) mod loss;
 mod open;
 pub(crate) mod page_cache;
@@ -51,6 +54,7 @@ pub use append::{AppendError, AppendInfo, AppendOutcome, LeaderAppend};
 pub use cached_read::{PreparedLogRead, TransferMode};
 pub use compact::{CompactError, CompactionResources, CompactionStats};
 pub use file_range::{FileRange, Records};
+pub(crate) use journaled::JournalOffer;
 pub use open::OpenOptions;
 pub use read::{ReadOutcome, ReadRequest};
 pub use timestamps::TimestampedOffset;
@@ -59,7 +63,6 @@ pub use transactions::{AbortedTransaction, ReadCommittedResult};
 use self::checkpoint_override::{CheckpointOffsets, LogOffsetsCheckpoint};
 use crate::error::StorageError;
 use crate::format::epochs::EpochCache;
-use crate::fs::disk;
 use crate::health::DirectoryHealth;
 use crate::log_config::LogConfig;
 use crate::producers::{ProducerEntry, ProducerState};
@@ -94,8 +97,10 @@ pub struct Log {
     read_hints: Mutex<read::ReadPositionCache>,
     verified: Mutex<verified::ChecksumVerifiedRangeCache>,
     evicted: Mutex<page_cache::EvictionProgress>,
-    /// Held for the duration of a flush, so that only one runs at a time.
+    /// Held for the duration of a flush, so that only one runs at a time. It is taken after the structure lock and
+    /// before the writer lock.
     flushing: Mutex<()>,
+    journal: journaled::JournalLink,
     failure: OnceLock<String>,
     /// Whether the log's directory has the marker file that records that recovery found durable records missing.
     lost: AtomicBool,
@@ -166,8 +171,8 @@ impl Log {
         self.generation.load(Ordering::Acquire)
     }
 
-    /// Everything below this offset has been through fdatasync: recovery scans from here. Not
-    /// blocking.
+    /// The offset below which the segments are synced, and from which recovery scans. Records between it and the durable
+    /// offset may be only in the journal. Not blocking.
     pub fn recovery_point(&self) -> Offset {
         Offset(self.recovery_point.load(Ordering::Acquire))
     }
@@ -237,11 +242,10 @@ impl Log {
     /// Renames the log's directory before its deletion. The log stays open.
     pub fn rename_dir(&self, to: &Path) -> Result<(), StorageError> {
         let _structure = self.structure.lock();
+        // A running flush uses the old path.
+        let _flushing = self.flushing.lock();
         let _writer = self.writer.lock();
-        let from = self.files.dir();
-        disk::rename_dir(&from, to)?;
-        self.files.set_dir(to.to_owned());
-        Ok(())
+        self.files.rename_dir(to)
     }
 
     /// The newest leader epoch known.
@@ -381,6 +385,7 @@ impl Log {
             sync_failure::SyncFailure::note(&path, self.recovery_point());
             error.to_string()
         });
+        self.freeze_journal(error);
         self.note_error(error);
         StorageError::Failed {
             path,

@@ -39,6 +39,7 @@ mod disk_space;
 mod duplicate_replicas;
 mod error;
 mod hosted_logs;
+mod journals;
 mod log_dir_move;
 mod missing;
 mod names;
@@ -56,6 +57,7 @@ pub use error::OpenError;
 pub use log_dir_move::LogDirLookup;
 pub use new_logs::LogCreationRequest;
 pub use startup::StartupReport;
+pub(crate) use startup::in_parallel;
 pub use strays::{RemoveStrayError, StrayLog, StrayReason};
 
 use background::BackgroundThread;
@@ -362,6 +364,7 @@ impl LogManager {
     }
 
     fn close_directory(&self, directory: usize, broker_epoch: Option<BrokerEpoch>) {
+        self.directories[directory].journal_threads().stop();
         if self.directories[directory].is_offline() {
             // Without a clean-shutdown marker, the next startup recovers the whole directory.
             return;
@@ -390,7 +393,7 @@ impl LogManager {
                 offline.count() + contested.count(),
             )
         };
-        let failures = startup::in_parallel(CLOSING_THREADS, &logs, |log| {
+        let failures = in_parallel(CLOSING_THREADS, &logs, |log| {
             log.close(true).map_err(|error| {
                 tracing::error!(log = %log.dir().display(), %error, "log did not close cleanly");
             })
@@ -399,6 +402,11 @@ impl LogManager {
         .filter(Result::is_err)
         .count();
         let path = self.directories[directory].path();
+        let journal = self.directories[directory].journal();
+        let is_journal_removed = failures == 0 && journal.remove_files().unwrap_or_else(|error| {
+            tracing::error!(%error, "cannot remove the journal at shutdown; the next start will replay it");
+            false
+        });
         if let Err(error) = self.checkpoint_directory(directory) {
             tracing::error!(%error, "cannot write the checkpoint files at shutdown; the next start will run log \
              recovery");
@@ -407,9 +415,9 @@ impl LogManager {
         if self.directories[directory].is_offline() {
             return;
         }
-        if failures + offline > 0 {
+        if failures + offline > 0 || !is_journal_removed {
             tracing::warn!(dir = %path.display(), failures, offline, "not writing the log directory's clean shutdown marker, \
-             because some of its logs are offline or failed to close");
+             because some of its logs are offline or failed to close, or its journal is still needed");
             return;
         }
         let segments = closed_segments::store(path, named.iter().map(|(name, log)| (name, log)));

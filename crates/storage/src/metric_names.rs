@@ -8,6 +8,22 @@ pub const FLUSHES_TOTAL: &str = "ottla_log_flushes_total";
 pub const FLUSH_REQUESTS_TOTAL: &str = "ottla_log_flush_requests_total";
 /// Flushes that failed.
 pub const FLUSH_FAILURES_TOTAL: &str = "ottla_log_flush_failures_total";
+/// Group commits that were written to a journal. They also count as flushes.
+pub const JOURNAL_COMMITS_TOTAL: &str = "ottla_log_journal_commits_total";
+/// Bytes that group commits wrote to journals, including padding.
+pub const JOURNAL_WRITTEN_BYTES_TOTAL: &str = "ottla_log_journal_written_bytes_total";
+/// Flush requests that synced a segment because the journal was full or still growing.
+pub const JOURNAL_FULL_TOTAL: &str = "ottla_log_journal_full_total";
+/// Histogram of the seconds that a journal checkpoint took, including its pauses.
+pub const JOURNAL_CHECKPOINT_SECONDS: &str = "ottla_log_journal_checkpoint_seconds";
+/// Gauge for each log directory of the size of its journal files.
+pub const JOURNAL_SIZE_BYTES: &str = "ottla_log_journal_size_bytes";
+/// Gauge for each log directory of the journal bytes that a restart would replay.
+pub const JOURNAL_USED_BYTES: &str = "ottla_log_journal_used_bytes";
+/// Gauge of the segment files that are open.
+pub const OPEN_SEGMENT_FILES: &str = "ottla_log_open_files";
+/// Segment files that were closed to stay within the limit on open files.
+pub const SEGMENT_FILE_EVICTIONS_TOTAL: &str = "ottla_log_file_evictions_total";
 /// Bytes that cleaners have read; over time, their reading rate.
 pub const CLEANER_READ_BYTES_TOTAL: &str = "ottla_log_cleaner_read_bytes_total";
 /// Bytes that cleaners have written.

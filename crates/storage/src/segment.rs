@@ -1,18 +1,19 @@
 //! One segment: its files, its size, its indexes.
 //!
-//! The active segment keeps its file open and its indexes in memory. A sealed one has both on disk
-//! only; a log keeps the files of the two sealed segments read last open, so that ten thousand idle
-//! partitions are ten thousand descriptors.
+//! The active segment keeps its indexes in memory, and a sealed one has them on disk only. A log keeps open the files
+//! of its active segment, of its unsynced segments and of the two sealed segments read last. The
+//! [file cache](crate::fs::file_cache) may close any of them, and the segment then opens it again on demand.
 
 mod aborted;
 mod max_timestamp;
 mod replay;
 mod summary;
+mod sync;
 mod truncation;
 
 use std::{
     fs::File,
-    path::PathBuf,
+    path::{Path, PathBuf},
     sync::{
         Arc, OnceLock, Weak,
         atomic::{AtomicBool, AtomicU64, Ordering},
@@ -28,10 +29,13 @@ use self::max_timestamp::CachedMaxTimestamp;
 pub(crate) use self::replay::close_compacted_transactions;
 use self::summary::SegmentSummary;
 pub(crate) use self::summary::summary_base;
+pub(crate) use self::sync::SegmentSyncPoint;
+use self::sync::SyncProgress;
 use self::truncation::ZeroCopySendTruncationLock;
 use crate::error::{CorruptionKind, StorageError};
 use crate::format::{FileKind, TransactionIndexEntry};
 use crate::fs::disk;
+use crate::fs::file_cache::{CachedFile, FileCache};
 use crate::index::SegmentIndexes;
 use crate::scan::{BatchScanner, ScanError};
 
@@ -42,12 +46,16 @@ const SEALED_FILES_OPEN: usize = 2;
 #[derive(Debug)]
 pub(crate) struct LogFiles {
     dir: ArcSwap<PathBuf>,
+    /// Keeps a segment from being opened during a rename of the directory, when its path may be stale. Another log may
+    /// take the old path.
+    renaming: RwLock<()>,
+    cache: Arc<FileCache>,
     /// Held while any segment's index files are written. A per-segment lock is not enough: after a truncation, a new
     /// segment may reuse the name of one that is still being read.
     index_files: Mutex<()>,
     /// The open files of sealed segments, most recently read first. They are keyed by segment id, because a compacted
     /// segment reuses an older segment's file name.
-    sealed: Mutex<Vec<(SegmentId, Arc<File>)>>,
+    sealed: Mutex<Vec<(SegmentId, Arc<CachedFile>)>>,
     next_id: AtomicU64,
     /// The log's segment list, set once the log is open. Rebuilding a segment's transaction index needs the earlier
     /// segments.
@@ -62,6 +70,8 @@ impl LogFiles {
     pub(crate) fn new(dir: PathBuf) -> Self {
         Self {
             dir: ArcSwap::from_pointee(dir),
+            renaming: RwLock::default(),
+            cache: FileCache::of_process(),
             sealed: Mutex::default(),
             index_files: Mutex::default(),
             next_id: AtomicU64::new(0),
@@ -82,8 +92,11 @@ impl LogFiles {
         self.dir.load_full()
     }
 
-    pub(crate) fn set_dir(&self, dir: PathBuf) {
-        self.dir.store(Arc::new(dir));
+    pub(crate) fn rename_dir(&self, to: &Path) -> Result<(), StorageError> {
+        let _renaming = self.renaming.write();
+        disk::rename_dir(&self.dir(), to)?;
+        self.dir.store(Arc::new(to.to_owned()));
+        Ok(())
     }
 
     pub(crate) fn path(&self, kind: FileKind, base: Offset) -> PathBuf {
@@ -94,18 +107,32 @@ impl LogFiles {
         SegmentId(self.next_id.fetch_add(1, Ordering::Relaxed))
     }
 
-    fn sealed_file(&self, id: SegmentId) -> Option<Arc<File>> {
-        let mut sealed = self.sealed.lock();
-        let at = sealed.iter().position(|(other, _)| *other == id)?;
-        sealed[..=at].rotate_right(1);
-        Some(Arc::clone(&sealed[0].1))
+    fn open_segment(&self, base: Offset, for_write: bool) -> Result<File, StorageError> {
+        let _renaming = self.renaming.read();
+        let path = self.path(FileKind::Log, base);
+        if for_write {
+            disk::open_for_write(&path)
+        } else {
+            disk::open(&path)
+        }
     }
 
-    fn keep_sealed(&self, id: SegmentId, file: Arc<File>) {
+    fn note_sealed_read(&self, id: SegmentId) {
+        let mut sealed = self.sealed.lock();
+        if let Some(at) = sealed.iter().position(|(other, _)| *other == id) {
+            sealed[..=at].rotate_right(1);
+        }
+    }
+
+    fn keep_sealed(&self, id: SegmentId, file: &Arc<CachedFile>) {
         let mut sealed = self.sealed.lock();
         sealed.retain(|(other, _)| *other != id);
-        sealed.insert(0, (id, file));
-        sealed.truncate(SEALED_FILES_OPEN);
+        sealed.insert(0, (id, Arc::clone(file)));
+        if sealed.len() > SEALED_FILES_OPEN
+            && let Some((_, oldest)) = sealed.pop()
+        {
+            oldest.close();
+        }
     }
 
     fn forget_sealed(&self, id: SegmentId) {
@@ -119,9 +146,12 @@ pub(crate) struct Segment {
     id: SegmentId,
     base: Offset,
     files: Arc<LogFiles>,
-    /// The open `.log` file. It stays open while the segment is active and until its writes are synced, because a
-    /// descriptor opened later might not report a failed write-back.
-    file: ArcSwapOption<File>,
+    /// The `.log` file, unless it is closed.
+    file: Arc<CachedFile>,
+    /// Whether the segment is active or has unsynced writes. Its file is then opened for writing. The lock is held
+    /// while the file is opened or replaced.
+    is_held: Mutex<bool>,
+    sync_progress: Mutex<SyncProgress>,
     /// Bytes of whole batches that readers may see.
     size: AtomicU64,
     /// The offset and time indexes, which are kept in memory while the segment is active.
@@ -155,12 +185,15 @@ impl Segment {
     /// Creates the file of a new, empty segment. A leftover of the same name is replaced.
     pub(crate) fn create(files: &Arc<LogFiles>, base: Offset, interval: u32) -> Result<Self, StorageError> {
         let path = files.path(FileKind::Log, base);
-        let file = disk::create(&path)?;
+        let file = Arc::new(files.cache.entry());
+        file.put(&Arc::new(disk::create(&path)?));
         Ok(Self {
             id: files.new_id(),
             base,
             files: Arc::clone(files),
-            file: ArcSwapOption::from_pointee(file),
+            file,
+            is_held: Mutex::new(true),
+            sync_progress: Mutex::default(),
             size: AtomicU64::new(0),
             sent: ZeroCopySendTruncationLock::new(0),
             indexes: RwLock::new(Some(SegmentIndexes::new(base, interval))),
@@ -180,7 +213,9 @@ impl Segment {
             id: files.new_id(),
             base,
             files: Arc::clone(files),
-            file: ArcSwapOption::empty(),
+            file: Arc::new(files.cache.entry()),
+            is_held: Mutex::new(false),
+            sync_progress: Mutex::new(SyncProgress::new(size)),
             size: AtomicU64::new(size),
             sent: ZeroCopySendTruncationLock::new(size),
             indexes: RwLock::new(None),
@@ -208,7 +243,12 @@ impl Segment {
     }
 
     pub(crate) fn set_size(&self, size: u64) {
+        // A sync must see the smaller size and the truncation together.
+        let mut progress = (size < self.size()).then(|| self.sync_progress.lock());
         self.size.store(size, Ordering::Release);
+        if let Some(progress) = &mut progress {
+            progress.truncate(size);
+        }
     }
 
     pub(crate) fn path(&self, kind: FileKind) -> PathBuf {
@@ -217,24 +257,34 @@ impl Segment {
 
     /// The `.log` file, if it is open. Not blocking.
     pub(crate) fn file_if_open(&self) -> Option<Arc<File>> {
-        let pinned = || Some(Arc::clone(&self.pinned.load_full()?.file));
-        let held = self.file.load_full().or_else(pinned);
-        held.or_else(|| self.files.sealed_file(self.id))
+        let Some(file) = self.file.get() else {
+            return Some(Arc::clone(&self.pinned.load_full()?.file));
+        };
+        self.files.note_sealed_read(self.id);
+        Some(file)
     }
 
-    /// The `.log` file, opened if need be.
+    /// The `.log` file, opened if need be. Keep it for one operation only, so that the file cache can close it.
     pub(crate) fn file(&self) -> Result<Arc<File>, StorageError> {
         if let Some(file) = self.file_if_open() {
             return Ok(file);
         }
-        let path = self.path(FileKind::Log);
-        let opened = disk::open(&path);
+        let is_held = self.is_held.lock();
+        if let Some(file) = self.file_if_open() {
+            return Ok(file);
+        }
+        let opened = self.files.open_segment(self.base, *is_held);
         // The file that was opened, or not found, may belong to the segment that replaced this one.
         if let Some(pinned) = self.pinned.load_full() {
             return Ok(Arc::clone(&pinned.file));
         }
         let file = Arc::new(opened?);
-        self.files.keep_sealed(self.id, Arc::clone(&file));
+        if !self.has_given_up_names() {
+            self.file.put(&file);
+            if !*is_held {
+                self.files.keep_sealed(self.id, &self.file);
+            }
+        }
         Ok(file)
     }
 
@@ -271,27 +321,35 @@ impl Segment {
         }
     }
 
-    /// The `.log` file, open for writing until [`Self::release`].
+    /// The `.log` file, open for writing. It is opened that way until [`Self::release`]. Keep it for one operation only.
     pub(crate) fn hold_for_write(&self) -> Result<Arc<File>, StorageError> {
-        if let Some(file) = self.file.load_full() {
+        let mut is_held = self.is_held.lock();
+        if *is_held && let Some(file) = self.file.get() {
             return Ok(file);
         }
-        let path = self.path(FileKind::Log);
-        let file = Arc::new(disk::open_for_write(&path)?);
-        self.file.store(Some(Arc::clone(&file)));
-        self.files.forget_sealed(self.id);
+        let file = Arc::new(self.files.open_segment(self.base, true)?);
+        if !self.has_given_up_names() {
+            self.keep_for_write(&mut is_held, &file);
+        }
         Ok(file)
     }
 
-    /// Whether the file is open for writing.
-    pub(crate) fn is_held(&self) -> bool {
-        self.file.load().is_some()
+    fn keep_for_write(&self, is_held: &mut bool, file: &Arc<File>) {
+        self.files.forget_sealed(self.id);
+        self.file.put(file);
+        *is_held = true;
     }
 
-    /// Releases the write handle once the segment is sealed and synced.
+    /// Whether the segment is held for writing. Its file may be closed nevertheless.
+    pub(crate) fn is_held(&self) -> bool {
+        *self.is_held.lock()
+    }
+
+    /// Ends the hold for writing once the segment is sealed and synced.
     pub(crate) fn release(&self) {
-        if let Some(file) = self.file.swap(None) {
-            self.files.keep_sealed(self.id, file);
+        let mut is_held = self.is_held.lock();
+        if std::mem::take(&mut *is_held) {
+            self.files.keep_sealed(self.id, &self.file);
         }
     }
 
@@ -453,7 +511,9 @@ impl Segment {
     /// index files.
     pub(crate) fn close(&self) {
         self.give_up_names();
-        self.file.store(None);
+        let mut is_held = self.is_held.lock();
+        *is_held = false;
+        self.file.close();
         self.files.forget_sealed(self.id);
     }
 }

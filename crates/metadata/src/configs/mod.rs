@@ -23,6 +23,7 @@ mod group_table;
 mod group_times;
 mod ignored_keys;
 mod internal_topics;
+mod journal;
 #[cfg(test)]
 mod kafka_keys;
 mod listener_keys;
@@ -50,6 +51,7 @@ pub use group_table::GROUP_CONFIGS;
 pub use group_times::SessionAndHeartbeatOverrides;
 pub use ignored_keys::IGNORED_CONFIGS;
 pub use internal_topics::may_delete_internal_topics;
+pub use journal::journal_bytes;
 pub use listener_keys::{key_of_variable, listener_prefix};
 pub use markdown::to_markdown;
 pub use move_rate::move_bytes_per_second;

@@ -654,6 +654,13 @@ pub static NODE_CONFIGS: &[ConfigDef] = &[
         "Default of the topic key `max.decompressed.message.bytes`.",
     ),
     fixed(
+        "max.incremental.fetch.session.cache.slots",
+        ConfigType::Int,
+        Some("1000"),
+        ValidValues::AtLeast(0),
+        "The maximum number of fetch sessions on a broker. A consumer without a session sends full fetch requests.",
+    ),
+    fixed(
         "max.request.partition.size.limit",
         ConfigType::Int,
         Some("2000"),
@@ -880,6 +887,15 @@ pub static NODE_CONFIGS: &[ConfigDef] = &[
         ValidValues::Any,
         "Whether `__consumer_offsets` and `__transaction_state` may be deleted, which loses all committed offsets or \
          all transaction state. Read by the active controller.",
+    ),
+    live(
+        "ottla.journal.bytes",
+        ConfigType::Long,
+        "268435456",
+        ValidValues::AtLeast(0),
+        "The maximum size of each log directory's write-ahead journal, which makes small writes to many partitions \
+         durable with one fsync. The journal grows with the load, needs at least 2 MiB, and takes at most 5% of the \
+         disk. 0 disables it. It is used from `metadata.version` 5 on.",
     ),
     fixed(
         "ottla.metrics.names.public",

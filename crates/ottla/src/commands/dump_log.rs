@@ -9,11 +9,11 @@ use std::{
 
 use storage::dump::{DumpOptions, dump_segment};
 
-/// Print segment files: `.log`, `.index`, `.timeindex`, `.txnindex` and `.snapshot`. The exit code is 1 if a file is
-/// damaged or inconsistent.
+/// Print segment files: `.log`, `.index`, `.timeindex`, `.txnindex` and `.snapshot`, and write-ahead `.journal` files.
+/// The exit code is 1 if a file is damaged or inconsistent.
 #[derive(Debug, clap::Args)]
 pub(crate) struct DumpLogArgs {
-    /// The segment or index files to print.
+    /// The segment, index or journal files to print.
     #[arg(required = true)]
     files: Vec<PathBuf>,
     /// Print a line for each record.
@@ -25,7 +25,7 @@ pub(crate) struct DumpLogArgs {
     /// Print only the index entries that do not match the log.
     #[arg(long)]
     verify_index_only: bool,
-    /// Stop after this many bytes of a `.log` file.
+    /// Stop after this many bytes of a `.log` or `.journal` file.
     #[arg(long)]
     max_bytes: Option<u64>,
 }

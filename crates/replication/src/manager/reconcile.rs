@@ -16,7 +16,7 @@ use metadata::{
     ClusterImage, ConfigResource, PartitionRegistration, Topic,
     configs::{
         CleanerSettings, ReplicationThrottleRates, ThrottleSide, TopicSettings, disk_reserve,
-        follower_cache_bytes, is_throttled, min_insync_replicas, move_bytes_per_second,
+        follower_cache_bytes, is_throttled, journal_bytes, min_insync_replicas, move_bytes_per_second,
     },
     delta::ImageDelta,
 };
@@ -87,6 +87,10 @@ impl ReplicaManager {
         self.shared
             .logs
             .set_disk_reserve(disk_reserve(&newer, &self.node_defaults));
+        let journal = journal_bytes(&newer, &self.node_defaults);
+        if let Err(error) = self.shared.logs.set_journal_bytes(journal) {
+            tracing::error!(%error, "cannot start the journal's threads; each log is synced separately");
+        }
         let cached = follower_cache_bytes(&newer, &self.node_defaults);
         self.shared.follower_cache_bytes.store(cached, Ordering::Relaxed);
         self.shared

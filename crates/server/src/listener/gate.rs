@@ -8,7 +8,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use protocol::BrokerId;
 use security::quota::RateWindows;
-use storage::fs::descriptors::room_for_clients;
+use storage::fs::descriptors::{ClientDescriptor, room_for_clients};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
@@ -120,6 +120,7 @@ pub(super) struct ConnectionPermit {
     address: IpAddr,
     open: Arc<Mutex<ConnectionCounts>>,
     listener: Arc<ListenerLimitState>,
+    _descriptor: ClientDescriptor,
 }
 
 impl ConnectionLimiter {
@@ -249,6 +250,7 @@ impl ConnectionLimiter {
             address,
             open: Arc::clone(&self.open),
             listener: Arc::clone(&self.listener),
+            _descriptor: ClientDescriptor::take(),
         })
     }
 }
@@ -353,10 +355,10 @@ mod tests {
                 .following(images.clone(), NodeDefaults::default())
                 .reserving_log_descriptors(BrokerId(1), limit)
         };
-        assert_eq!(gate(1024).room(), 1024 - 128);
+        assert_eq!(gate(1024).room(), 704);
         images.publish(Arc::new(image));
-        assert_eq!(gate(1024).room(), 1024 / 8);
-        assert_eq!(gate(10_000).room(), 10_000 - 128 - 800);
+        assert_eq!(gate(1024).room(), 320);
+        assert_eq!(gate(10_000).room(), 7_997);
         let narrow = gate(16);
         let _places = [(); 2].map(|()| narrow.admit([10, 0, 0, 1].into()).unwrap());
         let rejected = narrow.admit([10, 0, 0, 2].into()).unwrap_err();

@@ -61,7 +61,7 @@ fn read(file: &File, path: &Path, position: u64, len: usize) -> Result<Vec<u8>, 
     Ok(bytes)
 }
 
-fn print_header(
+pub(super) fn print_header(
     header: &BatchHeader,
     position: u64,
     valid: bool,
@@ -110,7 +110,7 @@ fn time_name(header: &BatchHeader) -> &'static str {
     }
 }
 
-fn print_records(
+pub(super) fn print_records(
     header: &BatchHeader,
     body: &[u8],
     options: &DumpOptions,

@@ -1,19 +1,18 @@
-//! The process's limit on open files, and the warning when it is low for its partitions.
+//! The process's limit on open files, and its division between logs, client connections and everything else.
+
+use std::sync::Arc;
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
-/// The descriptors to budget per partition. An idle one holds only its active `.log`, but rolling and reading older
-/// segments temporarily need more.
-const PER_PARTITION: u64 = 3;
-/// The file descriptors to budget for everything other than partitions: connections, the metadata log, the on-disk high
-/// watermark cache and readers of old segments.
-const RESERVE: u64 = 1_024;
-/// The minimum number of partitions to budget file descriptors for, however few exist at startup.
+use super::file_cache::FileCache;
+
+/// The minimum number of partitions to budget for, however few exist at startup.
 const EXPECTED_PARTITIONS: u64 = 1_000;
-/// Descriptors used by neither clients nor logs: connections to other nodes, locks and pollers.
-const OTHERS: u64 = 128;
-/// The files that a log may have open at once: the active segment, and one that is being read or created.
+/// The files that a log usually has open at most: the active segment, and one that is being read or synced.
 const OF_A_LOG: u64 = 2;
+/// How many replicas a broker accepts for each descriptor of its limit. More would work, but a request for more is
+/// probably a mistake.
+const REPLICAS_PER_DESCRIPTOR: u64 = 8;
 
 /// Raises the soft limit on open files towards the hard limit. Returns the resulting limit, or `None` if unlimited.
 pub fn raise_limit() -> Option<u64> {
@@ -34,15 +33,15 @@ pub fn raise_limit() -> Option<u64> {
     }
 }
 
-/// The warning for the operator if `limit` open files are too few for `partitions` replicas.
+/// The warning for the operator if `limit` open files are too few to keep the logs of `partitions` replicas open.
 pub fn low_limit_warning(limit: Option<u64>, partitions: usize) -> Option<String> {
     let limit = limit?;
     let partitions = (partitions as u64).max(EXPECTED_PARTITIONS);
-    let wanted = PER_PARTITION.saturating_mul(partitions).saturating_add(RESERVE);
-    (limit < wanted).then(|| {
+    let (room, wanted) = (room_for_logs(limit, 0), 2 * OF_A_LOG * partitions);
+    (room < partitions).then(|| {
         format!(
-            "this process may open {limit} files, but {partitions} partitions need at least {wanted}. Raise the \
-             limit (ulimit -n, LimitNOFILE=), or writes will be rejected when it is reached"
+            "this process has {limit} file descriptors and keeps at most {room} log files open. With {partitions} \
+             partitions it has to reopen files, which is slower. Raise the limit (ulimit -n, LimitNOFILE=) to {wanted}"
         )
     })
 }
@@ -50,17 +49,49 @@ pub fn low_limit_warning(limit: Option<u64>, partitions: usize) -> Option<String
 /// The number of client connections that fit within the open file `limit`, beside the logs of `replicas` replicas. It
 /// is never zero, so that an operator can still connect.
 pub fn room_for_clients(limit: u64, replicas: usize) -> u64 {
-    let taken = OTHERS + OF_A_LOG * replicas as u64;
-    limit.saturating_sub(taken).max(kept_for_clients(limit))
+    let for_logs = (OF_A_LOG * replicas as u64).clamp(fixed_share(limit), room_for_logs(limit, 0));
+    shared(limit).saturating_sub(for_logs).max(fixed_share(limit))
 }
 
-/// The number of replicas that the descriptor limit allows.
+/// The number of segment files that may be open beside `clients` client connections.
+pub(super) fn room_for_logs(limit: u64, clients: u64) -> u64 {
+    let left = shared(limit).saturating_sub(clients.max(fixed_share(limit)));
+    left.min(limit / 2).max(fixed_share(limit))
+}
+
+/// The number of replicas that a broker with this limit accepts.
 pub fn room_for_replicas(limit: u64) -> u64 {
-    limit.saturating_sub(kept_for_clients(limit) + OTHERS) / OF_A_LOG
+    limit.saturating_mul(REPLICAS_PER_DESCRIPTOR)
 }
 
-const fn kept_for_clients(limit: u64) -> u64 {
-    limit / 8
+/// The descriptors that logs and clients share. The rest is for connections to other nodes, journals, locks and pollers,
+/// and for the files that each thread opens briefly.
+const fn shared(limit: u64) -> u64 {
+    limit.saturating_sub(128 + limit / 16)
+}
+
+/// The descriptors that clients cannot take from logs, nor logs from clients.
+fn fixed_share(limit: u64) -> u64 {
+    (limit / 8).max(1)
+}
+
+/// A client connection's descriptor. The file cache does without it until this value is dropped.
+#[derive(Debug)]
+pub struct ClientDescriptor(Arc<FileCache>);
+
+impl ClientDescriptor {
+    /// Accounts for a connection that [`room_for_clients`] allows. This may close a segment file.
+    pub fn take() -> Self {
+        let cache = FileCache::of_process();
+        cache.add_client();
+        Self(cache)
+    }
+}
+
+impl Drop for ClientDescriptor {
+    fn drop(&mut self) {
+        self.0.remove_client();
+    }
 }
 
 #[cfg(test)]
@@ -70,24 +101,31 @@ mod tests {
     #[test]
     fn the_low_limit_warning_names_the_recommended_limit() {
         let text = low_limit_warning(Some(1024), 10).expect("low");
-        assert!(text.contains("1024") && text.contains("4024"), "{text}");
-        assert!(low_limit_warning(Some(20_000), 10_000).is_some());
-        assert_eq!(low_limit_warning(Some(65_536), 10_000), None);
+        assert!(text.contains("1024") && text.contains("4000"), "{text}");
+        assert_eq!(low_limit_warning(Some(20_000), 10_000), None);
+        assert!(low_limit_warning(Some(20_000), 10_001).is_some());
         assert_eq!(low_limit_warning(None, 10_000), None);
     }
 
     #[test]
-    fn clients_and_logs_share_the_descriptors() {
-        assert_eq!(room_for_clients(1024, 0), 1024 - 128);
-        assert_eq!(room_for_clients(10_000, 400), 10_000 - 128 - 800);
-        assert_eq!(room_for_clients(1024, 400), 1024 / 8);
-        assert_eq!(room_for_replicas(1024), 384);
-        assert_eq!(room_for_replicas(100), 0);
-        for limit in [1_000, 1_500, 65_536] {
-            let replicas = room_for_replicas(limit);
-            let used = room_for_clients(limit, replicas as usize) + OTHERS + OF_A_LOG * replicas;
-            assert!(used <= limit, "{used} of {limit}");
+    fn clients_and_logs_never_exceed_the_shared_descriptors() {
+        assert_eq!(room_for_clients(20_000, 0), 16_122);
+        assert_eq!(room_for_clients(20_000, 100_000), 8_622);
+        assert_eq!(room_for_logs(20_000, 8_622), 10_000);
+        assert_eq!(room_for_logs(20_000, 16_122), 2_500);
+        assert!(room_for_replicas(20_000) >= 100_000);
+        for limit in [256, 1_000, 1_500, 65_536] {
+            for replicas in [0, 100, 1_000_000] {
+                // The clients may have connected before the replicas were created.
+                for clients in [0, room_for_clients(limit, replicas), room_for_clients(limit, 0)] {
+                    assert!(
+                        clients + room_for_logs(limit, clients) <= shared(limit),
+                        "{limit}"
+                    );
+                }
+            }
         }
+        assert_eq!((room_for_clients(0, 9), room_for_logs(0, 9)), (1, 1));
     }
 
     #[test]

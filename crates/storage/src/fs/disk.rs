@@ -86,6 +86,15 @@ pub(crate) fn write_at(
     Ok(())
 }
 
+/// Writes bytes that the file may already have, which also repairs a failed write-back as [`write_again`] does.
+pub(crate) fn overwrite(file: &File, path: &Path, bytes: &[u8], position: u64) -> Result<(), StorageError> {
+    #[cfg(test)]
+    faults::note_range(position..position + bytes.len() as u64);
+    step("overwrite", path)
+        .and_then(|()| file.write_all_at(bytes, position))
+        .map_err(StorageError::io("write", path))
+}
+
 /// Rewrites the bytes in `range` unchanged, so that their pages become dirty and the next sync writes them. Otherwise a
 /// sync skips pages whose write-back failed earlier, because Linux marks them clean. A crash during the rewrite is
 /// harmless.
@@ -242,11 +251,26 @@ pub(crate) mod faults {
     };
 
     type Hook = Box<dyn FnMut(&'static str, &Path) -> io::Result<()>>;
+    type SyncObserver = Box<dyn Fn(&Path)>;
 
     thread_local! {
         static HOOK: RefCell<Option<Hook>> = const { RefCell::new(None) };
         static REWRITTEN: RefCell<Range<u64>> = const { RefCell::new(0..0) };
         static FORGETFUL: Cell<bool> = const { Cell::new(false) };
+        static SYNC_OBSERVER: RefCell<Option<SyncObserver>> = const { RefCell::new(None) };
+    }
+
+    /// Reports a sync by [`durable_file`](crate::fs::durable_file), whose steps do not pass through the hook.
+    pub(crate) fn note_sync(path: &Path) {
+        SYNC_OBSERVER.with_borrow(|observer| observer.iter().for_each(|observer| observer(path)));
+    }
+
+    /// Runs `body`, calling `observer` for each [`note_sync`] on this thread.
+    pub(crate) fn observing_syncs<T>(observer: impl Fn(&Path) + 'static, body: impl FnOnce() -> T) -> T {
+        SYNC_OBSERVER.set(Some(Box::new(observer)));
+        let result = body();
+        SYNC_OBSERVER.set(None);
+        result
     }
 
     /// Records the byte range of the next "rewrite" operation, for tests that simulate power loss.

@@ -34,7 +34,11 @@ fn replace(path: &Path, bytes: &[u8], create: impl FnOnce(&Path) -> io::Result<F
     let temp = temp_path(path);
     let written = create(&temp)
         .and_then(|file| write_and_sync(file, bytes))
-        .and_then(|()| fs::rename(&temp, path));
+        .and_then(|()| {
+            #[cfg(test)]
+            super::disk::faults::note_sync(&temp);
+            fs::rename(&temp, path)
+        });
     if let Err(error) = written {
         // Remove the temporary file so that it does not waste space on a full disk. A failure is ignored.
         let _ = fs::remove_file(&temp);
@@ -45,6 +49,8 @@ fn replace(path: &Path, bytes: &[u8], create: impl FnOnce(&Path) -> io::Result<F
 
 /// Makes the creations, renames and removals in `dir` durable.
 pub fn sync_dir(dir: &Path) -> io::Result<()> {
+    #[cfg(test)]
+    super::disk::faults::note_sync(dir);
     File::open(dir)?.sync_all()
 }
 

@@ -3,5 +3,6 @@
 pub mod descriptors;
 pub(crate) mod disk;
 pub(crate) mod durable_file;
+pub(crate) mod file_cache;
 pub(crate) mod paced_file;
 pub(crate) mod syncfs;

@@ -214,6 +214,13 @@ fn stamped(bytes: &Bytes, batches: &mut [PendingBatch], time: i64) -> Result<Byt
 }
 
 impl Log {
+    /// A number that is equal for the logs of one log directory, and differs between directories. Not blocking.
+    pub fn directory_key(&self) -> usize {
+        self.home
+            .get()
+            .map_or(0, |home| std::sync::Arc::as_ptr(home).addr())
+    }
+
     /// Appends as the leader, assigning the next offsets and the leader epoch to each batch. Duplicates, out-of-order
     /// sequences and batches that fail transaction validation are not appended ([`ProducerState::admit`]). The batches
     /// are readable on return, and durable once [`Log::durable_offset`] has passed them.
@@ -390,6 +397,7 @@ impl Log {
         self.note_verified(&active, self.generation(), position..position + len);
         active.set_size(position + len);
         self.end.store(next_offset.0, Ordering::Release);
+        self.buffer_for_journal(active.base(), position, len as usize, || slices(bytes, batches));
         let flush_messages = self.config.load().flush_messages;
         if flush_messages > 1 {
             self.durable.store(next_offset.0, Ordering::Release);

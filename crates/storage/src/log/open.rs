@@ -15,12 +15,13 @@ use protocol::Offset;
 
 use super::checkpoint_override::LogOffsetsCheckpoint;
 use super::sync_failure::SyncFailure;
-use super::{Log, LogWriterState, SegmentList, compact, loss};
+use super::{Log, LogWriterState, SegmentList, compact, journaled, loss};
 use crate::error::StorageError;
 use crate::format::epochs::EpochCache;
 use crate::format::{DELETED_SUFFIX, EPOCH_CHECKPOINT_FILE, FileKind, TEMP_SUFFIX, producer_snapshot};
 use crate::fs::disk;
 use crate::fs::durable_file::read_if_present;
+use crate::journal::format::JournalToken;
 use crate::log_config::LogConfig;
 use crate::producers::ProducerState;
 use crate::recovery::{ActiveSegmentState, LogRecovery, RecoveryReport};
@@ -48,6 +49,7 @@ pub struct OpenOptions {
 struct FoundLogFiles {
     segments: SegmentList,
     epochs: Option<EpochCache>,
+    journal_tokens: Vec<JournalToken>,
 }
 
 impl Log {
@@ -68,6 +70,7 @@ impl Log {
         let sync_failure = SyncFailure::load(dir)?;
         let options = sync_failure.map_or(options, |failure| failure.correct(options));
         let mut found = look(dir, compact::complete_swaps(dir)?, &files)?;
+        let journal_tokens = std::mem::take(&mut found.journal_tokens);
         let was_empty = found.segments.is_empty();
         let mut opened = if was_empty {
             forget_all_snapshots(dir)?;
@@ -137,6 +140,7 @@ impl Log {
             evicted: Mutex::default(),
             read_hints: Mutex::default(),
             flushing: Mutex::new(()),
+            journal: journaled::JournalLink::default(),
             failure: OnceLock::new(),
             lost: AtomicBool::new(opened.report.lost),
             closed: AtomicBool::new(false),
@@ -151,6 +155,11 @@ impl Log {
             // A process that was killed leaves batches in the page cache only.
             log.flush()?;
         }
+        if !journal_tokens.is_empty() {
+            // The log is synced now. The next flush makes the removal durable before new records are acknowledged.
+            journaled::remove_tokens(dir, &journal_tokens)?;
+            log.writer.lock().directory_dirty = true;
+        }
         // A standalone log is the only record of its loss, so it keeps reporting it.
         if !(log.is_alone && opened.report.lost) {
             let trusted = options.recovery_point;
@@ -163,7 +172,7 @@ impl Log {
     }
 
     /// Closes the log to all changes. A clean close flushes everything and writes the indexes and a producer snapshot,
-    /// so that the next open need not scan.
+    /// so that the next open need not scan. An unclean close abandons the records that are only in the journal.
     pub fn close(&self, clean: bool) -> Result<(), StorageError> {
         // Wait for running file operations. None starts after this.
         let _structure = self.structure.lock();
@@ -188,9 +197,11 @@ impl Log {
             drop(writer);
             self.flush()?;
         }
-        let _writer = self.writer.lock();
-        self.closed.store(true, Ordering::Release);
-        Ok(())
+        {
+            let _writer = self.writer.lock();
+            self.closed.store(true, Ordering::Release);
+        }
+        self.close_journal(clean)
     }
 }
 
@@ -273,12 +284,14 @@ impl RecoveredLogState {
 fn look(dir: &Path, entries: Vec<DirEntry>, files: &Arc<LogFiles>) -> Result<FoundLogFiles, StorageError> {
     let mut logs = Vec::new();
     let mut others = Vec::new();
+    let mut journal_tokens = Vec::new();
     for entry in entries {
         let name = entry.file_name();
         let Some(name) = name.to_str() else { continue };
         if name.ends_with(DELETED_SUFFIX) || name.ends_with(TEMP_SUFFIX) {
             disk::remove(&entry.path())?;
         }
+        journal_tokens.extend(JournalToken::from_file_name(name));
         match FileKind::parse(name) {
             Some((base, FileKind::Log)) => {
                 let metadata = entry
@@ -314,6 +327,7 @@ fn look(dir: &Path, entries: Vec<DirEntry>, files: &Arc<LogFiles>) -> Result<Fou
             .map(|&(base, size)| Arc::new(Segment::existing(files, base, size)))
             .collect(),
         epochs,
+        journal_tokens,
     })
 }
 
@@ -324,7 +338,9 @@ fn open_segments(
     is_checkpointed: bool,
     found: FoundLogFiles,
 ) -> Result<RecoveredLogState, StorageError> {
-    let FoundLogFiles { mut segments, epochs } = found;
+    let FoundLogFiles {
+        mut segments, epochs, ..
+    } = found;
     let first = segments[0].base();
     let reaches = |end: Offset| options.recovery_point.is_none_or(|synced| synced <= end);
     if options.clean_shutdown

@@ -63,6 +63,7 @@ impl Log {
     /// wholly below it. Their files are renamed `.deleted`, and wait for [`Log::remove_deleted`].
     pub fn advance_log_start(&self, offset: Offset) -> Result<(), StorageError> {
         let structure = self.structure.lock();
+        self.sync_journaled_below(offset)?;
         let gone = {
             let mut writer = self.writer.lock();
             self.check_usable(&writer)?;
@@ -96,6 +97,10 @@ impl Log {
             expired_by_time.max(count_surplus(&segments, surplus, self.log_end_offset(), upper));
         if active_size > 0 && self.log_start_offset().min(upper) == self.log_end_offset() {
             expired = segments.len();
+        }
+        if expired > 0 {
+            let kept = segments.get(expired).map(|segment| segment.base());
+            self.sync_journaled_below(kept.unwrap_or_else(|| self.log_end_offset()))?;
         }
         let mut writer = self.writer.lock();
         self.check_usable(&writer)?;

@@ -127,8 +127,8 @@ impl Log {
             disk::sync_if_present(&active.path(FileKind::OffsetIndex))?;
             disk::sync_if_present(&active.path(FileKind::TimeIndex))?;
             disk::sync_dir(&dir)?;
-            let file = active.hold_for_write()?;
-            disk::sync_data(&file, &active.path(FileKind::Log)).map_err(|error| self.fail(&error))?;
+            let _open = active.hold_for_write()?;
+            active.sync_data().map_err(|error| self.fail(&error))?;
             let synced = CheckpointOffsets {
                 recovery_point: base,
                 ..now

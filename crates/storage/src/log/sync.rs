@@ -1,6 +1,6 @@
 //! Flushing: runs fdatasync on dirty files outside the writer lock, and advances the durable offset.
 
-use std::{fs::File, path::Path, sync::Arc, sync::atomic::Ordering};
+use std::{path::Path, sync::Arc, sync::atomic::Ordering};
 
 use protocol::Offset;
 
@@ -15,10 +15,12 @@ use crate::segment::Segment;
 struct FlushPlan {
     generation: u64,
     end: Offset,
+    /// The base offset of the active segment.
+    active_base: Offset,
     records: u64,
-    sealed: Vec<(Arc<Segment>, Arc<File>)>,
+    sealed: Vec<Arc<Segment>>,
     snapshots: Vec<Offset>,
-    active: Option<(Arc<Segment>, Arc<File>)>,
+    active: Option<Arc<Segment>>,
     epochs: Option<String>,
     directory: bool,
     parent: bool,
@@ -33,7 +35,7 @@ enum SyncError {
 }
 
 impl Log {
-    /// Makes everything appended so far durable and returns the durable offset. Flushes run one at a time, concurrently
+    /// Syncs everything appended so far in the segments, and returns the durable offset. Flushes run one at a time, concurrently
     /// with appends and reads. A flush that overlaps a truncation advances no offset. A failed fsync permanently fails
     /// the log.
     pub fn flush(&self) -> Result<Offset, StorageError> {
@@ -41,15 +43,18 @@ impl Log {
         let work = {
             let mut writer = self.writer.lock();
             self.check_usable(&writer)?;
+            self.before_direct_flush(&mut writer);
             match self.take_work(&mut writer)? {
                 Some(work) => work,
-                None => return Ok(self.publish_synced(self.log_end_offset())),
+                None => return Ok(self.publish_synced(self.log_end_offset(), self.active().base())),
             }
         };
         let synced = self.sync(&work);
         let mut writer = self.writer.lock();
         match synced {
-            Ok(()) if self.generation() == work.generation => Ok(self.publish_synced(work.end)),
+            Ok(()) if self.generation() == work.generation => {
+                Ok(self.publish_synced(work.end, work.active_base))
+            }
             Ok(()) => Ok(self.durable_offset()),
             Err(SyncError::Later(error)) => {
                 self.give_back(&mut writer, work);
@@ -70,7 +75,8 @@ impl Log {
         let too_long = config.flush_ms.zip(waited).is_some_and(|(limit, waited)| {
             i64::try_from(limit.as_millis()).is_ok_and(|limit| waited >= limit)
         });
-        writer.unflushed_records >= config.flush_messages || too_long || !writer.unsynced.is_empty()
+        let records_due = writer.unflushed_records >= config.flush_messages || too_long;
+        (records_due && !self.is_journaled_to_end()) || !writer.unsynced.is_empty()
     }
 
     fn take_work(&self, writer: &mut LogWriterState) -> Result<Option<FlushPlan>, StorageError> {
@@ -85,7 +91,7 @@ impl Log {
             self.write_small_files_again(writer)?;
             writer.syncs_lacked_space = false;
         }
-        let held = |segment: &Arc<Segment>| Ok((Arc::clone(segment), segment.hold_for_write()?));
+        let held = |segment: &Arc<Segment>| segment.hold_for_write().map(|_| Arc::clone(segment));
         let sealed = writer
             .unsynced
             .iter()
@@ -98,6 +104,7 @@ impl Log {
         Ok(Some(FlushPlan {
             generation: self.generation(),
             end: self.log_end_offset(),
+            active_base: self.active().base(),
             records: std::mem::take(&mut writer.unflushed_records),
             sealed,
             snapshots: std::mem::take(&mut writer.unsynced_snapshots),
@@ -127,7 +134,7 @@ impl Log {
             let path = self.files.dir().join(EPOCH_CHECKPOINT_FILE);
             disk::replace_durably(&path, epochs.as_bytes()).map_err(sort)?;
         }
-        for (segment, _) in &work.sealed {
+        for segment in &work.sealed {
             disk::sync_if_present(&segment.path(FileKind::OffsetIndex)).map_err(sort)?;
             disk::sync_if_present(&segment.path(FileKind::TimeIndex)).map_err(sort)?;
         }
@@ -142,23 +149,44 @@ impl Log {
             let parent = dir.parent().filter(|parent| !parent.as_os_str().is_empty());
             disk::sync_dir(parent.unwrap_or_else(|| Path::new("."))).map_err(sort)?;
         }
-        for (segment, file) in work.sealed.iter().chain(&work.active) {
-            disk::sync_data(file, &segment.path(FileKind::Log)).map_err(SyncError::Fatal)?;
+        for segment in work.sealed.iter().chain(&work.active) {
+            self.sync_segment(segment).map_err(|error| match error {
+                StorageError::TooManyOpenFiles { .. } => SyncError::Later(error),
+                _ => SyncError::Fatal(error),
+            })?;
         }
-        for (segment, _) in &work.sealed {
+        for segment in &work.sealed {
             segment.release();
         }
         Ok(())
     }
 
-    /// Records that everything below `end` is synced. The caller holds the writer lock.
-    pub(super) fn publish_synced(&self, end: Offset) -> Offset {
+    /// Runs fdatasync on a segment's batches, unless truncation or retention has removed the segment meanwhile.
+    pub(super) fn sync_segment(&self, segment: &Arc<Segment>) -> Result<(), StorageError> {
+        let is_listed = || {
+            // A reset removes the files before it replaces the list.
+            let _writer = self.writer.lock();
+            self.segments
+                .load()
+                .iter()
+                .any(|listed| Arc::ptr_eq(listed, segment))
+        };
+        match segment.sync_data() {
+            Err(error) if error.is_not_found() && !is_listed() => Ok(()),
+            synced => synced,
+        }
+    }
+
+    /// Records that everything below `end` is synced, including the name of the segment `active_base`. The caller holds
+    /// the flush lock and the writer lock.
+    fn publish_synced(&self, end: Offset, active_base: Offset) -> Offset {
         debug_assert!(
             end <= self.log_end_offset(),
             "the durable offset cannot exceed the log end offset"
         );
-        self.recovery_point.fetch_max(end.0, Ordering::AcqRel);
         self.durable.fetch_max(end.0, Ordering::AcqRel);
+        self.recovery_point.fetch_max(end.0, Ordering::AcqRel);
+        self.after_direct_flush(active_base);
         self.durable_offset()
     }
 
@@ -174,7 +202,7 @@ impl Log {
         let last = segments.len() - 1;
         let listed = |segment: &Arc<Segment>| segments.iter().position(|s| Arc::ptr_eq(s, segment));
         let (mut sealed, mut active_dirty) = (Vec::new(), false);
-        for (segment, _) in work.sealed.into_iter().chain(work.active) {
+        for segment in work.sealed.into_iter().chain(work.active) {
             match listed(&segment) {
                 Some(at) if at == last => active_dirty = true,
                 Some(_) => sealed.push(segment),

@@ -28,6 +28,9 @@ impl Log {
             writer.epochs_dirty |= self.epochs.write().truncate_from_end(end);
             return Ok(());
         }
+        drop(writer);
+        let mut writer = self.lock_writer_outside_journal()?;
+        self.check_usable(&writer)?;
         let segments = self.segments.load();
         let Some(at) = Self::segment_index(&segments, offset).filter(|_| offset >= self.log_start_offset())
         else {
@@ -35,7 +38,7 @@ impl Log {
         };
         let target = Arc::clone(&segments[at]);
         // Do the steps that can fail harmlessly first.
-        target.hold_for_write()?;
+        let _open = target.hold_for_write()?;
         let directory = disk::open(&self.files.dir())?;
         let cut = find_cut(&target, offset, self.config.load().index_interval_bytes)?;
         let end = if cut.position == 0 { target.base() } else { cut.end };
@@ -65,13 +68,12 @@ impl Log {
         self.generation.fetch_add(1, Ordering::AcqRel);
         self.own_checkpoint.lower(end);
 
-        let path = target.path(FileKind::Log);
         // Remove the newest segments first, so that a crash at any point leaves a prefix of the log.
         let shortened = remove_segments(gone.iter().rev())
             .and_then(|()| self.remove_snapshots_above(end))
             .and_then(|()| disk::sync_open_dir(&directory, &self.files.dir()))
             .and_then(|()| shortening.apply())
-            .and_then(|()| disk::sync_data(&*target.hold_for_write()?, &path))
+            .and_then(|()| target.sync_data())
             // An active segment keeps its aborted transactions in memory.
             .and_then(|()| disk::remove(&target.path(FileKind::TransactionIndex)));
         shortened.map_err(|error| self.fail(&error))
@@ -81,7 +83,7 @@ impl Log {
     /// start offset, and by a voter that installs a snapshot.
     pub fn truncate_fully_and_start_at(&self, offset: Offset) -> Result<(), StorageError> {
         let _structure = self.structure.lock();
-        let mut writer = self.writer.lock();
+        let mut writer = self.lock_writer_outside_journal()?;
         self.check_usable(&writer)?;
         let directory = disk::open(&self.files.dir())?;
         self.first_dirty.void_above(&self.files.dir(), offset)?;

@@ -12,12 +12,7 @@ use parking_lot::{Condvar, Mutex};
 use protocol::{Offset, TopicPartition};
 
 use super::{LogManager, MonotonicClock, deletion_clock::wall_clock_ms, directory::DataDirectory, remover};
-use crate::{
-    compaction::TombstoneRemovalBounds,
-    error::StorageError,
-    flush::{FlushFailed, FlushListener},
-    log::Log,
-};
+use crate::{compaction::TombstoneRemovalBounds, error::StorageError, flush::NoopFlushListener, log::Log};
 
 /// The interval between checks for flushes that `flush.ms` makes due. It is the precision of that setting.
 const SETTLING_INTERVAL: Duration = Duration::from_secs(1);
@@ -244,18 +239,6 @@ impl LogManager {
             }
         }
         self.remover.look_at(deleting);
-    }
-}
-
-/// A listener for flushes that have no waiter. A log records its own flush failure.
-#[derive(Debug)]
-struct NoopFlushListener;
-
-impl FlushListener for NoopFlushListener {
-    fn flushed(&self, result: Result<Offset, FlushFailed>) {
-        if let Err(error) = result {
-            tracing::debug!(?error, "a scheduled flush (flush.ms) failed");
-        }
     }
 }
 

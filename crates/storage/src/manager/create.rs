@@ -148,7 +148,7 @@ impl LogManager {
             return Err(StorageError::Offline { directory: home.id() });
         }
         let (log, _) = Log::open(&offline.dir, self.config.default_log.clone(), options(None, None))?;
-        log.live_in(Arc::clone(home.health()));
+        home.adopt(&log);
         let OfflineReplica { name, directory, .. } = offline;
         let log = Arc::new(log);
         let mut replicas = self.replicas.write();
@@ -295,7 +295,7 @@ impl LogManager {
         directory: usize,
     ) -> Result<Arc<Log>, StorageError> {
         let log = Arc::new(log);
-        log.live_in(Arc::clone(self.directories[directory].health()));
+        self.directories[directory].adopt(&log);
         self.miss_no_longer(partition, &name);
         let mut replicas = self.replicas.write();
         if replicas.closed {

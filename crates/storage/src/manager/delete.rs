@@ -162,6 +162,10 @@ impl LogManager {
             && let Err(error) = hosted.log.close(disposition != ReplicaDisposal::Deleted && !hosted.log.has_failed())
         {
             tracing::warn!(log = %to.display(), %error, "cannot close a stray or deleted log");
+            // A stray may be restored, so it must keep the records that are only in the journal.
+            if let Err(error) = hosted.log.sync_journaled() {
+                hosted.log.freeze_journal(&error);
+            }
         }
         match (disposition, claim) {
             (ReplicaDisposal::Aside(_), _) => {

@@ -115,6 +115,9 @@ impl LogManager {
             let label = absolute(home.path()).display().to_string();
             let offline = f64::from(u8::from(home.is_offline()));
             metrics::gauge!(metric_names::LOG_DIRECTORY_OFFLINE, "directory" => label.clone()).set(offline);
+            let (size, used) = home.journal().size_and_used_bytes();
+            metrics::gauge!(metric_names::JOURNAL_SIZE_BYTES, "directory" => label.clone()).set(size as f64);
+            metrics::gauge!(metric_names::JOURNAL_USED_BYTES, "directory" => label.clone()).set(used as f64);
             let Ok(space) = space_of(home) else {
                 continue;
             };

@@ -32,6 +32,7 @@ use crate::format::{meta_properties, partition_metadata};
 use crate::fs::durable_file::sync_dir;
 use crate::fs::{disk, syncfs};
 use crate::health::{DirectoryHealth, LogDirHealthChangeNotifier};
+use crate::journal::{Journal, JournalThreads};
 
 const LOCK_FILE: &str = ".lock";
 /// The names that are ignored when checking whether a directory is empty. File systems and interrupted formatting
@@ -53,6 +54,8 @@ pub(super) struct DataDirectory {
     identity: Mutex<MetaProperties>,
     /// Whether the directory was empty at startup.
     new: bool,
+    /// Declared before the lock file, so that its threads end before another process can use the directory.
+    journal: JournalThreads,
     /// The lock file, held while the directory is in use. The kernel releases the lock when the process ends.
     _lock: File,
     /// An open handle of the directory, used to detect by inode that it was replaced.
@@ -224,15 +227,17 @@ impl DataDirectory {
             directory_id: DirectoryId::random(),
         });
         let itself = File::open(path).map_err(StorageError::io("open", path))?;
+        let health = Arc::new(DirectoryHealth::new(path, Arc::clone(notifier)));
         Ok(Self {
             path: path.to_owned(),
+            journal: JournalThreads::new(Journal::new(path, Arc::clone(&health))?),
             identity: Mutex::new(identity),
             new,
             _lock: lock,
             has_syncfs: syncfs::is_dependable(&itself),
             device: itself.metadata().ok().map(|found| found.dev()),
             itself,
-            health: Arc::new(DirectoryHealth::new(path, Arc::clone(notifier))),
+            health,
             checkpoints: Mutex::default(),
             epoch: Mutex::default(),
         })
@@ -330,6 +335,14 @@ impl DataDirectory {
 
     pub(super) fn health(&self) -> &Arc<DirectoryHealth> {
         &self.health
+    }
+
+    pub(super) fn journal(&self) -> &Arc<Journal> {
+        self.journal.journal()
+    }
+
+    pub(super) fn journal_threads(&self) -> &JournalThreads {
+        &self.journal
     }
 
     pub(super) fn has_syncfs(&self) -> bool {

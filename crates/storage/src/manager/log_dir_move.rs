@@ -145,7 +145,7 @@ impl LogManager {
                 return Err(error);
             }
         };
-        log.live_in(Arc::clone(home.health()));
+        home.adopt(&log);
         tracing::info!(%partition, to = %dir.display(), "started moving the replica to another log directory");
         let future = HostedLog {
             log: Arc::clone(&log),
@@ -319,7 +319,13 @@ impl LogManager {
     fn discard_moved_away(&self, moved_away: &HostedLog, aside: &Path, durable: bool) {
         let HostedLog { log, name, directory } = moved_away;
         let to = suffixed_dir(self.directories[*directory].path(), name, DirectorySuffix::Delete);
-        match durable.then(|| log.rename_dir(&to)) {
+        let renamed = durable.then(|| log.rename_dir(&to));
+        if !matches!(renamed, Some(Ok(())))
+            && let Err(error) = log.sync_journaled()
+        {
+            log.freeze_journal(&error);
+        }
+        match renamed {
             Some(Ok(())) => self.schedule_removal_of(log),
             Some(Err(error)) => {
                 tracing::warn!(dir = %aside.display(), %error, "postponed the removal of a moved log's old copy");

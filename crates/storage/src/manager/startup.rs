@@ -66,6 +66,8 @@ pub struct StartupReport {
     pub scanned_bytes: u64,
     /// The bytes that recovery wrote again and synced, because they might have been only in the page cache.
     pub rewritten_bytes: u64,
+    /// Bytes that were written from the journals to segments.
+    pub replayed_bytes: u64,
     /// The number of bytes of incomplete writes that crash recovery truncated from the ends of logs.
     pub bytes_cut: u64,
 }
@@ -150,8 +152,9 @@ impl LogManager {
             .collect();
         let mut report = StartupReport::new(&found, offline_directories);
         let cleaners = CleanerThreads::new(config.cleaner.clone());
+        let journals = directories.iter().map(|home| Arc::clone(home.journal()));
         let manager = Self {
-            flusher: Flusher::new(config.flush_threads).map_err(OpenError::Threads)?,
+            flusher: Flusher::with_journals(config.flush_threads, journals).map_err(OpenError::Threads)?,
             config,
             directories,
             unusable,
@@ -204,6 +207,7 @@ impl LogManager {
             clean = report.clean,
             scanned_bytes = report.scanned_bytes,
             rewritten_bytes = report.rewritten_bytes,
+            replayed_bytes = report.replayed_bytes,
             bytes_cut = report.bytes_cut,
             "log directories opened"
         );
@@ -220,7 +224,10 @@ impl LogManager {
                 .collect();
             for (directory, load) in loads.into_iter().enumerate() {
                 let loaded = match load.join().expect("loading returns errors and does not panic") {
-                    Ok(loaded) => loaded,
+                    Ok((loaded, replayed_bytes)) => {
+                        report.replayed_bytes += replayed_bytes;
+                        loaded
+                    }
                     Err(error) if error.is_failing_disk() => {
                         self.directories[directory].health().fail(&error);
                         continue;
@@ -246,15 +253,25 @@ impl LogManager {
         })
     }
 
+    /// Replays the directory's journal and opens its logs. Also returns the number of replayed bytes.
     fn load_directory(
         &self,
         directory: usize,
         found: &DirectoryStartupState,
-    ) -> Result<Vec<(PartitionName, PartitionLoadResult)>, OpenError> {
+    ) -> Result<(Vec<(PartitionName, PartitionLoadResult)>, u64), OpenError> {
         let home = &self.directories[directory];
         let mut listing = home.list()?;
         return_identified(home, &mut listing);
-        let checkpoints = home.read_checkpoints();
+        let mut checkpoints = home.read_checkpoints();
+        let replayed_bytes = match home.replay_journal(&listing, &mut checkpoints) {
+            Ok(bytes) => bytes,
+            Err(error) => {
+                // Without the replay, any log may lack acknowledged records. The journal stays for the next startup.
+                home.health()
+                    .fail(&format_args!("cannot replay the journal: {error}"));
+                return Ok((Vec::new(), 0));
+            }
+        };
         home.miss_what_vanished(&listing, &checkpoints);
         let closed =
             closed_segments::take(home.path(), found.clean.as_ref().and_then(|clean| clean.segments));
@@ -298,12 +315,8 @@ impl LogManager {
                 | PartitionLoadResult::Future(..) => {}
             }
         }
-        Ok(listing
-            .partitions
-            .into_iter()
-            .zip(loaded)
-            .chain(futures)
-            .collect())
+        let loaded = listing.partitions.into_iter().zip(loaded).chain(futures);
+        Ok((loaded.collect(), replayed_bytes))
     }
 
     /// Opens a future log. One without a topic id never received data and is removed.
@@ -328,7 +341,7 @@ impl LogManager {
             log_dir_move::reopen(clean_shutdown),
         );
         let opened = opened.map(|(log, report)| {
-            log.live_in(Arc::clone(home.health()));
+            home.adopt(&log);
             (Arc::new(log), report)
         });
         if let Err(error) = &opened {
@@ -406,7 +419,7 @@ impl LogManager {
                 if let Some(offset) = offsets.first_dirty {
                     log.restore_first_dirty_offset(offset);
                 }
-                log.live_in(Arc::clone(home.health()));
+                home.adopt(&log);
                 PartitionLoadResult::Open(partition, Arc::new(log), report)
             }
             Err(error) => {
@@ -556,6 +569,7 @@ impl StartupReport {
             same_boot: used.iter().all(|found| found.same_boot),
             scanned_bytes: 0,
             rewritten_bytes: 0,
+            replayed_bytes: 0,
             bytes_cut: 0,
         }
     }
@@ -613,7 +627,7 @@ fn none_usable(failing: FailedDirectories) -> OpenError {
 }
 
 /// Applies `work` to every item on up to `threads` threads; results are in the items' order.
-pub(super) fn in_parallel<T: Sync, R: Send>(
+pub(crate) fn in_parallel<T: Sync, R: Send>(
     threads: usize,
     items: &[T],
     work: impl Fn(&T) -> R + Sync,

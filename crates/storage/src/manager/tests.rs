@@ -21,6 +21,7 @@ mod claims;
 mod cleaning;
 mod deletion;
 mod directories;
+mod journal;
 mod losses;
 mod maintenance;
 mod model;

@@ -121,13 +121,15 @@ impl PendingTruncation<'_> {
         let Some(copy) = &self.copy else {
             return disk::set_len(&self.file, &path, self.len);
         };
+        // A reader must not put the old file into the cache after the rename.
+        let mut is_held = segment.is_held.lock();
         if !disk::rename(&copy.path, &path)? {
             return Err(StorageError::io("rename", &copy.path)(
                 std::io::ErrorKind::NotFound.into(),
             ));
         }
-        segment.file.store(Some(Arc::clone(&copy.file)));
-        segment.files.forget_sealed(segment.id);
+        segment.keep_for_write(&mut is_held, &copy.file);
+        drop(is_held);
         disk::sync_dir(&segment.files.dir())
     }
 }

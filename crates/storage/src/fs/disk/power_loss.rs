@@ -11,6 +11,8 @@
 //! A sync may fail ([`PowerLossRecorder::fail_sync`]). As on Linux, its data stays readable but later syncs treat it as clean, so
 //! it reaches the disk only if it is rewritten.
 
+pub(crate) mod tree;
+
 use std::{
     cell::RefCell,
     collections::BTreeMap,
@@ -52,7 +54,7 @@ impl UnsyncedDirectoryChange {
 }
 
 /// A file's contents. The bytes are reference-counted, because they are captured often and change rarely.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 struct FileContents {
     now: Rc<[u8]>,
     synced: Rc<[u8]>,
@@ -79,11 +81,11 @@ pub(crate) struct CrashPoint {
 
 /// A seeded random number generator.
 #[derive(Debug)]
-struct SeededRng(u64);
+pub(crate) struct SeededRng(pub(crate) u64);
 
 impl SeededRng {
     /// A number below `limit` (splitmix64).
-    fn below(&mut self, limit: usize) -> usize {
+    pub(crate) fn below(&mut self, limit: usize) -> usize {
         self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mut z = self.0;
         z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
@@ -406,11 +408,7 @@ impl PowerLossRecorderState {
             if file.is_none() || changed == Some(&name) {
                 let bytes: Rc<[u8]> = fs::read(self.path.join(&name)).expect("read").into();
                 let file = file.unwrap_or(self.files_met);
-                let known = self.directory.files.entry(file).or_insert_with(|| FileContents {
-                    now: Rc::default(),
-                    synced: Rc::default(),
-                    forgotten: Vec::new(),
-                });
+                let known = self.directory.files.entry(file).or_default();
                 known.change(bytes);
             }
             let file = file.unwrap_or_else(|| {

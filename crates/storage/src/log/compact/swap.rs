@@ -71,6 +71,7 @@ impl Log {
         let base = old[0].base();
         // Do the steps whose failure is harmless first.
         let directory = disk::open(&dir)?;
+        self.leave_journal_below(end)?;
         // Producer state comes from the snapshots above. With an older checkpoint, recovery would drop them and replay
         // batches that no longer exist.
         if !self.own_checkpoint.covers(end) {

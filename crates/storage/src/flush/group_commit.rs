@@ -1,0 +1,159 @@
+//! The queue of flush requests that wait for one directory's journal.
+
+use std::{sync::Arc, time::Instant};
+
+use parking_lot::{Condvar, Mutex, MutexGuard};
+
+use super::pacing::{GroupPacer, LoneLogDetector};
+use super::{FlushRequest, FlusherInner, NoopFlushListener};
+use crate::journal::{CommitOutcome, Journal};
+use crate::metric_names;
+
+/// The requests for one journal. One group commit runs at a time, on the queue's thread or on a caller's.
+pub(super) struct GroupCommitQueue {
+    journal: Arc<Journal>,
+    state: Mutex<QueueState>,
+    wake: Condvar,
+}
+
+#[derive(Default)]
+struct QueueState {
+    requests: Vec<FlushRequest>,
+    /// The number of calls that added to `requests`.
+    submissions: usize,
+    pacer: GroupPacer,
+    lone: LoneLogDetector,
+    is_committing: bool,
+    /// Whether the queue's thread waits without a timeout.
+    is_parked: bool,
+    shut_down: bool,
+}
+
+impl GroupCommitQueue {
+    pub(super) fn new(journal: Arc<Journal>) -> Self {
+        Self {
+            journal,
+            state: Mutex::default(),
+            wake: Condvar::new(),
+        }
+    }
+
+    /// Moves the requests that should go through this journal from `requests` to the queue. If `may_run` is set and a
+    /// group commit can start now, it returns `true`, and the caller must call [`Self::run_claimed`].
+    pub(super) fn submit(&self, requests: &mut Vec<FlushRequest>, may_run: bool) -> bool {
+        if !self.journal.is_enabled() {
+            return false;
+        }
+        let mut guard = self.state.lock();
+        let state = &mut *guard;
+        if state.shut_down {
+            return false;
+        }
+        let queued = state.requests.len();
+        state
+            .requests
+            .extend(requests.extract_if(.., |FlushRequest { log, .. }| {
+                log.enabled_journal()
+                    .is_some_and(|journal| Arc::ptr_eq(journal, &self.journal))
+                    && !log.bypasses_journal()
+                    && !state.lone.on_request(Arc::as_ptr(log).addr())
+            }));
+        if state.requests.len() == queued {
+            return false;
+        }
+        state.submissions += 1;
+        if state.is_committing {
+            return false;
+        }
+        if may_run && state.pacer.wait_until(Instant::now()).is_none() {
+            state.is_committing = true;
+            return true;
+        }
+        self.unpark(state);
+        false
+    }
+
+    fn unpark(&self, state: &mut QueueState) {
+        if std::mem::take(&mut state.is_parked) {
+            self.wake.notify_one();
+        }
+    }
+
+    /// Runs the group commit that [`Self::submit`] assigned to this thread.
+    pub(super) fn run_claimed(&self, flusher: &FlusherInner) {
+        let mut state = self.state.lock();
+        self.commit(&mut state, flusher);
+        if !state.requests.is_empty() || state.shut_down {
+            self.unpark(&mut state);
+        }
+    }
+
+    /// Runs group commits until the queue is shut down and empty.
+    pub(super) fn run(&self, flusher: &FlusherInner) {
+        let mut state = self.state.lock();
+        loop {
+            if !state.is_committing {
+                // Under load this also waits with an empty queue, so that the next request need not wake the thread.
+                if let Some(until) = state.pacer.wait_until(Instant::now()) {
+                    self.wake.wait_until(&mut state, until);
+                    continue;
+                }
+                if !state.requests.is_empty() {
+                    state.is_committing = true;
+                    self.commit(&mut state, flusher);
+                    continue;
+                }
+                if state.shut_down {
+                    return;
+                }
+            }
+            state.is_parked = true;
+            self.wake.wait(&mut state);
+        }
+    }
+
+    /// Commits the queued requests. The caller has set `is_committing`.
+    fn commit(&self, state: &mut MutexGuard<'_, QueueState>, flusher: &FlusherInner) {
+        let capacity = state.requests.len().min(256);
+        let mut requests = std::mem::replace(&mut state.requests, Vec::with_capacity(capacity));
+        let submissions = std::mem::take(&mut state.submissions);
+        state.pacer.on_group(submissions, Instant::now());
+        MutexGuard::unlocked(state, move || {
+            let identity = |request: &FlushRequest| {
+                (
+                    Arc::as_ptr(&request.log).addr(),
+                    Arc::as_ptr(&request.listener).addr(),
+                )
+            };
+            let submitted = requests.len();
+            requests.sort_unstable_by_key(identity);
+            requests.dedup_by_key(|request| identity(request));
+            let logs: Vec<_> = requests.iter().map(|request| &request.log).collect();
+            let mut outcomes = self.journal.commit(&logs).into_iter();
+            let mut direct: Vec<_> = requests
+                .extract_if(.., |_| outcomes.next() != Some(CommitOutcome::Durable))
+                .collect();
+            metrics::counter!(metric_names::FLUSH_REQUESTS_TOTAL)
+                .increment((submitted - direct.len()) as u64);
+            let large = requests.iter().filter(|request| request.log.claim_write_behind());
+            direct.extend(large.map(|request| FlushRequest {
+                log: Arc::clone(&request.log),
+                listener: Arc::new(NoopFlushListener),
+            }));
+            flusher.enqueue(direct);
+            flusher.in_group_scope(&mut || {
+                for FlushRequest { log, listener } in &requests {
+                    listener.flushed(Ok(log.durable_offset()));
+                }
+            });
+        });
+        state.is_committing = false;
+    }
+
+    /// Rejects further requests, and lets the thread end when the queued ones are done.
+    pub(super) fn shut_down(&self) {
+        let mut state = self.state.lock();
+        state.shut_down = true;
+        self.unpark(&mut state);
+    }
+}

@@ -1,0 +1,287 @@
+//! The write-ahead journal of a log directory, which makes small appends to many logs durable with one fdatasync.
+//!
+//! An append goes to its segment through the page cache, and the log keeps a copy of the bytes. A group commit
+//! ([`Journal::commit`]) writes the copies of all waiting logs to the journal, syncs it, and advances their durable
+//! offsets. A [`checkpoint`] syncs the segments later, after which the journal's files are reused. At startup,
+//! [`replay`] writes the remaining entries to their segments before any log is opened.
+//!
+//! An entry is physical: it names a segment, a byte position and the bytes. Replaying it is therefore idempotent. It
+//! applies only to the log whose directory holds its token, and a log removes its token before it changes bytes
+//! that it has written (see `log/journaled.rs`).
+//!
+//! The journal is only an optimization. If it is disabled, full or stopped, a log syncs its own segment.
+
+mod checkpoint;
+pub(crate) mod file;
+pub(crate) mod format;
+mod maintenance;
+pub(crate) mod replay;
+mod space;
+
+use std::{
+    fs::File,
+    path::{Path, PathBuf},
+    sync::{
+        Arc, Weak,
+        atomic::{AtomicBool, AtomicUsize, Ordering},
+    },
+    time::Instant,
+};
+
+use parking_lot::{Condvar, Mutex};
+
+use self::file::JournalFile;
+use self::format::{BLOCK, ENTRY_HEADER_LEN, GroupBuffer, GroupHeader, MAX_GROUP_BYTES};
+pub(crate) use self::maintenance::JournalThreads;
+use self::space::{GroupSlot, JournalSpace};
+use crate::error::StorageError;
+use crate::fs::{disk, syncfs};
+use crate::health::DirectoryHealth;
+use crate::log::{JournalOffer, Log};
+use crate::metric_names;
+
+/// The most unflushed bytes of one log that go through the journal. For more, a sync of the segment costs less than
+/// writing them twice.
+pub(crate) const MAX_ENTRY_BYTES: usize = 128 << 10;
+/// The room that a group must have left to take any entry.
+const ROOM_FOR_ENTRY: usize = MAX_ENTRY_BYTES + ENTRY_HEADER_LEN;
+/// The limit on the copies that a directory's logs keep for the next group commit.
+const MAX_BUFFERED_BYTES: usize = 32 << 20;
+
+/// The result of a group commit for one log.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum CommitOutcome {
+    /// Everything that was appended before the commit is durable.
+    Durable,
+    /// The log must be flushed directly.
+    NeedsFlush,
+}
+
+/// The write-ahead journal of one log directory.
+#[derive(Debug)]
+pub(crate) struct Journal {
+    dir: PathBuf,
+    /// The directory, if `syncfs` is reliable on it. `syncfs` reports the write-back errors since this was opened.
+    file_system: Option<File>,
+    health: Arc<DirectoryHealth>,
+    is_enabled: AtomicBool,
+    /// See [`Journal::freeze`].
+    is_frozen: AtomicBool,
+    /// Whether the maintenance threads must end.
+    is_stopping: AtomicBool,
+    buffered_bytes: AtomicUsize,
+    /// Held while a group is built and written, and taken before `space`.
+    writer: Mutex<GroupWriter>,
+    space: Mutex<JournalSpace<Weak<Log>>>,
+    /// Signals the maintenance threads.
+    space_changed: Condvar,
+}
+
+#[derive(Debug)]
+struct GroupWriter {
+    group: GroupBuffer,
+    /// The file that was written last.
+    file: Option<JournalFile>,
+    /// The use of a file that the last group was in, or `None` if that group found no room.
+    activation: Option<u64>,
+}
+
+impl Journal {
+    /// Creates a disabled journal without files. The files of an earlier process must be replayed before it is enabled.
+    pub(crate) fn new(dir: &Path, health: Arc<DirectoryHealth>) -> Result<Self, StorageError> {
+        Ok(Self {
+            dir: dir.to_owned(),
+            // The crash model runs on tmpfs, and simulates `syncfs`.
+            file_system: Some(disk::open(dir)?).filter(|dir| cfg!(test) || syncfs::is_dependable(dir)),
+            health,
+            is_enabled: AtomicBool::new(false),
+            is_frozen: AtomicBool::new(false),
+            is_stopping: AtomicBool::new(false),
+            buffered_bytes: AtomicUsize::new(0),
+            writer: Mutex::new(GroupWriter {
+                group: GroupBuffer::new(MAX_GROUP_BYTES),
+                file: None,
+                activation: None,
+            }),
+            space: Mutex::new(JournalSpace::new()),
+            space_changed: Condvar::new(),
+        })
+    }
+
+    /// Limits the total size of the files. With 0, the journal takes no more entries, and its files are removed after a
+    /// checkpoint. Not blocking.
+    pub(crate) fn set_capacity(&self, bytes: u64) {
+        let mut space = self.space.lock();
+        if space.set_capacity(bytes) {
+            self.is_enabled.store(bytes > 0, Ordering::Release);
+            self.space_changed.notify_all();
+        }
+    }
+
+    /// Whether the journal takes entries. Not blocking.
+    pub(crate) fn is_enabled(&self) -> bool {
+        self.is_enabled.load(Ordering::Acquire) && !self.is_frozen.load(Ordering::Acquire)
+    }
+
+    /// Keeps the files unchanged until the next startup replays them, because they may hold the only durable copy of
+    /// some records. Not blocking.
+    pub(crate) fn freeze(&self, reason: &StorageError) {
+        if !self.is_frozen.swap(true, Ordering::AcqRel) {
+            tracing::error!(dir = %self.dir.display(), %reason, "the journal is not used until the broker restarts");
+        }
+    }
+
+    /// Whether the files must be kept for the next startup.
+    fn must_keep_files(&self) -> bool {
+        self.is_frozen.load(Ordering::Acquire) || self.health.failure().is_some()
+    }
+
+    /// The size of the files, and the bytes that recovery would replay. Not blocking.
+    pub(crate) fn size_and_used_bytes(&self) -> (u64, u64) {
+        let space = self.space.lock();
+        (space.total_bytes(), space.used_bytes())
+    }
+
+    /// Accounts for a log's copy of appended bytes. Returns `false` if that would exceed the limit.
+    pub(crate) fn reserve_buffer(&self, bytes: usize) -> bool {
+        let fits = self.buffered_bytes.fetch_add(bytes, Ordering::Relaxed) + bytes <= MAX_BUFFERED_BYTES;
+        if !fits {
+            self.release_buffer(bytes);
+        }
+        fits
+    }
+
+    pub(crate) fn release_buffer(&self, bytes: usize) {
+        self.buffered_bytes.fetch_sub(bytes, Ordering::Relaxed);
+    }
+
+    /// Makes the appends of `logs` durable through the journal where possible, and returns the outcome for each. That
+    /// takes one write and one fdatasync, unless the entries exceed the size of a group.
+    pub(crate) fn commit(&self, logs: &[&Arc<Log>]) -> Vec<CommitOutcome> {
+        let mut outcomes = Vec::with_capacity(logs.len());
+        let mut writer = self.writer.lock();
+        while outcomes.len() < logs.len() && self.is_enabled() {
+            let Some(slot) = self.open_slot(&mut writer) else {
+                let left = logs.len() - outcomes.len();
+                metrics::counter!(metric_names::JOURNAL_FULL_TOTAL).increment(left as u64);
+                break;
+            };
+            self.commit_group(&mut writer, slot, &logs[outcomes.len()..], &mut outcomes);
+        }
+        outcomes.resize(logs.len(), CommitOutcome::NeedsFlush);
+        outcomes
+    }
+
+    /// Finds room for a group, and opens its file.
+    fn open_slot(&self, writer: &mut GroupWriter) -> Option<GroupSlot> {
+        let slot = self
+            .space
+            .lock()
+            .slot((ROOM_FOR_ENTRY + BLOCK) as u64, Instant::now());
+        let activation = slot.map(|slot| slot.activation);
+        if std::mem::replace(&mut writer.activation, activation) != activation || slot.is_none() {
+            self.space_changed.notify_all();
+        }
+        let slot = slot?;
+        if writer.file.as_ref().is_none_or(|file| file.id() != slot.file) {
+            writer.file = None;
+            match JournalFile::open(&self.dir, slot.file) {
+                Ok(file) => writer.file = Some(file),
+                Err(error) if error.is_exhaustion() => return None,
+                Err(error) => {
+                    self.fail(&error);
+                    return None;
+                }
+            }
+        }
+        Some(slot)
+    }
+
+    /// Writes one group with the entries of the first `logs`, as many as fit, and adds their outcomes.
+    fn commit_group(
+        &self,
+        GroupWriter { group, file, .. }: &mut GroupWriter,
+        slot: GroupSlot,
+        logs: &[&Arc<Log>],
+        outcomes: &mut Vec<CommitOutcome>,
+    ) {
+        let room = slot.room.min(MAX_GROUP_BYTES as u64) as usize;
+        let first = outcomes.len();
+        let mut taken = Vec::with_capacity(logs.len());
+        group.clear();
+        for log in logs {
+            if group.len() + ROOM_FOR_ENTRY > room {
+                break;
+            }
+            outcomes.push(match log.offer_to_journal(group, slot.activation) {
+                JournalOffer::Entry(entry) => {
+                    taken.push((log, entry));
+                    CommitOutcome::Durable
+                }
+                JournalOffer::Nothing => CommitOutcome::Durable,
+                JournalOffer::NeedsFlush => CommitOutcome::NeedsFlush,
+            });
+        }
+        if group.is_empty() {
+            return;
+        }
+        let header = GroupHeader {
+            sequence: slot.sequence,
+            replay_from: slot.replay_from,
+        };
+        let began = Instant::now();
+        let file = file.as_ref().expect("opened with the slot");
+        let written = file.write_group(group, header, slot.position);
+        metrics::histogram!(metric_names::FLUSH_SECONDS).record(began.elapsed());
+        metrics::counter!(metric_names::FLUSHES_TOTAL).increment(1);
+        let bytes = match written {
+            Ok(bytes) => bytes,
+            Err(error) => {
+                metrics::counter!(metric_names::FLUSH_FAILURES_TOTAL).increment(1);
+                self.fail(&error);
+                outcomes[first..].fill(CommitOutcome::NeedsFlush);
+                return;
+            }
+        };
+        metrics::counter!(metric_names::JOURNAL_COMMITS_TOTAL).increment(1);
+        metrics::counter!(metric_names::JOURNAL_WRITTEN_BYTES_TOTAL).increment(bytes);
+        let new = taken.iter().filter(|(_, entry)| entry.is_first_in_file);
+        self.space
+            .lock()
+            .on_written(slot, bytes, new.map(|(log, _)| Arc::downgrade(log)));
+        for (log, entry) in taken {
+            if !log.publish_journaled(entry) {
+                let requests = logs.iter().zip(&mut outcomes[first..]);
+                for (_, outcome) in requests.filter(|(other, _)| Arc::ptr_eq(other, log)) {
+                    *outcome = CommitOutcome::NeedsFlush;
+                }
+            }
+        }
+    }
+
+    /// Stops using the journal after an I/O error. If the error indicates a disk failure, the directory fails too.
+    fn fail(&self, error: &StorageError) {
+        self.health.note(error);
+        self.freeze(error);
+    }
+
+    /// Removes the files at shutdown, once all logs are closed and synced and the maintenance threads have ended.
+    /// Returns `false` if the files have to stay.
+    pub(crate) fn remove_files(&self) -> Result<bool, StorageError> {
+        self.set_capacity(0);
+        let _writer = self.writer.lock();
+        let mut space = self.space.lock();
+        let files = space.files();
+        if files.is_empty() {
+            return Ok(true);
+        }
+        if self.must_keep_files() {
+            return Ok(false);
+        }
+        // Deleted logs were not synced, so their directories must not get their old names back.
+        disk::sync_dir(&self.dir)?;
+        file::remove_all(&self.dir, &files, space.next_sequence())?;
+        *space = JournalSpace::new();
+        Ok(true)
+    }
+}

@@ -1,0 +1,123 @@
+//! Checkpoints, which sync the segments that have entries in the oldest journal files, so that those can be reused.
+
+use std::{
+    sync::{Arc, Weak, atomic::Ordering},
+    time::{Duration, Instant},
+};
+
+use super::{Journal, file::JournalFile};
+use crate::error::StorageError;
+use crate::fs::disk;
+use crate::log::Log;
+use crate::metric_names;
+
+/// The number of logs from which one `syncfs` replaces an fdatasync of each. It needs one cache flush and one commit of
+/// the file system's journal in total, but cannot be paced and also writes other programs' data.
+const SYNCFS_FROM_LOGS: usize = 4096;
+/// The most logs that are synced without a pause in between.
+const BURST_LOGS: usize = 16;
+/// The bytes after which a burst ends early.
+const BURST_BYTES: u64 = 1 << 20;
+
+impl Journal {
+    /// Runs one checkpoint, with pauses that spread it over `spread` unless the journal fills up. After an error the
+    /// files stay in use, so it can be retried.
+    pub(crate) fn checkpoint(&self, spread: Duration) -> Result<(), StorageError> {
+        self.checkpoint_with(spread, SYNCFS_FROM_LOGS)
+    }
+
+    pub(crate) fn checkpoint_with(
+        &self,
+        spread: Duration,
+        syncfs_from_logs: usize,
+    ) -> Result<(), StorageError> {
+        let plan = {
+            let _no_group_in_progress = self.writer.lock();
+            self.space.lock().begin_checkpoint()
+        };
+        let Some(mut plan) = plan else { return Ok(()) };
+        let began = Instant::now();
+        plan.logs.sort_unstable_by_key(Weak::as_ptr);
+        plan.logs.dedup_by(|a, b| a.ptr_eq(b));
+        match &self.file_system {
+            Some(dir) if plan.logs.len() >= syncfs_from_logs => self.sync_together(dir, &plan.logs)?,
+            _ => {
+                if !self.sync_each(&plan.logs, spread)? {
+                    return Ok(());
+                }
+            }
+        }
+        if self.must_keep_files() {
+            return Ok(());
+        }
+        for &id in &plan.files {
+            JournalFile::open(&self.dir, id)?.write_marker(plan.replay_from)?;
+        }
+        self.space.lock().on_checkpointed(&plan);
+        self.space_changed.notify_all();
+        metrics::histogram!(metric_names::JOURNAL_CHECKPOINT_SECONDS).record(began.elapsed());
+        Ok(())
+    }
+
+    /// Syncs the logs one by one. Returns `false` if a shutdown interrupted it.
+    fn sync_each(&self, logs: &[Weak<Log>], spread: Duration) -> Result<bool, StorageError> {
+        let began = Instant::now();
+        let (mut burst_logs, mut burst_bytes, mut some_closed) = (0, 0, false);
+        for (done, log) in logs.iter().enumerate() {
+            if burst_logs >= BURST_LOGS || burst_bytes >= BURST_BYTES {
+                self.pause_until(began + spread.mul_f64(done as f64 / logs.len() as f64));
+                (burst_logs, burst_bytes) = (0, 0);
+            }
+            if self.is_stopping.load(Ordering::Acquire) {
+                return Ok(false);
+            }
+            let Some(log) = log.upgrade() else {
+                some_closed = true;
+                continue;
+            };
+            burst_logs += 1;
+            burst_bytes += log.journaled_bytes();
+            log.sync_journaled()?;
+            some_closed |= log.is_closed();
+        }
+        if some_closed {
+            // A deleted log is not synced, so a power loss must not undo the rename of its directory.
+            disk::sync_dir(&self.dir).inspect_err(|error| self.fail_unless_out_of_descriptors(error))?;
+        }
+        Ok(true)
+    }
+
+    fn sync_together(&self, dir: &std::fs::File, logs: &[Weak<Log>]) -> Result<(), StorageError> {
+        let open = logs.iter().filter_map(Weak::upgrade);
+        let covered: Vec<_> = open
+            .filter_map(|log| Some((log.sync_target()?, Arc::downgrade(&log))))
+            .collect();
+        // A write-back error is reported only once, so a retry would prove nothing.
+        disk::sync_file_system(dir, &self.dir).inspect_err(|error| {
+            self.health.fail(error);
+            self.freeze(error);
+        })?;
+        for (target, log) in covered {
+            if let Some(log) = log.upgrade() {
+                log.publish_checkpointed(target);
+            }
+        }
+        Ok(())
+    }
+
+    fn fail_unless_out_of_descriptors(&self, error: &StorageError) {
+        if !matches!(error, StorageError::TooManyOpenFiles { .. }) {
+            self.fail(error);
+        }
+    }
+
+    /// Waits until `until`, unless the journal is nearly full or the broker shuts down.
+    fn pause_until(&self, until: Instant) {
+        let mut space = self.space.lock();
+        while !space.is_nearly_full() && !self.is_stopping.load(Ordering::Acquire) {
+            if self.space_changed.wait_until(&mut space, until).timed_out() {
+                return;
+            }
+        }
+    }
+}

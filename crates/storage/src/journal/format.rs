@@ -1,0 +1,348 @@
+//! The format of journal files.
+//!
+//! A file is named `<id>.journal`, where the id is 16 random hexadecimal digits. It holds groups. Each group starts at a
+//! multiple of [`BLOCK`] and is padded with zeroes, so that no write touches a block with acknowledged entries. All
+//! numbers are big-endian.
+//!
+//! ```text
+//! group   magic "OJ01"   crc32c of the rest: u32   file id: u64   sequence: u64   replay from: u64   length: u32
+//!         `length` bytes of entries
+//! entry   token: u64   segment base offset: i64   position: u32   end offset: i64   length: u32
+//!         `length` bytes of record batches
+//! ```
+//! Files are reused without being erased, so a file may also hold older groups and fragments of them. The sequence
+//! number identifies older groups. Clients do not know the file id, so a record in a fragment cannot pass for a group.
+
+use std::{fmt, io::IoSlice};
+
+use bytes::{Buf, BufMut};
+use protocol::Offset;
+
+/// The alignment of groups, which is the largest common sector size.
+pub(crate) const BLOCK: usize = 4096;
+/// The largest group, including its header and padding.
+pub(crate) const MAX_GROUP_BYTES: usize = 512 << 10;
+pub(crate) const ENTRY_HEADER_LEN: usize = 32;
+
+const MAGIC: [u8; 4] = *b"OJ01";
+const GROUP_HEADER_LEN: usize = 36;
+/// The position in a group from which the checksum is computed.
+const CHECKED_FROM: usize = 8;
+const FILE_SUFFIX: &str = ".journal";
+const TOKEN_SUFFIX: &str = ".journal-token";
+
+/// The random id of a journal file.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct JournalFileId(pub(crate) u64);
+
+/// The random id that ties journal entries to a log. It is stored as the name of an empty file in the log's directory.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
+pub(crate) struct JournalToken(pub(crate) u64);
+
+impl JournalFileId {
+    pub(crate) fn random() -> Self {
+        Self(random_id())
+    }
+
+    pub(crate) fn file_name(self) -> String {
+        format!("{:016x}{FILE_SUFFIX}", self.0)
+    }
+
+    pub(crate) fn from_file_name(name: &str) -> Option<Self> {
+        parse_id(name, FILE_SUFFIX).map(Self)
+    }
+}
+
+impl JournalToken {
+    pub(crate) fn random() -> Self {
+        Self(random_id())
+    }
+
+    pub(crate) fn file_name(self) -> String {
+        format!("{self}{TOKEN_SUFFIX}")
+    }
+
+    pub(crate) fn from_file_name(name: &str) -> Option<Self> {
+        parse_id(name, TOKEN_SUFFIX).map(Self)
+    }
+}
+
+impl fmt::Display for JournalToken {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{:016x}", self.0)
+    }
+}
+
+fn random_id() -> u64 {
+    // The version and variant bits of a UUID are constant, and are at different positions in its two halves.
+    let (high, low) = uuid::Uuid::new_v4().as_u64_pair();
+    high ^ low
+}
+
+fn parse_id(name: &str, suffix: &str) -> Option<u64> {
+    let digits = name.strip_suffix(suffix)?;
+    let is_canonical = digits.len() == 16 && digits.bytes().all(|b| matches!(b, b'0'..=b'9' | b'a'..=b'f'));
+    u64::from_str_radix(digits, 16).ok().filter(|_| is_canonical)
+}
+
+/// The place of an entry's batches in their log.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct EntryHeader {
+    pub(crate) token: JournalToken,
+    /// The base offset of the segment.
+    pub(crate) segment: Offset,
+    /// The byte position in the segment.
+    pub(crate) position: u32,
+    /// The offset after the last batch.
+    pub(crate) end: Offset,
+}
+
+/// The fields that order a group among the others.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct GroupHeader {
+    /// Consecutive from 1 on. A checkpoint marker, which has no entries, has sequence 0.
+    pub(crate) sequence: u64,
+    /// The entries of all groups below this sequence are synced in their segments.
+    pub(crate) replay_from: u64,
+}
+
+/// A buffer in which a group is built. It is aligned for direct I/O.
+pub(crate) struct GroupBuffer {
+    bytes: Vec<u8>,
+    /// The position of the aligned part of `bytes`.
+    start: usize,
+    capacity: usize,
+    len: usize,
+}
+
+impl fmt::Debug for GroupBuffer {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("GroupBuffer")
+            .field("len", &self.len)
+            .finish_non_exhaustive()
+    }
+}
+
+impl GroupBuffer {
+    /// Creates an empty group of at most `capacity` bytes, which is a multiple of [`BLOCK`].
+    pub(crate) fn new(capacity: usize) -> Self {
+        let bytes = vec![0; capacity + BLOCK];
+        Self {
+            start: bytes.as_ptr().addr().wrapping_neg() % BLOCK,
+            bytes,
+            capacity,
+            len: GROUP_HEADER_LEN,
+        }
+    }
+
+    /// The aligned bytes of a new buffer, which are all zero.
+    pub(crate) fn zeroes(&self) -> &[u8] {
+        &self.bytes[self.start..][..self.capacity]
+    }
+
+    pub(crate) fn clear(&mut self) {
+        self.len = GROUP_HEADER_LEN;
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.len == GROUP_HEADER_LEN
+    }
+
+    /// The size of the group without its padding.
+    pub(crate) fn len(&self) -> usize {
+        self.len
+    }
+
+    /// Adds an entry. The caller has checked that it fits.
+    pub(crate) fn push(&mut self, header: EntryHeader, batches: &[u8]) {
+        let mut rest = &mut self.bytes[self.start + self.len..self.start + self.capacity];
+        rest.put_u64(header.token.0);
+        rest.put_i64(header.segment.0);
+        rest.put_u32(header.position);
+        rest.put_i64(header.end.0);
+        rest.put_u32(batches.len() as u32);
+        rest.put_slice(batches);
+        self.len += ENTRY_HEADER_LEN + batches.len();
+    }
+
+    /// Completes the group and returns its blocks.
+    pub(crate) fn finish(&mut self, file: JournalFileId, header: GroupHeader) -> IoSlice<'_> {
+        let group = &mut self.bytes[self.start..][..self.len.next_multiple_of(BLOCK)];
+        group[self.len..].fill(0);
+        let mut fields = &mut group[CHECKED_FROM..GROUP_HEADER_LEN];
+        fields.put_u64(file.0);
+        fields.put_u64(header.sequence);
+        fields.put_u64(header.replay_from);
+        fields.put_u32((self.len - GROUP_HEADER_LEN) as u32);
+        let crc = crc32c::crc32c(&group[CHECKED_FROM..self.len]);
+        group[..4].copy_from_slice(&MAGIC);
+        group[4..CHECKED_FROM].copy_from_slice(&crc.to_be_bytes());
+        IoSlice::new(group)
+    }
+}
+
+/// A valid group in a file.
+#[derive(Clone, Debug)]
+pub(crate) struct Group<'a> {
+    pub(crate) header: GroupHeader,
+    /// The group's byte position in the file.
+    pub(crate) position: usize,
+    pub(crate) entries: Vec<Entry<'a>>,
+}
+
+/// An entry of a valid group.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Entry<'a> {
+    pub(crate) header: EntryHeader,
+    /// The byte position of `batches` in the journal file.
+    pub(crate) batches_at: usize,
+    pub(crate) batches: &'a [u8],
+}
+
+/// The valid groups in the contents of the file `id`, in the order of their positions.
+pub(crate) fn groups(id: JournalFileId, file: &[u8]) -> impl Iterator<Item = Group<'_>> {
+    let mut at = 0;
+    std::iter::from_fn(move || {
+        while at < file.len() {
+            match parse_group(id, file, at) {
+                Some((group, len)) => {
+                    at += len.next_multiple_of(BLOCK);
+                    return Some(group);
+                }
+                None => at += BLOCK,
+            }
+        }
+        None
+    })
+}
+
+/// Parses the group at `position`, and also returns its length.
+fn parse_group(id: JournalFileId, file: &[u8], position: usize) -> Option<(Group<'_>, usize)> {
+    let mut fields = file[position..].get(..GROUP_HEADER_LEN)?.strip_prefix(&MAGIC)?;
+    let (crc, file_id) = (fields.get_u32(), fields.get_u64());
+    let header = GroupHeader {
+        sequence: fields.get_u64(),
+        replay_from: fields.get_u64(),
+    };
+    let len = GROUP_HEADER_LEN.checked_add(fields.get_u32() as usize)?;
+    let group = file[position..].get(..len)?;
+    if file_id != id.0 || len > MAX_GROUP_BYTES || crc32c::crc32c(&group[CHECKED_FROM..]) != crc {
+        return None;
+    }
+    let (mut rest, mut entries) = (&group[GROUP_HEADER_LEN..], Vec::new());
+    while !rest.is_empty() {
+        let (mut fields, after) = rest.split_at_checked(ENTRY_HEADER_LEN)?;
+        let header = EntryHeader {
+            token: JournalToken(fields.get_u64()),
+            segment: Offset(fields.get_i64()),
+            position: fields.get_u32(),
+            end: Offset(fields.get_i64()),
+        };
+        if header.segment < Offset::ZERO || header.end <= header.segment {
+            return None;
+        }
+        let batches_at = position + len - after.len();
+        let (batches, after) = after.split_at_checked(fields.get_u32() as usize)?;
+        entries.push(Entry {
+            header,
+            batches_at,
+            batches,
+        });
+        rest = after;
+    }
+    let group = Group {
+        header,
+        position,
+        entries,
+    };
+    Some((group, len))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const FILE: JournalFileId = JournalFileId(7);
+    const ENTRY: EntryHeader = EntryHeader {
+        token: JournalToken(0xabc),
+        segment: Offset(10),
+        position: 300,
+        end: Offset(15),
+    };
+
+    fn group(file: JournalFileId, sequence: u64, batches: &[u8]) -> Vec<u8> {
+        let mut buffer = GroupBuffer::new(MAX_GROUP_BYTES);
+        buffer.push(ENTRY, batches);
+        let header = GroupHeader {
+            sequence,
+            replay_from: 1,
+        };
+        let blocks = buffer.finish(file, header);
+        assert_eq!((blocks.as_ptr().addr() % BLOCK, blocks.len() % BLOCK), (0, 0));
+        blocks.to_vec()
+    }
+
+    fn sequences(file: &[u8]) -> Vec<u64> {
+        groups(FILE, file).map(|group| group.header.sequence).collect()
+    }
+
+    #[test]
+    fn the_stored_format_does_not_change() {
+        let bytes = group(FILE, 2, b"xy");
+        let expected = [
+            &[0, 0, 0, 0, 0, 0, 0, 7][..],
+            &[0, 0, 0, 0, 0, 0, 0, 2],
+            &[0, 0, 0, 0, 0, 0, 0, 1],
+            &[0, 0, 0, 34],
+            &[0, 0, 0, 0, 0, 0, 0xa, 0xbc],
+            &[0, 0, 0, 0, 0, 0, 0, 10],
+            &[0, 0, 1, 44],
+            &[0, 0, 0, 0, 0, 0, 0, 15],
+            &[0, 0, 0, 2],
+            b"xy",
+        ]
+        .concat();
+        let crc = crc32c::crc32c(&expected).to_be_bytes();
+        assert_eq!(bytes[..70], [b"OJ01", &crc[..], &expected].concat());
+        let entry = groups(FILE, &bytes).next().expect("a group").entries[0];
+        assert_eq!(
+            (entry.header, entry.batches, entry.batches_at),
+            (ENTRY, &b"xy"[..], 68)
+        );
+    }
+
+    #[test]
+    fn a_damaged_group_is_skipped_and_later_groups_are_found() {
+        let file = [group(FILE, 1, &[1; 5000]), group(FILE, 2, b"next")].concat();
+        assert_eq!(sequences(&file), [1, 2]);
+        for at in (0..68).chain([4096, 5067]) {
+            let mut damaged = file.clone();
+            damaged[at] ^= 1;
+            assert_eq!(sequences(&damaged), [2], "byte {at}");
+        }
+        assert_eq!(sequences(&file[..5000]), [0; 0]);
+    }
+
+    #[test]
+    fn a_group_of_another_file_inside_a_record_is_ignored() {
+        let record = [&[0; BLOCK - 68][..], &group(JournalFileId(8), 99, b"forged")].concat();
+        let mut file = group(FILE, 1, &record);
+        file[..BLOCK].copy_from_slice(&group(FILE, 5, b"newer"));
+        assert_eq!(sequences(&file), [5]);
+    }
+
+    #[test]
+    fn file_names_round_trip() {
+        assert_eq!(JournalFileId::from_file_name(&FILE.file_name()), Some(FILE));
+        let token = ENTRY.token.file_name();
+        assert_eq!(JournalToken::from_file_name(&token), Some(ENTRY.token));
+        for other in [
+            &token,
+            "7.journal",
+            "+000000000000007.journal",
+            "000000000000000A.journal",
+        ] {
+            assert_eq!(JournalFileId::from_file_name(other), None, "{other}");
+        }
+    }
+}

@@ -1,0 +1,162 @@
+//! The two background threads of a journal. One runs checkpoints. The other allocates and removes files, which must not
+//! wait for a checkpoint.
+
+use std::{
+    io,
+    sync::{Arc, atomic::Ordering},
+    thread::{self, JoinHandle},
+    time::{Duration, Instant},
+};
+
+use parking_lot::Mutex;
+
+use super::Journal;
+use super::file::JournalFile;
+use super::space::{CHECKPOINT_AGE, Resize, SizedFile};
+use crate::error::StorageError;
+use crate::fs::disk;
+
+/// The time over which a checkpoint is spread.
+const CHECKPOINT_SPREAD: Duration = Duration::from_secs(CHECKPOINT_AGE.as_secs() * 2 / 3);
+/// The wait before a step is retried that failed for lack of disk space or file descriptors.
+const RETRY_BACKOFF: Duration = Duration::from_secs(1);
+
+/// The owner of a journal's maintenance threads, which end when it is dropped.
+#[derive(Debug)]
+pub(crate) struct JournalThreads {
+    journal: Arc<Journal>,
+    threads: Mutex<Vec<JoinHandle<()>>>,
+}
+
+impl JournalThreads {
+    pub(crate) fn new(journal: Journal) -> Self {
+        Self {
+            journal: Arc::new(journal),
+            threads: Mutex::default(),
+        }
+    }
+
+    pub(crate) fn journal(&self) -> &Arc<Journal> {
+        &self.journal
+    }
+
+    /// Starts the threads that are not running yet.
+    pub(crate) fn start(&self) -> io::Result<()> {
+        let tasks = [
+            (
+                "ottla-journal-checkpoint",
+                Journal::run_checkpoints as fn(&Journal),
+            ),
+            ("ottla-journal-files", Journal::run_resizes),
+        ];
+        let mut threads = self.threads.lock();
+        for (name, task) in tasks.into_iter().skip(threads.len()) {
+            let journal = Arc::clone(&self.journal);
+            threads.push(
+                thread::Builder::new()
+                    .name(name.to_owned())
+                    .spawn(move || task(&journal))?,
+            );
+        }
+        Ok(())
+    }
+
+    /// Ends the threads and waits for them.
+    pub(crate) fn stop(&self) {
+        {
+            let _space = self.journal.space.lock();
+            self.journal.is_stopping.store(true, Ordering::Release);
+            self.journal.space_changed.notify_all();
+        }
+        for thread in self.threads.lock().drain(..) {
+            if thread.join().is_err() {
+                tracing::error!("a journal maintenance thread panicked");
+            }
+        }
+    }
+}
+
+impl Drop for JournalThreads {
+    fn drop(&mut self) {
+        self.stop();
+    }
+}
+
+impl Journal {
+    fn is_maintained(&self) -> bool {
+        !self.is_stopping.load(Ordering::Acquire) && !self.must_keep_files()
+    }
+
+    fn run_checkpoints(&self) {
+        let mut not_before = Instant::now();
+        let mut space = self.space.lock();
+        while self.is_maintained() {
+            match space.checkpoint_due().map(|due| due.max(not_before)) {
+                None => self.space_changed.wait(&mut space),
+                Some(due) if due > Instant::now() => _ = self.space_changed.wait_until(&mut space, due),
+                Some(_) => {
+                    drop(space);
+                    if let Err(error) = self.checkpoint(CHECKPOINT_SPREAD) {
+                        self.note_maintenance_error(&error, "checkpoint the journal");
+                        not_before = Instant::now() + RETRY_BACKOFF;
+                    }
+                    space = self.space.lock();
+                }
+            }
+        }
+    }
+
+    fn run_resizes(&self) {
+        let mut not_before = Instant::now();
+        let mut space = self.space.lock();
+        while self.is_maintained() {
+            let now = Instant::now();
+            if now < not_before {
+                self.space_changed.wait_until(&mut space, not_before);
+            } else if let Some(change) = space.resize(now) {
+                drop(space);
+                if !self.apply(change) {
+                    not_before = Instant::now() + RETRY_BACKOFF;
+                }
+                space = self.space.lock();
+            } else if let Some(due) = space.shrink_due().filter(|&due| due > now) {
+                self.space_changed.wait_until(&mut space, due);
+            } else {
+                self.space_changed.wait(&mut space);
+            }
+        }
+    }
+
+    /// Does the pending work of the thread that allocates and removes files.
+    #[cfg(test)]
+    pub(crate) fn resize_now(&self) {
+        let next = || self.space.lock().resize(Instant::now());
+        while self.is_maintained() && next().is_some_and(|change| self.apply(change)) {}
+    }
+
+    /// Allocates or removes a file, and returns whether that succeeded.
+    fn apply(&self, change: Resize) -> bool {
+        let applied = match change {
+            // The disk reserve is for deletions and checkpoints.
+            Resize::Allocate(_) if self.health.full().is_some() => return false,
+            Resize::Allocate(size) => JournalFile::allocate(&self.dir, size)
+                .map(|id| self.space.lock().on_allocated(SizedFile { id, size })),
+            Resize::Remove(id) => {
+                // An open file would keep its disk space.
+                self.writer.lock().file.take_if(|file| file.id() == id);
+                disk::remove(&self.dir.join(id.file_name())).and_then(|()| disk::sync_dir(&self.dir))
+            }
+        };
+        applied
+            .inspect_err(|error| self.note_maintenance_error(error, "resize the journal"))
+            .is_ok()
+    }
+
+    fn note_maintenance_error(&self, error: &StorageError, action: &str) {
+        if error.is_exhaustion() {
+            tracing::debug!(dir = %self.dir.display(), %error, "cannot {action}; will retry");
+        } else {
+            self.fail(error);
+        }
+    }
+}

@@ -1,0 +1,338 @@
+//! The life cycle of a journal's files, as a pure state machine.
+//!
+//! ```text
+//! allocated → spare → active → sealed → (checkpoint) → spare → … → removed
+//! ```
+//! The journal grows with the load, up to its capacity, and shrinks again when it is idle.
+
+use std::{
+    collections::VecDeque,
+    time::{Duration, Instant},
+};
+
+use super::format::{BLOCK, JournalFileId};
+
+/// The size of the smallest file.
+pub(super) const MIN_FILE_BYTES: u64 = 1 << 20;
+/// The size of the largest file.
+pub(super) const MAX_FILE_BYTES: u64 = 16 << 20;
+/// The smallest capacity: one file is written while the other is checkpointed.
+pub(super) const MIN_CAPACITY: u64 = 2 * MIN_FILE_BYTES;
+/// The age of the oldest entry at which a checkpoint begins. It is below the 30 s after which Linux writes dirty pages
+/// back by default, which it does without pacing.
+pub(super) const CHECKPOINT_AGE: Duration = Duration::from_secs(15);
+/// How long an empty journal keeps more than [`MIN_CAPACITY`].
+const SHRINK_AFTER: Duration = Duration::from_secs(300);
+
+/// A journal file and its size.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct SizedFile {
+    pub(super) id: JournalFileId,
+    pub(super) size: u64,
+}
+
+/// A file with entries that recovery would replay.
+#[derive(Debug)]
+struct LiveFile<L> {
+    file: SizedFile,
+    /// The position of the next group.
+    position: u64,
+    /// The sequence after that of the file's last group.
+    next_sequence: u64,
+    activated: Instant,
+    /// The logs that have entries in the file.
+    logs: Vec<L>,
+}
+
+/// The place for the next group.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct GroupSlot {
+    pub(super) file: JournalFileId,
+    pub(super) position: u64,
+    pub(super) room: u64,
+    pub(super) sequence: u64,
+    pub(super) replay_from: u64,
+    /// A number that identifies this use of the file.
+    pub(super) activation: u64,
+}
+
+/// The sealed files that one checkpoint covers.
+#[derive(Debug)]
+pub(super) struct CheckpointPlan<L> {
+    pub(super) files: Vec<JournalFileId>,
+    /// The logs to sync. A log appears once for each file in which it has entries.
+    pub(super) logs: Vec<L>,
+    /// The first sequence that is still needed after the checkpoint.
+    pub(super) replay_from: u64,
+}
+
+/// The next change to the set of files.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Resize {
+    Allocate(u64),
+    Remove(JournalFileId),
+}
+
+/// The files of one journal. `L` refers to a log.
+#[derive(Debug)]
+pub(super) struct JournalSpace<L> {
+    /// The limit on the total size of the files. 0 disables the journal.
+    capacity: u64,
+    spare: VecDeque<SizedFile>,
+    /// Oldest first. All but the last are sealed.
+    live: VecDeque<LiveFile<L>>,
+    is_last_active: bool,
+    activations: u64,
+    next_sequence: u64,
+    replay_from: u64,
+    /// The `replay_from` of the last group.
+    replay_from_in_group: u64,
+    /// When a group last needed space, if one ever did.
+    last_needed: Option<Instant>,
+}
+
+impl<L: Clone> JournalSpace<L> {
+    pub(super) fn new() -> Self {
+        Self {
+            capacity: 0,
+            spare: VecDeque::new(),
+            live: VecDeque::new(),
+            is_last_active: false,
+            activations: 0,
+            next_sequence: 1,
+            replay_from: 1,
+            replay_from_in_group: 1,
+            last_needed: None,
+        }
+    }
+
+    /// Returns whether the capacity changed.
+    pub(super) fn set_capacity(&mut self, bytes: u64) -> bool {
+        let bytes = if bytes == 0 { 0 } else { bytes.max(MIN_CAPACITY) };
+        std::mem::replace(&mut self.capacity, bytes) != bytes
+    }
+
+    /// The size of all files.
+    pub(super) fn total_bytes(&self) -> u64 {
+        self.live_bytes() + self.spare_bytes()
+    }
+
+    /// The bytes that recovery would replay.
+    pub(super) fn used_bytes(&self) -> u64 {
+        self.live.iter().map(|live| live.position).sum()
+    }
+
+    fn live_bytes(&self) -> u64 {
+        self.live.iter().map(|live| live.file.size).sum()
+    }
+
+    fn spare_bytes(&self) -> u64 {
+        self.spare.iter().map(|file| file.size).sum()
+    }
+
+    pub(super) fn files(&self) -> Vec<JournalFileId> {
+        let live = self.live.iter().map(|live| live.file.id);
+        live.chain(self.spare.iter().map(|file| file.id)).collect()
+    }
+
+    pub(super) fn next_sequence(&self) -> u64 {
+        self.next_sequence
+    }
+
+    /// Finds room for a group of at least `least` bytes, in a new active file if necessary. Returns `None` if the
+    /// journal is full or has no file yet.
+    pub(super) fn slot(&mut self, least: u64, now: Instant) -> Option<GroupSlot> {
+        self.last_needed = Some(now);
+        let has_room = |live: &LiveFile<L>| live.file.size - live.position >= least;
+        if !(self.is_last_active && self.live.back().is_some_and(has_room)) {
+            self.is_last_active = false;
+            self.live.push_back(LiveFile {
+                file: self.spare.pop_front()?,
+                // The first block is for checkpoint markers.
+                position: BLOCK as u64,
+                next_sequence: self.next_sequence,
+                activated: now,
+                logs: Vec::new(),
+            });
+            self.is_last_active = true;
+            self.activations += 1;
+        }
+        let active = self.live.back()?;
+        Some(GroupSlot {
+            file: active.file.id,
+            position: active.position,
+            room: active.file.size - active.position,
+            sequence: self.next_sequence,
+            replay_from: self.replay_from,
+            activation: self.activations,
+        })
+    }
+
+    /// Records that a group of `bytes` is durable in `slot`. `logs` had no entry in that file before. No checkpoint may
+    /// begin between [`Self::slot`] and this call.
+    pub(super) fn on_written(&mut self, slot: GroupSlot, bytes: u64, logs: impl Iterator<Item = L>) {
+        let active = self.live.back_mut().expect("a slot is in the active file");
+        self.next_sequence += 1;
+        self.replay_from_in_group = slot.replay_from;
+        active.position += bytes;
+        active.next_sequence = self.next_sequence;
+        active.logs.extend(logs);
+    }
+
+    /// When the next checkpoint is due, if there are entries.
+    pub(super) fn checkpoint_due(&self) -> Option<Instant> {
+        let oldest = self.live.front()?;
+        let sealed = self.live.iter().rev().skip(usize::from(self.is_last_active));
+        let sealed_bytes: u64 = sealed.map(|live| live.file.size).sum();
+        let is_half_full = sealed_bytes >= self.capacity / 2 || (sealed_bytes > 0 && self.is_nearly_full());
+        Some(
+            oldest.activated
+                + if is_half_full {
+                    Duration::ZERO
+                } else {
+                    CHECKPOINT_AGE
+                },
+        )
+    }
+
+    /// Whether a running checkpoint must stop pausing, because groups may soon find no room.
+    pub(super) fn is_nearly_full(&self) -> bool {
+        self.live_bytes() > self.capacity / 4 * 3
+    }
+
+    /// Plans a checkpoint of the sealed files. The active file is sealed first if it is the oldest.
+    pub(super) fn begin_checkpoint(&mut self) -> Option<CheckpointPlan<L>> {
+        let keeps_active = self.is_last_active && self.live.len() > 1;
+        self.is_last_active = keeps_active;
+        let sealed = self.live.range(..self.live.len() - usize::from(keeps_active));
+        Some(CheckpointPlan {
+            replay_from: sealed.clone().next_back()?.next_sequence,
+            files: sealed.clone().map(|live| live.file.id).collect(),
+            logs: sealed.flat_map(|live| live.logs.iter().cloned()).collect(),
+        })
+    }
+
+    /// Makes the files of a checkpoint reusable, once its logs are synced and its markers are durable.
+    pub(super) fn on_checkpointed(&mut self, plan: &CheckpointPlan<L>) {
+        let released = self.live.drain(..plan.files.len());
+        self.spare.extend(released.map(|live| live.file));
+        self.replay_from = plan.replay_from;
+    }
+
+    /// Decides on the next file to allocate or remove. A file to remove is forgotten immediately.
+    pub(super) fn resize(&mut self, now: Instant) -> Option<Resize> {
+        let is_idle = self.live.is_empty() && self.shrink_due().is_none_or(|due| due <= now);
+        let limit = if is_idle {
+            self.capacity.min(MIN_CAPACITY)
+        } else {
+            self.capacity
+        };
+        let total = self.total_bytes();
+        // The only durable record of the last checkpoint may be in a spare file, until a group repeats it.
+        let may_remove = self.live.is_empty() || self.replay_from_in_group == self.replay_from;
+        if total > limit {
+            let largest = (0..self.spare.len()).max_by_key(|&at| self.spare[at].size)?;
+            return may_remove
+                .then(|| self.spare.remove(largest))?
+                .map(|file| Resize::Remove(file.id));
+        }
+        let largest = (self.capacity / 8).clamp(MIN_FILE_BYTES, MAX_FILE_BYTES);
+        let wanted = (self.live_bytes() / 2).clamp(MIN_FILE_BYTES, largest);
+        let size = wanted.min(limit - total) / MIN_FILE_BYTES * MIN_FILE_BYTES;
+        (!is_idle && self.spare_bytes() < size).then_some(Resize::Allocate(size))
+    }
+
+    /// When the journal shrinks if it is empty and no group needs space until then.
+    pub(super) fn shrink_due(&self) -> Option<Instant> {
+        Some(self.last_needed? + SHRINK_AFTER)
+    }
+
+    pub(super) fn on_allocated(&mut self, file: SizedFile) {
+        self.spare.push_back(file);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const MIB: u64 = 1 << 20;
+
+    fn space(capacity: u64) -> JournalSpace<u32> {
+        let mut space = JournalSpace::new();
+        space.set_capacity(capacity);
+        space
+    }
+
+    fn resize(space: &mut JournalSpace<u32>, now: Instant) {
+        while let Some(change) = space.resize(now) {
+            if let Resize::Allocate(size) = change {
+                let id = JournalFileId::random();
+                space.on_allocated(SizedFile { id, size });
+            }
+        }
+    }
+
+    /// Writes a group of 256 KiB if there is room, and then resizes.
+    fn write(space: &mut JournalSpace<u32>, now: Instant) -> bool {
+        let slot = space.slot(MIB / 4, now);
+        if let Some(slot) = slot {
+            space.on_written(slot, MIB / 4, [1].into_iter());
+        }
+        resize(space, now);
+        slot.is_some()
+    }
+
+    fn checkpoint(space: &mut JournalSpace<u32>) {
+        let plan = space.begin_checkpoint().expect("has entries");
+        space.on_checkpointed(&plan);
+    }
+
+    #[test]
+    fn the_journal_grows_only_with_use_and_stays_within_its_capacity() {
+        let (mut space, now) = (space(64 * MIB), Instant::now());
+        resize(&mut space, now);
+        assert_eq!((space.total_bytes(), space.checkpoint_due()), (0, None));
+        assert!(!write(&mut space, now), "no file yet");
+        assert!(write(&mut space, now));
+        assert_eq!(space.total_bytes(), 2 * MIB);
+        assert_eq!(space.checkpoint_due(), Some(now + CHECKPOINT_AGE));
+        while write(&mut space, now) {}
+        assert_eq!(
+            (space.total_bytes(), space.checkpoint_due()),
+            (64 * MIB, Some(now))
+        );
+        assert!(space.is_nearly_full());
+        checkpoint(&mut space);
+        assert!(write(&mut space, now));
+        assert_eq!(space.total_bytes(), 64 * MIB, "files are reused");
+    }
+
+    #[test]
+    fn an_idle_journal_shrinks_and_a_disabled_one_disappears() {
+        let (mut space, now) = (space(64 * MIB), Instant::now());
+        (0..100).for_each(|_| _ = write(&mut space, now));
+        while space.checkpoint_due().is_some() {
+            checkpoint(&mut space);
+        }
+        resize(&mut space, now);
+        assert!(space.total_bytes() > 25 * MIB);
+        resize(&mut space, now + SHRINK_AFTER);
+        assert_eq!(space.total_bytes(), MIN_CAPACITY);
+        space.set_capacity(0);
+        resize(&mut space, now);
+        assert_eq!(space.files(), []);
+    }
+
+    #[test]
+    fn a_spare_file_stays_until_a_group_repeats_its_marker() {
+        let (mut space, now) = (space(64 * MIB), Instant::now());
+        (0..20).for_each(|_| _ = write(&mut space, now));
+        checkpoint(&mut space);
+        space.set_capacity(1);
+        assert_eq!(space.resize(now), None);
+        let slot = space.slot(1, now).expect("room");
+        space.on_written(slot, 4096, std::iter::empty());
+        assert!(matches!(space.resize(now), Some(Resize::Remove(_))));
+    }
+}

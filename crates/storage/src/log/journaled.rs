@@ -1,0 +1,445 @@
+//! A log's use of its directory's [journal](crate::journal).
+//!
+//! A log *joins* the journal by creating an empty token file in its directory, which a direct flush makes durable. Its
+//! entries carry the token, and are replayed into whichever directory holds that file. So they follow a rename, and never
+//! reach a new log of the same name or a copy on another disk.
+//!
+//! Before a log changes bytes that an entry may cover, by truncation or compaction, it *leaves*: it syncs its segments and
+//! durably removes the token, which invalidates all of its entries. It gets a new token when it joins again.
+//!
+//! An entry is written only if everything before it is durable, and so is the name of its segment. Otherwise the log is
+//! flushed directly. That happens once after joining, after each roll, and after an append that was too large to copy.
+
+use std::{
+    io::IoSlice,
+    path::Path,
+    sync::{
+        Arc, OnceLock,
+        atomic::{AtomicBool, AtomicU64, Ordering},
+    },
+};
+
+use parking_lot::{Mutex, MutexGuard};
+use protocol::Offset;
+
+use super::{Log, LogWriterState};
+use crate::error::StorageError;
+use crate::fs::disk;
+use crate::journal::format::{EntryHeader, GroupBuffer, JournalToken};
+use crate::journal::{Journal, MAX_ENTRY_BYTES};
+use crate::segment::SegmentSyncPoint;
+
+/// The average number of journaled bytes after which a log is flushed without waiting for a checkpoint. A larger sync
+/// would delay the group commits that queue behind it on the disk.
+const WRITE_BEHIND_BYTES: u64 = 1 << 20;
+
+/// A log's link to the journal of its directory.
+#[derive(Debug, Default)]
+pub(super) struct JournalLink {
+    /// Unset for a log without a manager.
+    journal: OnceLock<Arc<Journal>>,
+    /// Set and cleared only under the flush lock. This lock is taken last and never held during disk I/O, so a group
+    /// commit does not wait for a log that rolls.
+    membership: Mutex<Option<JournalMembership>>,
+    /// Whether the next direct flush joins the journal.
+    wants_to_join: AtomicBool,
+    /// The bytes that were appended since a flush or a group commit last began.
+    unflushed_bytes: AtomicU64,
+    /// An estimate of the bytes that are durable only in the journal.
+    journaled_bytes: AtomicU64,
+}
+
+/// The state of a log that has a token.
+#[derive(Debug)]
+struct JournalMembership {
+    token: JournalToken,
+    /// The base offset of the first segment that may have entries.
+    first_segment: Offset,
+    /// The segment that was active at the last direct flush. Its name, the token and all earlier segments are durable.
+    ready_segment: Option<Offset>,
+    /// The base offset of the segment of the last append.
+    last_segment: Offset,
+    /// The log end offset.
+    appended: Offset,
+    /// The end of the last entry.
+    journaled: Offset,
+    /// The use of a journal file that the last entry is in.
+    activation: Option<u64>,
+    copy: Option<AppendCopy>,
+}
+
+/// A copy of the last bytes of the log, for the next group commit.
+#[derive(Debug)]
+struct AppendCopy {
+    journal: Arc<Journal>,
+    /// The log end offset before these bytes.
+    from: Offset,
+    position: u32,
+    bytes: Vec<u8>,
+}
+
+impl Drop for AppendCopy {
+    fn drop(&mut self) {
+        self.journal.release_buffer(self.bytes.len());
+    }
+}
+
+/// What a log contributes to a group commit.
+#[derive(Debug)]
+pub(crate) enum JournalOffer {
+    /// An entry was added to the group.
+    Entry(JournaledEntry),
+    /// Everything is already durable, or is in this group.
+    Nothing,
+    /// The journal cannot make the log durable.
+    NeedsFlush,
+}
+
+/// An entry in a group that is being written.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct JournaledEntry {
+    token: JournalToken,
+    end: Offset,
+    /// Whether the log has no earlier entry in this journal file.
+    pub(crate) is_first_in_file: bool,
+}
+
+/// The end of a log before a sync of its segments.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct SyncTarget {
+    token: JournalToken,
+    /// The next recovery point. `None` if that needs a direct flush, which also syncs indexes and snapshots.
+    recovery_point: Option<Offset>,
+    position: SegmentSyncPoint,
+    journaled_bytes: u64,
+}
+
+impl Log {
+    /// Links the log to the journal of its directory. Call it only once.
+    pub(crate) fn use_journal(&self, journal: Arc<Journal>) {
+        let first = self.journal.journal.set(journal).is_ok();
+        debug_assert!(first, "a log's parent directory never changes");
+    }
+
+    /// The journal, if it is enabled and the log syncs before it acknowledges. Not blocking.
+    pub(crate) fn enabled_journal(&self) -> Option<&Arc<Journal>> {
+        let journal = self.journal.journal.get()?;
+        (journal.is_enabled() && self.config.load().syncs_before_ack()).then_some(journal)
+    }
+
+    /// Whether the log has too many unflushed bytes for the journal. Not blocking.
+    pub(crate) fn bypasses_journal(&self) -> bool {
+        self.journal.unflushed_bytes.load(Ordering::Relaxed) > MAX_ENTRY_BYTES as u64
+    }
+
+    /// An estimate of the bytes that are durable only in the journal. Not blocking.
+    pub(crate) fn journaled_bytes(&self) -> u64 {
+        self.journal.journaled_bytes.load(Ordering::Relaxed)
+    }
+
+    /// Whether the log has enough journaled bytes for a flush in the background, which the caller must then request.
+    pub(crate) fn claim_write_behind(&self) -> bool {
+        let bytes = self.journaled_bytes();
+        // The random token spreads out the flushes of logs that grow at the same rate.
+        let limit = |token: JournalToken| WRITE_BEHIND_BYTES / 2 + token.0 % WRITE_BEHIND_BYTES;
+        let is_due =
+            bytes >= WRITE_BEHIND_BYTES / 2 && self.token().is_some_and(|token| bytes >= limit(token));
+        if is_due {
+            self.journal.journaled_bytes.store(0, Ordering::Relaxed);
+        }
+        is_due
+    }
+
+    /// Keeps a copy of an append for the next group commit. Its `len` bytes were written at `position` of the segment with the
+    /// base offset `segment`. The caller holds the writer lock and has published the new log end offset.
+    pub(super) fn buffer_for_journal<'a>(
+        &self,
+        segment: Offset,
+        position: u64,
+        len: usize,
+        slices: impl FnOnce() -> Vec<IoSlice<'a>>,
+    ) {
+        let mut membership = self.journal.membership.lock();
+        self.journal
+            .unflushed_bytes
+            .fetch_add(len as u64, Ordering::Relaxed);
+        let Some(member) = &mut *membership else { return };
+        let from = std::mem::replace(&mut member.appended, self.log_end_offset());
+        let is_same_segment = std::mem::replace(&mut member.last_segment, segment) == segment;
+        let earlier = member.copy.take().filter(|_| is_same_segment);
+        let Some((journal, position)) = self.enabled_journal().zip(u32::try_from(position).ok()) else {
+            return;
+        };
+        let earlier_len = earlier.as_ref().map_or(0, |copy| copy.bytes.len());
+        if earlier_len + len > MAX_ENTRY_BYTES || !journal.reserve_buffer(len) {
+            return;
+        }
+        let copy = member.copy.insert(earlier.unwrap_or_else(|| AppendCopy {
+            journal: Arc::clone(journal),
+            from,
+            position,
+            bytes: Vec::new(),
+        }));
+        copy.bytes.reserve(len);
+        for slice in slices() {
+            copy.bytes.extend_from_slice(&slice);
+        }
+    }
+
+    /// Adds the log's new bytes to `group`, which has room for them and goes to the file use `activation`. Not blocking.
+    pub(crate) fn offer_to_journal(&self, group: &mut GroupBuffer, activation: u64) -> JournalOffer {
+        let mut membership = self.journal.membership.lock();
+        let Some(member) = &mut *membership else {
+            self.journal.wants_to_join.store(true, Ordering::Relaxed);
+            return JournalOffer::NeedsFlush;
+        };
+        let active = self.segments.load().last().map(|segment| segment.base());
+        if self.is_closed() || self.has_failed() || member.ready_segment != active {
+            return JournalOffer::NeedsFlush;
+        }
+        // The durable offset cannot be used here: with `flush.messages` above 1 it also counts the page cache.
+        let persisted = member.journaled.max(self.recovery_point());
+        if persisted >= member.appended {
+            member.copy = None;
+            return JournalOffer::Nothing;
+        }
+        let Some(copy) = member.copy.take_if(|copy| copy.from <= persisted) else {
+            return JournalOffer::NeedsFlush;
+        };
+        let header = EntryHeader {
+            token: member.token,
+            segment: member.last_segment,
+            position: copy.position,
+            end: member.appended,
+        };
+        group.push(header, &copy.bytes);
+        member.journaled = member.appended;
+        self.journal.unflushed_bytes.store(0, Ordering::Relaxed);
+        self.journal
+            .journaled_bytes
+            .fetch_add(copy.bytes.len() as u64, Ordering::Relaxed);
+        JournalOffer::Entry(JournaledEntry {
+            token: member.token,
+            end: member.appended,
+            is_first_in_file: member.activation.replace(activation) != Some(activation),
+        })
+    }
+
+    /// Advances the durable offset over an entry that is synced. Returns `false` if the log has left the journal since,
+    /// and so may have been truncated. Not blocking.
+    pub(crate) fn publish_journaled(&self, entry: JournaledEntry) -> bool {
+        let membership = self.journal.membership.lock();
+        let is_member = membership
+            .as_ref()
+            .is_some_and(|member| member.token == entry.token);
+        if is_member {
+            self.durable.fetch_max(entry.end.0, Ordering::AcqRel);
+        }
+        is_member
+    }
+
+    /// Whether the last records are durable in the journal, so that no flush is due for them.
+    pub(super) fn is_journaled_to_end(&self) -> bool {
+        let membership = self.journal.membership.lock();
+        let end = membership.as_ref().map(|member| member.journaled);
+        end.is_some_and(|end| end.min(self.durable_offset()) >= self.log_end_offset())
+    }
+
+    /// Prepares a direct flush, and creates a token if a group commit asked for one. The caller holds the flush lock.
+    pub(super) fn before_direct_flush(&self, writer: &mut LogWriterState) {
+        self.journal.unflushed_bytes.store(0, Ordering::Relaxed);
+        if !self.journal.wants_to_join.swap(false, Ordering::Relaxed) || self.token().is_some() {
+            return;
+        }
+        let token = JournalToken::random();
+        if let Err(error) = disk::create(&self.files.dir().join(token.file_name())) {
+            // The log works without the journal, and the next group commit asks again.
+            self.note_error(&error);
+            return;
+        }
+        writer.directory_dirty = true;
+        let active = self.active().base();
+        *self.journal.membership.lock() = Some(JournalMembership {
+            token,
+            first_segment: active,
+            ready_segment: None,
+            last_segment: active,
+            appended: self.log_end_offset(),
+            journaled: Offset::ZERO,
+            activation: None,
+            copy: None,
+        });
+    }
+
+    /// Records that a direct flush, which began with `active` as the active segment, has advanced the recovery point.
+    /// The caller holds the flush lock.
+    pub(super) fn after_direct_flush(&self, active: Offset) {
+        if let Some(member) = &mut *self.journal.membership.lock() {
+            member.ready_segment = Some(active);
+            if member.appended <= self.recovery_point() {
+                member.copy = None;
+            }
+            self.journal.journaled_bytes.store(0, Ordering::Relaxed);
+        }
+    }
+
+    fn token(&self) -> Option<JournalToken> {
+        Some(self.journal.membership.lock().as_ref()?.token)
+    }
+
+    /// The log's end, for [`Log::publish_checkpointed`]. `None` if it has no token or is synced. Not blocking.
+    pub(crate) fn sync_target(&self) -> Option<SyncTarget> {
+        let membership = self.journal.membership.lock();
+        let member = membership.as_ref()?;
+        let is_ready = member.ready_segment == Some(member.last_segment);
+        (member.appended > self.recovery_point()).then(|| SyncTarget {
+            token: member.token,
+            recovery_point: is_ready.then_some(member.appended),
+            position: self.active().sync_point(),
+            journaled_bytes: self.journaled_bytes(),
+        })
+    }
+
+    /// Advances the recovery point after the segments were synced up to `target`. The leader epoch file may lag behind,
+    /// because recovery rebuilds the epochs of the segment that holds the recovery point. Not blocking.
+    pub(crate) fn publish_checkpointed(&self, target: SyncTarget) {
+        let membership = self.journal.membership.lock();
+        if self.has_failed()
+            || membership
+                .as_ref()
+                .is_none_or(|member| member.token != target.token)
+        {
+            return;
+        }
+        let left = self.journaled_bytes().saturating_sub(target.journaled_bytes);
+        self.journal.journaled_bytes.store(left, Ordering::Relaxed);
+        if let Some(end) = target.recovery_point {
+            self.active().note_synced(target.position);
+            self.durable.fetch_max(end.0, Ordering::AcqRel);
+            self.recovery_point.fetch_max(end.0, Ordering::AcqRel);
+        }
+    }
+
+    /// Syncs the segments that may have entries in the journal, so that the entries are no longer needed. Unlike
+    /// [`Log::flush`] it needs no disk space.
+    pub(crate) fn sync_journaled(&self) -> Result<(), StorageError> {
+        if self.token().is_none() {
+            return Ok(());
+        }
+        self.sync_journaled_locked(&self.flushing.lock())
+    }
+
+    /// Syncs the journaled records if some are below `offset`, before the segments below it are deleted. A power loss
+    /// can undo the deletion, and recovery would truncate the log at a segment that lacks its end.
+    pub(super) fn sync_journaled_below(&self, offset: Offset) -> Result<(), StorageError> {
+        if self.recovery_point() < offset {
+            self.sync_journaled()?;
+        }
+        Ok(())
+    }
+
+    /// The flush lock is needed because only one of two concurrent syncs would see a write-back error.
+    fn sync_journaled_locked(&self, _flushing: &MutexGuard<'_, ()>) -> Result<(), StorageError> {
+        let Some(target) = self.sync_target() else {
+            return Ok(());
+        };
+        self.check_failure()?;
+        let segments = self.segments.load();
+        let first = Self::segment_index(&segments, self.recovery_point()).unwrap_or(0);
+        for segment in &segments[first..] {
+            self.sync_segment(segment).map_err(|error| match error {
+                StorageError::TooManyOpenFiles { .. } => error,
+                _ => self.fail(&error),
+            })?;
+        }
+        self.publish_checkpointed(target);
+        Ok(())
+    }
+
+    /// Takes the writer lock once the log has no token, so that no entry can be replayed over what the caller changes.
+    /// The caller holds the structure lock.
+    pub(super) fn lock_writer_outside_journal(&self) -> Result<MutexGuard<'_, LogWriterState>, StorageError> {
+        let writer = self.writer.lock();
+        if self.token().is_none() {
+            return Ok(writer);
+        }
+        drop(writer);
+        let flushing = self.flushing.lock();
+        self.leave_journal(&flushing)?;
+        Ok(self.writer.lock())
+    }
+
+    /// Leaves the journal if it may have entries of a segment below `offset`. The caller holds the structure lock.
+    pub(super) fn leave_journal_below(&self, offset: Offset) -> Result<(), StorageError> {
+        let first = self
+            .journal
+            .membership
+            .lock()
+            .as_ref()
+            .map(|member| member.first_segment);
+        if first.is_some_and(|first| first < offset) {
+            self.leave_journal(&self.flushing.lock())?;
+        }
+        Ok(())
+    }
+
+    fn leave_journal(&self, flushing: &MutexGuard<'_, ()>) -> Result<(), StorageError> {
+        self.check_open()?;
+        let dir = self.files.dir();
+        let directory = disk::open(&dir)?;
+        if let Some(token) = self.stop_journaling(flushing)? {
+            remove_tokens(&dir, &[token])
+                .and_then(|()| disk::sync_open_dir(&directory, &dir))
+                .map_err(|error| self.fail(&error))?;
+        }
+        Ok(())
+    }
+
+    /// Syncs what the journal holds and gives up the token, which it returns. The token's file remains.
+    fn stop_journaling(&self, flushing: &MutexGuard<'_, ()>) -> Result<Option<JournalToken>, StorageError> {
+        if let Some(member) = &mut *self.journal.membership.lock() {
+            // No entry is added from here on, so the sync covers all of them.
+            member.ready_segment = None;
+        }
+        self.sync_journaled_locked(flushing)?;
+        self.journal.journaled_bytes.store(0, Ordering::Relaxed);
+        Ok(self.journal.membership.lock().take().map(|member| member.token))
+    }
+
+    /// Ends a closed log's use of the journal. After an unclean close the token's file remains, so the entries are still
+    /// replayed until the next checkpoint discards them.
+    pub(super) fn close_journal(&self, clean: bool) -> Result<(), StorageError> {
+        if self.token().is_none() {
+            return Ok(());
+        }
+        let flushing = self.flushing.lock();
+        if !clean {
+            *self.journal.membership.lock() = None;
+            return Ok(());
+        }
+        // The removal need not be durable, because the entries match the segments.
+        remove_tokens(&self.files.dir(), self.stop_journaling(&flushing)?.as_slice())
+    }
+
+    /// Keeps the journal for the next startup, if this log has entries in it and cannot sync its segments.
+    pub(crate) fn freeze_journal(&self, reason: &StorageError) {
+        let journaled = self
+            .journal
+            .membership
+            .lock()
+            .as_ref()
+            .map(|member| member.journaled);
+        if let Some(journal) = self.journal.journal.get()
+            && journaled.is_some_and(|journaled| journaled > self.recovery_point())
+        {
+            journal.freeze(reason);
+        }
+    }
+}
+
+/// Removes token files from the log in `dir`, without syncing the directory.
+pub(super) fn remove_tokens(dir: &Path, tokens: &[JournalToken]) -> Result<(), StorageError> {
+    tokens
+        .iter()
+        .try_for_each(|token| disk::remove(&dir.join(token.file_name())))
+}

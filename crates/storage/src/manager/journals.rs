@@ -1,0 +1,64 @@
+//! The manager's part in the [journals](crate::journal) of its log directories.
+
+use std::{io, sync::Arc};
+
+use super::directory::{CheckpointedOffsets, DataDirectory, DirectoryListing};
+use super::names::DirectorySuffix;
+use super::{LogManager, describe::space_of};
+use crate::error::StorageError;
+use crate::journal::replay;
+use crate::log::Log;
+
+/// The divisor of a disk's size that gives the most that a journal may take of it.
+const DISK_SHARE: u64 = 20;
+
+impl LogManager {
+    /// Limits the size of each log directory's journal, which also never takes more than 5% of its disk. Journals are
+    /// disabled until this is called, and 0 disables them again. Older versions ignore journal files, so enable them only
+    /// when a downgrade is no longer possible. Fails if a thread cannot be spawned.
+    pub fn set_journal_bytes(&self, bytes: u64) -> io::Result<()> {
+        for home in self.directories.iter().filter(|home| !home.is_offline()) {
+            if bytes > 0 {
+                home.journal_threads().start()?;
+            }
+            let disk = home.health().total_bytes();
+            let disk = disk.or_else(|| Some(space_of(home).ok()?.total_bytes));
+            let limit = disk
+                .filter(|&disk| disk > 0)
+                .map_or(u64::MAX, |disk| disk / DISK_SHARE);
+            home.journal().set_capacity(bytes.min(limit));
+        }
+        Ok(())
+    }
+}
+
+impl DataDirectory {
+    /// Links a newly opened log to this directory's health and journal.
+    pub(super) fn adopt(&self, log: &Log) {
+        log.live_in(Arc::clone(self.health()));
+        log.use_journal(Arc::clone(self.journal()));
+    }
+
+    /// Replays the journal that an earlier process left, and returns the number of bytes. It raises the recovery points
+    /// in `checkpoints` over the replayed records, so that log recovery does not rewrite and sync them again.
+    pub(super) fn replay_journal(
+        &self,
+        listing: &DirectoryListing,
+        checkpoints: &mut CheckpointedOffsets,
+    ) -> Result<u64, StorageError> {
+        let current = listing.partitions.iter().map(|name| self.partition_dir(name));
+        let kept = listing
+            .suffixed
+            .iter()
+            .filter(|(suffix, _)| matches!(suffix, DirectorySuffix::Stray | DirectorySuffix::Future));
+        let report = replay::replay(self.path(), current.chain(kept.map(|(_, path)| path.clone())))?;
+        if !report.synced_below.is_empty() {
+            for (name, recovery_point) in &mut checkpoints.recovery_points {
+                if let Some(&end) = report.synced_below.get(&self.partition_dir(name)) {
+                    *recovery_point = end.max(*recovery_point);
+                }
+            }
+        }
+        Ok(report.bytes)
+    }
+}
