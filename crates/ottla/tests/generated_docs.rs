@@ -20,9 +20,9 @@ Values are trimmed. A misspelt key is an error that names the closest known key.
 a warning, and so is another vendor's key. `ottla config check FILE` shows what is applied, ignored or rejected, and where
 each value comes from.
 
-What may change at runtime is changed with `kafka-configs`, `ottla configs` or any Kafka admin client. Where a
-topic's key is set in several places, the nearest wins: the topic, this broker's dynamic value, the cluster-wide
-dynamic default, the node's file, the built-in default. `min.insync.replicas` alone is never set for a single
+Change dynamic keys with `kafka-configs`, `ottla configs` or any Kafka admin client. If a topic key is set in several
+places, the order of precedence is: the topic, this broker's dynamic value, the cluster-wide dynamic default, the
+node's file, the built-in default. `min.insync.replicas` is an exception, and is never set for a single
 broker ([why](internals/design.md#mininsyncreplicas-resolves-the-same-on-every-node)). Some defaults [differ from
 Kafka's](coming-from-kafka.md#defaults).
 
@@ -31,20 +31,19 @@ Kafka's](coming-from-kafka.md#defaults).
 const PROTOCOL_SUPPORT: &str = "\
 # Protocol support
 
-The Kafka APIs and versions that the client port answers; ApiVersions advertises exactly these. Any other API or
-version closes the connection, as Kafka does. ApiVersions alone answers a version that is too new with the range
-that it knows (KIP-511). Where an API answers otherwise than Kafka's, [coming-from-kafka.md](coming-from-kafka.md)
-says so.
+This page lists the Kafka APIs and versions that brokers advertise in ApiVersions. A request for any other API or version
+closes the connection, as in Kafka. The exception is an ApiVersions request that is too new, whose response contains
+the supported range (KIP-511). [Coming from Kafka](coming-from-kafka.md) lists the APIs that behave differently.
 
-| API | Key | Versions advertised | Versions answered |
+| API | Key | Versions advertised | Versions supported |
 |---|---|---|---|
 ";
 
 const PROTOCOL_NOTES: &str = "
-Produce 0 to 2 are advertised and close the connection: Kafka 4 does the same, because older librdkafka takes
-compression to be missing where they are not advertised.
+Produce versions 0 to 2 are advertised, but a request that uses them closes the connection. Kafka 4 also advertises them,
+because older librdkafka versions otherwise assume that the broker does not support compression.
 
-Records travel in batches of format version 2 (magic 2), compressed with gzip, snappy, lz4, zstd or not at all.
+Record batches use format version 2 (magic 2). They are uncompressed, or compressed with gzip, snappy, lz4 or zstd.
 The public gRPC services on the same port are described in `proto/ottla/v1/admin.proto` and `records.proto`, and by reflection.
 ";
 

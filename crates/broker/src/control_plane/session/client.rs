@@ -128,7 +128,7 @@ pub struct SessionDependencies {
 
 impl std::fmt::Debug for SessionDependencies {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("SessionParts")
+        f.debug_struct("SessionDependencies")
             .field("registration_info", &self.registration_info)
             .field("timings", &self.timings)
             .finish_non_exhaustive()

@@ -65,7 +65,7 @@ impl CallerScopedBrokerService {
     /// topics.
     ///
     /// If this broker has lost its connection to the leader of one of the topics' partitions, this waits for the leader
-    /// election, for at most [`replication::streams::DISCONNECTED_BROKER_BACKOFF`]. The client has often just lost that leader too, and a
+    /// election, for at most [`replication::streams::LOST_FOR`]. The client has often just lost that leader too, and a
     /// new one is elected within tens of milliseconds. Returning the dead leader would delay the client until its next
     /// refresh, by a second or more.
     pub(crate) async fn view_after_elections(
