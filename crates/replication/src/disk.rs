@@ -12,7 +12,12 @@ use std::thread::{JoinHandle, Thread};
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::oneshot;
 
+use crate::hand_off::{merge_hand_offs, schedule_append};
 use crate::metric_names;
+
+mod append_group;
+
+pub(crate) use append_group::{AppendGroup, ScheduledAppend};
 
 /// The disk queue is full, or the pool has been shut down.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -44,6 +49,7 @@ pub(crate) enum BlockingMode {
 enum DiskTask {
     Job(DiskJob),
     Strand(Arc<SerialExecutorInner>),
+    Appends(Vec<Arc<SerialExecutorInner>>),
 }
 
 #[derive(Default)]
@@ -208,6 +214,7 @@ impl DiskThreadPoolInner {
             match task {
                 DiskTask::Job(job) => run(job),
                 DiskTask::Strand(strand) => self.take_turn(strand),
+                DiskTask::Appends(executors) => self.run_appends(executors),
             }
         }
     }
@@ -228,15 +235,18 @@ impl DiskThreadPoolInner {
                     }
                 }
             };
-            if let Some(epilogue) = run(job) {
-                let half_is_idle = self.ready.lock().idle.len() * 2 >= self.threads;
-                if half_is_idle && strand.release_if_empty() {
-                    return run(|| epilogue(BlockingMode::Allowed));
+            if let Some(follow_up) = run(job) {
+                if self.is_half_idle() && strand.release_if_empty() {
+                    return run(|| merge_hand_offs(|| follow_up(BlockingMode::Allowed)));
                 }
-                run(|| epilogue(BlockingMode::Forbidden));
+                run(|| merge_hand_offs(|| follow_up(BlockingMode::Forbidden)));
             }
         }
         self.push_strand(strand);
+    }
+
+    fn is_half_idle(&self) -> bool {
+        self.ready.lock().idle.len() * 2 >= self.threads
     }
 }
 
@@ -277,6 +287,23 @@ impl SerialExecutor {
         self.push(JOBS_PER_STRAND_MAX, Box::new(job))
     }
 
+    /// Like [`SerialExecutor::submit`], for a job that only writes to the page cache of `directory`. Inside
+    /// [`merge_hand_offs`], it shares a thread with the scope's other appends to that log directory.
+    pub(crate) fn submit_append(
+        &self,
+        directory: usize,
+        job: impl FnOnce() -> Option<DiskJobCompletionCallback> + Send + 'static,
+    ) -> Result<(), DiskQueueFull> {
+        if self.enqueue(JOBS_PER_STRAND_MAX, Box::new(job))? {
+            schedule_append(ScheduledAppend {
+                pool: Arc::clone(&self.pool),
+                directory,
+                executor: Arc::clone(&self.queue),
+            });
+        }
+        Ok(())
+    }
+
     /// Queues a job regardless of the queue limit, and returns its result. This is for infrequent work that must not be
     /// rejected, such as role changes. An error means that the pool has been shut down.
     pub(crate) async fn run<T: Send + 'static>(
@@ -307,6 +334,14 @@ impl SerialExecutor {
     }
 
     fn push(&self, jobs_max: usize, job: SerialJob) -> Result<(), DiskQueueFull> {
+        if self.enqueue(jobs_max, job)? {
+            self.pool.push_strand(Arc::clone(&self.queue));
+        }
+        Ok(())
+    }
+
+    /// Adds a job to this executor's queue. Returns true if the executor was idle, and the caller must schedule it.
+    fn enqueue(&self, jobs_max: usize, job: SerialJob) -> Result<bool, DiskQueueFull> {
         if self.pool.ready.lock().closed {
             return Err(DiskQueueFull);
         }
@@ -316,12 +351,7 @@ impl SerialExecutor {
             return Err(DiskQueueFull);
         }
         state.jobs.push_back(job);
-        let idle = !std::mem::replace(&mut state.scheduled, true);
-        drop(state);
-        if idle {
-            self.pool.push_strand(Arc::clone(&self.queue));
-        }
-        Ok(())
+        Ok(!std::mem::replace(&mut state.scheduled, true))
     }
 }
 

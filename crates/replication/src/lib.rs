@@ -19,6 +19,7 @@ mod change_log;
 mod disk;
 mod error;
 mod exchange;
+mod hand_off;
 mod listeners;
 mod log_dir_move;
 mod manager;
@@ -40,6 +41,7 @@ pub use exchange::{
     FollowerFetchDecision, FollowerSnapshot, FollowerStatus, IsrChannel, IsrError, LeaderOffsets,
     LogDirAssignmentChannel, LogPosition, ProgressListener, ReplicaFetcher,
 };
+pub use hand_off::{merge_hand_offs, merge_hand_offs_of, notify_after_hand_offs};
 pub use listeners::ListenerSubscription;
 pub use manager::{LogDirectory, ReplicaLogDescription, ReplicaManager, ReplicaManagerConfig};
 pub use partition::{

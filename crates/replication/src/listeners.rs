@@ -15,9 +15,9 @@ use crate::ProgressListener;
 pub(crate) enum ProgressChangeKind {
     /// The durable (flushed) offset has advanced. Only a follower needs this event, to report the offset to its leader.
     Durable,
-    /// The log start or end offset has changed, or the disk has become full or has space again.
+    /// The log end offset has changed, or the disk has become full or has space again.
     Log,
-    /// The high watermark or the role has changed.
+    /// The high watermark, the log start offset or the role has changed.
     HighWatermark,
 }
 
@@ -62,8 +62,18 @@ impl ProgressListeners {
 
     /// Notifies the listeners that subscribed to this kind of change.
     pub(crate) fn notify(&self, partition: TopicPartition, moved: ProgressChangeKind) {
+        self.notify_from(ProgressChangeKind::Durable, partition, moved);
+    }
+
+    /// Like [`ProgressListeners::notify`], but skips the listeners that subscribed to a kind before `least`.
+    pub(crate) fn notify_from(
+        &self,
+        least: ProgressChangeKind,
+        partition: TopicPartition,
+        moved: ProgressChangeKind,
+    ) {
         for (interest, listener) in self.by_id.lock().values() {
-            if moved >= *interest {
+            if (least..=moved).contains(interest) {
                 listener.progressed(partition);
             }
         }

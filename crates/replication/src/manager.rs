@@ -60,7 +60,7 @@ pub struct ReplicaManager {
     lag_max: Duration,
     node_defaults: NodeDefaults,
     hints: Option<Arc<PersistentHighWatermarkCache>>,
-    partitions: RwLock<HashMap<TopicPartition, HostedReplica>>,
+    partitions: RwLock<HashMap<TopicPartition, HostedReplica, foldhash::fast::RandomState>>,
     /// Held while a metadata image is applied, so that images are applied one at a time.
     applying: tokio::sync::Mutex<reconcile::LastAppliedImage>,
     /// Whether high watermarks are currently being saved to their on-disk store.
@@ -97,6 +97,8 @@ impl ReplicaManager {
             DiskThreadPool::new("ottla-append", config.disk_threads, WAITING_READS_MAX)?,
             DiskThreadPool::new("ottla-read", config.disk_threads, WAITING_READS_MAX)?,
         );
+        logs.flusher()
+            .set_group_scope(|notify_listeners| crate::merge_hand_offs(notify_listeners));
         let runtime = tokio::runtime::Handle::current();
         let directories = logs.directories().len();
         let manager = Arc::new_cyclic(|me| Self {

@@ -39,7 +39,7 @@ use storage::{FlushFailed, FlushListener, Log, StorageError};
 pub use append::{Acks, PendingAppendHandle, ProduceAppendRequest};
 pub use disk_space::DiskFullError;
 pub use read::{ClientReadRequest, EpochEndOffset, FetchIsolation, FetchedRecords};
-pub(crate) use replicate::append_following;
+pub(crate) use replicate::{ReplicatedAppendOutcome, append_following};
 pub(crate) use role::RoleAssignment;
 pub(crate) use status::ReplicaCounts;
 pub use status::{PartitionOffsets, PartitionStatus, ReplicaRole};
@@ -127,6 +127,8 @@ struct DeferredActions {
     moved: bool,
     high_watermark_moved: bool,
     flush: bool,
+    /// Whether nothing changed that a follower reports to its leader, so that its replication stream is not woken.
+    nothing_to_acknowledge: bool,
 }
 
 impl std::fmt::Debug for Partition {
@@ -168,6 +170,7 @@ impl PartitionMutableState {
         self.durable = log.durable_offset().min(self.end);
         self.last_epoch = last_epoch(log, self.end);
         after.moved |= before != (self.end, self.durable);
+        after.durable_moved |= before.1 != self.durable;
     }
 
     /// Applies one event to the state, and collects the resulting actions in `after`.
@@ -181,7 +184,8 @@ impl PartitionMutableState {
         let log = self.view(&partition.log.load());
         // The log start offset may have passed the high watermark. Deleted records were committed.
         after.high_watermark_moved |= self.state.on_log_start(log.start);
-        after.moved |= std::mem::replace(&mut self.start, log.start) != log.start;
+        // Consumers are told of a new log start offset too.
+        after.high_watermark_moved |= std::mem::replace(&mut self.start, log.start) != log.start;
         let facts = EventContext {
             log,
             brokers: &**image,
@@ -328,12 +332,20 @@ impl Partition {
         if after.flush {
             self.flush(BlockingMode::Forbidden);
         }
-        if after.high_watermark_moved {
-            self.listeners.notify(self.tp, ProgressChangeKind::HighWatermark);
+        let change = if after.high_watermark_moved {
+            Some(ProgressChangeKind::HighWatermark)
         } else if after.moved {
-            self.listeners.notify(self.tp, ProgressChangeKind::Log);
-        } else if after.durable_moved {
-            self.listeners.notify(self.tp, ProgressChangeKind::Durable);
+            Some(ProgressChangeKind::Log)
+        } else {
+            after.durable_moved.then_some(ProgressChangeKind::Durable)
+        };
+        match change {
+            Some(change) if after.nothing_to_acknowledge => {
+                self.listeners
+                    .notify_from(ProgressChangeKind::Log, self.tp, change);
+            }
+            Some(change) => self.listeners.notify(self.tp, change),
+            None => {}
         }
         if let Some(change) = after.propose {
             self.propose(change);
@@ -341,11 +353,11 @@ impl Partition {
     }
 
     fn flush(&self, blocking: BlockingMode) {
-        let (flusher, log) = (self.shared.logs.flusher(), self.log.load_full());
-        match blocking {
-            BlockingMode::Allowed => flusher.run_or_request(log, self.this()),
-            BlockingMode::Forbidden => flusher.request(log, self.this()),
-        }
+        crate::hand_off::schedule_flush(self.this(), blocking);
+    }
+
+    pub(crate) fn flusher(&self) -> &storage::Flusher {
+        self.shared.logs.flusher()
     }
 
     /// Sends an ISR change to the controller, and applies the response when it arrives.
@@ -403,7 +415,8 @@ impl Partition {
         self.shared.retrying.lock().insert(self.tp);
     }
 
-    /// Subscribes to every change of the log end offset, the durable offset, the high watermark and the role.
+    /// Subscribes to the changes that a follower reports to its leader, such as the durable offset, and to role changes.
+    /// The listener may be notified of other changes too.
     pub fn subscribe_append(&self, listener: Arc<dyn ProgressListener>) -> ListenerSubscription {
         self.listeners.subscribe(ProgressChangeKind::Durable, listener)
     }
@@ -413,7 +426,7 @@ impl Partition {
         self.listeners.subscribe(ProgressChangeKind::Log, listener)
     }
 
-    /// Subscribes to changes of the high watermark and the role, which is what a waiting fetch needs.
+    /// Subscribes to changes of the high watermark, the log start offset and the role, which is what a fetch needs.
     pub fn subscribe_high_watermark(&self, listener: Arc<dyn ProgressListener>) -> ListenerSubscription {
         self.listeners
             .subscribe(ProgressChangeKind::HighWatermark, listener)
@@ -439,13 +452,16 @@ impl FlushListener for Partition {
             return;
         }
         let mut after = DeferredActions::default();
-        {
+        let follows = {
             let mut core = self.core.lock();
             after.moved |= std::mem::take(&mut core.room.rejects_flushes);
             core.durable_moved(&self.log.load(), &mut after);
             core.event(self, &mut after, PartitionState::on_log_progress);
-        }
+            core.state.following().is_some()
+        };
         self.run_deferred(after);
-        self.evict_page_cache();
+        if follows {
+            self.evict_page_cache();
+        }
     }
 }

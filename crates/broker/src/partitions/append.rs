@@ -1,6 +1,9 @@
 //! Appends a produced batch: looks up the replica, validates the batch and queues it.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::{Arc, LazyLock},
+    time::Duration,
+};
 
 use ::metadata::{ClusterImage, Topic, configs::TopicSettings};
 use bytes::Bytes;
@@ -19,6 +22,10 @@ use crate::metric_names;
 use crate::partitions::settings_cache::TopicSettingsCache;
 use crate::partitions::validation::BatchValidator;
 use crate::partitions::validation::{RecordError, RecordValidationRules};
+
+static BYTES_IN: LazyLock<metrics::Counter> =
+    LazyLock::new(|| metrics::counter!(metric_names::TOPIC_BYTES_IN));
+static RECORDS_IN: LazyLock<metrics::Counter> = LazyLock::new(|| metrics::counter!(metric_names::RECORDS_IN));
 
 /// The properties of a produce request that determine which batches are accepted.
 #[derive(Clone, Copy, Debug)]
@@ -88,11 +95,11 @@ pub(crate) struct ValidatedBatch {
 }
 
 impl ValidatedBatch {
-    /// Queues the batch for appending to the partition's log. Appends are made in the order of these calls.
+    /// Queues the batch. Appends are made in the order of these calls.
     pub(crate) fn append(self, permit: TransactionVerificationStatus) -> PendingAppendHandle {
-        metrics::counter!(metric_names::TOPIC_BYTES_IN).increment(self.bytes);
+        BYTES_IN.increment(self.bytes);
         let records = self.record_count.unsigned_abs().into();
-        metrics::counter!(metric_names::RECORDS_IN).increment(records);
+        RECORDS_IN.increment(records);
         self.replica.traffic().took(records, self.bytes);
         self.replica
             .append_from(AppendOrigin::Client(permit), self.append)

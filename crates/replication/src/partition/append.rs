@@ -1,7 +1,7 @@
 //! The produce path. It has two phases: appends are queued in call order, and the waits for their acknowledgements
 //! overlap.
 
-use std::sync::Arc;
+use std::sync::LazyLock;
 
 use bytes::Bytes;
 use protocol::{LeaderEpoch, Offset};
@@ -19,6 +19,8 @@ use crate::{
     shared::SharedReplicaContext,
     waiters::{AppendResult, AppendResultSender, CompletedProduceResponse},
 };
+
+static BYTES_IN: LazyLock<metrics::Counter> = LazyLock::new(|| metrics::counter!(metric_names::BYTES_IN));
 
 /// The acknowledgement level of a produce request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -61,6 +63,7 @@ impl PendingAppendHandle {
     /// Waits until the records are in the leader's log, where they may not be durable yet. It may be awaited only once.
     /// It is for `acks=0` and for callers that need the offsets early.
     pub async fn appended(&mut self) -> Result<AppendResult, PartitionAppendError> {
+        self.not_queued.map_or(Ok(()), Err)?;
         // The job was dropped with its queue, because the disk threads have stopped.
         (&mut self.appended)
             .await
@@ -69,6 +72,7 @@ impl PendingAppendHandle {
 
     /// Waits until the requested acknowledgement level is reached, or until `deadline`.
     pub async fn committed(self, deadline: Instant) -> Result<AppendResult, PartitionAppendError> {
+        self.not_queued.map_or(Ok(()), Err)?;
         match tokio::time::timeout_at(deadline, self.done).await {
             Ok(Ok(response)) => response,
             Ok(Err(_)) | Err(_) => Err(PartitionAppendError::TimedOut),
@@ -129,34 +133,24 @@ impl Partition {
         };
         // Reject early if possible. The strand checks again.
         let admitted = admit(&self.core.lock().state, request.acks, request.leader_epoch);
-        let refused = match admitted {
-            Err(why) => Some((senders, why)),
-            Ok(_) => {
-                let (partition, slot) = (self.this(), Arc::new(parking_lot::Mutex::new(Some(senders))));
-                let filled = Arc::clone(&slot);
-                let queued = self.strand.submit(move || {
-                    let senders = filled.lock().take()?;
-                    let mut after = DeferredActions::default();
-                    partition.append_now(origin, request, senders, &mut after);
-                    // Notify the followers of the records before waiting for the local flush.
-                    let flush = std::mem::take(&mut after.flush);
-                    partition.run_deferred(after);
-                    flush.then(|| -> DiskJobCompletionCallback {
-                        Box::new(move |blocking| partition.flush(blocking))
-                    })
-                });
-                let senders = queued.err().and_then(|_| slot.lock().take());
-                senders.map(|senders| (senders, PartitionAppendError::Busy))
-            }
-        };
-        let not_queued = refused.map(|(senders, why)| {
-            senders.reject(why);
-            why
+        let queued = admitted.and_then(|_| {
+            let (partition, directory) = (self.this(), self.log.load().directory_key());
+            let queued = self.strand.submit_append(directory, move || {
+                let mut after = DeferredActions::default();
+                partition.append_now(origin, request, senders, &mut after);
+                // Notify the followers of the records before waiting for the local flush.
+                let flush = std::mem::take(&mut after.flush);
+                partition.run_deferred(after);
+                flush.then(|| -> DiskJobCompletionCallback {
+                    Box::new(move |blocking| partition.flush(blocking))
+                })
+            });
+            queued.map_err(|_| PartitionAppendError::Busy)
         });
         PendingAppendHandle {
             appended,
             done,
-            not_queued,
+            not_queued: queued.err(),
         }
     }
 
@@ -168,7 +162,11 @@ impl Partition {
         senders: PendingAppendSenders,
         after: &mut DeferredActions,
     ) {
-        let admitted = admit(&self.core.lock().state, request.acks, request.leader_epoch);
+        let (admitted, has_followers) = {
+            let state = &self.core.lock().state;
+            let has_followers = state.leader().is_ok_and(|leader| leader.replicas().len() > 1);
+            (admit(state, request.acks, request.leader_epoch), has_followers)
+        };
         let epoch = match admitted {
             Ok(epoch) => epoch,
             Err(why) => return senders.reject(why),
@@ -188,8 +186,8 @@ impl Partition {
             Ok(AppendOutcome::Appended(info)) => {
                 after.moved = true;
                 after.flush = info.flush_due;
-                metrics::counter!(metric_names::BYTES_IN).increment(info.bytes);
-                piece = batches.filter(|_| self.has_followers()).and_then(|batches| {
+                BYTES_IN.increment(info.bytes);
+                piece = batches.filter(|_| has_followers).and_then(|batches| {
                     TailCacheEntry::placed(&batches, info.first_offset, info.next_offset, epoch)
                 });
                 (info.first_offset, info.next_offset, info.log_append_time)
@@ -233,14 +231,6 @@ impl Partition {
                 }
             }
         }
-    }
-
-    /// Whether this replica is the leader and has followers.
-    fn has_followers(&self) -> bool {
-        let core = self.core.lock();
-        core.state
-            .leader()
-            .is_ok_and(|leader| leader.replicas().len() > 1)
     }
 
     fn map_append_error(&self, error: &AppendError) -> PartitionAppendError {

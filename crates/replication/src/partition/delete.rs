@@ -55,7 +55,7 @@ impl Partition {
         let partition = self.this();
         let deleted = self.strand.run(move || partition.delete_now(up_to)).await;
         let log_start = deleted.map_err(|_| PartitionReadError::Busy)??;
-        self.listeners.notify(self.tp, ProgressChangeKind::Log);
+        self.listeners.notify(self.tp, ProgressChangeKind::HighWatermark);
         Ok(log_start)
     }
 

@@ -1,6 +1,7 @@
 //! The follower's side of replication: appending the leader's batches and truncating the log.
 
 use std::sync::atomic::Ordering;
+use std::sync::{Arc, LazyLock};
 
 use bytes::Bytes;
 use protocol::{LeaderEpoch, Offset, batch::BatchHeader};
@@ -9,8 +10,24 @@ use tokio::sync::oneshot;
 
 use super::{DeferredActions, Partition};
 use crate::{
-    FollowerSnapshot, LogPosition, PartitionState, ReplicationError, disk::BlockingMode, metric_names,
+    FollowerSnapshot, LogPosition, PartitionState, ReplicationError,
+    disk::{BlockingMode, DiskJobCompletionCallback},
+    metric_names,
 };
+
+static REPLICATION_BYTES_IN: LazyLock<metrics::Counter> =
+    LazyLock::new(|| metrics::counter!(metric_names::REPLICATION_BYTES_IN));
+
+/// The size below which the result of a follower's append may wait for its flush. The replication stream needs the
+/// results of larger appends at once, to return flow-control credit to the leader.
+const SMALL_APPEND_BYTES: usize = 64 << 10;
+
+/// The result of a follower's append, and whether the replication stream must be woken for it.
+pub(crate) enum ReplicatedAppendOutcome {
+    /// The append succeeded on the calling thread, or a flush is about to notify the partition's listeners.
+    NeedsNoWakeUp,
+    Finished(Result<(), ReplicationError>),
+}
 
 impl Partition {
     /// Returns the replica's leader and log position, or `None` if it is the leader or the partition has none.
@@ -42,38 +59,74 @@ impl Partition {
         log_start: Offset,
     ) -> impl Future<Output = Result<(), ReplicationError>> + Send + 'static + use<> {
         let (done, result) = oneshot::channel();
-        if batches.is_empty() && log_start <= self.log.load().log_start_offset() {
-            // This cannot fail, because the receiver is still held here.
-            let _ = done.send(self.apply_high_watermark(leader_epoch, high_watermark));
-        } else {
-            let partition = self.this();
-            // If the queue is full, the sender is dropped with the job.
-            let _ = self.strand.submit(move || {
-                let mut after = DeferredActions::default();
-                let mut appended =
-                    partition.append_sent(leader_epoch, previous, batches, high_watermark, &mut after);
-                // A follower can free space on a full disk only by advancing its log start offset.
-                if matches!(appended, Ok(()) | Err(ReplicationError::Exhausted)) {
-                    let followed = partition.follow_log_start(log_start);
-                    appended = appended.and(followed);
-                }
-                Some(Box::new(move |blocking| {
-                    // Flush first. The stream has nothing to acknowledge before that, and is then woken only once.
-                    if std::mem::take(&mut after.flush) {
-                        let is_awaited = partition.log.load().config().syncs_before_ack();
-                        partition.flush(if is_awaited {
-                            blocking
-                        } else {
-                            BlockingMode::Forbidden
-                        });
-                    }
-                    partition.run_deferred(after);
-                    // The stream may have ended.
-                    let _ = done.send(appended);
-                }))
+        let report = move |outcome| {
+            // The caller may no longer wait.
+            let _ = done.send(match outcome {
+                ReplicatedAppendOutcome::NeedsNoWakeUp => Ok(()),
+                ReplicatedAppendOutcome::Finished(result) => result,
+            });
+        };
+        self.append_replicated_then(leader_epoch, previous, batches, high_watermark, log_start, report);
+        async move { result.await.unwrap_or(Err(ReplicationError::Busy)) }
+    }
+
+    /// Like [`Partition::append_replicated`], but calls `report` when the batches are written. If the disk queue is full,
+    /// `report` is dropped instead.
+    pub(crate) fn append_replicated_then(
+        &self,
+        leader_epoch: LeaderEpoch,
+        previous: Offset,
+        batches: Bytes,
+        high_watermark: Offset,
+        log_start: Offset,
+        report: impl FnOnce(ReplicatedAppendOutcome) + Send + 'static,
+    ) {
+        let log = self.log.load();
+        let deletes_records = log_start > log.log_start_offset();
+        if batches.is_empty() && !deletes_records {
+            return report(match self.apply_high_watermark(leader_epoch, high_watermark) {
+                Ok(()) => ReplicatedAppendOutcome::NeedsNoWakeUp,
+                failed => ReplicatedAppendOutcome::Finished(failed),
             });
         }
-        async move { result.await.unwrap_or(Err(ReplicationError::Busy)) }
+        let partition = self.this();
+        let job = move || -> Option<DiskJobCompletionCallback> {
+            let (mut after, is_small) = (DeferredActions::default(), batches.len() < SMALL_APPEND_BYTES);
+            let mut appended =
+                partition.append_sent(leader_epoch, previous, batches, high_watermark, &mut after);
+            // A follower can free space on a full disk only by advancing its log start offset.
+            if deletes_records && matches!(appended, Ok(()) | Err(ReplicationError::Exhausted)) {
+                let followed = partition.follow_log_start(log_start);
+                appended = appended.and(followed);
+            }
+            let log = partition.log.load();
+            let awaits_flush = after.flush && log.durable_offset() < log.log_end_offset();
+            // The stream has nothing to acknowledge before the flush, so only the flush wakes it.
+            let is_quiet = awaits_flush && appended.is_ok() && !deletes_records && !after.durable_moved;
+            let partition = Arc::clone(&partition);
+            Some(Box::new(move |blocking| {
+                if std::mem::take(&mut after.flush) {
+                    partition.flush(if awaits_flush {
+                        blocking
+                    } else {
+                        BlockingMode::Forbidden
+                    });
+                }
+                after.nothing_to_acknowledge = is_quiet;
+                partition.run_deferred(after);
+                report(if is_quiet && is_small {
+                    ReplicatedAppendOutcome::NeedsNoWakeUp
+                } else {
+                    ReplicatedAppendOutcome::Finished(appended)
+                });
+            }))
+        };
+        // Advancing the log start offset may sync, so it must not delay a group of appends.
+        let _ = if deletes_records {
+            self.strand.submit(job)
+        } else {
+            self.strand.submit_append(log.directory_key(), job)
+        };
     }
 
     fn apply_high_watermark(
@@ -89,6 +142,7 @@ impl Partition {
                 state.on_leader_high_watermark(high_watermark, facts)
             });
         }
+        after.nothing_to_acknowledge = !after.moved;
         self.run_deferred(after);
         Ok(())
     }
@@ -116,7 +170,7 @@ impl Partition {
         let appended = if appends {
             check_epochs(&batches, epoch)?;
             append_following(&self.log.load(), previous, batches).map(|info| {
-                metrics::counter!(metric_names::REPLICATION_BYTES_IN).increment(info.bytes);
+                REPLICATION_BYTES_IN.increment(info.bytes);
                 after.flush = info.flush_due;
                 after.moved = true;
             })
@@ -160,10 +214,7 @@ impl Partition {
 
     /// Evicts a follower's older records from the page cache. Called after a flush.
     pub(super) fn evict_page_cache(&self) {
-        let follows = self.core.lock().state.following().is_some();
-        if follows {
-            self.log.load().evict_behind(self.follower_cache_bytes());
-        }
+        self.log.load().evict_behind(self.follower_cache_bytes());
     }
 
     /// Returns how much of a follower's log stays in the page cache. Such a log is rarely read unless it is compacted,

@@ -1,24 +1,31 @@
 //! The set of partitions that have changed since a stream's task last checked.
 
 use std::collections::HashSet;
+use std::sync::Arc;
 
 use parking_lot::Mutex;
 use protocol::TopicPartition;
 use tokio::sync::Notify;
 
 use crate::exchange::ProgressListener;
+use crate::hand_off::notify_after_hand_offs;
 
 /// Collects change notifications from disk threads, and wakes the stream's task.
 #[derive(Debug, Default)]
 pub(super) struct ChangedPartitions {
-    partitions: Mutex<HashSet<TopicPartition>>,
-    wake: Notify,
+    partitions: Mutex<HashSet<TopicPartition, foldhash::fast::RandomState>>,
+    wake: Arc<Notify>,
 }
 
 impl ChangedPartitions {
     /// Returns the partitions that have changed since the last call.
-    pub(super) fn take(&self) -> HashSet<TopicPartition> {
-        std::mem::take(&mut *self.partitions.lock())
+    pub(super) fn take(&self) -> impl Iterator<Item = TopicPartition> + use<> {
+        std::mem::take(&mut *self.partitions.lock()).into_iter()
+    }
+
+    /// Returns the signal that [`ChangedPartitions::wait`] waits for, so that other events can wake the task too.
+    pub(super) fn wake_up(&self) -> Arc<Notify> {
+        Arc::clone(&self.wake)
     }
 
     /// Waits until a partition has changed. Only one task may wait.
@@ -31,7 +38,7 @@ impl ProgressListener for ChangedPartitions {
     fn progressed(&self, partition: TopicPartition) {
         if self.partitions.lock().insert(partition) {
             // This stores a permit if no task is waiting, so a change between `take` and `wait` is not lost.
-            self.wake.notify_one();
+            notify_after_hand_offs(&self.wake);
         }
     }
 }

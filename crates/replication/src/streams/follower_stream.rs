@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 use protocol::grpc::v1::{FollowerMessage, LeaderMessage, ReplicationHello};
-use protocol::{BrokerEpoch, LeaderEpoch, StreamGeneration, TopicPartition};
+use protocol::{BrokerEpoch, LeaderEpoch, TopicPartition};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep_until, timeout};
 use tokio_stream::wrappers::ReceiverStream;
@@ -15,6 +15,7 @@ use tokio_util::sync::CancellationToken;
 use tonic::Status;
 
 use super::changed_partitions::ChangedPartitions;
+use super::completed_appends::{CompletedAppend, CompletedAppends};
 use super::grpc::{self, LeaderMessages};
 use super::in_flight::InFlightFutures;
 use super::link::{LeaderChannel, LeaderConnector};
@@ -23,7 +24,7 @@ use super::stream_state::{FollowerStream, LogOperation, ReplicationStreamKind, S
 use super::timer::DeadlineTimer;
 use super::wire::{PartitionUpdate, partition_to_wire};
 use super::{HEARTBEAT, IDLE_TIMEOUT};
-use crate::MonotonicTime;
+use crate::{MonotonicTime, merge_hand_offs};
 
 /// The maximum bytes of batches that a follower buffers for the replication stream of its in-sync replicas. One batch
 /// may exceed it. This limit and that of the catch-up stream each fit in a stream's HTTP/2 window, and together fit in
@@ -76,18 +77,10 @@ pub(super) struct FollowerStreamContext {
     pub(super) on_move: Box<dyn Fn(MovePartitionToOtherStreamRequest) + Send + Sync>,
 }
 
-/// The result of a completed log operation.
-enum CompletedLogOperation {
-    Appended {
-        partition: TopicPartition,
-        generation: StreamGeneration,
-        bytes: usize,
-        appended: bool,
-    },
-    Repaired {
-        partition: TopicPartition,
-        repaired: bool,
-    },
+/// The result of truncating or restarting a follower's log.
+struct CompletedRepair {
+    partition: TopicPartition,
+    repaired: bool,
 }
 
 struct LeaderConnection {
@@ -112,7 +105,7 @@ enum StreamState {
 /// An event that wakes the task of a follower's replication stream.
 enum FollowerStreamEvent {
     Command(FollowerStreamCommand),
-    CompletedWork(CompletedLogOperation),
+    Repaired(CompletedRepair),
     ChangedPartitions,
     Timer,
     Opened(Result<Box<LeaderConnection>, Status>),
@@ -129,7 +122,10 @@ pub(super) struct FollowerStreamTask {
     began: Instant,
     moved: Arc<ChangedPartitions>,
     assigned: HashMap<TopicPartition, (PartitionToStreamAssignmentId, Option<SubscriptionGuard>)>,
-    in_flight: InFlightFutures<CompletedLogOperation>,
+    appends: Arc<CompletedAppends>,
+    /// An empty buffer for the results that are taken from `appends`.
+    completed: Vec<CompletedAppend>,
+    repairs: InFlightFutures<CompletedRepair>,
     failures: u32,
     /// Whether the channel for messages to the leader is full.
     full: bool,
@@ -142,14 +138,17 @@ impl FollowerStreamTask {
             ReplicationStreamKind::CatchingUp => CATCHING_UP_WINDOW_BYTES,
         };
         let began = Instant::now();
+        let moved = Arc::<ChangedPartitions>::default();
         Self {
             state: FollowerStream::new(context.link.leader(), context.lane, window, MonotonicTime(0)),
             context,
             stream: StreamState::Idle,
             began,
-            moved: Arc::default(),
+            appends: CompletedAppends::new(moved.wake_up()),
+            completed: Vec::new(),
+            moved,
             assigned: HashMap::new(),
-            in_flight: InFlightFutures::new(),
+            repairs: InFlightFutures::new(),
             failures: 0,
             full: false,
         }
@@ -173,11 +172,13 @@ impl FollowerStreamTask {
                     Some(command) => FollowerStreamEvent::Command(command),
                     None => return,
                 },
-                done = self.in_flight.next() => FollowerStreamEvent::CompletedWork(done),
+                done = self.repairs.next() => FollowerStreamEvent::Repaired(done),
                 () = self.moved.wait() => FollowerStreamEvent::ChangedPartitions,
                 event = next_event(&mut self.stream, self.full) => event,
                 () = timer.no_later_than(deadline) => FollowerStreamEvent::Timer,
             };
+            // Results that did not wake this task come first, so that a new update does not wait for a finished append.
+            self.take_completed_appends(self.now());
             self.take(event);
             // Drain the queued commands, so that they go into the same message to the leader.
             while let Ok(command) = commands.try_recv() {
@@ -223,23 +224,10 @@ impl FollowerStreamTask {
             FollowerStreamEvent::Command(FollowerStreamCommand::SetMoving(partition, is_moving)) => {
                 self.state.set_moving(partition, is_moving, now);
             }
-            FollowerStreamEvent::CompletedWork(CompletedLogOperation::Appended {
-                partition,
-                generation,
-                bytes,
-                appended,
-            }) => self
-                .state
-                .on_appended(partition, generation, bytes, appended, now),
-            FollowerStreamEvent::CompletedWork(CompletedLogOperation::Repaired { partition, repaired }) => {
+            FollowerStreamEvent::Repaired(CompletedRepair { partition, repaired }) => {
                 self.state.on_repaired(partition, repaired, now);
             }
-            FollowerStreamEvent::ChangedPartitions => {
-                for partition in self.moved.take() {
-                    self.state.on_progress(partition);
-                }
-            }
-            FollowerStreamEvent::Timer => {}
+            FollowerStreamEvent::ChangedPartitions | FollowerStreamEvent::Timer => {}
             FollowerStreamEvent::Opened(Ok(connection)) => {
                 self.state.connected(now);
                 self.context.link.found();
@@ -278,8 +266,19 @@ impl FollowerStreamTask {
     /// connecting and sending.
     fn advance(&mut self) {
         let now = self.now();
-        while let Some(work) = self.state.take_work() {
-            self.begin(work);
+        // All appends of a message go to the disk threads together.
+        merge_hand_offs(|| {
+            loop {
+                while let Some(work) = self.state.take_work() {
+                    self.begin(work);
+                }
+                if !self.take_completed_appends(now) {
+                    break;
+                }
+            }
+        });
+        for partition in self.moved.take() {
+            self.state.on_progress(partition);
         }
         for partition in self.state.take_moves() {
             if let Some((serial, _)) = self.assigned.remove(&partition) {
@@ -344,34 +343,32 @@ impl FollowerStreamTask {
         }
     }
 
+    /// Passes the results of finished appends to the state machine, and returns whether there were any.
+    fn take_completed_appends(&mut self, now: MonotonicTime) -> bool {
+        self.appends.take(&mut self.completed);
+        let has_results = !self.completed.is_empty();
+        for done in self.completed.drain(..) {
+            self.state
+                .on_appended(done.partition, done.generation, done.bytes, done.appended, now);
+        }
+        has_results
+    }
+
     fn begin(&mut self, work: LogOperation) {
-        let partitions = &self.context.partitions;
-        let done: BoxFuture<'static, CompletedLogOperation> = match work {
+        match work {
             LogOperation::Append(append) => {
-                let (partition, generation, bytes) =
-                    (append.partition, append.generation, append.batches.len());
-                let appending = partitions.append(append);
-                Box::pin(async move {
-                    CompletedLogOperation::Appended {
-                        partition,
-                        generation,
-                        bytes,
-                        appended: appending.await,
-                    }
-                })
+                let completion = self.appends.expect(&append);
+                self.context.partitions.append(append, completion);
             }
             LogOperation::Repair(repair) => {
                 let partition = repair.partition;
-                let repairing = partitions.repair(repair);
-                Box::pin(async move {
-                    CompletedLogOperation::Repaired {
-                        partition,
-                        repaired: repairing.await,
-                    }
-                })
+                let repairing = self.context.partitions.repair(repair);
+                self.repairs.push(Box::pin(async move {
+                    let repaired = repairing.await;
+                    CompletedRepair { partition, repaired }
+                }));
             }
-        };
-        self.in_flight.push(done);
+        }
     }
 
     fn open(&self) -> BoxFuture<'static, Result<Box<LeaderConnection>, Status>> {

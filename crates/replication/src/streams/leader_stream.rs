@@ -4,6 +4,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::FutureExt;
 use metadata::ClusterImage;
 use protocol::grpc::v1::replication_server::Replication;
 use protocol::grpc::v1::{FollowerMessage, LeaderMessage};
@@ -19,6 +20,7 @@ use super::changed_partitions::ChangedPartitions;
 use super::in_flight::InFlightFutures;
 use super::outbox::FollowerOutbox;
 use super::ports::{LeaderPartitions, LocalBroker, SubscriptionGuard};
+use super::send_pacing::SendPacing;
 use super::stream_state::{FollowerReadRequest, LeaderAction, LeaderPartitionLookup, LeaderStream};
 use super::timer::DeadlineTimer;
 use super::wire::{PartitionFetchInSession, PartitionUpdate, WireError, partition_from_wire};
@@ -26,6 +28,7 @@ use super::{HEARTBEAT, IDLE_TIMEOUT};
 use crate::exchange::{
     BatchesForFollower, FollowerFetch, FollowerFetchDecision, FollowerStatus, LeaderOffsets,
 };
+use crate::merge_hand_offs;
 
 /// The size in bytes of the unsent batches at which a leader stops starting new reads for a follower's stream.
 const OUTBOX_BYTES: usize = 2 << 20;
@@ -150,9 +153,10 @@ impl Replication for LeaderService {
             view,
             state: LeaderStream::new(),
             moved: Arc::default(),
-            subscriptions: HashMap::new(),
+            subscriptions: HashMap::default(),
             reads: InFlightFutures::new(),
             outbox: FollowerOutbox::default(),
+            pacing: SendPacing::default(),
             last_received: Instant::now(),
             sent: Instant::now(),
             resume_at: None,
@@ -236,9 +240,10 @@ struct LeaderStreamTask {
     view: FollowerPartitionView,
     state: LeaderStream,
     moved: Arc<ChangedPartitions>,
-    subscriptions: HashMap<TopicPartition, SubscriptionGuard>,
+    subscriptions: HashMap<TopicPartition, SubscriptionGuard, foldhash::fast::RandomState>,
     reads: InFlightFutures<ReadOutcome>,
     outbox: FollowerOutbox,
+    pacing: SendPacing,
     last_received: Instant,
     sent: Instant,
     /// The time at which throttled partitions are checked again, if there are any.
@@ -260,30 +265,41 @@ impl LeaderStreamTask {
         self.on_message(first)?;
         let mut timer = DeadlineTimer::default();
         loop {
+            let is_waiting = self.pacing.waits_until().is_some();
+            if !is_waiting {
+                for partition in self.moved.take() {
+                    self.state.on_progress(partition);
+                }
+            }
             self.serve();
             let deadline = self.next_deadline();
             tokio::select! {
                 message = inbound.message(), if self.outbox.update_count() < OUTBOX_UPDATES => match message? {
-                    Some(message) => self.on_message(message)?,
+                    Some(message) => merge_hand_offs(|| self.on_message(message))?,
                     None => return Ok(()),
                 },
                 (order, outcome) = self.reads.next() => self.take_read(&order, outcome),
-                () = self.moved.wait() => {
-                    for partition in self.moved.take() {
-                        self.state.on_progress(partition);
-                    }
-                }
+                // While this branch is disabled, appends do not wake the task.
+                () = self.moved.wait(), if !is_waiting => {}
                 permit = outbound.reserve(), if self.outbox.is_due() => {
                     let Ok(permit) = permit else {
                         return Ok(());
                     };
-                    if let Some(message) = self.outbox.pop() {
-                        permit.send(Ok(message));
-                        self.sent = Instant::now();
-                    }
+                    self.send(permit);
                 }
                 () = timer.no_later_than(deadline) => self.on_time(Instant::now())?,
             }
+        }
+    }
+
+    fn send(&mut self, permit: mpsc::Permit<'_, Result<LeaderMessage, Status>>) {
+        if let Some(message) = self.outbox.pop() {
+            self.sent = Instant::now();
+            if !self.view.follower.catching_up {
+                let bytes = message.data.iter().map(|data| data.batches.len()).sum();
+                self.pacing.on_sent(bytes, self.sent);
+            }
+            permit.send(Ok(message));
         }
     }
 
@@ -291,7 +307,13 @@ impl LeaderStreamTask {
     fn next_deadline(&self) -> Option<Instant> {
         let heartbeat = self.outbox.is_empty().then(|| self.sent + HEARTBEAT);
         let silence = Some(self.last_received + FOLLOWER_IDLE_TIMEOUT);
-        let deadlines = [heartbeat, silence, self.resume_at, self.outbox.lingers_until()];
+        let deadlines = [
+            heartbeat,
+            silence,
+            self.resume_at,
+            self.outbox.lingers_until(),
+            self.pacing.waits_until(),
+        ];
         deadlines.into_iter().flatten().min()
     }
 
@@ -310,6 +332,7 @@ impl LeaderStreamTask {
             self.state.resume();
         }
         self.outbox.on_time(now);
+        self.pacing.on_time(now);
         Ok(())
     }
 
@@ -321,6 +344,9 @@ impl LeaderStreamTask {
             self.subscriptions.remove(&partition);
         }
         self.state.on_credit(message.credit);
+        if !message.fetches.is_empty() {
+            self.pacing.on_acknowledgement();
+        }
         for fetch in &message.fetches {
             let fetch = PartitionFetchInSession::from_wire(fetch).map_err(malformed)?;
             let update = self.state.on_fetch(&fetch, &self.view);
@@ -376,8 +402,12 @@ impl LeaderStreamTask {
             match self.state.next(&self.view) {
                 Some(LeaderAction::SendUpdate(update)) => self.enqueue(Some(update)),
                 Some(LeaderAction::Read(order)) => {
-                    let read = self.view.partitions.read(order);
-                    self.reads.push(Box::pin(async move { (order, read.await) }));
+                    // A read from the tail cache is ready at once, and goes into the same message as the others.
+                    let mut read = self.view.partitions.read(order);
+                    match (&mut read).now_or_never() {
+                        Some(outcome) => self.take_read(&order, outcome),
+                        None => self.reads.push(Box::pin(async move { (order, read.await) })),
+                    }
                 }
                 None => break,
             }

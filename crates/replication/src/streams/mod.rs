@@ -7,6 +7,7 @@
 use std::time::Duration;
 
 mod changed_partitions;
+mod completed_appends;
 mod fetcher;
 mod follower_stream;
 mod grpc;
@@ -19,12 +20,14 @@ mod model;
 mod outbox;
 mod ports;
 mod replicas;
+mod send_pacing;
 pub mod stream_state;
 #[cfg(test)]
 mod tests;
 mod timer;
 pub mod wire;
 
+pub use completed_appends::AppendCompletion;
 pub use fetcher::FetcherManager;
 pub use grpc::{ReplicationServer, replication_server};
 pub use leader_stream::LeaderService;

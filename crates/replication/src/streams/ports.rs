@@ -13,6 +13,7 @@ use storage::CompactionProgress;
 use tonic::Status;
 use transport::Dialer;
 
+use super::AppendCompletion;
 use super::stream_state::{
     FollowerAppendJob, FollowerPartitionLookup, FollowerReadRequest, FollowerTruncationJob,
 };
@@ -108,9 +109,8 @@ pub trait FollowerPartitions: FollowerPartitionLookup + Send + Sync {
     /// Returns the metadata image that the partitions use.
     fn image(&self) -> Arc<ClusterImage>;
 
-    /// Queues an append before it returns, so that appends run in call order. The future reports whether it succeeded.
-    /// Dropping the future does not cancel the append.
-    fn append(&self, append: FollowerAppendJob) -> BoxFuture<'static, bool>;
+    /// Queues an append before it returns, so that appends run in call order. The result is reported through `completion`.
+    fn append(&self, append: FollowerAppendJob, completion: AppendCompletion);
 
     /// Truncates or restarts the log. The future must be polled, and reports whether that succeeded.
     fn repair(&self, work: FollowerTruncationJob) -> BoxFuture<'static, bool>;

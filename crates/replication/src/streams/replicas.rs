@@ -9,11 +9,13 @@ use metadata::ClusterImage;
 use protocol::{BrokerEpoch, BrokerId, ErrorCode, LeaderEpoch, TopicPartition};
 use storage::CompactionProgress;
 
+use super::AppendCompletion;
 use super::ports::{FollowerPartitions, LeaderPartitions, SubscriptionGuard};
 use super::stream_state::{
     FollowerAppendJob, FollowerPartitionLookup, FollowerReadRequest, FollowerTruncation,
     FollowerTruncationJob,
 };
+use crate::partition::ReplicatedAppendOutcome;
 use crate::{
     BatchesForFollower, FollowerFetch, FollowerFetchDecision, FollowerFetchError, FollowerSnapshot,
     FollowerStatus, LeaderOffsets, ProgressListener, ReplicaManager, RoleError,
@@ -118,29 +120,30 @@ impl FollowerPartitions for ReplicaManager {
         Self::image(self)
     }
 
-    fn append(&self, append: FollowerAppendJob) -> BoxFuture<'static, bool> {
+    fn append(&self, append: FollowerAppendJob, completion: AppendCompletion) {
         let partition = append.partition;
         let Ok(replica) = self.partition(partition) else {
-            return Box::pin(ready(false));
+            return completion.finish(false);
         };
         if let Some(bounds) = append.removal {
             replica.on_leader_removal_bounds(append.leader_epoch, bounds);
         }
         replica.received(append.batches.len() as u64);
-        let appending = replica.append_replicated(
+        replica.append_replicated_then(
             append.leader_epoch,
             append.previous,
             append.batches,
             append.high_watermark,
             append.log_start,
+            move |outcome| match outcome {
+                ReplicatedAppendOutcome::NeedsNoWakeUp => completion.succeed_without_wake_up(),
+                ReplicatedAppendOutcome::Finished(Ok(())) => completion.finish(true),
+                ReplicatedAppendOutcome::Finished(Err(error)) => {
+                    tracing::debug!(%partition, %error, "failed to append replicated batches");
+                    completion.finish(false);
+                }
+            },
         );
-        Box::pin(async move {
-            let outcome = appending.await;
-            if let Err(error) = &outcome {
-                tracing::debug!(%partition, %error, "failed to append replicated batches");
-            }
-            outcome.is_ok()
-        })
     }
 
     fn repair(&self, work: FollowerTruncationJob) -> BoxFuture<'static, bool> {

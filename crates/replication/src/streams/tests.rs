@@ -184,7 +184,7 @@ impl FollowerPartitions for Partitions {
         LeaderPartitions::image(self)
     }
 
-    fn append(&self, append: FollowerAppendJob) -> BoxFuture<'static, bool> {
+    fn append(&self, append: FollowerAppendJob, completion: super::AppendCompletion) {
         let appended = self.with(append.partition, |model| {
             let appended = model.append(append.leader_epoch, append.previous, &append.batches);
             if appended {
@@ -193,7 +193,7 @@ impl FollowerPartitions for Partitions {
             }
             appended
         });
-        async move { appended }.boxed()
+        completion.finish(appended);
     }
 
     fn repair(&self, work: FollowerTruncationJob) -> BoxFuture<'static, bool> {
@@ -341,6 +341,59 @@ fn partitions(count: i32) -> Vec<TopicPartition> {
     (0..count)
         .map(|index| TopicPartition::new(topic, PartitionIndex(index)))
         .collect()
+}
+
+#[tokio::test]
+async fn appends_to_fifty_partitions_travel_in_one_message() {
+    let mut pair = Pair::new();
+    pair.serve(None);
+    let all = partitions(50);
+    let mut first = hello(
+        FOLLOWER.get(),
+        LEADER,
+        pair.follower.epoch().expect("registered").get(),
+    );
+    first.credit = 64 << 20;
+    for &partition in &all {
+        let fetch = pair.partitions.with(partition, |model| FollowerFetch {
+            leader_epoch: model.epoch,
+            position: model.position(),
+        });
+        let fetch = super::wire::PartitionFetchInSession {
+            partition,
+            generation: protocol::StreamGeneration(1),
+            fetch,
+            lacks_room: false,
+            paused: false,
+            compaction: storage::CompactionProgress::default(),
+        };
+        first.fetches.push(fetch.to_wire());
+    }
+    let address = pair.port.as_ref().expect("it serves").address;
+    let client = ReplicationClient::connect(format!("http://{address}")).await;
+    let messages = tokio_stream::iter([first]).chain(tokio_stream::pending());
+    let opened = client.expect("the port is open").replicate(messages).await;
+    let mut updates = opened.expect("the hello is valid").into_inner();
+    let mut next_message = async || updates.message().await.expect("no error").expect("no end");
+    assert_eq!(
+        next_message().await.data.len(),
+        50,
+        "each session opens with its offsets"
+    );
+
+    // The follower never acknowledges, so the second round is sent when the leader stops waiting for that.
+    for _ in 0..2 {
+        crate::merge_hand_offs(|| {
+            all.iter()
+                .for_each(|&partition| pair.partitions.produce(partition, 1))
+        });
+        let mut message = next_message().await;
+        while message.heartbeat {
+            message = next_message().await;
+        }
+        let with_batches = message.data.iter().filter(|data| !data.batches.is_empty());
+        assert_eq!(with_batches.count(), 50);
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -21,7 +21,7 @@ use kafka_protocol::{
     protocol::StrBytes,
 };
 use protocol::{BrokerId, ErrorCode, LeaderEpoch, PartitionIndex, batch::TransactionVersion};
-use replication::{Acks, AppendResult, PendingAppendHandle};
+use replication::{Acks, AppendResult, PendingAppendHandle, merge_hand_offs_of};
 use security::acl::Operation;
 use tokio::time::Instant;
 
@@ -211,9 +211,9 @@ async fn begin(
                     TransactionVersion::V1
                 },
             };
-            append_in_transaction(&request, &mut topics, transaction, options).await;
+            merge_hand_offs_of(append_in_transaction(&request, &mut topics, transaction, options)).await;
         }
-        (Some(options), None) => append(&request, &mut topics, options).await,
+        (Some(options), None) => merge_hand_offs_of(append(&request, &mut topics, options)).await,
         (None, _) => reject_acks(&mut topics, message.acks),
     }
     finish(request, topics, acks, deadline)

@@ -1,0 +1,179 @@
+//! Appends to several partitions that one disk thread runs together.
+
+use std::sync::Arc;
+
+use super::{
+    BlockingMode, DiskJobCompletionCallback, DiskTask, DiskThreadPoolInner, SerialExecutorInner, push_task,
+    run,
+};
+use crate::hand_off::merge_hand_offs;
+
+/// The maximum number of appends in a group. Larger requests are spread over several threads.
+const APPENDS_MAX: usize = 256;
+
+/// A serial executor whose first job is an append, and which is marked as scheduled but not yet queued in its pool.
+pub(crate) struct ScheduledAppend {
+    pub(super) pool: Arc<DiskThreadPoolInner>,
+    pub(super) directory: usize,
+    pub(super) executor: Arc<SerialExecutorInner>,
+}
+
+/// Appends to different partitions in one log directory. Directories never share a group, so that a slow disk does not
+/// delay the appends to another.
+pub(crate) struct AppendGroup {
+    pool: Arc<DiskThreadPoolInner>,
+    directory: usize,
+    executors: Vec<Arc<SerialExecutorInner>>,
+}
+
+impl From<ScheduledAppend> for AppendGroup {
+    fn from(append: ScheduledAppend) -> Self {
+        Self {
+            pool: append.pool,
+            directory: append.directory,
+            executors: vec![append.executor],
+        }
+    }
+}
+
+impl AppendGroup {
+    /// Whether the append may join this group.
+    pub(crate) fn accepts(&self, append: &ScheduledAppend) -> bool {
+        self.directory == append.directory
+            && Arc::ptr_eq(&self.pool, &append.pool)
+            && self.executors.len() < APPENDS_MAX
+    }
+
+    pub(crate) fn add(&mut self, append: ScheduledAppend) {
+        self.executors.push(append.executor);
+    }
+
+    /// Queues the group and wakes one thread. If the pool has been shut down, the appends are dropped instead, which
+    /// tells their callers that they did not run.
+    pub(crate) fn start(mut self) {
+        let ready = self.pool.ready.lock();
+        if ready.closed {
+            drop(ready);
+            for executor in self.executors {
+                let jobs = std::mem::take(&mut executor.state.lock().jobs);
+                drop(jobs);
+            }
+        } else if self.executors.len() == 1 {
+            push_task(ready, DiskTask::Strand(self.executors.swap_remove(0)));
+        } else {
+            push_task(ready, DiskTask::Appends(self.executors));
+        }
+    }
+}
+
+impl DiskThreadPoolInner {
+    /// Runs the first job of each executor, and then all of their follow-up jobs. Later jobs may be slow, so an executor
+    /// that has more goes back to the pool's queue.
+    pub(super) fn run_appends(&self, executors: Vec<Arc<SerialExecutorInner>>) {
+        let mut follow_ups: Vec<DiskJobCompletionCallback> = Vec::with_capacity(executors.len());
+        merge_hand_offs(|| {
+            for executor in executors {
+                let job = executor.state.lock().jobs.pop_front();
+                follow_ups.extend(job.and_then(run));
+                if !executor.release_if_empty() {
+                    self.push_strand(executor);
+                }
+            }
+        });
+        let blocking = if self.is_half_idle() {
+            BlockingMode::Allowed
+        } else {
+            BlockingMode::Forbidden
+        };
+        run(|| {
+            merge_hand_offs(|| {
+                for follow_up in follow_ups {
+                    run(|| follow_up(blocking));
+                }
+            });
+        });
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::HashSet;
+    use std::sync::mpsc;
+
+    use super::*;
+    use crate::disk::DiskThreadPool;
+
+    #[test]
+    fn appends_of_one_scope_share_a_thread_and_run_before_their_follow_ups() {
+        let pool = DiskThreadPool::new("test-disk", 4, 16).unwrap();
+        let (sender, events) = mpsc::channel();
+        merge_hand_offs(|| {
+            for _ in 0..50 {
+                let sender = sender.clone();
+                let append = move || -> Option<DiskJobCompletionCallback> {
+                    let send = move |event| sender.send((event, std::thread::current().id())).unwrap();
+                    send("append");
+                    Some(Box::new(move |_| send("follow-up")))
+                };
+                pool.strand().submit_append(0, append).unwrap();
+            }
+            assert!(events.try_recv().is_err());
+        });
+        let (events, threads): (Vec<_>, HashSet<_>) = events.iter().take(100).unzip();
+        assert_eq!(events, [["append"; 50], ["follow-up"; 50]].concat());
+        assert_eq!(threads.len(), 1);
+        pool.shutdown();
+    }
+
+    #[test]
+    fn a_hung_directory_does_not_delay_another() {
+        let pool = DiskThreadPool::new("test-disk", 2, 16).unwrap();
+        let (release, released) = mpsc::channel::<()>();
+        let (sender, done) = mpsc::channel();
+        merge_hand_offs(|| {
+            let hangs = move || released.recv().ok().and(None);
+            pool.strand().submit_append(0, hangs).unwrap();
+            for directory in [0, 1, 0, 1] {
+                let sender = sender.clone();
+                let append = move || sender.send(directory).ok().and(None);
+                pool.strand().submit_append(directory, append).unwrap();
+            }
+        });
+        assert_eq!(done.iter().take(2).collect::<Vec<_>>(), [1, 1]);
+        drop(release);
+        assert_eq!(done.iter().take(2).collect::<Vec<_>>(), [0, 0]);
+        pool.shutdown();
+    }
+
+    #[tokio::test]
+    async fn each_partition_keeps_its_order() {
+        let pool = DiskThreadPool::new("test-disk", 4, 16).unwrap();
+        let executors: Vec<_> = (0..3).map(|_| (pool.strand(), mpsc::channel())).collect();
+        for request in 0..200 {
+            merge_hand_offs(|| {
+                for ((executor, (sender, _)), batch) in executors.iter().flat_map(|e| [(e, 0), (e, 1)]) {
+                    let sender = sender.clone();
+                    let append = move || sender.send(2 * request + batch).ok().and(None);
+                    executor.submit_append(0, append).unwrap();
+                }
+            });
+        }
+        for (executor, (_, appended)) in executors {
+            executor.run(|| ()).await.unwrap();
+            assert!(appended.try_iter().eq(0..400));
+        }
+        pool.shutdown();
+    }
+
+    #[test]
+    fn a_shutdown_inside_the_scope_drops_the_appends() {
+        let pool = DiskThreadPool::new("test-disk", 1, 16).unwrap();
+        let (executor, (sender, done)) = (pool.strand(), mpsc::channel());
+        merge_hand_offs(|| {
+            let append = move || sender.send(()).ok().and(None);
+            executor.submit_append(0, append).unwrap();
+            pool.shutdown();
+        });
+        assert_eq!(done.try_recv(), Err(mpsc::TryRecvError::Disconnected));
+    }
+}

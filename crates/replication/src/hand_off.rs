@@ -1,0 +1,176 @@
+//! Merges the hand-offs between threads that one request, replication message or group commit causes.
+//!
+//! Waking a thread costs more than appending a small batch. Inside [`merge_hand_offs`], appends, flush requests and task
+//! wake-ups are therefore collected, and are handed over together when the scope ends. A Produce request with fifty
+//! partitions then wakes one disk thread, which makes one flush request and wakes each replication stream once.
+
+use std::cell::RefCell;
+use std::future::poll_fn;
+use std::pin::pin;
+use std::sync::Arc;
+
+use storage::FlushRequest;
+use tokio::sync::Notify;
+
+use crate::Partition;
+use crate::disk::{AppendGroup, BlockingMode, ScheduledAppend};
+
+thread_local! {
+    /// The hand-offs of the scope that this thread is in, if any.
+    static PENDING: RefCell<Option<PendingHandOffs>> = const { RefCell::new(None) };
+}
+
+#[derive(Default)]
+struct PendingHandOffs {
+    wake_ups: Vec<Arc<Notify>>,
+    appends: Vec<AppendGroup>,
+    flushes: Vec<(Arc<Partition>, BlockingMode)>,
+}
+
+/// Ends the outermost scope when it is dropped. A panic must not leave a partition's appends unscheduled.
+struct HandOffScopeGuard;
+
+impl Drop for HandOffScopeGuard {
+    fn drop(&mut self) {
+        let Some(pending) = PENDING.take() else {
+            return;
+        };
+        for notify in pending.wake_ups {
+            notify.notify_one();
+        }
+        pending.appends.into_iter().for_each(AppendGroup::start);
+        // Flushes come last, because this thread may run them itself.
+        request_flushes(&pending.flushes);
+    }
+}
+
+/// Runs `work`, and then performs the hand-offs that it requested. `work` must not wait for any of them. A nested call
+/// joins the outer scope.
+pub fn merge_hand_offs<T>(work: impl FnOnce() -> T) -> T {
+    let is_outermost = PENDING.with_borrow_mut(|pending| {
+        let is_outermost = pending.is_none();
+        pending.get_or_insert_default();
+        is_outermost
+    });
+    let _guard = is_outermost.then(|| HandOffScopeGuard);
+    work()
+}
+
+/// Runs each poll of `future` inside [`merge_hand_offs`], so that its hand-offs happen whenever it waits or ends.
+pub async fn merge_hand_offs_of<F: Future>(future: F) -> F::Output {
+    let mut future = pin!(future);
+    poll_fn(|context| merge_hand_offs(|| future.as_mut().poll(context))).await
+}
+
+/// Calls [`Notify::notify_one`], at the end of the current [`merge_hand_offs`] scope if there is one.
+pub fn notify_after_hand_offs(notify: &Arc<Notify>) {
+    let is_deferred = PENDING.with_borrow_mut(|pending| {
+        let Some(PendingHandOffs { wake_ups, .. }) = pending else {
+            return false;
+        };
+        // A scope wakes few tasks many times. A duplicate that this misses costs only a second notification.
+        let mut recent = wake_ups.iter().rev().take(8);
+        if !recent.any(|known| Arc::ptr_eq(known, notify)) {
+            wake_ups.push(Arc::clone(notify));
+        }
+        true
+    });
+    if !is_deferred {
+        notify.notify_one();
+    }
+}
+
+/// Starts an append, together with the scope's other appends to the same log directory.
+pub(crate) fn schedule_append(append: ScheduledAppend) {
+    let alone = PENDING.with_borrow_mut(|pending| {
+        let Some(PendingHandOffs { appends, .. }) = pending else {
+            return Some(append);
+        };
+        match appends.iter_mut().rev().find(|group| group.accepts(&append)) {
+            Some(group) => group.add(append),
+            None => appends.push(append.into()),
+        }
+        None
+    });
+    if let Some(append) = alone {
+        AppendGroup::from(append).start();
+    }
+}
+
+/// Requests a flush of the partition's log, together with the scope's other flushes.
+pub(crate) fn schedule_flush(partition: Arc<Partition>, blocking: BlockingMode) {
+    let alone = PENDING.with_borrow_mut(|pending| match pending {
+        Some(pending) => {
+            pending.flushes.push((partition, blocking));
+            None
+        }
+        None => Some(partition),
+    });
+    if let Some(partition) = alone {
+        request_flushes(&[(partition, blocking)]);
+    }
+}
+
+fn request_flushes(flushes: &[(Arc<Partition>, BlockingMode)]) {
+    // A thread may serve several brokers if they share a process.
+    for of_broker in flushes.chunk_by(|(a, _), (b, _)| std::ptr::eq(a.flusher(), b.flusher())) {
+        let requests = of_broker.iter().map(|(partition, _)| FlushRequest {
+            log: partition.log(),
+            listener: Arc::clone(partition) as _,
+        });
+        let flusher = of_broker[0].0.flusher();
+        if of_broker.iter().all(|(_, mode)| *mode == BlockingMode::Allowed) {
+            flusher.run_or_request_many(requests.collect());
+        } else {
+            flusher.request_many(requests.collect());
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures::FutureExt;
+
+    use super::*;
+
+    fn is_notified(notify: &Notify) -> bool {
+        notify.notified().now_or_never().is_some()
+    }
+
+    #[test]
+    fn wake_ups_wait_for_the_outermost_scope() {
+        let notify = Arc::default();
+        merge_hand_offs(|| {
+            merge_hand_offs(|| notify_after_hand_offs(&notify));
+            assert!(!is_notified(&notify));
+        });
+        assert!(is_notified(&notify));
+        notify_after_hand_offs(&notify);
+        assert!(is_notified(&notify), "there is no scope");
+    }
+
+    #[test]
+    fn a_panic_ends_the_scope() {
+        let notify = Arc::default();
+        let work = std::panic::AssertUnwindSafe(|| {
+            merge_hand_offs(|| {
+                notify_after_hand_offs(&notify);
+                panic!("on purpose");
+            });
+        });
+        assert!(std::panic::catch_unwind(work).is_err());
+        assert!(is_notified(&notify));
+    }
+
+    #[tokio::test]
+    async fn a_future_can_wait_for_its_own_hand_offs() {
+        let notify = Arc::default();
+        let waited = merge_hand_offs_of(async {
+            notify_after_hand_offs(&notify);
+            assert!(!is_notified(&notify));
+            notify.notified().await;
+            7
+        });
+        assert_eq!(waited.await, 7);
+    }
+}
