@@ -20,6 +20,7 @@ use crate::monitoring::diagnosis::BrokerDiagnostics;
 use crate::monitoring::group_lag::LagHistory;
 use crate::monitoring::stats::BrokerStatsCache;
 use crate::partitions::append::ProduceAppender;
+use crate::partitions::fetch_session::FetchSessionCache;
 use crate::peers::PeerConnections;
 use crate::peers::shutdown::BrokerShutdownRequester;
 
@@ -56,6 +57,8 @@ pub struct BrokerContext {
     pub quotas: ClientQuotas,
     /// The memory budget for client requests and responses.
     pub(crate) memory: ClientMemoryPool,
+    /// Consumers' incremental fetch sessions.
+    pub(crate) fetch_sessions: FetchSessionCache,
     /// Cached topic statistics and cluster health.
     pub(crate) figures: BrokerStatsCache,
     /// The data that this broker collects about itself for `ottla doctor`.

@@ -32,6 +32,16 @@ pub const RECORDS_IN_BY_TOPIC: &str = "ottla_topic_messages_in_total";
 pub const LOGINS: &str = "ottla_logins_total";
 /// The bytes of `ottla.client.memory.bytes` that large requests and responses occupy.
 pub const CLIENT_MEMORY: &str = "ottla_client_memory_bytes";
+/// The number of incremental fetch sessions.
+pub const FETCH_SESSIONS: &str = "ottla_fetch_sessions";
+/// The number of partitions in all fetch sessions.
+pub const FETCH_SESSION_PARTITIONS: &str = "ottla_fetch_session_partitions";
+/// The memory that is accounted for all fetch sessions.
+pub const FETCH_SESSION_MEMORY: &str = "ottla_fetch_session_memory_bytes";
+/// Fetch sessions that the broker removed because they were unused or the cache was full.
+pub const FETCH_SESSION_EVICTIONS: &str = "ottla_fetch_session_evictions_total";
+/// Fetch requests that asked for a session and got none, because the cache was full.
+pub const FETCH_SESSIONS_DECLINED: &str = "ottla_fetch_sessions_declined_total";
 /// Whether this broker is registered, caught up and unfenced: 1 or 0.
 pub const BROKER_READY: &str = "ottla_broker_ready";
 /// Offset of the metadata log that this broker has applied.
@@ -103,6 +113,21 @@ pub fn describe() {
         CLIENT_MEMORY,
         Unit::Bytes,
         "Memory used by large client requests and responses, out of ottla.client.memory.bytes"
+    );
+    describe_gauge!(FETCH_SESSIONS, "Incremental fetch sessions");
+    describe_gauge!(FETCH_SESSION_PARTITIONS, "Partitions in all fetch sessions");
+    describe_gauge!(
+        FETCH_SESSION_MEMORY,
+        Unit::Bytes,
+        "Memory accounted for all fetch sessions"
+    );
+    describe_counter!(
+        FETCH_SESSION_EVICTIONS,
+        "Fetch sessions removed because they were unused or the cache was full"
+    );
+    describe_counter!(
+        FETCH_SESSIONS_DECLINED,
+        "Fetch requests that got no session because the cache was full"
     );
     describe_gauge!(
         BROKER_READY,

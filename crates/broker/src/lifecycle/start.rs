@@ -48,6 +48,7 @@ use crate::monitoring::stats::BrokerStatsCache;
 use crate::monitoring::stray_logs;
 use crate::monitoring::topic_traffic::TopicTraffic;
 use crate::partitions::append::ProduceAppender;
+use crate::partitions::fetch_session::FetchSessionCache;
 use crate::peers::PeerConnections;
 use crate::peers::shutdown::BrokerShutdownRequester;
 use crate::relay::write_markers;
@@ -290,6 +291,7 @@ impl CoreBrokerComponents {
             self.config.node_id,
             PeerConnections::new(Arc::clone(&self.identity), self.images.clone()),
         );
+        let client_memory = self.config.client_memory_bytes.unwrap_or_else(memory::usual);
         let context = Arc::new(BrokerContext {
             shutdown: BrokerShutdownRequester::new(me, peers.clone(), shutdown_requested.clone()),
             groups: GroupCoordinator::start(groups, self.stop.child_token()),
@@ -298,7 +300,8 @@ impl CoreBrokerComponents {
             producer_ids: ProducerIdAllocator::start(me, self.broker_epoch.clone(), self.controller.clone()),
             config: Arc::clone(&self.config),
             quotas: ClientQuotas::new(self.images.clone()),
-            memory: ClientMemoryPool::new(self.config.client_memory_bytes.unwrap_or_else(memory::usual)),
+            memory: ClientMemoryPool::new(client_memory),
+            fetch_sessions: FetchSessionCache::new(self.config.fetch_session_slots, client_memory / 4),
             figures: BrokerStatsCache::default(),
             diagnostics: BrokerDiagnostics::new(
                 Arc::clone(&self.config),
@@ -334,6 +337,7 @@ impl CoreBrokerComponents {
         let (broker, stop) = (|| Arc::clone(context), || self.stop.child_token());
         tokio::spawn(http::run_maintenance(metrics.clone(), stop()));
         tokio::spawn(context.memory.clone().measure(stop()));
+        tokio::spawn(context.fetch_sessions.clone().maintain(stop()));
         let (transactions, clock) = (context.transactions.clone(), context.clock.clone());
         tokio::spawn(measure_transactions(transactions, clock, stop()));
         tokio::spawn(hanging_monitor::watch(broker(), stop()));

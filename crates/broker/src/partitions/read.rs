@@ -3,16 +3,15 @@
 //! While a fetch waits, it reads only new records, and only from partitions that advanced. Rereading everything on each
 //! append would take quadratic time.
 
-use std::{collections::HashSet, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
-use parking_lot::Mutex;
-use protocol::{BrokerId, ErrorCode, LeaderEpoch, Offset, TopicPartition};
-use replication::{
-    ClientReadRequest, FetchIsolation, FetchedRecords, ListenerSubscription, Partition, ProgressListener,
-};
+use protocol::{BrokerId, ErrorCode, LeaderEpoch, Offset};
+use replication::{ClientReadRequest, FetchIsolation, FetchedRecords, ListenerSubscription, Partition};
 use storage::{Records, TransferMode};
-use tokio::{sync::Notify, time::Instant};
+use tokio::time::Instant;
 
+use super::change_queue::PartitionChangeQueue;
+use super::fetch_request::FetchPartition;
 use crate::clients::memory::{ClientMemoryPool, MemoryReservation, PAGE, SMALLEST_RESPONSE};
 use crate::metric_names;
 
@@ -34,6 +33,52 @@ pub(crate) struct PartitionFetchParams {
     /// Which replicas may serve the read.
     pub(crate) replicas: ConsumerReadReplicaPolicy,
     pub(crate) transfer: TransferMode,
+}
+
+impl PartitionFetchParams {
+    pub(crate) fn new(
+        fetch: &FetchPartition,
+        replica: Result<Arc<Partition>, ErrorCode>,
+        replicas: ConsumerReadReplicaPolicy,
+        transfer: TransferMode,
+    ) -> Self {
+        Self {
+            replica,
+            from: fetch.from,
+            max_bytes: fetch.max_bytes,
+            current_leader_epoch: fetch.current_leader_epoch,
+            last_fetched_epoch: fetch.last_fetched_epoch,
+            replicas,
+            transfer,
+        }
+    }
+
+    fn preferred_replica(&self) -> Option<BrokerId> {
+        match self.replicas {
+            ConsumerReadReplicaPolicy::Elsewhere(id) => Some(id),
+            ConsumerReadReplicaPolicy::Leader | ConsumerReadReplicaPolicy::AnyReplica => None,
+        }
+    }
+}
+
+/// The fetch result for one partition.
+#[derive(Debug)]
+pub(crate) struct PartitionReadResult {
+    pub(crate) found: Result<FetchedRecords<Records>, ErrorCode>,
+    /// The replica that the client should fetch from instead.
+    pub(crate) preferred_replica: Option<BrokerId>,
+}
+
+impl PartitionReadResult {
+    pub(crate) fn new(
+        found: Result<FetchedRecords<Records>, ErrorCode>,
+        wanted: &PartitionFetchParams,
+    ) -> Self {
+        Self {
+            found,
+            preferred_replica: wanted.preferred_replica(),
+        }
+    }
 }
 
 /// The replicas from which a consumer may read.
@@ -68,49 +113,88 @@ pub(crate) async fn read(
     limits: FetchLimits,
     memory: &ClientMemoryPool,
 ) -> Vec<Result<FetchedRecords<Records>, ErrorCode>> {
-    let max_bytes = limits.max_bytes.min(MAX_RESPONSE);
-    let min_bytes = limits.min_bytes.min(memory.largest_response(max_bytes));
-    let is_sent_away =
-        |wanted: &PartitionFetchParams| matches!(wanted.replicas, ConsumerReadReplicaPolicy::Elsewhere(_));
-    let may_wait = min_bytes > 0 && !wanted.is_empty() && !wanted.iter().any(is_sent_away);
+    let may_wait = limits.min_bytes > 0 && !wanted.is_empty();
     let wait_until = limits.wait_until.filter(|_| may_wait);
     // Subscribe before the first read, so that no progress is missed.
-    let wake = Arc::new(FetchWaker::default());
-    let listening: Vec<ListenerSubscription> = if wait_until.is_some() {
-        let listener: Arc<dyn ProgressListener> = Arc::<FetchWaker>::clone(&wake);
-        wanted
-            .iter()
-            .filter_map(|wanted| wanted.replica.as_ref().ok())
-            .map(|replica| replica.subscribe_high_watermark(Arc::clone(&listener)))
-            .collect()
-    } else {
-        Vec::new()
-    };
-    let mut gathering = FetchAccumulator::new(wanted, max_bytes, limits.isolation, memory);
-    gathering.read_all().await;
-    if let Some(until) = wait_until {
-        while !gathering.urgent && gathering.ready() < min_bytes {
+    let changes = Arc::<PartitionChangeQueue>::default();
+    let watched = if wait_until.is_some() { wanted } else { &[] };
+    let _subscriptions: Vec<ListenerSubscription> = watched
+        .iter()
+        .enumerate()
+        .filter_map(|(slot, wanted)| Some(changes.subscribe(slot, wanted.replica.as_ref().ok()?)))
+        .collect();
+    let limits = FetchLimits { wait_until, ..limits };
+    read_watched(&mut { wanted }, &changes, limits, memory).await
+}
+
+/// The partitions that a fetch reads, and their slots in its [`PartitionChangeQueue`].
+pub(super) trait WatchedPartitions {
+    /// The partitions to read, in order. The list may only grow.
+    fn wanted(&self) -> &[PartitionFetchParams];
+
+    /// The index in [`Self::wanted`] of the partition in `slot`, which is appended if it is not listed yet. `None` if the
+    /// slot is not in use.
+    fn index_of(&mut self, slot: usize) -> Option<usize>;
+}
+
+impl WatchedPartitions for &[PartitionFetchParams] {
+    fn wanted(&self) -> &[PartitionFetchParams] {
+        self
+    }
+
+    fn index_of(&mut self, slot: usize) -> Option<usize> {
+        Some(slot)
+    }
+}
+
+/// Like [`read`], for partitions that are already subscribed to `changes`. Returns one result for each partition that
+/// is wanted in the end.
+pub(super) async fn read_watched(
+    partitions: &mut impl WatchedPartitions,
+    changes: &PartitionChangeQueue,
+    limits: FetchLimits,
+    memory: &ClientMemoryPool,
+) -> Vec<Result<FetchedRecords<Records>, ErrorCode>> {
+    let max_bytes = limits.max_bytes.min(MAX_RESPONSE);
+    let min_bytes = limits.min_bytes.min(memory.largest_response(max_bytes));
+    let mut gathering = FetchAccumulator::new(max_bytes, limits.isolation, memory);
+    gathering.read_new(partitions.wanted()).await;
+    if let Some(until) = limits.wait_until {
+        while !gathering.urgent && gathering.ready < min_bytes {
             let next_check = gathering.next_check(until);
-            let moved = tokio::time::timeout_at(next_check, wake.moved()).await;
-            let Ok(moved) = moved else {
-                if next_check < until && !memory.is_short() {
+            let changed = tokio::time::timeout_at(next_check, changes.next()).await;
+            let Ok(Some(slots)) = changed else {
+                if changed.is_err() && next_check < until && !memory.is_short() {
                     continue;
                 }
-                // Read again to report the latest state, such as a new log start offset.
-                gathering.stale = true;
+                // Read again, to shrink the response if memory is short and to report the latest offsets.
+                gathering.stale |= gathering.total > 0;
                 break;
             };
-            gathering.read_moved(&moved).await;
+            let mut moved: Vec<usize> = slots
+                .into_iter()
+                .filter_map(|slot| partitions.index_of(slot))
+                .collect();
+            moved.retain(|&index| index < gathering.parts.len());
+            moved.sort_unstable();
+            gathering.read_moved(partitions.wanted(), &moved).await;
+            gathering.read_new(partitions.wanted()).await;
+            // The timeout above never fires while changes keep arriving.
+            if Instant::now() >= until {
+                break;
+            }
         }
     }
-    drop(listening);
+    let wanted = partitions.wanted();
     if gathering.stale {
-        gathering = FetchAccumulator::new(wanted, max_bytes, limits.isolation, memory);
-        gathering.read_all().await;
+        gathering = FetchAccumulator::new(max_bytes, limits.isolation, memory);
+        gathering.read_new(wanted).await;
     }
     let found: Vec<_> = gathering.parts.into_iter().map(|part| part.found).collect();
     for (found, wanted) in found.iter().zip(wanted) {
-        if let (Ok(found), Ok(replica)) = (found, &wanted.replica) {
+        if let (Ok(found), Ok(replica)) = (found, &wanted.replica)
+            && !found.records.is_empty()
+        {
             replica.traffic().gave(found.records.len() as u64);
         }
     }
@@ -119,43 +203,16 @@ pub(crate) async fn read(
     found
 }
 
-/// Wakes a waiting fetch and records which partitions advanced.
-#[derive(Default)]
-struct FetchWaker {
-    moved: Mutex<HashSet<TopicPartition>>,
-    told: Notify,
-}
-
-impl FetchWaker {
-    /// Waits until a partition has advanced, and returns all that have advanced since the last call.
-    async fn moved(&self) -> HashSet<TopicPartition> {
-        loop {
-            self.told.notified().await;
-            let moved = std::mem::take(&mut *self.moved.lock());
-            if !moved.is_empty() {
-                return moved;
-            }
-        }
-    }
-}
-
-impl ProgressListener for FetchWaker {
-    fn progressed(&self, partition: TopicPartition) {
-        self.moved.lock().insert(partition);
-        // Stores a permit if no task is waiting yet.
-        self.told.notify_one();
-    }
-}
-
 /// The results accumulated by one fetch.
 struct FetchAccumulator<'a> {
-    wanted: &'a [PartitionFetchParams],
     parts: Vec<PartitionFetchResult>,
     max_bytes: usize,
     isolation: FetchIsolation,
     memory: &'a ClientMemoryPool,
     /// The number of record bytes that the fetch has found so far, over all partitions.
     total: usize,
+    /// The sum of [`PartitionFetchResult::ready`], which is compared with `min_bytes`.
+    ready: usize,
     /// Whether a partition's result requires an immediate response.
     urgent: bool,
     /// Whether the per-partition results are out of date, so that all partitions must be read again before the response
@@ -175,37 +232,30 @@ struct PartitionFetchResult {
     full: bool,
 }
 
+impl PartitionFetchResult {
+    /// The bytes available for the response. A partition with more data than its limit counts as its limit, even if its
+    /// whole batches add up to less, because waiting would not add more.
+    fn ready(&self, wanted: &PartitionFetchParams) -> usize {
+        if self.full {
+            wanted.max_bytes.max(self.bytes)
+        } else {
+            self.bytes
+        }
+    }
+}
+
 impl<'a> FetchAccumulator<'a> {
-    fn new(
-        wanted: &'a [PartitionFetchParams],
-        max_bytes: usize,
-        isolation: FetchIsolation,
-        memory: &'a ClientMemoryPool,
-    ) -> Self {
+    fn new(max_bytes: usize, isolation: FetchIsolation, memory: &'a ClientMemoryPool) -> Self {
         Self {
-            wanted,
-            parts: Vec::with_capacity(wanted.len()),
+            parts: Vec::new(),
             max_bytes,
             isolation,
             memory,
             total: 0,
+            ready: 0,
             urgent: false,
             stale: false,
         }
-    }
-
-    /// The bytes available for the response. A partition with more data than its limit counts as its limit, even if its
-    /// whole batches add up to less, because waiting would not add more.
-    fn ready(&self) -> usize {
-        let count = |(part, wanted): (&PartitionFetchResult, &PartitionFetchParams)| {
-            if part.full {
-                wanted.max_bytes.max(part.bytes)
-            } else {
-                part.bytes
-            }
-        };
-        let ready = self.parts.iter().zip(self.wanted).map(count);
-        ready.fold(0, usize::saturating_add)
     }
 
     /// When a waiting fetch next checks for memory pressure, at `until` at the latest.
@@ -223,23 +273,26 @@ impl<'a> FetchAccumulator<'a> {
         wanted.min(largest.saturating_sub(self.total))
     }
 
-    /// Reads every requested partition from its fetch offset.
-    async fn read_all(&mut self) {
-        for wanted in self.wanted {
+    /// Reads the partitions at the end of `wanted` that have not been read yet.
+    async fn read_new(&mut self, wanted: &[PartitionFetchParams]) {
+        let new = &wanted[self.parts.len()..];
+        self.parts.reserve(new.len());
+        for wanted in new {
             let room = self.room(wanted.max_bytes);
             let part = self.read_part(wanted, wanted.from, room).await;
             self.total += part.bytes;
-            self.urgent |= is_urgent(&part.found);
+            self.ready = self.ready.saturating_add(part.ready(wanted));
+            self.urgent |= is_urgent(&part.found) || wanted.preferred_replica().is_some();
             self.parts.push(part);
         }
     }
 
-    /// Reads the records that these partitions gained since the previous read.
-    async fn read_moved(&mut self, moved: &HashSet<TopicPartition>) {
-        for at in 0..self.parts.len() {
-            let (wanted, known) = (&self.wanted[at], &self.parts[at]);
-            let has_moved = matches!(&wanted.replica, Ok(replica) if moved.contains(&replica.tp()));
-            if !has_moved || known.full {
+    /// Reads the records that the partitions at these indexes gained since the previous read.
+    async fn read_moved(&mut self, wanted: &[PartitionFetchParams], moved: &[usize]) {
+        for &at in moved {
+            let (wanted, known) = (&wanted[at], &self.parts[at]);
+            if known.full {
+                self.stale = true;
                 continue;
             }
             let (before, next) = (known.bytes, known.next);
@@ -256,6 +309,7 @@ impl<'a> FetchAccumulator<'a> {
                 known.next = more.next;
                 known.full = more.full;
             }
+            self.ready = self.ready.saturating_add(known.ready(wanted) - before);
         }
     }
 
@@ -295,6 +349,14 @@ fn is_urgent(found: &Result<FetchedRecords<Records>, ErrorCode>) -> bool {
     found.as_ref().map_or(true, |read| read.diverging_epoch.is_some())
 }
 
+/// The offset below which records are visible at this isolation level, if the replica reports it.
+pub(super) fn visible_end(read: &FetchedRecords<Records>, isolation: FetchIsolation) -> Option<Offset> {
+    match isolation {
+        FetchIsolation::ReadUncommitted => read.high_watermark,
+        FetchIsolation::ReadCommitted => read.last_stable_offset,
+    }
+}
+
 /// The size limit for reading one partition.
 #[derive(Clone, Copy)]
 struct PartitionReadLimit {
@@ -321,7 +383,7 @@ async fn read_part(
         Ok(replica) => replica,
         Err(error) => return failed(*error),
     };
-    let elsewhere = matches!(wanted.replicas, ConsumerReadReplicaPolicy::Elsewhere(_));
+    let elsewhere = wanted.preferred_replica().is_some();
     let request = ClientReadRequest {
         from,
         max_bytes: if elsewhere { 0 } else { amount.max_bytes },
@@ -336,10 +398,7 @@ async fn read_part(
         Ok(read) => read,
         Err(error) => return failed(error.code()),
     };
-    let end = match isolation {
-        FetchIsolation::ReadUncommitted => read.high_watermark,
-        FetchIsolation::ReadCommitted => read.last_stable_offset,
-    };
+    let end = visible_end(&read, isolation);
     PartitionFetchResult {
         bytes: read.records.len(),
         next,

@@ -25,7 +25,7 @@ pub(crate) use cluster::coordinators::CoordinatorType;
 pub(crate) use cluster::log_directories::RemoveStrayLogError;
 pub(crate) use forwarding::ForwardingPolicy;
 pub(crate) use groups::mismatch;
-pub(crate) use records::fetch::{FetchOptions, FetchPartition, FetchTopic, PartitionReadResult};
+pub(crate) use records::fetch::FetchOptions;
 pub(crate) use records::offset_search::{FoundOffset, OffsetSpec};
 pub(crate) use records::partition_offsets::LeaderOffsetLookup;
 pub(crate) use records::produce::{

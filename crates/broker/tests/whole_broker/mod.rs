@@ -57,6 +57,7 @@ pub(crate) fn config(controller: &FakeController, dir: &Path) -> BrokerConfig {
         shutdown_min_isr_wait: Duration::ZERO,
         replica_lag_time_max: Duration::from_secs(30),
         socket_request_max_bytes: 1 << 20,
+        fetch_session_slots: 1000,
         client_memory_bytes: None,
         console: ConsoleSettings::default(),
         connections: ConnectionLimits::default(),

@@ -36,8 +36,8 @@ fn a_full_fetch_succeeds_with_any_session_id() {
             .with_session_epoch(epoch);
         let response = client.call(VERSION, &request);
         assert_eq!(
-            (response.error_code, response.session_id),
-            (0, 0),
+            (response.error_code, response.session_id != 0),
+            (0, epoch == 0),
             "{session} {epoch}"
         );
         assert!(bytes(&response) > 0);

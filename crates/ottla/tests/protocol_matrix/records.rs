@@ -247,9 +247,7 @@ pub(crate) fn fetch(node: &DevNode, version: i16) {
     assert_eq!(refused.records.as_deref(), Some(&[][..]));
 
     if version >= 7 {
-        // A request for a fetch session is declined, and a session id is reported as unknown.
-        let response = client.call(version, &fetch_request(version, &topic, 0).with_session_epoch(0));
-        assert_eq!((response.error_code, response.session_id), (0, 0));
+        crate::fetch_sessions::lifecycle(node, version);
         let unknown = fetch_request(version, &topic, 0)
             .with_session_id(77)
             .with_session_epoch(3);

@@ -9,6 +9,10 @@ use replication::AbortedTransaction;
 use storage::Records;
 
 use super::{EncodedResponse, cluster_view::NodeAddress};
+use crate::partitions::fetch_session::FetchSessionReceipt;
+
+/// Enough bytes for the fixed fields of a response, a topic or a partition.
+const FIELD_BYTES: usize = 48;
 
 /// The response for one partition.
 #[derive(Clone, Debug)]
@@ -61,6 +65,8 @@ pub(crate) struct FetchedTopic {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct FetchResponseData {
     pub(crate) error: Option<ErrorCode>,
+    /// The fetch session that the response opens or continues.
+    pub(crate) session: Option<FetchSessionReceipt>,
     pub(crate) topics: Vec<FetchedTopic>,
     /// Addresses of the leaders named in `current_leader`.
     pub(crate) node_endpoints: Vec<NodeAddress>,
@@ -142,9 +148,18 @@ impl FetchResponseWriter {
 /// Encodes the response in `version`.
 pub(crate) fn encode(correlation_id: i32, version: i16, fetched: FetchResponseData) -> EncodedResponse {
     let flexible = version >= 12;
+    let entries: usize = fetched
+        .topics
+        .iter()
+        .map(|topic| 1 + topic.partitions.len())
+        .sum();
+    let session_id = fetched.session.as_ref().map_or(0, FetchSessionReceipt::id);
     let mut out = FetchResponseWriter {
-        response: EncodedResponse::default(),
-        tail: BytesMut::with_capacity(256),
+        response: EncodedResponse {
+            fetch_session: fetched.session,
+            ..EncodedResponse::default()
+        },
+        tail: BytesMut::with_capacity((1 + entries) * FIELD_BYTES),
         flexible,
     };
     out.tail.put_i32(0);
@@ -153,7 +168,7 @@ pub(crate) fn encode(correlation_id: i32, version: i16, fetched: FetchResponseDa
     out.tail.put_i32(0); // throttle time
     if version >= 7 {
         out.tail.put_i16(fetched.error.unwrap_or(ErrorCode::None).code());
-        out.tail.put_i32(0); // session id: sessions are declined
+        out.tail.put_i32(session_id);
     }
     out.array_len(fetched.topics.len());
     for topic in fetched.topics {
@@ -264,6 +279,7 @@ mod tests {
             }]);
             let fetched = FetchResponseData {
                 error: None,
+                session: None,
                 topics: vec![FetchedTopic {
                     name: "t".to_owned(),
                     id: TopicId(uuid::Uuid::from_u128(7)),

@@ -11,6 +11,7 @@ use parking_lot::Mutex;
 use storage::{FileRange, TransferMode};
 
 use super::rejected_batches::RejectedProduceBatches;
+use crate::partitions::fetch_session::FetchSessionReceipt;
 use crate::service::CallerScopedBrokerService;
 
 /// The context that a handler receives with the decoded request.
@@ -41,6 +42,8 @@ pub(crate) struct EncodedResponse {
     pub(crate) files: Vec<(usize, FileRange)>,
     /// Whether to close the connection after writing the response.
     pub(crate) close: bool,
+    /// The session of a Fetch response, which must be told if a quota withholds the response.
+    pub(crate) fetch_session: Option<FetchSessionReceipt>,
 }
 
 impl EncodedResponse {

@@ -24,7 +24,8 @@ use server::listener::stall::StallTimer;
 /// memory costs several times more, and has a lower limit.
 const FILE_STEP: usize = 1 << 20;
 const COPY_STEP: usize = 256 << 10;
-const SLICES_MAX: usize = 64;
+/// Linux' `IOV_MAX`. A Fetch response has two slices per partition with records, so 500 of them leave in one write.
+const SLICES_MAX: usize = 1024;
 
 /// Writes responses. Fails with [`io::ErrorKind::TimedOut`] if the client stops reading.
 pub(super) struct ResponseWriter<'a> {

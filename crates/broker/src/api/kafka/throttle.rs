@@ -9,6 +9,7 @@ use security::quota::ThrottleDecision;
 
 use super::fetch_encoder::{self, FetchResponseData};
 use super::request::{EncodeError, EncodedResponse, encode};
+use crate::partitions::fetch_session::FetchSessionReceipt;
 
 /// The size of the length prefix and correlation id, which precede the response body.
 const HEADER: usize = 8;
@@ -34,7 +35,10 @@ pub(super) fn notify(
         ThrottleDecision::Later(_) => fetch_encoder::encode(
             responded.correlation_id,
             responded.version,
-            FetchResponseData::default(),
+            FetchResponseData {
+                session: response.fetch_session.and_then(FetchSessionReceipt::withhold),
+                ..FetchResponseData::default()
+            },
         ),
     };
     let wait_ms = milliseconds(given.wait());

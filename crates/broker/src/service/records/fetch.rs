@@ -1,35 +1,26 @@
 //! Fetches records from partitions that this broker leads, or follows if follower fetching is enabled.
 
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
+use std::sync::Arc;
+
 use metadata::configs::{TopicCompression, TopicSettings};
-use protocol::{
-    BrokerId, ErrorCode, LeaderEpoch, Offset, PartitionIndex, TopicPartition, batch::Compression,
-};
-use replication::FetchedRecords;
+use protocol::{ErrorCode, Offset, TopicId, TopicPartition, batch::Compression};
+use replication::Partition;
 use security::acl::Operation;
-use storage::{Records, TransferMode};
+use storage::TransferMode;
+use tokio::time::Instant;
 
-use crate::partitions::read::{self, ConsumerReadReplicaPolicy, FetchLimits, PartitionFetchParams};
+use crate::config::ReplicaSelector;
+use crate::partitions::fetch_request::FetchTopic;
+use crate::partitions::fetch_session::{
+    FetchResolver, FetchSessionLease, FetchSessionRequest, FetchSessionUse, ReadConditions,
+    ReplicaSelectionInputs, SessionReadResult,
+};
+use crate::partitions::read::{
+    self, ConsumerReadReplicaPolicy, FetchLimits, PartitionFetchParams, PartitionReadResult,
+};
 use crate::service::access::AuthorizationGrant;
-use crate::service::{AuthorizedMetadataView, AuthorizedTopic, CallerScopedBrokerService, TopicRef};
-
-/// The partitions to fetch from one topic.
-#[derive(Debug)]
-pub(crate) struct FetchTopic {
-    pub(crate) topic: TopicRef,
-    pub(crate) partitions: Vec<FetchPartition>,
-}
-
-/// The fetch parameters for one partition.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct FetchPartition {
-    pub(crate) partition: PartitionIndex,
-    pub(crate) from: Offset,
-    pub(crate) max_bytes: usize,
-    /// The leader epoch that the client believes is current (KIP-320).
-    pub(crate) current_leader_epoch: Option<LeaderEpoch>,
-    /// The leader epoch of the last record that the client has fetched.
-    pub(crate) last_fetched_epoch: Option<LeaderEpoch>,
-}
+use crate::service::{AuthorizedMetadataView, CallerScopedBrokerService, TopicRef};
 
 /// Options that apply to all partitions of a request.
 #[derive(Clone, Copy, Debug)]
@@ -42,89 +33,141 @@ pub(crate) struct FetchOptions<'a> {
     pub(crate) rack: Option<&'a str>,
 }
 
-/// The fetch result for one partition.
-#[derive(Debug)]
-pub(crate) struct PartitionReadResult {
-    pub(crate) found: Result<FetchedRecords<Records>, ErrorCode>,
-    /// The replica that the client should fetch from instead.
-    pub(crate) preferred_replica: Option<BrokerId>,
-}
-
 impl CallerScopedBrokerService {
     /// Reads each partition, and waits if too little data is available. Returns one result per partition, in request
     /// order. The total size is capped at what the caller's quota allows in one response.
     pub(crate) async fn fetch(
         &self,
         topics: &[FetchTopic],
-        mut options: FetchOptions<'_>,
+        options: FetchOptions<'_>,
     ) -> Vec<PartitionReadResult> {
-        let broker = self.broker(AuthorizationGrant::FREE);
-        let limit = broker.quotas.max_fetched(self.caller());
-        options.limits.max_bytes = options.limits.max_bytes.min(limit);
-        let wanted = self.wanted(topics, options);
-        let found = read::read(&wanted, options.limits, &broker.memory).await;
-        let answers = found
-            .into_iter()
-            .zip(&wanted)
-            .map(|(found, wanted)| PartitionReadResult {
-                found,
-                preferred_replica: match wanted.replicas {
-                    ConsumerReadReplicaPolicy::Elsewhere(id) => Some(id),
-                    ConsumerReadReplicaPolicy::Leader | ConsumerReadReplicaPolicy::AnyReplica => None,
-                },
-            });
-        answers.collect()
+        let wanted = CallerFetchResolver::new(self, options).wanted(topics);
+        let memory = &self.broker(AuthorizationGrant::FREE).memory;
+        let found = read::read(&wanted, self.within_quota(options.limits), memory).await;
+        let results = found.into_iter().zip(&wanted);
+        results
+            .map(|(found, wanted)| PartitionReadResult::new(found, wanted))
+            .collect()
     }
 
-    fn wanted(&self, topics: &[FetchTopic], options: FetchOptions<'_>) -> Vec<PartitionFetchParams> {
-        let view = self.view();
+    /// Opens, continues or closes one of the caller's fetch sessions.
+    pub(crate) fn begin_fetch(&self, request: FetchSessionRequest<'_>) -> Result<FetchSessionUse, ErrorCode> {
+        let sessions = &self.broker(AuthorizationGrant::FREE).fetch_sessions;
+        sessions.begin(request, &self.caller().connection.identity, Instant::now())
+    }
+
+    /// Like [`Self::fetch`] for the partitions of a session. Returns only those that have something to report.
+    pub(crate) async fn fetch_in_session(
+        &self,
+        mut session: FetchSessionLease,
+        options: FetchOptions<'_>,
+    ) -> Vec<SessionReadResult> {
+        let resolver = CallerFetchResolver::new(self, options);
+        let (conditions, limits) = (resolver.conditions(), self.within_quota(options.limits));
+        let memory = &self.broker(AuthorizationGrant::FREE).memory;
+        session
+            .read(&resolver, conditions, limits, options.transfer, memory)
+            .await
+    }
+
+    fn within_quota(&self, limits: FetchLimits) -> FetchLimits {
+        let quotas = &self.broker(AuthorizationGrant::FREE).quotas;
+        let max_bytes = limits.max_bytes.min(quotas.max_fetched(self.caller()));
+        FetchLimits { max_bytes, ..limits }
+    }
+}
+
+/// Resolves the topics and partitions of one request against one metadata image.
+struct CallerFetchResolver<'a> {
+    service: &'a CallerScopedBrokerService,
+    view: AuthorizedMetadataView,
+    options: FetchOptions<'a>,
+}
+
+impl<'a> CallerFetchResolver<'a> {
+    /// Replicas are looked up only for topic ids that [`FetchResolver::authorize`] has returned.
+    const AUTHORIZED: AuthorizationGrant = AuthorizationGrant::FREE;
+
+    fn new(service: &'a CallerScopedBrokerService, mut options: FetchOptions<'a>) -> Self {
+        let selector = service.broker(Self::AUTHORIZED).config.replica_selector;
+        options.rack = options.rack.filter(|_| selector == ReplicaSelector::RackAware);
+        Self {
+            service,
+            view: service.view(),
+            options,
+        }
+    }
+
+    fn wanted(&self, topics: &[FetchTopic]) -> Vec<PartitionFetchParams> {
         let mut wanted = Vec::with_capacity(topics.iter().map(|topic| topic.partitions.len()).sum());
         for topic in topics {
-            let found = view.topic(&topic.topic, Operation::Read);
-            let found = found.and_then(|topic| self.readable(&view, topic, options));
-            wanted.extend(topic.partitions.iter().map(|read| {
-                let replica = found.and_then(|topic| {
-                    let tp = TopicPartition::new(topic.id, read.partition);
-                    self.broker(topic.grant).replicas.partition(tp)
-                });
-                let replicas = match (found, &replica) {
-                    (Ok(topic), Ok(replica)) => {
-                        let image = view.whole(topic.grant);
-                        let reader = options.rack.map(|rack| (rack, read.from));
-                        self.read_from(topic.grant, image, &topic, read.partition, replica, reader)
-                    }
-                    _ => ConsumerReadReplicaPolicy::Leader,
-                };
-                PartitionFetchParams {
-                    from: read.from,
-                    max_bytes: read.max_bytes,
-                    current_leader_epoch: read.current_leader_epoch,
-                    last_fetched_epoch: read.last_fetched_epoch,
-                    replica,
-                    replicas,
-                    transfer: options.transfer,
-                }
+            let access = self.authorize(&topic.topic);
+            wanted.extend(topic.partitions.iter().map(|fetch| {
+                let replica = access.and_then(|id| self.replica(TopicPartition::new(id, fetch.partition)));
+                let replicas = replica
+                    .as_ref()
+                    .map(|replica| self.read_from(replica, fetch.from));
+                let replicas = replicas.unwrap_or_default();
+                PartitionFetchParams::new(fetch, replica, replicas, self.options.transfer)
             }));
         }
         wanted
     }
 
-    /// Rejects a topic that is configured for Zstandard if the client does not support it.
-    fn readable<'a>(
-        &self,
-        view: &AuthorizedMetadataView,
-        topic: AuthorizedTopic<'a>,
-        options: FetchOptions<'_>,
-    ) -> Result<AuthorizedTopic<'a>, ErrorCode> {
+    fn conditions(&self) -> ReadConditions {
+        let (broker, image) = (
+            self.service.broker(Self::AUTHORIZED),
+            self.view.whole(Self::AUTHORIZED),
+        );
+        let connection = &self.service.caller().connection;
+        let selection = self.options.rack.map(|rack| {
+            let is_lost = |id: &_| broker.lost_leaders.lost_since(*id).is_some();
+            let hasher = BuildHasherDefault::<DefaultHasher>::default();
+            ReplicaSelectionInputs {
+                client_location: hasher.hash_one((rack, &connection.listener)),
+                may_redirect: !rack.is_empty() && broker.config.rack.as_deref() != Some(rack),
+                lost_leaders: image.brokers.keys().copied().filter(is_lost).collect(),
+            }
+        });
+        ReadConditions {
+            image: Arc::downgrade(image),
+            address: connection.address.ip(),
+            zstd: self.options.zstd,
+            isolation: self.options.limits.isolation,
+            selection,
+        }
+    }
+}
+
+impl FetchResolver for CallerFetchResolver<'_> {
+    /// Also rejects a topic that is configured for Zstandard if the client does not support it.
+    fn authorize(&self, topic: &TopicRef) -> Result<TopicId, ErrorCode> {
+        let topic = self.view.topic(topic, Operation::Read)?;
         let always_zstd = || {
-            let defaults = &self.broker(topic.grant).config.node_defaults;
-            let settings = TopicSettings::resolve(view.whole(topic.grant), &topic.name, defaults);
+            let defaults = &self.service.broker(topic.grant).config.node_defaults;
+            let settings = TopicSettings::resolve(self.view.whole(topic.grant), &topic.name, defaults);
             settings.compression == TopicCompression::Fixed(Compression::Zstd)
         };
-        if !options.zstd && always_zstd() {
+        if !self.options.zstd && always_zstd() {
             Err(ErrorCode::UnsupportedCompressionType)
         } else {
-            Ok(topic)
+            Ok(topic.id)
         }
+    }
+
+    fn replica(&self, tp: TopicPartition) -> Result<Arc<Partition>, ErrorCode> {
+        self.service.broker(Self::AUTHORIZED).replicas.partition(tp)
+    }
+
+    fn read_from(&self, replica: &Partition, from: Offset) -> ConsumerReadReplicaPolicy {
+        let (image, tp) = (self.view.whole(Self::AUTHORIZED), replica.tp());
+        let selected = self.options.rack.and_then(|rack| {
+            let (topic, reader) = (image.topics.get(&tp.topic_id)?, Some((rack, from)));
+            Some(
+                self.service
+                    .read_from(Self::AUTHORIZED, image, topic, tp.partition, replica, reader),
+            )
+        });
+        selected.unwrap_or_default()
     }
 }

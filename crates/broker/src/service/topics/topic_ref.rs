@@ -3,16 +3,9 @@
 use std::sync::Arc;
 
 use metadata::{ClusterImage, Topic};
-use protocol::{ErrorCode, TopicId, TopicName};
+use protocol::{ErrorCode, TopicName};
 
-/// How the client named the topic.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(crate) enum TopicRef {
-    /// By name, which may be invalid.
-    Name(String),
-    /// By id, which may be zero.
-    Id(TopicId),
-}
+pub(crate) use crate::partitions::fetch_request::TopicRef;
 
 impl TopicRef {
     /// Looks up the topic without authorization. An unknown topic gives the same error as in Kafka.

@@ -1,12 +1,13 @@
 //! Fetch (key 1), versions 4–17: reads record batches.
 //!
-//! - Fetch sessions are declined with session id 0, which KIP-227 allows.
+//! - From version 7, a client may use a fetch session, whose requests and responses list only changes (KIP-227).
 //! - A fetch that finds too little data waits, and wakes as soon as a high watermark advances.
 //! - The first batch is returned even if it exceeds every size limit.
 //! - A client that asks the wrong broker gets the current leader (KIP-951).
 //! - A read-committed client gets records up to the last stable offset, with the list of aborted transactions.
 //! - From version 11, a client may be redirected to a replica in its rack (KIP-392).
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use kafka_protocol::messages::{ApiKey, FetchRequest};
@@ -22,8 +23,10 @@ use crate::api::kafka::fetch_encoder::{FetchResponseData, FetchedPartition, Fetc
 use crate::api::kafka::{
     EncodedResponse, RequestContext, cluster_view, fetch_encoder, known_codes, topic_ref,
 };
-use crate::partitions::read::FetchLimits;
-use crate::service::{FetchOptions, FetchPartition, FetchTopic, PartitionReadResult};
+use crate::partitions::fetch_request::{FetchPartition, FetchTopic, TopicRef};
+use crate::partitions::fetch_session::{FetchSessionRequest, FetchSessionUse, ForgottenTopic};
+use crate::partitions::read::{FetchLimits, PartitionReadResult};
+use crate::service::{AuthorizedMetadataView, FetchOptions};
 
 pub(crate) const API: KafkaApi = KafkaApi::new(ApiKey::Fetch, 4, 17, |request, body| {
     let message = decode(&request, body)?;
@@ -38,11 +41,6 @@ async fn handle(request: &RequestContext, message: FetchRequest) -> EncodedRespo
         };
         fetch_encoder::encode(request.correlation_id, request.version, fetched)
     };
-    // Epochs 0 and −1 are full fetches, which open and close a session. Any other epoch continues a session, and none
-    // is ever granted.
-    if !matches!(message.session_epoch, 0 | -1) {
-        return reject(ErrorCode::FetchSessionIdNotFound);
-    }
     // Reject replica fetches, because followers use their own protocol. Negative ids are consumers, including Kafka's
     // debugging consumer (−2).
     if message.replica_id.0 >= 0 || message.replica_state.replica_id.0 >= 0 {
@@ -67,9 +65,44 @@ async fn handle(request: &RequestContext, message: FetchRequest) -> EncodedRespo
         rack: (request.version >= 11).then(|| message.rack_id.as_str()),
     };
     let topics = requested(request, &message);
-    let found = request.service.fetch(&topics, options).await;
-    let names = message.topics.into_iter().map(|topic| topic.topic.to_string());
-    response(request, isolation, names.zip(topics), found)
+    let session = request.service.begin_fetch(FetchSessionRequest {
+        id: message.session_id,
+        epoch: message.session_epoch,
+        uses_topic_ids: request.version >= 13,
+        topics: &topics,
+        forgotten: &forgotten(request, &message),
+    });
+    let mut response = FetchResponseBuilder::new(request, isolation);
+    match session {
+        Err(error) => return reject(error),
+        Ok(FetchSessionUse::Closed) => {}
+        Ok(FetchSessionUse::Sessionless) => {
+            let mut found = request.service.fetch(&topics, options).await.into_iter();
+            for FetchTopic { topic, partitions } in &topics {
+                let indexes = partitions.iter().map(|requested| requested.partition);
+                response.add_topic(topic, indexes.zip(&mut found));
+            }
+        }
+        Ok(FetchSessionUse::Session(session)) => {
+            response.data.session = Some(session.receipt());
+            let found = request.service.fetch_in_session(session, options).await;
+            let mut found = found.into_iter().peekable();
+            // As in Kafka, a topic appears once for each run of its partitions in the session's order.
+            while let Some(topic) = found.peek().map(|first| Arc::clone(&first.topic)) {
+                let run = std::iter::from_fn(|| found.next_if(|next| Arc::ptr_eq(&next.topic, &topic)));
+                response.add_topic(&topic, run.map(|read| (read.partition, read.result)));
+            }
+        }
+    }
+    response.encode()
+}
+
+fn forgotten(request: &RequestContext, message: &FetchRequest) -> Vec<ForgottenTopic> {
+    let topics = message.forgotten_topics_data.iter().map(|topic| ForgottenTopic {
+        topic: topic_ref::by_version(request.version >= 13, &topic.topic, topic.topic_id),
+        partitions: topic.partitions.iter().copied().map(PartitionIndex).collect(),
+    });
+    topics.collect()
 }
 
 fn requested(request: &RequestContext, message: &FetchRequest) -> Vec<FetchTopic> {
@@ -113,47 +146,77 @@ fn fetched(
     }
 }
 
-fn response(
-    request: &RequestContext,
+/// Collects the topics of a response.
+struct FetchResponseBuilder<'a> {
+    request: &'a RequestContext,
     isolation: FetchIsolation,
-    topics: impl Iterator<Item = (String, FetchTopic)>,
-    found: Vec<PartitionReadResult>,
-) -> EncodedResponse {
-    let view = request.service.view();
-    let mut leaders = Vec::new();
-    let mut found = found.into_iter();
-    let mut responded = Vec::new();
-    for (name, FetchTopic { topic, partitions }) in topics {
-        let mut of_topic = Vec::with_capacity(partitions.len());
-        for (requested, read) in partitions.iter().zip(&mut found) {
-            let found = read
-                .found
-                .inspect_err(|&error| API.count_error(error))
-                .map_err(|error| known_codes::for_version(request.key, request.version, error));
-            let mut partition = fetched(requested.partition, isolation, found, read.preferred_replica);
-            if matches!(
-                partition.error,
-                ErrorCode::NotLeaderOrFollower | ErrorCode::FencedLeaderEpoch
-            ) {
-                let known = view.topic(&topic, Operation::Read).ok();
-                let hint = known
-                    .and_then(|known| known.topic().partitions.get(&requested.partition))
-                    .and_then(|partition| cluster_view::leader_hint(partition));
-                leaders.extend(hint.map(|(leader, _)| leader));
-                partition.current_leader = hint;
-            }
-            of_topic.push(partition);
+    data: FetchResponseData,
+    /// The metadata for leader hints, taken when the first one is needed.
+    view: Option<AuthorizedMetadataView>,
+    /// The leaders that the hints name.
+    leaders: Vec<BrokerId>,
+}
+
+impl<'a> FetchResponseBuilder<'a> {
+    fn new(request: &'a RequestContext, isolation: FetchIsolation) -> Self {
+        Self {
+            request,
+            isolation,
+            data: FetchResponseData::default(),
+            view: None,
+            leaders: Vec::new(),
         }
-        responded.push(FetchedTopic {
-            name,
-            id: TopicId(topic.wire_id()),
-            partitions: of_topic,
-        });
     }
-    let fetched = FetchResponseData {
-        error: None,
-        topics: responded,
-        node_endpoints: cluster_view::addresses_of(view.nodes(), request.service.listener(), leaders),
-    };
-    fetch_encoder::encode(request.correlation_id, request.version, fetched)
+
+    fn add_topic(
+        &mut self,
+        topic: &TopicRef,
+        reads: impl Iterator<Item = (PartitionIndex, PartitionReadResult)>,
+    ) {
+        let partitions = reads
+            .map(|(index, read)| self.partition(topic, index, read))
+            .collect();
+        let name = match topic {
+            TopicRef::Name(name) => name.clone(),
+            TopicRef::Id(_) => String::new(),
+        };
+        let id = TopicId(topic.wire_id());
+        self.data.topics.push(FetchedTopic { name, id, partitions });
+    }
+
+    fn partition(
+        &mut self,
+        topic: &TopicRef,
+        index: PartitionIndex,
+        read: PartitionReadResult,
+    ) -> FetchedPartition {
+        let request = self.request;
+        let found = read
+            .found
+            .inspect_err(|&error| API.count_error(error))
+            .map_err(|error| known_codes::for_version(request.key, request.version, error));
+        let mut partition = fetched(index, self.isolation, found, read.preferred_replica);
+        if matches!(
+            partition.error,
+            ErrorCode::NotLeaderOrFollower | ErrorCode::FencedLeaderEpoch
+        ) {
+            let view = self.view.get_or_insert_with(|| request.service.view());
+            let known = view.topic(topic, Operation::Read).ok();
+            let hint = known
+                .and_then(|known| known.topic().partitions.get(&index))
+                .and_then(|partition| cluster_view::leader_hint(partition));
+            self.leaders.extend(hint.map(|(leader, _)| leader));
+            partition.current_leader = hint;
+        }
+        partition
+    }
+
+    fn encode(mut self) -> EncodedResponse {
+        let request = self.request;
+        if let Some(view) = &self.view {
+            let listener = request.service.listener();
+            self.data.node_endpoints = cluster_view::addresses_of(view.nodes(), listener, self.leaders);
+        }
+        fetch_encoder::encode(request.correlation_id, request.version, self.data)
+    }
 }

@@ -1,0 +1,31 @@
+//! The topics and partitions that a fetch request lists.
+
+use protocol::{LeaderEpoch, Offset, PartitionIndex, TopicId};
+
+/// How the client named the topic.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(crate) enum TopicRef {
+    /// By name, which may be invalid.
+    Name(String),
+    /// By id, which may be zero.
+    Id(TopicId),
+}
+
+/// The partitions to fetch from one topic.
+#[derive(Debug)]
+pub(crate) struct FetchTopic {
+    pub(crate) topic: TopicRef,
+    pub(crate) partitions: Vec<FetchPartition>,
+}
+
+/// The fetch parameters for one partition.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct FetchPartition {
+    pub(crate) partition: PartitionIndex,
+    pub(crate) from: Offset,
+    pub(crate) max_bytes: usize,
+    /// The leader epoch that the client believes is current (KIP-320).
+    pub(crate) current_leader_epoch: Option<LeaderEpoch>,
+    /// The epoch of the last record that the client has.
+    pub(crate) last_fetched_epoch: Option<LeaderEpoch>,
+}
