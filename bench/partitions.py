@@ -3,7 +3,7 @@
 
     bench/partitions.py [--partitions 100000] [--replicas 1] [--brokers 3] [--ottla target/release/ottla] [--load target/release/load]
 
-A broker needs 2.3 file descriptors for each replica (ulimit -Hn): where it may have too few, take more brokers.
+A broker accepts eight replicas for each file descriptor (ulimit -Hn).
 """
 
 import argparse

@@ -333,6 +333,23 @@ impl Log {
         }
     }
 
+    /// Returns a segment's file for writing. The file cache may have closed it, so an open can be the first operation
+    /// to find a failed disk or a missing file. The caller holds the writer lock.
+    fn open_for_write(&self, segment: &Arc<Segment>) -> Result<Arc<std::fs::File>, StorageError> {
+        segment.hold_for_write().map_err(|error| {
+            let is_listed = self
+                .segments
+                .load()
+                .iter()
+                .any(|listed| Arc::ptr_eq(listed, segment));
+            if is_listed && !error.is_exhaustion() {
+                self.fail(&error)
+            } else {
+                error
+            }
+        })
+    }
+
     fn active(&self) -> Arc<Segment> {
         let segments = self.segments.load();
         Arc::clone(segments.last().expect("a log has an active segment"))

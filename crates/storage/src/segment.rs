@@ -148,9 +148,8 @@ pub(crate) struct Segment {
     files: Arc<LogFiles>,
     /// The `.log` file, unless it is closed.
     file: Arc<CachedFile>,
-    /// Whether the segment is active or has unsynced writes. Its file is then opened for writing. The lock is held
-    /// while the file is opened or replaced.
-    is_held: Mutex<bool>,
+    /// Locked while a file is put into `file`.
+    hold: Mutex<WriteHold>,
     sync_progress: Mutex<SyncProgress>,
     /// Bytes of whole batches that readers may see.
     size: AtomicU64,
@@ -181,6 +180,22 @@ struct PinnedSegmentResources {
     indexes: SegmentIndexes,
 }
 
+/// How a segment's file has to be opened.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct WriteHold {
+    /// Whether the segment is active or has unsynced writes. Its file is then opened for writing.
+    is_held: bool,
+    /// How often a writer has stored the file. A file that a reader opened before may be read-only, or replaced by a
+    /// truncation.
+    version: u64,
+}
+
+impl WriteHold {
+    const fn new(is_held: bool) -> Self {
+        Self { is_held, version: 0 }
+    }
+}
+
 impl Segment {
     /// Creates the file of a new, empty segment. A leftover of the same name is replaced.
     pub(crate) fn create(files: &Arc<LogFiles>, base: Offset, interval: u32) -> Result<Self, StorageError> {
@@ -192,7 +207,7 @@ impl Segment {
             base,
             files: Arc::clone(files),
             file,
-            is_held: Mutex::new(true),
+            hold: Mutex::new(WriteHold::new(true)),
             sync_progress: Mutex::default(),
             size: AtomicU64::new(0),
             sent: ZeroCopySendTruncationLock::new(0),
@@ -214,7 +229,7 @@ impl Segment {
             base,
             files: Arc::clone(files),
             file: Arc::new(files.cache.entry()),
-            is_held: Mutex::new(false),
+            hold: Mutex::new(WriteHold::new(false)),
             sync_progress: Mutex::new(SyncProgress::new(size)),
             size: AtomicU64::new(size),
             sent: ZeroCopySendTruncationLock::new(size),
@@ -266,26 +281,30 @@ impl Segment {
 
     /// The `.log` file, opened if need be. Keep it for one operation only, so that the file cache can close it.
     pub(crate) fn file(&self) -> Result<Arc<File>, StorageError> {
-        if let Some(file) = self.file_if_open() {
-            return Ok(file);
-        }
-        let is_held = self.is_held.lock();
-        if let Some(file) = self.file_if_open() {
-            return Ok(file);
-        }
-        let opened = self.files.open_segment(self.base, *is_held);
-        // The file that was opened, or not found, may belong to the segment that replaced this one.
-        if let Some(pinned) = self.pinned.load_full() {
-            return Ok(Arc::clone(&pinned.file));
-        }
-        let file = Arc::new(opened?);
-        if !self.has_given_up_names() {
-            self.file.put(&file);
-            if !*is_held {
-                self.files.keep_sealed(self.id, &self.file);
+        loop {
+            if let Some(file) = self.file_if_open() {
+                return Ok(file);
+            }
+            let before = *self.hold.lock();
+            // Open it without the lock, so that a reader on a slow disk delays neither appends nor a deletion.
+            let opened = self.files.open_segment(self.base, before.is_held);
+            // The file that was opened, or not found, may belong to the segment that replaced this one.
+            if let Some(pinned) = self.pinned.load_full() {
+                return Ok(Arc::clone(&pinned.file));
+            }
+            let file = Arc::new(opened?);
+            let hold = self.hold.lock();
+            if self.has_given_up_names() {
+                return Ok(file);
+            }
+            if *hold == before && self.file.get().is_none() {
+                self.file.put(&file);
+                if !hold.is_held {
+                    self.files.keep_sealed(self.id, &self.file);
+                }
+                return Ok(file);
             }
         }
-        Ok(file)
     }
 
     /// Pins a sealed segment's file and indexes before a replacement takes its file names. Existing readers continue
@@ -323,32 +342,35 @@ impl Segment {
 
     /// The `.log` file, open for writing. It is opened that way until [`Self::release`]. Keep it for one operation only.
     pub(crate) fn hold_for_write(&self) -> Result<Arc<File>, StorageError> {
-        let mut is_held = self.is_held.lock();
-        if *is_held && let Some(file) = self.file.get() {
+        let mut hold = self.hold.lock();
+        if hold.is_held
+            && let Some(file) = self.file.get()
+        {
             return Ok(file);
         }
         let file = Arc::new(self.files.open_segment(self.base, true)?);
         if !self.has_given_up_names() {
-            self.keep_for_write(&mut is_held, &file);
+            self.keep_for_write(&mut hold, &file);
         }
         Ok(file)
     }
 
-    fn keep_for_write(&self, is_held: &mut bool, file: &Arc<File>) {
+    fn keep_for_write(&self, hold: &mut WriteHold, file: &Arc<File>) {
         self.files.forget_sealed(self.id);
         self.file.put(file);
-        *is_held = true;
+        hold.is_held = true;
+        hold.version += 1;
     }
 
     /// Whether the segment is held for writing. Its file may be closed nevertheless.
     pub(crate) fn is_held(&self) -> bool {
-        *self.is_held.lock()
+        self.hold.lock().is_held
     }
 
     /// Ends the hold for writing once the segment is sealed and synced.
     pub(crate) fn release(&self) {
-        let mut is_held = self.is_held.lock();
-        if std::mem::take(&mut *is_held) {
+        let mut hold = self.hold.lock();
+        if std::mem::take(&mut hold.is_held) {
             self.files.keep_sealed(self.id, &self.file);
         }
     }
@@ -511,8 +533,8 @@ impl Segment {
     /// index files.
     pub(crate) fn close(&self) {
         self.give_up_names();
-        let mut is_held = self.is_held.lock();
-        *is_held = false;
+        let mut hold = self.hold.lock();
+        hold.is_held = false;
         self.file.close();
         self.files.forget_sealed(self.id);
     }

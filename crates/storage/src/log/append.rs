@@ -354,7 +354,7 @@ impl Log {
         self.roll_before(writer, len, batches.iter().map(|batch| &batch.header))?;
 
         let active = self.active();
-        let file = active.hold_for_write()?;
+        let file = self.open_for_write(&active)?;
         let position = active.size();
         self.reserve(writer, &file, position + len);
         let path = active.path(FileKind::Log);

@@ -3,10 +3,12 @@
 use std::os::unix::fs::FileExt;
 
 use protocol::Offset;
+use rustix::io::Errno;
 
 use crate::format::FileKind;
+use crate::fs::disk::faults;
 use crate::fs::file_cache::FileCache;
-use crate::test_support::{TestLog, batch, lead, read_all, small};
+use crate::test_support::{TestLog, batch, lead, read_all, small, try_lead};
 use crate::{Log, LogConfig};
 
 fn append(log: &Log) {
@@ -85,4 +87,28 @@ fn a_removed_segment_needs_no_sync_and_keeps_no_file_open() {
     log.truncate_fully_and_start_at(Offset::ZERO).expect("truncate");
     removed.sync_data().expect("nothing to sync");
     assert_eq!(cache.open_files(), 1);
+}
+
+#[test]
+fn a_file_that_cannot_be_reopened_fails_the_log_unless_descriptors_ran_out() {
+    FileCache::for_this_thread(1);
+    for (errno, is_fatal) in [(Errno::MFILE, false), (Errno::NOENT, true), (Errno::ROFS, true)] {
+        for is_flush in [false, true] {
+            let log = TestLog::new(one_segment());
+            append(&log);
+            let _other = TestLog::new(one_segment());
+            let reject = move |operation: &'static str, _: &std::path::Path| match operation {
+                "open" => Err(errno.into()),
+                _ => Ok(()),
+            };
+            let is_rejected = faults::with(reject, || {
+                if is_flush {
+                    log.flush().is_err()
+                } else {
+                    try_lead(&log, batch(1, 100), 0).is_err()
+                }
+            });
+            assert_eq!((is_rejected, log.has_failed()), (true, is_fatal), "{errno}");
+        }
+    }
 }

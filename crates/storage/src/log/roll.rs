@@ -97,13 +97,11 @@ impl Log {
         self.write_snapshot(writer, base)?;
         self.checkpoint_before_roll(&active, base)?;
         let next = Segment::create(&self.files, base, self.config.load().index_interval_bytes)?;
-        if writer.reserved > active.size() {
+        if writer.reserved > active.size()
+            && let Ok(file) = active.hold_for_write()
+        {
             // Release the preallocated space. A failure only wastes space.
-            let _ = disk::set_len(
-                &*active.hold_for_write()?,
-                &active.path(FileKind::Log),
-                active.size(),
-            );
+            let _ = disk::set_len(&file, &active.path(FileKind::Log), active.size());
         }
         let mut segments = self.segments.load().as_ref().clone();
         segments.push(Arc::new(next));
@@ -119,7 +117,7 @@ impl Log {
 
     /// Ensures that the log has a checkpointed recovery point before it gets a second segment. Recovery can then tell
     /// that a gap between segments above that point was caused by a power loss, not by corruption.
-    fn checkpoint_before_roll(&self, active: &Segment, base: Offset) -> Result<(), StorageError> {
+    fn checkpoint_before_roll(&self, active: &Arc<Segment>, base: Offset) -> Result<(), StorageError> {
         let (dir, now) = (self.files.dir(), self.bounds());
         if self.is_alone {
             // A standalone log rolls rarely and has no directory checkpoint, so it syncs here. The checkpoint is
@@ -127,7 +125,7 @@ impl Log {
             disk::sync_if_present(&active.path(FileKind::OffsetIndex))?;
             disk::sync_if_present(&active.path(FileKind::TimeIndex))?;
             disk::sync_dir(&dir)?;
-            let _open = active.hold_for_write()?;
+            let _open = self.open_for_write(active)?;
             active.sync_data().map_err(|error| self.fail(&error))?;
             let synced = CheckpointOffsets {
                 recovery_point: base,

@@ -91,7 +91,7 @@ impl Log {
             self.write_small_files_again(writer)?;
             writer.syncs_lacked_space = false;
         }
-        let held = |segment: &Arc<Segment>| segment.hold_for_write().map(|_| Arc::clone(segment));
+        let held = |segment: &Arc<Segment>| self.open_for_write(segment).map(|_| Arc::clone(segment));
         let sealed = writer
             .unsynced
             .iter()

@@ -38,7 +38,7 @@ impl Log {
         };
         let target = Arc::clone(&segments[at]);
         // Do the steps that can fail harmlessly first.
-        let _open = target.hold_for_write()?;
+        let _open = self.open_for_write(&target)?;
         let directory = disk::open(&self.files.dir())?;
         let cut = find_cut(&target, offset, self.config.load().index_interval_bytes)?;
         let end = if cut.position == 0 { target.base() } else { cut.end };

@@ -122,14 +122,14 @@ impl PendingTruncation<'_> {
             return disk::set_len(&self.file, &path, self.len);
         };
         // A reader must not put the old file into the cache after the rename.
-        let mut is_held = segment.is_held.lock();
+        let mut hold = segment.hold.lock();
         if !disk::rename(&copy.path, &path)? {
             return Err(StorageError::io("rename", &copy.path)(
                 std::io::ErrorKind::NotFound.into(),
             ));
         }
-        segment.keep_for_write(&mut is_held, &copy.file);
-        drop(is_held);
+        segment.keep_for_write(&mut hold, &copy.file);
+        drop(hold);
         disk::sync_dir(&segment.files.dir())
     }
 }
