@@ -20,7 +20,6 @@ use super::changed_partitions::ChangedPartitions;
 use super::in_flight::InFlightFutures;
 use super::outbox::FollowerOutbox;
 use super::ports::{LeaderPartitions, LocalBroker, SubscriptionGuard};
-use super::send_pacing::SendPacing;
 use super::stream_state::{FollowerReadRequest, LeaderAction, LeaderPartitionLookup, LeaderStream};
 use super::timer::DeadlineTimer;
 use super::wire::{PartitionFetchInSession, PartitionUpdate, WireError, partition_from_wire};
@@ -156,7 +155,6 @@ impl Replication for LeaderService {
             subscriptions: HashMap::default(),
             reads: InFlightFutures::new(),
             outbox: FollowerOutbox::default(),
-            pacing: SendPacing::default(),
             last_received: Instant::now(),
             sent: Instant::now(),
             resume_at: None,
@@ -243,7 +241,6 @@ struct LeaderStreamTask {
     subscriptions: HashMap<TopicPartition, SubscriptionGuard, foldhash::fast::RandomState>,
     reads: InFlightFutures<ReadOutcome>,
     outbox: FollowerOutbox,
-    pacing: SendPacing,
     last_received: Instant,
     sent: Instant,
     /// The time at which throttled partitions are checked again, if there are any.
@@ -265,11 +262,8 @@ impl LeaderStreamTask {
         self.on_message(first)?;
         let mut timer = DeadlineTimer::default();
         loop {
-            let is_waiting = self.pacing.waits_until().is_some();
-            if !is_waiting {
-                for partition in self.moved.take() {
-                    self.state.on_progress(partition);
-                }
+            for partition in self.moved.take() {
+                self.state.on_progress(partition);
             }
             self.serve();
             let deadline = self.next_deadline();
@@ -279,27 +273,18 @@ impl LeaderStreamTask {
                     None => return Ok(()),
                 },
                 (order, outcome) = self.reads.next() => self.take_read(&order, outcome),
-                // While this branch is disabled, appends do not wake the task.
-                () = self.moved.wait(), if !is_waiting => {}
+                () = self.moved.wait() => {}
                 permit = outbound.reserve(), if self.outbox.is_due() => {
                     let Ok(permit) = permit else {
                         return Ok(());
                     };
-                    self.send(permit);
+                    if let Some(message) = self.outbox.pop() {
+                        permit.send(Ok(message));
+                        self.sent = Instant::now();
+                    }
                 }
                 () = timer.no_later_than(deadline) => self.on_time(Instant::now())?,
             }
-        }
-    }
-
-    fn send(&mut self, permit: mpsc::Permit<'_, Result<LeaderMessage, Status>>) {
-        if let Some(message) = self.outbox.pop() {
-            self.sent = Instant::now();
-            if !self.view.follower.catching_up {
-                let bytes = message.data.iter().map(|data| data.batches.len()).sum();
-                self.pacing.on_sent(bytes, self.sent);
-            }
-            permit.send(Ok(message));
         }
     }
 
@@ -307,13 +292,7 @@ impl LeaderStreamTask {
     fn next_deadline(&self) -> Option<Instant> {
         let heartbeat = self.outbox.is_empty().then(|| self.sent + HEARTBEAT);
         let silence = Some(self.last_received + FOLLOWER_IDLE_TIMEOUT);
-        let deadlines = [
-            heartbeat,
-            silence,
-            self.resume_at,
-            self.outbox.lingers_until(),
-            self.pacing.waits_until(),
-        ];
+        let deadlines = [heartbeat, silence, self.resume_at, self.outbox.lingers_until()];
         deadlines.into_iter().flatten().min()
     }
 
@@ -332,7 +311,6 @@ impl LeaderStreamTask {
             self.state.resume();
         }
         self.outbox.on_time(now);
-        self.pacing.on_time(now);
         Ok(())
     }
 
@@ -344,9 +322,6 @@ impl LeaderStreamTask {
             self.subscriptions.remove(&partition);
         }
         self.state.on_credit(message.credit);
-        if !message.fetches.is_empty() {
-            self.pacing.on_acknowledgement();
-        }
         for fetch in &message.fetches {
             let fetch = PartitionFetchInSession::from_wire(fetch).map_err(malformed)?;
             let update = self.state.on_fetch(&fetch, &self.view);

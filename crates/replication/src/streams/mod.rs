@@ -20,7 +20,6 @@ mod model;
 mod outbox;
 mod ports;
 mod replicas;
-mod send_pacing;
 pub mod stream_state;
 #[cfg(test)]
 mod tests;

@@ -29,3 +29,7 @@ pub use work::{
     FollowerAppendJob, FollowerPartitionLookup, FollowerTruncation, FollowerTruncationJob, LogOperation,
     ReplicationStreamKind, StreamMessage,
 };
+
+/// A map for the lookups that every append causes. Its hasher is not seeded at random, so that a simulation can be
+/// repeated.
+type PartitionMap<T> = std::collections::HashMap<protocol::TopicPartition, T, foldhash::fast::FixedState>;

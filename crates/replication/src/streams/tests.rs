@@ -381,11 +381,11 @@ async fn appends_to_fifty_partitions_travel_in_one_message() {
         "each session opens with its offsets"
     );
 
-    // The follower never acknowledges, so the second round is sent when the leader stops waiting for that.
     for _ in 0..2 {
         crate::merge_hand_offs(|| {
-            all.iter()
-                .for_each(|&partition| pair.partitions.produce(partition, 1))
+            for &partition in &all {
+                pair.partitions.produce(partition, 1);
+            }
         });
         let mut message = next_message().await;
         while message.heartbeat {

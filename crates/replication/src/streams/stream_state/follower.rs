@@ -1,12 +1,13 @@
 //! The follower's state machine for one stream. It tracks each partition's session, and produces log operations and
 //! messages to the leader.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
 
 use bytes::Bytes;
 use protocol::{BrokerId, LeaderEpoch, StreamGeneration, TopicPartition};
 
+use super::PartitionMap;
 use super::followed::{ActionAfterPendingAppends, FollowedPartition, FollowerFetchSessionPhase};
 use super::work::{
     FollowerAppendJob, FollowerPartitionLookup, FollowerTruncationJob, LogOperation, ReplicationStreamKind,
@@ -33,10 +34,10 @@ pub struct FollowerStream {
     leader: BrokerId,
     lane: ReplicationStreamKind,
     window: u64,
-    partitions: BTreeMap<TopicPartition, FollowedPartition>,
+    partitions: PartitionMap<FollowedPartition>,
     /// The number of log operations in flight for each partition. An operation can outlive a restart of the partition's
     /// replication, and the partition's assignment to this stream.
-    in_flight: BTreeMap<TopicPartition, u32>,
+    in_flight: PartitionMap<u32>,
     /// The total size of the appends in flight.
     appending_bytes: u64,
     to_report: VecDeque<TopicPartition>,
@@ -65,8 +66,8 @@ impl FollowerStream {
             leader,
             lane,
             window,
-            partitions: BTreeMap::new(),
-            in_flight: BTreeMap::new(),
+            partitions: PartitionMap::default(),
+            in_flight: PartitionMap::default(),
             appending_bytes: 0,
             to_report: VecDeque::new(),
             stop: Vec::new(),
@@ -163,7 +164,8 @@ impl FollowerStream {
         self.connected = true;
         self.last_received = now;
         self.last_heartbeat = now;
-        let open: Vec<_> = self.partitions.keys().copied().collect();
+        let mut open: Vec<_> = self.partitions.keys().copied().collect();
+        open.sort_unstable();
         for partition in open {
             let Some(followed) = self.partitions.get_mut(&partition) else {
                 continue;

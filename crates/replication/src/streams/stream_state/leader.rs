@@ -1,13 +1,14 @@
 //! The leader's state machine for one stream. It decides which partition is served next, from which offset, and whether
 //! the follower's credit allows it.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeSet, VecDeque};
 use std::ops::Bound::{Excluded, Unbounded};
 use std::time::Duration;
 
 use protocol::{ErrorCode, LeaderEpoch, Offset, StreamGeneration, TopicPartition};
 use storage::{CompactionProgress, TombstoneRemovalBounds};
 
+use super::PartitionMap;
 use crate::exchange::{BatchesForFollower, FollowerFetch, FollowerFetchDecision, LeaderOffsets};
 use crate::streams::wire::{PartitionFetchInSession, PartitionUpdate, PartitionUpdateBody};
 
@@ -124,7 +125,9 @@ pub struct LeaderStream {
     /// The flow-control credit: the bytes that the follower still allows to be sent, minus those reserved for reads in
     /// flight. It is negative after a batch that was larger than the remaining credit.
     credit: i64,
-    sessions: BTreeMap<TopicPartition, LeaderFetchSession>,
+    sessions: PartitionMap<LeaderFetchSession>,
+    /// The keys of `sessions`, in the order in which heartbeats visit them.
+    ordered: BTreeSet<TopicPartition>,
     /// The partitions to serve, in order.
     ready: VecDeque<TopicPartition>,
     /// The partitions that have batches to send and wait for flow-control credit from the follower.
@@ -146,7 +149,7 @@ impl LeaderStream {
 
     /// Returns the partitions that the follower is currently fetching on this stream.
     pub fn partitions(&self) -> impl Iterator<Item = TopicPartition> {
-        self.sessions.keys().copied()
+        self.ordered.iter().copied()
     }
 
     /// Whether the follower is currently fetching the partition on this stream.
@@ -175,6 +178,7 @@ impl LeaderStream {
     /// Stops sending a partition that the follower no longer follows on this stream.
     pub fn on_stop(&mut self, partition: TopicPartition) {
         self.sessions.remove(&partition);
+        self.ordered.remove(&partition);
     }
 
     /// Handles a change of the partition's log, high watermark or role.
@@ -261,8 +265,9 @@ impl LeaderStream {
     pub fn on_heartbeat(&mut self, view: &dyn LeaderPartitionLookup) -> Vec<PartitionUpdate> {
         let from = self.repeated_to.map_or(Unbounded, Excluded);
         let mut waiting = self
-            .sessions
+            .ordered
             .range((from, Unbounded))
+            .filter_map(|partition| self.sessions.get_key_value(partition))
             .filter(|(_, session)| !session.diverged)
             .map(|(&partition, session)| (partition, session.generation, session.acked));
         let share = view.share_of_heartbeat(self.sessions.len());
@@ -311,6 +316,7 @@ impl LeaderStream {
                 last_sent: None,
             };
             self.sessions.insert(partition, session);
+            self.ordered.insert(partition);
             if !diverged {
                 self.ready.push_back(partition);
             }
@@ -329,7 +335,7 @@ impl LeaderStream {
         code: ErrorCode,
         view: &dyn LeaderPartitionLookup,
     ) -> PartitionUpdate {
-        self.sessions.remove(&partition);
+        self.on_stop(partition);
         build_update(
             partition,
             generation,
