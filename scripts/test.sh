@@ -20,12 +20,12 @@ export CLIENTS_SEED="${CLIENTS_SEED:-1}"
 # What may explain a failure later.
 descriptors=$(ulimit -Hn)
 if [ "$descriptors" != unlimited ] && [ "$descriptors" -lt 8192 ]; then
-  echo "test: a process may open only $descriptors files here (ulimit -Hn): brokers of the tests may want up to 8192" >&2
+  echo "test: a process may open only $descriptors files here (ulimit -Hn): brokers of the tests may need up to 8192" >&2
 fi
 read -r first_port _ 2>/dev/null </proc/sys/net/ipv4/ip_local_port_range || first_port=32768
 if [ "$first_port" -lt 32768 ]; then
-  echo "test: this machine gives ports from $first_port on to whoever connects (net.ipv4.ip_local_port_range): a node of the" \
-    "tests that starts again may find its own, below 32768, taken" >&2
+  echo "test: ephemeral ports start at $first_port here (net.ipv4.ip_local_port_range), so a test node that restarts may find" \
+    "its port, which is below 32768, in use" >&2
 fi
 
 step() {
@@ -36,6 +36,8 @@ step formatting
 cargo fmt --all --check
 step lints
 cargo clippy --workspace --all-targets --locked -- -D warnings
+# The server without librdkafka.
+cargo clippy "${as_tested[@]}" --no-default-features --locked -- -D warnings
 scripts/lint.sh
 step documentation
 RUSTDOCFLAGS="-D warnings" cargo doc "${as_tested[@]}" --no-deps --locked --quiet
