@@ -21,6 +21,7 @@ use commands::Command;
 /// Ottla: a Kafka-compatible event streaming cluster in one binary.
 #[derive(Debug, Parser)]
 #[command(name = "ottla", version, arg_required_else_help = true)]
+#[command(after_help = "Examples:\n  ottla dev\n  ottla topics create orders --partitions 6\n  ottla doctor")]
 struct Arguments {
     #[command(subcommand)]
     command: Command,

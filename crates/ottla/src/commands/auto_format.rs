@@ -132,7 +132,10 @@ fn reject_unlisted_controllers(
          volume, it cannot tell whether the cluster already exists, and could start a second one. List all controllers in \
          that key. If this will remain the only controller, set controller.quorum.voters={}@{}",
         node.node_id,
-        controller.advertised
+        // The bootstrap servers come last.
+        node.known_controllers
+            .last()
+            .map_or(&controller.advertised, |server| &server.address)
     );
     Ok(())
 }
@@ -265,7 +268,8 @@ mod tests {
                 is_formatted,
                 "{servers} {initial:?} {setting}: {error:?}"
             );
-            assert!(error.is_none_or(|error| error.starts_with(setting)));
+            let advice = format!("controller.quorum.voters=1@{servers}");
+            assert!(error.is_none_or(|error| error.starts_with(setting) && error.ends_with(&advice)));
             assert_eq!(root.path().join("meta.properties").exists(), is_formatted);
         }
     }

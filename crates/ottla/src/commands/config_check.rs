@@ -159,7 +159,7 @@ impl ConfigCheckReport {
 
     /// Checks the node's directories and key stores. Returns the errors that would prevent the node from starting.
     fn check_node(&mut self, node: &NodeConfig) -> Vec<anyhow::Error> {
-        self.notices.clone_from(&node.properties.notices);
+        self.notices = node.notices();
         let mut errors = Vec::new();
         let auto_format = node.properties.auto_format.as_ref();
         let cluster_id = auto_format.and_then(|settings| settings.cluster_id.as_deref());
@@ -244,7 +244,7 @@ mod tests {
         let sound = [
             "process.roles=broker",
             "node.id=1",
-            "controller.quorum.voters=2@a:1",
+            "controller.quorum.voters=2@127.0.0.1:1",
             &log_dirs,
         ];
         let settings: Vec<String> = sound
@@ -290,6 +290,33 @@ mod tests {
         let differs = |key| report.different_defaults.iter().any(|one| one.key == key);
         assert!(differs("log.flush.interval.messages") && !differs("min.insync.replicas"));
         assert!(!format!("{report:?}").contains("MARKER"));
+    }
+
+    #[test]
+    fn a_remote_controller_causes_a_notice_and_the_internal_port_stays_on_loopback() {
+        let dir = tempfile::tempdir().expect("temp dir");
+        // An address from the range that is reserved for documentation.
+        let remote = "controller.quorum.voters=2@192.0.2.1:1";
+        let named = "inter.broker.listener.name=PLAINTEXT";
+        let authorizer = "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer";
+        for (more, advice) in [
+            (&[remote][..], Some(named)),
+            (&[remote, authorizer], Some("a listener for nodes")),
+            (&[remote, named], None),
+            (&[remote, "ottla.inter.broker.listener.clients=true"], None),
+            (&[remote, "listeners=PLAINTEXT://:9092,INTERNAL://:19092"], None),
+            (&["controller.quorum.voters=2@localhost:1"], None),
+        ] {
+            let report = report(dir.path(), more);
+            assert_eq!(report.rejected, [""; 0]);
+            let notices = report.notices.concat();
+            assert_eq!(
+                notices.contains("only on 127.0.0.1:19092"),
+                advice.is_some(),
+                "{more:?}"
+            );
+            assert!(advice.is_none_or(|advice| notices.contains(advice)), "{notices}");
+        }
     }
 
     #[test]

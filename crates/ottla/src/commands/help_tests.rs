@@ -4,18 +4,15 @@ use clap::{CommandFactory, Parser};
 
 use crate::Arguments;
 
-/// Checks the examples of every visible leaf command at or below `command`, which `path` invokes.
+/// Checks the examples of `command`, which `path` invokes, and of every visible command below it.
 fn check_examples(command: &clap::Command, path: &[&str]) {
-    if command.has_subcommands() {
-        for subcommand in command
-            .get_subcommands()
-            .filter(|subcommand| !subcommand.is_hide_set())
-        {
-            let mut path = path.to_vec();
-            path.push(subcommand.get_name());
-            check_examples(subcommand, &path);
-        }
-        return;
+    for subcommand in command
+        .get_subcommands()
+        .filter(|subcommand| !subcommand.is_hide_set())
+    {
+        let mut path = path.to_vec();
+        path.push(subcommand.get_name());
+        check_examples(subcommand, &path);
     }
     let help = command
         .get_after_help()

@@ -41,6 +41,9 @@ pub(crate) enum Command {
     #[command(after_help = "Example:\n  ottla format-quorum 101=/data/101 102=/data/102 103=/data/103")]
     FormatQuorum(format_quorum::FormatQuorumArgs),
     /// Create a certificate authority, and issue certificates for nodes and clients.
+    #[command(
+        after_help = "Example:\n  ottla certificates issue --authority ca --node 1 --host broker-1 --out node-1.pem"
+    )]
     Certificates(certificates::CertificatesArgs),
     /// Print a new cluster id for `ottla format`.
     #[command(after_help = "Example:\n  ottla random-cluster-id")]
@@ -49,25 +52,34 @@ pub(crate) enum Command {
     #[command(after_help = "Example:\n  ottla server --config node.properties")]
     Server(server::ServerArgs),
     /// Check a node's configuration file without starting the node.
+    #[command(after_help = "Example:\n  ottla config check server.properties")]
     Config(config_check::Config),
     /// Run a whole cluster in one process, without any configuration.
     #[command(after_help = "Example:\n  ottla dev --data /tmp/ottla-dev --set num.partitions=3")]
     Dev(dev::DevArgs),
     /// Create, list, describe and delete topics.
+    #[command(after_help = "Example:\n  ottla topics create orders --partitions 6 --replication-factor 3")]
     Topics(admin::TopicsArgs),
     /// List, describe and delete consumer groups, show their lag, and reset their offsets.
+    #[command(after_help = "Example:\n  ottla groups lag billing")]
     Groups(admin::GroupsArgs),
     /// List, describe and abort transactions, and find hanging ones.
+    #[command(after_help = "Example:\n  ottla transactions list --state Ongoing")]
     Transactions(admin::TransactionsArgs),
     /// Describe and alter configurations.
+    #[command(after_help = "Example:\n  ottla configs alter --topic orders --set retention.ms=86400000")]
     Configs(admin::ConfigsArgs),
     /// List, add and remove ACLs, and explain authorization decisions.
+    #[command(after_help = "Example:\n  ottla acls list --topic orders")]
     Acls(admin::AclsArgs),
     /// List SCRAM users, and set or remove their passwords.
+    #[command(after_help = "Example:\n  ottla users set-password alice")]
     Users(admin::UsersArgs),
     /// List, set and remove quotas for users, clients and IP addresses.
+    #[command(after_help = "Example:\n  ottla quotas set --user alice producer_byte_rate=1048576")]
     Quotas(admin::QuotasArgs),
     /// Show the nodes of the cluster.
+    #[command(after_help = "Example:\n  ottla cluster describe --bootstrap-server broker-1:9092")]
     Cluster(admin::ClusterArgs),
     /// Diagnose problems with a cluster or the connection to it, and suggest fixes.
     ///
@@ -79,16 +91,22 @@ pub(crate) enum Command {
     #[command(after_help = "Example:\n  ottla top --interval 5")]
     Top(admin::TopArgs),
     /// List, describe, drain, shut down, decommission and unregister brokers.
+    #[command(after_help = "Example:\n  ottla brokers list")]
     Brokers(admin::BrokersArgs),
     /// Show and change the cluster's finalized feature levels.
+    #[command(after_help = "Example:\n  ottla features upgrade --dry-run")]
     Features(admin::FeaturesArgs),
     /// Show the controllers, and add, remove and replace them while the cluster runs.
+    #[command(after_help = "Example:\n  ottla quorum status")]
     Quorum(quorum::QuorumArgs),
     /// Elect the leaders of partitions.
+    #[command(after_help = "Example:\n  ottla leaders elect --topic orders")]
     Leaders(admin::LeadersArgs),
     /// Reassign partitions, show reassignment progress, and recover offline partitions.
+    #[command(after_help = "Example:\n  ottla partitions reassign --topic orders --partition 0 --to 2,3,4")]
     Partitions(admin::PartitionsArgs),
     /// Show which replicas the automatic balancer is moving, and why.
+    #[command(after_help = "Example:\n  ottla balance status")]
     Balance(admin::BalanceArgs),
     /// Write lines from standard input to a topic.
     #[command(after_help = "Example:\n  ottla produce orders --key-separator : < orders.txt")]

@@ -20,6 +20,7 @@ pub(super) fn complete(
             .enables_kraft()
             .unwrap_or_else(|| !draft.has("zookeeper.connect"))
     });
+    let has_default_roles = is_kraft && single_node::has_quorum(draft) && !draft.has("process.roles");
     if is_kraft && single_node::has_quorum(draft) {
         draft.set_default("process.roles", "broker,controller", SOURCE);
     }
@@ -44,6 +45,7 @@ pub(super) fn complete(
     }
     let from_kafka = |key: &&str| container.is_some_and(|container| container.keys.contains_key(*key));
     if is_single_node
+        || has_default_roles
         || ["listeners", "advertised.listeners", "process.roles"]
             .iter()
             .any(from_kafka)

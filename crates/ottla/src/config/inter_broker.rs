@@ -8,10 +8,9 @@ use std::net::IpAddr;
 
 use anyhow::{Context, bail, ensure};
 use broker::config::{
-    ControllerVoter, HostPort, InterBrokerListenerClientAccess, InterBrokerListenerServingClients,
-    ListenerConfig, SecurityProtocol,
+    HostPort, InterBrokerListenerClientAccess, InterBrokerListenerServingClients, ListenerConfig,
+    SecurityProtocol,
 };
-use protocol::BrokerId;
 use security::tls::ClientAuth;
 
 use super::listeners::{Listener, ProtocolMap, parse_list};
@@ -57,11 +56,10 @@ pub(super) fn wants_kafka_behaviour(reader: &ConfigReader<'_>) -> bool {
     serves_clients(reader) == Some(true)
 }
 
-/// Splits the `listeners` of broker `node_id`, which exclude the controller listener, into client listeners and the
+/// Splits the `listeners` of a broker, which exclude the controller listener, into client listeners and the
 /// inter-broker listener.
 pub(super) fn sort_listeners(
     reader: &ConfigReader<'_>,
-    (node_id, controllers): (BrokerId, &[ControllerVoter]),
     protocols: &ProtocolMap,
     mut listeners: Vec<Listener>,
 ) -> anyhow::Result<BrokerListeners> {
@@ -95,10 +93,7 @@ pub(super) fn sort_listeners(
             (at, true)
         }
         (None, _, Some(at)) => (at, false),
-        (None, Some(at), None)
-            if is_wanted
-                || replaces_loopback(reader, (node_id, controllers), protocols, &build(&listeners)?) =>
-        {
+        (None, Some(at), None) if is_wanted || replaces_loopback(reader, protocols, &build(&listeners)?) => {
             (at, true)
         }
         (None, ..) => {
@@ -202,7 +197,6 @@ fn loopback_port(reader: &ConfigReader<'_>, first: &HostPort) -> anyhow::Result<
 /// instead of an extra listener on a loopback port. `listeners` must not be empty.
 fn replaces_loopback(
     reader: &ConfigReader<'_>,
-    (node_id, controllers): (BrokerId, &[ControllerVoter]),
     protocols: &ProtocolMap,
     listeners: &[ListenerConfig],
 ) -> bool {
@@ -220,16 +214,9 @@ fn replaces_loopback(
         }
         SecurityProtocol::Plaintext => {}
     }
-    // The one exception: an open cluster already lets every client do everything, so it gives up a loopback port that is
-    // taken, or that the other machines cannot reach.
-    let is_remote = |controller: &ControllerVoter| {
-        let host = controller.address.host.as_str();
-        let is_loopback = host == "localhost" || host.parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback());
-        controller.id != node_id && !is_loopback
-    };
+    // The one exception is an open cluster without room for the loopback port, where 0.1.0 did not start.
     let is_open = reader.text("authorizer.class.name").is_none() && !listeners.iter().any(authenticates);
-    let is_unreachable = protocols.get(INTERNAL).is_none() && controllers.iter().any(is_remote);
-    is_open && (is_unreachable || loopback_port(reader, &listeners[0].bind).is_err())
+    is_open && loopback_port(reader, &listeners[0].bind).is_err()
 }
 
 #[cfg(test)]
@@ -240,10 +227,7 @@ mod tests {
     const TLS: &str = "ssl.keystore.type=PEM ssl.keystore.location=/k.pem ssl.truststore.type=PEM ssl.truststore.location=/ca.pem";
 
     /// Describes the inter-broker port and the clients that it admits, for space-separated settings.
-    fn sorted(
-        controller: &str,
-        settings: &str,
-    ) -> anyhow::Result<(u16, Option<InterBrokerListenerClientAccess>)> {
+    fn sorted(settings: &str) -> anyhow::Result<(u16, Option<InterBrokerListenerClientAccess>)> {
         let settings: Vec<_> = settings
             .split(' ')
             .filter_map(|setting| setting.split_once('='))
@@ -255,12 +239,8 @@ mod tests {
                 .text("listener.security.protocol.map")
                 .map_or("", |map| map),
         )?;
-        let controllers = [ControllerVoter {
-            id: BrokerId(101),
-            address: HostPort::new(controller, 9093),
-        }];
         let listeners = parse_list("listeners", &reader.or_default("listeners")?)?;
-        let sorted = sort_listeners(&reader, (BrokerId(1), &controllers), &protocols, listeners)?;
+        let sorted = sort_listeners(&reader, &protocols, listeners)?;
         let is_last = sorted
             .clients
             .last()
@@ -324,7 +304,7 @@ mod tests {
                 "listeners=INTERNAL://:1,OUT://:2 listener.security.protocol.map=OUT:{client},INTERNAL:{internal} {TLS} {more}"
             );
             assert_eq!(
-                sorted("localhost", &settings).expect("valid"),
+                sorted(&settings).expect("valid"),
                 (1, expected),
                 "{client} {internal} {more}"
             );
@@ -335,59 +315,42 @@ mod tests {
     fn the_listener_named_after_the_protocol_serves_nodes_unless_that_exposes_them() {
         let authorizer = "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer";
         let ssl = format!("listeners=SSL://:1 security.inter.broker.protocol=SSL {TLS}");
-        for (controller, settings, port) in [
-            ("localhost", "listeners=PLAINTEXT://:1", 10_001),
+        for (settings, port) in [
+            ("listeners=PLAINTEXT://:1", 10_001),
+            ("listeners=PLAINTEXT://:1 inter.broker.listener.name=PLAINTEXT", 1),
             (
-                "localhost",
-                "listeners=PLAINTEXT://:1 inter.broker.listener.name=PLAINTEXT",
-                1,
-            ),
-            (
-                "localhost",
                 "listeners=PLAINTEXT://:1 ottla.inter.broker.listener.clients=true",
                 1,
             ),
-            ("localhost", "listeners=PLAINTEXT://:60000", 60_000),
-            ("far", "listeners=PLAINTEXT://:1", 1),
-            ("far", &format!("listeners=PLAINTEXT://:1 {authorizer}"), 10_001),
-            ("far", "listeners=PLAINTEXT://:1,SASL_PLAINTEXT://:2", 10_001),
+            ("listeners=PLAINTEXT://:60000", 60_000),
+            (&format!("listeners=PLAINTEXT://:1 {authorizer}"), 10_001),
+            ("listeners=PLAINTEXT://:1,SASL_PLAINTEXT://:2", 10_001),
             (
-                "localhost",
                 "listeners=PLAINTEXT://:1,SASL_PLAINTEXT://:2 security.inter.broker.protocol=SASL_PLAINTEXT",
                 2,
             ),
+            (&format!("{ssl} ottla.inter.broker.listener.clients=true"), 1),
+            (&ssl.replace("=PEM", "=JKS"), 1),
+            (&format!("{ssl} ssl.key.password=secret"), 1),
             (
-                "localhost",
-                &format!("{ssl} ottla.inter.broker.listener.clients=true"),
-                1,
-            ),
-            ("localhost", &ssl.replace("=PEM", "=JKS"), 1),
-            ("localhost", &format!("{ssl} ssl.key.password=secret"), 1),
-            (
-                "localhost",
                 &format!(
                     "{ssl} process.roles=broker,controller listener.security.protocol.map=CONTROLLER:PLAINTEXT"
                 ),
                 1,
             ),
             (
-                "localhost",
                 "listeners=PLAINTEXT://:1,OTHER://:10001 listener.security.protocol.map=OTHER:PLAINTEXT",
                 1,
             ),
-            ("localhost", &format!("{ssl} ottla.internal.tls=require"), 10_001),
+            (&format!("{ssl} ottla.internal.tls=require"), 10_001),
         ] {
             let expected =
                 (!(10_000..20_000).contains(&port)).then_some(InterBrokerListenerClientAccess::AsConfigured);
-            assert_eq!(
-                sorted(controller, settings).expect("valid"),
-                (port, expected),
-                "{settings}"
-            );
+            assert_eq!(sorted(settings).expect("valid"), (port, expected), "{settings}");
         }
         let closed = "listeners=INTERNAL://:1 ottla.inter.broker.listener.clients=false";
         assert!(
-            sorted("far", closed)
+            sorted(closed)
                 .unwrap_err()
                 .to_string()
                 .contains("no client listener")
@@ -424,14 +387,12 @@ mod tests {
                 2,
             ),
         ] {
-            for controller in ["localhost", "far"] {
-                let (found, clients) = sorted(controller, &format!("{TLS} {settings}")).expect(&settings);
-                assert_eq!(found, port, "{settings}");
-                assert!(
-                    matches!(clients, None | Some(InterBrokerListenerClientAccess::Rejected)),
-                    "{settings}"
-                );
-            }
+            let (found, clients) = sorted(&format!("{TLS} {settings}")).expect(&settings);
+            assert_eq!(found, port, "{settings}");
+            assert!(
+                matches!(clients, None | Some(InterBrokerListenerClientAccess::Rejected)),
+                "{settings}"
+            );
         }
     }
 
@@ -451,7 +412,7 @@ mod tests {
                 "no internal port",
             ),
         ] {
-            let error = sorted("far", settings).expect_err(settings).to_string();
+            let error = sorted(settings).expect_err(settings).to_string();
             assert!(error.contains(needle) && error.contains(NAME_KEY), "{error}");
         }
     }

@@ -5,7 +5,7 @@ use std::{path::PathBuf, sync::Arc, time::Duration};
 use anyhow::{Context, bail, ensure};
 use broker::config::{
     AddPartitionsBackoff, BrokerConfig, ConnectionLimits, ConsumerGroupSettings, ControllerVoter,
-    GroupSettings, HostPort, ListenerConfig, ReplicaSelector, TransactionSettings,
+    GroupSettings, HostPort, ListenerConfig, ReplicaSelector, SecurityProtocol, TransactionSettings,
 };
 use broker::config::{ConsoleAccess, ConsoleSettings};
 use cli::address::parse_address;
@@ -19,10 +19,10 @@ use transport::NodeSecurity;
 
 use super::{
     Properties,
-    inter_broker::{BrokerListeners, sort_listeners},
+    inter_broker::{BrokerListeners, NAME_KEY, sort_listeners},
     listeners::{Listener, ProtocolMap, parse_list},
     node_security::{NodeListeners, node_security},
-    own_host::own_host,
+    own_host::{own_host, resolves_to_this_machine},
     reader::ConfigReader,
     released::keeps_broker_listeners,
     security::authorizer,
@@ -59,6 +59,9 @@ pub(crate) struct NodeConfig {
     /// disabled.
     pub(crate) authorizer: Option<Arc<Authorizer>>,
     pub(crate) properties: Properties,
+    /// Whether the node is a broker that serves other nodes on the default loopback port, instead of on a configured
+    /// listener.
+    has_default_internal_port: bool,
 }
 
 impl NodeConfig {
@@ -91,7 +94,7 @@ impl NodeConfig {
             let own = listeners
                 .iter()
                 .filter(|listener| !controller_names.contains(&listener.name));
-            let own = sort_listeners(&reader, (node_id, &known), &protocols, own.cloned().collect())?;
+            let own = sort_listeners(&reader, &protocols, own.cloned().collect())?;
             let name = own.inter_broker.name.clone();
             (Some(broker(&reader, node_id, &known, own, log_dirs)?), Some(name))
         } else {
@@ -124,7 +127,41 @@ impl NodeConfig {
             node_security,
             authorizer: authorizer(&reader)?.map(Arc::new),
             properties: with_notices,
+            has_default_internal_port: inter_broker
+                .is_some_and(|name| listeners.iter().all(|listener| listener.name != name)),
         })
+    }
+
+    /// The warnings for the startup log and for `ottla config check`. This may resolve the controllers' host names.
+    pub(crate) fn notices(&self) -> Vec<String> {
+        let notices = self.properties.notices.iter().cloned();
+        notices.chain(self.unreachable_broker_notice()).collect()
+    }
+
+    /// Warns if the broker serves other nodes only on loopback, although a controller is on another machine.
+    fn unreachable_broker_notice(&self) -> Option<String> {
+        let broker = self.broker.as_ref().filter(|broker| {
+            self.has_default_internal_port && broker.internal_advertised.host == broker.internal_listen.host
+        })?;
+        let remote = self.known_controllers.iter().find(|controller| {
+            controller.id != self.node_id && !resolves_to_this_machine(&controller.address.host)
+        })?;
+        let is_plaintext =
+            |listener: &ListenerConfig| listener.security_protocol == SecurityProtocol::Plaintext;
+        // On a secured broker, naming a client listener could let its clients bypass authentication or ACLs.
+        let next_step = if broker.authorizer.is_none() && broker.listeners.iter().all(is_plaintext) {
+            format!(
+                "{NAME_KEY}={}, which opens the node services to everyone who can reach that listener",
+                broker.listeners.first()?.name
+            )
+        } else {
+            format!("a listener for nodes and name it in {NAME_KEY} (docs/security.md)")
+        };
+        Some(format!(
+            "this broker serves other nodes only on {}, but the controller at {} is not on this machine. Brokers on \
+             other machines cannot replicate with this one until you add {next_step}",
+            broker.internal_listen, remote.address
+        ))
     }
 }
 

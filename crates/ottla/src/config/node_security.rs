@@ -60,11 +60,15 @@ pub(super) fn node_security(
             (true, false),
         )
         .with_context(|| format!("listener {}", node.controller))?;
+        let mut brokers = None;
         if !wants_kafka_behaviour(reader) && accepted_ssl_listener(reader, protocols, node.controller) {
             require_node_certificates(&mut controllers, notices);
+            let name = inter_broker_name_of_controller(reader, protocols);
+            let sasl = protocols.get(&name).filter(|protocol| protocol.has_sasl());
+            brokers = sasl.map(|protocol| ignore_sasl_entry(&controllers, &name, protocol, notices));
         }
         (
-            brokers_of_controller(reader, protocols, &controllers),
+            brokers.unwrap_or_else(|| brokers_of_controller(reader, protocols, &controllers)),
             controllers,
         )
     };
@@ -125,6 +129,12 @@ fn listeners_of_broker(
         node.controller,
         if node.is_controller { wanted } else { protocol },
     );
+    let has_node_certificate = is_released && accepted_ssl_listener(reader, protocols, name);
+    if has_node_certificate && !node.is_controller && protocol.has_sasl() {
+        require_node_certificates(&mut brokers, notices);
+        let controllers = ignore_sasl_entry(&brokers, node.controller, protocol, notices);
+        return Ok((brokers, controllers));
+    }
     // 0.1.0 ignored the map's entry for a listener that the node does not have.
     let is_leftover = if protocol.has_sasl() {
         reader.text(CONTROLLER_MECHANISM_KEY).is_none()
@@ -154,10 +164,7 @@ fn listeners_of_broker(
     };
     // In 0.1.0, the two listeners of a combined node had the same stores.
     let stores = |listener: &NodeListenerSettings| listener.tls.clone().map(|tls| (tls.keys, tls.trust));
-    if is_released
-        && accepted_ssl_listener(reader, protocols, name)
-        && (!node.is_controller || stores(&brokers) == stores(&controllers))
-    {
+    if has_node_certificate && (!node.is_controller || stores(&brokers) == stores(&controllers)) {
         require_node_certificates(&mut brokers, notices);
         if node.is_controller {
             require_node_certificates(&mut controllers, notices);
@@ -180,13 +187,27 @@ fn require_node_certificates(listener: &mut NodeListenerSettings, notices: &mut 
     }
 }
 
-/// The settings with which a dedicated controller connects to brokers. Kafka's controllers never connect to brokers, so
-/// any of these settings may be missing. The controller listener's settings are then used instead.
-fn brokers_of_controller(
-    reader: &ConfigReader<'_>,
-    protocols: &ProtocolMap,
+/// The settings with which a node that keeps the rules of 0.1.0 connects to the other role's listener `name`. That
+/// release used the stores of the node's listener `own` whatever the protocol map said, so a SASL entry may be a
+/// leftover. Applying it could replace TLS with an unencrypted login.
+fn ignore_sasl_entry(
     own: &NodeListenerSettings,
+    name: &str,
+    protocol: SecurityProtocol,
+    notices: &mut Vec<String>,
 ) -> NodeListenerSettings {
+    notices.push(format!(
+        "the protocol {} of listener {name} has no effect, because listener {} uses node certificates: this node \
+         connects to all other nodes with that listener's stores. Map {name} to SSL in listener.security.protocol.map, \
+         or set {CLIENTS_KEY}=true to use SASL",
+        protocol.name(),
+        own.name
+    ));
+    with_stores_of(own, name)
+}
+
+/// The name of the brokers' inter-broker listener, according to the configuration of a dedicated controller.
+fn inter_broker_name_of_controller(reader: &ConfigReader<'_>, protocols: &ProtocolMap) -> String {
     // As on a broker, INTERNAL takes precedence over the listener that is named after the protocol.
     let keeps_internal = !wants_kafka_behaviour(reader)
         && protocols
@@ -194,7 +215,17 @@ fn brokers_of_controller(
             .is_some_and(|protocol| !protocol.has_sasl());
     let by_protocol = reader.text(PROTOCOL_KEY).filter(|_| !keeps_internal);
     let named = reader.text(NAME_KEY).or(by_protocol);
-    let name = named.map_or_else(|| INTERNAL.to_owned(), |name| name.trim().to_ascii_uppercase());
+    named.map_or_else(|| INTERNAL.to_owned(), |name| name.trim().to_ascii_uppercase())
+}
+
+/// The settings with which a dedicated controller connects to brokers. Kafka's controllers never connect to brokers, so
+/// any of these settings may be missing. The controller listener's settings are then used instead.
+fn brokers_of_controller(
+    reader: &ConfigReader<'_>,
+    protocols: &ProtocolMap,
+    own: &NodeListenerSettings,
+) -> NodeListenerSettings {
+    let name = inter_broker_name_of_controller(reader, protocols);
     let mut brokers = with_stores_of(own, &name);
     let Some(protocol) = protocols.get(&name) else {
         return brokers;

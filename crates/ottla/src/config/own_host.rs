@@ -14,7 +14,7 @@ pub(super) fn own_host() -> String {
 }
 
 /// Whether the name resolves to an address of this machine. Only such an address can be bound.
-fn resolves_to_this_machine(name: &str) -> bool {
+pub(super) fn resolves_to_this_machine(name: &str) -> bool {
     !name.is_empty()
         && (name, 0)
             .to_socket_addrs()

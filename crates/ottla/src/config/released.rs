@@ -163,6 +163,42 @@ mod tests {
     }
 
     #[test]
+    fn a_leftover_sasl_entry_does_not_replace_the_node_certificate() {
+        for (roles, own, other, mechanism) in [
+            (BROKER, "INTERNAL", "controller", "controller"),
+            (CONTROLLER, "CONTROLLER", "internal", "inter.broker"),
+        ] {
+            let login = format!(
+                "listener.name.{other}.plain.sasl.jaas.config=a.PlainLoginModule\trequired\tusername=u\tpassword=p;"
+            );
+            for protocol in ["SASL_PLAINTEXT", "SASL_SSL"] {
+                let settings = format!(
+                    "{roles} {PEM} {MAP}={own}:SSL,{}:{protocol} sasl.mechanism.{mechanism}.protocol=PLAIN",
+                    other.to_ascii_uppercase()
+                );
+                for settings in [settings.clone(), format!("{settings} {login}")] {
+                    let started = node(&settings).expect(&settings);
+                    let (brokers, controllers) =
+                        (started.node_security.brokers, started.node_security.controllers);
+                    assert!(
+                        brokers.tls.is_some() && brokers.tls == controllers.tls,
+                        "{settings}"
+                    );
+                    assert_eq!((brokers.login, controllers.login), (None, None), "{settings}");
+                    assert!(started.properties.notices.concat().contains("has no effect"));
+                }
+                let wanted = node(&format!("{settings} {login} {KAFKA}"))
+                    .expect(&settings)
+                    .node_security;
+                assert!(
+                    wanted.brokers.login.or(wanted.controllers.login).is_some(),
+                    "{settings}"
+                );
+            }
+        }
+    }
+
+    #[test]
     fn incomplete_settings_for_the_controller_listener_are_errors() {
         for more in [
             "SSL ssl.truststore.location=/ca.jks",

@@ -32,7 +32,7 @@ pub(crate) fn run(node: NodeConfig) -> anyhow::Result<ExitCode> {
     for ignored in &node.properties.ignored {
         tracing::warn!("{} is ignored: {}", ignored.name, ignored.reason);
     }
-    for notice in &node.properties.notices {
+    for notice in node.notices() {
         tracing::warn!("{notice}");
     }
     for variable in &node.properties.strange_variables {

@@ -320,6 +320,14 @@ fn a_single_zookeeper_mode_broker_keeps_its_id() {
 }
 
 #[test]
+fn a_zookeeper_ensemble_is_no_sign_of_other_brokers_with_one_offsets_replica() {
+    let variables = "KAFKA_ZOOKEEPER_CONNECT=a:2181,b:2181,c:2181 KAFKA_OFFSETS_TOPIC_REPLICATION_FACTOR=1";
+    from_variables(variables).expect("a single broker");
+    let error = from_variables(&format!("{variables} KAFKA_BROKER_ID=2")).expect_err("another sign");
+    assert!(error.to_string().contains("broker.id=2"), "{error}");
+}
+
+#[test]
 fn a_zookeeper_mode_broker_with_signs_of_others_needs_a_confirmation() {
     let host = |host: &str| format!("KAFKA_ADVERTISED_LISTENERS=PLAINTEXT://{host}:9092");
     for (more, is_alone) in [
@@ -362,6 +370,7 @@ fn bitnami_s_controller_listener_serves_no_clients_even_without_roles_or_listene
             .map(|listener| listener.bind.port)
             .collect();
         assert_eq!(ports, [9092], "{variables}");
+        assert_eq!(broker.internal_listen.port, 9092, "{variables}");
     }
 }
 
