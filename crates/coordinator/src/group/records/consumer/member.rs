@@ -69,8 +69,8 @@ impl MemberSubscription {
         let mut classic = None;
         reader.known_tagged_fields(|tag, mut field| {
             if tag == CLASSIC {
-                // A nullable struct starts with a byte that is negative for null.
-                if field.i8()? >= 0 {
+                // A nullable struct starts with a byte that is 1 if it is present. For null, Kafka writes 0 or -1.
+                if field.i8()? > 0 {
                     classic = Some(ClassicProtocols::read(&mut field)?);
                 }
                 field.end()?;

@@ -288,6 +288,16 @@ fn unknown_tagged_fields_are_skipped() {
 }
 
 #[test]
+fn both_null_markers_mean_that_a_member_has_no_classic_metadata() {
+    let member = |tagged_fields: &[u8]| {
+        let value = bytes![b"\0\0\0\0\x02c\x05/::1\x01\x01\0\0\x01\x2c\0", tagged_fields];
+        GroupStateChange::decode(b"\0\x05\0\x01g\0\x02m1", Some(&value)).expect("Kafka writes it")
+    };
+    assert_eq!(member(b"\x01\0\x01\0"), member(b"\0"));
+    assert_eq!(member(b"\x01\0\x01\xff"), member(b"\0"));
+}
+
+#[test]
 fn invalid_numbers_are_rejected() {
     let group = |value: &[u8]| GroupStateChange::decode(b"\0\x03\0\x01g", Some(value));
     assert_eq!(group(b"\0\0\xff\xff\xff\xff\0"), Err(RecordError::Epoch(-1)));
