@@ -23,7 +23,7 @@ use std::{
     path::{Path, PathBuf},
     sync::{
         Arc, Weak,
-        atomic::{AtomicBool, AtomicUsize, Ordering},
+        atomic::{AtomicBool, AtomicU32, AtomicUsize, Ordering},
     },
     time::Instant,
 };
@@ -31,9 +31,11 @@ use std::{
 use parking_lot::{Condvar, Mutex};
 
 use self::file::JournalFile;
-use self::format::{BLOCK, ENTRY_HEADER_LEN, GroupBuffer, GroupHeader, MAX_GROUP_BYTES};
+use self::format::{
+    BLOCK, ENTRY_HEADER_LEN, GroupBuffer, GroupHeader, JournalId, JournalToken, MAX_GROUP_BYTES,
+};
 pub(crate) use self::maintenance::JournalThreads;
-use self::space::{GroupSlot, JournalSpace};
+use self::space::{GroupSlot, JournalSpace, SizedFile};
 use crate::error::StorageError;
 use crate::fs::{disk, syncfs};
 use crate::health::DirectoryHealth;
@@ -61,6 +63,10 @@ pub(crate) enum CommitOutcome {
 #[derive(Debug)]
 pub(crate) struct Journal {
     dir: PathBuf,
+    id: JournalId,
+    next_token: AtomicU32,
+    /// A new file that could not be added to the list of files yet.
+    unlisted_file: Mutex<Option<SizedFile>>,
     /// The directory, if `syncfs` is reliable on it. `syncfs` reports the write-back errors since this was opened.
     file_system: Option<File>,
     health: Arc<DirectoryHealth>,
@@ -91,6 +97,9 @@ impl Journal {
     pub(crate) fn new(dir: &Path, health: Arc<DirectoryHealth>) -> Result<Self, StorageError> {
         Ok(Self {
             dir: dir.to_owned(),
+            id: JournalId::random(),
+            next_token: AtomicU32::new(0),
+            unlisted_file: Mutex::default(),
             // The crash model runs on tmpfs, and simulates `syncfs`.
             file_system: Some(disk::open(dir)?).filter(|dir| cfg!(test) || syncfs::is_dependable(dir)),
             health,
@@ -108,7 +117,7 @@ impl Journal {
         })
     }
 
-    /// Limits the total size of the files. With 0, the journal takes no more entries, and its files are removed after a
+    /// Limits the total size of the files. With 0, the journal takes no more entries, and shrinks to one file after a
     /// checkpoint. Not blocking.
     pub(crate) fn set_capacity(&self, bytes: u64) {
         let mut space = self.space.lock();
@@ -116,6 +125,11 @@ impl Journal {
             self.is_enabled.store(bytes > 0, Ordering::Release);
             self.space_changed.notify_all();
         }
+    }
+
+    /// A token that no other log has.
+    pub(crate) fn new_token(&self) -> JournalToken {
+        self.id.token(self.next_token.fetch_add(1, Ordering::Relaxed))
     }
 
     /// Whether the journal takes entries. Not blocking.
@@ -271,16 +285,13 @@ impl Journal {
         self.set_capacity(0);
         let _writer = self.writer.lock();
         let mut space = self.space.lock();
-        let files = space.files();
-        if files.is_empty() {
+        if space.total_bytes() == 0 && self.unlisted_file.lock().is_none() {
             return Ok(true);
         }
         if self.must_keep_files() {
             return Ok(false);
         }
-        // Deleted logs were not synced, so their directories must not get their old names back.
-        disk::sync_dir(&self.dir)?;
-        file::remove_all(&self.dir, &files, space.next_sequence())?;
+        file::remove_all(&self.dir)?;
         *space = JournalSpace::new();
         Ok(true)
     }

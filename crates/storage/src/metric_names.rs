@@ -52,3 +52,63 @@ pub const LOG_DIRECTORY_TOTAL_BYTES: &str = "ottla_log_directory_total_bytes";
 pub const LOG_DIRECTORY_FULL: &str = "ottla_log_directory_full";
 /// Gauge for each log directory of the bytes that can still be written there.
 pub const LOG_DIRECTORY_USABLE_BYTES: &str = "ottla_log_directory_usable_bytes";
+
+/// Registers the help texts with the metrics recorder.
+pub(crate) fn describe() {
+    metrics::describe_histogram!(
+        FLUSH_SECONDS,
+        "Time of a segment flush or a group commit of the journal"
+    );
+    metrics::describe_counter!(FLUSHES_TOTAL, "Segment flushes and group commits of the journal");
+    metrics::describe_counter!(FLUSH_REQUESTS_TOTAL, "Requests to make a log durable");
+    metrics::describe_counter!(FLUSH_FAILURES_TOTAL, "Flushes that failed");
+    metrics::describe_counter!(JOURNAL_COMMITS_TOTAL, "Group commits written to journals");
+    metrics::describe_counter!(
+        JOURNAL_WRITTEN_BYTES_TOTAL,
+        "Bytes that group commits wrote to journals"
+    );
+    metrics::describe_counter!(
+        JOURNAL_FULL_TOTAL,
+        "Flush requests that found no room in the journal"
+    );
+    metrics::describe_histogram!(
+        JOURNAL_CHECKPOINT_SECONDS,
+        "Time of a journal checkpoint, including its pauses"
+    );
+    metrics::describe_gauge!(JOURNAL_SIZE_BYTES, "Size of the log directory's journal files");
+    metrics::describe_gauge!(JOURNAL_USED_BYTES, "Journal bytes that a restart would replay");
+    metrics::describe_gauge!(OPEN_SEGMENT_FILES, "Open segment files");
+    metrics::describe_counter!(
+        SEGMENT_FILE_EVICTIONS_TOTAL,
+        "Segment files closed to stay within the limit on open files"
+    );
+    metrics::describe_counter!(CLEANER_READ_BYTES_TOTAL, "Bytes read by log cleaners");
+    metrics::describe_counter!(CLEANER_WRITTEN_BYTES_TOTAL, "Bytes written by log cleaners");
+    metrics::describe_counter!(CLEANER_RUNS_TOTAL, "Log compaction runs");
+    metrics::describe_counter!(CLEANER_PANICS_TOTAL, "Log compaction runs that panicked");
+    metrics::describe_histogram!(CLEANER_RUN_SECONDS, "Time to compact one log");
+    metrics::describe_gauge!(CLEANER_MAX_DIRTY_RATIO, "Largest dirty ratio of a compacted log");
+    metrics::describe_gauge!(
+        CLEANER_SECONDS_SINCE_LAST_RUN,
+        "Time since a log cleaner last checked for work"
+    );
+    metrics::describe_gauge!(
+        CLEANER_UNCLEANABLE_PARTITIONS,
+        "Partitions that cannot be compacted"
+    );
+    metrics::describe_gauge!(OFFLINE_LOG_DIRECTORIES, "Log directories that cannot be used");
+    metrics::describe_gauge!(LOG_DIRECTORY_OFFLINE, "1 if the log directory is offline");
+    metrics::describe_gauge!(
+        LOG_DIRECTORY_SIZE_BYTES,
+        "Bytes of record batches in the log directory"
+    );
+    metrics::describe_gauge!(
+        LOG_DIRECTORY_TOTAL_BYTES,
+        "Size of the log directory's file system"
+    );
+    metrics::describe_gauge!(
+        LOG_DIRECTORY_FULL,
+        "1 while the log directory rejects records because its disk is full"
+    );
+    metrics::describe_gauge!(LOG_DIRECTORY_USABLE_BYTES, "Free bytes in the log directory");
+}

@@ -14,10 +14,12 @@ use crate::metric_names;
 /// The number of logs from which one `syncfs` replaces an fdatasync of each. It needs one cache flush and one commit of
 /// the file system's journal in total, but cannot be paced and also writes other programs' data.
 const SYNCFS_FROM_LOGS: usize = 4096;
-/// The most logs that are synced without a pause in between.
-const BURST_LOGS: usize = 16;
+/// The most logs that are synced without a pause in between. They are synced one at a time, so a group commit waits for at
+/// most one. Bursts are long because on ext4 the first sync of each also commits every inode that has changed since the
+/// previous one.
+const BURST_LOGS: usize = 256;
 /// The bytes after which a burst ends early.
-const BURST_BYTES: u64 = 1 << 20;
+const BURST_BYTES: u64 = 16 << 20;
 
 impl Journal {
     /// Runs one checkpoint, with pauses that spread it over `spread` unless the journal fills up. After an error the

@@ -8,10 +8,11 @@ use std::{
 
 use rustix::fs::{FallocateFlags, OFlags, fallocate, fcntl_getfl, fcntl_setfl};
 
-use super::format::{BLOCK, GroupBuffer, GroupHeader, JournalFileId};
-use super::space::MAX_FILE_BYTES;
+use super::format::{BLOCK, GroupBuffer, GroupHeader, JournalFileId, JournalId, LIST_SUFFIX};
+use super::space::{MAX_FILE_BYTES, SizedFile};
 use crate::error::StorageError;
-use crate::fs::disk;
+use crate::format::TEMP_SUFFIX;
+use crate::fs::{disk, durable_file::read_if_present};
 
 /// The size of the writes that fill a new file. A group commit may have to wait for one of them.
 const FILL_STEP: usize = 256 << 10;
@@ -27,8 +28,7 @@ pub(super) struct JournalFile {
 impl JournalFile {
     /// Durably creates a file of `size` zero bytes. Overwriting blocks that were written before changes no metadata, so
     /// a later fdatasync needs no commit of the file system's own journal, and no free space.
-    pub(super) fn allocate(dir: &Path, size: u64) -> Result<JournalFileId, StorageError> {
-        let id = JournalFileId::random();
+    pub(super) fn allocate(dir: &Path, SizedFile { id, size }: SizedFile) -> Result<(), StorageError> {
         let path = dir.join(id.file_name());
         let new = Self::with_direct_io(disk::create(&path)?, path, id);
         // This only reduces fragmentation. The writes report a full disk.
@@ -46,7 +46,7 @@ impl JournalFile {
             // If this fails too, the next startup removes the file.
             let _ = disk::remove(&new.path);
         }
-        filled.map(|()| id)
+        filled
     }
 
     pub(super) fn open(dir: &Path, id: JournalFileId) -> Result<Self, StorageError> {
@@ -112,14 +112,44 @@ pub(crate) fn read(path: &Path) -> Result<Vec<u8>, StorageError> {
     Ok(bytes)
 }
 
-/// Durably removes the files of a journal whose groups are all below `replay_from` and no longer needed.
-pub(super) fn remove_all(dir: &Path, files: &[JournalFileId], replay_from: u64) -> Result<(), StorageError> {
-    // A crash may leave any subset of the files, so each gets a marker.
-    for &id in files {
-        JournalFile::open(dir, id)?.write_marker(replay_from)?;
-    }
-    for id in files {
-        disk::remove(&dir.join(id.file_name()))?;
+/// Durably records which files a journal has, so that recovery notices if one is missing.
+pub(super) fn write_list(dir: &Path, journal: JournalId, files: &[SizedFile]) -> Result<(), StorageError> {
+    let lines: Vec<_> = files
+        .iter()
+        .map(|file| format!("{} {}\n", file.id.file_name(), file.size))
+        .collect();
+    disk::replace_durably(&dir.join(journal.list_file_name()), lines.concat().as_bytes())
+}
+
+/// Whether the journal's list names a file that is missing or has another size. Without a list, nothing is known.
+pub(super) fn lacks_listed_file(dir: &Path, journal: JournalId) -> Result<bool, StorageError> {
+    let path = dir.join(journal.list_file_name());
+    let list = read_if_present(&path).map_err(StorageError::io("read", &path))?;
+    let exists = |line: &str| {
+        let (name, size) = line.split_once(' ')?;
+        let found = dir
+            .join(JournalFileId::from_file_name(name)?.file_name())
+            .metadata()
+            .ok()?;
+        (size.parse() == Ok(found.len())).then_some(())
+    };
+    let list = list.unwrap_or_default();
+    Ok(String::from_utf8_lossy(&list)
+        .lines()
+        .any(|line| exists(line).is_none()))
+}
+
+/// Durably removes all journal files and their lists from `dir`. No log may have a token any more, except deleted ones.
+pub(super) fn remove_all(dir: &Path) -> Result<(), StorageError> {
+    // Deleted logs were not synced, so their directories must not get their old names back.
+    disk::sync_dir(dir)?;
+    for entry in disk::list(dir)? {
+        let name = entry.file_name();
+        let name = name.to_string_lossy();
+        let is_list = name.trim_end_matches(TEMP_SUFFIX).ends_with(LIST_SUFFIX);
+        if is_list || JournalFileId::from_file_name(&name).is_some() {
+            disk::remove(&entry.path())?;
+        }
     }
     disk::sync_dir(dir)
 }

@@ -29,19 +29,43 @@ const GROUP_HEADER_LEN: usize = 36;
 /// The position in a group from which the checksum is computed.
 const CHECKED_FROM: usize = 8;
 const FILE_SUFFIX: &str = ".journal";
+pub(crate) const LIST_SUFFIX: &str = ".journal-files";
 const TOKEN_SUFFIX: &str = ".journal-token";
 
-/// The random id of a journal file.
+/// The random id of one process's journal. It is the upper half of the ids of its files and of its tokens.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct JournalId(u32);
+
+/// The id of a journal file. Its lower half is random too.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct JournalFileId(pub(crate) u64);
 
-/// The random id that ties journal entries to a log. It is stored as the name of an empty file in the log's directory.
+/// The id that ties journal entries to a log. It is stored as the name of an empty file in the log's directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub(crate) struct JournalToken(pub(crate) u64);
 
-impl JournalFileId {
+impl JournalId {
     pub(crate) fn random() -> Self {
-        Self(random_id())
+        Self(random_u32())
+    }
+
+    pub(crate) fn new_file(self) -> JournalFileId {
+        JournalFileId(u64::from(self.0) << 32 | u64::from(random_u32()))
+    }
+
+    pub(crate) fn token(self, serial: u32) -> JournalToken {
+        JournalToken(u64::from(self.0) << 32 | u64::from(serial))
+    }
+
+    /// The name of the file that lists the journal's files, each on a line with its size.
+    pub(crate) fn list_file_name(self) -> String {
+        format!("{:08x}{LIST_SUFFIX}", self.0)
+    }
+}
+
+impl JournalFileId {
+    pub(crate) fn journal(self) -> JournalId {
+        JournalId((self.0 >> 32) as u32)
     }
 
     pub(crate) fn file_name(self) -> String {
@@ -54,8 +78,8 @@ impl JournalFileId {
 }
 
 impl JournalToken {
-    pub(crate) fn random() -> Self {
-        Self(random_id())
+    pub(crate) fn journal(self) -> JournalId {
+        JournalId((self.0 >> 32) as u32)
     }
 
     pub(crate) fn file_name(self) -> String {
@@ -73,10 +97,8 @@ impl fmt::Display for JournalToken {
     }
 }
 
-fn random_id() -> u64 {
-    // The version and variant bits of a UUID are constant, and are at different positions in its two halves.
-    let (high, low) = uuid::Uuid::new_v4().as_u64_pair();
-    high ^ low
+fn random_u32() -> u32 {
+    uuid::Uuid::new_v4().as_fields().0
 }
 
 fn parse_id(name: &str, suffix: &str) -> Option<u64> {

@@ -11,7 +11,7 @@ use std::{
 use parking_lot::Mutex;
 
 use super::Journal;
-use super::file::JournalFile;
+use super::file::{self, JournalFile};
 use super::space::{CHECKPOINT_AGE, Resize, SizedFile};
 use crate::error::StorageError;
 use crate::fs::disk;
@@ -139,17 +139,36 @@ impl Journal {
         let applied = match change {
             // The disk reserve is for deletions and checkpoints.
             Resize::Allocate(_) if self.health.full().is_some() => return false,
-            Resize::Allocate(size) => JournalFile::allocate(&self.dir, size)
-                .map(|id| self.space.lock().on_allocated(SizedFile { id, size })),
+            Resize::Allocate(size) => self.add_file(size),
             Resize::Remove(id) => {
                 // An open file would keep its disk space.
                 self.writer.lock().file.take_if(|file| file.id() == id);
-                disk::remove(&self.dir.join(id.file_name())).and_then(|()| disk::sync_dir(&self.dir))
+                let files = self.space.lock().files();
+                file::write_list(&self.dir, self.id, &files)
+                    .and_then(|()| disk::remove(&self.dir.join(id.file_name())))
             }
         };
         applied
             .inspect_err(|error| self.note_maintenance_error(error, "resize the journal"))
             .is_ok()
+    }
+
+    fn add_file(&self, size: u64) -> Result<(), StorageError> {
+        let unlisted = self.unlisted_file.lock().take();
+        let new = unlisted.unwrap_or_else(|| SizedFile {
+            id: self.id.new_file(),
+            size,
+        });
+        if unlisted.is_none() {
+            JournalFile::allocate(&self.dir, new)?;
+        }
+        let mut files = self.space.lock().files();
+        files.push(new);
+        // A failed write may still have taken effect, so the file is kept for the next attempt.
+        file::write_list(&self.dir, self.id, &files)
+            .inspect_err(|_| *self.unlisted_file.lock() = Some(new))?;
+        self.space.lock().on_allocated(new);
+        Ok(())
     }
 
     fn note_maintenance_error(&self, error: &StorageError, action: &str) {

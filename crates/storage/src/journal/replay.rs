@@ -4,8 +4,9 @@
 //! hold data that the disk lacks. The journal is removed only after the segments are synced, so a crash during the replay
 //! only repeats it.
 //!
-//! A torn last group was never acknowledged, and is ignored. A missing group before the last one is damage. It is not
-//! known whose entries it held, so every log with a token is marked as having lost records.
+//! A torn last group was never acknowledged, and is ignored. A missing file, or a missing group before the last one, is
+//! damage. It is not known whose entries it held, so every log with a token of that journal is marked as having lost records.
+//! Tokens are removed before their journal is, so the same applies to a token whose journal is not in the directory.
 
 use std::{
     collections::{BTreeMap, HashMap},
@@ -17,7 +18,7 @@ use std::{
 use protocol::Offset;
 
 use super::file;
-use super::format::{self, EntryHeader, JournalFileId, JournalToken};
+use super::format::{self, EntryHeader, JournalFileId, JournalId, JournalToken};
 use crate::error::StorageError;
 use crate::format::FileKind;
 use crate::fs::{disk, syncfs};
@@ -56,38 +57,78 @@ struct LocatedEntry {
 struct JournalContents {
     /// The entries of each log, in the order in which they were written.
     entries: BTreeMap<JournalToken, Vec<LocatedEntry>>,
-    /// A sequence above those of all groups.
-    next_sequence: u64,
     /// The number of groups that are missing before the last one.
     missing_groups: u64,
 }
 
 /// Replays and removes the journal in the log directory `dir`, if it has one. `logs` are the directories of all logs
-/// that are not deleted, including strays and future logs.
-pub(crate) fn replay(dir: &Path, logs: impl Iterator<Item = PathBuf>) -> Result<ReplayReport, StorageError> {
+/// that are not deleted, including strays and future logs. `is_clean` says that they were all closed cleanly.
+pub(crate) fn replay(
+    dir: &Path,
+    logs: impl Iterator<Item = PathBuf>,
+    is_clean: bool,
+) -> Result<ReplayReport, StorageError> {
     let names = disk::list(dir)?.into_iter().map(|entry| entry.file_name());
-    let ids: Vec<_> = names
+    let files: Vec<_> = names
         .filter_map(|name| JournalFileId::from_file_name(name.to_str()?))
         .collect();
-    if ids.is_empty() {
-        return Ok(ReplayReport::default());
+    let mut report = ReplayReport::default();
+    if files.is_empty() && is_clean {
+        return Ok(report);
     }
-    let paths: Vec<_> = ids.iter().map(|id| dir.join(id.file_name())).collect();
-    let contents = scan(&ids, &paths)?;
-    let mut targets = Vec::new();
-    if !contents.entries.is_empty() {
-        for log in logs {
-            targets.extend(tokens_in(&log)?.into_iter().map(|token| (token, log.clone())));
+    let mut members: BTreeMap<JournalId, Vec<(JournalToken, PathBuf)>> = BTreeMap::new();
+    for log in logs {
+        let tokens = match tokens_in(&log) {
+            // Nothing can be replayed, and only this log will fail to open.
+            Err(_) if files.is_empty() => continue,
+            listed => listed?,
+        };
+        for token in tokens {
+            members
+                .entry(token.journal())
+                .or_default()
+                .push((token, log.clone()));
         }
     }
-    if contents.missing_groups > 0 {
-        tracing::error!(
-            dir = %dir.display(), missing_groups = contents.missing_groups, logs = targets.len(),
-            "the journal is damaged; every log that used it is reported as having lost records"
-        );
-        targets.iter().try_for_each(|(_, log)| loss::note(log))?;
+    // There are several journals only if files were copied from elsewhere.
+    for (&journal, members) in &members {
+        let own: Vec<_> = files
+            .iter()
+            .copied()
+            .filter(|file| file.journal() == journal)
+            .collect();
+        replay_one(dir, (journal, &own), members, &mut report)?;
+        for_all_then_sync(dir, members, |(token, log), sync| {
+            disk::remove(&log.join(token.file_name()))?;
+            if sync { disk::sync_dir(log) } else { Ok(()) }
+        })?;
     }
-    let work: Vec<_> = targets
+    if !files.is_empty() || !members.is_empty() {
+        file::remove_all(dir)?;
+        tracing::info!(dir = %dir.display(), bytes = report.bytes, "replayed the journal");
+    }
+    Ok(report)
+}
+
+/// Replays the files of one journal into the logs that have its tokens.
+fn replay_one(
+    dir: &Path,
+    (journal, files): (JournalId, &[JournalFileId]),
+    members: &[(JournalToken, PathBuf)],
+    report: &mut ReplayReport,
+) -> Result<(), StorageError> {
+    let paths: Vec<_> = files.iter().map(|id| dir.join(id.file_name())).collect();
+    let contents = scan(files, &paths)?;
+    let lacks_files = files.is_empty() || file::lacks_listed_file(dir, journal)?;
+    let is_damaged = lacks_files || contents.missing_groups > 0;
+    if is_damaged {
+        tracing::error!(
+            dir = %dir.display(), lacks_files, missing_groups = contents.missing_groups, logs = members.len(),
+            "the journal is damaged or missing; every log that used it is reported as having lost records"
+        );
+        members.iter().try_for_each(|(_, log)| loss::note(log))?;
+    }
+    let work: Vec<_> = members
         .iter()
         .filter_map(|(token, log)| Some((log.as_path(), &contents.entries.get(token)?[..])))
         .collect();
@@ -96,22 +137,36 @@ pub(crate) fn replay(dir: &Path, logs: impl Iterator<Item = PathBuf>) -> Result<
         tracing::warn!(dir = %dir.display(), %error, "cannot replay the journal; retrying");
         write_and_sync(dir, &paths, &work)
     })?;
-    // Deleted logs were skipped, so their directories must not get their old names back.
-    disk::sync_dir(dir)?;
-    file::remove_all(dir, &ids, contents.next_sequence)?;
-
-    let mut report = ReplayReport::default();
     for &(log, entries) in &work {
         report.bytes += entries.iter().map(|entry| u64::from(entry.len)).sum::<u64>();
-        if let Some(last) = entries.last().filter(|_| contents.missing_groups == 0) {
+        if let Some(last) = entries.last().filter(|_| !is_damaged) {
             report.synced_below.insert(log.to_owned(), last.header.end);
         }
     }
-    tracing::info!(dir = %dir.display(), logs = work.len(), bytes = report.bytes, "replayed the journal");
-    Ok(report)
+    Ok(())
 }
 
-/// The tokens in a log's directory. There is more than one only if a power loss undid a removal.
+/// Applies `change` to every item. Its second argument says whether it must sync its change, or one `syncfs` follows.
+fn for_all_then_sync<T: Sync>(
+    dir: &Path,
+    items: &[T],
+    change: impl Fn(&T, bool) -> Result<(), StorageError> + Sync,
+) -> Result<(), StorageError> {
+    if items.len() < THREADS {
+        return items.iter().try_for_each(|item| change(item, true));
+    }
+    let directory = disk::open(dir)?;
+    let syncs_together = items.len() >= SYNCFS_FROM_LOGS && syncfs::is_dependable(&directory);
+    in_parallel(THREADS, items, |item| change(item, !syncs_together))
+        .into_iter()
+        .collect::<Result<(), _>>()?;
+    if syncs_together {
+        disk::sync_file_system(&directory, dir)?;
+    }
+    Ok(())
+}
+
+/// The tokens in a log's directory.
 pub(crate) fn tokens_in(log: &Path) -> Result<Vec<JournalToken>, StorageError> {
     let names = disk::list(log)?.into_iter().map(|entry| entry.file_name());
     Ok(names
@@ -146,10 +201,10 @@ fn scan(ids: &[JournalFileId], paths: &[PathBuf]) -> Result<JournalContents, Sto
     sequences.retain(|&sequence| sequence >= replay_from);
     sequences.sort_unstable();
     sequences.dedup();
-    contents.next_sequence = sequences
+    let span = sequences
         .last()
-        .map_or(replay_from, |last| last.saturating_add(1));
-    contents.missing_groups = (contents.next_sequence - replay_from).saturating_sub(sequences.len() as u64);
+        .map_or(0, |last| (last - replay_from).saturating_add(1));
+    contents.missing_groups = span - sequences.len() as u64;
     Ok(contents)
 }
 
@@ -160,23 +215,11 @@ fn write_and_sync(
 ) -> Result<(), StorageError> {
     let open = |path: &PathBuf| Ok((disk::open(path)?, path.clone()));
     let journal: Vec<_> = paths.iter().map(open).collect::<Result<_, StorageError>>()?;
-    let directory = disk::open(dir)?;
-    let syncs_together = work.len() >= SYNCFS_FROM_LOGS && syncfs::is_dependable(&directory);
-    let replay_log = |&(log, entries): &(&Path, &[LocatedEntry])| {
+    for_all_then_sync(dir, work, |&(log, entries), sync| {
         entries
             .chunk_by(|a, b| a.header.segment == b.header.segment)
-            .try_for_each(|entries| replay_segment(&journal, log, entries, !syncs_together))
-    };
-    if work.len() < THREADS {
-        return work.iter().try_for_each(replay_log);
-    }
-    in_parallel(THREADS, work, replay_log)
-        .into_iter()
-        .collect::<Result<(), _>>()?;
-    if syncs_together {
-        disk::sync_file_system(&directory, dir)?;
-    }
-    Ok(())
+            .try_for_each(|entries| replay_segment(&journal, log, entries, sync))
+    })
 }
 
 /// Writes `entries`, which all belong to one segment of `log`.

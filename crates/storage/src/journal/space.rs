@@ -130,13 +130,9 @@ impl<L: Clone> JournalSpace<L> {
         self.spare.iter().map(|file| file.size).sum()
     }
 
-    pub(super) fn files(&self) -> Vec<JournalFileId> {
-        let live = self.live.iter().map(|live| live.file.id);
-        live.chain(self.spare.iter().map(|file| file.id)).collect()
-    }
-
-    pub(super) fn next_sequence(&self) -> u64 {
-        self.next_sequence
+    pub(super) fn files(&self) -> Vec<SizedFile> {
+        let live = self.live.iter().map(|live| live.file);
+        live.chain(self.spare.iter().copied()).collect()
     }
 
     /// Finds room for a group of at least `least` bytes, in a new active file if necessary. Returns `None` if the
@@ -231,6 +227,8 @@ impl<L: Clone> JournalSpace<L> {
         // The only durable record of the last checkpoint may be in a spare file, until a group repeats it.
         let may_remove = self.live.is_empty() || self.replay_from_in_group == self.replay_from;
         if total > limit {
+            // The last file stays until the shutdown. Recovery reports a token without a journal as a loss.
+            let may_remove = may_remove && self.live.len() + self.spare.len() > 1;
             let largest = (0..self.spare.len()).max_by_key(|&at| self.spare[at].size)?;
             return may_remove
                 .then(|| self.spare.remove(largest))?
@@ -255,6 +253,7 @@ impl<L: Clone> JournalSpace<L> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::journal::format::JournalId;
 
     const MIB: u64 = 1 << 20;
 
@@ -267,7 +266,7 @@ mod tests {
     fn resize(space: &mut JournalSpace<u32>, now: Instant) {
         while let Some(change) = space.resize(now) {
             if let Resize::Allocate(size) = change {
-                let id = JournalFileId::random();
+                let id = JournalId::random().new_file();
                 space.on_allocated(SizedFile { id, size });
             }
         }
@@ -309,7 +308,7 @@ mod tests {
     }
 
     #[test]
-    fn an_idle_journal_shrinks_and_a_disabled_one_disappears() {
+    fn an_idle_or_disabled_journal_shrinks() {
         let (mut space, now) = (space(64 * MIB), Instant::now());
         (0..100).for_each(|_| _ = write(&mut space, now));
         while space.checkpoint_due().is_some() {
@@ -321,7 +320,7 @@ mod tests {
         assert_eq!(space.total_bytes(), MIN_CAPACITY);
         space.set_capacity(0);
         resize(&mut space, now);
-        assert_eq!(space.files(), []);
+        assert_eq!(space.total_bytes(), MIN_FILE_BYTES);
     }
 
     #[test]

@@ -7,8 +7,9 @@
 //! Before a log changes bytes that an entry may cover, by truncation or compaction, it *leaves*: it syncs its segments and
 //! durably removes the token, which invalidates all of its entries. It gets a new token when it joins again.
 //!
-//! An entry is written only if everything before it is durable, and so is the name of its segment. Otherwise the log is
-//! flushed directly. That happens once after joining, after each roll, and after an append that was too large to copy.
+//! An entry is written only if everything before it is durable, and so are the name of its segment and its leader epoch.
+//! Otherwise the log is flushed directly. That happens once after joining, after each roll or leader change, and after an
+//! append that was too large to copy.
 
 use std::{
     io::IoSlice,
@@ -20,7 +21,7 @@ use std::{
 };
 
 use parking_lot::{Mutex, MutexGuard};
-use protocol::Offset;
+use protocol::{LeaderEpoch, Offset};
 
 use super::{Log, LogWriterState};
 use crate::error::StorageError;
@@ -55,8 +56,8 @@ struct JournalMembership {
     token: JournalToken,
     /// The base offset of the first segment that may have entries.
     first_segment: Offset,
-    /// The segment that was active at the last direct flush. Its name, the token and all earlier segments are durable.
-    ready_segment: Option<Offset>,
+    /// The layout at the last direct flush, which also made the token durable.
+    ready: Option<LogLayout>,
     /// The base offset of the segment of the last append.
     last_segment: Offset,
     /// The log end offset.
@@ -66,6 +67,14 @@ struct JournalMembership {
     /// The use of a journal file that the last entry is in.
     activation: Option<u64>,
     copy: Option<AppendCopy>,
+}
+
+/// The state of a log that only a direct flush makes durable: its segment files and its leader epoch file.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct LogLayout {
+    active_base: Option<Offset>,
+    /// The latest leader epoch and its start offset.
+    latest_epoch: Option<(LeaderEpoch, Option<Offset>)>,
 }
 
 /// A copy of the last bytes of the log, for the next group commit.
@@ -140,8 +149,10 @@ impl Log {
     /// Whether the log has enough journaled bytes for a flush in the background, which the caller must then request.
     pub(crate) fn claim_write_behind(&self) -> bool {
         let bytes = self.journaled_bytes();
-        // The random token spreads out the flushes of logs that grow at the same rate.
-        let limit = |token: JournalToken| WRITE_BEHIND_BYTES / 2 + token.0 % WRITE_BEHIND_BYTES;
+        // A hash of the token spreads out the flushes of logs that grow at the same rate.
+        let limit = |token: JournalToken| {
+            WRITE_BEHIND_BYTES / 2 + token.0.wrapping_mul(0x9e37_79b9) % WRITE_BEHIND_BYTES
+        };
         let is_due =
             bytes >= WRITE_BEHIND_BYTES / 2 && self.token().is_some_and(|token| bytes >= limit(token));
         if is_due {
@@ -193,8 +204,7 @@ impl Log {
             self.journal.wants_to_join.store(true, Ordering::Relaxed);
             return JournalOffer::NeedsFlush;
         };
-        let active = self.segments.load().last().map(|segment| segment.base());
-        if self.is_closed() || self.has_failed() || member.ready_segment != active {
+        if self.is_closed() || self.has_failed() || member.ready != Some(self.layout()) {
             return JournalOffer::NeedsFlush;
         }
         // The durable offset cannot be used here: with `flush.messages` above 1 it also counts the page cache.
@@ -251,7 +261,9 @@ impl Log {
         if !self.journal.wants_to_join.swap(false, Ordering::Relaxed) || self.token().is_some() {
             return;
         }
-        let token = JournalToken::random();
+        let Some(token) = self.journal.journal.get().map(|journal| journal.new_token()) else {
+            return;
+        };
         if let Err(error) = disk::create(&self.files.dir().join(token.file_name())) {
             // The log works without the journal, and the next group commit asks again.
             self.note_error(&error);
@@ -262,7 +274,7 @@ impl Log {
         *self.journal.membership.lock() = Some(JournalMembership {
             token,
             first_segment: active,
-            ready_segment: None,
+            ready: None,
             last_segment: active,
             appended: self.log_end_offset(),
             journaled: Offset::ZERO,
@@ -271,11 +283,20 @@ impl Log {
         });
     }
 
-    /// Records that a direct flush, which began with `active` as the active segment, has advanced the recovery point.
-    /// The caller holds the flush lock.
-    pub(super) fn after_direct_flush(&self, active: Offset) {
+    /// The log's current layout. Not blocking.
+    pub(super) fn layout(&self) -> LogLayout {
+        let epochs = self.epochs.read();
+        LogLayout {
+            active_base: self.segments.load().last().map(|segment| segment.base()),
+            latest_epoch: epochs.latest().map(|epoch| (epoch, epochs.start_of(epoch))),
+        }
+    }
+
+    /// Records that a direct flush, which began with `layout`, has advanced the recovery point. The caller holds the flush
+    /// lock.
+    pub(super) fn after_direct_flush(&self, layout: LogLayout) {
         if let Some(member) = &mut *self.journal.membership.lock() {
-            member.ready_segment = Some(active);
+            member.ready = Some(layout);
             if member.appended <= self.recovery_point() {
                 member.copy = None;
             }
@@ -291,7 +312,7 @@ impl Log {
     pub(crate) fn sync_target(&self) -> Option<SyncTarget> {
         let membership = self.journal.membership.lock();
         let member = membership.as_ref()?;
-        let is_ready = member.ready_segment == Some(member.last_segment);
+        let is_ready = member.ready == Some(self.layout());
         (member.appended > self.recovery_point()).then(|| SyncTarget {
             token: member.token,
             recovery_point: is_ready.then_some(member.appended),
@@ -300,8 +321,7 @@ impl Log {
         })
     }
 
-    /// Advances the recovery point after the segments were synced up to `target`. The leader epoch file may lag behind,
-    /// because recovery rebuilds the epochs of the segment that holds the recovery point. Not blocking.
+    /// Advances the recovery point after the segments were synced up to `target`. Not blocking.
     pub(crate) fn publish_checkpointed(&self, target: SyncTarget) {
         let membership = self.journal.membership.lock();
         if self.has_failed()
@@ -383,27 +403,31 @@ impl Log {
         Ok(())
     }
 
+    /// Syncs the journaled records and durably removes the token.
     fn leave_journal(&self, flushing: &MutexGuard<'_, ()>) -> Result<(), StorageError> {
-        self.check_open()?;
+        let Some(token) = self.token() else { return Ok(()) };
+        self.check_failure()?;
         let dir = self.files.dir();
         let directory = disk::open(&dir)?;
-        if let Some(token) = self.stop_journaling(flushing)? {
-            remove_tokens(&dir, &[token])
-                .and_then(|()| disk::sync_open_dir(&directory, &dir))
-                .map_err(|error| self.fail(&error))?;
+        if let Some(member) = &mut *self.journal.membership.lock() {
+            // No entry is added from here on, so the sync covers all of them.
+            member.ready = None;
         }
+        self.sync_journaled_locked(flushing)?;
+        remove_tokens(&dir, &[token])
+            .and_then(|()| disk::sync_open_dir(&directory, &dir))
+            .map_err(|error| self.fail(&error))?;
+        self.journal.journaled_bytes.store(0, Ordering::Relaxed);
+        *self.journal.membership.lock() = None;
         Ok(())
     }
 
-    /// Syncs what the journal holds and gives up the token, which it returns. The token's file remains.
-    fn stop_journaling(&self, flushing: &MutexGuard<'_, ()>) -> Result<Option<JournalToken>, StorageError> {
-        if let Some(member) = &mut *self.journal.membership.lock() {
-            // No entry is added from here on, so the sync covers all of them.
-            member.ready_segment = None;
+    /// Makes a log that is taken out of service, but whose files are kept, independent of the journal. If that fails, the
+    /// journal is kept for the next startup.
+    pub(crate) fn leave_or_freeze_journal(&self) {
+        if let Err(error) = self.close_journal(true) {
+            self.freeze_journal(&error);
         }
-        self.sync_journaled_locked(flushing)?;
-        self.journal.journaled_bytes.store(0, Ordering::Relaxed);
-        Ok(self.journal.membership.lock().take().map(|member| member.token))
     }
 
     /// Ends a closed log's use of the journal. After an unclean close the token's file remains, so the entries are still
@@ -413,24 +437,17 @@ impl Log {
             return Ok(());
         }
         let flushing = self.flushing.lock();
-        if !clean {
-            *self.journal.membership.lock() = None;
-            return Ok(());
+        if clean {
+            return self.leave_journal(&flushing);
         }
-        // The removal need not be durable, because the entries match the segments.
-        remove_tokens(&self.files.dir(), self.stop_journaling(&flushing)?.as_slice())
+        *self.journal.membership.lock() = None;
+        Ok(())
     }
 
-    /// Keeps the journal for the next startup, if this log has entries in it and cannot sync its segments.
-    pub(crate) fn freeze_journal(&self, reason: &StorageError) {
-        let journaled = self
-            .journal
-            .membership
-            .lock()
-            .as_ref()
-            .map(|member| member.journaled);
+    /// Keeps the journal for the next startup, if this log has a token and can no longer sync its segments.
+    pub(super) fn freeze_journal(&self, reason: &StorageError) {
         if let Some(journal) = self.journal.journal.get()
-            && journaled.is_some_and(|journaled| journaled > self.recovery_point())
+            && self.token().is_some()
         {
             journal.freeze(reason);
         }

@@ -156,9 +156,9 @@ impl Log {
             log.flush()?;
         }
         if !journal_tokens.is_empty() {
-            // The log is synced now. The next flush makes the removal durable before new records are acknowledged.
+            // The log is synced now, and no entry may be replayed over its next changes.
             journaled::remove_tokens(dir, &journal_tokens)?;
-            log.writer.lock().directory_dirty = true;
+            disk::sync_dir(dir)?;
         }
         // A standalone log is the only record of its loss, so it keeps reporting it.
         if !(log.is_alone && opened.report.lost) {

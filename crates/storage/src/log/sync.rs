@@ -4,7 +4,7 @@ use std::{path::Path, sync::Arc, sync::atomic::Ordering};
 
 use protocol::Offset;
 
-use super::{Log, LogWriterState};
+use super::{Log, LogWriterState, journaled::LogLayout};
 use crate::error::StorageError;
 use crate::format::{EPOCH_CHECKPOINT_FILE, FileKind};
 use crate::fs::disk;
@@ -15,8 +15,7 @@ use crate::segment::Segment;
 struct FlushPlan {
     generation: u64,
     end: Offset,
-    /// The base offset of the active segment.
-    active_base: Offset,
+    layout: LogLayout,
     records: u64,
     sealed: Vec<Arc<Segment>>,
     snapshots: Vec<Offset>,
@@ -46,15 +45,13 @@ impl Log {
             self.before_direct_flush(&mut writer);
             match self.take_work(&mut writer)? {
                 Some(work) => work,
-                None => return Ok(self.publish_synced(self.log_end_offset(), self.active().base())),
+                None => return Ok(self.publish_synced(self.log_end_offset(), self.layout())),
             }
         };
         let synced = self.sync(&work);
         let mut writer = self.writer.lock();
         match synced {
-            Ok(()) if self.generation() == work.generation => {
-                Ok(self.publish_synced(work.end, work.active_base))
-            }
+            Ok(()) if self.generation() == work.generation => Ok(self.publish_synced(work.end, work.layout)),
             Ok(()) => Ok(self.durable_offset()),
             Err(SyncError::Later(error)) => {
                 self.give_back(&mut writer, work);
@@ -104,7 +101,7 @@ impl Log {
         Ok(Some(FlushPlan {
             generation: self.generation(),
             end: self.log_end_offset(),
-            active_base: self.active().base(),
+            layout: self.layout(),
             records: std::mem::take(&mut writer.unflushed_records),
             sealed,
             snapshots: std::mem::take(&mut writer.unsynced_snapshots),
@@ -177,16 +174,16 @@ impl Log {
         }
     }
 
-    /// Records that everything below `end` is synced, including the name of the segment `active_base`. The caller holds
+    /// Records that everything below `end` is synced, and so is `layout`. The caller holds
     /// the flush lock and the writer lock.
-    fn publish_synced(&self, end: Offset, active_base: Offset) -> Offset {
+    fn publish_synced(&self, end: Offset, layout: LogLayout) -> Offset {
         debug_assert!(
             end <= self.log_end_offset(),
             "the durable offset cannot exceed the log end offset"
         );
         self.durable.fetch_max(end.0, Ordering::AcqRel);
         self.recovery_point.fetch_max(end.0, Ordering::AcqRel);
-        self.after_direct_flush(active_base);
+        self.after_direct_flush(layout);
         self.durable_offset()
     }
 

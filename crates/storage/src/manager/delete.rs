@@ -163,9 +163,7 @@ impl LogManager {
         {
             tracing::warn!(log = %to.display(), %error, "cannot close a stray or deleted log");
             // A stray may be restored, so it must keep the records that are only in the journal.
-            if let Err(error) = hosted.log.sync_journaled() {
-                hosted.log.freeze_journal(&error);
-            }
+            hosted.log.leave_or_freeze_journal();
         }
         match (disposition, claim) {
             (ReplicaDisposal::Aside(_), _) => {

@@ -1,11 +1,13 @@
 //! The manager's part in the [journals](crate::journal) of its log directories.
 
-use std::{io, sync::Arc};
+use std::{io, path::Path, sync::Arc};
 
 use super::directory::{CheckpointedOffsets, DataDirectory, DirectoryListing};
 use super::names::DirectorySuffix;
 use super::{LogManager, describe::space_of};
 use crate::error::StorageError;
+use crate::format::DELETED_SUFFIX;
+use crate::fs::disk;
 use crate::journal::replay;
 use crate::log::Log;
 
@@ -45,13 +47,30 @@ impl DataDirectory {
         &self,
         listing: &DirectoryListing,
         checkpoints: &mut CheckpointedOffsets,
+        is_clean: bool,
     ) -> Result<u64, StorageError> {
-        let current = listing.partitions.iter().map(|name| self.partition_dir(name));
-        let kept = listing
-            .suffixed
-            .iter()
-            .filter(|(suffix, _)| matches!(suffix, DirectorySuffix::Stray | DirectorySuffix::Future));
-        let report = replay::replay(self.path(), current.chain(kept.map(|(_, path)| path.clone())))?;
+        let current = || listing.partitions.iter().map(|name| self.partition_dir(name));
+        let suffixed = |wanted| {
+            let found = listing
+                .suffixed
+                .iter()
+                .filter(move |(suffix, _)| *suffix == wanted);
+            found.map(|(_, path)| path.clone())
+        };
+        let run = || {
+            let others = suffixed(DirectorySuffix::Stray).chain(suffixed(DirectorySuffix::Future));
+            replay::replay(self.path(), current().chain(others), is_clean)
+        };
+        let report = match run() {
+            Err(StorageError::NoSpace { .. }) => {
+                // Free the space of deleted records now. A deleted directory itself remains as evidence of the deletion.
+                self.sync()?;
+                suffixed(DirectorySuffix::Delete).try_for_each(|dir| remove_files_ending(&dir, ".log"))?;
+                current().try_for_each(|dir| remove_files_ending(&dir, DELETED_SUFFIX))?;
+                run()?
+            }
+            replayed => replayed?,
+        };
         if !report.synced_below.is_empty() {
             for (name, recovery_point) in &mut checkpoints.recovery_points {
                 if let Some(&end) = report.synced_below.get(&self.partition_dir(name)) {
@@ -61,4 +80,12 @@ impl DataDirectory {
         }
         Ok(report.bytes)
     }
+}
+
+fn remove_files_ending(dir: &Path, suffix: &str) -> Result<(), StorageError> {
+    let entries = disk::list(dir)?;
+    let mut found = entries
+        .iter()
+        .filter(|entry| entry.file_name().to_string_lossy().ends_with(suffix));
+    found.try_for_each(|entry| disk::remove(&entry.path()))
 }

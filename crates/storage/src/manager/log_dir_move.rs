@@ -320,10 +320,8 @@ impl LogManager {
         let HostedLog { log, name, directory } = moved_away;
         let to = suffixed_dir(self.directories[*directory].path(), name, DirectorySuffix::Delete);
         let renamed = durable.then(|| log.rename_dir(&to));
-        if !matches!(renamed, Some(Ok(())))
-            && let Err(error) = log.sync_journaled()
-        {
-            log.freeze_journal(&error);
+        if !matches!(renamed, Some(Ok(()))) {
+            log.leave_or_freeze_journal();
         }
         match renamed {
             Some(Ok(())) => self.schedule_removal_of(log),

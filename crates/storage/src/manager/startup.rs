@@ -130,6 +130,7 @@ impl LogManager {
     /// a directory belongs to another node or cluster, is in use by another process, is non-empty without a
     /// `meta.properties`, or has the same id as another.
     pub fn open(config: LogManagerConfig, boot_id: &str) -> Result<(Arc<Self>, StartupReport), OpenError> {
+        crate::metric_names::describe();
         let limit = descriptors::raise_limit();
         let notifier = Arc::new(LogDirHealthChangeNotifier::default());
         let (opened, mut offline_directories) = open_directories(&config, &notifier)?;
@@ -263,12 +264,13 @@ impl LogManager {
         let mut listing = home.list()?;
         return_identified(home, &mut listing);
         let mut checkpoints = home.read_checkpoints();
-        let replayed_bytes = match home.replay_journal(&listing, &mut checkpoints) {
+        let replayed_bytes = match home.replay_journal(&listing, &mut checkpoints, found.clean.is_some()) {
             Ok(bytes) => bytes,
             Err(error) => {
                 // Without the replay, any log may lack acknowledged records. The journal stays for the next startup.
                 home.health()
-                    .fail(&format_args!("cannot replay the journal: {error}"));
+                    .fail(&format_args!("cannot replay the journal: {error}. Free space or repair the disk, and restart the broker. Do not \
+                     delete the .journal files, because they hold acknowledged records"));
                 return Ok((Vec::new(), 0));
             }
         };

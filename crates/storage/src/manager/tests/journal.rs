@@ -300,6 +300,80 @@ fn a_torn_last_group_is_ignored_and_damage_before_it_is_reported() {
 }
 
 #[test]
+fn missing_journal_files_are_reported_as_a_loss_once() {
+    let remove_all: fn(&Fixture) = |fixture| {
+        for name in names_in(fixture.dir.path())
+            .iter()
+            .filter(|name| name.contains(JOURNAL))
+        {
+            fs::remove_file(fixture.dir.path().join(name)).expect("remove");
+        }
+    };
+    let remove_newest =
+        |fixture: &Fixture| fs::remove_file(fixture.find_in_journal("second").0).expect("remove");
+    let empty_newest = |fixture: &Fixture| set_len(&fixture.find_in_journal("second").0, 0);
+    for damage in [remove_all, remove_newest, empty_newest] {
+        let fixture = Fixture::new(2);
+        assert_eq!(fixture.write("second"), 0);
+        damage(&fixture);
+        let (dir, manager, report) = fixture.crash();
+        assert_eq!(report.damaged.len(), 2);
+        manager.losses_are_known().expect("notes");
+        drop(manager);
+        assert_eq!(open(dir.path()).1.damaged, []);
+    }
+}
+
+#[test]
+fn the_files_of_another_journal_do_not_affect_the_replay() {
+    let (other, fixture) = (Fixture::new(2), Fixture::new(2));
+    (0..5).for_each(|_| assert_eq!(other.write("other"), 0));
+    other.journal().checkpoint(Duration::ZERO).expect("checkpoint");
+    for name in names_in(other.dir.path())
+        .iter()
+        .filter(|name| name.ends_with(JOURNAL))
+    {
+        fs::copy(other.dir.path().join(name), fixture.dir.path().join(name)).expect("copy");
+    }
+    let synced = fs::metadata(fixture.segment(0)).expect("stat").len();
+    assert_eq!(fixture.write("second"), 0);
+    set_len(&fixture.segment(0), synced);
+    let id = fixture.ids[0];
+    let (dir, manager, report) = fixture.crash();
+    assert!(report.damaged.is_empty() && contains(&manager.get(id).expect("opens"), "second"));
+    assert_eq!(ending_with(dir.path(), JOURNAL), 0);
+}
+
+#[test]
+fn a_replay_on_a_full_disk_first_frees_the_space_of_deleted_logs() {
+    let fixture = Fixture::new(2);
+    assert_eq!(fixture.write("second"), 0);
+    fixture.manager.delete(fixture.ids[1]).expect("deletes");
+    let deleted = fixture.segment(1);
+    let full = move |operation, _: &Path| match operation {
+        "overwrite" if deleted.exists() => Err(rustix::io::Errno::NOSPC.into()),
+        _ => Ok(()),
+    };
+    let home = &fixture.manager.directories[0];
+    let (listing, mut checkpoints) = (home.list().expect("lists"), home.read_checkpoints());
+    let replayed = faults::with(full, || home.replay_journal(&listing, &mut checkpoints, false));
+    assert!(replayed.expect("replays") > 0);
+}
+
+#[test]
+fn a_leader_epoch_survives_a_roll_and_a_crash() {
+    let fixture = Fixture::new(2);
+    for direct_flushes in [1, 0] {
+        crate::test_support::lead(&fixture.logs[0], crate::test_support::batch(1, 10), 7);
+        assert_eq!(fixture.commit(), direct_flushes);
+    }
+    fixture.logs[0].roll(0).expect("roll");
+    let id = fixture.ids[0];
+    let log = fixture.crash().1.get(id).expect("opens");
+    assert_eq!(log.epoch_start(LeaderEpoch(7)), Some(Offset(1)));
+}
+
+#[test]
 fn a_removed_segment_with_entries_is_reported_as_a_loss() {
     let fixture = Fixture::new(2);
     assert_eq!(fixture.write("second"), 0);
@@ -431,7 +505,11 @@ fn a_clean_shutdown_leaves_no_trace_of_the_journal() {
     let fixture = Fixture::new(2);
     assert_eq!(fixture.write("second"), 0);
     fixture.manager.close(None);
-    assert_eq!(ending_with(fixture.dir.path(), JOURNAL), 0);
+    assert!(
+        !names_in(fixture.dir.path())
+            .iter()
+            .any(|name| name.contains(JOURNAL))
+    );
     assert!(fixture.logs.iter().all(|log| ending_with(&log.dir(), TOKEN) == 0));
     let (_dir, _manager, report) = fixture.crash();
     assert!(report.clean && report.replayed_bytes == 0);
@@ -450,7 +528,9 @@ fn the_journal_is_switched_on_and_off_under_concurrent_writers() {
                 let (manager, value) = (&manager, &value);
                 scope.spawn(move || {
                     for round in 0..rounds {
-                        own.iter().for_each(|log| _ = append(log, value));
+                        for log in own {
+                            append(log, value);
+                        }
                         if round % 20 == 19 {
                             own[0]
                                 .truncate_to(append(&own[0], "truncated"))
@@ -472,7 +552,7 @@ fn the_journal_is_switched_on_and_off_under_concurrent_writers() {
     write(60);
     manager.set_journal_bytes(0).expect("threads");
     write(2);
-    wait_until("the files are removed", || ending_with(dir.path(), JOURNAL) == 0);
+    wait_until("the journal has shrunk", || ending_with(dir.path(), JOURNAL) == 1);
     manager.set_journal_bytes(4 << 20).expect("threads");
     write(30);
     let end = logs[0].log_end_offset();

@@ -171,9 +171,9 @@ impl TreeState {
     fn sync_all(&mut self, path: &Path) {
         self.sync(path);
         if path.is_dir() {
-            list(path)
-                .values()
-                .for_each(|name| self.sync_all(&path.join(name)));
+            for name in list(path).values() {
+                self.sync_all(&path.join(name));
+            }
         }
     }
 

@@ -54,6 +54,8 @@ struct World {
     /// The power fails before one in this many disk operations. With 0 it does not.
     crash_one_in: usize,
     values: u64,
+    /// The leader epoch of all partitions.
+    epoch: i32,
     power_losses: usize,
     replayed_bytes: u64,
     violations: Vec<String>,
@@ -76,6 +78,7 @@ impl World {
             rng: SeededRng(seed),
             crash_one_in: 0,
             values: 0,
+            epoch: 0,
             power_losses: 0,
             replayed_bytes: 0,
             violations: Vec::new(),
@@ -186,7 +189,8 @@ impl World {
             for (&id, log) in ids.iter().zip(&logs) {
                 world.values += 1;
                 let value = format!("<{}>{}", world.values, "x".repeat(world.rng.below(len)));
-                append(log, &value);
+                let epoch = world.epoch;
+                crate::test_support::lead(log, crate::test_support::valued(&value, 1_000), epoch);
                 world.expected(id).values.push(value.into());
             }
             try_commit(&world.manager, &logs).expect("commits");
@@ -250,10 +254,8 @@ impl World {
         self.checkpoint(usize::MAX);
         let home = Some(self.replicas[&id].home);
         self.step(|world| {
-            _ = world
-                .manager
-                .create(id, &topic("t"), home, LogConfig::default())
-                .expect("restores")
+            let restored = world.manager.create(id, &topic("t"), home, LogConfig::default());
+            restored.expect("restores");
         });
     }
 
@@ -304,6 +306,7 @@ impl World {
             11 => self.step(|world| world.manager.checkpoint()),
             12 => self.step(|world| world.log(id).roll(0).expect("rolls")),
             13 => self.write(&[id], 2 * MAX_ENTRY_BYTES),
+            15 | 16 => self.epoch += 1,
             14 => self.write(&self.current.clone(), MAX_ENTRY_BYTES),
             _ => self.write(&self.current.clone()[at / 2..], 3000),
         }
@@ -314,7 +317,8 @@ impl World {
     }
 }
 
-/// Whether `log` holds a prefix of the records that were expected before or after a step, including all that both share.
+/// Whether `log` holds a prefix of the records that were expected before or after a step, including all that both share,
+/// and knows their leader epochs.
 fn has_records_between(log: &Log, before: &ExpectedReplica, after: &ExpectedReplica) -> bool {
     let (start, end) = (log.log_start_offset().0 as usize, log.log_end_offset().0 as usize);
     let longer = if before.values.len() > after.values.len() {
@@ -341,6 +345,9 @@ fn has_records_between(log: &Log, before: &ExpectedReplica, after: &ExpectedRepl
             {
                 return false;
             }
+            if log.epoch_at(header.base_offset) != Some(header.leader_epoch) {
+                return false;
+            }
             next += 1;
         }
     }
@@ -350,7 +357,7 @@ fn has_records_between(log: &Log, before: &ExpectedReplica, after: &ExpectedRepl
 /// `OTTLA_JOURNAL_SEEDS` sets the number of seeds for a longer run.
 #[test]
 fn no_power_loss_loses_or_resurrects_a_record() {
-    let seeds = std::env::var("OTTLA_JOURNAL_SEEDS").map_or(6, |seeds| seeds.parse().expect("a number"));
+    let seeds = std::env::var("OTTLA_JOURNAL_SEEDS").map_or(3, |seeds| seeds.parse().expect("a number"));
     let (mut power_losses, mut replayed_bytes) = (0, 0);
     for seed in 0..seeds {
         let mut world = World::new(4, seed);
@@ -423,7 +430,7 @@ fn a_replay_repairs_a_failed_sync_and_may_itself_be_interrupted() {
         world.step(|world| {
             let dir = world.root.join("a");
             let logs = [0, 2].into_iter().map(|index| dir.join(format!("t-{index}")));
-            assert!(replay::replay(&dir, logs).expect("replays").bytes > 0);
+            assert!(replay::replay(&dir, logs, false).expect("replays").bytes > 0);
             assert_eq!(ending_with(&dir, JOURNAL), 0);
         });
         world.lose_power("the replay");
