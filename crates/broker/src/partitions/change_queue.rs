@@ -24,13 +24,16 @@ struct QueuedSlots {
 }
 
 impl QueuedSlots {
-    fn push(&mut self, slot: usize) {
+    /// Returns whether the slot was not queued yet.
+    fn push(&mut self, slot: usize) -> bool {
         if slot >= self.is_queued.len() {
             self.is_queued.resize(slot + 1, false);
         }
-        if !std::mem::replace(&mut self.is_queued[slot], true) {
+        let is_new = !std::mem::replace(&mut self.is_queued[slot], true);
+        if is_new {
             self.slots.push(slot);
         }
+        is_new
     }
 
     fn take(&mut self) -> Vec<usize> {
@@ -86,13 +89,34 @@ struct SlotListener {
 
 impl ProgressListener for SlotListener {
     fn progressed(&self, _: TopicPartition) {
-        let mut state = self.queue.state.lock();
-        let is_first = state.slots.is_empty();
-        state.push(self.slot);
-        drop(state);
-        // A fetch empties the queue before it waits, so later changes need no wake-up of their own.
-        if is_first {
+        let is_new = self.queue.state.lock().push(self.slot);
+        // Do not rely on the wake-up of another slot. Its thread may have deferred it and then hung on a disk.
+        if is_new {
             replication::notify_after_hand_offs(&self.queue.changed);
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures::FutureExt;
+    use protocol::{PartitionIndex, TopicId};
+
+    use super::*;
+
+    #[test]
+    fn a_deferred_wake_up_does_not_delay_the_changes_of_other_threads() {
+        let queue = Arc::<PartitionChangeQueue>::default();
+        let change = |slot| {
+            let queue = Arc::clone(&queue);
+            SlotListener { queue, slot }.progressed(TopicPartition::new(TopicId::ZERO, PartitionIndex(0)));
+        };
+        replication::merge_hand_offs(|| {
+            change(3);
+            change(3);
+            assert_eq!(queue.next().now_or_never(), None);
+            std::thread::scope(|scope| drop(scope.spawn(|| change(1))));
+            assert_eq!(queue.next().now_or_never(), Some(Some(vec![3, 1])));
+        });
     }
 }

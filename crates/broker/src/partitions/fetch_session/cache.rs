@@ -22,9 +22,10 @@ use crate::partitions::fetch_request::FetchTopic;
 /// The epoch of a full fetch that asks for a new session, and of one that does not.
 const INITIAL_EPOCH: i32 = 0;
 const FINAL_EPOCH: i32 = -1;
-/// How long a new session is protected from eviction, and how long an unused one is kept. Kafka keeps an unused session
-/// until it needs the slot, but here its subscriptions would add to the cost of every append.
+/// How long a new session is protected from eviction, and how long an unused one is kept.
 pub(super) const EVICTION_AGE: Duration = Duration::from_secs(120);
+/// How long an unused session stays subscribed. Consumers that crashed would otherwise add to the cost of every append.
+pub(super) const UNSUBSCRIBE_AGE: Duration = Duration::from_secs(5);
 const MAINTENANCE_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The session fields of a fetch request, and the partitions that it lists.
@@ -285,12 +286,25 @@ impl FetchSessionCache {
         }
     }
 
-    /// Evicts unused sessions. Returns the number of remaining sessions, their partitions and their bytes.
+    /// Evicts or unsubscribes unused sessions. Returns the number of remaining sessions, their partitions and their
+    /// bytes.
     pub(super) fn sweep(&self, now: Instant) -> [usize; 3] {
         let mut removed = RemovedSessions::new();
         let mut table = self.0.lock();
         table.evict_unused(now, &mut removed);
-        [table.sessions.len(), table.partitions, table.bytes]
+        let totals = [table.sessions.len(), table.partitions, table.bytes];
+        let is_idle = |session: &CachedSession| now > session.last_used + UNSUBSCRIBE_AGE;
+        let idle = table.sessions.iter().filter(|(_, session)| is_idle(session));
+        let idle: Vec<i32> = idle.map(|(&id, _)| id).collect();
+        drop(table);
+        for id in idle {
+            let mut table = self.0.lock();
+            let session = table.sessions.get_mut(&id).filter(|session| is_idle(session));
+            let subscriptions = session.and_then(|session| Some(session.state.as_mut()?.unsubscribe()));
+            drop(table);
+            drop(subscriptions);
+        }
+        totals
     }
 
     /// Evicts unused sessions and exports the cache's metrics until `stop`.

@@ -107,6 +107,8 @@ pub(crate) struct FetchSession {
     next_order: u64,
     topic_bytes: usize,
     conditions: Option<ReadConditions>,
+    /// Whether a read has run since [`Self::unsubscribe`].
+    is_subscribed: bool,
     /// The slots that the latest request has read, in order.
     last_read: Vec<usize>,
     /// The outcome for each of `last_read`. It is empty if the response was abandoned or withheld.
@@ -203,6 +205,21 @@ impl FetchSession {
 
     fn partition_count(&self) -> usize {
         self.slots.len() - self.free_slots.len()
+    }
+
+    /// Takes the subscriptions of an idle session, so that appends no longer notify it. Its next request reads every
+    /// partition, and still reports only the changes.
+    fn unsubscribe(&mut self) -> Vec<ListenerSubscription> {
+        if !std::mem::take(&mut self.is_subscribed) {
+            return Vec::new();
+        }
+        (0..self.slots.len()).for_each(|slot| self.changes.push(slot));
+        let replicas = self
+            .slots
+            .iter_mut()
+            .flatten()
+            .filter_map(|partition| partition.replica.take());
+        replicas.map(|(_, subscription)| subscription).collect()
     }
 
     /// Applies a request. As in Kafka, a partition that is both listed and forgotten is removed.
@@ -343,6 +360,7 @@ impl FetchSession {
         memory: &ClientMemoryPool,
     ) -> Vec<SessionReadResult> {
         self.revalidate(conditions, resolver);
+        self.is_subscribed = true;
         let changes = Arc::clone(&self.changes);
         let mut slots = changes.take();
         slots.sort_unstable_by_key(|&slot| self.slots[slot].as_ref().map(|partition| partition.order));

@@ -6,7 +6,7 @@ use std::time::Duration;
 use security::Principal;
 use tokio::time::Instant;
 
-use super::cache::{EVICTION_AGE, next_epoch};
+use super::cache::{EVICTION_AGE, UNSUBSCRIBE_AGE, next_epoch};
 use super::*;
 use crate::clients::caller::CallerIdentity;
 
@@ -128,6 +128,23 @@ fn a_withheld_first_response_closes_the_session() {
     let receipt = first.map(|lease| lease.receipt()).expect("a session");
     assert!(receipt.withhold().is_none());
     assert_eq!(cache.sweep(now), [0, 0, 0]);
+}
+
+#[test]
+fn an_idle_session_is_unsubscribed_and_then_reads_every_partition() {
+    let (cache, mut now) = (FetchSessionCache::new(10, usize::MAX), Instant::now());
+    let id = open(&cache, 3, now).expect("a session");
+    for (epoch, pause, queued) in [
+        (1, SECOND, 3),
+        (2, UNSUBSCRIBE_AGE, 0),
+        (3, UNSUBSCRIBE_AGE + SECOND, 3),
+    ] {
+        now += pause;
+        cache.sweep(now);
+        let mut session = lease(cache.begin(request(id, epoch, &[]), &user("a"), now)).expect("it is kept");
+        assert_eq!(session.changes.take().len(), queued, "epoch {epoch}");
+        session.is_subscribed = true;
+    }
 }
 
 /// Denies every topic, and counts how often it is asked.
