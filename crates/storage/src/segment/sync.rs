@@ -106,7 +106,7 @@ impl Segment {
                 Ok(None) => return Ok(()),
                 // The checksum does not cover the base offset.
                 Ok(Some((header, _))) if header.base_offset >= next_offset => {
-                    next_offset = header.next_offset()
+                    next_offset = header.next_offset();
                 }
                 Ok(Some((header, _))) => break format!("offset {} is out of order", header.base_offset),
                 Err(ScanError::Damage(damage)) => break damage.to_string(),
