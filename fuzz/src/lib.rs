@@ -2,6 +2,7 @@
 //! and panics when a promise about them is broken.
 
 pub mod group_record;
+pub mod journal_file;
 pub mod kerberos;
 pub mod key_store;
 pub mod login;

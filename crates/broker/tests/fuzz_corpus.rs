@@ -51,6 +51,11 @@ fn segment_file_corpus_passes() {
 }
 
 #[test]
+fn journal_file_corpus_passes() {
+    replay("journal_file", targets::journal_file::run);
+}
+
+#[test]
 fn group_record_corpus_passes() {
     replay("group_record", targets::group_record::run);
 }
@@ -93,6 +98,11 @@ fn assert_seeds_are_current(target: &str, seeds: impl IntoIterator<Item = (impl 
 #[test]
 fn seeds_of_segment_files_are_current() {
     assert_seeds_are_current("segment_file", targets::segment_file::seeds());
+}
+
+#[test]
+fn seeds_of_journal_files_are_current() {
+    assert_seeds_are_current("journal_file", targets::journal_file::seeds());
 }
 
 #[test]

@@ -1,0 +1,35 @@
+#!/usr/bin/env bash
+# Tests the write-ahead journal on real file systems.
+#
+#   tests/power-loss/journal.sh [--fs ext4|xfs]…
+#   tests/power-loss/journal.sh --restart-time [--partitions N] [--record-bytes N] [--journal-bytes N]
+#
+# The first form cuts the power under 1,000 partitions, as run.sh does: after plain writes, a topic's re-creation, a move
+# between disks, a truncation and a failed sync. The control discards the journals, and must lose records. It needs root
+# and loop devices. The second form measures a broker's restart after kill -9, with an empty and with a full journal.
+# OTTLA_BIN names the binary to test; without it, the release binary is built.
+set -euo pipefail
+root=$(cd "$(dirname "${BASH_SOURCE[0]}")/../.." && pwd)
+cd "$root"
+# shellcheck source=/dev/null
+. scripts/requirements.sh
+
+program=journal.py
+if [ "${1:-}" = --restart-time ]; then
+  program=restart_time.py
+  shift
+else
+  require losetup mkfs.ext4 mkfs.xfs
+  if [ "$(id -u)" -ne 0 ] || ! losetup --find >/dev/null 2>&1; then
+    echo "journal: skipped: this test needs root and loop devices" >&2
+    exit 2
+  fi
+fi
+if [ -z "${OTTLA_BIN:-}" ]; then
+  cargo build --locked --release --package ottla
+  export OTTLA_BIN=${CARGO_TARGET_DIR:-$root/target}/release/ottla
+fi
+
+# shellcheck source=/dev/null
+. tests/clients/venv.sh
+PYTHONDONTWRITEBYTECODE=1 exec "${venv:?}/bin/python" "tests/power-loss/$program" "$@"
