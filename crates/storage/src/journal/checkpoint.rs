@@ -21,6 +21,28 @@ const BURST_LOGS: usize = 256;
 /// The bytes after which a burst ends early.
 const BURST_BYTES: u64 = 16 << 20;
 
+/// The time that the separate syncs of one checkpoint may take in total. If they are slower, `syncfs` does the rest. That
+/// happens on slow disks, and on ext4 with a journal if many logs are written.
+const SEPARATE_SYNCS_BUDGET: Duration = Duration::from_secs(2);
+/// The number of syncs after which their speed is known.
+const SAMPLE_LOGS: usize = 16;
+
+/// Decides whether most syncs of a checkpoint exceed their share of the budget. A single stall of the disk does not count.
+#[derive(Debug, Default)]
+struct SlowSyncDetector {
+    syncs: usize,
+    slow: usize,
+}
+
+impl SlowSyncDetector {
+    /// Records the duration of one of `total` syncs, and returns whether the syncs are too slow.
+    fn on_sync(&mut self, took: Duration, total: usize) -> bool {
+        self.syncs += 1;
+        self.slow += usize::from(took.mul_f64(total as f64) > SEPARATE_SYNCS_BUDGET);
+        self.syncs >= SAMPLE_LOGS && self.slow * 2 > self.syncs
+    }
+}
+
 impl Journal {
     /// Runs one checkpoint, with pauses that spread it over `spread` unless the journal fills up. After an error the
     /// files stay in use, so it can be retried.
@@ -61,10 +83,11 @@ impl Journal {
         Ok(())
     }
 
-    /// Syncs the logs one by one. Returns `false` if a shutdown interrupted it.
+    /// Syncs the logs one by one, as long as that is fast enough. Returns `false` if a shutdown interrupted it.
     fn sync_each(&self, logs: &[Weak<Log>], spread: Duration) -> Result<bool, StorageError> {
         let began = Instant::now();
         let (mut burst_logs, mut burst_bytes, mut some_closed) = (0, 0, false);
+        let mut speed = SlowSyncDetector::default();
         for (done, log) in logs.iter().enumerate() {
             if burst_logs >= BURST_LOGS || burst_bytes >= BURST_BYTES {
                 self.pause_until(began + spread.mul_f64(done as f64 / logs.len() as f64));
@@ -79,7 +102,13 @@ impl Journal {
             };
             burst_logs += 1;
             burst_bytes += log.journaled_bytes();
+            let sync_began = Instant::now();
             log.sync_journaled()?;
+            if speed.on_sync(sync_began.elapsed(), logs.len())
+                && let Some(dir) = &self.file_system
+            {
+                return self.sync_together(dir, &logs[done..]).map(|()| true);
+            }
             some_closed |= log.is_closed();
         }
         if some_closed {
@@ -121,5 +150,21 @@ impl Journal {
                 return;
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn syncs_are_too_slow_only_if_most_exceed_their_share() {
+        let verdict = |millis: &dyn Fn(usize) -> u64, total| {
+            let mut detector = SlowSyncDetector::default();
+            (0..total).position(|at| detector.on_sync(Duration::from_millis(millis(at)), total))
+        };
+        assert_eq!(verdict(&|_| 5, 1000), Some(SAMPLE_LOGS - 1));
+        assert_eq!(verdict(&|_| 5, 100), None);
+        assert_eq!(verdict(&|at| if at < 5 { 900 } else { 1 }, 1000), None);
     }
 }
