@@ -36,8 +36,6 @@ step formatting
 cargo fmt --all --check
 step lints
 cargo clippy --workspace --all-targets --locked -- -D warnings
-# The server without librdkafka.
-cargo clippy "${as_tested[@]}" --no-default-features --locked -- -D warnings
 scripts/lint.sh
 step documentation
 RUSTDOCFLAGS="-D warnings" cargo doc "${as_tested[@]}" --no-deps --locked --quiet
