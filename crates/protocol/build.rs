@@ -71,7 +71,7 @@ fn bounds(pool: &DescriptorPool) -> Result<String, Box<dyn Error>> {
         format!(
             "impl crate::grpc::footprint::DecodedSizeEstimate for {name} {{\n    \
                  const BOUND: Option<usize> = {bound};\n    \
-                 const PARTS: &'static [crate::grpc::footprint::ProtobufFieldLayout] = &[{parts}];\n}}\n",
+                 const PARTS: &'static [crate::grpc::footprint::DecodedFieldMemoryCost] = &[{parts}];\n}}\n",
             name = message.name(),
         )
     });
@@ -98,7 +98,7 @@ fn part(field: &FieldDescriptor) -> Option<String> {
         _ => return None,
     };
     Some(format!(
-        "crate::grpc::footprint::ProtobufFieldLayout {{ number: {}, element: {element}, packed: {packed}, parts: {parts} }}, ",
+        "crate::grpc::footprint::DecodedFieldMemoryCost {{ number: {}, element: {element}, packed: {packed}, parts: {parts} }}, ",
         field.number(),
     ))
 }

@@ -381,5 +381,5 @@ fn run(command: Command) -> anyhow::Result<serde_json::Value> {
 }
 
 const fn edges(told: bool) -> Edges {
-    if told { Edges::Told } else { Edges::Timed }
+    if told { Edges::FromStdin } else { Edges::Timed }
 }

@@ -141,7 +141,7 @@ fn transact(load: &Load, number: usize, stage: &Stage) -> anyhow::Result<Tally> 
             tally.commits.add(written.elapsed());
             tally.transactions.add(began.elapsed());
         }
-        if matches!(load.edges, Edges::Told) {
+        if matches!(load.edges, Edges::FromStdin) {
             tell(
                 &json!({"event": "committed", "at": clock::now(), "member": number, "sent": began_at, "refused": null}),
             );

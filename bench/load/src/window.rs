@@ -32,7 +32,7 @@ pub(crate) enum Edges {
     /// The window opens and closes after fixed times.
     Timed,
     /// A line on standard input opens the window, and the end of the input closes it.
-    Told,
+    FromStdin,
 }
 
 impl Window {
@@ -50,7 +50,7 @@ impl Window {
         thread::sleep(warm_up);
         let told = match edges {
             Edges::Timed => None,
-            Edges::Told => Some(listen()),
+            Edges::FromStdin => Some(listen()),
         };
         if let Some(told) = &told
             && told.recv_timeout(length).is_err()

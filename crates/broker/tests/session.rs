@@ -25,7 +25,7 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 
 /// A call that the session made to the replicas.
 #[derive(Debug, PartialEq)]
-enum Told {
+enum ListenerCall {
     Apply {
         older: Option<Offset>,
         newer: Option<Offset>,
@@ -35,7 +35,7 @@ enum Told {
 }
 
 struct Recorder {
-    told: Mutex<mpsc::UnboundedSender<Told>>,
+    calls: Mutex<mpsc::UnboundedSender<ListenerCall>>,
     offline: watch::Sender<Vec<DirectoryId>>,
     failures: watch::Sender<u64>,
 }
@@ -47,7 +47,7 @@ impl MetadataImageListener for Recorder {
         newer: Arc<ClusterImage>,
         epoch: BrokerEpoch,
     ) -> BoxFuture<'a, ()> {
-        let _ = self.told.lock().send(Told::Apply {
+        let _ = self.calls.lock().send(ListenerCall::Apply {
             older: older.offset,
             newer: newer.offset,
             epoch,
@@ -56,7 +56,7 @@ impl MetadataImageListener for Recorder {
     }
 
     fn resign_all(&self) {
-        let _ = self.told.lock().send(Told::Resign);
+        let _ = self.calls.lock().send(ListenerCall::Resign);
     }
 
     fn failed_replicas(&self) -> Vec<TopicPartition> {
@@ -76,7 +76,7 @@ struct Broker {
     session: SessionHandle,
     epoch: watch::Receiver<Option<BrokerEpoch>>,
     images: MetadataImageStore,
-    told: mpsc::UnboundedReceiver<Told>,
+    calls: mpsc::UnboundedReceiver<ListenerCall>,
     recorder: Arc<Recorder>,
     _stop: DropGuard,
 }
@@ -89,7 +89,7 @@ impl Broker {
     fn with_timeout(controllers: &[&FakeController], timeout: Duration) -> Self {
         let (identity, locator) = broker(1, controllers);
         let images = MetadataImageStore::new();
-        let (sender, told) = mpsc::unbounded_channel();
+        let (sender, calls) = mpsc::unbounded_channel();
         let stop = CancellationToken::new();
         let registration_info = BrokerRegistrationInfo {
             listeners: Vec::new(),
@@ -110,7 +110,7 @@ impl Broker {
         };
         let (broker_epoch, epoch) = watch::channel(None);
         let recorder = Arc::new(Recorder {
-            told: Mutex::new(sender),
+            calls: Mutex::new(sender),
             offline: watch::Sender::default(),
             failures: watch::Sender::default(),
         });
@@ -132,16 +132,16 @@ impl Broker {
             session,
             epoch,
             images,
-            told,
+            calls,
             recorder,
             _stop: stop.drop_guard(),
         }
     }
 
-    async fn told(&mut self) -> Told {
-        timeout(SOON, self.told.recv())
+    async fn next_call(&mut self) -> ListenerCall {
+        timeout(SOON, self.calls.recv())
             .await
-            .expect("told in time")
+            .expect("calls in time")
             .expect("the recorder lives")
     }
 
@@ -212,8 +212,8 @@ async fn a_broker_registers_catches_up_and_is_unfenced() {
     session.send(1, entries(3..5)).await;
     session.heartbeat(|heartbeat| heartbeat.applied_offset == 4).await;
     assert_eq!(
-        broker.told().await,
-        Told::Apply {
+        broker.next_call().await,
+        ListenerCall::Apply {
             older: None,
             newer: Some(Offset(4)),
             epoch: BrokerEpoch(7)
@@ -238,10 +238,10 @@ async fn a_failed_directory_is_reported_immediately() {
     let directory = DirectoryId::random();
     broker.recorder.offline.send_replace(vec![directory]);
     broker.recorder.failures.send_modify(|count| *count += 1);
-    let told = session
+    let calls = session
         .heartbeat(|heartbeat| !heartbeat.offline_log_dirs.is_empty())
         .await;
-    assert_eq!(told.offline_log_dirs, [directory.to_vec()]);
+    assert_eq!(calls.offline_log_dirs, [directory.to_vec()]);
 }
 
 #[tokio::test]
@@ -253,7 +253,7 @@ async fn a_session_fails_over_to_the_next_controller_and_keeps_its_image() {
     let mut session = old.next_session().await;
     bring_up(&mut session, 7, 2).await;
     broker.status(|status| status.is_ready()).await;
-    broker.told().await;
+    broker.next_call().await;
 
     old.say_active(Some(new.active_in(2)));
     let hint = NotActive {
@@ -262,7 +262,7 @@ async fn a_session_fails_over_to_the_next_controller_and_keeps_its_image() {
     session.send(2, Message::NotActive(hint)).await;
     let mut session = new.next_session().await;
     assert_eq!(session.register.metadata_offset, 2);
-    assert!(!session.register.may_have_lost_data, "told once is told");
+    assert!(!session.register.may_have_lost_data, "calls once is calls");
     session.send(2, registered(7, 2)).await;
     session.heartbeat(|heartbeat| heartbeat.applied_offset == 2).await;
     session.send(2, entries(1..4)).await;
@@ -282,10 +282,10 @@ async fn a_fenced_broker_resigns_and_registers_again() {
     let mut session = controller.next_session().await;
     bring_up(&mut session, 7, 0).await;
     broker.status(|status| status.is_ready()).await;
-    broker.told().await;
+    broker.next_call().await;
 
     session.send(1, state(true, true)).await;
-    assert_eq!(broker.told().await, Told::Resign);
+    assert_eq!(broker.next_call().await, ListenerCall::Resign);
     session.left().await;
     let mut session = controller.next_session().await;
     assert_eq!(session.register.metadata_offset, 0);
@@ -293,8 +293,8 @@ async fn a_fenced_broker_resigns_and_registers_again() {
     session.send(1, entries([1])).await;
     // All partitions are evaluated again, because the new image is compared with the empty one.
     assert_eq!(
-        broker.told().await,
-        Told::Apply {
+        broker.next_call().await,
+        ListenerCall::Apply {
             older: None,
             newer: Some(Offset(1)),
             epoch: BrokerEpoch(9)
@@ -314,10 +314,10 @@ async fn a_broker_resigns_after_losing_contact_with_the_controller() {
     let mut session = controller.next_session().await;
     bring_up(&mut session, 7, 0).await;
     broker.status(|status| status.is_ready()).await;
-    broker.told().await;
+    broker.next_call().await;
     controller.say_active(None);
     drop(session);
-    assert_eq!(broker.told().await, Told::Resign);
+    assert_eq!(broker.next_call().await, ListenerCall::Resign);
     assert!(!broker.session.status().borrow().is_ready());
 
     // A controller that never fenced the broker confirms its registration, and all partitions are evaluated again.
@@ -325,8 +325,8 @@ async fn a_broker_resigns_after_losing_contact_with_the_controller() {
     let mut session = controller.next_session().await;
     session.send(2, registered(7, 0)).await;
     assert_eq!(
-        broker.told().await,
-        Told::Apply {
+        broker.next_call().await,
+        ListenerCall::Apply {
             older: None,
             newer: Some(Offset(0)),
             epoch: BrokerEpoch(7)

@@ -34,7 +34,11 @@ async fn the_next_leader_has_what_was_committed_and_the_old_one_catches_up() {
         .await;
     assert_eq!(image.brokers[&BrokerId(1)].epoch, epoch);
     quorum.join(&mut broker).await;
-    assert_eq!(broker.epoch(), epoch, "an election is no reason to register anew");
+    assert_eq!(
+        broker.epoch(),
+        epoch,
+        "an election is no reason to register again"
+    );
 
     let mut another = FakeBroker::new(2).await;
     quorum.join(&mut another).await;

@@ -363,7 +363,7 @@ impl ClusterImage {
         let id = records::topic_id(&record.topic_id)?;
         let name = TopicName::new(&record.name).map_err(|error| error.to_string())?;
         if self.topics.contains_key(&id) || self.topic_ids.contains_key(&name) {
-            return contradiction(format!("topic {name} ({id}) exists already"));
+            return contradiction(format!("topic {name} ({id}) already exists"));
         }
         self.topic_ids.insert(name.clone(), id);
         let partitions = OrdMap::new();

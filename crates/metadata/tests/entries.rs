@@ -125,7 +125,10 @@ fn only_the_contradictory_record_is_skipped_and_reported() {
         contradictions[0].ends_with("does not exist"),
         "{contradictions:?}"
     );
-    assert!(contradictions[1].ends_with("exists"), "{contradictions:?}");
+    assert!(
+        contradictions[1].ends_with("already exists"),
+        "{contradictions:?}"
+    );
     // A controller must not produce such a record.
     assert!(claimed().speculate(&[remove("lost")]).is_err());
 }

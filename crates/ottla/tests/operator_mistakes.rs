@@ -26,22 +26,22 @@ const WITHIN: Duration = Duration::from_secs(60);
 const TOPIC: &str = "orders";
 
 /// One controller and one broker, each with its own directory and fixed ports.
-struct Scene {
+struct MistakeFixture {
     dir: tempfile::TempDir,
     port: u16,
     cluster_id: String,
 }
 
-impl Scene {
+impl MistakeFixture {
     fn new() -> Self {
         let id = ottla(&["random-cluster-id"]).output().unwrap().stdout;
-        let scene = Self {
+        let fixture = Self {
             dir: tempfile::tempdir().unwrap(),
             port: free_port(),
             cluster_id: String::from_utf8(id).unwrap().trim().to_owned(),
         };
-        scene.format_controller();
-        scene
+        fixture.format_controller();
+        fixture
     }
 
     fn folder(&self, name: &str) -> PathBuf {
@@ -175,22 +175,22 @@ fn copy(from: &Path, to: &Path) {
 
 #[test]
 fn a_sole_replica_stays_offline_while_its_directory_is_missing_or_outdated() {
-    let scene = Scene::new();
-    let _controller = scene.controller();
-    let broker = scene.broker("data");
-    scene.create_topic();
-    scene.produce(0..20);
+    let fixture = MistakeFixture::new();
+    let _controller = fixture.controller();
+    let broker = fixture.broker("data");
+    fixture.create_topic();
+    fixture.produce(0..20);
     stop(broker);
-    copy(&scene.folder("data"), &scene.folder("backup"));
+    copy(&fixture.folder("data"), &fixture.folder("backup"));
 
-    let broker = scene.broker("data");
-    scene.produce(20..50);
+    let broker = fixture.broker("data");
+    fixture.produce(20..50);
     stop(broker);
 
     // First a typo in log.dirs, then a backup in place of the directory.
     for folder in ["dataa", "backup"] {
-        let broker = scene.broker(folder);
-        assert!(!scene.has_leader(), "{folder} does not have every record");
+        let broker = fixture.broker(folder);
+        assert!(!fixture.has_leader(), "{folder} does not have every record");
         assert!(
             broker.log().contains("ottla partitions recover"),
             "{}",
@@ -198,104 +198,107 @@ fn a_sole_replica_stays_offline_while_its_directory_is_missing_or_outdated() {
         );
         stop(broker);
     }
-    let broker = scene.broker("data");
-    assert_eq!(scene.records(), (0..50).collect::<Vec<_>>());
+    let broker = fixture.broker("data");
+    assert_eq!(fixture.records(), (0..50).collect::<Vec<_>>());
     stop(broker);
 
     // The directory is permanently lost, and the operator accepts that.
-    let _broker = scene.broker("backup");
-    assert!(!scene.has_leader());
-    let unsure = scene.command(&["partitions", "recover", TOPIC]).output().unwrap();
+    let _broker = fixture.broker("backup");
+    assert!(!fixture.has_leader());
+    let unsure = fixture
+        .command(&["partitions", "recover", TOPIC])
+        .output()
+        .unwrap();
     let output = String::from_utf8(unsure.stderr).unwrap();
     println!("the last copy is gone | {output}");
-    assert!(!unsure.status.success() && !scene.has_leader(), "{output}");
+    assert!(!unsure.status.success() && !fixture.has_leader(), "{output}");
     assert!(
         output.contains("offsets 0 to 19") && output.contains("pass --yes to accept the data loss"),
         "{output}"
     );
-    let recovered = scene.ask(&["partitions", "recover", TOPIC, "--yes"]);
+    let recovered = fixture.ask(&["partitions", "recover", TOPIC, "--yes"]);
     assert!(recovered.contains("recovered"), "{recovered}");
-    assert_eq!(scene.records(), (0..20).collect::<Vec<_>>());
-    scene.produce(20..22);
+    assert_eq!(fixture.records(), (0..20).collect::<Vec<_>>());
+    fixture.produce(20..22);
 }
 
 #[test]
 fn a_quorum_formatted_by_mistake_changes_no_broker_data() {
-    let scene = Scene::new();
-    let controller = scene.controller();
-    let broker = scene.broker("data");
-    scene.create_topic();
-    scene.produce(0..20);
+    let fixture = MistakeFixture::new();
+    let controller = fixture.controller();
+    let broker = fixture.broker("data");
+    fixture.create_topic();
+    fixture.produce(0..20);
     stop(broker);
     stop(controller);
 
-    fs::rename(scene.folder("controller"), scene.folder("right")).unwrap();
-    scene.format_controller();
-    let controller = scene.controller();
-    stop(scene.rejecting_broker("data"));
+    fs::rename(fixture.folder("controller"), fixture.folder("right")).unwrap();
+    fixture.format_controller();
+    let controller = fixture.controller();
+    stop(fixture.rejecting_broker("data"));
     stop(controller);
 
-    fs::rename(scene.folder("controller"), scene.folder("wrong")).unwrap();
-    fs::rename(scene.folder("right"), scene.folder("controller")).unwrap();
-    let controller = scene.controller();
-    let broker = scene.broker("data");
-    assert_eq!(scene.records(), (0..20).collect::<Vec<_>>());
+    fs::rename(fixture.folder("controller"), fixture.folder("wrong")).unwrap();
+    fs::rename(fixture.folder("right"), fixture.folder("controller")).unwrap();
+    let controller = fixture.controller();
+    let broker = fixture.broker("data");
+    assert_eq!(fixture.records(), (0..20).collect::<Vec<_>>());
     stop(broker);
     stop(controller);
 
     // The original controller disks are permanently lost, so the operator removes the file that the error names.
-    fs::remove_dir_all(scene.folder("controller")).unwrap();
-    fs::rename(scene.folder("wrong"), scene.folder("controller")).unwrap();
-    fs::remove_file(scene.folder("data").join("last-metadata")).unwrap();
-    let _controller = scene.controller();
-    let _broker = scene.broker("data");
-    scene.create_topic();
-    scene.produce(0..1);
+    fs::remove_dir_all(fixture.folder("controller")).unwrap();
+    fs::rename(fixture.folder("wrong"), fixture.folder("controller")).unwrap();
+    fs::remove_file(fixture.folder("data").join("last-metadata")).unwrap();
+    let _controller = fixture.controller();
+    let _broker = fixture.broker("data");
+    fixture.create_topic();
+    fixture.produce(0..1);
 }
 
 /// A controller restored from a backup has outdated metadata. Logs that it does not know are neither truncated nor
 /// marked as stray.
 #[test]
 fn a_quorum_restored_from_backup_changes_no_broker_data() {
-    let scene = Scene::new();
-    let controller = scene.controller();
-    let broker = scene.broker("data");
+    let fixture = MistakeFixture::new();
+    let controller = fixture.controller();
+    let broker = fixture.broker("data");
     stop(broker);
     stop(controller);
-    copy(&scene.folder("controller"), &scene.folder("backup"));
+    copy(&fixture.folder("controller"), &fixture.folder("backup"));
 
-    let controller = scene.controller();
-    let broker = scene.broker("data");
-    scene.create_topic();
-    scene.produce(0..20);
+    let controller = fixture.controller();
+    let broker = fixture.broker("data");
+    fixture.create_topic();
+    fixture.produce(0..20);
     stop(broker);
     stop(controller);
 
-    fs::rename(scene.folder("controller"), scene.folder("right")).unwrap();
-    fs::rename(scene.folder("backup"), scene.folder("controller")).unwrap();
-    let controller = scene.controller();
-    let mut broker = scene.rejecting_broker("data");
+    fs::rename(fixture.folder("controller"), fixture.folder("right")).unwrap();
+    fs::rename(fixture.folder("backup"), fixture.folder("controller")).unwrap();
+    let controller = fixture.controller();
+    let mut broker = fixture.rejecting_broker("data");
     stop(controller);
 
-    fs::remove_dir_all(scene.folder("controller")).unwrap();
-    fs::rename(scene.folder("right"), scene.folder("controller")).unwrap();
-    let _controller = scene.controller();
-    broker.expect_ready(loopback(scene.port), WITHIN);
-    assert_eq!(scene.records(), (0..20).collect::<Vec<_>>());
+    fs::remove_dir_all(fixture.folder("controller")).unwrap();
+    fs::rename(fixture.folder("right"), fixture.folder("controller")).unwrap();
+    let _controller = fixture.controller();
+    broker.expect_ready(loopback(fixture.port), WITHIN);
+    assert_eq!(fixture.records(), (0..20).collect::<Vec<_>>());
 }
 
 #[test]
 fn a_deleted_segment_is_reported() {
-    let scene = Scene::new();
-    let _controller = scene.controller();
-    let broker = scene.broker("data");
-    scene.create_topic();
-    scene.produce(0..20);
+    let fixture = MistakeFixture::new();
+    let _controller = fixture.controller();
+    let broker = fixture.broker("data");
+    fixture.create_topic();
+    fixture.produce(0..20);
     stop(broker);
 
-    let replica = scene.folder("data").join(format!("{TOPIC}-0"));
+    let replica = fixture.folder("data").join(format!("{TOPIC}-0"));
     fs::remove_file(replica.join("00000000000000000000.log")).unwrap();
-    let broker = scene.broker("data");
+    let broker = fixture.broker("data");
     let log = broker.log();
     let told = log.lines().find(|line| line.contains(" ERROR "));
     println!("a removed segment | {}", told.unwrap_or_default());
@@ -306,6 +309,6 @@ fn a_deleted_segment_is_reported() {
         "{log}"
     );
     // This was the only replica, so the partition continues with new records.
-    scene.produce(20..22);
-    assert_eq!(scene.records(), [20, 21]);
+    fixture.produce(20..22);
+    assert_eq!(fixture.records(), [20, 21]);
 }

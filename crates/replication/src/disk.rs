@@ -99,13 +99,13 @@ pub(crate) struct SerialExecutor {
 
 impl std::fmt::Debug for DiskThreadPool {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("DiskPool").finish_non_exhaustive()
+        f.debug_struct("DiskThreadPool").finish_non_exhaustive()
     }
 }
 
 impl std::fmt::Debug for SerialExecutor {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Strand").finish_non_exhaustive()
+        f.debug_struct("SerialExecutor").finish_non_exhaustive()
     }
 }
 

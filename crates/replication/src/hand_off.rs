@@ -17,20 +17,20 @@ use crate::disk::{AppendGroup, BlockingMode, ScheduledAppend};
 
 thread_local! {
     /// The hand-offs of the scope that this thread is in, if any.
-    static PENDING: RefCell<Option<PendingHandOffs>> = const { RefCell::new(None) };
+    static PENDING: RefCell<Option<DeferredAppendsAndWakeUps>> = const { RefCell::new(None) };
 }
 
 #[derive(Default)]
-struct PendingHandOffs {
+struct DeferredAppendsAndWakeUps {
     wake_ups: Vec<Arc<Notify>>,
     appends: Vec<AppendGroup>,
     flushes: Vec<(Arc<Partition>, BlockingMode)>,
 }
 
 /// Ends the outermost scope when it is dropped. A panic must not leave a partition's appends unscheduled.
-struct HandOffScopeGuard;
+struct DeferredWorkScopeGuard;
 
-impl Drop for HandOffScopeGuard {
+impl Drop for DeferredWorkScopeGuard {
     fn drop(&mut self) {
         let Some(pending) = PENDING.take() else {
             return;
@@ -52,7 +52,7 @@ pub fn merge_hand_offs<T>(work: impl FnOnce() -> T) -> T {
         pending.get_or_insert_default();
         is_outermost
     });
-    let _guard = is_outermost.then(|| HandOffScopeGuard);
+    let _guard = is_outermost.then(|| DeferredWorkScopeGuard);
     work()
 }
 
@@ -65,7 +65,7 @@ pub async fn merge_hand_offs_of<F: Future>(future: F) -> F::Output {
 /// Calls [`Notify::notify_one`], at the end of the current [`merge_hand_offs`] scope if there is one.
 pub fn notify_after_hand_offs(notify: &Arc<Notify>) {
     let is_deferred = PENDING.with_borrow_mut(|pending| {
-        let Some(PendingHandOffs { wake_ups, .. }) = pending else {
+        let Some(DeferredAppendsAndWakeUps { wake_ups, .. }) = pending else {
             return false;
         };
         // A scope wakes few tasks many times. A duplicate that this misses costs only a second notification.
@@ -83,7 +83,7 @@ pub fn notify_after_hand_offs(notify: &Arc<Notify>) {
 /// Starts an append, together with the scope's other appends to the same log directory.
 pub(crate) fn schedule_append(append: ScheduledAppend) {
     let alone = PENDING.with_borrow_mut(|pending| {
-        let Some(PendingHandOffs { appends, .. }) = pending else {
+        let Some(DeferredAppendsAndWakeUps { appends, .. }) = pending else {
             return Some(append);
         };
         match appends.iter_mut().rev().find(|group| group.accepts(&append)) {

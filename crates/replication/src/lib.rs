@@ -51,8 +51,9 @@ pub use partition::{
 };
 pub use shared::LeadershipLease;
 pub use state::{
-    BrokerLookup, EpochLookup, EventContext, FollowerProgress, FollowerState, IsrState, LeaderState, LogView,
-    PartitionAssignment, PartitionEffects, PartitionState, PendingIsrChange, Role, RoleTransition,
+    BrokerLookup, EpochLookup, FollowerProgress, FollowerState, IsrState, LeaderState, LogView,
+    PartitionAssignment, PartitionEffects, PartitionEventInputs, PartitionState, PendingIsrChange, Role,
+    RoleTransition,
 };
 pub use storage::{
     AbortedTransaction, AppendOrigin, CompactionProgress, OpenTransaction, ProducerEntry, TimestampedOffset,

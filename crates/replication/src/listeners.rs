@@ -40,7 +40,7 @@ pub struct ListenerSubscription {
 
 impl std::fmt::Debug for ListenerSubscription {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Subscription")
+        f.debug_struct("ListenerSubscription")
             .field("id", &self.id)
             .finish_non_exhaustive()
     }

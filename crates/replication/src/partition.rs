@@ -49,8 +49,8 @@ pub use traffic::{TrafficCounters, TrafficCounts};
 pub use transactions::EndTransaction;
 
 use crate::{
-    AlterIsr, EpochLookup, EventContext, LogPosition, LogView, PartitionAppendError, PartitionEffects,
-    PartitionState, ProgressListener, RoleError,
+    AlterIsr, EpochLookup, LogPosition, LogView, PartitionAppendError, PartitionEffects,
+    PartitionEventInputs, PartitionState, ProgressListener, RoleError,
     change_log::log_change,
     disk::{BlockingMode, SerialExecutor},
     listeners::{ListenerSubscription, ProgressChangeKind, ProgressListeners},
@@ -120,7 +120,7 @@ impl DiskStatus {
 
 /// Actions that are collected under the partition's state lock and run after it is released.
 #[derive(Default)]
-struct DeferredActions {
+struct ActionsAfterUnlock {
     due: Vec<CompletedProduceResponse>,
     propose: Option<AlterIsr>,
     durable_moved: bool,
@@ -164,7 +164,7 @@ impl PartitionMutableState {
     ///
     /// If the durable offset has advanced, this also notifies the listeners. Otherwise the flush callback would later
     /// find no change and notify nobody, and the leader would wait forever for this follower's acknowledgement.
-    fn refresh(&mut self, log: &Log, after: &mut DeferredActions) {
+    fn refresh(&mut self, log: &Log, after: &mut ActionsAfterUnlock) {
         let before = (self.end, self.durable);
         self.end = log.log_end_offset();
         self.durable = log.durable_offset().min(self.end);
@@ -177,8 +177,8 @@ impl PartitionMutableState {
     fn event(
         &mut self,
         partition: &Partition,
-        after: &mut DeferredActions,
-        event: impl FnOnce(&mut PartitionState, &EventContext<'_>) -> PartitionEffects,
+        after: &mut ActionsAfterUnlock,
+        event: impl FnOnce(&mut PartitionState, &PartitionEventInputs<'_>) -> PartitionEffects,
     ) {
         let image = partition.shared.image.load();
         let log = self.view(&partition.log.load());
@@ -186,7 +186,7 @@ impl PartitionMutableState {
         after.high_watermark_moved |= self.state.on_log_start(log.start);
         // Consumers are told of a new log start offset too.
         after.high_watermark_moved |= std::mem::replace(&mut self.start, log.start) != log.start;
-        let facts = EventContext {
+        let facts = PartitionEventInputs {
             log,
             brokers: &**image,
             now: partition.shared.now(),
@@ -215,7 +215,7 @@ impl PartitionMutableState {
     }
 
     /// Reads the offset up to which the log is now durable, and completes the `acks=1` requests that it covers.
-    fn durable_moved(&mut self, log: &Log, after: &mut DeferredActions) {
+    fn durable_moved(&mut self, log: &Log, after: &mut ActionsAfterUnlock) {
         let durable = log.durable_offset().min(self.end);
         if durable > self.durable {
             self.durable = durable;
@@ -226,7 +226,7 @@ impl PartitionMutableState {
 
     /// Fails all waiting produce and DeleteRecords requests and clears the tail cache, because the replica is no longer
     /// the leader.
-    fn fail_pending_requests(&mut self, why: RoleError, after: &mut DeferredActions) {
+    fn fail_pending_requests(&mut self, why: RoleError, after: &mut ActionsAfterUnlock) {
         self.committed.fail_all(why.into(), &mut after.due);
         self.durable_here.fail_all(why.into(), &mut after.due);
         self.fail_deletions(why);
@@ -325,7 +325,7 @@ impl Partition {
     }
 
     /// Runs the actions that an event produced. It must not be called under the partition's state lock.
-    fn run_deferred(&self, after: DeferredActions) {
+    fn run_deferred(&self, after: ActionsAfterUnlock) {
         for due in after.due {
             due.send();
         }
@@ -383,7 +383,7 @@ impl Partition {
             if let Err(error) = &outcome {
                 log_change!(partition, InSyncSet, %error, "the ISR change was not confirmed by the controller");
             }
-            let mut after = DeferredActions::default();
+            let mut after = ActionsAfterUnlock::default();
             partition
                 .core
                 .lock()
@@ -397,7 +397,7 @@ impl Partition {
     /// Runs the periodic work: the follower lag check, retries and time-based flushes.
     pub(crate) fn tick(&self) {
         self.storage_failed_if_dead();
-        let mut after = DeferredActions::default();
+        let mut after = ActionsAfterUnlock::default();
         let proposes = {
             let mut core = self.core.lock();
             core.event(self, &mut after, PartitionState::on_tick);
@@ -451,7 +451,7 @@ impl FlushListener for Partition {
             }
             return;
         }
-        let mut after = DeferredActions::default();
+        let mut after = ActionsAfterUnlock::default();
         let follows = {
             let mut core = self.core.lock();
             after.moved |= std::mem::take(&mut core.room.rejects_flushes);

@@ -1,4 +1,4 @@
-//! The state machine of one replica. It is pure: it takes events and [`EventContext`] and returns [`PartitionEffects`], and uses no
+//! The state machine of one replica. It is pure: it takes events and [`PartitionEventInputs`] and returns [`PartitionEffects`], and uses no
 //! clock, file, socket, task or randomness. The shell ([`crate::Partition`]) and the simulation both drive this same
 //! code.
 
@@ -16,7 +16,7 @@ use metadata::PartitionRegistration;
 use protocol::{BrokerEpoch, BrokerId, LeaderEpoch, Offset, PartitionEpoch};
 use storage::{CompactionProgress, TombstoneRemovalBounds};
 
-pub use facts::{BrokerLookup, EpochLookup, EventContext, LogView};
+pub use facts::{BrokerLookup, EpochLookup, LogView, PartitionEventInputs};
 pub use isr::{IsrState, PendingIsrChange};
 pub use leader::LeaderState;
 pub use progress::FollowerProgress;
@@ -159,7 +159,7 @@ impl PartitionState {
     pub fn apply_registration(
         &mut self,
         assignment: &PartitionAssignment<'_>,
-        facts: &EventContext<'_>,
+        facts: &PartitionEventInputs<'_>,
     ) -> (RoleTransition, PartitionEffects) {
         let record = assignment.registration;
         if matches!(self.role, Role::Failed) {
@@ -189,7 +189,11 @@ impl PartitionState {
         (transition, effects)
     }
 
-    fn lead(&mut self, assignment: &PartitionAssignment<'_>, facts: &EventContext<'_>) -> RoleTransition {
+    fn lead(
+        &mut self,
+        assignment: &PartitionAssignment<'_>,
+        facts: &PartitionEventInputs<'_>,
+    ) -> RoleTransition {
         let epoch = assignment.registration.leader_epoch;
         match std::mem::replace(&mut self.role, Role::Unassigned) {
             Role::Leader(mut leader) if leader.epoch() == epoch => {
@@ -242,7 +246,7 @@ impl PartitionState {
     }
 
     /// Handles an advance of the log end offset or the durable offset.
-    pub fn on_log_progress(&mut self, facts: &EventContext<'_>) -> PartitionEffects {
+    pub fn on_log_progress(&mut self, facts: &PartitionEventInputs<'_>) -> PartitionEffects {
         let mut effects = PartitionEffects::default();
         self.advance(facts, &mut effects);
         effects
@@ -255,7 +259,7 @@ impl PartitionState {
         broker_epoch: BrokerEpoch,
         fetch: &FollowerFetch,
         epochs: &dyn EpochLookup,
-        facts: &EventContext<'_>,
+        facts: &PartitionEventInputs<'_>,
     ) -> Result<(FollowerFetchDecision, PartitionEffects), FollowerFetchError> {
         let (high_watermark, removed_below) = (self.high_watermark, self.removal.removed_below);
         let leader = self.leader_mut()?;
@@ -275,7 +279,7 @@ impl PartitionState {
         from: BrokerId,
         leader_epoch: LeaderEpoch,
         condition: FollowerStatus,
-        facts: &EventContext<'_>,
+        facts: &PartitionEventInputs<'_>,
     ) -> PartitionEffects {
         let mut effects = PartitionEffects::default();
         if let Ok(leader) = self.leader_mut()
@@ -287,7 +291,7 @@ impl PartitionState {
     }
 
     /// Returns the lowest log start offset of all live replicas, as reported in this leader epoch.
-    pub fn low_watermark(&self, facts: &EventContext<'_>) -> Result<Offset, RoleError> {
+    pub fn low_watermark(&self, facts: &PartitionEventInputs<'_>) -> Result<Offset, RoleError> {
         Ok(self.leader()?.low_watermark(facts))
     }
 
@@ -297,7 +301,7 @@ impl PartitionState {
         &mut self,
         change: &AlterIsr,
         outcome: Result<AlteredPartition, IsrError>,
-        facts: &EventContext<'_>,
+        facts: &PartitionEventInputs<'_>,
     ) -> PartitionEffects {
         let mut effects = PartitionEffects::default();
         let was_under = self.is_under_min_isr();
@@ -310,7 +314,7 @@ impl PartitionState {
     }
 
     /// Runs the periodic checks for follower lag and for proposals to retry.
-    pub fn on_tick(&mut self, facts: &EventContext<'_>) -> PartitionEffects {
+    pub fn on_tick(&mut self, facts: &PartitionEventInputs<'_>) -> PartitionEffects {
         let mut effects = PartitionEffects::default();
         if let Role::Leader(leader) = &mut self.role {
             effects.propose_isr = leader.tick(facts);
@@ -323,7 +327,7 @@ impl PartitionState {
     pub fn on_leader_high_watermark(
         &mut self,
         high_watermark: Offset,
-        facts: &EventContext<'_>,
+        facts: &PartitionEventInputs<'_>,
     ) -> PartitionEffects {
         if let Role::Follower(follower) = &mut self.role {
             follower.leader_high_watermark = follower.leader_high_watermark.max(high_watermark);
@@ -384,7 +388,7 @@ impl PartitionState {
         self.role = Role::Unassigned;
     }
 
-    fn advance(&mut self, facts: &EventContext<'_>, effects: &mut PartitionEffects) {
+    fn advance(&mut self, facts: &PartitionEventInputs<'_>, effects: &mut PartitionEffects) {
         let reachable = match &self.role {
             Role::Leader(leader) => leader.committable(facts),
             Role::Follower(follower) => Some(follower.leader_high_watermark.min(facts.log.end)),

@@ -314,7 +314,7 @@ async fn a_future_log_without_a_current_log_is_not_treated_as_expendable() {
     assert_eq!(
         broker.partition(tp).log().log_end_offset(),
         Offset(0),
-        "begun anew, to be filled by the leader"
+        "recreated, to be filled by the leader"
     );
     broker.stop().await;
 }

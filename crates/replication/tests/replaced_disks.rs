@@ -115,7 +115,7 @@ async fn an_unlocated_duplicate_replica_is_offline_until_it_is_expendable() {
     assert_eq!(
         broker.partition(tp).log().log_end_offset(),
         Offset(0),
-        "begun anew"
+        "recreated"
     );
     let (_, _, dir) = broker.stop().await;
     assert_eq!([1, 2].map(|disk| strays_on(&dir, disk)), [1, 1], "both are kept");

@@ -172,7 +172,7 @@ mod tests {
                 fs::write(&file, [0xa5; 4096]).expect("damage");
             }
         }
-        let store = PersistentHighWatermarkCache::open(&path).expect("begun anew");
+        let store = PersistentHighWatermarkCache::open(&path).expect("recreated");
         assert_eq!(store.get(partition(0)).expect("get"), None);
         store.set([(partition(0), Offset(1))]).expect("works");
     }
@@ -186,7 +186,7 @@ mod tests {
         store.db.insert(FORMAT_KEY, "hints-9").expect("another format");
         store.flush().expect("flush");
         close(store, &path);
-        let store = PersistentHighWatermarkCache::open(&path).expect("begun anew");
+        let store = PersistentHighWatermarkCache::open(&path).expect("recreated");
         assert_eq!(store.get(partition(0)).expect("get"), None);
     }
 }

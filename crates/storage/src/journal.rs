@@ -35,11 +35,11 @@ use self::format::{
     BLOCK, ENTRY_HEADER_LEN, GroupBuffer, GroupHeader, JournalId, JournalToken, MAX_GROUP_BYTES,
 };
 pub(crate) use self::maintenance::JournalThreads;
-use self::space::{GroupSlot, JournalSpace, SizedFile};
+use self::space::{JournalFileWithSize, JournalSpaceAllocator, NextGroupCommitPosition};
 use crate::error::StorageError;
 use crate::fs::{disk, syncfs};
 use crate::health::DirectoryHealth;
-use crate::log::{JournalOffer, Log};
+use crate::log::{AddToGroupCommitResult, Log};
 use crate::metric_names;
 
 /// The most unflushed bytes of one log that go through the journal. For more, a sync of the segment costs less than
@@ -66,7 +66,7 @@ pub(crate) struct Journal {
     id: JournalId,
     next_token: AtomicU32,
     /// A new file that could not be added to the list of files yet.
-    unlisted_file: Mutex<Option<SizedFile>>,
+    unlisted_file: Mutex<Option<JournalFileWithSize>>,
     /// The directory, if `syncfs` is reliable on it. `syncfs` reports the write-back errors since this was opened.
     file_system: Option<File>,
     health: Arc<DirectoryHealth>,
@@ -78,7 +78,7 @@ pub(crate) struct Journal {
     buffered_bytes: AtomicUsize,
     /// Held while a group is built and written, and taken before `space`.
     writer: Mutex<GroupWriter>,
-    space: Mutex<JournalSpace<Weak<Log>>>,
+    space: Mutex<JournalSpaceAllocator<Weak<Log>>>,
     /// Signals the maintenance threads.
     space_changed: Condvar,
 }
@@ -112,7 +112,7 @@ impl Journal {
                 file: None,
                 activation: None,
             }),
-            space: Mutex::new(JournalSpace::new()),
+            space: Mutex::new(JournalSpaceAllocator::new()),
             space_changed: Condvar::new(),
         })
     }
@@ -187,7 +187,7 @@ impl Journal {
     }
 
     /// Finds room for a group, and opens its file.
-    fn open_slot(&self, writer: &mut GroupWriter) -> Option<GroupSlot> {
+    fn open_slot(&self, writer: &mut GroupWriter) -> Option<NextGroupCommitPosition> {
         let slot = self
             .space
             .lock()
@@ -215,7 +215,7 @@ impl Journal {
     fn commit_group(
         &self,
         GroupWriter { group, file, .. }: &mut GroupWriter,
-        slot: GroupSlot,
+        slot: NextGroupCommitPosition,
         logs: &[&Arc<Log>],
         outcomes: &mut Vec<CommitOutcome>,
     ) {
@@ -228,12 +228,12 @@ impl Journal {
                 break;
             }
             outcomes.push(match log.offer_to_journal(group, slot.activation) {
-                JournalOffer::Entry(entry) => {
+                AddToGroupCommitResult::Entry(entry) => {
                     taken.push((log, entry));
                     CommitOutcome::Durable
                 }
-                JournalOffer::Nothing => CommitOutcome::Durable,
-                JournalOffer::NeedsFlush => CommitOutcome::NeedsFlush,
+                AddToGroupCommitResult::Nothing => CommitOutcome::Durable,
+                AddToGroupCommitResult::NeedsFlush => CommitOutcome::NeedsFlush,
             });
         }
         if group.is_empty() {
@@ -292,7 +292,7 @@ impl Journal {
             return Ok(false);
         }
         file::remove_all(&self.dir)?;
-        *space = JournalSpace::new();
+        *space = JournalSpaceAllocator::new();
         Ok(true)
     }
 }

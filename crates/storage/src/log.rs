@@ -54,7 +54,7 @@ pub use append::{AppendError, AppendInfo, AppendOutcome, LeaderAppend};
 pub use cached_read::{PreparedLogRead, TransferMode};
 pub use compact::{CompactError, CompactionResources, CompactionStats};
 pub use file_range::{FileRange, Records};
-pub(crate) use journaled::JournalOffer;
+pub(crate) use journaled::AddToGroupCommitResult;
 pub use open::OpenOptions;
 pub use read::{ReadOutcome, ReadRequest};
 pub use timestamps::TimestampedOffset;
@@ -100,7 +100,7 @@ pub struct Log {
     /// Held for the duration of a flush, so that only one runs at a time. It is taken after the structure lock and
     /// before the writer lock.
     flushing: Mutex<()>,
-    journal: journaled::JournalLink,
+    journal: journaled::LogJournalState,
     failure: OnceLock<String>,
     /// Whether the log's directory has the marker file that records that recovery found durable records missing.
     lost: AtomicBool,

@@ -149,7 +149,7 @@ pub(crate) struct Segment {
     /// The `.log` file, unless it is closed.
     file: Arc<CachedFile>,
     /// Locked while a file is put into `file`.
-    hold: Mutex<WriteHold>,
+    hold: Mutex<SegmentWritableState>,
     sync_progress: Mutex<SyncProgress>,
     /// Bytes of whole batches that readers may see.
     size: AtomicU64,
@@ -182,7 +182,7 @@ struct PinnedSegmentResources {
 
 /// How a segment's file has to be opened.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct WriteHold {
+struct SegmentWritableState {
     /// Whether the segment is active or has unsynced writes. Its file is then opened for writing.
     is_held: bool,
     /// How often a writer has stored the file. A file that a reader opened before may be read-only, or replaced by a
@@ -190,7 +190,7 @@ struct WriteHold {
     version: u64,
 }
 
-impl WriteHold {
+impl SegmentWritableState {
     const fn new(is_held: bool) -> Self {
         Self { is_held, version: 0 }
     }
@@ -207,7 +207,7 @@ impl Segment {
             base,
             files: Arc::clone(files),
             file,
-            hold: Mutex::new(WriteHold::new(true)),
+            hold: Mutex::new(SegmentWritableState::new(true)),
             sync_progress: Mutex::default(),
             size: AtomicU64::new(0),
             sent: ZeroCopySendTruncationLock::new(0),
@@ -229,7 +229,7 @@ impl Segment {
             base,
             files: Arc::clone(files),
             file: Arc::new(files.cache.entry()),
-            hold: Mutex::new(WriteHold::new(false)),
+            hold: Mutex::new(SegmentWritableState::new(false)),
             sync_progress: Mutex::new(SyncProgress::new(size)),
             size: AtomicU64::new(size),
             sent: ZeroCopySendTruncationLock::new(size),
@@ -355,7 +355,7 @@ impl Segment {
         Ok(file)
     }
 
-    fn keep_for_write(&self, hold: &mut WriteHold, file: &Arc<File>) {
+    fn keep_for_write(&self, hold: &mut SegmentWritableState, file: &Arc<File>) {
         self.files.forget_sealed(self.id);
         self.file.put(file);
         hold.is_held = true;

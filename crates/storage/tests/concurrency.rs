@@ -83,7 +83,9 @@ fn readers_see_whole_batches_of_one_history() {
                 log.advance_log_start(start).expect("advance");
                 log.remove_deleted();
             }
-            6 if round % 5 == 0 => log.truncate_fully_and_start_at(Offset(end)).expect("start anew"),
+            6 if round % 5 == 0 => log
+                .truncate_fully_and_start_at(Offset(end))
+                .expect("restart the log"),
             _ => {}
         }
     }

@@ -11,18 +11,21 @@ use protocol::Offset;
 use storage::{FlushFailed, FlushListener, Flusher, Log, LogConfig};
 use support::*;
 
-struct Told(mpsc::Sender<Result<Offset, FlushFailed>>);
+struct FlushResultSender(mpsc::Sender<Result<Offset, FlushFailed>>);
 
-impl FlushListener for Told {
+impl FlushListener for FlushResultSender {
     fn flushed(&self, result: Result<Offset, FlushFailed>) {
         // The test may have stopped listening.
         let _ = self.0.send(result);
     }
 }
 
-fn listener() -> (Arc<Told>, mpsc::Receiver<Result<Offset, FlushFailed>>) {
+fn listener() -> (
+    Arc<FlushResultSender>,
+    mpsc::Receiver<Result<Offset, FlushFailed>>,
+) {
     let (sender, receiver) = mpsc::channel();
-    (Arc::new(Told(sender)), receiver)
+    (Arc::new(FlushResultSender(sender)), receiver)
 }
 
 fn wait(receiver: &mpsc::Receiver<Result<Offset, FlushFailed>>) -> Result<Offset, FlushFailed> {
@@ -61,7 +64,7 @@ fn all_listeners_get_the_durable_offset() {
 struct Again {
     flusher: Arc<Flusher>,
     log: Arc<Log>,
-    told: Arc<Told>,
+    told: Arc<FlushResultSender>,
 }
 
 impl FlushListener for Again {

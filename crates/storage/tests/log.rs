@@ -186,7 +186,8 @@ fn truncation_removes_whole_batches_and_bumps_the_generation() {
     assert!(!report.lost);
     assert_eq!(read_all(&log, 27, 1 << 20), [(27, 29, 9), (30, 30, 30)]);
 
-    log.truncate_fully_and_start_at(Offset(500)).expect("start anew");
+    log.truncate_fully_and_start_at(Offset(500))
+        .expect("restart the log");
     assert_eq!(
         (log.log_start_offset(), log.log_end_offset()),
         (Offset(500), Offset(500))

@@ -276,7 +276,7 @@ fn run(steps: Vec<Step>) {
             Step::Restart { beyond } => {
                 let offset = model.end + beyond;
                 log.truncate_fully_and_start_at(Offset(offset))
-                    .expect("start anew");
+                    .expect("restart the log");
                 model.batches.clear();
                 (model.start, model.end) = (offset, offset);
             }

@@ -39,7 +39,7 @@ pub(crate) struct TlsFileContents {
 
 impl fmt::Debug for TlsFileContents {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Texts").finish_non_exhaustive()
+        f.debug_struct("TlsFileContents").finish_non_exhaustive()
     }
 }
 

@@ -16,8 +16,8 @@ use protocol::{
 };
 use replication::streams::stream_state::FollowerStream;
 use replication::{
-    AlterIsr, AlteredPartition, EpochLookup, EventContext, IsrError, MonotonicTime, PartitionAssignment,
-    PartitionEffects, PartitionState, Role, RoleTransition,
+    AlterIsr, AlteredPartition, EpochLookup, IsrError, MonotonicTime, PartitionAssignment, PartitionEffects,
+    PartitionEventInputs, PartitionState, Role, RoleTransition,
 };
 
 use crate::context::Context;
@@ -163,7 +163,7 @@ impl Broker {
         &mut self,
         tp: TopicPartition,
         context: &mut Context,
-        event: impl FnOnce(&mut PartitionState, &dyn EpochLookup, &EventContext<'_>) -> PartitionEffects,
+        event: impl FnOnce(&mut PartitionState, &dyn EpochLookup, &PartitionEventInputs<'_>) -> PartitionEffects,
     ) {
         let (Some(process), Some(log)) = (&mut self.process, self.disk.logs.get(&tp)) else {
             return;
@@ -171,7 +171,7 @@ impl Broker {
         let Some(replica) = process.replicas.get_mut(&tp) else {
             return;
         };
-        let facts = EventContext {
+        let facts = PartitionEventInputs {
             log: log.view(context.is(Mutation::AcksUnsynced)),
             brokers: &process.image,
             now: MonotonicTime(context.now),

@@ -18,8 +18,8 @@ use protocol::{
     TopicId, TopicName, TopicPartition,
 };
 use replication::{
-    AlterIsr, AlteredPartition, EpochLookup, EventContext, FollowerFetch, LogPosition, LogView,
-    MonotonicTime, PartitionAssignment, PartitionState,
+    AlterIsr, AlteredPartition, EpochLookup, FollowerFetch, LogPosition, LogView, MonotonicTime,
+    PartitionAssignment, PartitionEventInputs, PartitionState,
 };
 
 const LEADER: BrokerId = BrokerId(1);
@@ -88,13 +88,13 @@ struct Leader {
 }
 
 impl Leader {
-    fn event<T>(&mut self, event: impl FnOnce(&mut PartitionState, &EventContext<'_>) -> T) -> T {
+    fn event<T>(&mut self, event: impl FnOnce(&mut PartitionState, &PartitionEventInputs<'_>) -> T) -> T {
         let log = LogView {
             start: Offset(0),
             end: Offset(self.end),
             durable: Offset(self.end),
         };
-        let facts = EventContext {
+        let facts = PartitionEventInputs {
             log,
             brokers: &self.known,
             now: self.now,

@@ -11,19 +11,19 @@ use tokio::sync::Notify;
 /// slot. A slot is queued at most once.
 #[derive(Debug, Default)]
 pub(crate) struct PartitionChangeQueue {
-    state: Mutex<QueuedSlots>,
+    state: Mutex<ChangedPartitionIndexes>,
     changed: Arc<Notify>,
 }
 
 #[derive(Debug, Default)]
-struct QueuedSlots {
+struct ChangedPartitionIndexes {
     slots: Vec<usize>,
     /// Whether each slot is in `slots`.
     is_queued: Vec<bool>,
     is_closed: bool,
 }
 
-impl QueuedSlots {
+impl ChangedPartitionIndexes {
     /// Returns whether the slot was not queued yet.
     fn push(&mut self, slot: usize) -> bool {
         if slot >= self.is_queued.len() {
@@ -48,7 +48,7 @@ impl PartitionChangeQueue {
     /// Queues `slot` whenever the replica's high watermark, log start offset or role changes.
     pub(crate) fn subscribe(self: &Arc<Self>, slot: usize, replica: &Partition) -> ListenerSubscription {
         let queue = Arc::clone(self);
-        replica.subscribe_high_watermark(Arc::new(SlotListener { queue, slot }))
+        replica.subscribe_high_watermark(Arc::new(FetchPartitionChangeListener { queue, slot }))
     }
 
     /// Queues a slot without waking a fetch. Only the owner calls this, between two reads.
@@ -82,12 +82,12 @@ impl PartitionChangeQueue {
     }
 }
 
-struct SlotListener {
+struct FetchPartitionChangeListener {
     queue: Arc<PartitionChangeQueue>,
     slot: usize,
 }
 
-impl ProgressListener for SlotListener {
+impl ProgressListener for FetchPartitionChangeListener {
     fn progressed(&self, _: TopicPartition) {
         let is_new = self.queue.state.lock().push(self.slot);
         // Do not rely on the wake-up of another slot. Its thread may have deferred it and then hung on a disk.
@@ -109,7 +109,8 @@ mod tests {
         let queue = Arc::<PartitionChangeQueue>::default();
         let change = |slot| {
             let queue = Arc::clone(&queue);
-            SlotListener { queue, slot }.progressed(TopicPartition::new(TopicId::ZERO, PartitionIndex(0)));
+            FetchPartitionChangeListener { queue, slot }
+                .progressed(TopicPartition::new(TopicId::ZERO, PartitionIndex(0)));
         };
         replication::merge_hand_offs(|| {
             change(3);

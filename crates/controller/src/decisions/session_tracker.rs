@@ -117,11 +117,11 @@ enum SessionConnectionState {
     },
     /// The broker's session stream ended without a clean shutdown, or the broker has not opened a session with this
     /// controller yet.
-    Disconnected { probe: ProbeState },
+    Disconnected { probe: BrokerLivenessProbeState },
 }
 
 #[derive(Clone, Copy, Debug)]
-enum ProbeState {
+enum BrokerLivenessProbeState {
     Due(MonotonicTime),
     InFlight,
 }
@@ -145,7 +145,7 @@ impl SessionTracker {
                 incarnation: broker.incarnation,
                 address: broker.internal_address.clone(),
                 state: SessionConnectionState::Disconnected {
-                    probe: ProbeState::Due(now.plus(GRACE_MS)),
+                    probe: BrokerLivenessProbeState::Due(now.plus(GRACE_MS)),
                 },
             };
             tracker.brokers.insert(broker.id, expected);
@@ -219,7 +219,7 @@ impl SessionTracker {
         if let SessionConnectionState::Connected { .. } = entry.state {
             // The deadline stays: it counts from the last heartbeat.
             entry.state = SessionConnectionState::Disconnected {
-                probe: ProbeState::Due(now),
+                probe: BrokerLivenessProbeState::Due(now),
             };
         }
         self.probe_due(now)
@@ -244,7 +244,7 @@ impl SessionTracker {
                 Some(SessionAction::Fence(broker))
             }
             ProbeResult::Alive | ProbeResult::TimedOut => {
-                *probe = ProbeState::Due(now.plus(PROBE_INTERVAL_MS));
+                *probe = BrokerLivenessProbeState::Due(now.plus(PROBE_INTERVAL_MS));
                 None
             }
         }
@@ -272,7 +272,7 @@ impl SessionTracker {
         entries
             .map(|entry| match entry.state {
                 SessionConnectionState::Disconnected {
-                    probe: ProbeState::Due(at),
+                    probe: BrokerLivenessProbeState::Due(at),
                 } if !probes_wait => entry.deadline.min(at),
                 SessionConnectionState::Disconnected { .. } | SessionConnectionState::Connected { .. } => {
                     entry.deadline
@@ -324,7 +324,7 @@ impl SessionTracker {
                 matches!(
                     state,
                     SessionConnectionState::Disconnected {
-                        probe: ProbeState::InFlight
+                        probe: BrokerLivenessProbeState::InFlight
                     }
                 )
             })
@@ -339,7 +339,7 @@ impl SessionTracker {
                 .iter_mut()
                 .filter_map(|(&broker, entry)| match entry.state {
                     SessionConnectionState::Disconnected {
-                        probe: ProbeState::Due(at),
+                        probe: BrokerLivenessProbeState::Due(at),
                     } if at <= now => Some((at, broker, entry)),
                     SessionConnectionState::Disconnected { .. }
                     | SessionConnectionState::Connected { .. } => None,
@@ -350,7 +350,7 @@ impl SessionTracker {
             .take(free)
             .map(|(_, broker, entry)| {
                 entry.state = SessionConnectionState::Disconnected {
-                    probe: ProbeState::InFlight,
+                    probe: BrokerLivenessProbeState::InFlight,
                 };
                 SessionAction::Probe {
                     broker,

@@ -62,7 +62,7 @@ pub struct SurvivingController {
 
 impl std::fmt::Debug for SurvivingController {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Survivor")
+        f.debug_struct("SurvivingController")
             .field("config", &self.config)
             .finish_non_exhaustive()
     }

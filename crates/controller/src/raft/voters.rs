@@ -93,7 +93,7 @@ impl VoterAddresses {
 
 impl fmt::Debug for VoterRegistry {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Voters")
+        f.debug_struct("VoterRegistry")
             .field("own", &self.own)
             .field("configured", &self.configured)
             .finish_non_exhaustive()

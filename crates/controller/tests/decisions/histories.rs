@@ -35,7 +35,7 @@ enum Return {
     /// With a disk that was kept earlier: one that was missing, or a stale copy.
     Exchanged(usize, usize),
     /// It registers, and dies before it records its broker epoch.
-    Hasty,
+    Immediate,
     /// Without this directory, which may be back the next time.
     Offline(usize),
     Booted,
@@ -93,7 +93,7 @@ fn event() -> impl Strategy<Value = Event> {
         6 => Just(Return::Whole),
         2 => (0..DIRECTORIES).prop_map(Return::Blank),
         4 => (0..DIRECTORIES, 0..4usize).prop_map(|(at, which)| Return::Exchanged(at, which)),
-        1 => Just(Return::Hasty),
+        1 => Just(Return::Immediate),
         2 => (0..DIRECTORIES).prop_map(Return::Offline),
         2 => Just(Return::Booted),
         1 => Just(Return::Damaged),
@@ -400,7 +400,7 @@ impl World {
         }
         let registered = self.cluster.register(&request);
         for (at, disk) in self.dirs.get_mut(&id).expect("there").iter_mut().enumerate() {
-            if way != Return::Hasty && way != Return::Offline(at) {
+            if way != Return::Immediate && way != Return::Offline(at) {
                 disk.epoch = registered.epoch;
                 disk.runs.clear();
             }

@@ -53,7 +53,7 @@ fn the_last_replica_is_awaited_and_leads_when_it_returns() {
     for epoch in [NEVER, BrokerEpoch(last.get() + 1)] {
         returns(&mut cluster, 1, &[(99, epoch)]);
         assert_eq!(cluster.state(alone), (None, vec![], vec![1]));
-        assert_ne!(home(&cluster, alone, 1), dir(99), "it is not built anew");
+        assert_ne!(home(&cluster, alone, 1), dir(99), "it is not recreated");
         assert_eq!(home(&cluster, tp, 1), dir(99), "the others have the data");
         assert_eq!(cluster.state(tp).1, [2, 3]);
     }
@@ -192,7 +192,7 @@ fn a_stale_directory_copy_follows_and_does_not_lead() {
     assert_ne!(home(&cluster, tp, 3), dir(3));
     cluster.unfence(2);
     assert_eq!(cluster.state(tp), (Some(2), vec![2], vec![]));
-    assert_eq!(home(&cluster, tp, 3), dir(3), "built anew on what it has");
+    assert_eq!(home(&cluster, tp, 3), dir(3), "recreated on what it has");
     cluster.set_isr(tp, &[2, 3]);
 }
 

@@ -259,7 +259,11 @@ fn down_replicas_start_in_the_elr_if_the_isr_is_below_the_minimum() {
     cluster.unfence(1);
     assert_eq!(cluster.state(tp), (Some(1), vec![1], vec![2, 3]));
     cluster.unfence(3);
-    assert_eq!(cluster.state(tp), (Some(1), vec![1], vec![2]), "it begins anew");
+    assert_eq!(
+        cluster.state(tp),
+        (Some(1), vec![1], vec![2]),
+        "it restart the log"
+    );
     assert_eq!(cluster.state(alone), (None, vec![], vec![3]));
 }
 

@@ -44,7 +44,7 @@ pub struct CoordinatorDeps<S: CoordinatorShard, C> {
 
 impl<S: CoordinatorShard, C> std::fmt::Debug for CoordinatorDeps<S, C> {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Parts")
+        f.debug_struct("CoordinatorDeps")
             .field("topic", &S::TOPIC)
             .finish_non_exhaustive()
     }

@@ -8,9 +8,9 @@ use protocol::{
 };
 
 use crate::{
+    fixture::BadInputFixture,
     ground::{Topic, only_partition, produce, produce_request},
     reads::fetch_from,
-    scene::Scene,
 };
 use harness::{Client, batch, batch_with, text};
 
@@ -76,23 +76,23 @@ fn refused(client: &mut Client, topic: &Topic, batch: Bytes, expected: ErrorCode
 }
 
 /// Sends each batch of one test case, expecting the same error, and then checks the node's health.
-fn row(scene: &Scene, topic: &Topic, what: &str, expected: ErrorCode, batches: Vec<Bytes>) {
-    let mut client = scene.client();
+fn row(fixture: &BadInputFixture, topic: &Topic, what: &str, expected: ErrorCode, batches: Vec<Bytes>) {
+    let mut client = fixture.client();
     for batch in batches {
         refused(&mut client, topic, batch, expected, what);
     }
-    scene.after(what, expected.name());
+    fixture.after(what, expected.name());
 }
 
 #[test]
 fn corrupt_batches_are_rejected() {
-    let scene = Scene::shared();
-    let topic = scene.topic("damaged");
+    let fixture = BadInputFixture::shared();
+    let topic = fixture.topic("damaged");
     let length = |length: i32| overwritten(LENGTH_AT, &length.to_be_bytes());
     let size = three().len() as i32 - 12;
     let corrupt = ErrorCode::CorruptMessage;
     row(
-        &scene,
+        &fixture,
         &topic,
         "wrong CRC",
         corrupt,
@@ -102,18 +102,24 @@ fn corrupt_batches_are_rejected() {
         ],
     );
     let cuts = (1..three().len()).map(|cut| three().slice(..cut)).collect();
-    row(&scene, &topic, "batch cut off at every byte", corrupt, cuts);
+    row(&fixture, &topic, "batch cut off at every byte", corrupt, cuts);
     let negative = [-1, i32::MIN, 0, 48].map(length).to_vec();
-    row(&scene, &topic, "batch length −1, −2³¹, 0, 48", corrupt, negative);
+    row(
+        &fixture,
+        &topic,
+        "batch length −1, −2³¹, 0, 48",
+        corrupt,
+        negative,
+    );
     let inconsistent = [size + 1, size - 1, i32::MAX].map(length).to_vec();
     row(
-        &scene,
+        &fixture,
         &topic,
         "batch length one more, one less, 2³¹−1",
         corrupt,
         inconsistent,
     );
-    let mut client = scene.client();
+    let mut client = fixture.client();
     assert_eq!(
         produce(&mut client, &topic, three()),
         0,
@@ -123,13 +129,13 @@ fn corrupt_batches_are_rejected() {
 
 #[test]
 fn inconsistent_batches_are_rejected() {
-    let scene = Scene::shared();
-    let topic = scene.topic("contradictions");
+    let fixture = BadInputFixture::shared();
+    let topic = fixture.topic("contradictions");
     let invalid = ErrorCode::InvalidRecord;
     let count = |count: i32| forged(RECORD_COUNT_AT, &count.to_be_bytes());
     let delta = |delta: i32| forged(LAST_OFFSET_DELTA_AT, &delta.to_be_bytes());
     row(
-        &scene,
+        &fixture,
         &topic,
         "record count ≠ lastOffsetDelta+1",
         invalid,
@@ -143,14 +149,14 @@ fn inconsistent_batches_are_rejected() {
     both[LAST_OFFSET_DELTA_AT..LAST_OFFSET_DELTA_AT + 4].copy_from_slice(&(i32::MAX - 1).to_be_bytes());
     renew_crc(&mut both);
     row(
-        &scene,
+        &fixture,
         &topic,
         "2³¹−1 records declared, three there",
         invalid,
         vec![both.into()],
     );
     row(
-        &scene,
+        &fixture,
         &topic,
         "magic 0, 1, 3, −1",
         invalid,
@@ -159,7 +165,7 @@ fn inconsistent_batches_are_rejected() {
             .to_vec(),
     );
     row(
-        &scene,
+        &fixture,
         &topic,
         "no batch, two batches, a control batch",
         invalid,
@@ -173,8 +179,8 @@ fn inconsistent_batches_are_rejected() {
 
 #[test]
 fn malformed_records_in_a_valid_batch_are_rejected() {
-    let scene = Scene::shared();
-    let topic = scene.topic("garbage");
+    let fixture = BadInputFixture::shared();
+    let topic = fixture.topic("garbage");
     let overflow = [0xff; 11];
     let records: [(&str, Vec<u8>); 7] = [
         ("noise", b"nothing that is a record".to_vec()),
@@ -202,11 +208,11 @@ fn malformed_records_in_a_valid_batch_are_rejected() {
         let gzip = crate::bombs::gzip(&inside);
         sent.push(around(&gzip, 1, 1));
         let what = format!("{what}: plain, as if compressed, in gzip");
-        row(&scene, &topic, &what, ErrorCode::InvalidRecord, sent);
+        row(&fixture, &topic, &what, ErrorCode::InvalidRecord, sent);
     }
     let unknown = (5..=7).map(|codec| around(b"", codec, 1)).collect();
     row(
-        &scene,
+        &fixture,
         &topic,
         "compression codes 5, 6, 7",
         ErrorCode::UnsupportedCompressionType,
@@ -218,7 +224,7 @@ fn malformed_records_in_a_valid_batch_are_rejected() {
         ..BatchBuilder::default()
     };
     row(
-        &scene,
+        &fixture,
         &topic,
         "a timestamp at the end of time",
         ErrorCode::InvalidTimestamp,
@@ -228,22 +234,22 @@ fn malformed_records_in_a_valid_batch_are_rejected() {
 
 #[test]
 fn oversized_batches_invalid_acks_and_unknown_transactional_ids_are_rejected() {
-    let scene = Scene::shared();
-    let topic = scene.topic("too-large");
+    let fixture = BadInputFixture::shared();
+    let topic = fixture.topic("too-large");
     let large = batch(&[&vec![b'x'; 1_048_588]]);
     row(
-        &scene,
+        &fixture,
         &topic,
         "a batch above max.message.bytes",
         ErrorCode::MessageTooLarge,
         vec![large],
     );
-    let mut client = scene.client();
+    let mut client = fixture.client();
     for acks in [7, 2, -2, i16::MIN, i16::MAX] {
         let response = only_partition(client.call(13, &produce_request(13, &topic, acks, three())));
         assert_eq!(response.error_code, ErrorCode::InvalidRequiredAcks.code());
         assert_eq!(fetch_from(&mut client, &topic, 0).high_watermark, 0);
-        scene.after(&format!("acks={acks}"), "INVALID_REQUIRED_ACKS");
+        fixture.after(&format!("acks={acks}"), "INVALID_REQUIRED_ACKS");
     }
     let in_transaction = BatchBuilder {
         attributes: 0x10,
@@ -258,7 +264,7 @@ fn oversized_batches_invalid_acks_and_unknown_transactional_ids_are_rejected() {
     let response = only_partition(client.call(13, &transactional));
     assert_ne!(response.error_code, 0);
     assert_eq!(fetch_from(&mut client, &topic, 0).high_watermark, 0);
-    scene.after(
+    fixture.after(
         "a transactional id that was never registered",
         ErrorCode::from_code(response.error_code).map_or("?", ErrorCode::name),
     );
@@ -267,21 +273,21 @@ fn oversized_batches_invalid_acks_and_unknown_transactional_ids_are_rejected() {
 /// With acks=0 there is no response that could carry the error.
 #[test]
 fn a_failed_acks_0_produce_closes_the_connection() {
-    let scene = Scene::shared();
-    let topic = scene.topic("unacknowledged");
-    let mut client = scene.client();
+    let fixture = BadInputFixture::shared();
+    let topic = fixture.topic("unacknowledged");
+    let mut client = fixture.client();
     let broken = overwritten(CRC_AT, &[1, 2, 3, 4]);
     client.send(13, &produce_request(13, &topic, 0, broken));
     client.expect_silent_close("acks=0 and a wrong CRC");
-    scene.after("acks=0 and a wrong CRC", "closed without a word");
+    fixture.after("acks=0 and a wrong CRC", "closed without a word");
 }
 
 /// Pipelined requests are appended in order, even if some take much longer to validate than others.
 #[test]
 fn appends_follow_request_order() {
-    let scene = Scene::shared();
-    let topic = scene.topic("order");
-    let mut client = scene.client();
+    let fixture = BadInputFixture::shared();
+    let topic = fixture.topic("order");
+    let mut client = fixture.client();
     let large = batch(&[&vec![b'x'; 1_000_000]]);
     let mut sent = Vec::new();
     for _ in 0..4 {
@@ -296,15 +302,15 @@ fn appends_follow_request_order() {
         assert_eq!((response.error_code, response.base_offset), (0, expected));
         expected += [1, 3, 1][at % 3];
     }
-    scene.after("12 requests in a row, large and small", "appended in their order");
+    fixture.after("12 requests in a row, large and small", "appended in their order");
 
     // Records that a client sends with acks=0 just before it disconnects are still appended.
-    let mut departing = scene.client();
+    let mut departing = fixture.client();
     departing.send(13, &produce_request(13, &topic, 0, large));
     drop(departing);
     let deadline = std::time::Instant::now() + std::time::Duration::from_secs(60);
     while fetch_from(&mut client, &topic, expected).high_watermark == expected {
         assert!(std::time::Instant::now() < deadline, "its record is lost");
     }
-    scene.after("acks=0 and gone", "appended");
+    fixture.after("acks=0 and gone", "appended");
 }

@@ -10,8 +10,8 @@ use protocol::{
 };
 
 use crate::{
+    fixture::BadInputFixture,
     ground::{only_partition, produce_request},
-    scene::Scene,
 };
 
 const MIB: usize = 1 << 20;
@@ -62,8 +62,8 @@ fn around(records: &[u8], codec: i16) -> Bytes {
 
 #[test]
 fn decompression_bombs_use_bounded_resources() {
-    let scene = Scene::start(&[]);
-    let topic = scene.topic("bombs");
+    let fixture = BadInputFixture::start(&[]);
+    let topic = fixture.topic("bombs");
     let zstd = |bytes: &[u8]| zstd::stream::encode_all(bytes, 1).unwrap();
     let raw_snappy = |bytes: &[u8]| snap::raw::Encoder::new().compress_vec(bytes).unwrap();
     let large = ErrorCode::MessageTooLarge;
@@ -87,9 +87,9 @@ fn decompression_bombs_use_bounded_resources() {
     ];
     for (what, batch, expected) in rows {
         let row = format!("{what} in {} KiB", batch.len().div_ceil(1024));
-        let before = scene.resident_mib();
-        let cpu = scene.cpu_time();
-        let mut client = scene.client();
+        let before = fixture.resident_mib();
+        let cpu = fixture.cpu_time();
+        let mut client = fixture.client();
         let response = only_partition(client.call(13, &produce_request(13, &topic, -1, batch)));
         let code = ErrorCode::from_code(response.error_code).unwrap();
         assert!(
@@ -97,10 +97,10 @@ fn decompression_bombs_use_bounded_resources() {
             "{row}: {code}: {:?}",
             response.error_message
         );
-        let took = scene.cpu_time().saturating_sub(cpu);
+        let took = fixture.cpu_time().saturating_sub(cpu);
         assert!(took < PUT_OUT, "{row}: {took:?}");
-        scene.expect_given_back(before, 64, &row);
-        scene.after(
+        fixture.expect_given_back(before, 64, &row);
+        fixture.after(
             &row,
             &format!("{} after {took:.1?} of processor time", code.name()),
         );
@@ -110,18 +110,18 @@ fn decompression_bombs_use_bounded_resources() {
 /// With more concurrent bombs than threads, clients that send small batches still do not wait.
 #[test]
 fn many_concurrent_bombs_do_not_delay_other_clients() {
-    let scene = Scene::start(&[]);
-    let topic = scene.topic("crowd");
+    let fixture = BadInputFixture::start(&[]);
+    let topic = fixture.topic("crowd");
     let batch = bomb(1, gzip, 20);
     thread::scope(|threads| {
         for _ in 0..8 {
             threads.spawn(|| {
-                let mut client = scene.client();
+                let mut client = fixture.client();
                 let response =
                     only_partition(client.call(13, &produce_request(13, &topic, -1, batch.clone())));
                 assert_eq!(response.error_code, ErrorCode::MessageTooLarge.code());
             });
         }
     });
-    scene.after("8 gzip bombs at once", "MESSAGE_TOO_LARGE each");
+    fixture.after("8 gzip bombs at once", "MESSAGE_TOO_LARGE each");
 }

@@ -16,10 +16,10 @@ use protocol::ErrorCode;
 use tempfile::TempDir;
 
 use crate::{
+    fixture::BadInputFixture,
     ground::{TIMEOUT_MS, Topic, only_partition, produce, produce_request},
     internal::replicate_in,
     reads::{fetch_from, fetch_request, list_offsets, offset_for_epoch},
-    scene::Scene,
 };
 use harness::{
     Client, batch, free_port, records_of,
@@ -32,7 +32,7 @@ const SETTLED: Duration = Duration::from_secs(60);
 
 /// A cluster of node 1, which is both broker and controller, and broker 2.
 struct Two {
-    scene: Scene,
+    fixture: BadInputFixture,
     second: ServerNode,
     port: u16,
     voters: String,
@@ -41,13 +41,13 @@ struct Two {
 
 impl Two {
     fn start() -> Self {
-        let scene = Scene::start(&[]);
+        let fixture = BadInputFixture::start(&[]);
         let dir = tempfile::tempdir().unwrap();
         let port = free_port();
-        let voters = format!("1@127.0.0.1:{}", scene.node.address().port() + 10_100);
+        let voters = format!("1@127.0.0.1:{}", fixture.node.address().port() + 10_100);
         let second = start_second(&dir, port, &voters);
         Self {
-            scene,
+            fixture,
             second,
             port,
             voters,
@@ -83,7 +83,7 @@ impl Two {
                             .with_value(Some(text(min_isr))),
                     ]),
             ]);
-        let created = self.scene.client().call(7, &request).topics.remove(0);
+        let created = self.fixture.client().call(7, &request).topics.remove(0);
         match ErrorCode::from_code(created.error_code).unwrap() {
             ErrorCode::None => Ok(Topic {
                 name: name.to_owned(),
@@ -99,7 +99,7 @@ impl Two {
             .with_topics(vec![
                 DeleteTopicState::default().with_name(Some(topic_name(&topic.name))),
             ]);
-        let deleted = self.scene.client().call(6, &request).responses.remove(0);
+        let deleted = self.fixture.client().call(6, &request).responses.remove(0);
         assert_eq!(deleted.error_code, 0, "{:?}", deleted.error_message);
     }
 }
@@ -133,7 +133,7 @@ fn not_enough_replicas_and_stale_epochs_are_rejected() {
     let mut two = Two::start();
     let topic = two.topic("two-of-two", &[1, 2], "2").unwrap();
     let follows = two.topic("led-by-two", &[2, 1], "1").unwrap();
-    let (mut first, mut second) = (two.scene.client(), two.to_second());
+    let (mut first, mut second) = (two.fixture.client(), two.to_second());
     eventually("both are there", ErrorCode::None, || {
         produce_once(&mut first, &topic, -1)
     });
@@ -148,7 +148,7 @@ fn not_enough_replicas_and_stale_epochs_are_rejected() {
     let waiting = first.send(13, &produce_request(13, &topic, -1, batch(&[b"waits"])));
     // The batch is in the log once another client's record gets a later offset. With acks=1, that client does not wait
     // for broker 2.
-    let mut other = two.scene.client();
+    let mut other = two.fixture.client();
     let mut others = 0;
     eventually("the record that waits is appended", ErrorCode::None, || {
         let request = produce_request(13, &topic, 1, batch(&[b"other"]));
@@ -171,15 +171,15 @@ fn not_enough_replicas_and_stale_epochs_are_rejected() {
         Some(after),
         "{response:?}"
     );
-    two.scene
+    two.fixture
         .after("ISR < min.insync.replicas, after the append", after.name());
 
     let before = ErrorCode::NotEnoughReplicas;
     assert_eq!(produce_once(&mut first, &topic, -1), before.code());
-    two.scene
+    two.fixture
         .after("ISR < min.insync.replicas, before the append", before.name());
     assert_eq!(produce_once(&mut first, &topic, 1), 0);
-    two.scene.after("the same with acks=1", "NONE");
+    two.fixture.after("the same with acks=1", "NONE");
 
     // Broker 1 takes over broker 2's partition in a later epoch.
     eventually("broker 1 leads", ErrorCode::None, || {
@@ -192,13 +192,13 @@ fn not_enough_replicas_and_stale_epochs_are_rejected() {
     assert_eq!(fetched.error_code, fenced.code());
     assert_eq!(list_offsets(&mut first, &follows, 0), fenced.code());
     assert_eq!(offset_for_epoch(&mut first, &follows, 0), fenced.code());
-    two.scene.after(
+    two.fixture.after(
         "Fetch, ListOffsets, OffsetForLeaderEpoch with a stale epoch",
         fenced.name(),
     );
-    let code = replicate_in(&two.scene, &follows, 0);
+    let code = replicate_in(&two.fixture, &follows, 0);
     assert_eq!(code, i32::from(fenced.code()));
-    two.scene.after("replication in a stale epoch", fenced.name());
+    two.fixture.after("replication in a stale epoch", fenced.name());
 
     // The rejected request succeeds once broker 2 is back.
     two.restart_second();
@@ -212,7 +212,7 @@ fn not_enough_replicas_and_stale_epochs_are_rejected() {
         last,
         "what was acknowledged is there"
     );
-    two.scene.after("ISR = min.insync.replicas again", "NONE");
+    two.fixture.after("ISR = min.insync.replicas again", "NONE");
 }
 
 /// A broker's response to a fetch that names the topic.
@@ -257,14 +257,14 @@ fn a_broker_that_missed_a_topic_recreation_serves_no_old_data() {
         Err(_) => two.topic("stays", &[2], "1").unwrap(),
     };
 
-    let (mut first, mut second) = (two.scene.client(), two.to_second());
+    let (mut first, mut second) = (two.fixture.client(), two.to_second());
     // The old topic ids are unknown.
     for topic in [&moved, &stays] {
         let response = fetch_from(&mut second, topic, 0);
         assert_eq!(response.error_code, ErrorCode::UnknownTopicId.code());
         assert!(response.records.is_none_or(|records| records.is_empty()));
     }
-    two.scene.after("the old topic by its id", "UNKNOWN_TOPIC_ID");
+    two.fixture.after("the old topic by its id", "UNKNOWN_TOPIC_ID");
     // For a fetch by name, broker 2 redirects the client to the new leader.
     let (code, _, bytes) = fetch_by_name(&mut second, "moved");
     assert_eq!((code, bytes), (ErrorCode::NotLeaderOrFollower.code(), 0));
@@ -272,7 +272,7 @@ fn a_broker_that_missed_a_topic_recreation_serves_no_old_data() {
         produce_once(&mut first, &moved_again, -1)
     });
     assert_eq!(fetch_by_name(&mut first, "moved").1, 1, "the new record alone");
-    two.scene.after(
+    two.fixture.after(
         "a topic that moved to another broker, by its name",
         "NOT_LEADER_OR_FOLLOWER",
     );
@@ -285,8 +285,8 @@ fn a_broker_that_missed_a_topic_recreation_serves_no_old_data() {
         produce_once(&mut second, &stays_again, -1)
     });
     assert_eq!(fetch_by_name(&mut second, "stays").1, 1, "the new record alone");
-    two.scene.after(
-        "a topic that it leads anew, by its name",
+    two.fixture.after(
+        "a topic that it leads again, by its name",
         "empty, then the new record alone",
     );
 }

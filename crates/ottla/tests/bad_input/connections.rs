@@ -8,7 +8,7 @@ use std::{
 
 use kafka_protocol::messages::ApiVersionsRequest;
 
-use crate::{ground::produce, reads::fetch_request, scene::Scene, strangers::max_lines};
+use crate::{fixture::BadInputFixture, ground::produce, reads::fetch_request, strangers::max_lines};
 use harness::{Client, batch, text};
 
 /// The timeout for the server to close a connection.
@@ -30,8 +30,8 @@ fn is_admitted(client: &mut Client) -> bool {
 }
 
 /// The number of open Kafka connections that the node reports.
-fn open(scene: &Scene) -> usize {
-    let page = scene.node.http_get("/metrics").unwrap_or_default();
+fn open(fixture: &BadInputFixture) -> usize {
+    let page = fixture.node.http_get("/metrics").unwrap_or_default();
     let line = page
         .lines()
         .find_map(|line| line.strip_prefix("ottla_connections "));
@@ -39,10 +39,10 @@ fn open(scene: &Scene) -> usize {
 }
 
 /// Waits until the node reports `count` Kafka connections.
-fn expect_open(scene: &Scene, count: usize, what: &str) {
+fn expect_open(fixture: &BadInputFixture, count: usize, what: &str) {
     let deadline = Instant::now() + LONG;
     loop {
-        let now = open(scene);
+        let now = open(fixture);
         if now == count {
             return;
         }
@@ -53,7 +53,7 @@ fn expect_open(scene: &Scene, count: usize, what: &str) {
 
 #[test]
 fn idle_and_slow_connections_are_closed() {
-    let scene = Scene::impatient(IDLE);
+    let fixture = BadInputFixture::impatient(IDLE);
     let began = Instant::now();
     // The connections wait concurrently for the same idle timeout.
     let head = [0, 0, 1, 0, 0, 18, 0, 4, 0, 0];
@@ -75,21 +75,21 @@ fn idle_and_slow_connections_are_closed() {
     ];
     let mut waiting = Vec::new();
     for (what, bytes) in partial {
-        let mut client = scene.client();
+        let mut client = fixture.client();
         client.send_bytes(bytes);
         waiting.push((what, client));
     }
-    let mut idle = scene.client();
+    let mut idle = fixture.client();
     assert_eq!(idle.call(4, &versions()).error_code, 0);
     waiting.push(("idle after an answer", idle));
 
     // A fetch that waits for longer than the idle timeout does not count as idle.
-    let topic = scene.topic("waits");
-    let mut poller = scene.client();
+    let topic = fixture.topic("waits");
+    let mut poller = fixture.client();
     let long_poll = poller.send(16, &fetch_request(&topic, 0).with_max_wait_ms(10_000));
 
     // Slowloris: an occasional byte does not reset the timeout.
-    let mut loris = scene.client();
+    let mut loris = fixture.client();
     loris.send_bytes(&1000_i32.to_be_bytes());
     let dripping = Instant::now();
     while loris.is_open() {
@@ -98,35 +98,35 @@ fn idle_and_slow_connections_are_closed() {
         thread::sleep(5 * MOMENT);
     }
     let response = format!("closed after {:.1?}", dripping.elapsed());
-    scene.after("slow-loris, a byte every 100 ms", &response);
+    fixture.after("slow-loris, a byte every 100 ms", &response);
 
     for (what, client) in waiting {
         // Some protocols send a final message. Only the close matters.
         let rest = client.read_to_end();
         assert!(rest.is_ok(), "{what}: still open after {:?}", began.elapsed());
-        scene.after(what, "closed");
+        fixture.after(what, "closed");
     }
 
     let response = poller.receive::<kafka_protocol::messages::FetchRequest>(16, long_poll);
     assert_eq!(response.responses[0].partitions[0].error_code, 0);
-    scene.after("a fetch that waits twice the idle limit", "answered");
+    fixture.after("a fetch that waits twice the idle limit", "answered");
 }
 
 /// Clients that request a lot of data and never read it each hold one response, until the timeout.
 #[test]
 fn clients_that_never_read_are_disconnected() {
-    let scene = Scene::impatient(IDLE);
-    let topic = scene.topic("unread");
-    let mut producer = scene.client();
+    let fixture = BadInputFixture::impatient(IDLE);
+    let topic = fixture.topic("unread");
+    let mut producer = fixture.client();
     for _ in 0..8 {
         produce(&mut producer, &topic, batch(&[&vec![b'x'; 1_000_000]]));
     }
     drop(producer);
-    expect_open(&scene, 1, "only the healthy client");
-    let before = scene.resident_mib();
+    expect_open(&fixture, 1, "only the healthy client");
+    let before = fixture.resident_mib();
     let clients: Vec<Client> = (0..10)
         .map(|_| {
-            let mut client = scene.client();
+            let mut client = fixture.client();
             assert!(is_admitted(&mut client));
             for _ in 0..30 {
                 client.send(16, &fetch_request(&topic, 0));
@@ -136,8 +136,8 @@ fn clients_that_never_read_are_disconnected() {
         .collect();
     let mut limit = 0;
     let began = Instant::now();
-    while open(&scene) > 1 {
-        limit = limit.max(scene.resident_mib());
+    while open(&fixture) > 1 {
+        limit = limit.max(fixture.resident_mib());
         assert!(began.elapsed() < LONG, "unread answers hold their connections");
         thread::sleep(MOMENT);
     }
@@ -151,7 +151,7 @@ fn clients_that_never_read_are_disconnected() {
             "{got} bytes were sent to a client that did not read"
         );
     }
-    scene.after(
+    fixture.after(
         "10 × 30 fetches of 8 MB, never read",
         &format!("closed after {took:.1?}, {grown} MiB meanwhile"),
     );
@@ -160,9 +160,9 @@ fn clients_that_never_read_are_disconnected() {
 /// With more such clients than the memory budget allows, memory stays bounded and they are disconnected within seconds.
 #[test]
 fn many_clients_that_never_read_use_bounded_memory() {
-    let scene = Scene::start(&["ottla.client.memory.bytes=33554432"]);
-    let topic = scene.topic("unread");
-    let mut producer = scene.client();
+    let fixture = BadInputFixture::start(&["ottla.client.memory.bytes=33554432"]);
+    let topic = fixture.topic("unread");
+    let mut producer = fixture.client();
     // Large batches alone would be sent from their file and take no memory; answers with many small ones are copied. The first is
     // large, so that no answer is small enough for the kernel's buffers.
     for (count, bytes) in [(1, 1_000_000), (300, 1), (7, 1_000_000)] {
@@ -171,12 +171,12 @@ fn many_clients_that_never_read_use_bounded_memory() {
         }
     }
     drop(producer);
-    expect_open(&scene, 1, "only the healthy client");
-    let before = scene.resident_mib();
+    expect_open(&fixture, 1, "only the healthy client");
+    let before = fixture.resident_mib();
     let began = Instant::now();
     let clients: Vec<Client> = (0..40)
         .map(|_| {
-            let mut client = scene.client();
+            let mut client = fixture.client();
             for _ in 0..30 {
                 client.send(16, &fetch_request(&topic, 0));
             }
@@ -185,8 +185,8 @@ fn many_clients_that_never_read_use_bounded_memory() {
         .collect();
     let mut limit = 0;
     // A few may stay for half a minute, because they leave enough memory for others.
-    while open(&scene) > 1 + 4 {
-        limit = limit.max(scene.resident_mib());
+    while open(&fixture) > 1 + 4 {
+        limit = limit.max(fixture.resident_mib());
         assert!(began.elapsed() < LONG, "unread answers hold their connections");
         thread::sleep(MOMENT);
     }
@@ -194,7 +194,7 @@ fn many_clients_that_never_read_use_bounded_memory() {
     // The margin above the budget is for 40 connections' buffers and for memory that the allocator retains.
     assert!(grown < 120, "{grown} MiB for a budget of 32 MiB");
     drop(clients);
-    scene.after(
+    fixture.after(
         "40 × 30 fetches of 8 MB, never read, with 32 MiB for all",
         &format!("closed after {took:.1?}, {grown} MiB meanwhile"),
     );
@@ -202,9 +202,9 @@ fn many_clients_that_never_read_use_bounded_memory() {
 
 #[test]
 fn connections_above_the_limits_are_closed() {
-    let scene = Scene::start(&["max.connections=60", "max.connections.per.ip=40"]);
+    let fixture = BadInputFixture::start(&["max.connections=60", "max.connections.per.ip=40"]);
     let began = Instant::now();
-    let from = |last: u8| Client::connect_from(Ipv4Addr::new(127, 0, 0, last), scene.node.address());
+    let from = |last: u8| Client::connect_from(Ipv4Addr::new(127, 0, 0, last), fixture.node.address());
     // A closed connection's slot is released after a short delay.
     let place = |last: u8| {
         let deadline = Instant::now() + LONG;
@@ -221,7 +221,7 @@ fn connections_above_the_limits_are_closed() {
     // The healthy client holds one slot, from another address.
     let here: Vec<Client> = (0..40).map(|_| place(2)).collect();
     from(2).expect_silent_close("the 41st from an address");
-    scene.after("the 41st connection from an address, cap 40", "closed at once");
+    fixture.after("the 41st connection from an address, cap 40", "closed at once");
     let mut there: Vec<Client> = (0..19).map(|_| place(3)).collect();
     from(4).expect_silent_close("the 61st of all");
     drop(there.pop());
@@ -232,13 +232,13 @@ fn connections_above_the_limits_are_closed() {
         from(5 + (n % 100) as u8).expect_silent_close("one of a crowd");
     }
     drop(there);
-    scene.after(
+    fixture.after(
         "2,001 connections above max.connections=60",
         "each closed at once",
     );
     drop(here);
-    expect_open(&scene, 1, "all have left");
-    let lines = scene.node.log().matches("connection refused").count();
+    expect_open(&fixture, 1, "all have left");
+    let lines = fixture.node.log().matches("connection refused").count();
     assert!(
         lines <= max_lines(began.elapsed()),
         "{lines} lines about refused connections"

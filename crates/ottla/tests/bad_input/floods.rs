@@ -4,7 +4,7 @@ use std::collections::HashSet;
 
 use bytes::{BufMut, BytesMut};
 
-use crate::scene::Scene;
+use crate::fixture::BadInputFixture;
 use harness::Client;
 
 /// The maximum number of open streams per connection, as in the server's SETTINGS frame.
@@ -40,7 +40,7 @@ fn head() -> Vec<u8> {
 }
 
 /// Connects and sends the preface, SETTINGS and the headers of `calls` calls.
-fn begun(scene: &Scene, calls: usize, reset: bool) -> Client {
+fn begun(fixture: &BadInputFixture, calls: usize, reset: bool) -> Client {
     let mut bytes = BytesMut::from(&b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"[..]);
     put_frame(&mut bytes, SETTINGS, 0, 0, &[]);
     put_frame(&mut bytes, SETTINGS, ACK, 0, &[]);
@@ -51,7 +51,7 @@ fn begun(scene: &Scene, calls: usize, reset: bool) -> Client {
         }
     }
     put_frame(&mut bytes, PING, 0, 0, b"the end.");
-    let mut client = scene.client();
+    let mut client = fixture.client();
     client.send_bytes(&bytes);
     client
 }
@@ -68,9 +68,9 @@ fn frame(client: &mut Client) -> Option<(u8, u8, u32, Vec<u8>)> {
 #[test]
 fn http2_streams_above_the_limit_are_rejected() {
     const MORE: usize = 500;
-    let scene = Scene::start(&[]);
-    let before = scene.resident_mib();
-    let mut client = begun(&scene, MAX_STREAMS + MORE, false);
+    let fixture = BadInputFixture::start(&[]);
+    let before = fixture.resident_mib();
+    let mut client = begun(&fixture, MAX_STREAMS + MORE, false);
     let mut refused = HashSet::new();
     while refused.len() < MORE {
         let (kind, _, stream, payload) = frame(&mut client).expect("the connection goes on");
@@ -85,8 +85,8 @@ fn http2_streams_above_the_limit_are_rejected() {
         refused.iter().all(|&stream| stream >= first),
         "those above the cap"
     );
-    scene.expect_given_back(before, 64, "628 gRPC calls on one connection");
-    scene.after(
+    fixture.expect_given_back(before, 64, "628 gRPC calls on one connection");
+    fixture.after(
         "628 gRPC calls on one connection, cap 128",
         "REFUSED_STREAM × 500",
     );
@@ -97,9 +97,9 @@ fn http2_streams_above_the_limit_are_rejected() {
 #[test]
 fn rapidly_reset_http2_streams_do_not_accumulate() {
     const STREAMS: usize = 20_000;
-    let scene = Scene::start(&[]);
-    let before = scene.resident_mib();
-    let mut client = begun(&scene, STREAMS, true);
+    let fixture = BadInputFixture::start(&[]);
+    let before = fixture.resident_mib();
+    let mut client = begun(&fixture, STREAMS, true);
     let response = loop {
         match frame(&mut client) {
             Some((PING, ACK, ..)) => break "answered to the end".to_owned(),
@@ -112,6 +112,6 @@ fn rapidly_reset_http2_streams_do_not_accumulate() {
             None => break "closed".to_owned(),
         }
     };
-    scene.expect_given_back(before, 64, "streams that end as they begin");
-    scene.after("20,000 gRPC calls, each given up at once", &response);
+    fixture.expect_given_back(before, 64, "streams that end as they begin");
+    fixture.after("20,000 gRPC calls, each given up at once", &response);
 }

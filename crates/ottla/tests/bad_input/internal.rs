@@ -22,7 +22,7 @@ use tonic::{
     transport::{Channel, Endpoint},
 };
 
-use crate::{ground::Topic, scene::Scene};
+use crate::{fixture::BadInputFixture, ground::Topic};
 
 /// The offset of the inter-broker port from the client port in `ottla dev`.
 const BROKER: u16 = 10_000;
@@ -38,15 +38,15 @@ struct Talk {
 }
 
 impl Talk {
-    fn with(scene: &Scene) -> Self {
+    fn with(fixture: &BadInputFixture) -> Self {
         let everything = MetadataRequest::default().with_topics(Some(Vec::new()));
-        let cluster_id = scene.client().call(12, &everything).cluster_id;
+        let cluster_id = fixture.client().call(12, &everything).cluster_id;
         Self {
             runtime: tokio::runtime::Builder::new_current_thread()
                 .enable_all()
                 .build()
                 .unwrap(),
-            address: scene.node.address(),
+            address: fixture.node.address(),
             cluster_id: cluster_id.unwrap().to_string(),
         }
     }
@@ -146,17 +146,23 @@ impl Talk {
     }
 }
 
-fn refused(row: &str, scene: &Scene, result: Result<impl std::fmt::Debug, Status>, code: Code, says: &str) {
+fn refused(
+    row: &str,
+    fixture: &BadInputFixture,
+    result: Result<impl std::fmt::Debug, Status>,
+    code: Code,
+    says: &str,
+) {
     let status = result.expect_err(row);
     assert_eq!(status.code(), code, "{row}: {status:?}");
     assert!(status.message().contains(says), "{row}: {status:?}");
-    scene.after(row, &format!("{code:?}: {}", status.message()));
+    fixture.after(row, &format!("{code:?}: {}", status.message()));
 }
 
 #[test]
 fn nodes_with_a_mismatched_handshake_are_rejected() {
-    let scene = Scene::shared();
-    let talk = Talk::with(&scene);
+    let fixture = BadInputFixture::shared();
+    let talk = Talk::with(&fixture);
     let wrong: [(&str, InternalHello, &str); 3] = [
         (
             "a node of another cluster",
@@ -189,7 +195,7 @@ fn nodes_with_a_mismatched_handshake_are_rejected() {
             let row = format!("{who} probes {port}");
             refused(
                 &row,
-                &scene,
+                &fixture,
                 talk.probe(distance, hello.clone()),
                 precondition,
                 says,
@@ -207,7 +213,7 @@ fn nodes_with_a_mismatched_handshake_are_rejected() {
         };
         refused(
             &format!("{who} follows"),
-            &scene,
+            &fixture,
             talk.replicate(greeting),
             precondition,
             says,
@@ -220,7 +226,7 @@ fn nodes_with_a_mismatched_handshake_are_rejected() {
         let appended = talk.runtime.block_on(append);
         refused(
             &format!("{who} appends to the metadata log"),
-            &scene,
+            &fixture,
             appended,
             precondition,
             says,
@@ -232,7 +238,7 @@ fn nodes_with_a_mismatched_handshake_are_rejected() {
         let voted = talk.runtime.block_on(vote);
         refused(
             &format!("{who} asks for a vote"),
-            &scene,
+            &fixture,
             voted,
             precondition,
             says,
@@ -243,8 +249,8 @@ fn nodes_with_a_mismatched_handshake_are_rejected() {
 
 #[test]
 fn malformed_raft_messages_are_rejected() {
-    let scene = Scene::shared();
-    let talk = Talk::with(&scene);
+    let fixture = BadInputFixture::shared();
+    let talk = Talk::with(&fixture);
     let mut raft = RaftClient::new(talk.channel(CONTROLLER));
     for (what, payload) in [
         ("empty", &b""[..]),
@@ -259,49 +265,49 @@ fn malformed_raft_messages_are_rejected() {
         };
         let appended = talk.runtime.block_on(raft.append_entries(append));
         let invalid = Code::InvalidArgument;
-        refused(&format!("Raft append, {what}"), &scene, appended, invalid, "");
+        refused(&format!("Raft append, {what}"), &fixture, appended, invalid, "");
         let vote = RaftVoteRequest {
             hello: Some(talk.member_hello()),
             payload,
         };
         let voted = talk.runtime.block_on(raft.vote(vote));
-        refused(&format!("Raft vote, {what}"), &scene, voted, invalid, "");
+        refused(&format!("Raft vote, {what}"), &fixture, voted, invalid, "");
     }
 }
 
 #[test]
 fn forged_replication_requests_are_rejected() {
-    let scene = Scene::shared();
-    let talk = Talk::with(&scene);
-    let topic = scene.topic("forged-replication");
+    let fixture = BadInputFixture::shared();
+    let talk = Talk::with(&fixture);
+    let topic = fixture.topic("forged-replication");
     let epoch = talk.broker_epoch();
     let follow = |node_id, broker_epoch, leader_epoch| {
         talk.replicate(talk.fetch(&topic, node_id, broker_epoch, leader_epoch))
     };
     refused(
         "replication by a broker that nobody registered",
-        &scene,
+        &fixture,
         follow(9, epoch, 0),
         Code::Unavailable,
         "is not in this broker's metadata yet",
     );
     refused(
         "replication by an earlier run of a broker",
-        &scene,
+        &fixture,
         follow(1, epoch - 1, 0),
         Code::FailedPrecondition,
         "stale broker epoch",
     );
     refused(
         "replication in leader epoch −1",
-        &scene,
+        &fixture,
         follow(1, epoch, -1),
         Code::InvalidArgument,
         "leader_epoch is -1",
     );
     let expected = ErrorCode::UnknownLeaderEpoch;
     assert_eq!(follow(1, epoch, 7).unwrap(), i32::from(expected.code()));
-    scene.after(
+    fixture.after(
         "replication in leader epoch 7, the current one is 0",
         expected.name(),
     );
@@ -309,8 +315,8 @@ fn forged_replication_requests_are_rejected() {
 }
 
 /// The error code that the leader, broker 1, returns to a follower that sends `leader_epoch` as the current epoch.
-pub(crate) fn replicate_in(scene: &Scene, topic: &Topic, leader_epoch: i32) -> i32 {
-    let talk = Talk::with(scene);
+pub(crate) fn replicate_in(fixture: &BadInputFixture, topic: &Topic, leader_epoch: i32) -> i32 {
+    let talk = Talk::with(fixture);
     let fetch = talk.fetch(topic, 1, talk.broker_epoch(), leader_epoch);
     talk.replicate(fetch).unwrap()
 }
@@ -334,9 +340,9 @@ fn code_of(error: Option<KafkaError>) -> ErrorCode {
 
 #[test]
 fn forged_isr_changes_are_rejected() {
-    let scene = Scene::shared();
-    let talk = Talk::with(&scene);
-    let topic = scene.topic("forged-isr");
+    let fixture = BadInputFixture::shared();
+    let talk = Talk::with(&fixture);
+    let topic = fixture.topic("forged-isr");
     let epoch = talk.broker_epoch();
     let mut controller = ControllerClient::new(talk.channel(CONTROLLER));
     let mut alter = |broker_id, broker_epoch, requested_change: AlterPartition| -> AlterPartitionsReply {
@@ -418,7 +424,7 @@ fn forged_isr_changes_are_rejected() {
         let mut reply = alter(1, epoch, forged);
         let code = code_of(reply.partitions.remove(0).error);
         assert_eq!(code, expected, "{what}");
-        scene.after(&format!("AlterPartition, {what}"), code.name());
+        fixture.after(&format!("AlterPartition, {what}"), code.name());
     }
     for (what, id, sent, expected) in [
         (
@@ -432,7 +438,7 @@ fn forged_isr_changes_are_rejected() {
         let reply = alter(id, sent, sound(&topic, epoch));
         let code = code_of(reply.header.unwrap().error);
         assert_eq!(code, expected, "{what}");
-        scene.after(&format!("AlterPartition by {what}"), code.name());
+        fixture.after(&format!("AlterPartition by {what}"), code.name());
     }
     let mut reply = alter(1, epoch, sound(&topic, epoch));
     let kept = reply.partitions.remove(0);

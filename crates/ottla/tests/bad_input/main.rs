@@ -9,6 +9,7 @@ mod batches;
 mod bombs;
 mod brokers;
 mod connections;
+mod fixture;
 mod floods;
 mod framing;
 #[path = "../protocol_matrix/ground.rs"]
@@ -16,7 +17,6 @@ mod ground;
 mod healthy;
 mod internal;
 mod reads;
-mod scene;
 mod small_things;
 mod strangers;
 mod topics;

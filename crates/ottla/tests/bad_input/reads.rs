@@ -10,8 +10,8 @@ use kafka_protocol::messages::{
 use protocol::ErrorCode;
 
 use crate::{
+    fixture::BadInputFixture,
     ground::{Topic, produce},
-    scene::Scene,
 };
 use harness::{Client, batch, topic_name};
 
@@ -47,9 +47,9 @@ fn name(code: i16) -> &'static str {
 
 #[test]
 fn out_of_range_offsets_are_rejected() {
-    let scene = Scene::shared();
-    let topic = scene.topic("offsets-outside");
-    let mut client = scene.client();
+    let fixture = BadInputFixture::shared();
+    let topic = fixture.topic("offsets-outside");
+    let mut client = fixture.client();
     for _ in 0..3 {
         produce(&mut client, &topic, batch(&[b"a"]));
     }
@@ -57,7 +57,7 @@ fn out_of_range_offsets_are_rejected() {
         let response = fetch_from(&mut client, &topic, from);
         assert_eq!(response.error_code, ErrorCode::OffsetOutOfRange.code(), "{from}");
         assert_eq!(response.records.as_deref(), Some(&[][..]));
-        scene.after(&format!("fetch from {from}, log 0–3"), name(response.error_code));
+        fixture.after(&format!("fetch from {from}, log 0–3"), name(response.error_code));
     }
     assert_eq!(
         fetch_from(&mut client, &topic, 3).error_code,
@@ -68,9 +68,9 @@ fn out_of_range_offsets_are_rejected() {
 
 #[test]
 fn future_leader_epochs_are_rejected() {
-    let scene = Scene::shared();
-    let topic = scene.topic("epochs");
-    let mut client = scene.client();
+    let fixture = BadInputFixture::shared();
+    let topic = fixture.topic("epochs");
+    let mut client = fixture.client();
     produce(&mut client, &topic, batch(&[b"a"]));
     for epoch in [1, 1000, i32::MAX] {
         let mut fetch = fetch_request(&topic, 0);
@@ -79,7 +79,7 @@ fn future_leader_epochs_are_rejected() {
         assert_eq!(only(&mut client, &fetch).error_code, expected);
         assert_eq!(list_offsets(&mut client, &topic, epoch), expected);
         assert_eq!(offset_for_epoch(&mut client, &topic, epoch), expected);
-        scene.after(
+        fixture.after(
             &format!("Fetch, ListOffsets, OffsetForLeaderEpoch with future epoch {epoch}"),
             name(expected),
         );
@@ -119,9 +119,9 @@ pub(crate) fn offset_for_epoch(client: &mut Client, topic: &Topic, epoch: i32) -
 
 #[test]
 fn invalid_fetch_limits_and_replica_ids_are_handled() {
-    let scene = Scene::shared();
-    let topic = scene.topic("limits");
-    let mut client = scene.client();
+    let fixture = BadInputFixture::shared();
+    let topic = fixture.topic("limits");
+    let mut client = fixture.client();
     produce(&mut client, &topic, batch(&[b"a"]));
 
     let mut negative = fetch_request(&topic, 0)
@@ -130,17 +130,17 @@ fn invalid_fetch_limits_and_replica_ids_are_handled() {
         .with_max_wait_ms(i32::MIN);
     negative.topics[0].partitions[0].partition_max_bytes = i32::MIN;
     assert_eq!(only(&mut client, &negative).error_code, 0);
-    scene.after("fetch with negative limits", "one batch, NONE");
+    fixture.after("fetch with negative limits", "one batch, NONE");
 
     let mut nowhere = fetch_request(&topic, 0);
     nowhere.topics[0].partitions[0].partition = -3;
     let code = only(&mut client, &nowhere).error_code;
     assert_eq!(code, ErrorCode::UnknownTopicOrPartition.code());
-    scene.after("fetch of partition −3", name(code));
+    fixture.after("fetch of partition −3", name(code));
 
     let mut follower = fetch_request(&topic, 0);
     follower.replica_state.replica_id = BrokerId(1);
     let code = client.call(16, &follower).error_code;
     assert_eq!(code, ErrorCode::InvalidRequest.code());
-    scene.after("fetch that claims to be broker 1's", name(code));
+    fixture.after("fetch that claims to be broker 1's", name(code));
 }

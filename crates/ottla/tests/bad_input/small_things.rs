@@ -1,7 +1,7 @@
 //! gRPC requests that are small on the wire but would be large in memory, because a two-byte element takes a hundred
 //! bytes when decoded.
 
-use crate::{scene::Scene, strangers::call};
+use crate::{fixture::BadInputFixture, strangers::call};
 
 const MIB: u64 = 1 << 20;
 /// The maximum gRPC request size.
@@ -12,9 +12,9 @@ const ADDED: u64 = 128 * MIB;
 
 #[test]
 fn requests_with_many_tiny_elements_use_bounded_memory() {
-    let scene = Scene::start(&[]);
-    scene.after("nothing yet", "");
-    let before = scene.node.peak_memory().unwrap_or(0);
+    let fixture = BadInputFixture::start(&[]);
+    fixture.after("nothing yet", "");
+    let before = fixture.node.peak_memory().unwrap_or(0);
     let rows: &[(&str, &str, &[u8])] = &[
         ("empty records", "Records/Produce", &[0x12, 0]),
         ("empty records", "Records/ProduceMany", &[0x12, 0]),
@@ -32,11 +32,11 @@ fn requests_with_many_tiny_elements_use_bounded_memory() {
     for &(what, method, element) in rows {
         let row = format!("{method}: 4 MiB of {what}");
         let message = element.repeat(REQUEST / element.len());
-        let response = call(scene.client(), &format!("/ottla.v1.{method}"), &message);
+        let response = call(fixture.client(), &format!("/ottla.v1.{method}"), &message);
         assert!(response.contains("grpc-status: 8"), "{row}: {response}");
         assert!(response.contains("too%20many%20elements"), "{row}: {response}");
-        scene.after(&row, "RESOURCE_EXHAUSTED");
-        let added = scene.node.peak_memory().unwrap_or(0).saturating_sub(before);
+        fixture.after(&row, "RESOURCE_EXHAUSTED");
+        let added = fixture.node.peak_memory().unwrap_or(0).saturating_sub(before);
         assert!(added < ADDED, "{row}: {} MiB more", added / MIB);
     }
 }

@@ -13,7 +13,7 @@ use protocol::{
 };
 use tonic::{Code, transport::Endpoint};
 
-use crate::scene::Scene;
+use crate::fixture::BadInputFixture;
 use harness::{Client, text};
 
 /// The timeout for a rate-limited log line to appear.
@@ -28,21 +28,21 @@ pub(crate) fn max_lines(age: Duration) -> usize {
 
 /// Runs `stranger` at least fifty times, until the log has `line`. Checks that the line is rate-limited instead of
 /// being logged for each connection.
-fn one_line(scene: &Scene, what: &str, line: &str, stranger: impl Fn()) {
+fn one_line(fixture: &BadInputFixture, what: &str, line: &str, stranger: impl Fn()) {
     let began = Instant::now();
     for _ in 0..50 {
         stranger();
     }
-    while !scene.node.log().contains(line) {
+    while !fixture.node.log().contains(line) {
         assert!(began.elapsed() < SPOKEN, "{what}: no line says so");
         stranger();
         thread::sleep(EVERY / 100);
     }
-    let lines = scene.node.log().matches(line).count();
+    let lines = fixture.node.log().matches(line).count();
     assert!(lines <= max_lines(began.elapsed()), "{what}: {lines} lines");
-    let log = scene.node.log();
+    let log = fixture.node.log();
     let output = log.lines().find(|entry| entry.contains(line)).unwrap_or_default();
-    scene.after(
+    fixture.after(
         what,
         &format!("closed; log: {}", output.split("  ").last().unwrap_or(output)),
     );
@@ -50,25 +50,25 @@ fn one_line(scene: &Scene, what: &str, line: &str, stranger: impl Fn()) {
 
 #[test]
 fn tls_sasl_and_obsolete_clients_are_rejected_with_rate_limited_logs() {
-    let scene = Scene::start(&[]);
+    let fixture = BadInputFixture::start(&[]);
     // A ClientHello's record and handshake headers; the rest does not matter.
     let hello = [0x16, 0x03, 0x01, 0x00, 0xc8, 0x01, 0x00, 0x00, 0xc4, 0x03, 0x03];
     one_line(
-        &scene,
+        &fixture,
         "50 TLS hellos",
         "a TLS client on a PLAINTEXT port",
         || {
-            let mut client = scene.client();
+            let mut client = fixture.client();
             client.send_bytes(&hello);
             client.expect_silent_close("a TLS hello");
         },
     );
     // Kafka responds the same way on a listener without SASL.
     let handshake = SaslHandshakeRequest::default().with_mechanism(text("PLAIN"));
-    let refused = scene.client().call(1, &handshake);
+    let refused = fixture.client().call(1, &handshake);
     assert_eq!(refused.error_code, ErrorCode::IllegalSaslState.code());
-    one_line(&scene, "50 × Produce 0", "is not supported", || {
-        let mut client = scene.client();
+    one_line(&fixture, "50 × Produce 0", "is not supported", || {
+        let mut client = fixture.client();
         client.send_frame(&[
             0, 0, 0, 0, 0, 0, 0, 1, 0xff, 0xff, 0, 1, 0, 0, 3, 0xe8, 0, 0, 0, 0,
         ]);
@@ -78,7 +78,7 @@ fn tls_sasl_and_obsolete_clients_are_rejected_with_rate_limited_logs() {
 
 #[test]
 fn http_is_served_on_the_same_port() {
-    let scene = Scene::shared();
+    let fixture = BadInputFixture::shared();
     for (path, status) in [
         ("/livez", "200"),
         ("/readyz", "200"),
@@ -87,24 +87,24 @@ fn http_is_served_on_the_same_port() {
         ("/nothing", "404"),
         ("/../../etc/passwd", "404"),
     ] {
-        let response = scene.node.http_get(path).unwrap();
+        let response = fixture.node.http_get(path).unwrap();
         let expected = format!("HTTP/1.1 {status}");
         assert!(response.starts_with(&expected), "{path}: {response}");
-        scene.after(&format!("GET {path}"), &expected);
+        fixture.after(&format!("GET {path}"), &expected);
     }
-    let mut http2 = scene.client();
+    let mut http2 = fixture.client();
     http2.send_bytes(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0");
     let settings = http2.receive_exact(9).expect("an answer");
     assert_eq!(settings[3], 4, "the server's SETTINGS come first: {settings:?}");
-    scene.after("HTTP/2's preface", "SETTINGS");
+    fixture.after("HTTP/2's preface", "SETTINGS");
 
-    let mut nonsense = scene.client();
+    let mut nonsense = fixture.client();
     nonsense.send_bytes(b"GET nonsense\r\n\r\n");
     let response = nonsense.read_to_end().unwrap();
     assert!(response.starts_with(b"HTTP/1.1 400"), "{response:?}");
-    scene.after("GET nonsense", "HTTP/1.1 400");
+    fixture.after("GET nonsense", "HTTP/1.1 400");
 
-    let mut endless = scene.client();
+    let mut endless = fixture.client();
     endless.send_bytes(b"GET / HTTP/1.1\r\n");
     endless.send_bytes(&vec![b'a'; 2 << 20]);
     let response = endless.read_to_end().unwrap();
@@ -113,7 +113,7 @@ fn http_is_served_on_the_same_port() {
         "{:?}",
         &response[..response.len().min(50)]
     );
-    scene.after("a head of 2 MiB", "HTTP/1.1 4xx");
+    fixture.after("a head of 2 MiB", "HTTP/1.1 4xx");
 }
 
 /// Makes a gRPC call over HTTP/1 and returns the response headers.
@@ -134,7 +134,7 @@ pub(crate) fn call(client: Client, path: &str, message: &[u8]) -> String {
 
 #[test]
 fn inter_node_services_are_not_served_on_the_client_port() {
-    let scene = Scene::shared();
+    let fixture = BadInputFixture::shared();
     for path in [
         "/ottla.v1.Raft/AppendEntries",
         "/ottla.v1.Raft/Vote",
@@ -157,14 +157,14 @@ fn inter_node_services_are_not_served_on_the_client_port() {
         "/ottla.v1.Node/Probe",
         "/ottla.v1.Nobody/Nothing",
     ] {
-        let response = call(scene.client(), path, &[]);
+        let response = call(fixture.client(), path, &[]);
         assert!(response.contains("grpc-status: 12"), "{path}: {response}");
-        scene.after(path, "UNIMPLEMENTED");
+        fixture.after(path, "UNIMPLEMENTED");
     }
     // A service that the client port does have responds differently, and so does the inter-broker port.
-    let listed = call(scene.client(), "/ottla.v1.Admin/ListBrokers", &[]);
+    let listed = call(fixture.client(), "/ottla.v1.Admin/ListBrokers", &[]);
     assert!(!listed.contains("grpc-status: 12"), "{listed}");
-    let mut internal = scene.node.address();
+    let mut internal = fixture.node.address();
     internal.set_port(internal.port() + 10_000);
     let probed = call(Client::connect(internal), "/ottla.v1.Node/Probe", &[]);
     assert!(!probed.contains("grpc-status: 12"), "{probed}");
@@ -172,7 +172,7 @@ fn inter_node_services_are_not_served_on_the_client_port() {
 
 #[test]
 fn oversized_grpc_messages_are_rejected() {
-    let scene = Scene::shared();
+    let fixture = BadInputFixture::shared();
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()
@@ -186,7 +186,7 @@ fn oversized_grpc_messages_are_rejected() {
         ..AdminCreateTopicsRequest::default()
     };
     let status = runtime.block_on(async {
-        let endpoint = Endpoint::from_shared(format!("http://{}", scene.node.address())).unwrap();
+        let endpoint = Endpoint::from_shared(format!("http://{}", fixture.node.address())).unwrap();
         let mut admin = AdminClient::new(endpoint.connect().await.unwrap());
         admin.admin_create_topics(request).await.unwrap_err()
     });
@@ -194,7 +194,7 @@ fn oversized_grpc_messages_are_rejected() {
         matches!(status.code(), Code::OutOfRange | Code::ResourceExhausted),
         "{status:?}"
     );
-    scene.after(
+    fixture.after(
         "a gRPC message of 8 MB",
         &format!("{:?}: {}", status.code(), status.message()),
     );
@@ -203,7 +203,7 @@ fn oversized_grpc_messages_are_rejected() {
     let mut body = BytesMut::new();
     body.put_u8(0);
     body.put_u32(u32::MAX);
-    let mut client = scene.client();
+    let mut client = fixture.client();
     let head = "POST /ottla.v1.Admin/ListBrokers HTTP/1.1\r\nHost: x\r\nContent-Type: application/grpc\r\n\
                 Connection: close\r\nContent-Length: 5\r\n\r\n";
     client.send_bytes(&Bytes::from([head.as_bytes(), &body].concat()));
@@ -212,5 +212,5 @@ fn oversized_grpc_messages_are_rejected() {
         response.contains("grpc-status: 11") || response.contains("grpc-status: 8"),
         "{response}"
     );
-    scene.after("a gRPC message that claims 4 GiB", "OUT_OF_RANGE");
+    fixture.after("a gRPC message that claims 4 GiB", "OUT_OF_RANGE");
 }

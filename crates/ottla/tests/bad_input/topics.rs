@@ -12,8 +12,8 @@ use protocol::ErrorCode;
 use uuid::Uuid;
 
 use crate::{
+    fixture::BadInputFixture,
     ground::{TIMEOUT_MS, Topic, only_partition, produce, produce_request},
-    scene::Scene,
 };
 use harness::{Client, batch, text, topic_name};
 
@@ -38,8 +38,8 @@ fn wished(name: &str, partitions: i32, replication_factor: i16) -> CreatableTopi
 
 #[test]
 fn invalid_topic_names_are_rejected() {
-    let scene = Scene::shared();
-    let mut client = scene.client();
+    let fixture = BadInputFixture::shared();
+    let mut client = fixture.client();
     let long = "x".repeat(250);
     for (what, name) in [
         ("..", ".."),
@@ -70,13 +70,13 @@ fn invalid_topic_names_are_rejected() {
         // For Produce, Kafka only looks the topic up and does not validate its name.
         let unknown = ErrorCode::UnknownTopicOrPartition;
         assert_eq!(response.error_code, unknown.code(), "{what}: Produce");
-        scene.after(
+        fixture.after(
             &format!("topic named {what}: CreateTopics, Metadata; Produce"),
             &format!("{}; {}", invalid.name(), unknown.name()),
         );
     }
     // Every directory belongs to a topic with a valid name, or to the node itself.
-    for directory in scene.directories() {
+    for directory in fixture.directories() {
         let name = directory.file_name().unwrap().to_str().unwrap();
         assert!(
             !name.contains("escape") && !name.starts_with("xxx") && !name.contains(['\0', ' ', 'ä']),
@@ -84,7 +84,7 @@ fn invalid_topic_names_are_rejected() {
         );
         assert!(name.len() < 250, "{directory:?}");
     }
-    let data = scene.node.data();
+    let data = fixture.node.data();
     let beside: Vec<_> = std::fs::read_dir(data.parent().unwrap())
         .unwrap()
         .map(|entry| entry.unwrap().file_name())
@@ -98,21 +98,21 @@ fn invalid_topic_names_are_rejected() {
 
     // A topic with the longest valid name can be created and written to.
     let longest = "y".repeat(249);
-    let topic = scene.topic(&longest);
+    let topic = fixture.topic(&longest);
     assert_eq!(produce(&mut client, &topic, batch(&[b"a"])), 0);
-    scene.after("topic named with 249 characters", "NONE");
+    fixture.after("topic named with 249 characters", "NONE");
 }
 
 #[test]
 fn invalid_topic_counts_and_settings_are_rejected() {
-    let scene = Scene::shared();
-    let mut client = scene.client();
-    scene.topic("grows");
-    let before = scene.resident_mib();
+    let fixture = BadInputFixture::shared();
+    let mut client = fixture.client();
+    fixture.topic("grows");
+    let before = fixture.resident_mib();
     for partitions in [i32::MAX, i32::MAX - 1, 0, -2, i32::MIN] {
         let code = create(&mut client, wished("numbers", partitions, 1));
         assert_eq!(code, ErrorCode::InvalidPartitions, "{partitions}");
-        scene.after(&format!("CreateTopics, {partitions} partitions"), code.name());
+        fixture.after(&format!("CreateTopics, {partitions} partitions"), code.name());
     }
     for count in [i32::MAX, 0, -1, i32::MIN, 1] {
         let request = CreatePartitionsRequest::default()
@@ -128,14 +128,14 @@ fn invalid_topic_counts_and_settings_are_rejected() {
             ErrorCode::InvalidPartitions.code(),
             "{count}"
         );
-        scene.after(&format!("CreatePartitions, {count}"), "INVALID_PARTITIONS");
+        fixture.after(&format!("CreatePartitions, {count}"), "INVALID_PARTITIONS");
     }
     // The margin allows for other tests that share this node.
-    scene.expect_given_back(before, 100, "numbers that are none");
+    fixture.expect_given_back(before, 100, "numbers that are none");
 
     let many = create(&mut client, wished("numbers", 200_000, 1));
     assert_eq!(many, ErrorCode::InvalidPartitions, "{many}");
-    scene.after("CreateTopics, 200,000 partitions", many.name());
+    fixture.after("CreateTopics, 200,000 partitions", many.name());
     let request = CreateTopicsRequest::default()
         .with_timeout_ms(TIMEOUT_MS)
         .with_validate_only(true)
@@ -148,11 +148,11 @@ fn invalid_topic_counts_and_settings_are_rejected() {
         .collect();
     let policy = ErrorCode::PolicyViolation;
     assert_eq!(codes, [0, policy.code()]);
-    scene.after("CreateTopics, 2 × 6,000 partitions in one request", policy.name());
+    fixture.after("CreateTopics, 2 × 6,000 partitions in one request", policy.name());
     for factor in [2, i16::MAX, 0, -2, i16::MIN] {
         let code = create(&mut client, wished("numbers", 1, factor));
         assert_eq!(code, ErrorCode::InvalidReplicationFactor, "{factor}");
-        scene.after(
+        fixture.after(
             &format!("CreateTopics, replication factor {factor} with 1 broker"),
             code.name(),
         );
@@ -163,7 +163,7 @@ fn invalid_topic_counts_and_settings_are_rejected() {
         wished("numbers", -1, -1).with_assignments(vec![nobody]),
     );
     assert_eq!(code, ErrorCode::InvalidReplicaAssignment);
-    scene.after("CreateTopics, assigned to broker 77", code.name());
+    fixture.after("CreateTopics, assigned to broker 77", code.name());
     for (key, value) in [
         ("retension.ms", "1"),
         ("retention.ms", "soon"),
@@ -174,6 +174,6 @@ fn invalid_topic_counts_and_settings_are_rejected() {
             .with_value(Some(text(value)));
         let code = create(&mut client, wished("numbers", 1, 1).with_configs(vec![config]));
         assert_eq!(code, ErrorCode::InvalidConfig, "{key}={value}");
-        scene.after(&format!("CreateTopics, {key}={value}"), code.name());
+        fixture.after(&format!("CreateTopics, {key}={value}"), code.name());
     }
 }

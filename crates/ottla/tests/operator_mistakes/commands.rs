@@ -2,7 +2,7 @@
 
 use std::{fs, process::Command, thread, time::Instant};
 
-use super::{Scene, TOPIC, WITHIN, stop};
+use super::{MistakeFixture, TOPIC, WITHIN, stop};
 use harness::{
     free_port,
     server_node::{ServerNode, broker_properties, loopback, ottla, properties},
@@ -77,10 +77,10 @@ fn shutting_down_combined_nodes_cannot_break_the_quorum() {
 
 #[test]
 fn a_locked_out_administrator_gets_back_in_through_a_rescue_listener() {
-    let scene = Scene::new();
-    let _controller = scene.controller();
+    let fixture = MistakeFixture::new();
+    let _controller = fixture.controller();
     let start = |rescue_port: Option<u16>| {
-        let mut file = broker_properties(1, scene.port, &scene.voters(), &scene.folder("data"));
+        let mut file = broker_properties(1, fixture.port, &fixture.voters(), &fixture.folder("data"));
         let (mut protocols, mut super_users) =
             ("PLAINTEXT:SASL_PLAINTEXT".to_owned(), "User:admin".to_owned());
         if let Some(port) = rescue_port {
@@ -101,11 +101,11 @@ fn a_locked_out_administrator_gets_back_in_through_a_rescue_listener() {
                 "org.apache.kafka.metadata.authorizer.StandardAuthorizer".to_owned(),
             ),
         ]);
-        let mut broker = ServerNode::start(scene.dir.path(), "broker-node", &file);
-        broker.expect_ready(loopback(scene.port), WITHIN);
+        let mut broker = ServerNode::start(fixture.dir.path(), "broker-node", &file);
+        broker.expect_ready(loopback(fixture.port), WITHIN);
         broker
     };
-    let (login, password) = (scene.folder("admin.properties"), scene.folder("password"));
+    let (login, password) = (fixture.folder("admin.properties"), fixture.folder("password"));
     let module = "org.apache.kafka.common.security.scram.ScramLoginModule";
     let entries = [
         ("security.protocol", "SASL_PLAINTEXT".to_owned()),
@@ -117,17 +117,17 @@ fn a_locked_out_administrator_gets_back_in_through_a_rescue_listener() {
     ];
     fs::write(&login, properties(&entries)).unwrap();
     fs::write(&password, "sesame").unwrap();
-    let as_admin = |arguments| run(at(scene.port, arguments).arg("--command-config").arg(&login));
+    let as_admin = |arguments| run(at(fixture.port, arguments).arg("--command-config").arg(&login));
 
     // The cluster has no user, and formatting again reports that it adds none.
     let mut format = ottla(&[
         "format",
         "--ignore-formatted",
         "--cluster-id",
-        &scene.cluster_id,
+        &fixture.cluster_id,
         "--config",
     ]);
-    format.arg(scene.folder("format.properties"));
+    format.arg(fixture.folder("format.properties"));
     let (_, text) = run(format.args(["--add-scram", "SCRAM-SHA-256=[name=admin,password=sesame]"]));
     assert!(text.contains("--add-scram has no effect"), "{text}");
 
@@ -150,35 +150,35 @@ fn a_locked_out_administrator_gets_back_in_through_a_rescue_listener() {
 
 #[test]
 fn a_partition_is_recovered_when_the_broker_of_its_only_replica_is_gone() {
-    let scene = Scene::new();
-    let _controller = scene.controller();
+    let fixture = MistakeFixture::new();
+    let _controller = fixture.controller();
     let port = free_port();
-    let file = broker_properties(2, port, &scene.voters(), &scene.folder("gone"));
-    let mut gone = ServerNode::start(scene.dir.path(), "gone-node", &file);
+    let file = broker_properties(2, port, &fixture.voters(), &fixture.folder("gone"));
+    let mut gone = ServerNode::start(fixture.dir.path(), "gone-node", &file);
     gone.expect_ready(loopback(port), WITHIN);
     let (is_created, text) = run(&mut at(port, &format!("topics create {TOPIC} --partitions 1")));
     assert!(is_created, "{text}");
-    let _broker = scene.broker("data");
-    scene.produce(0..5);
+    let _broker = fixture.broker("data");
+    fixture.produce(0..5);
     gone.kill();
-    wait_until("the partition loses its leader", || !scene.has_leader());
+    wait_until("the partition loses its leader", || !fixture.has_leader());
 
-    let (is_done, text) = run(&mut scene.command(&["partitions", "recover", "--all", "--yes"]));
+    let (is_done, text) = run(&mut fixture.command(&["partitions", "recover", "--all", "--yes"]));
     assert!(!is_done && text.contains("ottla brokers unregister 2"), "{text}");
-    scene.ask(&["brokers", "unregister", "2"]);
-    let (is_done, text) = run(&mut scene.command(&["partitions", "recover", TOPIC]));
+    fixture.ask(&["brokers", "unregister", "2"]);
+    let (is_done, text) = run(&mut fixture.command(&["partitions", "recover", TOPIC]));
     assert!(
         !is_done && text.contains("Broker 1 will lead with an empty log"),
         "{text}"
     );
-    scene.ask(&["partitions", "recover", TOPIC, "--yes"]);
-    scene.produce(5..7);
-    assert_eq!(scene.records(), [5, 6]);
+    fixture.ask(&["partitions", "recover", TOPIC, "--yes"]);
+    fixture.produce(5..7);
+    assert_eq!(fixture.records(), [5, 6]);
 
-    let mut returned = ServerNode::start(scene.dir.path(), "returned-node", &file);
+    let mut returned = ServerNode::start(fixture.dir.path(), "returned-node", &file);
     returned.expect_ready(loopback(port), WITHIN);
     wait_until("the old records are kept as a stray", || {
-        let (_, text) = run(&mut scene.command(&["brokers", "describe"]));
+        let (_, text) = run(&mut fixture.command(&["brokers", "describe"]));
         text.contains("recovered with an empty log")
     });
 }

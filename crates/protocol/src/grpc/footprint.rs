@@ -10,12 +10,12 @@ pub trait DecodedSizeEstimate {
     /// between cluster nodes, which are not limited.
     const BOUND: Option<usize>;
     /// The fields that are repeated or contain repeated fields.
-    const PARTS: &'static [ProtobufFieldLayout];
+    const PARTS: &'static [DecodedFieldMemoryCost];
 }
 
 /// A repeated field or a nested message.
 #[derive(Clone, Copy, Debug)]
-pub struct ProtobufFieldLayout {
+pub struct DecodedFieldMemoryCost {
     /// The field's number.
     pub number: u32,
     /// The size of one element in memory. It is 0 for a singular message, which is stored inline in its parent.
@@ -26,12 +26,12 @@ pub struct ProtobufFieldLayout {
     pub parts: &'static [Self],
 }
 
-/// The maximum number of [`ProtobufFieldLayout`]s in one message.
+/// The maximum number of [`DecodedFieldMemoryCost`]s in one message.
 const MAX_PARTS: usize = 16;
 
 /// The memory that the elements of `message` use once it is decoded, including spare vector capacity. For malformed
 /// input it counts the fields before the error, which the decoder also allocates.
-pub fn footprint(mut message: &[u8], parts: &[ProtobufFieldLayout]) -> usize {
+pub fn footprint(mut message: &[u8], parts: &[DecodedFieldMemoryCost]) -> usize {
     // The parts are generated at build time, so input cannot trigger this.
     assert!(
         parts.len() <= MAX_PARTS,

@@ -11,7 +11,7 @@ use storage::{
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
-use super::{DeferredActions, Partition, tail::TailCacheEntry};
+use super::{ActionsAfterUnlock, Partition, tail::TailCacheEntry};
 use crate::{
     PartitionAppendError, PartitionState, RoleError,
     disk::DiskJobCompletionCallback,
@@ -136,7 +136,7 @@ impl Partition {
         let queued = admitted.and_then(|_| {
             let (partition, directory) = (self.this(), self.log.load().directory_key());
             let queued = self.strand.submit_append(directory, move || {
-                let mut after = DeferredActions::default();
+                let mut after = ActionsAfterUnlock::default();
                 partition.append_now(origin, request, senders, &mut after);
                 // Notify the followers of the records before waiting for the local flush.
                 let flush = std::mem::take(&mut after.flush);
@@ -160,7 +160,7 @@ impl Partition {
         origin: AppendOrigin,
         request: ProduceAppendRequest,
         senders: PendingAppendSenders,
-        after: &mut DeferredActions,
+        after: &mut ActionsAfterUnlock,
     ) {
         let (admitted, has_followers) = {
             let state = &self.core.lock().state;
@@ -272,7 +272,7 @@ impl super::PartitionMutableState {
         until: Offset,
         result: AppendResult,
         reply: AppendResultSender,
-        after: &mut DeferredActions,
+        after: &mut ActionsAfterUnlock,
     ) {
         if until <= self.state.high_watermark() {
             after.due.push(CompletedProduceResponse::new(reply, Ok(result)));

@@ -3,7 +3,7 @@
 use protocol::{BrokerId, LeaderEpoch, Offset};
 use storage::{CleanupBounds, CompactionProgress, TombstoneRemovalBounds};
 
-use super::{DeferredActions, Partition};
+use super::{ActionsAfterUnlock, Partition};
 use crate::{LeaderState, PartitionEffects, Role};
 
 impl Partition {
@@ -13,7 +13,7 @@ impl Partition {
     /// The log cleaner calls this before and after each compaction, so it also publishes this replica's compaction
     /// progress to the other replicas.
     pub fn cleanup_bounds(&self) -> Option<CleanupBounds> {
-        let mut after = DeferredActions::default();
+        let mut after = ActionsAfterUnlock::default();
         let bounds = {
             let mut core = self.core.lock();
             if matches!(core.state.role(), Role::Failed) {
@@ -45,7 +45,7 @@ impl Partition {
     /// Handles a follower's report of how far it has compacted its log. Call it before handling the fetch that carries
     /// the report.
     pub fn on_follower_compaction(&self, from: BrokerId, epoch: LeaderEpoch, progress: CompactionProgress) {
-        let mut after = DeferredActions::default();
+        let mut after = ActionsAfterUnlock::default();
         self.core.lock().event(self, &mut after, |state, facts| {
             state.on_follower_compaction(from, epoch, progress, facts)
         });
@@ -88,9 +88,9 @@ impl Partition {
             tracing::warn!(topic = %self.topic, partition = %self.tp.partition, %error, %offset, "retention cannot advance the log start offset");
             self.storage_failed_if_dead();
         }
-        let mut after = DeferredActions {
+        let mut after = ActionsAfterUnlock {
             moved: true,
-            ..DeferredActions::default()
+            ..ActionsAfterUnlock::default()
         };
         {
             let mut core = self.core.lock();

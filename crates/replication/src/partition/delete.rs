@@ -4,9 +4,9 @@
 use protocol::Offset;
 use tokio::sync::oneshot;
 
-use super::{DeferredActions, Partition, PartitionMutableState};
+use super::{ActionsAfterUnlock, Partition, PartitionMutableState};
 use crate::listeners::ProgressChangeKind;
-use crate::{EventContext, PartitionEffects, PartitionReadError, RoleError};
+use crate::{PartitionEffects, PartitionEventInputs, PartitionReadError, RoleError};
 
 /// A DeleteRecords request that waits until every live replica's log start offset has reached `up_to`.
 #[derive(Debug)]
@@ -17,7 +17,7 @@ pub(super) struct PendingDeleteRecords {
 
 impl PartitionMutableState {
     /// Completes the requests whose records every live replica has deleted.
-    pub(super) fn release_deletions(&mut self, facts: &EventContext<'_>) {
+    pub(super) fn release_deletions(&mut self, facts: &PartitionEventInputs<'_>) {
         // Drop the requests that have timed out.
         self.deletions.retain(|deletion| !deletion.reply.is_closed());
         if self.deletions.is_empty() {
@@ -84,7 +84,7 @@ impl Partition {
     /// caller must apply its own timeout.
     pub async fn deleted_by_all(&self, up_to: Offset) -> Result<(), PartitionReadError> {
         let (reply, response) = oneshot::channel();
-        let mut after = DeferredActions::default();
+        let mut after = ActionsAfterUnlock::default();
         {
             let mut core = self.core.lock();
             core.state.check_append(None)?;

@@ -3,7 +3,7 @@
 use protocol::{BrokerEpoch, BrokerId, ErrorCode, LeaderEpoch, Offset};
 use storage::ReadRequest;
 
-use super::{DeferredActions, LogEpochs, Partition, read_guard::LogTruncated};
+use super::{ActionsAfterUnlock, LogEpochs, Partition, read_guard::LogTruncated};
 use crate::{
     BatchesForFollower, FollowerFetch, FollowerFetchDecision, FollowerFetchError, FollowerStatus,
     LeaderOffsets, PartitionEffects, PartitionReadError, RoleError,
@@ -26,7 +26,7 @@ impl Partition {
 
     /// Handles the status that a follower reports with its fetch, such as whether its disk is full.
     pub fn on_follower_condition(&self, from: BrokerId, epoch: LeaderEpoch, condition: FollowerStatus) {
-        let mut after = DeferredActions::default();
+        let mut after = ActionsAfterUnlock::default();
         self.core.lock().event(self, &mut after, |state, facts| {
             state.on_follower_condition(from, epoch, condition, facts)
         });
@@ -40,7 +40,7 @@ impl Partition {
         broker_epoch: BrokerEpoch,
         fetch: &FollowerFetch,
     ) -> Result<FollowerFetchDecision, FollowerFetchError> {
-        let mut after = DeferredActions::default();
+        let mut after = ActionsAfterUnlock::default();
         let mut verdict = None;
         let mut core = self.core.lock();
         core.event(self, &mut after, |state, facts| {

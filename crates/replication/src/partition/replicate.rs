@@ -8,7 +8,7 @@ use protocol::{LeaderEpoch, Offset, batch::BatchHeader};
 use storage::{AppendError, AppendInfo, Log, StorageError};
 use tokio::sync::oneshot;
 
-use super::{DeferredActions, Partition};
+use super::{ActionsAfterUnlock, Partition};
 use crate::{
     FollowerSnapshot, LogPosition, PartitionState, ReplicationError,
     disk::{BlockingMode, DiskJobCompletionCallback},
@@ -91,7 +91,7 @@ impl Partition {
         }
         let partition = self.this();
         let job = move || -> Option<DiskJobCompletionCallback> {
-            let (mut after, is_small) = (DeferredActions::default(), batches.len() < SMALL_APPEND_BYTES);
+            let (mut after, is_small) = (ActionsAfterUnlock::default(), batches.len() < SMALL_APPEND_BYTES);
             let mut appended =
                 partition.append_sent(leader_epoch, previous, batches, high_watermark, &mut after);
             // A follower can free space on a full disk only by advancing its log start offset.
@@ -134,7 +134,7 @@ impl Partition {
         epoch: LeaderEpoch,
         high_watermark: Offset,
     ) -> Result<(), ReplicationError> {
-        let mut after = DeferredActions::default();
+        let mut after = ActionsAfterUnlock::default();
         {
             let mut core = self.core.lock();
             core.state.check_follows(epoch)?;
@@ -154,7 +154,7 @@ impl Partition {
         previous: Offset,
         batches: Bytes,
         high_watermark: Offset,
-        after: &mut DeferredActions,
+        after: &mut ActionsAfterUnlock,
     ) -> Result<(), ReplicationError> {
         {
             let core = self.core.lock();
@@ -426,10 +426,10 @@ impl Partition {
             core.state.on_truncated(view);
         }
         let changed = change(&self.log.load());
-        let mut after = DeferredActions {
+        let mut after = ActionsAfterUnlock {
             moved: true,
             high_watermark_moved: true,
-            ..DeferredActions::default()
+            ..ActionsAfterUnlock::default()
         };
         let position = {
             let mut core = self.core.lock();

@@ -6,7 +6,7 @@ use metadata::PartitionRegistration;
 use protocol::BrokerEpoch;
 use storage::{Log, LogConfig};
 
-use super::{DeferredActions, Partition, ThrottleConfig};
+use super::{ActionsAfterUnlock, Partition, ThrottleConfig};
 use crate::{
     PartitionAssignment, PartitionEffects, PartitionState, Role, RoleError, RoleTransition,
     change_log::log_change,
@@ -41,7 +41,7 @@ impl Partition {
         if *self.log.load().config() != role_assignment.log_config {
             self.log.load().set_config(role_assignment.log_config.clone());
         }
-        let mut after = DeferredActions::default();
+        let mut after = ActionsAfterUnlock::default();
         let (transition, regrouped) = {
             let mut core = self.core.lock();
             let assignment = PartitionAssignment {
@@ -108,7 +108,7 @@ impl Partition {
 
     /// Resigns the leadership immediately. Appends in progress will not be acknowledged.
     pub(crate) fn resign(&self) {
-        let mut after = DeferredActions::default();
+        let mut after = ActionsAfterUnlock::default();
         {
             let mut core = self.core.lock();
             if !core.state.resign() {
@@ -134,7 +134,7 @@ impl Partition {
     /// Switches to a log with the same contents in another directory. The caller must have paused the replica with
     /// `hold`.
     pub(crate) fn take_log(&self, log: Arc<Log>) {
-        let mut after = DeferredActions::default();
+        let mut after = ActionsAfterUnlock::default();
         {
             let mut core = self.core.lock();
             debug_assert_eq!(
@@ -161,7 +161,7 @@ impl Partition {
     /// Takes the replica offline because its storage is unreliable. It serves neither clients nor other replicas until
     /// it is recreated.
     pub(crate) fn storage_failed(&self) {
-        let mut after = DeferredActions::default();
+        let mut after = ActionsAfterUnlock::default();
         {
             let mut core = self.core.lock();
             if matches!(core.state.role(), Role::Failed) {
@@ -190,7 +190,7 @@ impl Partition {
     /// Stops the replica before it is deleted. It serves no more requests, and the work still queued for its log is
     /// rejected. Resolves when the log is no longer in use.
     pub(crate) async fn retire(&self) -> Result<(), DiskQueueFull> {
-        let mut after = DeferredActions::default();
+        let mut after = ActionsAfterUnlock::default();
         {
             let mut core = self.core.lock();
             core.event(self, &mut after, |state, _| {

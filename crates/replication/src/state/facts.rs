@@ -55,7 +55,7 @@ impl BrokerLookup for ClusterImage {
 
 /// The log offsets, broker registrations and time at the moment of an event.
 #[derive(Clone, Copy)]
-pub struct EventContext<'a> {
+pub struct PartitionEventInputs<'a> {
     /// The replica's own log.
     pub log: LogView,
     /// The broker registrations.
@@ -64,9 +64,9 @@ pub struct EventContext<'a> {
     pub now: MonotonicTime,
 }
 
-impl std::fmt::Debug for EventContext<'_> {
+impl std::fmt::Debug for PartitionEventInputs<'_> {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("EventContext")
+        f.debug_struct("PartitionEventInputs")
             .field("log", &self.log)
             .field("now", &self.now)
             .finish_non_exhaustive()

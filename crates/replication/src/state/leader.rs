@@ -9,7 +9,7 @@ use storage::CompactionProgress;
 
 use super::{
     PartitionAssignment,
-    facts::{EpochLookup, EventContext},
+    facts::{EpochLookup, PartitionEventInputs},
     isr::{IsrState, PendingIsrChange},
     progress::FollowerProgress,
 };
@@ -42,7 +42,7 @@ impl LeaderState {
         me: BrokerId,
         lag_max: Duration,
         assignment: &PartitionAssignment<'_>,
-        facts: &EventContext<'_>,
+        facts: &PartitionEventInputs<'_>,
     ) -> Self {
         let registration = assignment.registration;
         let mut leader = Self {
@@ -64,7 +64,7 @@ impl LeaderState {
     }
 
     /// Applies a newer registration or newer configuration within the same leader epoch.
-    pub(super) fn update(&mut self, assignment: &PartitionAssignment<'_>, facts: &EventContext<'_>) {
+    pub(super) fn update(&mut self, assignment: &PartitionAssignment<'_>, facts: &PartitionEventInputs<'_>) {
         self.my_epoch = assignment.my_epoch;
         self.min_isr = assignment.min_isr;
         let registration = assignment.registration;
@@ -76,7 +76,7 @@ impl LeaderState {
         }
     }
 
-    fn set_replicas(&mut self, registration: &PartitionRegistration, facts: &EventContext<'_>) {
+    fn set_replicas(&mut self, registration: &PartitionRegistration, facts: &PartitionEventInputs<'_>) {
         self.replicas.clone_from(&registration.replicas);
         self.elr.clone_from(&registration.elr);
         let me = self.me;
@@ -102,7 +102,7 @@ impl LeaderState {
     /// Returns the highest offset that is durable on every member of the maximal ISR. Returns `None` if the high
     /// watermark must not advance: the ISR is below `min.insync.replicas` (KIP-966), or a member has not yet
     /// acknowledged in this leader epoch under its current broker epoch (KIP-320).
-    pub(super) fn committable(&self, facts: &EventContext<'_>) -> Option<Offset> {
+    pub(super) fn committable(&self, facts: &PartitionEventInputs<'_>) -> Option<Offset> {
         if self.is_under_min_isr() {
             return None;
         }
@@ -129,7 +129,7 @@ impl LeaderState {
         fetch: &FollowerFetch,
         removed_below: Offset,
         epochs: &dyn EpochLookup,
-        facts: &EventContext<'_>,
+        facts: &PartitionEventInputs<'_>,
     ) -> Result<FollowerFetchDecision, FollowerFetchError> {
         self.check_epoch(Some(fetch.leader_epoch))?;
         let is_in_isr = self.isr.maximal().any(|id| id == from);
@@ -208,7 +208,7 @@ impl LeaderState {
         &mut self,
         from: BrokerId,
         high_watermark: Offset,
-        facts: &EventContext<'_>,
+        facts: &PartitionEventInputs<'_>,
     ) -> Option<AlterIsr> {
         if self.isr.is_pending() || self.isr.committed().contains(&from) {
             return None;
@@ -240,7 +240,7 @@ impl LeaderState {
     }
 
     /// Retries a pending proposal, or proposes to remove lagging followers from the ISR.
-    pub(super) fn tick(&mut self, facts: &EventContext<'_>) -> Option<AlterIsr> {
+    pub(super) fn tick(&mut self, facts: &PartitionEventInputs<'_>) -> Option<AlterIsr> {
         let asleep = facts.now.since(self.last_tick);
         self.last_tick = facts.now;
         if asleep >= self.lag_max {
@@ -263,7 +263,7 @@ impl LeaderState {
         &mut self,
         from: BrokerId,
         condition: FollowerStatus,
-        facts: &EventContext<'_>,
+        facts: &PartitionEventInputs<'_>,
     ) -> Option<AlterIsr> {
         self.followers.get_mut(&from)?.on_status(condition);
         if !condition.lacks_room || self.isr.is_pending() {
@@ -274,7 +274,7 @@ impl LeaderState {
 
     /// Returns the members to remove from the ISR: all that lag, and those with a full disk as long as
     /// `min.insync.replicas` members remain.
-    fn leaving(&self, facts: &EventContext<'_>) -> Vec<BrokerId> {
+    fn leaving(&self, facts: &PartitionEventInputs<'_>) -> Vec<BrokerId> {
         let followers = self.isr.committed().iter().copied().filter(|id| *id != self.me);
         let (mut leaving, staying): (Vec<_>, Vec<_>) = followers.partition(|id| {
             self.followers
@@ -288,7 +288,7 @@ impl LeaderState {
         leaving
     }
 
-    fn propose_shrink(&mut self, facts: &EventContext<'_>) -> Option<AlterIsr> {
+    fn propose_shrink(&mut self, facts: &PartitionEventInputs<'_>) -> Option<AlterIsr> {
         let leaving = self.leaving(facts);
         if leaving.is_empty() {
             return None;
@@ -304,7 +304,7 @@ impl LeaderState {
         Some(change)
     }
 
-    fn change(&self, mut members: Vec<BrokerId>, facts: &EventContext<'_>) -> AlterIsr {
+    fn change(&self, mut members: Vec<BrokerId>, facts: &PartitionEventInputs<'_>) -> AlterIsr {
         members.sort_unstable();
         let epoch_of = |id: BrokerId| {
             if id == self.me {
@@ -331,7 +331,7 @@ impl LeaderState {
         &mut self,
         change: &AlterIsr,
         outcome: Result<AlteredPartition, IsrError>,
-        facts: &EventContext<'_>,
+        facts: &PartitionEventInputs<'_>,
     ) {
         match outcome {
             Ok(record) => {
@@ -408,7 +408,7 @@ impl LeaderState {
     }
 
     /// Returns the lowest log start offset of all live replicas. See [`super::PartitionState::low_watermark`].
-    pub(super) fn low_watermark(&self, facts: &EventContext<'_>) -> Offset {
+    pub(super) fn low_watermark(&self, facts: &PartitionEventInputs<'_>) -> Offset {
         let live = self
             .followers
             .iter()

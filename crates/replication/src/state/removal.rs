@@ -6,7 +6,7 @@
 use protocol::{BrokerId, LeaderEpoch, Offset};
 use storage::{CompactionProgress, TombstoneRemovalBounds};
 
-use super::{EventContext, LogView, PartitionEffects, PartitionState, Role};
+use super::{LogView, PartitionEffects, PartitionEventInputs, PartitionState, Role};
 
 impl PartitionState {
     /// Handles a change in this replica's compaction progress: the log cleaner has advanced, or the log was replaced by
@@ -14,7 +14,7 @@ impl PartitionState {
     pub fn on_compaction_progress(
         &mut self,
         progress: CompactionProgress,
-        facts: &EventContext<'_>,
+        facts: &PartitionEventInputs<'_>,
     ) -> PartitionEffects {
         self.compaction = capped(progress, facts.log.end);
         self.on_log_progress(facts)
@@ -27,7 +27,7 @@ impl PartitionState {
         from: BrokerId,
         leader_epoch: LeaderEpoch,
         progress: CompactionProgress,
-        facts: &EventContext<'_>,
+        facts: &PartitionEventInputs<'_>,
     ) -> PartitionEffects {
         if let Ok(leader) = self.leader_mut()
             && leader.epoch() == leader_epoch

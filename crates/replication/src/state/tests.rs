@@ -15,8 +15,8 @@ use metadata::PartitionRegistration;
 use protocol::{BrokerEpoch, BrokerId, DirectoryId, LeaderEpoch, Offset, PartitionEpoch};
 
 use super::{
-    BrokerLookup, EpochLookup, EventContext, LogView, PartitionAssignment, PartitionEffects, PartitionState,
-    RoleTransition,
+    BrokerLookup, EpochLookup, LogView, PartitionAssignment, PartitionEffects, PartitionEventInputs,
+    PartitionState, RoleTransition,
 };
 use crate::{
     AlterIsr, AlteredPartition, FollowerFetch, FollowerFetchDecision, FollowerFetchError, FollowerStatus,
@@ -150,7 +150,7 @@ impl Replica {
             may_lead,
             min_isr,
         };
-        let facts = EventContext {
+        let facts = PartitionEventInputs {
             log: self.log,
             brokers: &self.cluster,
             now: self.now,
@@ -161,7 +161,7 @@ impl Replica {
     fn appended(&mut self, end: i64, durable: i64) -> PartitionEffects {
         self.log = log(end, durable);
         self.epochs = Epochs(vec![(4, self.state.leader().unwrap().start().0), (5, end)]);
-        let facts = EventContext {
+        let facts = PartitionEventInputs {
             log: self.log,
             brokers: &self.cluster,
             now: self.now,
@@ -178,7 +178,7 @@ impl Replica {
         end: i64,
         durable: i64,
     ) -> Result<(FollowerFetchDecision, PartitionEffects), FollowerFetchError> {
-        let facts = EventContext {
+        let facts = PartitionEventInputs {
             log: self.log,
             brokers: &self.cluster,
             now: self.now,
@@ -221,7 +221,7 @@ impl Replica {
                 log_start: Offset(start),
             },
         };
-        let facts = EventContext {
+        let facts = PartitionEventInputs {
             log: self.log,
             brokers: &self.cluster,
             now: self.now,
@@ -246,7 +246,7 @@ impl Replica {
 
     /// Reports whether a follower's disk is full, in this leader epoch.
     fn condition(&mut self, from: BrokerId, lacks_room: bool) -> PartitionEffects {
-        let facts = EventContext {
+        let facts = PartitionEventInputs {
             log: self.log,
             brokers: &self.cluster,
             now: self.now,
@@ -261,7 +261,7 @@ impl Replica {
     }
 
     fn tick(&mut self) -> PartitionEffects {
-        let facts = EventContext {
+        let facts = PartitionEventInputs {
             log: self.log,
             brokers: &self.cluster,
             now: self.now,
@@ -270,7 +270,7 @@ impl Replica {
     }
 
     fn decide(&mut self, change: &AlterIsr, outcome: Result<AlteredPartition, IsrError>) -> PartitionEffects {
-        let facts = EventContext {
+        let facts = PartitionEventInputs {
             log: self.log,
             brokers: &self.cluster,
             now: self.now,

@@ -78,7 +78,7 @@ pub(super) struct FollowerStreamContext {
 }
 
 /// The result of truncating or restarting a follower's log.
-struct CompletedRepair {
+struct CompletedLogTruncation {
     partition: TopicPartition,
     repaired: bool,
 }
@@ -105,7 +105,7 @@ enum StreamState {
 /// An event that wakes the task of a follower's replication stream.
 enum FollowerStreamEvent {
     Command(FollowerStreamCommand),
-    Repaired(CompletedRepair),
+    Repaired(CompletedLogTruncation),
     ChangedPartitions,
     Timer,
     Opened(Result<Box<LeaderConnection>, Status>),
@@ -125,7 +125,7 @@ pub(super) struct FollowerStreamTask {
     appends: Arc<CompletedAppends>,
     /// An empty buffer for the results that are taken from `appends`.
     completed: Vec<CompletedAppend>,
-    repairs: InFlightFutures<CompletedRepair>,
+    repairs: InFlightFutures<CompletedLogTruncation>,
     failures: u32,
     /// Whether the channel for messages to the leader is full.
     full: bool,
@@ -224,7 +224,7 @@ impl FollowerStreamTask {
             FollowerStreamEvent::Command(FollowerStreamCommand::SetMoving(partition, is_moving)) => {
                 self.state.set_moving(partition, is_moving, now);
             }
-            FollowerStreamEvent::Repaired(CompletedRepair { partition, repaired }) => {
+            FollowerStreamEvent::Repaired(CompletedLogTruncation { partition, repaired }) => {
                 self.state.on_repaired(partition, repaired, now);
             }
             FollowerStreamEvent::ChangedPartitions | FollowerStreamEvent::Timer => {}
@@ -365,7 +365,7 @@ impl FollowerStreamTask {
                 let repairing = self.context.partitions.repair(repair);
                 self.repairs.push(Box::pin(async move {
                     let repaired = repairing.await;
-                    CompletedRepair { partition, repaired }
+                    CompletedLogTruncation { partition, repaired }
                 }));
             }
         }

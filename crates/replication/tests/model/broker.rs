@@ -7,9 +7,9 @@ use std::time::Duration;
 use metadata::PartitionRegistration;
 use protocol::{BrokerEpoch, BrokerId, LeaderEpoch, Offset};
 use replication::{
-    AlterIsr, AlteredPartition, BrokerLookup, EpochLookup, EventContext, FollowerFetch,
-    FollowerFetchDecision, LogPosition, LogView, MonotonicTime, PartitionAssignment, PartitionEffects,
-    PartitionState, RoleTransition,
+    AlterIsr, AlteredPartition, BrokerLookup, EpochLookup, FollowerFetch, FollowerFetchDecision, LogPosition,
+    LogView, MonotonicTime, PartitionAssignment, PartitionEffects, PartitionEventInputs, PartitionState,
+    RoleTransition,
 };
 use storage::format::epochs::EpochCache;
 
@@ -154,13 +154,13 @@ impl Broker {
     pub(crate) fn event(
         &mut self,
         now: MonotonicTime,
-        event: impl FnOnce(&mut PartitionState, &dyn EpochLookup, &EventContext<'_>) -> PartitionEffects,
+        event: impl FnOnce(&mut PartitionState, &dyn EpochLookup, &PartitionEventInputs<'_>) -> PartitionEffects,
     ) -> Option<AlterIsr> {
         let log = self.view();
         let lookup = Lookup(&self.epochs, log.end);
         let process = self.process.as_mut()?;
         let image = process.image.as_ref()?;
-        let facts = EventContext {
+        let facts = PartitionEventInputs {
             log,
             brokers: image,
             now,

@@ -396,7 +396,7 @@ pub(crate) async fn fetch_once(leader: &Broker, follower: &Broker, tp: TopicPart
         Err(replication::FollowerFetchError::OutOfRange { log_start, .. }) => {
             to.restart_at(following.leader_epoch, log_start)
                 .await
-                .expect("begun anew");
+                .expect("recreated");
         }
         Err(refused) => panic!("refused: {refused}"),
     }

@@ -26,7 +26,8 @@ pub struct ScramClientAwaitingServerFinal {
 
 impl std::fmt::Debug for ScramClientAwaitingServerFinal {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("ScramProof").finish_non_exhaustive()
+        f.debug_struct("ScramClientAwaitingServerFinal")
+            .finish_non_exhaustive()
     }
 }
 

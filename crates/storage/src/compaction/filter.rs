@@ -49,7 +49,7 @@ pub(crate) struct CompactionFilter<'a> {
 
 /// What compaction knows about a batch from its header and from transaction state, before it reads the records.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct BatchContext {
+pub(crate) struct BatchCompactionInputs {
     /// Whether all records are discarded, because they were aborted or belong to an expired transaction marker.
     pub(crate) discard_records: bool,
     /// Whether the batch header is retained even if no record remains.
@@ -108,7 +108,7 @@ impl CompactionFilter<'_> {
         &self,
         batch: &[u8],
         header: &BatchHeader,
-        status: BatchContext,
+        status: BatchCompactionInputs,
         out: &mut Vec<u8>,
     ) -> Result<FilteredBatch, FilterError> {
         let survey = self.survey(batch, header, status)?;
@@ -169,7 +169,7 @@ impl CompactionFilter<'_> {
         &self,
         batch: &[u8],
         header: &BatchHeader,
-        status: BatchContext,
+        status: BatchCompactionInputs,
     ) -> Result<BatchRetainedRecordCounts, FilterError> {
         let mut survey = BatchRetainedRecordCounts {
             read: 0,

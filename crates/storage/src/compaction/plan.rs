@@ -286,18 +286,18 @@ mod tests {
     #[test]
     fn min_and_max_compaction_lag_are_respected() {
         let sealed = segments(&[0, 10, 20, 30]);
-        let patient = LogConfig {
+        let with_min_lag = LogConfig {
             min_compaction_lag: Duration::from_millis(80),
             ..LogConfig::default()
         };
-        let at = |now| assess(&sealed, &bounds(50, None), &patient, now).first_uncleanable;
+        let at = |now| assess(&sealed, &bounds(50, None), &with_min_lag, now).first_uncleanable;
         assert_eq!((at(95), at(90), at(110)), (Offset(20), Offset(20), Offset(40)));
-        let quota_policy = LogConfig {
+        let with_max_lag = LogConfig {
             max_compaction_lag: Some(Duration::from_millis(100)),
             min_cleanable_dirty_ratio: 1.0,
             ..LogConfig::default()
         };
-        let due = |now| assess(&sealed, &bounds(50, Some(30)), &quota_policy, now).is_due(&quota_policy);
+        let due = |now| assess(&sealed, &bounds(50, Some(30)), &with_max_lag, now).is_due(&with_max_lag);
         assert_eq!((due(130), due(131)), (false, true));
     }
 

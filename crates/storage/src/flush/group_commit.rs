@@ -4,7 +4,7 @@ use std::{sync::Arc, time::Instant};
 
 use parking_lot::{Condvar, Mutex, MutexGuard};
 
-use super::pacing::{GroupPacer, LoneLogDetector};
+use super::pacing::{GroupCommitPacer, SingleActiveLogDetector};
 use super::{FlushRequest, FlusherInner, NoopFlushListener};
 use crate::journal::{CommitOutcome, Journal};
 use crate::metric_names;
@@ -21,8 +21,8 @@ struct QueueState {
     requests: Vec<FlushRequest>,
     /// The number of calls that added to `requests`.
     submissions: usize,
-    pacer: GroupPacer,
-    lone: LoneLogDetector,
+    pacer: GroupCommitPacer,
+    lone: SingleActiveLogDetector,
     is_committing: bool,
     /// Whether the queue's thread waits without a timeout.
     is_parked: bool,

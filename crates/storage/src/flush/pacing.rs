@@ -15,12 +15,12 @@ const LONE_AFTER: u32 = 32;
 /// Delays group commits only while that merges requests. A client that waits for each acknowledgement gains nothing from
 /// a delay, so its records are synced immediately.
 #[derive(Debug, Default)]
-pub(super) struct GroupPacer {
+pub(super) struct GroupCommitPacer {
     load: u8,
     not_before: Option<Instant>,
 }
 
-impl GroupPacer {
+impl GroupCommitPacer {
     /// The time for which the next group has to wait, if that is after `now`.
     pub(super) fn wait_until(&self, now: Instant) -> Option<Instant> {
         self.not_before.filter(|&not_before| not_before > now)
@@ -40,13 +40,13 @@ impl GroupPacer {
 /// Detects that only one log of a directory is being written. Syncing its segment then takes no more syncs than the
 /// journal would, and writes the bytes once.
 #[derive(Debug, Default)]
-pub(super) struct LoneLogDetector {
+pub(super) struct SingleActiveLogDetector {
     last: Option<usize>,
     /// The number of further requests for `last` until it counts as lone.
     remaining: u32,
 }
 
-impl LoneLogDetector {
+impl SingleActiveLogDetector {
     /// Records a request for the log with this id, and returns whether that log is the only one being written.
     pub(super) fn on_request(&mut self, log: usize) -> bool {
         self.remaining = match self.last.replace(log) {
@@ -63,7 +63,7 @@ mod tests {
 
     #[test]
     fn groups_wait_only_while_they_merge_submissions() {
-        let (mut pacer, now) = (GroupPacer::default(), Instant::now());
+        let (mut pacer, now) = (GroupCommitPacer::default(), Instant::now());
         let mut waits_after = |submissions| {
             pacer.on_group(submissions, now);
             assert_eq!(pacer.wait_until(now + GROUP_INTERVAL), None);
@@ -76,7 +76,7 @@ mod tests {
 
     #[test]
     fn a_log_is_lone_until_another_is_written_and_again_after_a_while() {
-        let mut detector = LoneLogDetector::default();
+        let mut detector = SingleActiveLogDetector::default();
         assert!(detector.on_request(1) && detector.on_request(1));
         assert!(!detector.on_request(2));
         assert!((0..LONE_AFTER).all(|_| !detector.on_request(1)));

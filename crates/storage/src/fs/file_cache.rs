@@ -29,14 +29,14 @@ pub(crate) struct FileCache {
 
 #[derive(Debug, Default)]
 struct OpenFiles {
-    slots: Vec<Arc<FileSlot>>,
+    slots: Vec<Arc<FileCacheReservation>>,
     /// The index in `slots` at which the search for a file to close continues.
     hand: usize,
     client_connections: u64,
 }
 
 #[derive(Debug, Default)]
-struct FileSlot {
+struct FileCacheReservation {
     /// It changes only under the cache's lock.
     file: ArcSwapOption<File>,
     /// The slot's index in [`OpenFiles::slots`], while it has a file.
@@ -47,7 +47,7 @@ struct FileSlot {
 
 impl OpenFiles {
     /// Takes the slot's file, which the caller drops after releasing the lock.
-    fn remove(&mut self, slot: &FileSlot) -> Option<Arc<File>> {
+    fn remove(&mut self, slot: &FileCacheReservation) -> Option<Arc<File>> {
         let file = slot.file.swap(None)?;
         slot.closes.fetch_add(1, Ordering::AcqRel);
         let index = slot.index.load(Ordering::Relaxed);
@@ -135,7 +135,7 @@ impl FileCache {
 #[derive(Debug)]
 pub(crate) struct CachedFile {
     cache: Arc<FileCache>,
-    slot: Arc<FileSlot>,
+    slot: Arc<FileCacheReservation>,
 }
 
 impl CachedFile {

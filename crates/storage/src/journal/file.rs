@@ -9,7 +9,7 @@ use std::{
 use rustix::fs::{FallocateFlags, OFlags, fallocate, fcntl_getfl, fcntl_setfl};
 
 use super::format::{BLOCK, GroupBuffer, GroupHeader, JournalFileId, JournalId, LIST_SUFFIX};
-use super::space::{MAX_FILE_BYTES, SizedFile};
+use super::space::{JournalFileWithSize, MAX_FILE_BYTES};
 use crate::error::StorageError;
 use crate::format::TEMP_SUFFIX;
 use crate::fs::{disk, durable_file::read_if_present};
@@ -28,7 +28,10 @@ pub(super) struct JournalFile {
 impl JournalFile {
     /// Durably creates a file of `size` zero bytes. Overwriting blocks that were written before changes no metadata, so
     /// a later fdatasync needs no commit of the file system's own journal, and no free space.
-    pub(super) fn allocate(dir: &Path, SizedFile { id, size }: SizedFile) -> Result<(), StorageError> {
+    pub(super) fn allocate(
+        dir: &Path,
+        JournalFileWithSize { id, size }: JournalFileWithSize,
+    ) -> Result<(), StorageError> {
         let path = dir.join(id.file_name());
         let new = Self::with_direct_io(disk::create(&path)?, path, id);
         // This only reduces fragmentation. The writes report a full disk.
@@ -113,7 +116,11 @@ pub(crate) fn read(path: &Path) -> Result<Vec<u8>, StorageError> {
 }
 
 /// Durably records which files a journal has, so that recovery notices if one is missing.
-pub(super) fn write_list(dir: &Path, journal: JournalId, files: &[SizedFile]) -> Result<(), StorageError> {
+pub(super) fn write_list(
+    dir: &Path,
+    journal: JournalId,
+    files: &[JournalFileWithSize],
+) -> Result<(), StorageError> {
     let lines: Vec<_> = files
         .iter()
         .map(|file| format!("{} {}\n", file.id.file_name(), file.size))

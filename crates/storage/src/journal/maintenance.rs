@@ -12,7 +12,7 @@ use parking_lot::Mutex;
 
 use super::Journal;
 use super::file::{self, JournalFile};
-use super::space::{CHECKPOINT_AGE, Resize, SizedFile};
+use super::space::{CHECKPOINT_AGE, JournalFileWithSize, Resize};
 use crate::error::StorageError;
 use crate::fs::disk;
 
@@ -155,7 +155,7 @@ impl Journal {
 
     fn add_file(&self, size: u64) -> Result<(), StorageError> {
         let unlisted = self.unlisted_file.lock().take();
-        let new = unlisted.unwrap_or_else(|| SizedFile {
+        let new = unlisted.unwrap_or_else(|| JournalFileWithSize {
             id: self.id.new_file(),
             size,
         });

@@ -43,7 +43,7 @@ pub(crate) struct ReplayReport {
 
 /// An entry and the place of its batches in the journal.
 #[derive(Clone, Copy, Debug)]
-struct LocatedEntry {
+struct JournalEntryWithPosition {
     header: EntryHeader,
     sequence: u64,
     /// An index into the journal's files.
@@ -56,7 +56,7 @@ struct LocatedEntry {
 #[derive(Debug, Default)]
 struct JournalContents {
     /// The entries of each log, in the order in which they were written.
-    entries: BTreeMap<JournalToken, Vec<LocatedEntry>>,
+    entries: BTreeMap<JournalToken, Vec<JournalEntryWithPosition>>,
     /// The number of groups that are missing before the last one.
     missing_groups: u64,
 }
@@ -183,7 +183,7 @@ fn scan(ids: &[JournalFileId], paths: &[PathBuf]) -> Result<JournalContents, Sto
             sequences.push(group.header.sequence);
             for entry in group.entries {
                 let of_log = contents.entries.entry(entry.header.token).or_default();
-                of_log.push(LocatedEntry {
+                of_log.push(JournalEntryWithPosition {
                     header: entry.header,
                     sequence: group.header.sequence,
                     file: index as u32,
@@ -211,7 +211,7 @@ fn scan(ids: &[JournalFileId], paths: &[PathBuf]) -> Result<JournalContents, Sto
 fn write_and_sync(
     dir: &Path,
     paths: &[PathBuf],
-    work: &[(&Path, &[LocatedEntry])],
+    work: &[(&Path, &[JournalEntryWithPosition])],
 ) -> Result<(), StorageError> {
     let open = |path: &PathBuf| Ok((disk::open(path)?, path.clone()));
     let journal: Vec<_> = paths.iter().map(open).collect::<Result<_, StorageError>>()?;
@@ -226,7 +226,7 @@ fn write_and_sync(
 fn replay_segment(
     journal: &[(File, PathBuf)],
     log: &Path,
-    entries: &[LocatedEntry],
+    entries: &[JournalEntryWithPosition],
     sync: bool,
 ) -> Result<(), StorageError> {
     let base = entries[0].header.segment;
@@ -235,7 +235,7 @@ fn replay_segment(
         Err(error) if error.is_not_found() => return check_deleted_by_retention(log, base),
         opened => opened?,
     };
-    let is_adjacent = |a: &LocatedEntry, b: &LocatedEntry| {
+    let is_adjacent = |a: &JournalEntryWithPosition, b: &JournalEntryWithPosition| {
         u64::from(a.header.position) + u64::from(a.len) == u64::from(b.header.position)
     };
     let mut bytes = Vec::new();

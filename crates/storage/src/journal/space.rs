@@ -26,15 +26,15 @@ const SHRINK_AFTER: Duration = Duration::from_secs(300);
 
 /// A journal file and its size.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct SizedFile {
+pub(super) struct JournalFileWithSize {
     pub(super) id: JournalFileId,
     pub(super) size: u64,
 }
 
 /// A file with entries that recovery would replay.
 #[derive(Debug)]
-struct LiveFile<L> {
-    file: SizedFile,
+struct UncheckpointedJournalFile<L> {
+    file: JournalFileWithSize,
     /// The position of the next group.
     position: u64,
     /// The sequence after that of the file's last group.
@@ -46,7 +46,7 @@ struct LiveFile<L> {
 
 /// The place for the next group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct GroupSlot {
+pub(super) struct NextGroupCommitPosition {
     pub(super) file: JournalFileId,
     pub(super) position: u64,
     pub(super) room: u64,
@@ -75,12 +75,12 @@ pub(super) enum Resize {
 
 /// The files of one journal. `L` refers to a log.
 #[derive(Debug)]
-pub(super) struct JournalSpace<L> {
+pub(super) struct JournalSpaceAllocator<L> {
     /// The limit on the total size of the files. 0 disables the journal.
     capacity: u64,
-    spare: VecDeque<SizedFile>,
+    spare: VecDeque<JournalFileWithSize>,
     /// Oldest first. All but the last are sealed.
-    live: VecDeque<LiveFile<L>>,
+    live: VecDeque<UncheckpointedJournalFile<L>>,
     is_last_active: bool,
     activations: u64,
     next_sequence: u64,
@@ -91,7 +91,7 @@ pub(super) struct JournalSpace<L> {
     last_needed: Option<Instant>,
 }
 
-impl<L: Clone> JournalSpace<L> {
+impl<L: Clone> JournalSpaceAllocator<L> {
     pub(super) fn new() -> Self {
         Self {
             capacity: 0,
@@ -130,19 +130,19 @@ impl<L: Clone> JournalSpace<L> {
         self.spare.iter().map(|file| file.size).sum()
     }
 
-    pub(super) fn files(&self) -> Vec<SizedFile> {
+    pub(super) fn files(&self) -> Vec<JournalFileWithSize> {
         let live = self.live.iter().map(|live| live.file);
         live.chain(self.spare.iter().copied()).collect()
     }
 
     /// Finds room for a group of at least `least` bytes, in a new active file if necessary. Returns `None` if the
     /// journal is full or has no file yet.
-    pub(super) fn slot(&mut self, least: u64, now: Instant) -> Option<GroupSlot> {
+    pub(super) fn slot(&mut self, least: u64, now: Instant) -> Option<NextGroupCommitPosition> {
         self.last_needed = Some(now);
-        let has_room = |live: &LiveFile<L>| live.file.size - live.position >= least;
+        let has_room = |live: &UncheckpointedJournalFile<L>| live.file.size - live.position >= least;
         if !(self.is_last_active && self.live.back().is_some_and(has_room)) {
             self.is_last_active = false;
-            self.live.push_back(LiveFile {
+            self.live.push_back(UncheckpointedJournalFile {
                 file: self.spare.pop_front()?,
                 // The first block is for checkpoint markers.
                 position: BLOCK as u64,
@@ -154,7 +154,7 @@ impl<L: Clone> JournalSpace<L> {
             self.activations += 1;
         }
         let active = self.live.back()?;
-        Some(GroupSlot {
+        Some(NextGroupCommitPosition {
             file: active.file.id,
             position: active.position,
             room: active.file.size - active.position,
@@ -166,7 +166,12 @@ impl<L: Clone> JournalSpace<L> {
 
     /// Records that a group of `bytes` is durable in `slot`. `logs` had no entry in that file before. No checkpoint may
     /// begin between [`Self::slot`] and this call.
-    pub(super) fn on_written(&mut self, slot: GroupSlot, bytes: u64, logs: impl Iterator<Item = L>) {
+    pub(super) fn on_written(
+        &mut self,
+        slot: NextGroupCommitPosition,
+        bytes: u64,
+        logs: impl Iterator<Item = L>,
+    ) {
         let active = self.live.back_mut().expect("a slot is in the active file");
         self.next_sequence += 1;
         self.replay_from_in_group = slot.replay_from;
@@ -245,7 +250,7 @@ impl<L: Clone> JournalSpace<L> {
         Some(self.last_needed? + SHRINK_AFTER)
     }
 
-    pub(super) fn on_allocated(&mut self, file: SizedFile) {
+    pub(super) fn on_allocated(&mut self, file: JournalFileWithSize) {
         self.spare.push_back(file);
     }
 }
@@ -257,23 +262,23 @@ mod tests {
 
     const MIB: u64 = 1 << 20;
 
-    fn space(capacity: u64) -> JournalSpace<u32> {
-        let mut space = JournalSpace::new();
+    fn space(capacity: u64) -> JournalSpaceAllocator<u32> {
+        let mut space = JournalSpaceAllocator::new();
         space.set_capacity(capacity);
         space
     }
 
-    fn resize(space: &mut JournalSpace<u32>, now: Instant) {
+    fn resize(space: &mut JournalSpaceAllocator<u32>, now: Instant) {
         while let Some(change) = space.resize(now) {
             if let Resize::Allocate(size) = change {
                 let id = JournalId::random().new_file();
-                space.on_allocated(SizedFile { id, size });
+                space.on_allocated(JournalFileWithSize { id, size });
             }
         }
     }
 
     /// Writes a group of 256 KiB if there is room, and then resizes.
-    fn write(space: &mut JournalSpace<u32>, now: Instant) -> bool {
+    fn write(space: &mut JournalSpaceAllocator<u32>, now: Instant) -> bool {
         let slot = space.slot(MIB / 4, now);
         if let Some(slot) = slot {
             space.on_written(slot, MIB / 4, [1].into_iter());
@@ -282,7 +287,7 @@ mod tests {
         slot.is_some()
     }
 
-    fn checkpoint(space: &mut JournalSpace<u32>) {
+    fn checkpoint(space: &mut JournalSpaceAllocator<u32>) {
         let plan = space.begin_checkpoint().expect("has entries");
         space.on_checkpointed(&plan);
     }

@@ -151,7 +151,8 @@ impl Log {
     ) -> Result<DirtyStats, StorageError> {
         self.check_open()?;
         // The generation is read first, so that `compact` detects any later truncation.
-        let dirtiness = self.unless_crossed(|generation| self.dirtiness_at(generation, stable, now_ms))?;
+        let dirtiness =
+            self.retry_if_log_rewritten(|generation| self.dirtiness_at(generation, stable, now_ms))?;
         self.removals.set_time(now_ms);
         let expired_below = self
             .removals

@@ -162,7 +162,8 @@ fn a_crash_during_a_full_reset_leaves_the_old_log_or_the_new() {
     }
     let written = read_all(&log, 0, 1 << 20);
     let images = images(&log, || {
-        log.truncate_fully_and_start_at(Offset(100)).expect("start anew");
+        log.truncate_fully_and_start_at(Offset(100))
+            .expect("restart the log");
     });
     for image in &images {
         let (log, _) = open(image, 0);
@@ -297,7 +298,7 @@ fn a_failed_deletion_does_not_affect_a_reset_log() {
         _ => Ok(()),
     };
     assert!(faults::with(reject, || log.advance_log_start(Offset(40))).is_err());
-    log.truncate_fully_and_start_at(second).expect("begins anew");
+    log.truncate_fully_and_start_at(second).expect("restart the log");
     lead(&log, sequenced(1, 0, 40), 1);
     log.flush().expect("flush");
     log.remove_deleted();

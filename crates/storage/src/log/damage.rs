@@ -40,25 +40,25 @@ struct OffsetBoundsForBatchAfterCorruption {
 }
 
 impl OffsetBoundsForBatchAfterCorruption {
-    fn is(self, header: &BatchHeader) -> bool {
-        header.last_offset() >= self.from && self.may_be(header)
+    fn contains_resume_point(self, header: &BatchHeader) -> bool {
+        header.last_offset() >= self.from && self.is_within_segment(header)
     }
 
     /// Whether the batch's offsets are within the segment's range.
-    fn may_be(self, header: &BatchHeader) -> bool {
+    fn is_within_segment(self, header: &BatchHeader) -> bool {
         header.base_offset >= self.base && header.last_offset() < self.end
     }
 }
 
-/// Whether the data after a batch is consistent with it.
+/// Whether the offsets of the next batch in a segment come after those of a given batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum NextBatchConsistency {
-    /// The data is consistent: a batch with later offsets follows, or the segment ends.
-    Agrees,
+enum NextBatchOffsetOrder {
+    /// A batch with later offsets follows, or the segment ends.
+    Ascending,
     /// A batch with earlier offsets follows, so one of the two base offsets is corrupt.
-    Contradicts,
+    Overlapping,
     /// No valid batch header follows.
-    Damaged,
+    CorruptHeader,
 }
 
 /// Limits the checksum work when searching for the next valid batch, because a record value may contain many fake
@@ -108,10 +108,10 @@ impl Log {
     /// The result may be `from` itself, if only the index was wrong. If the read fails again, call this with
     /// `from.next()`, and so on, to guarantee progress.
     pub fn offset_after_corruption(&self, from: Offset) -> Result<Offset, StorageError> {
-        self.unless_crossed(|generation| self.search_behind(from, generation))
+        self.retry_if_log_rewritten(|generation| self.search_after_corruption(from, generation))
     }
 
-    fn search_behind(&self, from: Offset, generation: u64) -> Result<Offset, StorageError> {
+    fn search_after_corruption(&self, from: Offset, generation: u64) -> Result<Offset, StorageError> {
         let log_end = self.log_end_offset();
         let segments = self.segments.load();
         let Some(at) = Self::segment_index(&segments, from) else {
@@ -168,7 +168,7 @@ impl SegmentBytes<'_> {
     ) -> io::Result<Option<(Offset, u64)>> {
         // As in a normal read, ignore an incorrect index.
         let fits = |(header, _): (BatchHeader, u64)| header.base_offset <= wanted.from;
-        let begin = if self.whole_at(begin)?.is_some_and(fits) {
+        let begin = if self.valid_batch_at(begin)?.is_some_and(fits) {
             begin
         } else {
             0
@@ -182,7 +182,9 @@ impl SegmentBytes<'_> {
                 Ok(None) => return Ok(None),
                 Ok(Some((header, _))) => {
                     let end = scanner.position();
-                    if wanted.is(&header) && self.behind(&header, end)? != NextBatchConsistency::Contradicts {
+                    if wanted.contains_resume_point(&header)
+                        && self.check_next_batch(&header, end)? != NextBatchOffsetOrder::Overlapping
+                    {
                         return Ok(Some((header.base_offset, position)));
                     }
                 }
@@ -216,11 +218,11 @@ impl SegmentBytes<'_> {
                 let position = at + i as u64;
                 if let Ok(header) = BatchHeader::parse_header(&chunk[i..])
                     && header.size as u64 <= self.size - position
-                    && wanted.may_be(&header)
+                    && wanted.is_within_segment(&header)
                     // A record value inside a corrupt batch may itself look like a batch.
-                    && self.behind(&header, position + header.size as u64)? == NextBatchConsistency::Agrees
+                    && self.check_next_batch(&header, position + header.size as u64)? == NextBatchOffsetOrder::Ascending
                     && budget.allows(header.size as u64)
-                    && self.whole_at(position)?.is_some()
+                    && self.valid_batch_at(position)?.is_some()
                 {
                     return Ok(Some(position));
                 }
@@ -230,8 +232,8 @@ impl SegmentBytes<'_> {
         Ok(None)
     }
 
-    /// The header of the batch at `position`, and where it ends, if it is whole.
-    fn whole_at(&self, position: u64) -> io::Result<Option<(BatchHeader, u64)>> {
+    /// Returns the header and end position of the batch at `position`, if its length and checksum are valid.
+    fn valid_batch_at(&self, position: u64) -> io::Result<Option<(BatchHeader, u64)>> {
         let mut scanner = self.scanner(position).reading(HEADER_LEN as u64);
         match scanner.next_verified() {
             Ok(found) => Ok(found.map(|(header, _)| (header, scanner.position()))),
@@ -240,14 +242,14 @@ impl SegmentBytes<'_> {
         }
     }
 
-    /// Checks whether the data at `end`, where the batch with `header` ends, is consistent with that batch.
-    fn behind(&self, header: &BatchHeader, end: u64) -> io::Result<NextBatchConsistency> {
+    /// Reads the batch header at position `end`, and checks that its base offset comes after the offsets in `header`.
+    fn check_next_batch(&self, header: &BatchHeader, end: u64) -> io::Result<NextBatchOffsetOrder> {
         match self.scanner(end).reading(HEADER_LEN as u64).next_header() {
             Ok(Some((next, _))) if next.base_offset < header.next_offset() => {
-                Ok(NextBatchConsistency::Contradicts)
+                Ok(NextBatchOffsetOrder::Overlapping)
             }
-            Ok(_) => Ok(NextBatchConsistency::Agrees),
-            Err(ScanError::Damage(_)) => Ok(NextBatchConsistency::Damaged),
+            Ok(_) => Ok(NextBatchOffsetOrder::Ascending),
+            Err(ScanError::Damage(_)) => Ok(NextBatchOffsetOrder::CorruptHeader),
             Err(ScanError::Io(error)) => Err(error),
         }
     }

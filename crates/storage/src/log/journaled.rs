@@ -36,12 +36,12 @@ const WRITE_BEHIND_BYTES: u64 = 1 << 20;
 
 /// A log's link to the journal of its directory.
 #[derive(Debug, Default)]
-pub(super) struct JournalLink {
+pub(super) struct LogJournalState {
     /// Unset for a log without a manager.
     journal: OnceLock<Arc<Journal>>,
     /// Set and cleared only under the flush lock. This lock is taken last and never held during disk I/O, so a group
     /// commit does not wait for a log that rolls.
-    membership: Mutex<Option<JournalMembership>>,
+    membership: Mutex<Option<JournaledLogProgress>>,
     /// Whether the next direct flush joins the journal.
     wants_to_join: AtomicBool,
     /// The bytes that were appended since a flush or a group commit last began.
@@ -52,7 +52,7 @@ pub(super) struct JournalLink {
 
 /// The state of a log that has a token.
 #[derive(Debug)]
-struct JournalMembership {
+struct JournaledLogProgress {
     token: JournalToken,
     /// The base offset of the first segment that may have entries.
     first_segment: Offset,
@@ -66,7 +66,7 @@ struct JournalMembership {
     journaled: Offset,
     /// The use of a journal file that the last entry is in.
     activation: Option<u64>,
-    copy: Option<AppendCopy>,
+    copy: Option<AppendedBytesToJournal>,
 }
 
 /// The state of a log that only a direct flush makes durable: its segment files and its leader epoch file.
@@ -79,7 +79,7 @@ pub(super) struct LogLayout {
 
 /// A copy of the last bytes of the log, for the next group commit.
 #[derive(Debug)]
-struct AppendCopy {
+struct AppendedBytesToJournal {
     journal: Arc<Journal>,
     /// The log end offset before these bytes.
     from: Offset,
@@ -87,7 +87,7 @@ struct AppendCopy {
     bytes: Vec<u8>,
 }
 
-impl Drop for AppendCopy {
+impl Drop for AppendedBytesToJournal {
     fn drop(&mut self) {
         self.journal.release_buffer(self.bytes.len());
     }
@@ -95,7 +95,7 @@ impl Drop for AppendCopy {
 
 /// What a log contributes to a group commit.
 #[derive(Debug)]
-pub(crate) enum JournalOffer {
+pub(crate) enum AddToGroupCommitResult {
     /// An entry was added to the group.
     Entry(JournaledEntry),
     /// Everything is already durable, or is in this group.
@@ -115,7 +115,7 @@ pub(crate) struct JournaledEntry {
 
 /// The end of a log before a sync of its segments.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct SyncTarget {
+pub(crate) struct SegmentCheckpointTarget {
     token: JournalToken,
     /// The next recovery point. `None` if that needs a direct flush, which also syncs indexes and snapshots.
     recovery_point: Option<Offset>,
@@ -185,12 +185,14 @@ impl Log {
         if earlier_len + len > MAX_ENTRY_BYTES || !journal.reserve_buffer(len) {
             return;
         }
-        let copy = member.copy.insert(earlier.unwrap_or_else(|| AppendCopy {
-            journal: Arc::clone(journal),
-            from,
-            position,
-            bytes: Vec::new(),
-        }));
+        let copy = member
+            .copy
+            .insert(earlier.unwrap_or_else(|| AppendedBytesToJournal {
+                journal: Arc::clone(journal),
+                from,
+                position,
+                bytes: Vec::new(),
+            }));
         copy.bytes.reserve(len);
         for slice in slices() {
             copy.bytes.extend_from_slice(&slice);
@@ -198,23 +200,27 @@ impl Log {
     }
 
     /// Adds the log's new bytes to `group`, which has room for them and goes to the file use `activation`. Not blocking.
-    pub(crate) fn offer_to_journal(&self, group: &mut GroupBuffer, activation: u64) -> JournalOffer {
+    pub(crate) fn offer_to_journal(
+        &self,
+        group: &mut GroupBuffer,
+        activation: u64,
+    ) -> AddToGroupCommitResult {
         let mut membership = self.journal.membership.lock();
         let Some(member) = &mut *membership else {
             self.journal.wants_to_join.store(true, Ordering::Relaxed);
-            return JournalOffer::NeedsFlush;
+            return AddToGroupCommitResult::NeedsFlush;
         };
         if self.is_closed() || self.has_failed() || member.ready != Some(self.layout()) {
-            return JournalOffer::NeedsFlush;
+            return AddToGroupCommitResult::NeedsFlush;
         }
         // The durable offset cannot be used here: with `flush.messages` above 1 it also counts the page cache.
         let persisted = member.journaled.max(self.recovery_point());
         if persisted >= member.appended {
             member.copy = None;
-            return JournalOffer::Nothing;
+            return AddToGroupCommitResult::Nothing;
         }
         let Some(copy) = member.copy.take_if(|copy| copy.from <= persisted) else {
-            return JournalOffer::NeedsFlush;
+            return AddToGroupCommitResult::NeedsFlush;
         };
         let header = EntryHeader {
             token: member.token,
@@ -228,7 +234,7 @@ impl Log {
         self.journal
             .journaled_bytes
             .fetch_add(copy.bytes.len() as u64, Ordering::Relaxed);
-        JournalOffer::Entry(JournaledEntry {
+        AddToGroupCommitResult::Entry(JournaledEntry {
             token: member.token,
             end: member.appended,
             is_first_in_file: member.activation.replace(activation) != Some(activation),
@@ -271,7 +277,7 @@ impl Log {
         }
         writer.directory_dirty = true;
         let active = self.active().base();
-        *self.journal.membership.lock() = Some(JournalMembership {
+        *self.journal.membership.lock() = Some(JournaledLogProgress {
             token,
             first_segment: active,
             ready: None,
@@ -309,11 +315,11 @@ impl Log {
     }
 
     /// The log's end, for [`Log::publish_checkpointed`]. `None` if it has no token or is synced. Not blocking.
-    pub(crate) fn sync_target(&self) -> Option<SyncTarget> {
+    pub(crate) fn sync_target(&self) -> Option<SegmentCheckpointTarget> {
         let membership = self.journal.membership.lock();
         let member = membership.as_ref()?;
         let is_ready = member.ready == Some(self.layout());
-        (member.appended > self.recovery_point()).then(|| SyncTarget {
+        (member.appended > self.recovery_point()).then(|| SegmentCheckpointTarget {
             token: member.token,
             recovery_point: is_ready.then_some(member.appended),
             position: self.active().sync_point(),
@@ -322,7 +328,7 @@ impl Log {
     }
 
     /// Advances the recovery point after the segments were synced up to `target`. Not blocking.
-    pub(crate) fn publish_checkpointed(&self, target: SyncTarget) {
+    pub(crate) fn publish_checkpointed(&self, target: SegmentCheckpointTarget) {
         let membership = self.journal.membership.lock();
         if self.has_failed()
             || membership

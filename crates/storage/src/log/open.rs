@@ -140,7 +140,7 @@ impl Log {
             evicted: Mutex::default(),
             read_hints: Mutex::default(),
             flushing: Mutex::new(()),
-            journal: journaled::JournalLink::default(),
+            journal: journaled::LogJournalState::default(),
             failure: OnceLock::new(),
             lost: AtomicBool::new(opened.report.lost),
             closed: AtomicBool::new(false),

@@ -346,7 +346,8 @@ fn an_interrupted_full_reset_is_not_data_loss() {
     let journal = PowerLossRecorder::of(&path);
     let moments = journal.moments(|| {
         faults::with(journal.hook(), || {
-            log.truncate_fully_and_start_at(Offset(100)).expect("begins anew");
+            log.truncate_fully_and_start_at(Offset(100))
+                .expect("restart the log");
         });
     });
     assert!(moments.len() > 5, "{moments:?}");

@@ -98,11 +98,11 @@ impl Log {
     /// Reads whole batches. An offset outside the log is an error; one at its end, or at `upper`,
     /// gives no batch.
     pub fn read(&self, request: ReadRequest) -> Result<ReadOutcome, StorageError> {
-        self.unless_crossed(|generation| self.read_once(&request, generation))
+        self.retry_if_log_rewritten(|generation| self.read_once(&request, generation))
     }
 
     /// Runs a lock-free read, and retries it if it raced with a truncation or deletion.
-    pub(super) fn unless_crossed<T>(
+    pub(super) fn retry_if_log_rewritten<T>(
         &self,
         mut read: impl FnMut(u64) -> Result<T, StorageError>,
     ) -> Result<T, StorageError> {

@@ -26,7 +26,7 @@ impl Log {
     /// The first record whose timestamp is `timestamp` (ms since 1970) or later. If a batch cannot be decompressed, its
     /// first offset and maximum timestamp are returned instead.
     pub fn offset_for_timestamp(&self, timestamp: i64) -> Result<Option<TimestampedOffset>, StorageError> {
-        self.unless_crossed(|_| {
+        self.retry_if_log_rewritten(|_| {
             let log_start = self.log_start_offset();
             for segment in self.segments.load().iter() {
                 if segment.newest()?.is_none_or(|(newest, _)| newest < timestamp) {
@@ -46,7 +46,7 @@ impl Log {
     pub fn max_timestamp(&self) -> Result<Option<TimestampedOffset>, StorageError> {
         loop {
             let log_start = self.log_start_offset();
-            let largest = self.unless_crossed(|_| {
+            let largest = self.retry_if_log_rewritten(|_| {
                 let mut largest = None;
                 for segment in self.segments.load().iter() {
                     largest = largest.max(largest_in(segment, log_start)?);

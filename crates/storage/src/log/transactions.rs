@@ -78,7 +78,7 @@ impl Log {
     /// Like [`Log::read`], but also returns the aborted transactions. `request.upper` must not exceed the last stable
     /// offset, because undecided transactions are not listed.
     pub fn read_committed(&self, request: ReadRequest) -> Result<ReadCommittedResult, StorageError> {
-        self.unless_crossed(|generation| {
+        self.retry_if_log_rewritten(|generation| {
             // Load the list before reading. If a segment is deleted later, the lookup below fails and the read is
             // retried.
             let segments = self.segments.load_full();

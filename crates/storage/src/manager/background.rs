@@ -27,25 +27,29 @@ const PROBE_INTERVAL: Duration = Duration::from_millis(250);
 /// A background thread and its stop signal.
 #[derive(Debug, Default)]
 pub(super) struct BackgroundThread {
-    signal: Arc<WakeSignal>,
+    signal: Arc<BackgroundThreadWakeSignal>,
     thread: Mutex<Option<JoinHandle<()>>>,
 }
 
 #[derive(Debug, Default)]
-pub(super) struct WakeSignal {
-    state: Mutex<SignalState>,
+pub(super) struct BackgroundThreadWakeSignal {
+    state: Mutex<BackgroundThreadWakeState>,
     changed: Condvar,
 }
 
 #[derive(Debug, Default)]
-struct SignalState {
+struct BackgroundThreadWakeState {
     stopped: bool,
     woken: bool,
 }
 
 impl BackgroundThread {
     /// Starts the thread, unless it runs.
-    fn start(&self, name: &str, run: impl FnOnce(&WakeSignal) + Send + 'static) -> io::Result<()> {
+    fn start(
+        &self,
+        name: &str,
+        run: impl FnOnce(&BackgroundThreadWakeSignal) + Send + 'static,
+    ) -> io::Result<()> {
         let mut thread = self.thread.lock();
         if thread.is_none() {
             let signal = Arc::clone(&self.signal);
@@ -82,7 +86,7 @@ impl Drop for BackgroundThread {
     }
 }
 
-impl WakeSignal {
+impl BackgroundThreadWakeSignal {
     /// Ends all current and future waits.
     pub(super) fn stop(&self) {
         self.state.lock().stopped = true;
@@ -144,7 +148,7 @@ struct MaintenanceTask {
 
 impl fmt::Debug for MaintenanceTask {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Maintenance")
+        f.debug_struct("MaintenanceTask")
             .field("schedule", &self.schedule)
             .finish_non_exhaustive()
     }
@@ -173,7 +177,7 @@ impl LogManager {
             },
         };
         self.background
-            .start("ottla-log-upkeep", |signal| maintenance.run(signal))?;
+            .start("ottla-log-maintenance", |signal| maintenance.run(signal))?;
         let manager = Arc::downgrade(self);
         self.remover
             .thread
@@ -243,7 +247,7 @@ impl LogManager {
 }
 
 impl MaintenanceTask {
-    fn run(mut self, signal: &WakeSignal) {
+    fn run(mut self, signal: &BackgroundThreadWakeSignal) {
         loop {
             let Some(manager) = self.manager.upgrade() else {
                 return;

@@ -23,7 +23,7 @@ use protocol::TopicPartition;
 
 use super::{
     LogManager, MonotonicClock,
-    background::{CleanupBounds, CleanupBoundsLookup, WakeSignal},
+    background::{BackgroundThreadWakeSignal, CleanupBounds, CleanupBoundsLookup},
 };
 use crate::{
     compaction::{DirtyStats, IoThrottler},
@@ -89,7 +89,7 @@ impl CleanerConfig {
 pub(super) struct CleanerThreads {
     config: ArcSwap<CleanerConfig>,
     throttle: IoThrottler,
-    signal: Arc<WakeSignal>,
+    signal: Arc<BackgroundThreadWakeSignal>,
     /// Interrupts the compactions in progress.
     stopping: AtomicBool,
     state: Mutex<CleanerState>,
@@ -453,7 +453,7 @@ fn message_of(payload: &(dyn Any + Send)) -> String {
         .unwrap_or_else(|| String::from("without a message"))
 }
 
-fn run(manager: &Weak<LogManager>, signal: &WakeSignal, index: usize) {
+fn run(manager: &Weak<LogManager>, signal: &BackgroundThreadWakeSignal, index: usize) {
     loop {
         let Some(manager) = manager.upgrade() else {
             return;

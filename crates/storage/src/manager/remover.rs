@@ -12,7 +12,7 @@ use parking_lot::Mutex;
 
 use super::{
     LogManager, MonotonicClock,
-    background::{BackgroundThread, WakeSignal},
+    background::{BackgroundThread, BackgroundThreadWakeSignal},
 };
 use crate::fs::disk;
 use crate::gradual_removal;
@@ -62,7 +62,7 @@ impl DirectoryRemover {
 }
 
 /// Removes directories as they become due, until the manager is closed or dropped.
-pub(super) fn run(manager: &Weak<LogManager>, signal: &WakeSignal) {
+pub(super) fn run(manager: &Weak<LogManager>, signal: &BackgroundThreadWakeSignal) {
     while let Some(manager) = manager.upgrade() {
         let logs = std::mem::take(&mut *manager.remover.logs.lock());
         for log in logs

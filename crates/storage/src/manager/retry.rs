@@ -41,7 +41,7 @@ pub(super) struct LogOpenRetryQueue {
 
 impl fmt::Debug for LogOpenRetryQueue {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Retries")
+        f.debug_struct("LogOpenRetryQueue")
             .field("wanted", &self.wanted.lock().len())
             .finish_non_exhaustive()
     }

@@ -10,8 +10,8 @@ use std::time::Duration;
 use metadata::{ClusterImage, PartitionRegistration};
 use protocol::{BrokerEpoch, BrokerId, DirectoryId, LeaderEpoch, Offset, PartitionEpoch};
 use replication::{
-    CompactionProgress, EpochLookup, EventContext, FollowerFetch, FollowerFetchDecision, LogPosition,
-    LogView, MonotonicTime, PartitionAssignment, PartitionState,
+    CompactionProgress, EpochLookup, FollowerFetch, FollowerFetchDecision, LogPosition, LogView,
+    MonotonicTime, PartitionAssignment, PartitionEventInputs, PartitionState,
 };
 use storage::format::TransactionIndexEntry;
 use storage::producers::ProducerState;
@@ -247,10 +247,10 @@ impl CompactedPartition {
     fn event<T>(
         &mut self,
         index: usize,
-        event: impl FnOnce(&mut PartitionState, &EventContext<'_>) -> T,
+        event: impl FnOnce(&mut PartitionState, &PartitionEventInputs<'_>) -> T,
     ) -> Option<T> {
         let replica = &mut self.replicas[index];
-        let facts = EventContext {
+        let facts = PartitionEventInputs {
             log: view(&replica.log),
             brokers: &self.brokers,
             now: MonotonicTime(self.now_ms),

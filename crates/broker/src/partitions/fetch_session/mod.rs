@@ -7,7 +7,7 @@
 //! - the request lists it,
 //! - its high watermark, log start offset or role has changed,
 //! - it had records, an error, a diverging epoch or a preferred read replica when it was last read, or
-//! - the [`ReadConditions`] have changed in a way that affects it.
+//! - the [`FetchSessionRereadTriggers`] have changed in a way that affects it.
 //!
 //! A response counts as delivered only when the next request arrives, because a quota may still withhold it.
 
@@ -43,7 +43,7 @@ const TOPIC_BYTES: usize = 384;
 const PARTITION_BYTES: usize = 448;
 
 /// Looks up topics and replicas on behalf of the client that sent the current request.
-pub(crate) trait FetchResolver {
+pub(crate) trait FetchTopicAndReplicaLookup {
     /// Returns the topic's id if the client may read the topic.
     fn authorize(&self, topic: &TopicRef) -> Result<TopicId, ErrorCode>;
 
@@ -57,7 +57,7 @@ pub(crate) trait FetchResolver {
 /// Everything besides a replica's own state on which the result of a read depends. A session compares it with that of
 /// the previous request.
 #[derive(Debug)]
-pub(crate) struct ReadConditions {
+pub(crate) struct FetchSessionRereadTriggers {
     /// Identifies the metadata, including the ACLs, without keeping it in memory.
     pub(crate) image: Weak<ClusterImage>,
     /// The client's address, which ACLs may name. A session can move to another connection.
@@ -106,7 +106,7 @@ pub(crate) struct FetchSession {
     /// The position after the last partition in the read order.
     next_order: u64,
     topic_bytes: usize,
-    conditions: Option<ReadConditions>,
+    conditions: Option<FetchSessionRereadTriggers>,
     /// Whether a read has run since [`Self::unsubscribe`].
     is_subscribed: bool,
     /// The slots that the latest request has read, in order.
@@ -118,7 +118,7 @@ pub(crate) struct FetchSession {
 #[derive(Debug)]
 struct SessionTopic {
     key: Arc<TopicRef>,
-    /// The result of [`FetchResolver::authorize`] under the session's current conditions, once it is known.
+    /// The result of [`FetchTopicAndReplicaLookup::authorize`] under the session's current conditions, once it is known.
     access: Option<Result<TopicId, ErrorCode>>,
     slots: BTreeMap<PartitionIndex, usize>,
 }
@@ -316,7 +316,7 @@ impl FetchSession {
     }
 
     /// Queues the partitions that a change of conditions affects. A metadata change costs one authorization per topic.
-    fn revalidate(&mut self, new: ReadConditions, resolver: &impl FetchResolver) {
+    fn revalidate(&mut self, new: FetchSessionRereadTriggers, resolver: &impl FetchTopicAndReplicaLookup) {
         if let Some(old) = &self.conditions {
             let has_new_metadata = !old.image.ptr_eq(&new.image);
             let may_redirect = new.selection.as_ref().is_some_and(|inputs| inputs.may_redirect);
@@ -333,7 +333,7 @@ impl FetchSession {
         self.conditions = Some(new);
     }
 
-    fn authorize_again(&mut self, resolver: &impl FetchResolver) {
+    fn authorize_again(&mut self, resolver: &impl FetchTopicAndReplicaLookup) {
         for topic in self.topics.values_mut() {
             let access = resolver.authorize(&topic.key);
             if topic.access.replace(access) == Some(access) {
@@ -353,8 +353,8 @@ impl FetchSession {
     /// belong in the response. For a new session, that is all of them, in request order.
     pub(crate) async fn read(
         &mut self,
-        resolver: &impl FetchResolver,
-        conditions: ReadConditions,
+        resolver: &impl FetchTopicAndReplicaLookup,
+        conditions: FetchSessionRereadTriggers,
         limits: FetchLimits,
         transfer: TransferMode,
         memory: &ClientMemoryPool,
@@ -368,7 +368,7 @@ impl FetchSession {
             wait_until: limits.wait_until.filter(|_| self.partition_count() > 0),
             ..limits
         };
-        let mut reading = SessionRead {
+        let mut reading = FetchSessionPartitionRead {
             session: self,
             resolver,
             transfer,
@@ -400,14 +400,14 @@ impl FetchSession {
 }
 
 /// The partitions of a session that one request reads. The set grows while the request waits.
-struct SessionRead<'a, R> {
+struct FetchSessionPartitionRead<'a, R> {
     session: &'a mut FetchSession,
     resolver: &'a R,
     transfer: TransferMode,
     wanted: Vec<PartitionFetchParams>,
 }
 
-impl<R: FetchResolver> WatchedPartitions for SessionRead<'_, R> {
+impl<R: FetchTopicAndReplicaLookup> WatchedPartitions for FetchSessionPartitionRead<'_, R> {
     fn wanted(&self) -> &[PartitionFetchParams] {
         &self.wanted
     }

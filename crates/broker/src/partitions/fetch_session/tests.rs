@@ -151,7 +151,7 @@ fn an_idle_session_is_unsubscribed_and_then_reads_every_partition() {
 #[derive(Default)]
 struct DenyingResolver(AtomicUsize);
 
-impl FetchResolver for DenyingResolver {
+impl FetchTopicAndReplicaLookup for DenyingResolver {
     fn authorize(&self, _: &TopicRef) -> Result<TopicId, ErrorCode> {
         self.0.fetch_add(1, Ordering::Relaxed);
         Err(ErrorCode::TopicAuthorizationFailed)
@@ -179,7 +179,7 @@ async fn a_topic_is_authorized_once_per_metadata_image_and_address() {
     let memory = ClientMemoryPool::new(0);
     for (image, host, authorizations) in [(0, 1, 1), (0, 1, 1), (1, 1, 2), (1, 2, 3), (1, 2, 3)] {
         session.update(&listed(0..3), &[]);
-        let conditions = ReadConditions {
+        let conditions = FetchSessionRereadTriggers {
             image: Arc::downgrade(&images[image]),
             address: [127, 0, 0, host].into(),
             zstd: true,

@@ -13,8 +13,8 @@ use tokio::time::Instant;
 use crate::config::ReplicaSelector;
 use crate::partitions::fetch_request::FetchTopic;
 use crate::partitions::fetch_session::{
-    FetchResolver, FetchSessionLease, FetchSessionRequest, FetchSessionUse, ReadConditions,
-    ReplicaSelectionInputs, SessionReadResult,
+    FetchSessionLease, FetchSessionRequest, FetchSessionRereadTriggers, FetchSessionUse,
+    FetchTopicAndReplicaLookup, ReplicaSelectionInputs, SessionReadResult,
 };
 use crate::partitions::read::{
     self, ConsumerReadReplicaPolicy, FetchLimits, PartitionFetchParams, PartitionReadResult,
@@ -85,7 +85,7 @@ struct CallerFetchResolver<'a> {
 }
 
 impl<'a> CallerFetchResolver<'a> {
-    /// Replicas are looked up only for topic ids that [`FetchResolver::authorize`] has returned.
+    /// Replicas are looked up only for topic ids that [`FetchTopicAndReplicaLookup::authorize`] has returned.
     const AUTHORIZED: AuthorizationGrant = AuthorizationGrant::FREE;
 
     fn new(service: &'a CallerScopedBrokerService, mut options: FetchOptions<'a>) -> Self {
@@ -114,7 +114,7 @@ impl<'a> CallerFetchResolver<'a> {
         wanted
     }
 
-    fn conditions(&self) -> ReadConditions {
+    fn conditions(&self) -> FetchSessionRereadTriggers {
         let (broker, image) = (
             self.service.broker(Self::AUTHORIZED),
             self.view.whole(Self::AUTHORIZED),
@@ -129,7 +129,7 @@ impl<'a> CallerFetchResolver<'a> {
                 lost_leaders: image.brokers.keys().copied().filter(is_lost).collect(),
             }
         });
-        ReadConditions {
+        FetchSessionRereadTriggers {
             image: Arc::downgrade(image),
             address: connection.address.ip(),
             zstd: self.options.zstd,
@@ -139,7 +139,7 @@ impl<'a> CallerFetchResolver<'a> {
     }
 }
 
-impl FetchResolver for CallerFetchResolver<'_> {
+impl FetchTopicAndReplicaLookup for CallerFetchResolver<'_> {
     /// Also rejects a topic that is configured for Zstandard if the client does not support it.
     fn authorize(&self, topic: &TopicRef) -> Result<TopicId, ErrorCode> {
         let topic = self.view.topic(topic, Operation::Read)?;

@@ -137,7 +137,7 @@ fn discarded_uncommitted_records_are_never_proposed() {
         "it is looked for once more"
     );
     let _result = set(&mut active, "b");
-    let entry = proposed(active.next(&image, true)).expect("decided anew");
+    let entry = proposed(active.next(&image, true)).expect("decided again");
     assert_eq!((entry.claim_id, entry.records.len()), (again.to_vec().into(), 1));
     active.tick(MonotonicTime(20_000));
     assert!(

@@ -3,7 +3,7 @@
 use protocol::{BrokerEpoch, DirectoryId, LeaderEpoch, Offset};
 
 use super::{Cluster, LAG_MAX, ME, Replica, THREE, TWO, epoch_of, log, record};
-use crate::state::{EventContext, PartitionAssignment, PartitionState};
+use crate::state::{PartitionAssignment, PartitionEventInputs, PartitionState};
 use crate::{MonotonicTime, PartitionReadError, RoleError};
 
 #[test]
@@ -20,7 +20,7 @@ fn a_sole_replica_commits_durable_records() {
         may_lead: true,
         min_isr: 2,
     };
-    let facts = |log| EventContext {
+    let facts = |log| PartitionEventInputs {
         log,
         brokers: &cluster,
         now: MonotonicTime(0),
@@ -114,7 +114,7 @@ fn falling_below_min_isr_is_reported_once() {
 fn a_follower_caps_the_high_watermark_at_its_log_end() {
     let view = log(10, 10);
     let cluster = Cluster::default();
-    let facts = |log| EventContext {
+    let facts = |log| PartitionEventInputs {
         log,
         brokers: &cluster,
         now: MonotonicTime(0),

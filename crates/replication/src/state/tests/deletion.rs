@@ -3,7 +3,7 @@
 use protocol::{LeaderEpoch, Offset};
 
 use super::{Replica, THREE, TWO, epoch_of};
-use crate::state::EventContext;
+use crate::state::PartitionEventInputs;
 use crate::{FollowerFetch, FollowerStatus, LogPosition, RoleError};
 
 impl Replica {
@@ -18,7 +18,7 @@ impl Replica {
                 log_start: Offset(start),
             },
         };
-        let facts = EventContext {
+        let facts = PartitionEventInputs {
             log: self.log,
             brokers: &self.cluster,
             now: self.now,
@@ -29,7 +29,7 @@ impl Replica {
     }
 
     fn low_watermark(&self) -> Result<Offset, RoleError> {
-        self.state.low_watermark(&EventContext {
+        self.state.low_watermark(&PartitionEventInputs {
             log: self.log,
             brokers: &self.cluster,
             now: self.now,
@@ -78,7 +78,7 @@ fn a_follower_that_does_not_report_its_log_start_is_not_awaited() {
         tells_log_start: false,
         can_leave_elr: false,
     };
-    let facts = EventContext {
+    let facts = PartitionEventInputs {
         log: replica.log,
         brokers: &replica.cluster,
         now: replica.now,

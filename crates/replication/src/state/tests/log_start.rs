@@ -3,7 +3,9 @@
 use protocol::{LeaderEpoch, Offset};
 
 use super::{Epochs, ME, RESET, Replica, THREE, TWO, record};
-use crate::{EventContext, FollowerFetchDecision, FollowerFetchError, FollowerStatus, PartitionEffects};
+use crate::{
+    FollowerFetchDecision, FollowerFetchError, FollowerStatus, PartitionEffects, PartitionEventInputs,
+};
 
 #[test]
 fn a_follower_that_lacks_the_start_of_the_log_is_reset_and_does_not_join() {
@@ -39,7 +41,7 @@ fn with_eligible_follower(can_leave_elr: bool) -> Replica {
         tells_log_start: true,
         can_leave_elr,
     };
-    let facts = EventContext {
+    let facts = PartitionEventInputs {
         log: replica.log,
         brokers: &replica.cluster,
         now: replica.now,

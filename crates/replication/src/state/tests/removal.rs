@@ -4,7 +4,7 @@ use protocol::{BrokerId, LeaderEpoch, Offset};
 
 use super::{ME, RESET, Replica, THREE, TWO, log, record};
 use crate::{
-    CompactionProgress, EventContext, FollowerFetchDecision, PartitionEffects, TombstoneRemovalBounds,
+    CompactionProgress, FollowerFetchDecision, PartitionEffects, PartitionEventInputs, TombstoneRemovalBounds,
 };
 
 impl Replica {
@@ -13,7 +13,7 @@ impl Replica {
             compacted_to: Offset(to),
             wanted: Offset(to),
         };
-        let facts = EventContext {
+        let facts = PartitionEventInputs {
             log: self.log,
             brokers: &self.cluster,
             now: self.now,

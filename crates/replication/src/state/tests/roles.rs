@@ -3,7 +3,7 @@
 use protocol::{LeaderEpoch, Offset};
 
 use super::{Cluster, LAG_MAX, ME, Replica, TWO, epoch_of, log, record};
-use crate::state::{EventContext, PartitionAssignment, PartitionState, Role, RoleTransition};
+use crate::state::{PartitionAssignment, PartitionEventInputs, PartitionState, Role, RoleTransition};
 use crate::{MonotonicTime, RoleError};
 
 #[test]
@@ -18,7 +18,7 @@ fn older_partition_registrations_are_ignored() {
 fn a_restarted_broker_never_resumes_its_old_leader_epoch() {
     let view = log(10, 10);
     let cluster = Cluster::default();
-    let facts = EventContext {
+    let facts = PartitionEventInputs {
         log: view,
         brokers: &cluster,
         now: MonotonicTime(0),

@@ -15,7 +15,7 @@ use protocol::{
 
 use super::{CompactError, CompactionResources, CompactionStats, output::CleanedSegmentWriter, unread};
 use crate::compaction::filter::{
-    BatchContext, BatchDecision, CompactionFilter, FilterError, FilteredBatch, marker_of, walk,
+    BatchCompactionInputs, BatchDecision, CompactionFilter, FilterError, FilteredBatch, marker_of, walk,
 };
 use crate::compaction::offset_map::{OffsetMap, OffsetMapBuilder};
 use crate::compaction::plan::SegmentInfo;
@@ -477,7 +477,7 @@ impl CompactionRun<'_> {
         batch: &[u8],
         filter: &CompactionFilter<'_>,
         passed: &mut RewriteState,
-    ) -> Result<BatchContext, FilterError> {
+    ) -> Result<BatchCompactionInputs, FilterError> {
         // Keep the first batch of each leader epoch. An empty follower and a recovery scan learn the epoch's start from
         // it.
         let begins_epoch = passed.epoch.replace(header.leader_epoch) != Some(header.leader_epoch);
@@ -486,14 +486,14 @@ impl CompactionRun<'_> {
         if header.is_control() {
             let lone_marker = passed.transactions.on_marker(header, marker_of(batch, header)?);
             let over = filter.may_remove(header, header.last_offset());
-            return Ok(BatchContext {
+            return Ok(BatchCompactionInputs {
                 // A producer's last marker also carries its coordinator epoch.
                 discard_records: lone_marker && over && !is_last,
                 keep_empty,
                 lone_marker,
             });
         }
-        Ok(BatchContext {
+        Ok(BatchCompactionInputs {
             discard_records: passed.transactions.on_data(header),
             keep_empty,
             lone_marker: false,

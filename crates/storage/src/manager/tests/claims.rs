@@ -218,7 +218,7 @@ fn an_expendable_duplicate_is_rebuilt_and_deletion_removes_all_copies() {
     assert!(ground.create(Some(ground.ids[2])).is_err());
     ground.manager.mark_damaged(ground.partition).expect("put aside");
     assert_eq!(ground.lies_in(), (vec![], vec!["a", "b"]));
-    let log = ground.create(Some(ground.ids[2])).expect("built anew");
+    let log = ground.create(Some(ground.ids[2])).expect("recreated");
     assert_eq!(log.log_end_offset(), Offset::ZERO);
 
     let ground = Ground::new();

@@ -178,7 +178,7 @@ fn a_rebuilt_or_truncated_log_is_compacted_again() {
     assert_eq!(
         (uncleanable(&manager), records_in(&log)),
         (vec![], 1),
-        "built anew under the same name"
+        "recreated under the same name"
     );
 
     let log = dirty_log(&manager, cut);
@@ -191,7 +191,7 @@ fn a_rebuilt_or_truncated_log_is_compacted_again() {
     assert_eq!(
         (uncleanable(&manager), records_in(&log)),
         (vec![], 1),
-        "begun anew"
+        "recreated"
     );
     manager.close(None);
 }

@@ -442,7 +442,7 @@ fn an_unpaired_future_log_is_kept_and_not_replaced_by_an_empty_log() {
     ground.manager.remove_due(MonotonicClock::now());
     let kept = ground.dir.path().join("b");
     assert_eq!((ground.futures(), ending_with(&kept, "-stray")), (0, 1));
-    create().expect("built anew");
+    create().expect("recreated");
 }
 
 #[test]

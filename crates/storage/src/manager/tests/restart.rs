@@ -573,7 +573,7 @@ fn a_partition_with_an_unreadable_topic_id_stays_in_place() {
     assert!(matches!(refused, Err(StorageError::Failed { .. })), "{refused:?}");
     assert!(dir.path().join("orders-0").exists());
     manager.mark_damaged(partition).expect("nobody counts on it");
-    create().expect("built anew");
+    create().expect("recreated");
     assert_eq!(ending_with(dir.path(), "-stray"), 1);
 }
 

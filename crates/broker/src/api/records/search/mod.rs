@@ -36,7 +36,7 @@ use crate::api::records::filter::RecordFilter;
 use crate::service::{CallerScopedBrokerService, TopicRef};
 use merge::{PartitionMatches, merge};
 use ranges::{AdaptiveOffsetsPerScan, OffsetRange, ResultOrder};
-use scan::{RangeMatches, ScanCost, SearchCriteria};
+use scan::{RangeMatches, SearchCriteria, SearchScanCounters};
 
 /// The default and maximum number of matching records that a search returns.
 const RECORDS: (u32, u32) = (50, 1000);
@@ -201,9 +201,9 @@ impl RecordSearch {
         });
         let this = &*self;
         let scans = stream::iter(parts.collect::<Vec<_>>()).map(|(left, part)| this.scan_range(left, part));
-        let scans: Vec<(PartitionMatches, ScanCost)> =
+        let scans: Vec<(PartitionMatches, SearchScanCounters)> =
             scans.buffered(MAX_CONCURRENT_PARTITIONS).try_collect().await?;
-        let mut cost = ScanCost::default();
+        let mut cost = SearchScanCounters::default();
         let found = scans.into_iter().map(|(found, part)| {
             cost.bytes += part.bytes;
             cost.offsets += part.offsets;
@@ -239,7 +239,7 @@ impl RecordSearch {
         &self,
         left: OffsetRange,
         mut gathered: RangeMatches,
-    ) -> Result<(PartitionMatches, ScanCost), Status> {
+    ) -> Result<(PartitionMatches, SearchScanCounters), Status> {
         let tp = TopicPartition::new(self.topic, left.partition);
         let mut reached = i64::MIN;
         while let Some(next) = gathered.next(reached) {

@@ -34,12 +34,12 @@ pub(super) struct RangeMatches {
     /// The matches, in offset order.
     records: VecDeque<FetchedRecord>,
     bytes: usize,
-    pub(super) cost: ScanCost,
+    pub(super) cost: SearchScanCounters,
 }
 
 /// The amount of data that a search has read while scanning for matches.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) struct ScanCost {
+pub(super) struct SearchScanCounters {
     pub(super) bytes: u64,
     pub(super) offsets: u64,
     /// The number of batches that are corrupt or have an oversized record.
@@ -54,7 +54,7 @@ impl RangeMatches {
             limit: (records.max(1), bytes),
             records: VecDeque::new(),
             bytes: 0,
-            cost: ScanCost::default(),
+            cost: SearchScanCounters::default(),
         }
     }
 
@@ -213,7 +213,7 @@ mod tests {
         order: ResultOrder,
         within: OffsetRange,
         limit: usize,
-    ) -> (OffsetRange, Vec<i64>, ScanCost) {
+    ) -> (OffsetRange, Vec<i64>, SearchScanCounters) {
         let wanted = SearchCriteria {
             filter: RecordFilter::parse(filter).expect("a filter"),
             order,

@@ -23,19 +23,19 @@ const SETTLED: Duration = Duration::from_secs(60);
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// A node under test, with a healthy client that uses it throughout.
-pub(crate) struct Scene {
+pub(crate) struct BadInputFixture {
     healthy: Healthy,
     pub(crate) node: DevNode,
 }
 
-impl Scene {
+impl BadInputFixture {
     /// The fixture that tests without special settings share. It lives as long as one of them holds it.
     pub(crate) fn shared() -> Arc<Self> {
-        static SCENE: Mutex<Weak<Scene>> = Mutex::new(Weak::new());
-        let mut scene = SCENE.lock().unwrap_or_else(PoisonError::into_inner);
-        scene.upgrade().unwrap_or_else(|| {
+        static SCENE: Mutex<Weak<BadInputFixture>> = Mutex::new(Weak::new());
+        let mut fixture = SCENE.lock().unwrap_or_else(PoisonError::into_inner);
+        fixture.upgrade().unwrap_or_else(|| {
             let started = Arc::new(Self::start(&[]));
-            *scene = Arc::downgrade(&started);
+            *fixture = Arc::downgrade(&started);
             started
         })
     }
