@@ -1,20 +1,16 @@
 //! The commands that act as clients of a running cluster: administration over gRPC, and producing and consuming through
-//! librdkafka. It also holds the terminal and file helpers that the `ottla` crate shares with these commands.
+//! librdkafka. It also holds the terminal helpers that the `ottla` crate shares with these commands.
 
 // Output goes through `printable`, which escapes text that a client chose.
 #![cfg_attr(not(test), deny(clippy::print_stdout, clippy::print_stderr))]
 
-pub mod address;
 pub mod admin;
-pub mod client_file;
 #[cfg(feature = "librdkafka")]
 pub mod data;
 mod error_message;
-pub mod jaas_file;
 pub mod kafka_tools;
 pub mod passwords;
 pub mod printable;
-pub mod providers;
 pub mod signals;
 
 pub use error_message::error_message;

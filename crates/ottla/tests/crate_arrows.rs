@@ -9,6 +9,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("security", &[]),
     ("transport", &["protocol", "security"]),
     ("metadata", &["protocol", "security"]),
+    ("properties", &["security", "transport"]),
     ("storage", &["protocol", "metadata"]),
     ("replication", &["protocol", "transport", "metadata", "storage"]),
     ("coordinator", &["protocol", "metadata", "storage", "replication"]),
@@ -23,7 +24,14 @@ const ALLOWED: &[(&str, &[&str])] = &[
     // The tests of `cli` use the balancer's messages from `controller`.
     (
         "cli",
-        &["protocol", "security", "transport", "metadata", "controller"],
+        &[
+            "protocol",
+            "security",
+            "transport",
+            "metadata",
+            "properties",
+            "controller",
+        ],
     ),
     (
         "broker",
@@ -52,6 +60,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "broker",
             "server",
             "cli",
+            "properties",
         ],
     ),
 ];

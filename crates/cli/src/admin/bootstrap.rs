@@ -3,13 +3,13 @@
 use std::{path::PathBuf, time::Duration};
 
 use anyhow::{Context, ensure};
+use properties::address::parse_address;
 use protocol::grpc::v1::{DescribeListenerRequest, admin_client::AdminClient};
 use tonic::{Code, Response, Status};
 use transport::{ConnectFailure, Dialer};
 
 use super::login::{AuthenticatedChannel, is_unsupported};
 use super::{AuthenticatedAdminClient, ClientConfig};
-use crate::address::parse_address;
 
 /// The timeout for DNS resolution, the TCP connection and the TLS handshake together.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -35,7 +35,7 @@ impl BootstrapOptions {
     /// The bootstrap addresses without duplicates. Fails if there are none.
     pub(super) fn addresses(&self, config: &ClientConfig) -> anyhow::Result<Vec<String>> {
         let mut addresses = Vec::new();
-        let servers = crate::client_file::bootstrap_servers(
+        let servers = properties::client_file::bootstrap_servers(
             self.bootstrap_server.as_deref(),
             config.bootstrap_servers.as_deref(),
         );

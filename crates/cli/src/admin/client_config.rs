@@ -3,12 +3,12 @@
 use std::{collections::HashMap, fs, path::Path, sync::Arc};
 
 use anyhow::{Context, bail};
+use properties::client_file::{read_client_properties, security_protocol, tls_settings, user_and_password};
 use security::SecurityProtocol;
-use security::{Secret, jaas::LoginModule, sasl::SaslMechanism};
+use security::sasl::SaslMechanism;
 use transport::{ClientTls, Dialer};
 
 use super::login::{ALLOW_CLEARTEXT, BasicAuthFallback, LoginCredentials, ScramLogin, authorization, basic};
-use crate::client_file::tls_settings;
 
 /// The TLS and login settings of a CLI connection.
 #[derive(Clone, Debug, Default)]
@@ -39,18 +39,13 @@ impl Default for ClientSecurity {
 impl ClientConfig {
     /// Reads a properties file. Keys unrelated to security are ignored, so a file for Kafka's tools works unchanged.
     pub(crate) fn read(file: &Path) -> anyhow::Result<Self> {
-        let properties = crate::client_file::read_client_properties(file)?;
+        let properties = read_client_properties(file)?;
         Self::of(&properties)
             .with_context(|| format!("{} is not a valid client configuration", file.display()))
     }
 
     fn of(properties: &HashMap<String, String>) -> anyhow::Result<Self> {
-        let protocol = properties
-            .get("security.protocol")
-            .map_or("PLAINTEXT", |name| name.trim());
-        let Some(protocol) = SecurityProtocol::from_name(protocol) else {
-            bail!("security.protocol={protocol} is not one of PLAINTEXT, SSL, SASL_PLAINTEXT and SASL_SSL");
-        };
+        let protocol = security_protocol(properties)?;
         let mechanism = properties.get("sasl.mechanism").filter(|_| protocol.has_sasl());
         let mechanism = mechanism.and_then(|name| SaslMechanism::from_name(name.trim()));
         Ok(Self {
@@ -92,21 +87,13 @@ fn login(
     let name = properties.get("sasl.mechanism").map_or("", |name| name.trim());
     match SaslMechanism::from_name(name) {
         Some(mechanism @ (SaslMechanism::Plain | SaslMechanism::Scram(_))) => {
-            let text = properties
-                .get("sasl.jaas.config")
-                .context("sasl.jaas.config is not set: set it, or name a JAAS file whose KafkaClient section has this mechanism's module")?;
-            let module = LoginModule::parse(text).context("sasl.jaas.config")?;
-            let option = |key: &str| {
-                let value = module.options.get(key).map(Secret::expose);
-                value.with_context(|| format!("sasl.jaas.config has no {key}"))
-            };
-            let (user, password) = (option("username")?, Secret::new(option("password")?));
+            let (user, password) = user_and_password(properties)?;
             let SaslMechanism::Scram(mechanism) = mechanism else {
-                return basic(user, &password).map(LoginCredentials::Header);
+                return basic(&user, &password).map(LoginCredentials::Header);
             };
             Ok(LoginCredentials::Scram(Arc::new(ScramLogin {
                 mechanism,
-                user: user.to_owned(),
+                user,
                 password,
                 fallback: fallback(properties, protocol)?,
             })))

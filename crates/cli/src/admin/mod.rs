@@ -90,7 +90,7 @@ impl ConnectionArgs {
     pub(crate) async fn connect(&self) -> anyhow::Result<AuthenticatedAdminClient> {
         let config = self.command_config.as_deref().map(ClientConfig::read);
         let config = config.transpose()?.unwrap_or_default();
-        let servers = crate::client_file::bootstrap_servers(
+        let servers = properties::client_file::bootstrap_servers(
             self.bootstrap_server.as_deref(),
             config.bootstrap_servers.as_deref(),
         );

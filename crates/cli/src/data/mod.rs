@@ -13,10 +13,10 @@ mod token;
 use std::path::PathBuf;
 
 use anyhow::Context;
+use properties::client_file::{bootstrap_servers, read_client_properties};
 use rdkafka::ClientConfig;
 
 use super::admin::{ConnectionArgs, OutputFormat};
-use crate::client_file::{bootstrap_servers, read_client_properties};
 
 pub(crate) use console_format::ConsoleFormat;
 pub use consume::ConsumeArgs;

@@ -3,12 +3,12 @@
 use std::collections::HashMap;
 
 use anyhow::Context;
+use properties::client_file::tls_settings;
 use security::tls::{ClientTlsSettings, KeyStore, TrustStore};
 use security::{Secret, SecurityProtocol, jaas::LoginModule};
 use transport::{CertificateProblem, TlsError, key_store_as_pem, trust_store_as_pem};
 
 use super::token;
-use crate::client_file::tls_settings;
 
 type LibrdkafkaSettings = Vec<(&'static str, String)>;
 

@@ -3,6 +3,7 @@
 use std::{path::PathBuf, process::ExitCode};
 
 use anyhow::{Context, bail, ensure};
+use properties::client_file::read_client_properties;
 use protocol::grpc::v1::{
     AdminAlterConfigsRequest, AdminConfigScope, AlterQuotasRequest, DescribeConfigsRequest,
     ListGroupsRequest, ListQuotasRequest, ListTopicsRequest, ListUsersRequest, QuotaEntity,
@@ -14,7 +15,6 @@ use super::config_list::parse_config_list;
 use super::connection::{ToolAdminSession, ToolConnectionArgs};
 use super::entities::{EntityFlags, SelectedConfigEntities, SelectedQuotaEntities};
 use crate::admin::{AuthenticatedAdminClient, check, response_of};
-use crate::client_file::read_client_properties;
 use crate::{passwords, printable::print_line};
 
 /// Describe and alter configurations, quotas and SCRAM credentials.

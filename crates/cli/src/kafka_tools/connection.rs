@@ -6,6 +6,7 @@ use std::{
 };
 
 use anyhow::{Context, bail};
+use properties::client_file::read_client_properties;
 use protocol::grpc::v1::{DescribeListenerRequest, DescribeListenerResponse};
 use tokio::time::{Instant, sleep, timeout_at};
 use tonic::Code;
@@ -14,7 +15,6 @@ use transport::Dialer;
 use crate::admin::{
     AuthenticatedAdminClient, ClientConfig, ConnectionArgs, OutputFormat, block_on, response_of,
 };
-use crate::client_file::read_client_properties;
 use crate::printable::eprint_line;
 
 /// The default of Kafka's `default.api.timeout.ms`.

@@ -8,10 +8,11 @@ use std::{
 };
 
 use anyhow::{Context, bail};
+use properties::client_file::read_client_properties;
 use rustix::fs::{MemfdFlags, memfd_create};
 
 use super::connection::{ToolConnectionArgs, without_schemes};
-use crate::{admin::pairs, client_file::read_client_properties, data::KafkaClientArgs};
+use crate::{admin::pairs, data::KafkaClientArgs};
 
 /// The Kafka client properties that librdkafka supports under the same name and with the same values.
 const SHARED_KEYS: [&str; 22] = [

@@ -3,11 +3,11 @@
 use std::{path::PathBuf, process::ExitCode, time::Duration};
 
 use anyhow::ensure;
+use properties::client_file::read_client_properties;
 use security::SecurityProtocol;
 
 use super::connection::ToolConnectionArgs;
 use crate::admin::block_on;
-use crate::client_file::read_client_properties;
 
 /// Wait for a cluster.
 #[derive(Debug, clap::Parser)]

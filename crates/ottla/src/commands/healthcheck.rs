@@ -12,7 +12,7 @@ use std::{
 };
 
 use anyhow::{Context, ensure};
-use cli::client_file::DEFAULT_BOOTSTRAP_SERVER;
+use properties::client_file::DEFAULT_BOOTSTRAP_SERVER;
 use security::tls::{ClientAuth, StorePasswords};
 use transport::HealthCheckTls;
 

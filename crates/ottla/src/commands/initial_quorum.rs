@@ -3,8 +3,8 @@
 use std::{collections::BTreeSet, io, path::Path};
 
 use anyhow::{Context, ensure};
-use cli::address::parse_address;
 use metadata::configs::list_items;
+use properties::address::parse_address;
 use protocol::BrokerId;
 
 use crate::config::NodeConfig;

@@ -5,8 +5,8 @@
 use std::collections::BTreeSet;
 
 use anyhow::ensure;
-use cli::jaas_file::{JAAS_FILE_KEY, JaasSource};
 use metadata::configs::{HIDDEN, listener_prefix};
+use properties::jaas_file::{JAAS_FILE_KEY, JaasSource};
 use security::jaas::module_for;
 
 use super::{

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use anyhow::{Context, bail};
-use cli::providers;
 use metadata::configs::{ConfigScope, config_kind, is_known_but_absent};
+use properties::providers;
 
 use super::{
     bitnami::{self, BitnamiVariables},

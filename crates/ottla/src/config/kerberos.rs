@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use anyhow::{Context, bail, ensure};
-use cli::jaas_file::jvm_options;
+use properties::jaas_file::jvm_options;
 use security::{
     Secret,
     jaas::{LoginModule, system_properties},

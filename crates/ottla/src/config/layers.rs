@@ -17,13 +17,13 @@ use metadata::{
         is_known_but_absent, key_of_variable, validate,
     },
 };
+use properties::providers;
 use security::Secret;
 
 use super::{
     AutoFormatSettings, IgnoredConfigEntry, Properties, defaults, draft::UnvalidatedNodeConfig,
     kafka_variables::KafkaVariables, unapplied, unknown_keys,
 };
-use cli::providers;
 
 /// The largest properties file.
 const MAX_FILE_BYTES: u64 = 16 << 20;

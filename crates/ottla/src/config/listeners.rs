@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use anyhow::{Context, bail};
 use broker::config::{HostPort, SecurityProtocol};
-use cli::address::parse_address;
+use properties::address::parse_address;
 
 /// One entry of `listeners` or `advertised.listeners`.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -57,7 +57,9 @@ fn layers_in(
     }
     let layers = layers
         .with_environment(variables.clone().into_iter())
-        .with_jvm_options(cli::jaas_file::jvm_options(|name| variables.get(name).cloned()))
+        .with_jvm_options(properties::jaas_file::jvm_options(|name| {
+            variables.get(name).cloned()
+        }))
         .with_settings(settings)?;
     let is_complete = layers.has("process.roles") || layers.has("zookeeper.connect");
     if !switch.unwrap_or(!is_complete) {

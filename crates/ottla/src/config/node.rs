@@ -8,10 +8,10 @@ use broker::config::{
     GroupSettings, HostPort, ListenerConfig, ReplicaSelector, SecurityProtocol, TransactionSettings,
 };
 use broker::config::{ConsoleAccess, ConsoleSettings};
-use cli::address::parse_address;
 use coordinator::group::{AssignorKind, MigrationPolicy};
 use metadata::Endpoint;
 use metadata::configs::{NodeDefaults, list_items};
+use properties::address::parse_address;
 use protocol::BrokerId;
 use security::acl::Authorizer;
 use security::node::NodeSecuritySettings;

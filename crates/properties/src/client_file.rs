@@ -1,22 +1,25 @@
-//! The properties file of `--command-config`.
+//! A Kafka client's properties file, such as that of `--command-config`.
 
 use std::collections::HashMap;
 use std::path::Path;
 
 use anyhow::Context;
-use security::jaas::module_for;
+use security::jaas::{LoginModule, module_for};
 use security::tls::{ClientTlsSettings, KeyStore, StorePasswords, TrustStore};
 use security::{Secret, SecurityProtocol};
 
 use super::providers::resolve_placeholders;
 use crate::jaas_file::{JAAS_FILE_KEY, JaasSource, jvm_options};
 
+/// The keys and values of a client properties file.
+pub type ClientProperties = HashMap<String, String>;
+
 /// Where commands connect if neither `--bootstrap-server` nor the file names a broker.
 pub const DEFAULT_BOOTSTRAP_SERVER: &str = "localhost:9092";
 
 /// Reads the file, resolves its placeholders and trims its values. If it needs a login and has no `sasl.jaas.config`, that
 /// key is taken from the `KafkaClient` section of the JAAS file.
-pub fn read_client_properties(file: &Path) -> anyhow::Result<HashMap<String, String>> {
+pub fn read_client_properties(file: &Path) -> anyhow::Result<ClientProperties> {
     let text = std::fs::read(file).with_context(|| format!("cannot read {}", file.display()))?;
     let text = text.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&text);
     let properties = java_properties::read(text)
@@ -29,7 +32,7 @@ pub fn read_client_properties(file: &Path) -> anyhow::Result<HashMap<String, Str
     Ok(properties)
 }
 
-fn add_jaas_login(properties: &mut HashMap<String, String>, jvm_options: &str) -> anyhow::Result<()> {
+fn add_jaas_login(properties: &mut ClientProperties, jvm_options: &str) -> anyhow::Result<()> {
     let protocol = value(properties, "security.protocol").and_then(SecurityProtocol::from_name);
     if !protocol.is_some_and(SecurityProtocol::has_sasl) || value(properties, "sasl.jaas.config").is_some() {
         return Ok(());
@@ -65,8 +68,36 @@ pub fn bootstrap_servers(flag: Option<&str>, configured: Option<&str>) -> String
     }
 }
 
+/// Reads `security.protocol`, whose default is PLAINTEXT.
+pub fn security_protocol(properties: &ClientProperties) -> anyhow::Result<SecurityProtocol> {
+    let name = properties
+        .get("security.protocol")
+        .map_or("PLAINTEXT", |name| name.trim());
+    SecurityProtocol::from_name(name).with_context(|| {
+        format!("security.protocol={name} is not one of PLAINTEXT, SSL, SASL_PLAINTEXT and SASL_SSL")
+    })
+}
+
+/// Reads the credentials for PLAIN or SCRAM from `sasl.jaas.config`.
+pub fn user_and_password(properties: &ClientProperties) -> anyhow::Result<(String, Secret)> {
+    let text = properties.get("sasl.jaas.config").context(
+        "sasl.jaas.config is not set: set it, or name a JAAS file whose KafkaClient section has this mechanism's module",
+    )?;
+    let module = LoginModule::parse(text).context("sasl.jaas.config")?;
+    let option = |key: &str| {
+        module
+            .options
+            .get(key)
+            .with_context(|| format!("sasl.jaas.config has no {key}"))
+    };
+    Ok((
+        option("username")?.expose().to_owned(),
+        option("password")?.clone(),
+    ))
+}
+
 /// Reads the TLS settings from the `ssl.*` keys. Without a configured trust store, the system's is used.
-pub(crate) fn tls_settings(properties: &HashMap<String, String>) -> ClientTlsSettings {
+pub fn tls_settings(properties: &ClientProperties) -> ClientTlsSettings {
     let secret = |key: &str| value(properties, key).map(Secret::new);
     let file = |key: &str| value(properties, key).map(Into::into);
     let trust = file("ssl.truststore.location").map(TrustStore::File);
@@ -91,7 +122,7 @@ pub(crate) fn tls_settings(properties: &HashMap<String, String>) -> ClientTlsSet
 }
 
 /// Returns a property's value if it is set and not empty.
-fn value<'a>(properties: &'a HashMap<String, String>, key: &str) -> Option<&'a str> {
+fn value<'a>(properties: &'a ClientProperties, key: &str) -> Option<&'a str> {
     properties
         .get(key)
         .map(String::as_str)
