@@ -10,6 +10,10 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("transport", &["protocol", "security"]),
     ("metadata", &["protocol", "security"]),
     ("properties", &["security", "transport"]),
+    (
+        "mirror",
+        &["protocol", "security", "transport", "metadata", "properties"],
+    ),
     ("storage", &["protocol", "metadata"]),
     ("replication", &["protocol", "transport", "metadata", "storage"]),
     ("coordinator", &["protocol", "metadata", "storage", "replication"]),
@@ -30,6 +34,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "transport",
             "metadata",
             "properties",
+            "mirror",
             "controller",
         ],
     ),

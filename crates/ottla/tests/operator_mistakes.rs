@@ -7,6 +7,8 @@
 mod commands;
 #[path = "operator_mistakes/kafka_set_ups.rs"]
 mod kafka_set_ups;
+#[path = "operator_mistakes/mirror_commands.rs"]
+mod mirror_commands;
 
 use std::{
     fs,

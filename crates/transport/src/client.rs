@@ -66,12 +66,29 @@ impl ClientTls {
 
     /// Performs the TLS handshake. The server's certificate must be valid for `host`.
     pub async fn connect(&self, host: &str, stream: TcpStream) -> io::Result<TlsStream<TcpStream>> {
-        let name = server_name(host)?;
-        let config = match &self.0 {
+        TlsConnector::from(self.config())
+            .connect(server_name(host)?, stream)
+            .await
+    }
+
+    /// Like [`ClientTls::connect`], but does not ask for HTTP/2, so the connection can carry the Kafka protocol.
+    pub async fn connect_without_alpn(
+        &self,
+        host: &str,
+        stream: TcpStream,
+    ) -> io::Result<TlsStream<TcpStream>> {
+        let mut config = ClientConfig::clone(&self.config());
+        config.alpn_protocols.clear();
+        TlsConnector::from(Arc::new(config))
+            .connect(server_name(host)?, stream)
+            .await
+    }
+
+    fn config(&self) -> Arc<ClientConfig> {
+        match &self.0 {
             ClientTlsSource::Files(files, _) => Arc::clone(&*files.current()),
             ClientTlsSource::Node(server) => server.client_config().expect("a node has both configurations"),
-        };
-        TlsConnector::from(config).connect(name, stream).await
+        }
     }
 
     /// Reloads the files, and uses them if they have changed and are valid.

@@ -16,6 +16,7 @@ mod leaders;
 mod login;
 #[cfg(feature = "librdkafka")]
 mod login_check;
+mod mirror;
 mod output;
 mod partitions;
 mod quorum;
@@ -55,6 +56,7 @@ pub(crate) use full_disks::full_disks_of_leaders;
 pub use groups::GroupsArgs;
 pub use leaders::LeadersArgs;
 use login::AuthenticatedChannel;
+pub use mirror::MirrorArgs;
 
 use crate::printable::eprint_line;
 pub(crate) use output::OutputFormat;

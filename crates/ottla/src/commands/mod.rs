@@ -108,6 +108,9 @@ pub(crate) enum Command {
     /// Show which replicas the automatic balancer is moving, and why.
     #[command(after_help = "Example:\n  ottla balance status")]
     Balance(admin::BalanceArgs),
+    /// Check a Kafka cluster before a move to Ottla, and verify the copy afterwards.
+    #[command(after_help = "Example:\n  ottla mirror check --source-config kafka.properties")]
+    Mirror(admin::MirrorArgs),
     /// Write lines from standard input to a topic.
     #[command(after_help = "Example:\n  ottla produce orders --key-separator : < orders.txt")]
     #[cfg(feature = "librdkafka")]
@@ -159,6 +162,7 @@ impl Command {
             Self::Leaders(command) => command.run(),
             Self::Partitions(command) => command.run(),
             Self::Balance(command) => command.run(),
+            Self::Mirror(command) => command.run(),
             #[cfg(feature = "librdkafka")]
             Self::Produce(command) => command.run(),
             #[cfg(feature = "librdkafka")]

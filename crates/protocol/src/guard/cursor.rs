@@ -16,12 +16,21 @@ const TAG_COST: usize = 4;
 
 /// Checks that `body` starts with a valid request, and returns its size. `api` must have a schema for `version`.
 pub(super) fn check(api: &RequestSchema, version: i16, body: &[u8]) -> Result<usize, RequestValidationError> {
-    let mut walker = RequestCursor::new(body);
-    let encoding = ApiVersionAndFlexibleFlag {
-        version,
-        flexible: version >= api.flexible,
+    check_fields(api.fields, version, version >= api.flexible, body, MAX_ELEMENTS)
+}
+
+pub(super) fn check_fields(
+    fields: &[SchemaField],
+    version: i16,
+    flexible: bool,
+    bytes: &[u8],
+    max_elements: usize,
+) -> Result<usize, RequestValidationError> {
+    let mut walker = RequestCursor {
+        budget: max_elements,
+        ..RequestCursor::new(bytes)
     };
-    walker.fields(api.fields, encoding)?;
+    walker.fields(fields, ApiVersionAndFlexibleFlag { version, flexible })?;
     Ok(walker.at())
 }
 

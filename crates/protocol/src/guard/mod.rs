@@ -17,7 +17,7 @@
 mod cursor;
 mod error;
 mod header;
-mod schema;
+pub mod schema;
 mod tables;
 #[cfg(test)]
 mod tests;
@@ -37,6 +37,18 @@ pub fn check_body(api: ApiKey, version: i16, body: &[u8]) -> Result<(), RequestV
             version,
         }),
     }
+}
+
+/// Checks that `bytes` starts with a struct of these fields, and returns its size. It serves messages other than requests,
+/// whose schemas and element limit the caller supplies.
+pub fn check_fields(
+    fields: &[schema::SchemaField],
+    version: i16,
+    flexible: bool,
+    bytes: &[u8],
+    max_elements: usize,
+) -> Result<usize, RequestValidationError> {
+    cursor::check_fields(fields, version, flexible, bytes, max_elements)
 }
 
 /// The inclusive range of versions of `api` that [`check_body`] has a schema for; `None` if it has none.

@@ -1,4 +1,4 @@
-//! The types and helpers with which request schemas are written.
+//! The types and helpers with which message schemas are written.
 
 use std::ops::RangeInclusive;
 
@@ -46,20 +46,20 @@ impl RequestSchema {
 
 /// One field, with the versions that have it.
 #[derive(Debug)]
-pub(super) struct SchemaField {
+pub struct SchemaField {
     /// First version that has it.
-    pub(super) from: i16,
+    pub from: i16,
     /// Last version that has it.
-    pub(super) to: i16,
+    pub to: i16,
     /// The tag number, if it is a tagged field.
-    pub(super) tag: Option<u32>,
+    pub tag: Option<u32>,
     /// The field's type.
-    pub(super) kind: FieldType,
+    pub kind: FieldType,
 }
 
 /// The wire type of a field.
 #[derive(Debug)]
-pub(super) enum FieldType {
+pub enum FieldType {
     /// A fixed number of bytes, as for integers, booleans and UUIDs.
     Fixed(usize),
     /// A string.
@@ -76,54 +76,67 @@ pub(super) enum FieldType {
 
 /// Whether a length of −1 (0 in compact form) is allowed and means null.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Nullable {
+pub enum Nullable {
     /// Null is allowed.
     Yes,
     /// Null is not allowed.
     No,
 }
 
-pub(super) const BOOL: FieldType = FieldType::Fixed(1);
-pub(super) const I8: FieldType = FieldType::Fixed(1);
-pub(super) const I16: FieldType = FieldType::Fixed(2);
-pub(super) const U16: FieldType = FieldType::Fixed(2);
-pub(super) const I32: FieldType = FieldType::Fixed(4);
-pub(super) const I64: FieldType = FieldType::Fixed(8);
-pub(super) const UUID: FieldType = FieldType::Fixed(16);
-pub(super) const STR: FieldType = FieldType::Str(Nullable::No);
-pub(super) const NULL_STR: FieldType = FieldType::Str(Nullable::Yes);
-pub(super) const BYTES: FieldType = FieldType::Bytes(Nullable::No);
-pub(super) const NULL_BYTES: FieldType = FieldType::Bytes(Nullable::Yes);
-pub(super) const I32S: FieldType = array(&I32);
-pub(super) const STRS: FieldType = array(&STR);
+/// A boolean.
+pub const BOOL: FieldType = FieldType::Fixed(1);
+/// An 8-bit integer.
+pub const I8: FieldType = FieldType::Fixed(1);
+/// A 16-bit integer.
+pub const I16: FieldType = FieldType::Fixed(2);
+/// An unsigned 16-bit integer.
+pub const U16: FieldType = FieldType::Fixed(2);
+/// A 32-bit integer.
+pub const I32: FieldType = FieldType::Fixed(4);
+/// A 64-bit integer.
+pub const I64: FieldType = FieldType::Fixed(8);
+/// A UUID.
+pub const UUID: FieldType = FieldType::Fixed(16);
+/// A string.
+pub const STR: FieldType = FieldType::Str(Nullable::No);
+/// A nullable string.
+pub const NULL_STR: FieldType = FieldType::Str(Nullable::Yes);
+/// A byte string.
+pub const BYTES: FieldType = FieldType::Bytes(Nullable::No);
+/// A nullable byte string.
+pub const NULL_BYTES: FieldType = FieldType::Bytes(Nullable::Yes);
+/// An array of 32-bit integers.
+pub const I32S: FieldType = array(&I32);
+/// An array of strings.
+pub const STRS: FieldType = array(&STR);
 
 /// An array that cannot be null.
-pub(super) const fn array(of: &'static FieldType) -> FieldType {
+pub const fn array(of: &'static FieldType) -> FieldType {
     FieldType::Array(Nullable::No, of)
 }
 
 /// An array that may be null.
-pub(super) const fn null_array(of: &'static FieldType) -> FieldType {
+pub const fn null_array(of: &'static FieldType) -> FieldType {
     FieldType::Array(Nullable::Yes, of)
 }
 
 /// A field of every version.
-pub(super) const fn all(kind: FieldType) -> SchemaField {
+pub const fn all(kind: FieldType) -> SchemaField {
     between(0, NEVER, kind)
 }
 
 /// A field from version `from` on.
-pub(super) const fn since(from: i16, kind: FieldType) -> SchemaField {
+pub const fn since(from: i16, kind: FieldType) -> SchemaField {
     between(from, NEVER, kind)
 }
 
 /// A field up to and including version `to`.
-pub(super) const fn until(to: i16, kind: FieldType) -> SchemaField {
+pub const fn until(to: i16, kind: FieldType) -> SchemaField {
     between(0, to, kind)
 }
 
 /// A field of the versions `from` to `to`, both included.
-pub(super) const fn between(from: i16, to: i16, kind: FieldType) -> SchemaField {
+pub const fn between(from: i16, to: i16, kind: FieldType) -> SchemaField {
     SchemaField {
         from,
         to,
@@ -133,7 +146,7 @@ pub(super) const fn between(from: i16, to: i16, kind: FieldType) -> SchemaField 
 }
 
 /// A tagged field from version `from` on.
-pub(super) const fn tagged(tag: u32, from: i16, kind: FieldType) -> SchemaField {
+pub const fn tagged(tag: u32, from: i16, kind: FieldType) -> SchemaField {
     SchemaField {
         from,
         to: NEVER,

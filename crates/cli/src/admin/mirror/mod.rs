@@ -1,0 +1,111 @@
+//! `ottla mirror`: the commands for moving data from another Kafka-compatible cluster.
+
+mod check;
+mod verify;
+
+use std::{collections::HashMap, path::PathBuf, process::ExitCode};
+
+use anyhow::Context;
+use mirror::client::{ClientSettings, KafkaClient};
+use properties::client_file::{bootstrap_servers, read_client_properties};
+use protocol::TopicName;
+use regex::Regex;
+
+use super::ConnectionArgs;
+use crate::printable::eprint_line;
+
+/// The exit code of a check that found no problem but could not inspect everything.
+const INCONCLUSIVE: u8 = 2;
+
+/// The arguments of `ottla mirror`.
+#[derive(Debug, clap::Args)]
+pub struct MirrorArgs {
+    #[command(flatten)]
+    target: ConnectionArgs,
+    #[command(subcommand)]
+    command: MirrorCommand,
+}
+
+#[derive(Debug, clap::Subcommand)]
+enum MirrorCommand {
+    /// Check a Kafka cluster before a move to Ottla. It only reads.
+    ///
+    /// It reports blockers, warnings, the disk space needed and the expected copy time. With --bootstrap-server or
+    /// --command-config, it also compares the cluster with that Ottla cluster. The JSON output is one object.
+    ///
+    /// The exit code is 0 if there is no blocker, 1 if there is one, and 2 if none was found but something could not be
+    /// inspected.
+    #[command(after_help = "Example:\n  ottla mirror check --source-config kafka.properties")]
+    Check(check::CheckArgs),
+    /// Compare the records of another cluster with their copy in Ottla, offset by offset. It only reads.
+    ///
+    /// The exit code is 0 if all partitions are equal, 1 if records differ or are missing, and 2 if no difference was found
+    /// but some records could not be compared.
+    #[command(
+        after_help = "Example:\n  ottla mirror verify --source-config kafka.properties --bootstrap-server ottla-1:9092"
+    )]
+    Verify(verify::VerifyArgs),
+}
+
+impl MirrorArgs {
+    /// Runs the command and returns its exit code.
+    pub fn run(self) -> anyhow::Result<ExitCode> {
+        match self.command {
+            MirrorCommand::Check(command) => Ok(or_inconclusive(command.run(&self.target))),
+            MirrorCommand::Verify(command) => Ok(or_inconclusive(command.run(&self.target))),
+        }
+    }
+}
+
+/// Reports an error with exit code 2, because 1 means that a check found a problem.
+fn or_inconclusive(result: anyhow::Result<ExitCode>) -> ExitCode {
+    result.unwrap_or_else(|error| {
+        eprint_line!("ottla: {}", crate::error_message(&error));
+        INCONCLUSIVE.into()
+    })
+}
+
+/// The options that select the source cluster and its topics.
+#[derive(Debug, clap::Args)]
+struct SourceArgs {
+    /// A Kafka client properties file for the source cluster, with bootstrap.servers and any security settings.
+    #[arg(long, value_name = "FILE")]
+    source_config: PathBuf,
+    /// A regular expression that must match a topic's whole name. [default: all topics except the internal ones]
+    #[arg(long, value_name = "REGEX", value_parser = whole_name_pattern)]
+    topics: Option<Regex>,
+}
+
+fn whole_name_pattern(pattern: &str) -> Result<Regex, regex::Error> {
+    // The pattern is compiled alone first, so that an error shows the user's own text.
+    Regex::new(pattern)?;
+    Regex::new(&format!("^(?:{pattern})$"))
+}
+
+impl SourceArgs {
+    fn client(&self) -> anyhow::Result<KafkaClient> {
+        Ok(KafkaClient::new(ClientSettings::read(&self.source_config, None)?))
+    }
+
+    fn selects(&self, topic: &TopicName) -> bool {
+        self.topics
+            .as_ref()
+            .is_none_or(|pattern| pattern.is_match(topic.as_str()))
+    }
+}
+
+/// Creates a Kafka client for the Ottla cluster.
+fn target_client(target: &ConnectionArgs) -> anyhow::Result<KafkaClient> {
+    let properties = target
+        .command_config
+        .as_deref()
+        .map(read_client_properties)
+        .transpose()?;
+    let properties: HashMap<_, _> = properties.unwrap_or_default();
+    let configured = properties.get("bootstrap.servers").map(String::as_str);
+    let servers = bootstrap_servers(target.bootstrap_server.as_deref(), configured);
+    let settings = ClientSettings::from_properties(&properties, Some(&servers));
+    Ok(KafkaClient::new(settings.context(
+        "--bootstrap-server or --command-config is not valid",
+    )?))
+}

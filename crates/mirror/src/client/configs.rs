@@ -1,0 +1,109 @@
+//! Reads the configuration of topics and brokers.
+
+use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
+use kafka_protocol::messages::describe_configs_response::DescribeConfigsResult;
+use kafka_protocol::messages::{ApiKey, DescribeConfigsRequest};
+use protocol::{BrokerId, TopicName};
+
+use super::{
+    BrokerError, ClientError, KafkaClient, ResultsByKey, cluster::topic_name, pool::CallOptions, wire,
+};
+
+const TOPICS_PER_REQUEST: usize = 500;
+const TOPIC_RESOURCE: i8 = 2;
+const BROKER_RESOURCE: i8 = 4;
+
+/// The effective value of one configuration key.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct ConfigEntry {
+    /// The key.
+    pub name: String,
+    /// The value. It is `None` if the key is unset or sensitive.
+    pub value: Option<String>,
+    /// Where the value is set.
+    pub source: ConfigSource,
+}
+
+impl ConfigEntry {
+    /// The value of `key` among `entries`.
+    pub fn value_of<'a>(entries: &'a [Self], key: &str) -> Option<&'a str> {
+        entries.iter().find(|entry| entry.name == key)?.value.as_deref()
+    }
+}
+
+/// The level at which a configuration value is set.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum ConfigSource {
+    /// An override on the topic.
+    Topic,
+    /// A static or dynamic setting of one broker or of all brokers.
+    Broker,
+    /// The built-in default.
+    Default,
+}
+
+fn resource(resource_type: i8, name: &str) -> DescribeConfigsResource {
+    DescribeConfigsResource::default()
+        .with_resource_type(resource_type)
+        .with_resource_name(wire(name))
+        .with_configuration_keys(None)
+}
+
+fn entries(result: &DescribeConfigsResult) -> Result<Vec<ConfigEntry>, BrokerError> {
+    BrokerError::check(result.error_code, result.error_message.as_ref())?;
+    let entries = result.configs.iter().map(|config| ConfigEntry {
+        name: config.name.to_string(),
+        value: config.value.as_ref().map(ToString::to_string),
+        source: match config.config_source {
+            1 => ConfigSource::Topic,
+            2..=4 => ConfigSource::Broker,
+            _ => ConfigSource::Default,
+        },
+    });
+    Ok(entries.collect())
+}
+
+impl KafkaClient {
+    /// Reads every configuration key of each topic, including the defaults.
+    pub async fn topic_configs(
+        &self,
+        topics: &[TopicName],
+    ) -> Result<ResultsByKey<TopicName, Vec<ConfigEntry>>, ClientError> {
+        let mut results = ResultsByKey::new();
+        for chunk in topics.chunks(TOPICS_PER_REQUEST) {
+            let resources = chunk
+                .iter()
+                .map(|topic| resource(TOPIC_RESOURCE, topic.as_str()))
+                .collect();
+            let request = DescribeConfigsRequest::default().with_resources(resources);
+            let response = self.retrying(|| self.call_any(&request)).await?;
+            let mut parsed: ResultsByKey<_, _> = response.parse(|response| {
+                let results = response.results.iter();
+                results
+                    .map(|result| Ok((topic_name(&result.resource_name)?, entries(result))))
+                    .collect()
+            })?;
+            for topic in chunk {
+                let result = parsed
+                    .remove(topic)
+                    .unwrap_or_else(|| Err(BrokerError::omitted()));
+                results.entry(topic.clone()).or_insert(result);
+            }
+        }
+        Ok(results)
+    }
+
+    /// Reads every configuration key of one broker.
+    pub async fn broker_configs(&self, broker: BrokerId) -> Result<Vec<ConfigEntry>, ClientError> {
+        let request = DescribeConfigsRequest::default()
+            .with_resources(vec![resource(BROKER_RESOURCE, &broker.to_string())]);
+        let response = self
+            .retrying(|| self.call_broker(broker, &request, CallOptions::default()))
+            .await?;
+        let result = response.body.results.first().ok_or_else(BrokerError::omitted);
+        result.and_then(entries).map_err(|error| ClientError::Rejected {
+            api: ApiKey::DescribeConfigs,
+            error,
+        })
+    }
+}
