@@ -24,6 +24,7 @@ use crate::controller_service::ControllerService;
 use crate::event_loop::{ActiveControllerView, EventLoop, EventLoopSettings};
 use crate::first_credentials::{InitialScramCredentials, InitialScramCredentialsError};
 use crate::identity::NodeIdentity;
+use crate::imported_metadata::ImportedMetadata;
 use crate::joins_quorum::{BootstrapChecks, StorageFormattingTrigger};
 use crate::metric;
 use crate::node_service::NodeProbeService;
@@ -96,6 +97,9 @@ pub enum StartError {
     /// The credentials stored by `ottla format --add-scram` cannot be used.
     #[error(transparent)]
     FirstCredentials(#[from] InitialScramCredentialsError),
+    /// The metadata stored by `ottla import kafka` cannot be used.
+    #[error("cannot read the imported metadata")]
+    ImportedMetadata(#[source] std::io::Error),
     /// Raft did not start.
     #[error(transparent)]
     Raft(#[from] RaftStartError),
@@ -124,6 +128,11 @@ impl Controller {
         let first_credentials = tokio::task::spawn_blocking(move || InitialScramCredentials::load(&log_dir))
             .await
             .map_err(|error| RaftStartError::Storage(Box::new(error)))??;
+        let log_dir = config.log_dir.clone();
+        let imported = tokio::task::spawn_blocking(move || ImportedMetadata::load(&log_dir))
+            .await
+            .unwrap_or_else(|error| Err(error.into()))
+            .map_err(StartError::ImportedMetadata)?;
         let (voters, servers) = if config.voters.is_empty() {
             let log_dir = config.log_dir.clone();
             let initial =
@@ -153,6 +162,9 @@ impl Controller {
         )
         .await?;
         let startup_users = node.startup_users(first_credentials.records()).await;
+        if let Some(imported) = imported.clone() {
+            tokio::spawn(imported.forget_after_bootstrap(config.log_dir.clone(), node.images()));
+        }
         let forgotten = first_credentials.clone();
         tokio::spawn(forgotten.forget_after_bootstrap(config.log_dir, node.images()));
         let settings = EventLoopSettings {
@@ -162,6 +174,7 @@ impl Controller {
             rebalance_interval: config.rebalance_interval,
             quorum_timeout: config.raft.election_max * 2,
             first_credentials,
+            imported,
         };
         let (event_loop, events, watches) = EventLoop::new(node.clone(), settings);
         let mut routes = RoutesBuilder::default();

@@ -19,6 +19,7 @@ mod event_loop;
 mod feature_survey;
 pub mod first_credentials;
 mod identity;
+pub mod imported_metadata;
 pub mod initial_controllers;
 mod joins_quorum;
 mod metric;

@@ -128,6 +128,10 @@ impl SessionService {
             .hello
             .as_ref()
             .and_then(|hello| LineageId::from_slice(&hello.lineage_id));
+        if sent.is_some() && image.cluster_id.is_none() {
+            // The bootstrap records are not committed yet. They may bring the lineage id that an imported broker expects.
+            return Some(OpenSessionError::NotActive);
+        }
         let position = MetadataLogPosition {
             // Older brokers do not send it.
             lineage: sent.or_else(|| image.lineage_id()),

@@ -39,6 +39,17 @@ const ALLOWED: &[(&str, &[&str])] = &[
         ],
     ),
     (
+        "import",
+        &[
+            "protocol",
+            "security",
+            "metadata",
+            "storage",
+            "coordinator",
+            "controller",
+        ],
+    ),
+    (
         "broker",
         &[
             "server",
@@ -65,6 +76,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "broker",
             "server",
             "cli",
+            "import",
             "properties",
         ],
     ),

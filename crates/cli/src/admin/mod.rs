@@ -66,7 +66,7 @@ pub use quotas::QuotasArgs;
 pub use top::TopArgs;
 pub use topics::TopicsArgs;
 pub use transactions::TransactionsArgs;
-pub use users::UsersArgs;
+pub use users::{ScramUserImport, UsersCommand};
 
 /// The connection and output options of the admin commands.
 #[derive(Debug, Clone, clap::Args)]

@@ -1,25 +1,22 @@
 //! `ottla users`: manages SCRAM credentials.
 
-use std::{path::PathBuf, process::ExitCode};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    path::PathBuf,
+    process::ExitCode,
+};
 
+use anyhow::Context;
 use protocol::grpc::v1::{ListUsersRequest, RemoveUserRequest, ScramKeys, SetPasswordRequest};
-use security::scram::{ITERATIONS, ScramMechanism};
+use security::scram::{ITERATIONS, ScramCredential, ScramMechanism};
 
 use super::{ConnectionArgs, check, output::OutputTable, response_of};
 use crate::passwords;
 use crate::printable::print_line;
 
-/// Arguments of `ottla users`.
-#[derive(Debug, clap::Args)]
-pub struct UsersArgs {
-    #[command(subcommand)]
-    action: UsersCommand,
-    #[command(flatten)]
-    target: ConnectionArgs,
-}
-
+/// The subcommands of `ottla users` that only send requests.
 #[derive(Debug, clap::Subcommand)]
-enum UsersCommand {
+pub enum UsersCommand {
     /// List users that have SCRAM credentials.
     #[command(after_help = "Example:\n  ottla users list")]
     List,
@@ -48,12 +45,12 @@ enum UsersCommand {
     },
 }
 
-impl UsersArgs {
+impl UsersCommand {
     /// Runs the command and returns its exit code.
-    pub fn run(self) -> anyhow::Result<ExitCode> {
-        match self.action {
-            UsersCommand::List => list(&self.target),
-            UsersCommand::SetPassword {
+    pub fn run(self, target: &ConnectionArgs) -> anyhow::Result<ExitCode> {
+        match self {
+            Self::List => list(target),
+            Self::SetPassword {
                 user,
                 password_file,
                 mechanism,
@@ -65,26 +62,20 @@ impl UsersArgs {
                     mechanism.map_or_else(|| ScramMechanism::ALL.to_vec(), |mechanism| vec![mechanism]);
                 let keys = mechanisms.into_iter().map(|mechanism| {
                     let credential = passwords::credential(mechanism, iterations, &password)?;
-                    Ok(ScramKeys {
-                        mechanism: mechanism.name().to_owned(),
-                        salt: credential.salt.into(),
-                        iterations,
-                        stored_key: credential.stored_key.into(),
-                        server_key: credential.server_key.into(),
-                    })
+                    Ok(scram_keys(mechanism, &credential))
                 });
                 let request = SetPasswordRequest {
                     user,
                     keys: keys.collect::<anyhow::Result<_>>()?,
                     keep_other_mechanisms: false,
                 };
-                self.target.run(async |mut client| {
+                target.run(async |mut client| {
                     check(response_of(client.set_password(request).await)?.error.as_ref())?;
                     print_line!("the password is set");
                     Ok(ExitCode::SUCCESS)
                 })
             }
-            UsersCommand::Remove { user } => self.target.run(async |mut client| {
+            Self::Remove { user } => target.run(async |mut client| {
                 let request = RemoveUserRequest {
                     user: user.clone(),
                     mechanisms: Vec::new(),
@@ -94,6 +85,68 @@ impl UsersArgs {
                 Ok(ExitCode::SUCCESS)
             }),
         }
+    }
+}
+
+/// The options for adding users whose credentials come from another cluster.
+#[derive(Debug, clap::Args)]
+pub struct ScramUserImport {
+    /// Also replace the credentials of users that exist already.
+    #[arg(long)]
+    overwrite: bool,
+    /// Only list what would be imported.
+    #[arg(long)]
+    dry_run: bool,
+}
+
+impl ScramUserImport {
+    /// Sets each user's credentials, and prints what happens to the user.
+    pub fn run<'a>(
+        self,
+        target: &ConnectionArgs,
+        credentials: impl Iterator<Item = (&'a str, ScramMechanism, &'a ScramCredential)>,
+    ) -> anyhow::Result<ExitCode> {
+        let mut users: BTreeMap<String, Vec<ScramKeys>> = BTreeMap::new();
+        for (user, mechanism, credential) in credentials {
+            users
+                .entry(user.to_owned())
+                .or_default()
+                .push(scram_keys(mechanism, credential));
+        }
+        target.run(async |mut client| {
+            let existing = response_of(client.list_users(ListUsersRequest {}).await)?.users;
+            let existing: BTreeSet<String> = existing.into_iter().map(|user| user.name).collect();
+            let mut rows = OutputTable::new(["user", "result"]);
+            for (user, keys) in users {
+                let result = if existing.contains(&user) && !self.overwrite {
+                    "exists already"
+                } else if self.dry_run {
+                    "would be imported"
+                } else {
+                    let request = SetPasswordRequest {
+                        user: user.clone(),
+                        keys,
+                        keep_other_mechanisms: false,
+                    };
+                    let response = response_of(client.set_password(request).await)?;
+                    check(response.error.as_ref()).with_context(|| format!("cannot import user {user:?}"))?;
+                    "imported"
+                };
+                rows.push([user.into(), result.to_owned().into()]);
+            }
+            rows.print(target.output);
+            Ok(ExitCode::SUCCESS)
+        })
+    }
+}
+
+fn scram_keys(mechanism: ScramMechanism, credential: &ScramCredential) -> ScramKeys {
+    ScramKeys {
+        mechanism: mechanism.name().to_owned(),
+        salt: credential.salt.clone().into(),
+        iterations: credential.iterations,
+        stored_key: credential.stored_key.clone().into(),
+        server_key: credential.server_key.clone().into(),
     }
 }
 

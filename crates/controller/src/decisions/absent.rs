@@ -37,6 +37,12 @@ pub(super) fn absent(directory: DirectoryId, epoch: Option<BrokerEpoch>) -> Dire
     DirectoryId(Uuid::from_u128(id))
 }
 
+/// The placeholder for a log directory that its broker has not registered yet. Any directory whose id has the same last
+/// half as `directory` takes its place.
+pub fn awaited_directory(directory: DirectoryId) -> DirectoryId {
+    absent(DirectoryId(Uuid::from_u64_pair(0, half(directory))), None)
+}
+
 /// Like [`absent`], but for a log directory that may be on a disk which the broker currently cannot use.
 pub(super) fn unusable(directory: DirectoryId, epoch: Option<BrokerEpoch>) -> DirectoryId {
     let id = absent(directory, epoch).0.as_u128() | MAY_BE_REPAIRED << TAG_AT;

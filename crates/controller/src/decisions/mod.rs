@@ -44,6 +44,7 @@ mod session_tracker;
 mod stopping_voters;
 mod topics;
 
+pub use absent::awaited_directory;
 pub use acls::{MAX_ACCESS_CHANGES, create_acls, delete_acls};
 pub use alter_partition::alter_partitions;
 pub use balancer::{

@@ -192,6 +192,7 @@ impl EventLoop {
                         id: claim,
                         lineage: LineageId::random(),
                         first_credentials: self.settings.first_credentials.clone(),
+                        imported: self.settings.imported.clone(),
                     };
                     Box::new(ActiveControllerState::new(
                         claim,

@@ -54,6 +54,7 @@ use self::waiting::CommitWaiter;
 use crate::decisions::{BalancerStatus, MonotonicTime, ProbeResult, SessionId};
 use crate::first_credentials::InitialScramCredentials;
 use crate::identity::NodeIdentity;
+use crate::imported_metadata::ImportedMetadata;
 use crate::metric;
 use crate::prober;
 use crate::raft::{LogPosition, ProposalError, RaftNode};
@@ -100,6 +101,8 @@ pub(crate) struct EventLoopSettings {
     pub(crate) quorum_timeout: Duration,
     /// The users to create if this controller bootstraps the cluster.
     pub(crate) first_credentials: InitialScramCredentials,
+    /// The metadata to start with if this controller bootstraps the cluster.
+    pub(crate) imported: Option<ImportedMetadata>,
 }
 
 /// The watch channels on which the controller's event loop publishes its state to other tasks.

@@ -33,6 +33,7 @@ async fn active(dir: &std::path::Path) -> EventLoop {
         rebalance_interval: None,
         quorum_timeout: Duration::from_secs(60),
         first_credentials: InitialScramCredentials::default(),
+        imported: None,
     };
     let (mut event_loop, _events, _watches) = EventLoop::new(node.expect("starts"), settings);
     while event_loop.leadership.deciding().is_none() {

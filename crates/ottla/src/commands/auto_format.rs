@@ -11,7 +11,7 @@ use std::{fs, io, path::Path};
 
 use anyhow::{Context, bail, ensure};
 use broker::config::HostPort;
-use controller::{first_credentials, initial_controllers};
+use controller::{first_credentials, imported_metadata, initial_controllers};
 use protocol::{ClusterId, DirectoryId};
 use storage::format::{kafka_directory, meta_properties};
 
@@ -52,6 +52,7 @@ pub(super) fn run(node: &mut NodeConfig, settings: &AutoFormatSettings) -> anyho
     if let Some(used) = dirs.iter().find(|dir| kafka_directory::broker_has_run(dir)) {
         ensure!(
             dir.join(METADATA_LOG).exists()
+                || dir.join(imported_metadata::FILE_NAME).exists()
                 || (is_formatted && !is_only_voter)
                 || settings.no_initial_controllers,
             "{} has a broker's data, but {} has no metadata log, so this node does not start a new cluster. Mount the \
@@ -227,6 +228,16 @@ mod tests {
         let error = start(root.path(), "1@a:2", Some("west")).expect_err("another cluster");
         assert!(error.to_string().contains("east"), "{error}");
         assert_eq!(identity(), Some(first));
+    }
+
+    #[test]
+    fn an_imported_node_starts_before_it_has_a_metadata_log() {
+        let root = tempfile::tempdir().expect("temp dir");
+        start(root.path(), "1@a:2", None).expect("empty");
+        write(root.path(), "logs/clean-shutdown");
+        start(root.path(), "1@a:2", None).expect_err("the metadata log is lost");
+        write(root.path(), "metadata/imported-metadata");
+        start(root.path(), "1@a:2", None).expect("imported");
     }
 
     #[test]

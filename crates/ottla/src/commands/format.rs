@@ -44,9 +44,10 @@ pub(crate) struct FormatArgs {
     feature: Vec<String>,
 }
 
+/// The options that choose the quorum of a new controller.
 #[derive(Debug, clap::Args)]
 #[group(multiple = false)]
-struct QuorumArguments {
+pub(super) struct QuorumArguments {
     /// Format a controller that bootstraps a new quorum as its only voter.
     #[arg(long, short)]
     standalone: bool,
@@ -58,6 +59,26 @@ struct QuorumArguments {
     /// OTTLA_NO_INITIAL_CONTROLLERS=true has the same effect.
     #[arg(long, short = 'N')]
     no_initial_controllers: bool,
+}
+
+impl QuorumArguments {
+    pub(super) fn initial_quorum(&self, node: &NodeConfig) -> anyhow::Result<InitialQuorum> {
+        // clap would count the variable as a conflicting argument even if it is false.
+        let joins = self.no_initial_controllers || config::no_initial_controllers()?;
+        ensure!(
+            !joins || (!self.standalone && self.initial_controllers.is_none()),
+            "OTTLA_NO_INITIAL_CONTROLLERS=true conflicts with --standalone and --initial-controllers; drop one of them"
+        );
+        Ok(match self {
+            Self { standalone: true, .. } => InitialQuorum::standalone(node)?,
+            Self {
+                initial_controllers: Some(list),
+                ..
+            } => InitialQuorum::of_list(node, list)?,
+            _ if joins => InitialQuorum::Joins,
+            _ => InitialQuorum::Configured,
+        })
+    }
 }
 
 fn release_version(text: &str) -> anyhow::Result<String> {
@@ -83,21 +104,7 @@ impl FormatArgs {
     pub(crate) fn run(self) -> anyhow::Result<ExitCode> {
         let cluster_id = ClusterId::new(self.cluster_id.trim())?;
         let node = NodeConfig::from_properties(config::load(Some(&self.config), &self.settings)?)?;
-        // clap would count the variable as a conflicting argument even if it is false.
-        let joins = self.quorum.no_initial_controllers || config::no_initial_controllers()?;
-        ensure!(
-            !joins || (!self.quorum.standalone && self.quorum.initial_controllers.is_none()),
-            "OTTLA_NO_INITIAL_CONTROLLERS=true conflicts with --standalone and --initial-controllers; drop one of them"
-        );
-        let quorum = match &self.quorum {
-            QuorumArguments { standalone: true, .. } => InitialQuorum::standalone(&node)?,
-            QuorumArguments {
-                initial_controllers: Some(list),
-                ..
-            } => InitialQuorum::of_list(&node, list)?,
-            _ if joins => InitialQuorum::Joins,
-            _ => InitialQuorum::Configured,
-        };
+        let quorum = self.quorum.initial_quorum(&node)?;
         let credentials = match (self.first_users.credentials()?, &node.properties.auto_format) {
             (None, Some(container)) => first_users::credentials_of(&container.users)?,
             (given, _) => given,

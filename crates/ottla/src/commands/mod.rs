@@ -6,19 +6,23 @@ mod auto_format;
 mod certificates;
 mod completions;
 mod config_check;
+mod copy_progress;
 mod dev;
 mod dump_log;
+mod export_kafka;
 mod first_users;
 mod format;
 mod format_quorum;
 mod healthcheck;
 #[cfg(test)]
 mod help_tests;
+mod import_kafka;
 mod initial_quorum;
 mod man_pages;
 mod quorum;
 mod quorum_recover;
 mod server;
+mod users;
 
 use std::process::ExitCode;
 
@@ -40,6 +44,18 @@ pub(crate) enum Command {
     /// Format the directories of all controllers of a new cluster, once.
     #[command(after_help = "Example:\n  ottla format-quorum 101=/data/101 102=/data/102 103=/data/103")]
     FormatQuorum(format_quorum::FormatQuorumArgs),
+    /// Take over the data of a stopped Kafka cluster, one node at a time.
+    #[command(
+        subcommand,
+        after_help = "Example:\n  ottla import kafka --log-dirs /var/lib/kafka/data --config ottla.properties"
+    )]
+    Import(import_kafka::ImportCommand),
+    /// Put the records of a stopped cluster back into the directories of a stopped Kafka cluster.
+    #[command(
+        subcommand,
+        after_help = "Example:\n  ottla export kafka --ottla-dirs /var/lib/ottla --log-dirs /var/lib/kafka/data"
+    )]
+    Export(export_kafka::ExportCommand),
     /// Create a certificate authority, and issue certificates for nodes and clients.
     #[command(
         after_help = "Example:\n  ottla certificates issue --authority ca --node 1 --host broker-1 --out node-1.pem"
@@ -74,7 +90,7 @@ pub(crate) enum Command {
     Acls(admin::AclsArgs),
     /// List SCRAM users, and set or remove their passwords.
     #[command(after_help = "Example:\n  ottla users set-password alice")]
-    Users(admin::UsersArgs),
+    Users(users::UsersArgs),
     /// List, set and remove quotas for users, clients and IP addresses.
     #[command(after_help = "Example:\n  ottla quotas set --user alice producer_byte_rate=1048576")]
     Quotas(admin::QuotasArgs),
@@ -137,6 +153,8 @@ impl Command {
         match self {
             Self::Format(command) => command.run(),
             Self::FormatQuorum(command) => command.run(),
+            Self::Import(command) => command.run(),
+            Self::Export(command) => command.run(),
             Self::Certificates(command) => command.run(),
             Self::RandomClusterId => {
                 let id = ClusterId::new(protocol::DirectoryId::random().to_string())?;

@@ -33,8 +33,8 @@ const BROKER_FILES: [&str; 3] = [
 #[derive(Debug, thiserror::Error)]
 #[error(
     "{} was written by Apache Kafka ({evidence}), and Ottla has left it untouched. Ottla cannot use Kafka's data in \
-     place: give this node an empty directory or volume, and copy the topics with MirrorMaker 2 \
-     (docs/coming-from-kafka.md)",
+     place: give this node an empty directory or volume, and fill it with `ottla import kafka` \
+     (docs/migration.md)",
     dir.display()
 )]
 pub struct ApacheKafkaLogDirError {

@@ -1,5 +1,6 @@
 //! The errors for a quorum that this broker must not follow.
 
+use std::fmt;
 use std::path::PathBuf;
 
 use metadata::{ClusterImage, MetadataLogPosition};
@@ -7,13 +8,6 @@ use protocol::{LineageId, Offset};
 
 /// The controller quorum's metadata log does not contain the entries that this broker has applied.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error(
-    "{found}, and does not contain offset {} of epoch {}{}, which this broker has applied. The controllers were \
-     restored from a backup, formatted again, or recovered without this broker. Start the right controllers, or \
-     stop these and run `ottla quorum recover`. To follow this quorum instead and risk losing the records of \
-     partitions that its metadata lacks, stop this broker and remove {}",
-    .known.offset, .known.epoch, lineage_text(.known.lineage), list(.files)
-)]
 pub struct MetadataLogMismatchError {
     /// A description of how far the controller quorum's metadata log reaches, with which the error message begins.
     pub found: String,
@@ -21,6 +15,32 @@ pub struct MetadataLogMismatchError {
     pub known: MetadataLogPosition,
     /// The files that record the applied metadata. An operator removes them to make the broker follow the new quorum.
     pub files: Vec<PathBuf>,
+}
+
+impl fmt::Display for MetadataLogMismatchError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { found, known, files } = self;
+        // A log has no lineage id at its first entry, so only an import records this position.
+        if let (Some(lineage), Offset::ZERO) = (known.lineage, known.offset) {
+            return write!(
+                f,
+                "this broker was imported from Kafka with the fingerprint {lineage}, but the controllers were imported \
+                 with another or not at all. Stop all nodes, and run `ottla import kafka` on every one with the same \
+                 --kafka-metadata and empty directories"
+            );
+        }
+        write!(
+            f,
+            "{found}, and does not contain offset {} of epoch {}{}, which this broker has applied. The controllers were \
+             restored from a backup, formatted again, or recovered without this broker. Start the right controllers, or \
+             stop these and run `ottla quorum recover`. To follow this quorum instead and risk losing the records of \
+             partitions that its metadata lacks, stop this broker and remove {}",
+            known.offset,
+            known.epoch,
+            lineage_text(known.lineage),
+            list(files)
+        )
+    }
 }
 
 impl MetadataLogMismatchError {

@@ -18,7 +18,7 @@ use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
 use metadata::MetadataLogPosition;
-use protocol::{LeaderEpoch, Offset};
+use protocol::{LeaderEpoch, LineageId, Offset};
 use tracing::warn;
 
 const FILE: &str = "last-metadata";
@@ -26,6 +26,16 @@ const VERSION: &str = "version=1\n";
 /// The size of each of the file's two slots. It is one page, so that a write torn by a power loss leaves the other slot
 /// intact.
 const SLOT: usize = 4096;
+
+/// Makes a broker that has not run yet reject every quorum whose metadata log has another lineage id. It records the
+/// log's first entry, the initial voters, as applied. Blocking.
+pub fn require_metadata_lineage(directory: &Path, lineage: LineageId) -> io::Result<()> {
+    LastAppliedMetadataOffsetFile::open(directory).write(MetadataLogPosition {
+        lineage: Some(lineage),
+        epoch: LeaderEpoch::ZERO,
+        offset: Offset::ZERO,
+    })
+}
 
 /// The file in one log directory that stores the position of the last applied metadata entry.
 #[derive(Debug)]

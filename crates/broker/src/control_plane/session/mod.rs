@@ -39,6 +39,7 @@ use tokio::sync::watch;
 pub use client::{SessionDependencies, SessionHandle, start};
 pub use foreign_metadata::{MetadataLogMismatchError, QuorumSupersededByRecoveryError};
 pub use image_store::{MetadataImageStore, MetadataWaitTimeout};
+pub use last_metadata::require_metadata_lineage;
 pub use metadata_journal::read_stored_metadata;
 pub use metadata_store::MetadataStore;
 pub use state_machine::RegistrationRejected;

@@ -1,5 +1,5 @@
 //! The bootstrap records that the active controller writes if the metadata log lacks them: the cluster id, the initial
-//! feature levels, the first SCRAM users, and the random id that identifies the log.
+//! feature levels, the first SCRAM users, imported metadata, and the id that identifies the log.
 
 use metadata::{ClusterImage, records};
 use protocol::features::{NUMBERED_ENTRIES, SUPPORTED};
@@ -8,16 +8,21 @@ use protocol::grpc::v1::{FeatureRecord, MetadataRecord};
 use protocol::{ClusterId, LineageId};
 
 use crate::first_credentials::InitialScramCredentials;
+use crate::imported_metadata::ImportedMetadata;
 
 /// Returns the bootstrap records that the metadata log lacks. `lineage` is a new random id that identifies the log,
-/// used if the log has no such id and its `metadata.version` allows one. `credentials` are used only for an empty log.
+/// used if the log has no such id and its `metadata.version` allows one. `credentials` and `imported` are used
+/// only for an empty log, and `imported` brings its own id.
 pub(super) fn missing(
     image: &ClusterImage,
     cluster_id: &ClusterId,
     lineage: LineageId,
     credentials: &InitialScramCredentials,
+    imported: Option<&ImportedMetadata>,
 ) -> Vec<MetadataRecord> {
     let fresh = is_fresh(image);
+    let imported = imported.filter(|_| fresh);
+    let lineage = imported.map_or(lineage, |imported| imported.lineage);
     let may_have_lineage = fresh || image.metadata_version() >= NUMBERED_ENTRIES;
     let lineage = (may_have_lineage && image.lineage.is_none()).then_some(lineage);
     let name = (image.cluster_id.is_none() || lineage.is_some())
@@ -34,6 +39,11 @@ pub(super) fn missing(
     name.into_iter()
         .chain(levels.into_iter().flatten())
         .chain(credentials.iter().cloned())
+        .chain(
+            imported
+                .into_iter()
+                .flat_map(|imported| imported.records.iter().cloned()),
+        )
         .collect()
 }
 
@@ -69,12 +79,12 @@ mod tests {
     }
 
     fn founded(image: &ClusterImage, lineage: LineageId) -> ClusterImage {
-        let records = missing(image, &cluster(), lineage, &credentials());
+        let records = missing(image, &cluster(), lineage, &credentials(), None);
         image.speculate(&records).expect("fits")
     }
 
     fn is_complete(image: &ClusterImage) -> bool {
-        missing(image, &cluster(), LineageId::random(), &credentials()).is_empty()
+        missing(image, &cluster(), LineageId::random(), &credentials(), None).is_empty()
     }
 
     #[test]
@@ -86,6 +96,27 @@ mod tests {
         assert_eq!(image.metadata_version(), NEWEST_METADATA_VERSION);
         assert_eq!(image.scram_credentials.len(), 1);
         assert!(is_complete(&image));
+    }
+
+    #[test]
+    fn imported_metadata_is_written_once_with_its_own_lineage_id() {
+        let topic = records::topic_record(protocol::TopicId::random(), &"orders".parse().unwrap());
+        let imported = ImportedMetadata::new(LineageId::random(), vec![topic]);
+        let missing = |image: &ClusterImage| {
+            missing(
+                image,
+                &cluster(),
+                LineageId::random(),
+                &credentials(),
+                Some(&imported),
+            )
+        };
+        let empty = ClusterImage::default();
+        let image = empty.speculate(&missing(&empty)).expect("fits");
+        assert_eq!(image.lineage_id(), Some(imported.lineage));
+        assert!(image.topic("orders").is_some());
+        assert_eq!(missing(&image), []);
+        assert_eq!(missing(&founded(&empty, LineageId::random())), []);
     }
 
     #[test]

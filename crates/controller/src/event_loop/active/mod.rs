@@ -25,6 +25,7 @@ use crate::decisions::{
     MonotonicTime, ReplicaLimits, SessionAction, SessionId, SessionTracker,
 };
 use crate::first_credentials::InitialScramCredentials;
+use crate::imported_metadata::ImportedMetadata;
 
 /// The maximum number of preferred leader elections in one round of rebalancing.
 const REBALANCE_MAX: usize = 1000;
@@ -59,6 +60,8 @@ pub(super) struct CommittedLeadershipRecord {
     pub(super) lineage: LineageId,
     /// The cluster's initial SCRAM credentials, which are written only to an empty metadata log.
     pub(super) first_credentials: InitialScramCredentials,
+    /// The metadata of an imported Kafka cluster, which is written only to an empty metadata log.
+    pub(super) imported: Option<ImportedMetadata>,
 }
 
 /// The state that a controller keeps while it is the active controller.
@@ -73,6 +76,8 @@ pub(super) struct ActiveControllerState {
     lineage: LineageId,
     /// The cluster's initial SCRAM credentials, which are written only to an empty metadata log.
     first_credentials: InitialScramCredentials,
+    /// The metadata of an imported Kafka cluster, which is written only to an empty metadata log.
+    imported: Option<ImportedMetadata>,
     defaults: NodeDefaults,
     speculative: ClusterImage,
     tracker: SessionTracker,
@@ -109,6 +114,7 @@ impl ActiveControllerState {
             cluster_id: cluster_id.clone(),
             lineage: claim.lineage,
             first_credentials: claim.first_credentials,
+            imported: claim.imported,
             defaults,
             speculative: image.clone(),
             tracker: SessionTracker::new(session_timeout_ms, image, now),
@@ -166,6 +172,7 @@ impl ActiveControllerState {
             &self.cluster_id,
             self.lineage,
             &self.first_credentials,
+            self.imported.as_ref(),
         );
         self.take(records, CommitWaiter::Nobody);
     }

@@ -21,6 +21,7 @@ fn active(image: &ClusterImage) -> ActiveControllerState {
         id: image.claim,
         lineage: LineageId::random(),
         first_credentials: InitialScramCredentials::default(),
+        imported: None,
     };
     ActiveControllerState::new(claim, defaults, &cluster(), 3000, image, MonotonicTime(0))
 }

@@ -1,0 +1,186 @@
+//! `ottla import kafka`: fills a new node's directories from those of a stopped Kafka node.
+
+use std::path::PathBuf;
+use std::process::ExitCode;
+
+use broker::control_plane::session::require_metadata_lineage;
+use cli::printable::{eprint_line, print_line};
+use import::KafkaNodePaths;
+use import::from_kafka::{ImportPlan, OttlaNodePaths};
+use indicatif::{HumanBytes, HumanDuration};
+use metadata::ConfigResource;
+use metadata::configs::{NodeDefaults, TopicSettings};
+
+use super::copy_progress::with_progress;
+use super::format::QuorumArguments;
+use crate::config::{self, NodeConfig};
+
+/// The systems from which a cluster can be imported.
+#[derive(Debug, clap::Subcommand)]
+pub(crate) enum ImportCommand {
+    /// Fill this node's empty directories from those of a stopped Kafka node (KRaft, 3.9 to 4.4).
+    ///
+    /// Run it once for each broker and controller, instead of `ottla format`. Kafka's directories are only read. An
+    /// interrupted import continues when the command is repeated.
+    #[command(
+        after_help = "Example:\n  ottla import kafka --log-dirs /var/lib/kafka/data --config ottla.properties --dry-run"
+    )]
+    Kafka(ImportKafkaArgs),
+}
+
+/// The options that locate a stopped Kafka node's files.
+#[derive(Debug, clap::Args)]
+pub(super) struct KafkaNodeArgs {
+    /// The Kafka node's log.dirs.
+    #[arg(long, value_name = "DIR,...", value_delimiter = ',', required = true)]
+    log_dirs: Vec<PathBuf>,
+    /// The Kafka node's metadata.log.dir, if it has one.
+    #[arg(long, value_name = "DIR")]
+    metadata_log_dir: Option<PathBuf>,
+    /// A copy of __cluster_metadata-0 from the Kafka controller that stopped last. Use the same copy on every machine.
+    /// A cluster of one node needs none.
+    #[arg(long, value_name = "DIR")]
+    kafka_metadata: Option<PathBuf>,
+}
+
+impl From<KafkaNodeArgs> for KafkaNodePaths {
+    fn from(args: KafkaNodeArgs) -> Self {
+        Self {
+            log_dirs: args.log_dirs,
+            metadata_log_dir: args.metadata_log_dir,
+            cluster_metadata: args.kafka_metadata,
+        }
+    }
+}
+
+/// Arguments of `ottla import kafka`.
+#[derive(Debug, clap::Args)]
+pub(crate) struct ImportKafkaArgs {
+    #[command(flatten)]
+    kafka: KafkaNodeArgs,
+    /// The Ottla node's properties file. Its log.dirs need one new directory for each of Kafka's, in the same order.
+    /// A node that is configured by variables needs no file.
+    #[arg(long, short)]
+    config: Option<PathBuf>,
+    /// Override a key of the file.
+    #[arg(long = "set", value_name = "KEY=VALUE")]
+    settings: Vec<String>,
+    #[command(flatten)]
+    quorum: QuorumArguments,
+    /// Check the metadata and every record batch, and write nothing.
+    #[arg(long)]
+    dry_run: bool,
+}
+
+impl ImportCommand {
+    pub(crate) fn run(self) -> anyhow::Result<ExitCode> {
+        let Self::Kafka(args) = self;
+        let node = NodeConfig::from_properties(config::load(args.config.as_deref(), &args.settings)?)?;
+        let quorum = args.quorum.initial_quorum(&node)?;
+        let ottla = OttlaNodePaths {
+            node_id: node.node_id,
+            log_dirs: node
+                .broker
+                .iter()
+                .flat_map(|broker| broker.log_dirs.clone())
+                .collect(),
+            metadata_log_dir: node
+                .controller
+                .as_ref()
+                .map(|controller| controller.log_dir.clone()),
+        };
+        let plan = ImportPlan::new(&args.kafka.into(), &ottla)?;
+        print_summary(&plan, &node);
+        if plan.is_complete() {
+            print_line!("node {} is imported already", node.node_id);
+            return Ok(ExitCode::SUCCESS);
+        }
+        let (replicas, bytes) = plan.remaining();
+        print_line!("to copy:     {replicas} replicas, {}", HumanBytes(bytes));
+        let warnings = with_progress(bytes, |progress| {
+            if args.dry_run {
+                return plan.verify(progress);
+            }
+            plan.run(progress, |dir| {
+                if ottla.log_dirs.iter().any(|log_dir| log_dir == dir) {
+                    require_metadata_lineage(dir, plan.fingerprint())?;
+                }
+                if ottla.metadata_log_dir.as_deref() == Some(dir) {
+                    quorum.store(dir)?;
+                }
+                Ok(())
+            })
+        })?;
+        print_warnings(&warnings);
+        if args.dry_run {
+            print_line!("node {} can be imported; nothing was written", node.node_id);
+        } else {
+            print_line!(
+                "node {} is imported. Start it when all nodes have been imported with this fingerprint",
+                node.node_id
+            );
+        }
+        Ok(ExitCode::SUCCESS)
+    }
+}
+
+pub(super) fn print_warnings(warnings: &[String]) {
+    for warning in warnings {
+        eprint_line!("ottla: warning: {warning}");
+    }
+}
+
+fn print_summary(plan: &ImportPlan, node: &NodeConfig) {
+    let (image, log) = (plan.image(), plan.kafka_log());
+    let partitions: usize = image.topics.values().map(|topic| topic.partitions.len()).sum();
+    let acls = image.acls.iter().count();
+    print_line!("cluster:     {}", plan.cluster_id());
+    print_line!("metadata:    {}, up to {}", log.dir.display(), log.position);
+    print_line!("fingerprint: {}", plan.fingerprint());
+    print_line!(
+        "contents:    {} brokers, {} topics, {partitions} partitions, {acls} ACLs, {} SCRAM credentials, {} entities with quotas",
+        image.brokers.len(),
+        image.topics.len(),
+        log.metadata.scram_credentials().count(),
+        image.client_quotas.len()
+    );
+    print_warnings(plan.warnings());
+    if node.broker.is_none() {
+        return;
+    }
+    if acls > 0 && node.authorizer.is_none() {
+        print_warnings(&[
+            "the ACLs will not be enforced, because this node's file has no authorizer.class.name".to_owned(),
+        ]);
+    }
+    let defaults = NodeDefaults::of_broker(node.node_id, node.properties.values.clone());
+    let topics = image.topic_ids.keys();
+    let unclean = topics
+        .filter(|name| TopicSettings::resolve(image, name, &defaults).unclean_leader_election)
+        .count();
+    if unclean > 0 {
+        print_warnings(&[format!(
+            "{unclean} topics allow unclean leader elections, so a replica outside the last ISR may be elected and lose \
+             records. Start the brokers in the reverse of the order in which they stopped"
+        )]);
+    }
+    // Kafka's metadata lacks the defaults from its files, and a shorter default would delete records at the first start.
+    let retentions: Vec<_> = image
+        .topic_ids
+        .keys()
+        .filter(|name| {
+            image
+                .config(&ConfigResource::Topic((*name).clone()), "retention.ms")
+                .is_none()
+        })
+        .map(|name| TopicSettings::resolve(image, name, &defaults))
+        .filter_map(|settings| settings.retention.filter(|_| settings.cleanup_policy.delete))
+        .collect();
+    if let Some(&retention) = retentions.first() {
+        print_line!(
+            "retention:   {} topics use the default, which deletes records after {}. Check that Kafka's was not longer",
+            retentions.len(),
+            HumanDuration(retention)
+        );
+    }
+}

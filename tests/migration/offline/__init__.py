@@ -1,0 +1,1 @@
+"""Offline import from a real Kafka cluster, and export back to it."""
