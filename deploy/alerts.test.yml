@@ -393,6 +393,17 @@ tests:
       - {expr: *firing, eval_time: 4m, exp_samples: []}
       - {expr: *firing, eval_time: 5m, exp_samples: [{labels: '{alertname="TransactionHangs"}', value: 1}]}
 
+  - name: a mirror link cannot copy a partition
+    interval: 1m
+    input_series:
+      - *controller
+      - *broker
+      - {series: 'ottla_mirror_stalled_partitions{job="a", instance="b1", link="old"}', values: 1x70}
+      - {series: 'ottla_mirror_sync_problems{job="a", instance="b1", link="old"}', values: 0x70}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 4m, exp_samples: []}
+      - {expr: *firing, eval_time: 5m, exp_samples: [{labels: '{alertname="MirrorStalled"}', value: 1}]}
+
   - name: Prometheus may not describe the cluster
     interval: 1m
     input_series:

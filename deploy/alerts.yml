@@ -264,6 +264,14 @@ groups:
           summary: "{{ $value }} hanging transactions on {{ $labels.instance }} block read_committed consumers."
           runbook: docs/operations.md#transactionhangs
 
+      - alert: MirrorStalled
+        expr: ottla_mirror_stalled_partitions + ottla_mirror_sync_problems > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Mirror link {{ $labels.link }} has {{ $value }} problems on {{ $labels.instance }}."
+          runbook: docs/operations.md#mirrorstalled
+
       - alert: MetricNamesWithheld
         expr: ottla_metrics_names_withheld == 1
         for: 15m

@@ -18,7 +18,7 @@ from kafka.record.default_records import DefaultRecordBatchBuilder
 
 import prometheus
 from loopback_cluster import BROKERS, CONTROLLERS, Cluster, client_port, internal_port
-from polling import until
+from polling import page, until
 
 Fault = Callable[[Cluster], None]
 FAULTS: dict[str, tuple[Fault, set[str]]] = {}
@@ -261,3 +261,13 @@ def consumer_stopped(cluster: Cluster) -> None:
     _send(leader, _produce_request("orders"))
     cluster.ottla("consume orders --group billing --from-beginning --exit")
     _keep_sending(leader, _produce_request("orders"))
+
+
+@fires("MirrorStalled")
+def mirror_source_killed(cluster: Cluster) -> None:
+    port = client_port(9)
+    dev = [os.environ["OTTLA_BIN"], "dev", "--port", str(port), "--data", str(cluster.work / "source")]
+    source = subprocess.Popen(dev, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
+    until("the source is ready", lambda: page("127.0.0.1", port, "/readyz"))
+    cluster.ottla(f"mirror create old --source-servers 127.0.0.1:{port}")
+    source.kill()

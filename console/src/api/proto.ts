@@ -41,6 +41,177 @@ export interface QuotaEntity {
   ip?: string;
 }
 
+export interface MirrorLinkSettings {
+  sourceConfig: string;
+  sourceServers: string;
+  topics: string;
+  excludeTopics: string;
+  groups: string;
+  replicationFactor: number;
+  bytesPerSecond: string;
+  ownRetention: boolean;
+  skipAcls: boolean;
+  skipQuotas: boolean;
+}
+
+export type MirrorTopicState = "MIRROR_TOPIC_STATE_MIRRORING" | "MIRROR_TOPIC_STATE_PROMOTING" | "MIRROR_TOPIC_STATE_FAILING_OVER" | "MIRROR_TOPIC_STATE_PROMOTED";
+
+export interface MirrorPromotionPoint {
+  leaderEpoch: number;
+  offsets: string[];
+}
+
+export interface DivergedRecords {
+  brokerId: number;
+  path: string;
+  firstOffset: string;
+  endOffset: string;
+}
+
+export interface CreateMirrorLinkRequest {
+  name: string;
+  settings?: MirrorLinkSettings;
+  validateOnly: boolean;
+  replace: boolean;
+}
+
+export interface CreateMirrorLinkResponse {
+  sourceClusterId: string;
+  topics: string[];
+  existed: boolean;
+}
+
+export interface AlterMirrorLinkRequest {
+  name: string;
+  paused?: boolean;
+  bytesPerSecond?: string;
+  validateOnly: boolean;
+}
+
+export type AlterMirrorLinkResponse = Record<string, never>;
+
+export interface DeleteMirrorLinkRequest {
+  name: string;
+  deleteTopics: boolean;
+  validateOnly: boolean;
+}
+
+export interface DeleteMirrorLinkResponse {
+  existed: boolean;
+  deletedTopics: string[];
+}
+
+export interface DescribeMirrorLinksRequest {
+  name: string;
+  includeTopics: boolean;
+  includePartitions: boolean;
+}
+
+export interface DescribeMirrorLinksResponse {
+  links: MirrorLinkDescription[];
+  clusterId: string;
+}
+
+export interface MirrorLinkDescription {
+  name: string;
+  settings?: MirrorLinkSettings;
+  sourceClusterId: string;
+  state: string;
+  topicCount: number;
+  promotedTopicCount: number;
+  partitionCount: number;
+  lag?: string;
+  copiedBytes: string;
+  problems: string[];
+  warnings: string[];
+  groupsAtSource: string[];
+  topics: MirrorTopicDescription[];
+}
+
+export interface MirrorTopicDescription {
+  name: string;
+  topicId: string;
+  sourceTopicId: string;
+  state: MirrorTopicState;
+  partitionCount: number;
+  lag?: string;
+  promotion?: MirrorPromotionPoint;
+  partitions: MirrorPartitionDescription[];
+}
+
+export interface MirrorPartitionDescription {
+  partition: number;
+  highWatermark?: string;
+  sourceHighWatermark?: string;
+  problem: string;
+  truncating: boolean;
+  diverged?: DivergedRecords;
+}
+
+export interface ResyncMirrorRequest {
+  name: string;
+  topics: string;
+  validateOnly: boolean;
+}
+
+export interface ResyncMirrorResponse {
+  partitions: MirrorResync[];
+}
+
+export interface MirrorResync {
+  topic: string;
+  partition: number;
+  problem: string;
+  action: string;
+  error?: KafkaError;
+}
+
+export interface PromoteMirrorRequest {
+  name: string;
+  topics: string;
+  failover: boolean;
+  ignoreProducerIdConflicts: boolean;
+  validateOnly: boolean;
+}
+
+export interface PromoteMirrorResponse {
+  topics: string[];
+  blockers: string[];
+  warnings: string[];
+  lag: string;
+  groupCount: number;
+  transactionalIdCount: number;
+  aborted: MirrorOpenTransaction[];
+}
+
+export interface MirrorOpenTransaction {
+  topic: string;
+  partition: number;
+  producerId: string;
+  producerEpoch: number;
+  firstOffset: string;
+}
+
+export interface DemoteTopicsRequest {
+  link: string;
+  topics: MirrorTopicDescription[];
+  validateOnly: boolean;
+}
+
+export interface DemoteTopicsResponse {
+  results: KafkaError[];
+}
+
+export interface SetTopicsReadOnlyRequest {
+  topicIds: string[];
+  readOnly: boolean;
+  validateOnly: boolean;
+}
+
+export interface SetTopicsReadOnlyResponse {
+  results: KafkaError[];
+}
+
 export interface AdminMethods {
   DescribeHealth: { request: DescribeHealthRequest; response: DescribeHealthResponse; kind: "single" };
   DescribeListener: { request: DescribeListenerRequest; response: DescribeListenerResponse; kind: "single" };
@@ -69,6 +240,14 @@ export interface AdminMethods {
   AdminDescribeQuorum: { request: AdminDescribeQuorumRequest; response: AdminDescribeQuorumResponse; kind: "single" };
   AddController: { request: AddControllerRequest; response: AddControllerResponse; kind: "single" };
   RemoveController: { request: RemoveControllerRequest; response: RemoveControllerResponse; kind: "single" };
+  CreateMirrorLink: { request: CreateMirrorLinkRequest; response: CreateMirrorLinkResponse; kind: "single" };
+  DescribeMirrorLinks: { request: DescribeMirrorLinksRequest; response: DescribeMirrorLinksResponse; kind: "single" };
+  AlterMirrorLink: { request: AlterMirrorLinkRequest; response: AlterMirrorLinkResponse; kind: "single" };
+  DeleteMirrorLink: { request: DeleteMirrorLinkRequest; response: DeleteMirrorLinkResponse; kind: "single" };
+  ResyncMirror: { request: ResyncMirrorRequest; response: ResyncMirrorResponse; kind: "single" };
+  PromoteMirror: { request: PromoteMirrorRequest; response: PromoteMirrorResponse; kind: "single" };
+  DemoteTopics: { request: DemoteTopicsRequest; response: DemoteTopicsResponse; kind: "single" };
+  SetTopicsReadOnly: { request: SetTopicsReadOnlyRequest; response: SetTopicsReadOnlyResponse; kind: "single" };
   ListGroups: { request: ListGroupsRequest; response: ListGroupsResponse; kind: "single" };
   DescribeGroup: { request: DescribeGroupRequest; response: DescribeGroupResponse; kind: "single" };
   DescribeGroupLag: { request: DescribeGroupLagRequest; response: DescribeGroupLagResponse; kind: "single" };

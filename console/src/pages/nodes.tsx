@@ -12,6 +12,7 @@ import { State } from "../parts/state.tsx";
 import { type Column, Table } from "../parts/table.tsx";
 import { Text } from "../parts/text.tsx";
 import { Moves } from "./balance.tsx";
+import { MirrorLinks } from "./mirror_links.tsx";
 
 function Condition({ of }: { of: BrokerNode }) {
   if (of.fenced) return <State tone="bad">fenced</State>;
@@ -100,6 +101,7 @@ export function Nodes() {
               id={(broker) => String(broker.brokerId)}
             />
             <Moves />
+            <MirrorLinks />
             <MayRestart brokers={data.brokers} />
             <Table
               caption={counted(data.controllers.length, "controller")}

@@ -16,6 +16,7 @@ use crate::control_plane::controller_client::ControllerClient;
 use crate::control_plane::producer_ids::ProducerIdAllocator;
 use crate::control_plane::session::MetadataImageStore;
 use crate::coordinators::{GroupCoordinator, TransactionCoordinator};
+use crate::mirroring::MirrorManager;
 use crate::monitoring::diagnosis::BrokerDiagnostics;
 use crate::monitoring::group_lag::LagHistory;
 use crate::monitoring::stats::BrokerStatsCache;
@@ -47,6 +48,8 @@ pub struct BrokerContext {
     pub groups: GroupCoordinator,
     /// The transaction coordinator, which also locates transactional ids on other brokers.
     pub transactions: TransactionCoordinator,
+    /// The mirror links.
+    pub(crate) mirrors: Arc<MirrorManager>,
     /// Connections to the inter-broker listeners of other brokers.
     pub(crate) peers: PeerConnections,
     /// Shuts down this broker or another one on request.

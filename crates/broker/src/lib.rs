@@ -13,7 +13,7 @@
 //! 3. `service`
 //! 4. `relay`
 //! 5. `context`
-//! 6. `monitoring`
+//! 6. `monitoring`, `mirroring`
 //! 7. `coordinators`, `partitions`
 //! 8. `clients`
 //! 9. `peers`
@@ -28,6 +28,7 @@ pub mod control_plane;
 pub mod coordinators;
 pub mod lifecycle;
 pub mod metric_names;
+mod mirroring;
 mod monitoring;
 pub mod partitions;
 pub mod peers;

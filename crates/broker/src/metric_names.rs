@@ -80,6 +80,14 @@ pub const HANGING_TRANSACTIONS: &str = "ottla_partition_hanging_transactions";
 pub const TRANSACTIONAL_IDS: &str = "ottla_transactional_ids";
 /// The age of the oldest transaction that this broker coordinates and that is not complete in every partition.
 pub const OLDEST_COORDINATED_TRANSACTION: &str = "ottla_transaction_oldest_open_seconds";
+/// Bytes of record batches that this broker has fetched from the source of a mirror link, by `link`.
+pub const MIRROR_BYTES: &str = "ottla_mirror_bytes_total";
+/// The offsets by which the mirror partitions that this broker leads are behind their source, by `link`.
+pub const MIRROR_LAG: &str = "ottla_mirror_lag_offsets";
+/// The mirror partitions that this broker leads and cannot copy, by `link`.
+pub const MIRROR_STALLED_PARTITIONS: &str = "ottla_mirror_stalled_partitions";
+/// The problems of the last metadata sync, by `link`. It is 0 on all brokers but the one that syncs the link.
+pub const MIRROR_SYNC_PROBLEMS: &str = "ottla_mirror_sync_problems";
 
 /// Registers the help texts with the metrics recorder.
 pub fn describe() {
@@ -145,6 +153,23 @@ pub fn describe() {
     describe_gauge!(
         DELETION_CLOCK_KNOWN,
         "1 if this broker knows the cluster time; otherwise time-based retention is paused"
+    );
+    describe_counter!(
+        MIRROR_BYTES,
+        Unit::Bytes,
+        "Bytes of record batches fetched from a mirror link's source"
+    );
+    describe_gauge!(
+        MIRROR_LAG,
+        "Offsets by which the mirror partitions that this broker leads are behind their source"
+    );
+    describe_gauge!(
+        MIRROR_STALLED_PARTITIONS,
+        "Mirror partitions that this broker leads and cannot copy"
+    );
+    describe_gauge!(
+        MIRROR_SYNC_PROBLEMS,
+        "Problems in copying a link's metadata, and partitions written at its source after their promotion"
     );
     describe_gauge!(GROUPS, "Groups that this broker coordinates");
     describe_gauge!(

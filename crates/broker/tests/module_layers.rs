@@ -14,7 +14,7 @@ const LAYERS: [&[&str]; 11] = [
     &["peers"],
     &["clients"],
     &["coordinators", "partitions"],
-    &["monitoring"],
+    &["monitoring", "mirroring"],
     &["context"],
     &["relay"],
     &["service"],

@@ -12,8 +12,9 @@ use protocol::grpc::v1::controller_server::Controller;
 use protocol::grpc::v1::{
     AddVoterReply, AddVoterRequest, AllocateProducerIdsReply, AllocateProducerIdsRequest,
     AlterClientQuotasReply, AlterClientQuotasRequest, AlterConfigsReply, AlterConfigsRequest,
-    AlterPartitionReassignmentsReply, AlterPartitionReassignmentsRequest, AlterPartitionsReply,
-    AlterPartitionsRequest, AlterScramCredentialsReply, AlterScramCredentialsRequest, AssignDirectoriesReply,
+    AlterMirrorReply, AlterMirrorRequest, AlterPartitionReassignmentsReply,
+    AlterPartitionReassignmentsRequest, AlterPartitionsReply, AlterPartitionsRequest,
+    AlterScramCredentialsReply, AlterScramCredentialsRequest, AssignDirectoriesReply,
     AssignDirectoriesRequest, ControllerReplyHeader, CreateAclsReply, CreateAclsRequest,
     CreatePartitionsReply, CreatePartitionsRequest, CreateTopicsReply, CreateTopicsRequest, DeleteAclsReply,
     DeleteAclsRequest, DeleteTopicsReply, DeleteTopicsRequest, DescribeBalanceReply, DescribeBalanceRequest,
@@ -41,6 +42,8 @@ use crate::raft::RaftNode;
 const COMMIT_TIMEOUT: Duration = Duration::from_secs(30);
 /// The maximum time that a response waits for every live broker to apply the result.
 const VISIBLE_TIMEOUT: Duration = Duration::from_secs(30);
+/// The same for a change to a mirror link, in milliseconds. Its callers do not depend on the wait.
+const MIRROR_VISIBLE_MS: u32 = 1_000;
 
 /// Serves `ottla.v1.Controller`.
 #[derive(Clone)]
@@ -486,6 +489,24 @@ impl Controller for ControllerService {
         let decision = move |view: DecisionContext<'_>| Ok(decisions::alter_client_quotas(view, &request));
         let (header, results) = self.decide_and_await_brokers(timeout_ms, decision).await?;
         Ok(Response::new(AlterClientQuotasReply {
+            header: Some(header),
+            results,
+        }))
+    }
+
+    async fn alter_mirror(
+        &self,
+        request: Request<AlterMirrorRequest>,
+    ) -> Result<Response<AlterMirrorReply>, Status> {
+        let request = request.into_inner();
+        let inputs = decisions::MirrorDecisionInputs {
+            now_ms: now_ms(),
+            seed: rand::random(),
+            fresh_id: TopicId::random,
+        };
+        let decision = move |view: DecisionContext<'_>| decisions::alter_mirror(view, &request, inputs);
+        let (header, results) = self.decide_and_await_brokers(MIRROR_VISIBLE_MS, decision).await?;
+        Ok(Response::new(AlterMirrorReply {
             header: Some(header),
             results,
         }))

@@ -267,6 +267,11 @@ pub struct ClusterImage {
     pub client_quotas: QuotaSet,
     /// First producer id that no broker has been given.
     pub next_producer_id: ProducerId,
+    /// The start of the cluster's own range of producer ids, or 0 if it has never had a mirror link. Brokers issue no
+    /// lower id, because the sources' producers use those.
+    pub producer_id_range_start: ProducerId,
+    /// Mirror links and the state of their topics.
+    pub mirrors: crate::mirrors::MirrorImage,
     /// Finalized feature levels.
     pub features: OrdMap<String, i16>,
     /// The buffered records of a metadata transaction that has begun and not ended. They are not visible in the image

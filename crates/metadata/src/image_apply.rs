@@ -69,7 +69,7 @@ pub struct AppliedEntry {
 
 /// Why a record could not be applied.
 #[derive(Debug)]
-enum RecordApplyError {
+pub(crate) enum RecordApplyError {
     /// The record cannot be decoded, so its effect is unknown.
     Unreadable(RecordDecodeError),
     /// The record changes something that does not exist, or creates something that already exists.
@@ -101,11 +101,11 @@ impl RecordDecodeError {
     }
 }
 
-fn contradiction<T>(what: String) -> Result<T, RecordApplyError> {
+pub(crate) fn contradiction<T>(what: String) -> Result<T, RecordApplyError> {
     Err(RecordApplyError::Contradiction(what))
 }
 
-type RecordApplyResult = Result<(), RecordApplyError>;
+pub(crate) type RecordApplyResult = Result<(), RecordApplyError>;
 
 /// The origin of the metadata records that are being applied.
 #[derive(Clone, Copy, Debug)]
@@ -305,6 +305,13 @@ impl ClusterImage {
             Record::Acl(record) => self.change_acl(record),
             Record::ScramCredential(record) => self.set_credential(record),
             Record::ClientQuota(record) => self.set_quota(record),
+            Record::LeaderEpoch(record) => self.raise_leader_epoch(record),
+            Record::ProducerIdRange(record) => self.set_producer_id_range(*record),
+            Record::MirrorLink(record) => self.set_mirror_link(record),
+            Record::MirrorTopic(record) => self.set_mirror_topic(record),
+            Record::MirrorPartition(record) => self.set_mirror_partition(record),
+            Record::MirrorOwnership(record) => self.set_mirror_ownership(record),
+            Record::ReadOnlyTopic(record) => self.set_read_only(record),
             Record::BeginTransaction(_) | Record::EndTransaction(_) | Record::AbortTransaction(_) => {
                 contradiction("a metadata transaction marker is nested in another transaction".to_owned())
             }
@@ -459,6 +466,7 @@ impl ClusterImage {
             self.log_resets.remove(&tp);
         }
         self.topic_ids.remove(&topic.name);
+        self.mirrors.remove_topic(id);
         self.deleted_topics.insert(id);
         self.configs.remove(&ConfigResource::Topic(topic.name.clone()));
         Ok(())

@@ -19,6 +19,7 @@ mod history;
 mod image;
 mod image_apply;
 mod leader_counts;
+pub mod mirrors;
 pub mod records;
 mod recovered_image;
 mod replica_counts;

@@ -64,6 +64,7 @@ pub fn recovered_image(
         reader.entry(&entry)?;
     }
     let mut image = reader.finish();
+    image.mirrors.cancel_truncations();
     let producer_ids = PRODUCER_IDS_AHEAD + recovery.start.get().rem_euclid(RANDOM_PRODUCER_IDS);
     image.next_producer_id.0 = image.next_producer_id.get().saturating_add(producer_ids);
     image.recoveries.push(recovery);
@@ -76,6 +77,7 @@ pub fn recovered_image(
 /// later may still have records written under those epochs.
 pub fn with_epochs_of(mut base: ClusterImage, other: &ClusterImage) -> ClusterImage {
     base.next_producer_id = base.next_producer_id.max(other.next_producer_id);
+    base.producer_id_range_start = base.producer_id_range_start.max(other.producer_id_range_start);
     for theirs in other.topics.values() {
         let Some(topic) = base.topics.get_mut(&theirs.id) else {
             continue;

@@ -109,6 +109,7 @@ impl<I: Iterator<Item = MetadataRecord>> Iterator for SnapshotEntryIterator<I> {
 /// The records that rebuild the image, in dependency order.
 fn image_records(image: ClusterImage) -> impl Iterator<Item = MetadataRecord> {
     let lineage = image.lineage;
+    let mirrors = crate::mirrors::snapshot_records(&image);
     let cluster = image.cluster_id.as_ref().map(ClusterId::to_string);
     let cluster = cluster.map(|cluster_id| {
         records::record(Record::Cluster(ClusterRecord {
@@ -172,6 +173,7 @@ fn image_records(image: ClusterImage) -> impl Iterator<Item = MetadataRecord> {
         .chain(topics)
         .chain(configs)
         .chain(access)
+        .chain(mirrors)
         .chain(pending)
 }
 

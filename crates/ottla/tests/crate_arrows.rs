@@ -60,6 +60,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "storage",
             "replication",
             "coordinator",
+            "mirror",
         ],
     ),
     (

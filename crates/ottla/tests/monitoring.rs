@@ -17,8 +17,10 @@ use regex::Regex;
 const RULES: &str = include_str!("../../../deploy/alerts.yml");
 const DASHBOARD: &str = include_str!("../../../deploy/monitoring/dashboard.json");
 
-/// Series that appear only with a fault, a certificate or a measured group. `tests/deploy/run.sh alerts` covers them.
-const CONDITIONAL: [&str; 6] = [
+/// Series that appear only with a fault, a certificate, a mirror link or a measured group. `tests/deploy/run.sh alerts` covers them.
+const CONDITIONAL: [&str; 8] = [
+    metric_names::MIRROR_STALLED_PARTITIONS,
+    metric_names::MIRROR_SYNC_PROBLEMS,
     metric_names::STRAY_BYTES,
     server::metric_names::CERTIFICATE_EXPIRY,
     metric_names::GROUP_LAG,

@@ -3,6 +3,8 @@
 
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails here")]
 
+mod mirror_links;
+
 use std::{
     collections::BTreeSet,
     fs,

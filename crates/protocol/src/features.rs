@@ -15,6 +15,7 @@ use crate::grpc::v1::SupportedFeature;
 /// | 3 | records for ACLs, SCRAM credentials and client quotas; partition reassignments |
 /// | 4 | recovery of a partition with an empty log on another broker (`PartitionRecord.log_reset_epoch`) |
 /// | 5 | brokers' write-ahead journals |
+/// | 6 | mirror links, read-only topics, raised leader epochs and the cluster's own range of producer ids |
 pub const METADATA_VERSION: &str = "metadata.version";
 
 /// The level of `metadata.version` from which the active controller's log entries have sequence numbers, and the
@@ -37,8 +38,11 @@ pub const LOG_RESET: i16 = 4;
 /// ignore the journal and lose acknowledged records.
 pub const WRITE_AHEAD_JOURNAL: i16 = 5;
 
+/// The level of `metadata.version` that adds mirror links. An older node cannot read their records.
+pub const MIRROR_LINKS: i16 = 6;
+
 /// The level of `metadata.version` that new clusters start with.
-pub const NEWEST_METADATA_VERSION: i16 = WRITE_AHEAD_JOURNAL;
+pub const NEWEST_METADATA_VERSION: i16 = MIRROR_LINKS;
 
 /// The feature that maps a group id with a negative hash to a partition of `__consumer_offsets`. Level 1 uses Kafka's
 /// mapping, and level 0 that of commit b4c8e7f. New clusters start at 1. A cluster that already has the topic keeps its

@@ -173,6 +173,12 @@ pub enum PartitionAppendError {
     /// The batch contains control records but does not come from a coordinator.
     #[error("only transaction coordinators may write control records")]
     ControlRecords,
+    /// The topic is read-only while another cluster promotes its mirror of it.
+    #[error("the topic is read-only while its writers move to another cluster")]
+    ReadOnly,
+    /// The partition is a mirror. The caller's metadata may be newer and show it promoted, so it can retry.
+    #[error("the partition is a mirror of another cluster's partition")]
+    Mirror,
     /// The bytes are not complete record batches.
     #[error("the data does not consist of complete record batches")]
     Malformed,
@@ -189,7 +195,8 @@ impl PartitionAppendError {
     pub fn code(self) -> ErrorCode {
         match self {
             Self::Role(role) => role.code(),
-            Self::NotEnoughReplicas => ErrorCode::NotEnoughReplicas,
+            // Every client retries this error, and takes it to mean that nothing was appended.
+            Self::NotEnoughReplicas | Self::ReadOnly | Self::Mirror => ErrorCode::NotEnoughReplicas,
             Self::NotEnoughReplicasAfterAppend => ErrorCode::NotEnoughReplicasAfterAppend,
             Self::TimedOut | Self::Busy => ErrorCode::RequestTimedOut,
             Self::OutOfOrderSequence => ErrorCode::OutOfOrderSequenceNumber,
@@ -202,6 +209,37 @@ impl PartitionAppendError {
             Self::Storage => ErrorCode::KafkaStorageError,
         }
     }
+}
+
+/// The reason why a mirror's leader did not take the source's batches.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum MirrorAppendError {
+    /// The replica no longer leads in the epoch in which the batches were fetched.
+    #[error(transparent)]
+    Role(#[from] RoleError),
+    /// The partition is promoted, or is being truncated or failed over.
+    #[error("the partition is not being mirrored")]
+    NotMirroring,
+    /// The log no longer ends where it did when the batches were fetched.
+    #[error("the log has changed since the fetch")]
+    Outdated,
+    /// The controller must first raise the leader epoch above the batches' epochs.
+    #[error("the source's leader epoch {found} is not below this cluster's leader epoch {epoch}")]
+    EpochNotRaised {
+        /// The highest epoch of the batches.
+        found: LeaderEpoch,
+        /// The leader's epoch.
+        epoch: LeaderEpoch,
+    },
+    /// A batch has an invalid format, checksum, offset or epoch.
+    #[error("the source sent an invalid batch: {0}")]
+    InvalidBatch(String),
+    /// A disk operation failed.
+    #[error("{0}")]
+    Storage(String),
+    /// The disk queue is full.
+    #[error("the disk queue is full: too many disk operations are waiting")]
+    Busy,
 }
 
 /// The reason why a follower could not append its leader's batches or truncate its log.

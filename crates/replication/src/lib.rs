@@ -35,7 +35,10 @@ mod time;
 mod waiters;
 
 pub use bulk_queue::ReplicaCopyConcurrencyLimiter;
-pub use error::{FollowerFetchError, PartitionAppendError, PartitionReadError, ReplicationError, RoleError};
+pub use error::{
+    FollowerFetchError, MirrorAppendError, PartitionAppendError, PartitionReadError, ReplicationError,
+    RoleError,
+};
 pub use exchange::{
     AlterIsr, AlteredPartition, BatchesForFollower, DirectoryAssignmentError, FollowerFetch,
     FollowerFetchDecision, FollowerSnapshot, FollowerStatus, IsrChannel, IsrError, LeaderOffsets,
@@ -46,8 +49,8 @@ pub use listeners::ListenerSubscription;
 pub use manager::{LogDirectory, ReplicaLogDescription, ReplicaManager, ReplicaManagerConfig};
 pub use partition::{
     Acks, ClientReadRequest, DiskFullError, EndTransaction, EpochEndOffset, FetchIsolation, FetchedRecords,
-    Partition, PartitionOffsets, PartitionStatus, PendingAppendHandle, ProduceAppendRequest, ReplicaRole,
-    TrafficCounters, TrafficCounts,
+    MirrorCommit, MirrorPosition, Partition, PartitionOffsets, PartitionStatus, PendingAppendHandle,
+    ProduceAppendRequest, ReplicaRole, SavedRecords, TrafficCounters, TrafficCounts,
 };
 pub use shared::LeadershipLease;
 pub use state::{

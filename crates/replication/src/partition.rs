@@ -19,6 +19,7 @@ mod cleanup;
 mod delete;
 mod disk_space;
 mod lead;
+mod mirror;
 mod read;
 mod read_guard;
 mod replicate;
@@ -38,6 +39,7 @@ use storage::{FlushFailed, FlushListener, Log, StorageError};
 
 pub use append::{Acks, PendingAppendHandle, ProduceAppendRequest};
 pub use disk_space::DiskFullError;
+pub use mirror::{MirrorCommit, MirrorPosition, SavedRecords};
 pub use read::{ClientReadRequest, EpochEndOffset, FetchIsolation, FetchedRecords};
 pub(crate) use replicate::{ReplicatedAppendOutcome, append_following};
 pub(crate) use role::RoleAssignment;
@@ -236,7 +238,7 @@ impl PartitionMutableState {
     fn position(&self, log: &Log) -> LogPosition {
         let view = self.view(log);
         LogPosition {
-            last_epoch: self.last_epoch,
+            last_epoch: self.state.reported_last_epoch(self.last_epoch),
             log_end: view.end,
             durable: view.durable,
             log_start: view.start,

@@ -5,6 +5,7 @@
 mod facts;
 mod isr;
 mod leader;
+mod mirror;
 mod progress;
 mod removal;
 #[cfg(test)]
@@ -131,6 +132,7 @@ pub struct PartitionState {
     high_watermark: Offset,
     compaction: CompactionProgress,
     removal: TombstoneRemovalBounds,
+    mirror: mirror::MirrorReplicaState,
 }
 
 pub(crate) fn check_epoch(requested: Option<LeaderEpoch>, current: LeaderEpoch) -> Result<(), RoleError> {
@@ -152,6 +154,7 @@ impl PartitionState {
             high_watermark: remembered.unwrap_or(log.start).max(log.start).min(log.end),
             compaction: CompactionProgress::default(),
             removal: TombstoneRemovalBounds::default(),
+            mirror: mirror::MirrorReplicaState::default(),
         }
     }
 
@@ -261,6 +264,10 @@ impl PartitionState {
         epochs: &dyn EpochLookup,
         facts: &PartitionEventInputs<'_>,
     ) -> Result<(FollowerFetchDecision, PartitionEffects), FollowerFetchError> {
+        let fetch = &match self.screen_mirror_fetch(from, broker_epoch, *fetch, facts.log) {
+            Ok(fetch) => fetch,
+            Err(diverged) => return Ok((diverged, PartitionEffects::default())),
+        };
         let (high_watermark, removed_below) = (self.high_watermark, self.removal.removed_below);
         let leader = self.leader_mut()?;
         let verdict = leader.fetch(from, broker_epoch, fetch, removed_below, epochs, facts)?;

@@ -6,6 +6,7 @@ mod broker;
 #[path = "model/world.rs"]
 mod world;
 
+use metadata::mirrors::WriteAccess;
 use proptest::prelude::*;
 use proptest::strategy::ValueTree;
 use proptest::test_runner::{RngAlgorithm, TestRng, TestRunner};
@@ -38,12 +39,37 @@ fn step() -> impl Strategy<Value = Step> {
     ]
 }
 
-fn history() -> impl Strategy<Value = (usize, Vec<Step>)> {
-    (1..4_usize, prop::collection::vec(step(), 1..400))
+/// `min.insync.replicas`, who may append at first, and the steps.
+type History = (usize, WriteAccess, Vec<Step>);
+
+fn history() -> impl Strategy<Value = History> {
+    (
+        1..4_usize,
+        Just(WriteAccess::Clients),
+        prop::collection::vec(step(), 1..400),
+    )
 }
 
-fn run((min_isr, steps): (usize, Vec<Step>), fault: Option<Fault>) -> World {
-    let mut world = World::new(min_isr, fault);
+/// A history of a mirror partition. About half of them promote it.
+fn mirror_history() -> impl Strategy<Value = History> {
+    let broker = 0..3_usize;
+    let step = prop_oneof![
+        270 => step(),
+        9 => broker.clone().prop_map(Step::AskSource),
+        4 => Just(Step::ElectAtSource),
+        18 => broker.clone().prop_map(Step::DeliverNewestFetch),
+        6 => broker.prop_map(Step::RefetchAfterElection),
+        1 => Just(Step::Promote),
+    ];
+    (
+        1..4_usize,
+        Just(WriteAccess::Mirror),
+        prop::collection::vec(step, 1..400),
+    )
+}
+
+fn run((min_isr, access, steps): History, fault: Option<Fault>) -> World {
+    let mut world = World::new(min_isr, access, fault);
     for step in steps {
         world.take(step);
     }
@@ -65,6 +91,13 @@ proptest! {
     fn committed_records_survive_every_history(history in history()) {
         run(history, None).heal();
     }
+
+    /// Several leaders append within one epoch of the source, and none starts an epoch of its own in the log.
+    #[test]
+    #[cfg_attr(feature = "unsafe-no-isr-check", should_panic)]
+    fn mirrored_records_survive_every_history(history in mirror_history()) {
+        run(history, None).heal();
+    }
 }
 
 /// Returns the first seed whose history exposes the fault, and the violation. A seed always gives the same history.
@@ -74,7 +107,11 @@ fn first_seed_that_shows(fault: Fault) -> Option<(u64, String)> {
         bytes[..8].copy_from_slice(&seed.to_le_bytes());
         let random = TestRng::from_seed(RngAlgorithm::ChaCha, &bytes);
         let mut runner = TestRunner::new_with_rng(ProptestConfig::default(), random);
-        let tree = history().new_tree(&mut runner);
+        let histories = match fault {
+            Fault::TrustsRefetchedRecords => mirror_history().boxed(),
+            _ => history().boxed(),
+        };
+        let tree = histories.new_tree(&mut runner);
         let history = tree.expect("nothing is filtered").current();
         let shown = std::panic::catch_unwind(|| drop(run(history, Some(fault)))).err()?;
         let what = shown.downcast::<String>();
@@ -89,6 +126,7 @@ fn each_injected_fault_is_detected() {
     for (fault, by) in [
         (Fault::ReadsAnotherHistory, "one record, two histories"),
         (Fault::AdoptsResponses, "may be elected without"),
+        (Fault::TrustsRefetchedRecords, "may be elected without"),
         (
             Fault::LeadsByOldImages,
             "leads by an image from before it resigned",
@@ -108,9 +146,11 @@ fn each_injected_fault_is_detected() {
 #[test]
 #[cfg_attr(feature = "unsafe-no-isr-check", should_panic)]
 fn an_undisturbed_history_commits_and_fills_the_isr() {
-    let mut world = World::new(2, None);
-    world.take(Step::Append(0));
-    world.heal();
-    assert!(world.committed() >= 1);
-    assert_eq!(world.isr_len(), 3);
+    for access in [WriteAccess::Clients, WriteAccess::Mirror] {
+        let mut world = World::new(2, access, None);
+        world.take(Step::Append(0));
+        world.heal();
+        assert!(world.committed() >= 1);
+        assert_eq!(world.isr_len(), 3);
+    }
 }

@@ -36,6 +36,7 @@ mod deletion_clock;
 mod describe;
 mod directory;
 mod disk_space;
+mod diverged;
 mod duplicate_replicas;
 mod error;
 mod hosted_logs;

@@ -9,10 +9,11 @@ use protocol::grpc::v1::relay_server::{Relay, RelayServer};
 use protocol::grpc::v1::{
     InternalHello, RelayAppendReply, RelayAppendRequest, RelayCommitReply, RelayCommitRequest,
     RelayCommittedReply, RelayCommittedRequest, RelayFetchOffsetsReply, RelayFetchOffsetsRequest,
+    RelayImportReply, RelayImportRequest, RelayInspectMirrorReply, RelayInspectMirrorRequest,
     RelayJoinTransactionReply, RelayJoinTransactionRequest, RelayReadReply, RelayReadRequest,
     RelayWriteMarkersReply, RelayWriteMarkersRequest,
 };
-use protocol::{BrokerId, LeaderEpoch, Offset};
+use protocol::{BrokerId, LeaderEpoch, Offset, TopicId};
 use tokio::time::Instant;
 use tonic::{Request, Response, Status};
 
@@ -169,6 +170,30 @@ impl Relay for InterBrokerForwardingService {
         let request = request.into_inner();
         self.send_hello(request.hello.as_ref())?;
         Ok(Response::new(transactions::join(&self.broker, &request).await?))
+    }
+
+    async fn inspect_mirror(
+        &self,
+        request: Request<RelayInspectMirrorRequest>,
+    ) -> Result<Response<RelayInspectMirrorReply>, Status> {
+        let request = request.into_inner();
+        self.send_hello(request.hello.as_ref())?;
+        let topics = request
+            .producer_topic_ids
+            .iter()
+            .filter_map(|id| TopicId::from_slice(id));
+        Ok(Response::new(
+            self.broker.mirrors.inspect(&request.link, &topics.collect()),
+        ))
+    }
+
+    async fn import_mirror_state(
+        &self,
+        request: Request<RelayImportRequest>,
+    ) -> Result<Response<RelayImportReply>, Status> {
+        let request = request.into_inner();
+        self.send_hello(request.hello.as_ref())?;
+        Ok(Response::new(self.broker.mirrors.import_here(request).await))
     }
 
     type WriteMarkersStream = BoxStream<'static, Result<RelayWriteMarkersReply, Status>>;

@@ -102,12 +102,17 @@ async fn serve(blocks: Arc<ProducerIdBlockFetcher>, mut requests: mpsc::Receiver
     let mut current = 0..0;
     let mut following: Option<JoinHandle<Result<Range<i64>, ErrorCode>>> = None;
     while let Some(response) = requests.recv().await {
+        // The first mirror link moves the cluster to a range that its source's producers do not use.
+        let lowest = blocks.controller.producer_id_range_start().get();
+        if current.start < lowest {
+            current = 0..0;
+        }
         if current.is_empty() {
             let prefetched = match following.take() {
                 Some(prefetched) => prefetched.await.ok().and_then(Result::ok),
                 None => None,
             };
-            let block = match prefetched {
+            let block = match prefetched.filter(|block| block.start >= lowest) {
                 Some(block) => Ok(block),
                 None => blocks.fetch().await,
             };

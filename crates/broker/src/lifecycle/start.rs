@@ -42,6 +42,7 @@ use crate::coordinators::{
     TransactionCoordinatorDependencies, measure_transactions,
 };
 use crate::metric_names;
+use crate::mirroring::{MirrorDependencies, MirrorManager};
 use crate::monitoring::diagnosis::BrokerDiagnostics;
 use crate::monitoring::group_lag::LagHistory;
 use crate::monitoring::stats::BrokerStatsCache;
@@ -292,9 +293,21 @@ impl CoreBrokerComponents {
             PeerConnections::new(Arc::clone(&self.identity), self.images.clone()),
         );
         let client_memory = self.config.client_memory_bytes.unwrap_or_else(memory::usual);
+        let groups = GroupCoordinator::start(groups, self.stop.child_token());
+        let mirrors = MirrorDependencies {
+            node_id: me,
+            images: self.images.clone(),
+            replicas: Arc::clone(&replicas.manager),
+            controller: self.controller.clone(),
+            peers: peers.clone(),
+            groups: groups.clone(),
+            transactions: transactions.clone(),
+            node_defaults: self.config.node_defaults.clone(),
+        };
         let context = Arc::new(BrokerContext {
             shutdown: BrokerShutdownRequester::new(me, peers.clone(), shutdown_requested.clone()),
-            groups: GroupCoordinator::start(groups, self.stop.child_token()),
+            mirrors: MirrorManager::start(mirrors, self.stop.child_token()),
+            groups,
             transactions,
             peers,
             producer_ids: ProducerIdAllocator::start(me, self.broker_epoch.clone(), self.controller.clone()),

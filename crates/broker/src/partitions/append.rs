@@ -10,6 +10,7 @@ use bytes::Bytes;
 use protocol::{
     ErrorCode, PartitionIndex, ProducerEpoch, ProducerId, TopicPartition,
     batch::{BatchHeader, TimestampType},
+    grpc::v1::MirrorTopicState,
 };
 use replication::{
     Acks, AppendOrigin, DiskFullError, Partition, PartitionAppendError, PendingAppendHandle,
@@ -165,6 +166,16 @@ impl ProduceAppender {
         if topic.name.is_internal() && !producing.internal_topics {
             let why = format!("Cannot append to internal topic {}", topic.name);
             return Err(AppendError::new(ErrorCode::InvalidTopicException, why));
+        }
+        // During a promotion, the replica returns a retriable error instead.
+        if let Some(mirror) = image.mirrors.topics.get(&topic.id)
+            && mirror.state == MirrorTopicState::Mirroring
+        {
+            let (topic, link) = (&topic.name, &mirror.link);
+            let why = format!(
+                "topic {topic} is a read-only mirror of another cluster; write there, or run `ottla mirror promote {link}`"
+            );
+            return Err(AppendError::new(ErrorCode::PolicyViolation, why));
         }
         let replica = self
             .replicas

@@ -137,6 +137,9 @@ fn recover(
     if level < LOG_RESET {
         return Err(ElectionError::LogResetLevel(level));
     }
+    if view.image.mirrors.unpromoted(tp.topic_id).is_some() {
+        return Err(ElectionError::MirrorLogReset);
+    }
     let room = view.replica_limits.check(view.image, &[vec![leader]]);
     room.map_err(ReassignmentError::from)?;
     let origin = AssignmentOrigin {

@@ -82,6 +82,11 @@ pub enum ElectionError {
          {0}: once every node runs this version, run `ottla features upgrade`"
     )]
     LogResetLevel(i16),
+    /// An empty log would make brokers take the source's batches, with their lower epochs, for superseded ones.
+    #[error(
+        "a mirror partition cannot be recovered with an empty log; delete the topic, and its link copies it again"
+    )]
+    MirrorLogReset,
     /// The partition cannot get a replica on another broker.
     #[error(transparent)]
     Replacement(#[from] ReassignmentError),
@@ -298,6 +303,11 @@ pub enum TopicError {
         /// The state that the deletion would lose.
         consequence: &'static str,
     },
+    /// The topic's partitions must match those in another cluster.
+    #[error(
+        "topic {0:?} is a mirror or is read-only; add the partitions in the cluster that accepts its writes"
+    )]
+    Mirrored(String),
     /// The request names a topic twice.
     #[error("the request names the topic twice")]
     NamedTwice,
@@ -474,6 +484,7 @@ impl ToKafkaErrorCode for ElectionError {
             Self::PreferredNotAvailable => ErrorCode::PreferredLeaderNotAvailable,
             Self::NoneAvailable | Self::ReplicaRegistered(_) => ErrorCode::EligibleLeadersNotAvailable,
             Self::LogResetLevel(_) => ErrorCode::UnsupportedVersion,
+            Self::MirrorLogReset => ErrorCode::PolicyViolation,
             Self::Replacement(error) => error.code(),
             Self::ChangedSince { .. } => ErrorCode::InvalidUpdateVersion,
         }
@@ -520,7 +531,9 @@ impl ToKafkaErrorCode for TopicError {
             Self::Partitions(_) => ErrorCode::InvalidPartitions,
             Self::ReplicationFactor(_) => ErrorCode::InvalidReplicationFactor,
             Self::Assignment(_) => ErrorCode::InvalidReplicaAssignment,
-            Self::TooMany(_) | Self::TooManyReplicas(_) | Self::Internal { .. } => ErrorCode::PolicyViolation,
+            Self::TooMany(_) | Self::TooManyReplicas(_) | Self::Internal { .. } | Self::Mirrored(_) => {
+                ErrorCode::PolicyViolation
+            }
             Self::Config(_) | Self::NullValue(_) => ErrorCode::InvalidConfig,
             Self::Apply(_) => ErrorCode::UnknownServerError,
         }

@@ -32,6 +32,7 @@ mod free_space;
 mod full_disks;
 mod internal_topics;
 mod lockout;
+mod mirrors;
 mod partition_change;
 mod placement;
 mod producer_ids;
@@ -69,6 +70,7 @@ pub use features::{
     FeatureSupportByNode, SupportedFeatureLevels, check_levels, finalized_level, update_features,
 };
 pub use full_disks::{FullLogDirs, demote_replicas_on_full_disks};
+pub use mirrors::{MirrorDecisionInputs, alter_mirror};
 pub use placement::{NotEnoughBrokers, ReplicaPlacer};
 pub use producer_ids::{PRODUCER_ID_BLOCK, ProducerIdBlock, allocate_producer_ids};
 pub use quotas::alter_client_quotas;

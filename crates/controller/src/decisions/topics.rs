@@ -163,6 +163,8 @@ pub fn create_partitions(
     let results = request.topics.iter().map(|requested_change| {
         let new_records = if named_twice.contains(requested_change.name.as_str()) {
             Err(TopicError::NamedTwice)
+        } else if is_written_elsewhere(view.image, &requested_change.name) {
+            Err(TopicError::Mirrored(requested_change.name.clone()))
         } else {
             add_partitions(&mut working, requested_change)
         };
@@ -177,6 +179,36 @@ pub fn create_partitions(
     });
     let reply = results.collect();
     working.outcome(request.validate_only, reply)
+}
+
+/// Whether the topic is a mirror, or is read-only because it is about to become one.
+fn is_written_elsewhere(image: &ClusterImage, name: &str) -> bool {
+    let mirrors = &image.mirrors;
+    let id = image.topic_ids.get(name);
+    id.is_some_and(|id| mirrors.unpromoted(*id).is_some() || mirrors.read_only_topics.contains(id))
+}
+
+/// The records that create one topic with the given id.
+pub(super) fn new_topic_records(
+    view: DecisionContext<'_>,
+    topic: &NewTopic,
+    id: TopicId,
+    seed: u64,
+) -> Result<Vec<MetadataRecord>, TopicError> {
+    let mut working = TopicRequestWorkingState::new(view, seed);
+    create_topic(&mut working, topic, false, &mut || id)?;
+    Ok(working.records)
+}
+
+/// The records that add partitions to one topic, even if it is a mirror.
+pub(super) fn new_partition_records(
+    view: DecisionContext<'_>,
+    partitions: &NewPartitions,
+    seed: u64,
+) -> Result<Vec<MetadataRecord>, TopicError> {
+    let mut working = TopicRequestWorkingState::new(view, seed);
+    add_partitions(&mut working, partitions)?;
+    Ok(working.records)
 }
 
 fn add_partitions(

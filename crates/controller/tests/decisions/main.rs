@@ -13,6 +13,7 @@ mod healing;
 mod histories;
 mod lockout;
 mod lost_and_found;
+mod mirrors;
 mod placement;
 mod reassignments;
 mod recovered;

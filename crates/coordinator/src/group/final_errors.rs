@@ -16,6 +16,8 @@ impl GroupReply {
             Self::DescribeConsumer(reply) if reply.error_code == ErrorCode::GroupIdNotFound.code() => false,
             Self::DescribeConsumer(reply) => is_final(reply.error_code),
             Self::Delete(reply) => is_final(reply.error_code),
+            // No client receives it.
+            Self::Import(_) => false,
             Self::FetchOffsets(reply) => is_final(reply.error_code),
             Self::Describe(reply) => {
                 is_final(reply.error_code) || reply.group_state.as_str() == replies::DEAD

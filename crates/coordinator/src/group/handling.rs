@@ -176,6 +176,7 @@ impl GroupRequestHandler<'_> {
             GroupRequest::DescribeConsumer(group) => self.describe_consumer(&group),
             GroupRequest::List(filters) => self.list(&filters),
             GroupRequest::Delete(group) => self.delete(&group),
+            GroupRequest::Import(import) => self.import(&import),
         }
     }
 

@@ -24,6 +24,7 @@ mod final_errors;
 mod handling;
 mod hidden_topics;
 mod ids;
+mod import;
 mod offsets;
 mod pending_offsets;
 mod record_bounds;
@@ -44,6 +45,7 @@ pub use config::{ConsumerGroupOverrides, GroupConfig, MigrationPolicy};
 pub use consumer::{PersistedConsumerGroupState, PersistedMemberState};
 pub use hidden_topics::hide_topics;
 pub use ids::{GenerationId, GroupEpoch, GroupId, InstanceId, MemberId};
+pub use import::{ImportGroup, ImportOffset};
 pub use records::{CoordinatorRecord, RecordError};
 pub use request::{
     AuthorizedTopicsFilter, DeferredGroupResponse, EventTime, GroupCoordinatorResult, GroupReply,

@@ -62,7 +62,7 @@ impl GroupOffsets {
         })
     }
 
-    fn get(&self, topic: &str, partition: PartitionIndex) -> Option<&OffsetValue> {
+    pub(super) fn get(&self, topic: &str, partition: PartitionIndex) -> Option<&OffsetValue> {
         self.committed.get(topic)?.get(&partition)
     }
 

@@ -85,6 +85,7 @@ fn needs_group_id(request: &GroupRequest) -> bool {
         | GroupRequest::FetchOffsets { .. }
         | GroupRequest::Describe(_)
         | GroupRequest::List(_)
+        | GroupRequest::Import(_)
         | GroupRequest::Delete(_) => false,
     }
 }

@@ -124,6 +124,8 @@ pub enum GroupRequest {
     List(ListGroupsRequest),
     /// One group of a DeleteGroups 0–2.
     Delete(messages::GroupId),
+    /// A group that a mirror link copies from its source.
+    Import(super::ImportGroup),
 }
 
 /// The response to the [`GroupRequest`] variant of the same name.
@@ -155,6 +157,8 @@ pub enum GroupReply {
     List(Result<Vec<ListedGroup>, ErrorCode>),
     /// One group's part of DeleteGroups.
     Delete(DeletableGroupResult),
+    /// The result of an import. A group that has members here gets NON_EMPTY_GROUP.
+    Import(ErrorCode),
 }
 
 impl GroupRequest {
@@ -176,6 +180,7 @@ impl GroupRequest {
             Self::DescribeConsumer(group) => replies::describe_consumer_error(group, error, None),
             Self::List(_) => GroupReply::List(Err(error)),
             Self::Delete(group) => replies::delete(group, error),
+            Self::Import(_) => GroupReply::Import(error),
         }
     }
 
@@ -205,6 +210,7 @@ impl GroupRequest {
             Self::FetchOffsets { group, .. } => Some(&group.group_id),
             Self::DeleteOffsets(body) => Some(&body.group_id),
             Self::Describe(group) | Self::DescribeConsumer(group) | Self::Delete(group) => Some(group),
+            Self::Import(import) => Some(&import.group_id),
             Self::List(_) => None,
         }
     }
@@ -219,6 +225,7 @@ impl GroupRequest {
             | Self::CommitOffsets(_)
             | Self::CommitInTransaction { .. }
             | Self::DeleteOffsets(_)
+            | Self::Import(_)
             | Self::Delete(_) => true,
             Self::Heartbeat(_)
             | Self::FetchOffsets { .. }

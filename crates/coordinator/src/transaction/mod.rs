@@ -28,6 +28,7 @@
 mod config;
 mod end;
 mod ids;
+mod import;
 mod initialize;
 mod maintenance;
 mod markers;
@@ -42,6 +43,7 @@ mod views;
 
 pub use config::{TransactionConfig, TransactionFeatureLevel};
 pub use ids::{ProducerIdAndEpoch, TransactionalId};
+pub use import::ImportTransactionalId;
 pub use partitions::TransactionPartitions;
 pub use request::{
     AddPartitions, EndTransaction, InitializeProducer, TransactionCoordinatorResult, TransactionReply,

@@ -3,12 +3,15 @@
 //! These are not Kafka protocol messages, because a request can come from a client, from a partition leader on a
 //! client's behalf, or from the component that writes markers.
 
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
 use protocol::batch::{EndMarker, TransactionOutcome, TransactionVersion};
 use protocol::{CoordinatorEpoch, ErrorCode, ProducerId};
 
 use super::{
-    ListFilter, ListedTransaction, ProducerIdAndEpoch, TransactionPartitions, TransactionView,
-    TransactionalId,
+    ImportTransactionalId, ListFilter, ListedTransaction, ProducerIdAndEpoch, TransactionPartitions,
+    TransactionView, TransactionalId,
 };
 use crate::runtime;
 
@@ -39,6 +42,10 @@ pub enum TransactionRequest {
     Describe(TransactionalId),
     /// ListTransactions. Returns [`TransactionReply::Listed`].
     List(ListFilter),
+    /// Takes over an id from the source of a mirror link. Returns [`TransactionReply::Done`].
+    Import(ImportTransactionalId),
+    /// Removes the ids that have these producer ids and no open transaction. Returns [`TransactionReply::Done`].
+    Forget(Arc<BTreeSet<ProducerId>>),
 }
 
 /// A request for a producer id and epoch (InitProducerId).

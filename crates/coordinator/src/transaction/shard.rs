@@ -107,6 +107,8 @@ impl TransactionShard {
             TransactionRequest::Initialize(_)
             | TransactionRequest::Add(_)
             | TransactionRequest::End(_)
+            | TransactionRequest::Import(_)
+            | TransactionRequest::Forget(_)
             | TransactionRequest::Report(_) => true,
             TransactionRequest::Verify(_) | TransactionRequest::Describe(_) | TransactionRequest::List(_) => {
                 false
@@ -148,6 +150,16 @@ impl TransactionShard {
                 let reply = self.describe(&id);
                 (id, reply.map(RespondOrWriteTransactionState::Response))
             }
+            TransactionRequest::Import(request) => {
+                let imported = self
+                    .import(now, &request, outcome)
+                    .map(|()| TransactionReply::Done);
+                return (imported, ResponseSendCondition::Committed);
+            }
+            TransactionRequest::Forget(producer_ids) => {
+                self.forget(&producer_ids, outcome);
+                return (Ok(TransactionReply::Done), ResponseSendCondition::Committed);
+            }
             TransactionRequest::List(filter) => {
                 let listed = TransactionReply::Listed(self.list(&filter, now));
                 return (Ok(listed), ResponseSendCondition::Committed);
@@ -176,7 +188,10 @@ impl TransactionShard {
             TransactionRequest::Verify(request) => &request.transactional_id,
             TransactionRequest::End(request) => &request.transactional_id,
             TransactionRequest::Describe(id) => id,
-            TransactionRequest::Report(_) | TransactionRequest::List(_) => return None,
+            TransactionRequest::Import(request) => &request.transactional_id,
+            TransactionRequest::Report(_) | TransactionRequest::List(_) | TransactionRequest::Forget(_) => {
+                return None;
+            }
         };
         if !id.is_valid() {
             return Some(ErrorCode::InvalidRequest);

@@ -124,7 +124,7 @@ pub(crate) enum Command {
     /// Show which replicas the automatic balancer is moving, and why.
     #[command(after_help = "Example:\n  ottla balance status")]
     Balance(admin::BalanceArgs),
-    /// Check a Kafka cluster before a move to Ottla, and verify the copy afterwards.
+    /// Copy topics from another cluster at their original offsets, and move their clients here.
     #[command(after_help = "Example:\n  ottla mirror check --source-config kafka.properties")]
     Mirror(admin::MirrorArgs),
     /// Write lines from standard input to a topic.

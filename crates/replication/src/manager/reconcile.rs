@@ -278,6 +278,8 @@ impl ReplicaManager {
             lease,
             min_isr: min_insync_replicas(image, &topic.name, record),
             log_config: log_config.clone(),
+            access: image.mirrors.write_access(tp),
+            truncation: image.mirrors.truncation(tp),
         };
         self.resume_move(&partition);
         tokio::select! {

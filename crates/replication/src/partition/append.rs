@@ -96,10 +96,12 @@ impl PendingAppendSenders {
 /// Checks that a request may be appended now, and returns the leader epoch.
 fn admit(
     state: &PartitionState,
+    origin: AppendOrigin,
     acks: Acks,
     leader_epoch: Option<LeaderEpoch>,
 ) -> Result<LeaderEpoch, PartitionAppendError> {
     let epoch = state.check_append(leader_epoch)?;
+    state.check_writable(origin)?;
     if acks == Acks::All && state.is_under_min_isr() {
         return Err(PartitionAppendError::NotEnoughReplicas);
     }
@@ -111,7 +113,8 @@ impl Partition {
     /// that got a retriable error for an earlier batch must not get a fatal error for a later one. It would bump its
     /// epoch, and the retry of the earlier batch would no longer be recognized as a duplicate.
     pub fn check_produce(&self, acks: Acks) -> Result<(), PartitionAppendError> {
-        admit(&self.core.lock().state, acks, None).map(|_| ())
+        let origin = AppendOrigin::Client(TransactionVerificationStatus::Inside);
+        admit(&self.core.lock().state, origin, acks, None).map(|_| ())
     }
 
     /// Queues an append and returns immediately. Appends run in call order. A transactional batch is accepted only if
@@ -132,7 +135,12 @@ impl Partition {
             done: done_reply,
         };
         // Reject early if possible. The strand checks again.
-        let admitted = admit(&self.core.lock().state, request.acks, request.leader_epoch);
+        let admitted = admit(
+            &self.core.lock().state,
+            origin,
+            request.acks,
+            request.leader_epoch,
+        );
         let queued = admitted.and_then(|_| {
             let (partition, directory) = (self.this(), self.log.load().directory_key());
             let queued = self.strand.submit_append(directory, move || {
@@ -165,7 +173,10 @@ impl Partition {
         let (admitted, has_followers) = {
             let state = &self.core.lock().state;
             let has_followers = state.leader().is_ok_and(|leader| leader.replicas().len() > 1);
-            (admit(state, request.acks, request.leader_epoch), has_followers)
+            (
+                admit(state, origin, request.acks, request.leader_epoch),
+                has_followers,
+            )
         };
         let epoch = match admitted {
             Ok(epoch) => epoch,

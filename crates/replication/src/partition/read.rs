@@ -381,7 +381,9 @@ impl Partition {
         if epoch > current {
             return Ok(None);
         }
-        let end = self.log.load().end_offset_for_epoch(epoch);
+        // An empty mirror has no epoch, but a consumer that moved here with the source's must not be reset.
+        let of_empty_mirror = core.state.write_access().is_mirror().then_some((epoch, core.end));
+        let end = self.log.load().end_offset_for_epoch(epoch).or(of_empty_mirror);
         Ok(end.map(|(epoch, end_offset)| EpochEndOffset { epoch, end_offset }))
     }
 }

@@ -160,6 +160,8 @@ mod tests {
             };
             let role_assignment = RoleAssignment {
                 copying: ThrottleConfig::default(),
+                access: metadata::mirrors::WriteAccess::Clients,
+                truncation: None,
                 registration: Arc::new(registration),
                 my_epoch: BrokerEpoch(1),
                 lease: self.shared.lease(),

@@ -184,6 +184,9 @@ impl Partition {
                 Ok(()) => {}
                 Err(error) => core.room.rejects_writes |= lacks_room(error),
             }
+            if appends {
+                core.state.on_replicated_append(epoch);
+            }
             // Refresh after an error too, because some of the batches may be in the log.
             core.refresh(&self.log.load(), after);
             if core.state.check_follows(epoch).is_ok() {
@@ -406,13 +409,13 @@ impl Partition {
         self.change_log(target, |log| log.truncate_to(target))
     }
 
-    fn restart(&self, at: Offset) -> Result<LogPosition, ReplicationError> {
+    pub(super) fn restart(&self, at: Offset) -> Result<LogPosition, ReplicationError> {
         self.change_log(at, |log| log.truncate_fully_and_start_at(at))
     }
 
     /// Runs `change`, which truncates the log to `end`. The cached log offsets are lowered first, so that no decision
     /// uses offsets that are being removed, and are refreshed afterwards.
-    fn change_log(
+    pub(super) fn change_log(
         &self,
         end: Offset,
         change: impl FnOnce(&Log) -> Result<(), StorageError>,

@@ -3,7 +3,9 @@
 use std::sync::Arc;
 
 use metadata::PartitionRegistration;
+use metadata::mirrors::WriteAccess;
 use protocol::BrokerEpoch;
+use protocol::grpc::v1::MirrorTruncation;
 use storage::{Log, LogConfig};
 
 use super::{ActionsAfterUnlock, Partition, ThrottleConfig};
@@ -25,6 +27,9 @@ pub(crate) struct RoleAssignment {
     pub(crate) min_isr: usize,
     pub(crate) log_config: LogConfig,
     pub(crate) copying: ThrottleConfig,
+    pub(crate) access: WriteAccess,
+    /// The truncation in progress, if the partition is a mirror.
+    pub(crate) truncation: Option<MirrorTruncation>,
 }
 
 impl Partition {
@@ -40,6 +45,9 @@ impl Partition {
     fn apply_assignment(&self, role_assignment: &RoleAssignment) {
         if *self.log.load().config() != role_assignment.log_config {
             self.log.load().set_config(role_assignment.log_config.clone());
+        }
+        if let Some(truncation) = role_assignment.truncation {
+            self.truncate_mirror(truncation, role_assignment.registration.leader_epoch);
         }
         let mut after = ActionsAfterUnlock::default();
         let (transition, regrouped) = {
@@ -60,6 +68,9 @@ impl Partition {
                 transition = became;
                 effects
             });
+            if transition != RoleTransition::Stale {
+                core.state.set_write_access(role_assignment.access);
+            }
             if let RoleTransition::BecameFollower { .. } = transition {
                 core.fail_pending_requests(RoleError::NotLeader, &mut after);
             }
@@ -75,7 +86,12 @@ impl Partition {
         match transition {
             RoleTransition::BecameLeader { epoch, start } => {
                 log_change!(self, Leads, %epoch, %start, "leading");
-                self.log.load().assign_epoch_start(epoch, start);
+                if role_assignment.access.is_mirror() {
+                    // The source's batches have lower epochs.
+                    self.forget_empty_epochs();
+                } else {
+                    self.log.load().assign_epoch_start(epoch, start);
+                }
                 self.notify_fetcher();
             }
             RoleTransition::BecameFollower { leader, epoch } => {
@@ -94,7 +110,7 @@ impl Partition {
     fn forget_empty_epochs(&self) {
         if let Err(error) = self.log.load().truncate_to(self.log.load().log_end_offset()) {
             tracing::error!(topic = %self.topic, partition = %self.tp.partition, %error, "cannot remove leader epochs without records from the leader \
-             epoch cache before becoming a follower");
+             epoch cache");
             self.storage_failed_if_dead();
         }
     }

@@ -5,11 +5,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use metadata::PartitionRegistration;
+use metadata::mirrors::WriteAccess;
 use protocol::{BrokerEpoch, BrokerId, LeaderEpoch, Offset};
 use replication::{
     AlterIsr, AlteredPartition, BrokerLookup, EpochLookup, FollowerFetch, FollowerFetchDecision, LogPosition,
-    LogView, MonotonicTime, PartitionAssignment, PartitionEffects, PartitionEventInputs, PartitionState,
-    RoleTransition,
+    LogView, MirrorAppendError, MonotonicTime, PartitionAssignment, PartitionEffects, PartitionEventInputs,
+    PartitionState, RoleTransition,
 };
 use storage::format::epochs::EpochCache;
 
@@ -25,6 +26,7 @@ pub(crate) struct Image {
     pub(crate) brokers: [(BrokerEpoch, bool); 3],
     /// `min.insync.replicas`.
     pub(crate) min_isr: usize,
+    pub(crate) access: WriteAccess,
 }
 
 impl BrokerLookup for Image {
@@ -54,6 +56,13 @@ pub(crate) struct SentFetch {
     pub(crate) fetch: FollowerFetch,
 }
 
+/// Records from a mirror's source, with the leader epoch and the log end at which they were requested.
+pub(crate) struct SourceResponse {
+    pub(crate) leader_epoch: LeaderEpoch,
+    pub(crate) from: Offset,
+    pub(crate) records: Vec<Entry>,
+}
+
 pub(crate) struct Broker {
     pub(crate) id: BrokerId,
     pub(crate) log: Vec<Entry>,
@@ -79,6 +88,8 @@ pub(crate) struct Process {
     /// How many of the controller's images it has seen.
     pub(crate) seen: usize,
     pub(crate) fetches: VecDeque<SentFetch>,
+    /// The source's response to a mirror fetch that is in flight.
+    pub(crate) from_source: Option<SourceResponse>,
 }
 
 struct Lookup<'a>(&'a EpochCache, Offset);
@@ -114,9 +125,11 @@ impl Broker {
         }
     }
 
-    fn position(&self) -> LogPosition {
+    pub(crate) fn position(&self) -> LogPosition {
+        let last_batch = self.log.last().map(|(epoch, _)| *epoch);
+        let state = self.process.as_ref().map(|process| &process.state);
         LogPosition {
-            last_epoch: self.log.last().map(|(epoch, _)| *epoch),
+            last_epoch: state.map_or(last_batch, |state| state.reported_last_epoch(last_batch)),
             log_end: self.end(),
             durable: Offset(self.durable as i64),
             log_start: Offset::ZERO,
@@ -138,6 +151,7 @@ impl Broker {
             resignations: 0,
             seen,
             fetches: VecDeque::new(),
+            from_source: None,
         });
     }
 
@@ -199,7 +213,8 @@ impl Broker {
 
     fn take_record(&mut self, image: Image, may_lead: bool, now: MonotonicTime) -> Option<AlterIsr> {
         let process = self.process.as_mut()?;
-        let (record, min_isr) = (Arc::clone(&image.record), image.min_isr);
+        let (record, min_isr, access) = (Arc::clone(&image.record), image.min_isr, image.access);
+        let knows_mirror_rules = self.fault != Some(Fault::TrustsRefetchedRecords);
         process.image = Some(image);
         let epoch = process.epoch;
         let mut became = RoleTransition::Stale;
@@ -212,13 +227,16 @@ impl Broker {
             };
             let (transition, effects) = state.apply_registration(&assignment, facts);
             became = transition;
+            if transition != RoleTransition::Stale && knows_mirror_rules {
+                state.set_write_access(access);
+            }
             effects
         });
         match became {
-            RoleTransition::BecameLeader { epoch, start } => {
+            RoleTransition::BecameLeader { epoch, start } if !access.is_mirror() => {
                 self.epochs.assign(epoch, start);
             }
-            RoleTransition::BecameFollower { .. } => {
+            RoleTransition::BecameLeader { .. } | RoleTransition::BecameFollower { .. } => {
                 let end = self.end();
                 self.epochs.truncate_from_end(end);
             }
@@ -250,6 +268,35 @@ impl Broker {
             self.push((epoch, value));
             self.event(now, |state, _, facts| state.on_log_progress(facts));
         }
+    }
+
+    /// Whether the broker's image shows the partition as a mirror.
+    pub(crate) fn is_mirror(&self) -> bool {
+        let image = self.process.as_ref().and_then(|process| process.image.as_ref());
+        image.is_some_and(|image| image.access.is_mirror())
+    }
+
+    /// Appends the source's response by the same rules as `Partition::append_mirrored`. Returns the source's epoch if
+    /// the leader epoch must first be raised above it.
+    pub(crate) fn append_mirrored(&mut self, now: MonotonicTime) -> Option<LeaderEpoch> {
+        let process = self.process.as_mut()?;
+        let response = process.from_source.take()?;
+        let mut state = process.state.clone();
+        if self.fault == Some(Fault::TrustsRefetchedRecords) {
+            state.set_write_access(process.image.as_ref()?.access);
+        }
+        let highest = response.records.last().map(|(epoch, _)| *epoch);
+        match state.check_mirror_append(response.leader_epoch, highest) {
+            Err(MirrorAppendError::EpochNotRaised { found, .. }) => return Some(found),
+            Ok(()) if response.from == self.end() => {
+                for entry in response.records {
+                    self.push(entry);
+                }
+                self.event(now, |state, _, facts| state.on_log_progress(facts));
+            }
+            _ => {}
+        }
+        None
     }
 
     fn push(&mut self, entry: Entry) {
@@ -287,6 +334,9 @@ impl Broker {
                     self.push(*entry);
                 }
                 self.event(now, |state, _, facts| {
+                    if !data.is_empty() {
+                        state.on_replicated_append(epoch);
+                    }
                     state.on_leader_high_watermark(high_watermark, facts)
                 });
             }

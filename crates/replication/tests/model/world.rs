@@ -4,12 +4,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use metadata::PartitionRegistration;
+use metadata::mirrors::WriteAccess;
 use protocol::{BrokerEpoch, BrokerId, DirectoryId, ErrorCode, LeaderEpoch, Offset, PartitionEpoch};
 use replication::{
     AlterIsr, AlteredPartition, FollowerFetchDecision, IsrError, MonotonicTime, PartitionEffects, Role,
 };
 
-use crate::broker::{Broker, Entry, Image, LAG_MAX};
+use crate::broker::{Broker, Entry, Image, LAG_MAX, SourceResponse};
 
 /// A safeguard that is removed from the brokers, to prove that the model detects the resulting bug.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -20,12 +21,14 @@ pub(crate) enum Fault {
     AdoptsResponses,
     /// An image from before a resignation can make a replica the leader.
     LeadsByOldImages,
+    /// A mirror's leader validates fetches by epochs alone, as an ordinary leader does.
+    TrustsRefetchedRecords,
 }
 
 /// One event in a history.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Step {
-    /// A client appends to a broker that believes it is the leader.
+    /// A client appends to a broker that believes it is the leader. In a mirror, the source's response arrives instead.
     Append(usize),
     /// A broker flushes its log.
     Flush(usize),
@@ -69,6 +72,17 @@ pub(crate) enum Step {
     Register(usize),
     /// A broker assumes that it has been fenced.
     Resign(usize),
+    /// A mirror's leader fetches from the source. The response arrives with a later `Append`, even if it is deposed.
+    AskSource(usize),
+    /// The source elects a leader.
+    ElectAtSource,
+    /// A follower's newest fetch overtakes its older ones, which are on a stream that it has abandoned.
+    DeliverNewestFetch(usize),
+    /// This follower becomes a mirror's leader while the third broker is ahead of it. It tells that broker to truncate,
+    /// copies the same records again, and then receives that broker's fetch a second time.
+    RefetchAfterElection(usize),
+    /// The mirror is promoted, whatever its replicas have.
+    Promote,
 }
 
 /// An ISR proposal in flight to the controller, or its response in flight to the leader.
@@ -105,10 +119,13 @@ pub(crate) struct World {
     next_broker_epoch: i64,
     /// All records that any replica has considered committed.
     committed: Vec<Entry>,
+    /// The log of a mirror's source, and its leader epoch.
+    source: Vec<Entry>,
+    source_epoch: LeaderEpoch,
 }
 
 impl World {
-    pub(crate) fn new(min_isr: usize, fault: Option<Fault>) -> Self {
+    pub(crate) fn new(min_isr: usize, access: WriteAccess, fault: Option<Fault>) -> Self {
         let ids: Vec<BrokerId> = (0..3).map(BrokerId).collect();
         let record = PartitionRegistration {
             replicas: ids.clone(),
@@ -125,6 +142,7 @@ impl World {
             record: Arc::new(record),
             brokers: [0, 1, 2].map(|id| (BrokerEpoch(id), false)),
             min_isr,
+            access,
         };
         let mut world = Self {
             brokers: (0..3).map(|id| Broker::new(id, fault)).collect(),
@@ -137,6 +155,8 @@ impl World {
             next_value: 0,
             next_broker_epoch: 10,
             committed: Vec::new(),
+            source: Vec::new(),
+            source_epoch: LeaderEpoch(0),
         };
         for (id, broker) in world.brokers.iter_mut().enumerate() {
             broker.start(BrokerEpoch(id as i64), 1);
@@ -163,6 +183,23 @@ impl World {
     pub(crate) fn take(&mut self, step: Step) {
         let now = self.now;
         match step {
+            Step::Append(at) if self.brokers[at].is_mirror() => self.copy_from_source(at),
+            Step::AskSource(at) => self.ask_source(at),
+            Step::ElectAtSource => self.source_epoch = self.source_epoch.next(),
+            Step::DeliverNewestFetch(at) => {
+                if let Some(process) = &mut self.brokers[at].process
+                    && let Some(newest) = process.fetches.pop_back()
+                {
+                    process.fetches.push_front(newest);
+                    self.deliver_fetch(at);
+                }
+            }
+            Step::RefetchAfterElection(at) => self.refetch_after_election(at),
+            Step::Promote => self.publish(|image, record| {
+                if std::mem::take(&mut image.access).is_mirror() {
+                    record.leader_epoch = LeaderEpoch(record.leader_epoch.0 + 1000);
+                }
+            }),
             Step::Append(at) => {
                 self.next_value += 1;
                 let value = self.next_value;
@@ -235,6 +272,71 @@ impl World {
     fn others(&self, at: usize) -> Option<(usize, usize)> {
         let leader = self.image().record.leader?.0 as usize;
         (leader != at).then(|| (leader, 3 - leader - at))
+    }
+
+    /// Fetches up to two records from the source, which receives a new one if the broker has all others.
+    fn ask_source(&mut self, at: usize) {
+        let from = self.brokers[at].end();
+        let is_mirror = self.brokers[at].is_mirror();
+        let Some(process) = self.brokers[at].process.as_mut().filter(|_| is_mirror) else {
+            return;
+        };
+        let Ok(leader_epoch) = process.state.check_append(None) else {
+            return;
+        };
+        if self.source.len() == from.0 as usize {
+            self.next_value += 1;
+            self.source.push((self.source_epoch, self.next_value));
+        }
+        let records = self
+            .source
+            .iter()
+            .skip(from.0 as usize)
+            .take(2)
+            .copied()
+            .collect();
+        process.from_source.get_or_insert(SourceResponse {
+            leader_epoch,
+            from,
+            records,
+        });
+    }
+
+    fn copy_from_source(&mut self, at: usize) {
+        self.ask_source(at);
+        if let Some(source_epoch) = self.brokers[at].append_mirrored(self.now) {
+            self.publish(|image, record| {
+                if image.access.is_mirror() && record.leader_epoch <= source_epoch {
+                    record.leader_epoch = LeaderEpoch(source_epoch.0 + 2);
+                }
+            });
+        }
+    }
+
+    fn refetch_after_election(&mut self, next: usize) {
+        let Some((leader, ahead)) = self.others(next) else {
+            return;
+        };
+        for step in [
+            Step::Follow(leader),
+            Step::Append(leader),
+            Step::Follow(ahead),
+            Step::Elect(next),
+            Step::Follow(next),
+            Step::LearnAll(ahead),
+            Step::Apply(ahead),
+            Step::LoseFetches(ahead),
+            Step::Fetch(ahead),
+            Step::Fetch(ahead),
+            Step::DeliverFetch(ahead),
+            Step::Follow(leader),
+            Step::Append(next),
+            Step::Flush(next),
+            Step::Follow(leader),
+            Step::DeliverFetch(ahead),
+        ] {
+            self.take(step);
+        }
     }
 
     fn replace_while_reading(&mut self, next: usize) {
@@ -321,7 +423,11 @@ impl World {
                 high_watermark,
             }),
             FollowerFetchDecision::Diverged { .. } => {
-                self.brokers[at].responded(sent.fetch.leader_epoch, verdict, &[], high_watermark, now);
+                // As in `Partition::truncate_for`, a log that has changed since the fetch is left alone.
+                let (then, here) = (sent.fetch.position, self.brokers[at].position());
+                if (then.last_epoch, then.log_end) == (here.last_epoch, here.log_end) {
+                    self.brokers[at].responded(sent.fetch.leader_epoch, verdict, &[], high_watermark, now);
+                }
             }
         }
     }
@@ -616,6 +722,22 @@ impl World {
             }
         }
         self.check_logs();
+        // A mirror's records are the source's, at the same offsets.
+        let copied = self
+            .committed
+            .iter()
+            .enumerate()
+            .filter(|(_, entry)| self.source.contains(entry));
+        assert!(
+            copied
+                .into_iter()
+                .all(|(at, entry)| self.source.get(at) == Some(entry)),
+            "a copied record has moved"
+        );
+        assert!(
+            !self.image().access.is_mirror() || self.source.starts_with(&self.committed),
+            "a mirror has a record of its own"
+        );
         // Every electable replica has all committed records on its disk.
         let record = &self.image().record;
         for id in record.isr.iter().chain(&record.elr) {

@@ -56,16 +56,20 @@ pub enum StrayReason {
     /// An operator forced the partition to restart with an empty log (`ottla partitions recover`), so no current
     /// replica has these records. The replica is never restored.
     Superseded,
+    /// A mirror partition was truncated to match its source, and this is a copy of the removed records. It is never
+    /// restored.
+    Diverged,
 }
 
 impl StrayReason {
-    const ALL: [Self; 6] = [
+    const ALL: [Self; 7] = [
         Self::UnknownToMetadata,
         Self::Unidentified,
         Self::NameTaken,
         Self::InOtherDirectory,
         Self::Damaged,
         Self::MovedAway,
+        Self::Diverged,
     ];
 
     /// The reason's identifier in files and tables.
@@ -79,6 +83,7 @@ impl StrayReason {
             Self::Damaged => "damaged",
             Self::MovedAway => "moved-away",
             Self::Superseded => "superseded",
+            Self::Diverged => "diverged",
         }
     }
 
@@ -98,6 +103,7 @@ impl fmt::Display for StrayReason {
             Self::Damaged => "it was damaged, and the replica was rebuilt",
             Self::MovedAway => "the replica moved to another log directory",
             Self::Superseded => "the partition was recovered with an empty log; no replica has these records",
+            Self::Diverged => "the mirror was truncated to match its source; no replica has these records",
         })
     }
 }
@@ -194,7 +200,8 @@ impl StrayLog {
             StrayReason::InOtherDirectory
             | StrayReason::MovedAway
             | StrayReason::Damaged
-            | StrayReason::Superseded => false,
+            | StrayReason::Superseded
+            | StrayReason::Diverged => false,
         }
     }
 }
@@ -288,6 +295,22 @@ pub(super) fn note_reason(
     offsets: PartitionOffsets,
     log_end: Option<Offset>,
 ) {
+    if let Err(error) = store_reason(dir, name, reason, offsets, log_end)
+        && dir.is_dir()
+    {
+        tracing::warn!(dir = %dir.display(), %error, "cannot write the properties file that records why the \
+         replica is stray");
+    }
+}
+
+/// Like [`note_reason`], but returns the error.
+pub(super) fn store_reason(
+    dir: &Path,
+    name: &PartitionName,
+    reason: StrayReason,
+    offsets: PartitionOffsets,
+    log_end: Option<Offset>,
+) -> Result<(), StorageError> {
     let note = StrayReplicaProperties {
         partition: Some(name.clone()),
         since_ms: wall_clock_ms(),
@@ -295,12 +318,7 @@ pub(super) fn note_reason(
         log_end,
         offsets,
     };
-    if let Err(error) = note.store(dir)
-        && dir.is_dir()
-    {
-        tracing::warn!(dir = %dir.display(), %error, "cannot write the properties file that records why the \
-         replica is stray");
-    }
+    note.store(dir)
 }
 
 /// Removes the `aside.properties` file from the directory of a stray replica that has been restored.
@@ -422,7 +440,10 @@ impl LogManager {
     ) -> Result<Option<Arc<Log>>, StorageError> {
         let may_return = |log: &StrayLog| {
             log.is_of(partition, name)
-                && !matches!(log.reason, StrayReason::Damaged | StrayReason::Superseded)
+                && !matches!(
+                    log.reason,
+                    StrayReason::Damaged | StrayReason::Superseded | StrayReason::Diverged
+                )
         };
         let mut candidates = self.strays_where(may_return);
         let named = candidates.iter().rposition(|log| Some(log.directory) == home);

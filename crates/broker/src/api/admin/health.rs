@@ -3,6 +3,7 @@
 //! Advice states only what the metadata or a broker shows, and its commands are complete and work in that state.
 
 mod causes;
+mod mirrors;
 mod partitions;
 mod placement;
 #[cfg(test)]
@@ -16,8 +17,8 @@ use futures::future::join_all;
 use metadata::ClusterImage;
 use protocol::BrokerId;
 use protocol::grpc::v1::{
-    BrokerLogDirectory, DescribeBrokerRequest, DescribeHealthResponse, DiskUse, HealthLevel, HealthProblem,
-    TopicFigures,
+    BrokerLogDirectory, DescribeBrokerRequest, DescribeHealthResponse, DescribeMirrorLinksRequest, DiskUse,
+    HealthLevel, HealthProblem, MirrorLinkDescription, TopicFigures,
 };
 use security::acl::Operation;
 use tokio::time::{Instant, timeout};
@@ -65,10 +66,11 @@ async fn build_health_report(service: &CallerScopedBrokerService) -> Result<Desc
         let described = described.and_then(|known| known.map_err(|status| status.message().to_owned()));
         (id, described.map(|known| known.log_directories))
     });
-    let (quorum, disks, figures) = tokio::join!(
+    let (quorum, disks, figures, links) = tokio::join!(
         service.describe_quorum(Instant::now() + TIMEOUT),
         join_all(disks),
         service.figures(ForwardingPolicy::Cluster),
+        super::mirrors::describe(service, DescribeMirrorLinksRequest::default()),
     );
     let quorum = quorum.ok();
     let leader = quorum.as_ref().map(|quorum| BrokerId(quorum.leader_id));
@@ -80,6 +82,7 @@ async fn build_health_report(service: &CallerScopedBrokerService) -> Result<Desc
         configured_voters: service.configured_voters(),
         disks,
         traffic: figures.total(),
+        links: links.map(|described| described.links).unwrap_or_default(),
     };
     Ok(seen.validate())
 }
@@ -94,6 +97,7 @@ struct HealthReportInputs<'a> {
     configured_voters: usize,
     disks: LogDirsByBroker,
     traffic: TopicFigures,
+    links: Vec<MirrorLinkDescription>,
 }
 
 fn problem(
@@ -197,6 +201,7 @@ impl HealthReportInputs<'_> {
         let placement = placement.chain(placement::shared_racks(image));
         let (mut notes, warnings): (Vec<_>, Vec<_>) = placement
             .chain(partitions::throttled_moves(image, &causes))
+            .chain(self.links.iter().filter_map(mirrors::of_link))
             .partition(|found| found.level() == HealthLevel::Ok);
         problems.extend(warnings);
         notes.truncate(MAX_PROBLEMS);

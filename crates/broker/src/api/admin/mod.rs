@@ -9,6 +9,7 @@ mod describe;
 mod features;
 mod health;
 mod log_directories;
+mod mirrors;
 mod quorum;
 mod quotas;
 mod reassignments;
@@ -31,24 +32,29 @@ use protocol::{
         AdminElectLeadersResponse, AdminElection, AdminListOffsetsRequest, AdminListOffsetsResponse,
         AdminRecoverPartitionsRequest, AdminRecoverPartitionsResponse, AdminUnregisterBrokerRequest,
         AdminUnregisterBrokerResponse, AdminUpdateFeaturesRequest, AdminUpdateFeaturesResponse, AlterConfig,
-        AlterConfigsRequest, AlterConfigsResource, AlterQuotasRequest, AlterQuotasResponse,
-        ConfigDescription, ConfigOp, ConfigResourceType, CreatePartitionsRequest, CreateTopicsRequest,
-        DeleteTopicsRequest, DescribeBrokerRequest, DescribeBrokerResponse, DescribeClusterRequest,
+        AlterConfigsRequest, AlterConfigsResource, AlterMirrorLinkRequest, AlterMirrorLinkResponse,
+        AlterQuotasRequest, AlterQuotasResponse, ConfigDescription, ConfigOp, ConfigResourceType,
+        CreateMirrorLinkRequest, CreateMirrorLinkResponse, CreatePartitionsRequest, CreateTopicsRequest,
+        DeleteMirrorLinkRequest, DeleteMirrorLinkResponse, DeleteTopicsRequest, DemoteTopicsRequest,
+        DemoteTopicsResponse, DescribeBrokerRequest, DescribeBrokerResponse, DescribeClusterRequest,
         DescribeClusterResponse, DescribeConfigsRequest, DescribeConfigsResponse, DescribeFeaturesRequest,
         DescribeFeaturesResponse, DescribeGroupLagRequest, DescribeGroupLagResponse, DescribeGroupRequest,
         DescribeGroupResponse, DescribeHealthRequest, DescribeHealthResponse, DescribeListenerRequest,
-        DescribeListenerResponse, DescribeTopicsRequest, DescribeTopicsResponse, DescribeTransactionRequest,
+        DescribeListenerResponse, DescribeMirrorLinksRequest, DescribeMirrorLinksResponse,
+        DescribeTopicsRequest, DescribeTopicsResponse, DescribeTransactionRequest,
         DescribeTransactionResponse, DiagnoseBrokerRequest, DiagnoseBrokerResponse, DrainBrokerRequest,
         ElectLeadersRequest, ExplainAccessRequest, ExplainAccessResponse, FindHangingTransactionsRequest,
         FindHangingTransactionsResponse, KafkaError, ListAclsRequest, ListAclsResponse, ListBrokersRequest,
         ListBrokersResponse, ListGroupsRequest, ListGroupsResponse, ListQuotasRequest, ListQuotasResponse,
         ListReassignmentsRequest, ListReassignmentsResponse, ListTopicsRequest, ListTopicsResponse,
         ListTransactionsRequest, ListTransactionsResponse, ListUsersRequest, ListUsersResponse,
-        NewPartitions, PartitionRef, RecoverPartitionsRequest, RemoveAclsRequest, RemoveAclsResponse,
-        RemoveAsideReplicaRequest, RemoveAsideReplicaResponse, RemoveControllerRequest,
-        RemoveControllerResponse, RemoveUserRequest, RemoveUserResponse, ResetGroupOffsetsRequest,
-        ResetGroupOffsetsResponse, SetPasswordRequest, SetPasswordResponse, ShutdownBrokerRequest,
-        ShutdownBrokerResponse, TopicRef, UnregisterBrokerRequest, admin_server::Admin,
+        NewPartitions, PartitionRef, PromoteMirrorRequest, PromoteMirrorResponse, RecoverPartitionsRequest,
+        RemoveAclsRequest, RemoveAclsResponse, RemoveAsideReplicaRequest, RemoveAsideReplicaResponse,
+        RemoveControllerRequest, RemoveControllerResponse, RemoveUserRequest, RemoveUserResponse,
+        ResetGroupOffsetsRequest, ResetGroupOffsetsResponse, ResyncMirrorRequest, ResyncMirrorResponse,
+        SetPasswordRequest, SetPasswordResponse, SetTopicsReadOnlyRequest, SetTopicsReadOnlyResponse,
+        ShutdownBrokerRequest, ShutdownBrokerResponse, TopicRef, UnregisterBrokerRequest,
+        admin_server::Admin,
     },
 };
 use security::acl::Operation;
@@ -649,6 +655,86 @@ impl Admin for AdminService {
     ) -> Result<Response<AdminUpdateFeaturesResponse>, Status> {
         let service = self.service(&request);
         features::update(&service, request.into_inner())
+            .await
+            .map(Response::new)
+    }
+
+    async fn create_mirror_link(
+        &self,
+        request: Request<CreateMirrorLinkRequest>,
+    ) -> Result<Response<CreateMirrorLinkResponse>, Status> {
+        let service = self.service(&request);
+        mirrors::create(&service, request.into_inner())
+            .await
+            .map(Response::new)
+    }
+
+    async fn describe_mirror_links(
+        &self,
+        request: Request<DescribeMirrorLinksRequest>,
+    ) -> Result<Response<DescribeMirrorLinksResponse>, Status> {
+        let service = self.service(&request);
+        mirrors::describe(&service, request.into_inner())
+            .await
+            .map(Response::new)
+    }
+
+    async fn alter_mirror_link(
+        &self,
+        request: Request<AlterMirrorLinkRequest>,
+    ) -> Result<Response<AlterMirrorLinkResponse>, Status> {
+        let service = self.service(&request);
+        mirrors::alter(&service, request.into_inner())
+            .await
+            .map(Response::new)
+    }
+
+    async fn delete_mirror_link(
+        &self,
+        request: Request<DeleteMirrorLinkRequest>,
+    ) -> Result<Response<DeleteMirrorLinkResponse>, Status> {
+        let service = self.service(&request);
+        mirrors::delete(&service, request.into_inner())
+            .await
+            .map(Response::new)
+    }
+
+    async fn resync_mirror(
+        &self,
+        request: Request<ResyncMirrorRequest>,
+    ) -> Result<Response<ResyncMirrorResponse>, Status> {
+        let service = self.service(&request);
+        mirrors::resync(&service, request.into_inner())
+            .await
+            .map(Response::new)
+    }
+
+    async fn promote_mirror(
+        &self,
+        request: Request<PromoteMirrorRequest>,
+    ) -> Result<Response<PromoteMirrorResponse>, Status> {
+        let service = self.service(&request);
+        mirrors::promote(&service, request.into_inner())
+            .await
+            .map(Response::new)
+    }
+
+    async fn demote_topics(
+        &self,
+        request: Request<DemoteTopicsRequest>,
+    ) -> Result<Response<DemoteTopicsResponse>, Status> {
+        let service = self.service(&request);
+        mirrors::demote(&service, request.into_inner())
+            .await
+            .map(Response::new)
+    }
+
+    async fn set_topics_read_only(
+        &self,
+        request: Request<SetTopicsReadOnlyRequest>,
+    ) -> Result<Response<SetTopicsReadOnlyResponse>, Status> {
+        let service = self.service(&request);
+        mirrors::set_read_only(&service, request.into_inner())
             .await
             .map(Response::new)
     }

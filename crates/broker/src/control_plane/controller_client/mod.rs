@@ -17,8 +17,9 @@ use protocol::grpc::v1::controller_client::ControllerClient as ControllerRpc;
 use protocol::grpc::v1::{
     AddVoterReply, AddVoterRequest, AllocateProducerIdsReply, AllocateProducerIdsRequest,
     AlterClientQuotasReply, AlterClientQuotasRequest, AlterConfigsReply, AlterConfigsRequest,
-    AlterPartitionReassignmentsReply, AlterPartitionReassignmentsRequest, AlterPartitionsReply,
-    AlterPartitionsRequest, AlterScramCredentialsReply, AlterScramCredentialsRequest, AssignDirectoriesReply,
+    AlterMirrorReply, AlterMirrorRequest, AlterPartitionReassignmentsReply,
+    AlterPartitionReassignmentsRequest, AlterPartitionsReply, AlterPartitionsRequest,
+    AlterScramCredentialsReply, AlterScramCredentialsRequest, AssignDirectoriesReply,
     AssignDirectoriesRequest, ControllerReplyHeader, CreateAclsReply, CreateAclsRequest,
     CreatePartitionsReply, CreatePartitionsRequest, CreateTopicsReply, CreateTopicsRequest, DeleteAclsReply,
     DeleteAclsRequest, DeleteTopicsReply, DeleteTopicsRequest, DescribeBalanceReply, DescribeBalanceRequest,
@@ -147,6 +148,8 @@ calls! {
     alter_scram_credentials(AlterScramCredentialsRequest) -> AlterScramCredentialsReply, Never, OwnImage;
     /// Sets and removes quotas. Idempotent.
     alter_client_quotas(AlterClientQuotasRequest) -> AlterClientQuotasReply, Idempotent, OwnImage;
+    /// Changes a mirror link and its topics. A change that has been made already has no effect.
+    alter_mirror(AlterMirrorRequest) -> AlterMirrorReply, Idempotent, OwnImage;
     /// Adds a controller to the quorum. Idempotent.
     add_voter(AddVoterRequest) -> AddVoterReply, Idempotent, Response;
     /// Removes a controller from the quorum. It is not retried, because a second attempt would report an unknown voter.
@@ -194,6 +197,11 @@ impl ControllerClient {
             images,
             barrier: Arc::default(),
         }
+    }
+
+    /// The lowest producer id that this broker may issue, according to its metadata.
+    pub(crate) fn producer_id_range_start(&self) -> protocol::ProducerId {
+        self.images.current().producer_id_range_start
     }
 
     /// The last known active controller.

@@ -28,8 +28,17 @@ async fn write_marker_locally(
         return broker.groups.end_transaction(tp.partition, end, deadline).await;
     }
     let partition = broker.replicas.partition(tp)?;
-    let committed = partition.end_transaction(end).committed(deadline).await;
-    committed.map(drop).map_err(PartitionAppendError::code)
+    match partition.end_transaction(end).committed(deadline).await {
+        // The source's markers end a mirror's transactions. This one's records were rejected, or have been truncated.
+        Err(PartitionAppendError::Mirror) if is_still_mirror(broker, tp).await => Ok(()),
+        committed => committed.map(drop).map_err(PartitionAppendError::code),
+    }
+}
+
+/// Confirms with the controller that the partition has not been promoted, in case this broker is a deposed leader.
+async fn is_still_mirror(broker: &BrokerContext, tp: TopicPartition) -> bool {
+    let image = broker.controller.current_image().await;
+    image.is_ok_and(|image| image.mirrors.unpromoted(tp.topic_id).is_some())
 }
 
 /// Runs [`write_marker_locally`] for many partitions concurrently, and yields each result with its index as it completes.

@@ -4,6 +4,7 @@ pub(crate) mod changes;
 pub(crate) mod coordinators;
 pub(crate) mod diagnosis;
 pub(crate) mod log_directories;
+pub(crate) mod mirrors;
 pub(crate) mod peer;
 pub(crate) mod quorum;
 

@@ -48,8 +48,8 @@ impl CallerScopedBrokerService {
         let replica = broker.replicas.partition(tp)?;
         let image = view.whole(topic.grant);
         let settings = TopicSettings::resolve(image, &topic.name, &broker.config.node_defaults);
-        // In a compact-only topic, only compaction removes records.
-        if settings.cleanup_policy.delete {
+        // In a compact-only topic, only compaction removes records. A mirror follows its source's log start offset.
+        if settings.cleanup_policy.delete && image.mirrors.unpromoted(topic.id).is_none() {
             Ok(replica)
         } else {
             Err(ErrorCode::PolicyViolation)

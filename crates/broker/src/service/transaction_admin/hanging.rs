@@ -108,6 +108,10 @@ impl TransactionAdmin<'_> {
             if !request.topic.is_empty() && topic.name.as_str() != request.topic {
                 continue;
             }
+            // A mirror's transactions belong to the source's coordinators, which this cluster cannot ask.
+            if image.mirrors.unpromoted(tp.topic_id).is_some() {
+                continue;
+            }
             // This fails on followers, which are skipped.
             let open = partition.open_transactions().unwrap_or_default();
             let open = open.into_iter().filter(|open| open.open_for >= least);

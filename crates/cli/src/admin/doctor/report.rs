@@ -27,6 +27,7 @@ pub(super) enum CheckKind {
     Partition,
     Rack,
     Balance,
+    Mirror,
 }
 
 impl CheckKind {
@@ -48,6 +49,7 @@ impl CheckKind {
             Self::MinIsr => "min-isr",
             Self::Partition => "partition",
             Self::Rack => "rack",
+            Self::Mirror => "mirror",
             Self::Balance => "balance",
         }
     }

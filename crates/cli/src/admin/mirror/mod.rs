@@ -1,6 +1,7 @@
 //! `ottla mirror`: the commands for moving data from another Kafka-compatible cluster.
 
 mod check;
+mod link;
 mod verify;
 
 use std::{collections::HashMap, path::PathBuf, process::ExitCode};
@@ -45,6 +46,8 @@ enum MirrorCommand {
         after_help = "Example:\n  ottla mirror verify --source-config kafka.properties --bootstrap-server ottla-1:9092"
     )]
     Verify(verify::VerifyArgs),
+    #[command(flatten)]
+    Link(link::LinkCommand),
 }
 
 impl MirrorArgs {
@@ -53,6 +56,7 @@ impl MirrorArgs {
         match self.command {
             MirrorCommand::Check(command) => Ok(or_inconclusive(command.run(&self.target))),
             MirrorCommand::Verify(command) => Ok(or_inconclusive(command.run(&self.target))),
+            MirrorCommand::Link(command) => command.run(&self.target),
         }
     }
 }

@@ -72,7 +72,7 @@ pub(super) fn error_of(reply: &GroupReply) -> ErrorCode {
         },
         GroupReply::Describe(reply) => reply.error_code,
         GroupReply::List(Ok(_)) => 0,
-        GroupReply::List(Err(error)) => error.code(),
+        GroupReply::List(Err(error)) | GroupReply::Import(error) => error.code(),
         GroupReply::Delete(reply) => reply.error_code,
     };
     ErrorCode::from_code(code).expect("a code that there is")
@@ -523,6 +523,7 @@ fn check_barrier(response: &DeferredGroupResponse) {
         | GroupReply::Describe(_)
         | GroupReply::DescribeConsumer(_)
         | GroupReply::List(_)
+        | GroupReply::Import(_)
         | GroupReply::Delete(_) => error_of(&response.reply) == ErrorCode::None,
     };
     if shows_records {
@@ -554,6 +555,7 @@ fn encode(reply: &GroupReply, version: i16) {
         GroupReply::List(reply) => ListGroupsResponse::default()
             .with_groups(reply.unwrap_or_default())
             .encode(&mut bytes, version),
+        GroupReply::Import(_) => Ok(()),
         GroupReply::Delete(reply) => DeleteGroupsResponse::default()
             .with_results(vec![reply])
             .encode(&mut bytes, version),

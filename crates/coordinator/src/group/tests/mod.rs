@@ -3,6 +3,7 @@
 mod bench;
 mod consumer;
 mod failover;
+mod import;
 mod offsets;
 mod rebalance;
 mod replica;

@@ -3,6 +3,7 @@
 mod bench;
 mod epochs;
 mod failover;
+mod import;
 mod limits;
 mod model;
 mod table;

@@ -70,6 +70,7 @@ fn validate(image: &ClusterImage, disks: LogDirsByBroker) -> DescribeHealthRespo
         configured_voters: 3,
         disks,
         traffic: TopicFigures::default(),
+        links: Vec::new(),
     };
     seen.validate()
 }

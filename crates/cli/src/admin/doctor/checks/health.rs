@@ -33,6 +33,7 @@ pub(super) fn validate(cluster: &CollectedClusterDiagnostics, report: &mut Docto
             "shared-rack" if is_reported_as_stuck(cluster, problem) => {}
             "shared-rack" => report.add(finding(CheckKind::Rack, problem)),
             "voters" => report.add(finding(CheckKind::Quorum, problem)),
+            "mirror-link" => report.add(finding(CheckKind::Mirror, problem)),
             _ if problem.topic.is_empty() => report.add(finding(CheckKind::Broker, problem)),
             _ => report.add(finding(CheckKind::Partition, problem)),
         }
@@ -41,6 +42,7 @@ pub(super) fn validate(cluster: &CollectedClusterDiagnostics, report: &mut Docto
         let check = match note.kind.as_str() {
             "voters" => CheckKind::Quorum,
             "shared-rack" => CheckKind::Rack,
+            "mirror-link" => CheckKind::Mirror,
             _ => CheckKind::Balance,
         };
         Finding {

@@ -1,0 +1,276 @@
+//! The operator's commands for mirror links, except for promotion. The caller has authorized them.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use futures::future::join_all;
+use metadata::ClusterImage;
+use mirror::client::KafkaClient;
+use mirror::link::status::describe_link;
+use mirror::link::{LinkSelection, NamePattern};
+use protocol::grpc::v1::{
+    AlterLinkChange, AlterMirrorLinkRequest, BeginTruncationChange, CreateLinkChange,
+    CreateMirrorLinkRequest, CreateMirrorLinkResponse, DeleteLinkChange, DeleteMirrorLinkRequest,
+    DeleteMirrorLinkResponse, DemoteTopicChange, DemoteTopicsRequest, DescribeMirrorLinksRequest,
+    DescribeMirrorLinksResponse, KafkaError, MirrorRepair, MirrorResync, MirrorTopicDescription,
+    ReadOnlyTopicRecord, ResyncMirrorRequest, SetTopicsReadOnlyRequest, mirror_change::Change,
+};
+use protocol::{ErrorCode, TopicId};
+
+use super::link::RunningLink;
+use super::source::client_settings;
+use super::{MirrorManager, MirrorOperationError, OperationResult};
+
+impl MirrorManager {
+    /// The link as the current metadata defines it. Its tasks may not have been started yet.
+    pub(super) fn running_link(&self, name: &str) -> OperationResult<Arc<RunningLink>> {
+        let image = self.image();
+        let link = image
+            .mirrors
+            .links
+            .get(name)
+            .ok_or_else(|| MirrorOperationError::UnknownLink(name.to_owned()))?;
+        let running = self
+            .links
+            .lock()
+            .get(name)
+            .filter(|running| running.runs_as(link))
+            .cloned();
+        Ok(running.unwrap_or_else(|| Arc::new(RunningLink::new(name, link))))
+    }
+
+    /// Reads the source's cluster id and topics, and creates the link.
+    pub(crate) async fn create_link(
+        &self,
+        request: CreateMirrorLinkRequest,
+    ) -> OperationResult<CreateMirrorLinkResponse> {
+        let settings = request.settings.unwrap_or_default();
+        let selection = LinkSelection::new(&settings)?;
+        let brokers = self.image().brokers.len();
+        if usize::try_from(settings.replication_factor).map_or(true, |factor| factor > brokers) {
+            return Err(MirrorOperationError::Rejected(format!(
+                "replication factor {} is not between 1 and the number of brokers, {brokers}",
+                settings.replication_factor
+            )));
+        }
+        let source = KafkaClient::new(client_settings(&settings).await?.0)
+            .metadata(None)
+            .await?;
+        let existed = self.image().mirrors.links.contains_key(&request.name);
+        let change = Change::CreateLink(CreateLinkChange {
+            settings: Some(settings),
+            source_cluster_id: source.cluster_id.to_string(),
+            replace: request.replace,
+        });
+        self.alter_one(&request.name, change, request.validate_only)
+            .await?;
+        let topics = source
+            .topics
+            .keys()
+            .filter(|name| selection.has_topic(name.as_str()));
+        Ok(CreateMirrorLinkResponse {
+            source_cluster_id: source.cluster_id.to_string(),
+            topics: topics.map(ToString::to_string).collect(),
+            existed,
+        })
+    }
+
+    pub(crate) async fn alter_link(&self, request: &AlterMirrorLinkRequest) -> OperationResult<()> {
+        let change = Change::AlterLink(AlterLinkChange {
+            paused: request.paused,
+            bytes_per_second: request.bytes_per_second,
+        });
+        self.alter_one(&request.name, change, request.validate_only).await
+    }
+
+    /// The names of a link's topics that deleting it with its topics would delete.
+    pub(crate) fn unpromoted_topics(&self, link: &str) -> Vec<String> {
+        let image = self.image();
+        let topics = image
+            .mirrors
+            .topics_of(link)
+            .filter(|(_, mirror)| !mirror.is_promoted());
+        let names: BTreeSet<_> = topics
+            .filter_map(|(id, _)| Some(image.topics.get(&id)?.name.to_string()))
+            .collect();
+        names.into_iter().collect()
+    }
+
+    pub(crate) async fn delete_link(
+        &self,
+        request: &DeleteMirrorLinkRequest,
+    ) -> OperationResult<DeleteMirrorLinkResponse> {
+        let response = DeleteMirrorLinkResponse {
+            existed: self.image().mirrors.links.contains_key(&request.name),
+            deleted_topics: self.unpromoted_topics(&request.name),
+        };
+        let change = Change::DeleteLink(DeleteLinkChange {
+            delete_topics: request.delete_topics,
+        });
+        self.alter_one(&request.name, change, request.validate_only)
+            .await?;
+        Ok(response)
+    }
+
+    /// Describes the requested links. A link that does not exist is left out.
+    pub(crate) async fn describe_links(
+        &self,
+        request: &DescribeMirrorLinksRequest,
+    ) -> DescribeMirrorLinksResponse {
+        let image = &*self.image();
+        let mut links = Vec::new();
+        for (name, link) in &image.mirrors.links {
+            if request.name.is_empty() || request.name == *name {
+                links.push(async move {
+                    let reports = self.collect_reports(image, name, &BTreeSet::new()).await;
+                    describe_link(image, (name, link), &reports, request)
+                });
+            }
+        }
+        DescribeMirrorLinksResponse {
+            links: join_all(links).await,
+            cluster_id: image
+                .cluster_id
+                .as_ref()
+                .map(ToString::to_string)
+                .unwrap_or_default(),
+        }
+    }
+
+    /// Starts the truncations that the leaders of failed partitions propose.
+    pub(crate) async fn resync(&self, request: &ResyncMirrorRequest) -> OperationResult<Vec<MirrorResync>> {
+        let pattern = NamePattern::new("topics", &request.topics)?;
+        if self.running_link(&request.name)?.paused {
+            let why = format!(
+                "the link is paused; run `ottla mirror resume {}` first",
+                request.name
+            );
+            return Err(MirrorOperationError::Rejected(why));
+        }
+        let image = self.image();
+        let reports = self
+            .collect_reports(&image, &request.name, &BTreeSet::new())
+            .await;
+        let failed = reports.partitions.into_iter().filter_map(|(tp, report)| {
+            let topic = image
+                .topics
+                .get(&tp.topic_id)
+                .filter(|topic| pattern.matches(topic.name.as_str()))?;
+            let repair = report.repair?;
+            let resync = MirrorResync {
+                topic: topic.name.to_string(),
+                partition: report.partition,
+                action: describe_repair(repair, report.log_end),
+                problem: report.problem,
+                error: None,
+            };
+            let change = Change::BeginTruncation(BeginTruncationChange {
+                topic_id: report.topic_id,
+                partition: report.partition,
+                leader_epoch: report.leader_epoch,
+                offset: repair.offset,
+                discard_all: repair.discard_all,
+            });
+            Some((resync, change))
+        });
+        let (mut resyncs, changes): (Vec<_>, Vec<_>) = failed.unzip();
+        for (resync, result) in resyncs
+            .iter_mut()
+            .zip(self.alter(&request.name, changes, request.validate_only).await?)
+        {
+            resync.error = Some(result);
+        }
+        resyncs.sort_by(|a, b| (&a.topic, a.partition).cmp(&(&b.topic, b.partition)));
+        Ok(resyncs)
+    }
+
+    /// Demotes the local topics of which the link's source has promoted copies.
+    pub(crate) async fn demote_topics(
+        &self,
+        request: &DemoteTopicsRequest,
+    ) -> OperationResult<Vec<KafkaError>> {
+        let image = self.image();
+        let plans: Vec<_> = request
+            .topics
+            .iter()
+            .map(|promoted| plan_demotion(&image, promoted))
+            .collect();
+        let changes = plans
+            .iter()
+            .flatten()
+            .flatten()
+            .cloned()
+            .map(Change::DemoteTopic)
+            .collect();
+        let mut decided = self
+            .alter(&request.link, changes, request.validate_only)
+            .await?
+            .into_iter();
+        let results = plans.into_iter().map(|plan| match plan {
+            Ok(Some(_)) => decided.next().unwrap_or_default(),
+            Ok(None) => KafkaError::default(),
+            Err(message) => KafkaError {
+                code: ErrorCode::PolicyViolation.code().into(),
+                message,
+            },
+        });
+        Ok(results.collect())
+    }
+
+    pub(crate) async fn set_read_only(
+        &self,
+        request: &SetTopicsReadOnlyRequest,
+    ) -> OperationResult<Vec<KafkaError>> {
+        let changes = request.topic_ids.iter().map(|id| {
+            Change::SetReadOnly(ReadOnlyTopicRecord {
+                // No topic has the zero id.
+                topic_id: id.parse::<TopicId>().unwrap_or_default().to_vec().into(),
+                read_only: request.read_only,
+            })
+        });
+        self.alter("", changes.collect(), request.validate_only).await
+    }
+}
+
+fn describe_repair(repair: MirrorRepair, log_end: i64) -> String {
+    let saved = format!(
+        "move the records from offset {} on to a stray replica",
+        repair.offset
+    );
+    match (repair.offset < log_end, repair.discard_all) {
+        (true, false) => saved,
+        (true, true) => format!("{saved}, and copy the partition again"),
+        (false, _) => "discard this cluster's copy, and copy the partition again".to_owned(),
+    }
+}
+
+/// The change that demotes the local topic of which `promoted` is a copy, or `None` if there is no topic of that name.
+fn plan_demotion(
+    image: &ClusterImage,
+    promoted: &MirrorTopicDescription,
+) -> Result<Option<DemoteTopicChange>, String> {
+    let name = &promoted.name;
+    let Some(topic) = image.topic(name) else {
+        return Ok(None);
+    };
+    if promoted.source_topic_id.parse::<TopicId>().ok() != Some(topic.id) {
+        return Err(format!(
+            "topic {name} is not the topic that the other cluster copied; it was created again here"
+        ));
+    }
+    if topic.partitions.len() > usize::try_from(promoted.partition_count).unwrap_or(0) {
+        let count = topic.partitions.len();
+        return Err(format!(
+            "topic {name} has {count} partitions here; add partitions in the other cluster until it has as many"
+        ));
+    }
+    let source_id: TopicId = promoted
+        .topic_id
+        .parse()
+        .map_err(|_| format!("topic {name} has no valid id"))?;
+    Ok(Some(DemoteTopicChange {
+        topic_id: topic.id.to_vec().into(),
+        source_topic_id: source_id.to_vec().into(),
+        promotion: promoted.promotion.clone(),
+    }))
+}

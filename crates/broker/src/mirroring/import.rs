@@ -1,0 +1,266 @@
+//! Delivers copied groups and transactional ids to their coordinators.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use coordinator::group::{
+    AuthorizedTopicsFilter, GroupReply, GroupRequest, ImportGroup, ImportOffset, RequestingClientInfo,
+};
+use coordinator::transaction::{
+    ImportTransactionalId, ProducerIdAndEpoch, TransactionRequest, TransactionStatus,
+};
+use futures::StreamExt as _;
+use futures::future::join_all;
+use kafka_protocol::protocol::StrBytes;
+use prost::Message;
+use protocol::grpc::v1::{ImportedGroup, ImportedTransactionalId, RelayImportReply, RelayImportRequest};
+use protocol::{
+    BrokerId, ErrorCode, LeaderEpoch, Offset, PartitionIndex, ProducerEpoch, ProducerId, TRANSACTION_STATE,
+};
+use tokio::time::timeout;
+
+use super::MirrorManager;
+use crate::coordinators::{self, transactions};
+
+/// The size at which a request to a coordinator is full.
+const REQUEST_BYTES: usize = 256 << 10;
+/// The number of imports that wait at this broker's coordinators at a time.
+const CONCURRENCY: usize = 64;
+const IMPORT_TIMEOUT: Duration = Duration::from_secs(15);
+
+/// The ids that were not imported, each with its error.
+pub(super) type ImportErrors = Vec<(String, ErrorCode)>;
+
+impl MirrorManager {
+    /// Runs an import at this broker's coordinators.
+    pub(crate) async fn import_here(&self, request: RelayImportRequest) -> RelayImportReply {
+        let code = |error: ErrorCode| i32::from(error.code());
+        let groups: Vec<_> = request
+            .groups
+            .into_iter()
+            .map(|group| self.import_group(group))
+            .collect();
+        let ids: Vec<_> = request
+            .transactional_ids
+            .into_iter()
+            .map(|id| self.import_transactional_id(id))
+            .collect();
+        let mut reply = RelayImportReply {
+            group_errors: futures::stream::iter(groups)
+                .buffered(CONCURRENCY)
+                .map(code)
+                .collect()
+                .await,
+            transactional_id_errors: futures::stream::iter(ids)
+                .buffered(CONCURRENCY)
+                .map(code)
+                .collect()
+                .await,
+            forget_error: 0,
+        };
+        if !request.forgotten_producer_ids.is_empty() {
+            let ids = request
+                .forgotten_producer_ids
+                .into_iter()
+                .map(ProducerId)
+                .collect();
+            let results = self
+                .broker
+                .transactions
+                .call_all_shards(&TransactionRequest::Forget(Arc::new(ids)))
+                .await;
+            reply.forget_error = results.into_iter().find_map(Result::err).map_or(0, code);
+        }
+        reply
+    }
+
+    async fn import_group(&self, group: ImportedGroup) -> ErrorCode {
+        let offsets = group.offsets.into_iter().map(|offset| ImportOffset {
+            topic: offset.topic.into(),
+            partition: PartitionIndex(offset.partition),
+            offset: Offset(offset.offset),
+            leader_epoch: LeaderEpoch::from_wire(offset.leader_epoch),
+            metadata: offset.metadata,
+            rewind_before_ms: offset.rewind_before_ms,
+        });
+        let request = GroupRequest::Import(ImportGroup {
+            group_id: group.group_id,
+            consumer_protocol: group.consumer_protocol,
+            offsets: offsets.collect(),
+        });
+        let caller = RequestingClientInfo {
+            client_id: StrBytes::from_static_str("ottla-mirror"),
+            client_host: StrBytes::new(),
+            api_version: 0,
+            topics: AuthorizedTopicsFilter::All,
+        };
+        match self.broker.groups.call(caller, request).await {
+            GroupReply::Import(error) => error,
+            _ => ErrorCode::UnknownServerError,
+        }
+    }
+
+    async fn import_transactional_id(&self, id: ImportedTransactionalId) -> ErrorCode {
+        let (Some(status), Ok(epoch)) = (
+            TransactionStatus::from_name(&id.state),
+            i16::try_from(id.producer_epoch),
+        ) else {
+            return ErrorCode::InvalidRequest;
+        };
+        let request = TransactionRequest::Import(ImportTransactionalId {
+            transactional_id: id.transactional_id.as_str().into(),
+            producer: ProducerIdAndEpoch {
+                id: ProducerId(id.producer_id),
+                epoch: ProducerEpoch(epoch),
+            },
+            timeout_ms: id.timeout_ms,
+            status,
+            replace: id.replace,
+        });
+        let imported = self.broker.transactions.ask(&id.transactional_id, request).await;
+        imported.err().unwrap_or(ErrorCode::None)
+    }
+
+    /// Imports groups at their coordinators.
+    pub(super) async fn import_groups(&self, imports: Vec<ImportedGroup>) -> ImportErrors {
+        if imports.is_empty() {
+            return Vec::new();
+        }
+        // Without the topic, no group has a coordinator.
+        let image = self
+            .broker
+            .groups
+            .ensure_topic()
+            .await
+            .unwrap_or_else(|_| self.image());
+        let routed = imports.into_iter().map(|group| {
+            (
+                coordinators::coordinator_of(&image, &group.group_id),
+                group.group_id.clone(),
+                group,
+            )
+        });
+        let request = |groups| RelayImportRequest {
+            groups,
+            ..RelayImportRequest::default()
+        };
+        self.deliver(routed.collect(), request, |reply| reply.group_errors)
+            .await
+    }
+
+    /// Imports transactional ids at their coordinators.
+    pub(super) async fn import_transactional_ids(
+        &self,
+        imports: Vec<ImportedTransactionalId>,
+    ) -> ImportErrors {
+        if imports.is_empty() {
+            return Vec::new();
+        }
+        let image = self
+            .broker
+            .transactions
+            .ensure_topic()
+            .await
+            .unwrap_or_else(|_| self.image());
+        let routed = imports.into_iter().map(|id| {
+            (
+                transactions::coordinator_of(&image, &id.transactional_id),
+                id.transactional_id.clone(),
+                id,
+            )
+        });
+        let request = |transactional_ids| RelayImportRequest {
+            transactional_ids,
+            ..RelayImportRequest::default()
+        };
+        self.deliver(routed.collect(), request, |reply| reply.transactional_id_errors)
+            .await
+    }
+
+    /// Makes every transaction coordinator forget the ids that have these producer ids. Returns whether all did.
+    pub(super) async fn forget_producers(&self, producer_ids: &BTreeSet<ProducerId>) -> bool {
+        let image = self.image();
+        let Some(topic) = image
+            .topic(TRANSACTION_STATE)
+            .filter(|_| !producer_ids.is_empty())
+        else {
+            return true;
+        };
+        let leaders: Option<BTreeSet<BrokerId>> = topic
+            .partitions
+            .values()
+            .map(|partition| partition.leader)
+            .collect();
+        let Some(leaders) = leaders else { return false };
+        let request = RelayImportRequest {
+            forgotten_producer_ids: producer_ids.iter().map(|id| id.get()).collect(),
+            ..RelayImportRequest::default()
+        };
+        let replies = join_all(
+            leaders
+                .into_iter()
+                .map(|leader| self.send_import(leader, request.clone())),
+        )
+        .await;
+        replies
+            .iter()
+            .all(|reply| reply.as_ref().is_some_and(|reply| reply.forget_error == 0))
+    }
+
+    /// Sends each item to its coordinator. The coordinators work in parallel, each on one request at a time.
+    async fn deliver<T: Message>(
+        &self,
+        items: Vec<(Option<BrokerId>, String, T)>,
+        request: fn(Vec<T>) -> RelayImportRequest,
+        codes: fn(RelayImportReply) -> Vec<i32>,
+    ) -> ImportErrors {
+        let mut by_coordinator: BTreeMap<Option<BrokerId>, Vec<(String, T)>> = BTreeMap::new();
+        for (coordinator, id, item) in items {
+            by_coordinator.entry(coordinator).or_default().push((id, item));
+        }
+        let deliveries = by_coordinator.into_iter().map(|(coordinator, items)| async move {
+            let (mut items, mut errors) = (items.into_iter().peekable(), Vec::new());
+            while items.peek().is_some() {
+                let (mut ids, mut chunk, mut bytes) = (Vec::new(), Vec::new(), 0);
+                while let Some((id, item)) = items.next_if(|_| bytes < REQUEST_BYTES) {
+                    bytes += item.encoded_len();
+                    ids.push(id);
+                    chunk.push(item);
+                }
+                let reply = match coordinator {
+                    Some(coordinator) => self.send_import(coordinator, request(chunk)).await,
+                    None => None,
+                };
+                let codes = reply.map(codes).unwrap_or_default();
+                for (at, id) in ids.into_iter().enumerate() {
+                    let error = codes
+                        .get(at)
+                        .and_then(|&code| ErrorCode::from_code(i16::try_from(code).ok()?));
+                    match error.unwrap_or(ErrorCode::CoordinatorNotAvailable) {
+                        ErrorCode::None => {}
+                        error => errors.push((id, error)),
+                    }
+                }
+            }
+            errors
+        });
+        join_all(deliveries).await.concat()
+    }
+
+    async fn send_import(
+        &self,
+        broker: BrokerId,
+        mut request: RelayImportRequest,
+    ) -> Option<RelayImportReply> {
+        if broker == self.broker.node_id {
+            return Some(self.import_here(request).await);
+        }
+        request.hello = Some(self.broker.peers.hello(broker));
+        let mut peer = self.broker.peers.client(broker).ok()?;
+        let reply = timeout(IMPORT_TIMEOUT, peer.import_mirror_state(request))
+            .await
+            .ok()?;
+        reply.ok().map(tonic::Response::into_inner)
+    }
+}

@@ -1,0 +1,325 @@
+//! One attempt to promote or fail over a link's topics.
+//!
+//! The attempt keeps no state of its own. Each of its steps can be repeated, and the topics become writable in a single
+//! metadata change at the end, so a crash at any point leaves them either mirrors or promoted.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use metadata::{ClusterImage, Topic};
+use mirror::client::{ClusterMetadata, OffsetSpec};
+use mirror::link::groups::GroupOffsetPlanner;
+use mirror::link::promotion::{
+    PromotionCheck, STILL_WRITTEN, SourceState, check_topics, named_partitions, plan_transactional_ids,
+    producer_id_conflict, transactional_ids_to_describe,
+};
+use mirror::link::reports::LinkReports;
+use mirror::link::topics::{TopicRelation, relation};
+use mirror::link::{NamePattern, abridged};
+use protocol::grpc::v1::{
+    BeginPromotionChange, CompletePromotionChange, ImportedTransactionalId, PromoteMirrorRequest,
+    PromoteMirrorResponse, mirror_change::Change,
+};
+use protocol::{ErrorCode, TopicId};
+use tokio::time::{Instant, sleep_until};
+
+use super::sync::LinkSync;
+use super::{MirrorManager, MirrorOperationError, OperationResult};
+
+/// How long the source's end offsets must stand still.
+const QUIET_PERIOD: Duration = Duration::from_secs(1);
+
+struct PromotionAttempt<'a> {
+    manager: &'a MirrorManager,
+    request: &'a PromoteMirrorRequest,
+    pattern: NamePattern,
+    response: PromoteMirrorResponse,
+}
+
+impl MirrorManager {
+    /// Promotes the selected topics if nothing blocks that, and otherwise lists the blockers.
+    pub(crate) async fn promote(
+        &self,
+        request: &PromoteMirrorRequest,
+    ) -> OperationResult<PromoteMirrorResponse> {
+        let link = self.running_link(&request.name)?;
+        let mut attempt = PromotionAttempt {
+            manager: self,
+            request,
+            pattern: NamePattern::new("topics", &request.topics)?,
+            response: PromoteMirrorResponse::default(),
+        };
+        let outcome = if request.failover {
+            attempt.fail_over().await
+        } else if self.image().mirrors.is_complete(&request.name) {
+            attempt.begin().await.map(drop)
+        } else {
+            attempt.promote(&LinkSync::new(self, &link).await?).await
+        };
+        let mut response = attempt.response;
+        match outcome {
+            Err(MirrorOperationError::Source(error)) if error.is_retriable() => response.blockers.push(
+                format!("cannot read the source: {error}; if it is lost, use `ottla mirror failover`"),
+            ),
+            outcome => outcome?,
+        }
+        response.blockers = abridged(response.blockers);
+        response.warnings = abridged(response.warnings);
+        Ok(response)
+    }
+}
+
+fn ids_of(topics: &[Arc<Topic>]) -> BTreeSet<TopicId> {
+    topics.iter().map(|topic| topic.id).collect()
+}
+
+impl PromotionAttempt<'_> {
+    /// The link's topics that the request selects, whether promoted or not.
+    fn selected(&self, image: &ClusterImage) -> Vec<Arc<Topic>> {
+        let topics = image
+            .mirrors
+            .topics_of(&self.request.name)
+            .filter_map(|(id, _)| image.topics.get(&id));
+        topics
+            .filter(|topic| self.pattern.matches(topic.name.as_str()))
+            .cloned()
+            .collect()
+    }
+
+    /// Marks the selected topics as being promoted. Returns the image after that, and those that are not promoted yet.
+    async fn begin(&mut self) -> OperationResult<(Arc<ClusterImage>, Vec<Arc<Topic>>)> {
+        let selected = self.selected(&self.manager.image());
+        if selected.is_empty() {
+            let why = "no topic of the link matches; `ottla mirror status` lists its topics and problems";
+            return Err(MirrorOperationError::Rejected(why.to_owned()));
+        }
+        self.response.topics = selected.iter().map(|topic| topic.name.to_string()).collect();
+        self.response.topics.sort();
+        let change = Change::BeginPromotion(BeginPromotionChange {
+            topic_ids: selected.iter().map(|topic| topic.id.to_vec().into()).collect(),
+            failover: self.request.failover,
+        });
+        self.manager
+            .alter_one(&self.request.name, change, self.request.validate_only)
+            .await?;
+        let image = self.manager.image();
+        let pending = selected
+            .iter()
+            .filter(|topic| image.mirrors.unpromoted(topic.id).is_some());
+        let pending = pending
+            .filter_map(|topic| image.topics.get(&topic.id).cloned())
+            .collect();
+        Ok((image, pending))
+    }
+
+    /// Adds blockers, and returns whether the attempt has any.
+    fn is_blocked_by(&mut self, blockers: impl IntoIterator<Item = String>) -> bool {
+        self.response.blockers.extend(blockers);
+        !self.response.blockers.is_empty()
+    }
+
+    async fn promote(&mut self, sync: &LinkSync<'_>) -> OperationResult<()> {
+        let (client, is_real) = (&sync.client, !self.request.validate_only);
+        let metadata = client.metadata(None).await?;
+        let (image, pending) = self.begin().await?;
+        if self.is_blocked_by(self.uncopied_topics(&image, sync, &metadata)) || pending.is_empty() {
+            return Ok(());
+        }
+        let partitions = named_partitions(&pending);
+        let ends = client.list_offsets(&partitions, OffsetSpec::Latest).await?;
+        let quiet_until = Instant::now() + QUIET_PERIOD;
+        let stable = client.list_offsets(&partitions, OffsetSpec::LastStable).await?;
+        let source = SourceState {
+            metadata,
+            ends,
+            stable,
+        };
+        let reports = self
+            .manager
+            .collect_reports(&image, &self.request.name, &ids_of(&pending))
+            .await;
+        let mut check = check_topics(&image, &pending, &reports, Some(&source));
+        self.response.lag = check.lag;
+        let conflict = producer_id_conflict(&reports).filter(|_| !self.request.ignore_producer_id_conflicts);
+        if self.is_blocked_by(check.blockers.drain(..).chain(conflict)) {
+            return Ok(());
+        }
+        if is_real {
+            let mut notes = sync.copy_access().await;
+            notes.extend(sync.copy_topics(&source.metadata).await?);
+            // These problems may concern other topics, and no record depends on them.
+            self.response
+                .warnings
+                .extend(notes.problems.into_iter().chain(notes.warnings));
+        }
+        sleep_until(quiet_until).await;
+        // A transaction that ends after this read writes a marker, which the second read of the end offsets shows.
+        let is_last = image
+            .mirrors
+            .topics_of(&self.request.name)
+            .filter(|(_, topic)| !topic.is_promoted())
+            .count()
+            == pending.len();
+        let transactional_ids = self.transactional_ids(sync, &pending, &reports, is_last).await?;
+        let groups = sync
+            .copy_groups(&mut GroupOffsetPlanner::default(), !is_real)
+            .await?;
+        self.response.group_count = groups.copied as i32;
+        self.response.warnings.extend(groups.notes.warnings);
+        let deferred = (groups.deferred > 0)
+            .then(|| "some group coordinators of this cluster are not ready yet".to_owned());
+        let has_moved = client.list_offsets(&partitions, OffsetSpec::Latest).await? != source.ends;
+        let written = has_moved.then(|| STILL_WRITTEN.to_owned());
+        if self.is_blocked_by(groups.notes.problems.into_iter().chain(deferred).chain(written)) {
+            return Ok(());
+        }
+        self.response.transactional_id_count = transactional_ids.len() as i32;
+        if !is_real {
+            return Ok(());
+        }
+        let errors = self.manager.import_transactional_ids(transactional_ids).await;
+        let errors = errors.into_iter().map(|(id, error)| match error {
+            ErrorCode::ConcurrentTransactions => {
+                format!("transactional id {id:?} has an open transaction in this cluster")
+            }
+            error => format!("transactional id {id:?} is not stored in this cluster yet: {error}"),
+        });
+        if self.is_blocked_by(errors) {
+            return Ok(());
+        }
+        self.complete(check, &reports).await
+    }
+
+    /// Describes the selected topics of the source that have no mirror here. A promotion would leave them behind.
+    fn uncopied_topics(
+        &self,
+        image: &ClusterImage,
+        sync: &LinkSync<'_>,
+        source: &ClusterMetadata,
+    ) -> Vec<String> {
+        let selected = source
+            .topics
+            .iter()
+            .filter(|(name, _)| self.pattern.matches(name.as_str()));
+        let uncopied = selected.filter_map(|(name, topic)| {
+            let why = match topic
+                .as_ref()
+                .map(|topic| relation(image, &self.request.name, &sync.selection, name, topic))
+            {
+                Ok(TopicRelation::New) => "it is not copied yet".to_owned(),
+                Ok(TopicRelation::Conflict(why)) => why.to_owned(),
+                Err(error) if sync.selection.has_topic(name.as_str()) => {
+                    format!("the source does not describe it: {error}")
+                }
+                _ => return None,
+            };
+            Some(format!("topic {name}: {why}"))
+        });
+        uncopied.collect()
+    }
+
+    /// Reads the transactional ids that move with the topics. Open transactions become blockers.
+    async fn transactional_ids(
+        &mut self,
+        sync: &LinkSync<'_>,
+        topics: &[Arc<Topic>],
+        reports: &LinkReports,
+        is_last: bool,
+    ) -> OperationResult<Vec<ImportedTransactionalId>> {
+        let listed = sync.client.list_transactions().await?;
+        if listed.is_empty() && !reports.transactional_producer_ids.is_empty() {
+            self.response.warnings.push(
+                "the topics have transactional producers, but the source lists no transactional id; if the link's user may not \
+                 describe them, those producers must be restarted"
+                    .to_owned(),
+            );
+        }
+        let mut described = BTreeMap::new();
+        for (id, result) in sync
+            .client
+            .describe_transactions(&transactional_ids_to_describe(&listed, reports, is_last))
+            .await?
+        {
+            match result {
+                Ok(description) => drop(described.insert(id, description)),
+                Err(error) if error.is(ErrorCode::TransactionalIdNotFound) => {}
+                Err(error) => self.response.blockers.push(format!(
+                    "the source does not describe transactional id {id:?}: {error}"
+                )),
+            }
+        }
+        Ok(
+            plan_transactional_ids(described, topics, reports, is_last).unwrap_or_else(|blockers| {
+                self.response.blockers.extend(blockers);
+                Vec::new()
+            }),
+        )
+    }
+
+    /// Promotes without the source. Transactional ids are not copied, because their epochs would be outdated. This
+    /// cluster's older entries for the same producers are removed for that reason too.
+    async fn fail_over(&mut self) -> OperationResult<()> {
+        let (image, pending) = self.begin().await?;
+        let name = &self.request.name;
+        if pending.is_empty() {
+            let reports = self
+                .manager
+                .collect_reports(&image, name, &ids_of(&self.selected(&image)))
+                .await;
+            let open = reports.open_transactions.len();
+            self.is_blocked_by(
+                (open > 0).then(|| format!("{open} open transactions are still being aborted")),
+            );
+            return Ok(());
+        }
+        let ids = ids_of(&pending);
+        let reports = self.manager.collect_reports(&image, name, &ids).await;
+        let mut check = check_topics(&image, &pending, &reports, None);
+        self.response.warnings.extend(producer_id_conflict(&reports));
+        self.response.aborted.clone_from(&reports.open_transactions);
+        let lags = reports
+            .partitions
+            .iter()
+            .filter(|(tp, _)| ids.contains(&tp.topic_id));
+        let lags = lags.filter_map(|(_, report)| {
+            Some(
+                report
+                    .source_high_watermark?
+                    .saturating_sub(report.log_end)
+                    .max(0),
+            )
+        });
+        self.response.lag = lags.fold(0, i64::saturating_add);
+        if self.is_blocked_by(check.blockers.drain(..)) || self.request.validate_only {
+            return Ok(());
+        }
+        if !self
+            .manager
+            .forget_producers(&reports.transactional_producer_ids)
+            .await
+        {
+            self.is_blocked_by(
+                ["some transaction coordinators of this cluster are not ready yet".to_owned()],
+            );
+            return Ok(());
+        }
+        self.complete(check, &reports).await
+    }
+
+    async fn complete(&self, check: PromotionCheck, reports: &LinkReports) -> OperationResult<()> {
+        let change = Change::CompletePromotion(CompletePromotionChange {
+            topics: check.topics,
+            failover: self.request.failover,
+            coordinator_epoch: reports.coordinator_epoch,
+        });
+        self.manager.alter_one(&self.request.name, change, false).await?;
+        tracing::info!(
+            link = self.request.name,
+            topics = self.response.topics.len(),
+            failover = self.request.failover,
+            "promoted mirror topics"
+        );
+        Ok(())
+    }
+}

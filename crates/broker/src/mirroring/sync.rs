@@ -1,0 +1,337 @@
+//! Copies a link's topics, settings, ACLs, quotas and group offsets, and watches the source after a promotion.
+//!
+//! One broker does this for each link. Two may overlap after a failure, which is harmless: the controller and the
+//! coordinators check each change against their own state, and the next round corrects an outdated one.
+
+use std::collections::{BTreeSet, HashSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use metadata::ClusterImage;
+use mirror::client::{ClusterMetadata, GroupType, KafkaClient, OffsetSpec};
+use mirror::link::groups::{GroupOffsetPlanner, GroupSyncRound, is_active};
+use mirror::link::promotion::named_partitions;
+use mirror::link::topics::{TopicPlanner, topics_to_sync};
+use mirror::link::{LinkNotes, LinkSelection, abridged, access};
+use protocol::grpc::v1::{MirrorSyncReport, mirror_change::Change};
+use protocol::{BrokerId, ErrorCode};
+use tokio::time::{Instant, sleep};
+
+use super::link::RunningLink;
+use super::{MirrorManager, MirrorOperationError, OperationResult};
+use crate::control_plane::clock::wall_ms;
+
+/// The pause between two rounds, each of which copies new topics and partitions and the group offsets. It is longer if
+/// rounds are slow, so that they take at most a fifth of the time.
+const INTERVAL: Duration = Duration::from_secs(2);
+/// How often a round also copies all settings, ACLs and quotas. A round that finds new partitions always does.
+const FULL_INTERVAL: Duration = Duration::from_secs(30);
+/// The number of topics or groups whose details are held in memory at a time.
+const CHUNK: usize = 1_000;
+/// The maximum number of groups that the status names.
+const MAX_GROUPS_LISTED: usize = 1_000;
+
+/// One link and a client for its source.
+pub(super) struct LinkSync<'a> {
+    pub(super) manager: &'a MirrorManager,
+    pub(super) link: &'a RunningLink,
+    pub(super) selection: LinkSelection,
+    pub(super) client: KafkaClient,
+}
+
+/// The result of copying group offsets.
+#[derive(Debug, Default)]
+pub(super) struct GroupSyncOutcome {
+    pub(super) notes: LinkNotes,
+    /// The groups whose coordinator in this cluster was unavailable.
+    pub(super) deferred: usize,
+    pub(super) copied: usize,
+    pub(super) at_source: Vec<String>,
+}
+
+/// What a sync remembers from round to round.
+#[derive(Default)]
+struct SyncMemory {
+    offsets: GroupOffsetPlanner,
+    /// The time and the notes of the last round that copied all settings, ACLs and quotas.
+    full: Option<(Instant, LinkNotes)>,
+}
+
+/// The broker that syncs a link. Different links tend to get different brokers.
+fn syncing_broker(image: &ClusterImage, link: &str) -> Option<BrokerId> {
+    let eligible = image.brokers.values().filter(|broker| broker.is_eligible());
+    let rank =
+        |id: &BrokerId| crc32c::crc32c_append(crc32c::crc32c(&id.get().to_be_bytes()), link.as_bytes());
+    eligible.map(|broker| broker.id).max_by_key(rank)
+}
+
+pub(super) async fn run(manager: Arc<MirrorManager>, link: Arc<RunningLink>) {
+    let mut memory = SyncMemory::default();
+    loop {
+        let started = Instant::now();
+        if syncing_broker(&manager.image(), &link.name) == Some(manager.broker.node_id)
+            && !manager.broker.images.is_stale()
+        {
+            let report = round(&manager, &link, &mut memory).await;
+            let earlier = link.sync.lock().replace(report.clone()).unwrap_or_default();
+            if let Some(problem) = report.problems.first().filter(|_| earlier.problems.is_empty()) {
+                tracing::warn!(
+                    link = link.name,
+                    problem,
+                    "the mirror link has a problem; `ottla mirror status` lists all"
+                );
+            }
+        } else {
+            (*link.sync.lock(), memory) = (None, SyncMemory::default());
+        }
+        sleep(INTERVAL.max(4 * started.elapsed()).min(FULL_INTERVAL)).await;
+    }
+}
+
+async fn round(manager: &MirrorManager, link: &RunningLink, memory: &mut SyncMemory) -> MirrorSyncReport {
+    let (mut notes, mut groups_at_source) = (LinkNotes::default(), Vec::new());
+    let is_complete = manager.image().mirrors.is_complete(&link.name);
+    let synced = async {
+        let sync = LinkSync::new(manager, link).await?;
+        let source = sync.client.metadata(None).await?;
+        let (grown, problems) = topics_to_sync(&manager.image(), &link.name, &sync.selection, &source, false);
+        let recent = memory
+            .full
+            .as_ref()
+            .filter(|(at, _)| at.elapsed() < FULL_INTERVAL);
+        if is_complete {
+            memory.full = None;
+        } else if let Some((_, full)) = recent.filter(|_| grown.is_empty()) {
+            notes.extend(full.clone());
+            notes.problems.extend(problems);
+        } else {
+            // The ACLs come first, so that a new topic is never readable without them.
+            notes.extend(sync.copy_access().await);
+            notes.extend(sync.copy_topics(&source).await?);
+            // A round with a problem is repeated in full, so that the status shows its remedy soon.
+            memory.full = notes.problems.is_empty().then(|| (Instant::now(), notes.clone()));
+        }
+        notes.problems.extend(sync.writes_after_promotion(&source).await?);
+        let groups = sync.copy_groups(&mut memory.offsets, false).await?;
+        notes.extend(groups.notes);
+        groups_at_source = groups.at_source;
+        Ok::<_, MirrorOperationError>(())
+    };
+    if let Err(error) = synced.await {
+        if let MirrorOperationError::Source(error) = &error {
+            link.source.on_error(error);
+        }
+        // The source of a finished move is expected to go away.
+        let messages = if is_complete {
+            &mut notes.warnings
+        } else {
+            &mut notes.problems
+        };
+        messages.insert(0, format!("broker {}: {error}", manager.broker.node_id));
+    }
+    groups_at_source.truncate(MAX_GROUPS_LISTED);
+    MirrorSyncReport {
+        problems: abridged(notes.problems),
+        warnings: abridged(notes.warnings),
+        groups_at_source,
+    }
+}
+
+impl<'a> LinkSync<'a> {
+    pub(super) async fn new(manager: &'a MirrorManager, link: &'a RunningLink) -> OperationResult<Self> {
+        Ok(Self {
+            manager,
+            link,
+            selection: LinkSelection::new(&link.settings)?,
+            client: link.source.client().await?,
+        })
+    }
+
+    /// Creates new topics and partitions, and updates the settings of all topics.
+    pub(super) async fn copy_topics(&self, source: &ClusterMetadata) -> OperationResult<LinkNotes> {
+        let image = self.manager.image();
+        let (names, mut problems) = topics_to_sync(&image, &self.link.name, &self.selection, source, true);
+        let mut planner = TopicPlanner::new(&image, self.link.settings.own_retention);
+        for names in names.chunks(CHUNK) {
+            let (mut changed, mut changes) = (Vec::new(), Vec::new());
+            for (name, configs) in self.client.topic_configs(names).await? {
+                match (source.topics.get(&name), configs) {
+                    (Some(Ok(topic)), Ok(configs)) => {
+                        if let Some(change) = planner.plan(&name, topic, &configs) {
+                            changes.push(Change::SyncTopic(change));
+                            changed.push(name);
+                        }
+                    }
+                    (_, Err(error)) => problems.push(format!(
+                        "topic {name}: the source does not return its settings: {error}; the link's user needs DescribeConfigs"
+                    )),
+                    _ => {}
+                }
+            }
+            let results = self.manager.alter(&self.link.name, changes, false).await?;
+            let rejected = changed.iter().zip(results).filter(|(_, result)| result.code != 0);
+            problems.extend(rejected.map(|(name, result)| format!("topic {name}: {}", result.message)));
+        }
+        let warnings = planner.into_warnings();
+        Ok(LinkNotes { problems, warnings })
+    }
+
+    /// Copies ACLs and quotas, unless the link skips them.
+    pub(super) async fn copy_access(&self) -> LinkNotes {
+        let (image, settings) = (self.manager.image(), &self.link.settings);
+        let mut notes = LinkNotes::default();
+        let Some(link) = image.mirrors.links.get(&self.link.name) else {
+            return notes;
+        };
+        let mut plans = Vec::new();
+        if !settings.skip_acls {
+            let listed = self.client.acls().await;
+            plans.push((
+                "ACLs",
+                "--skip-acls",
+                listed.map(|acls| access::plan_acls(&image, link, &acls)),
+            ));
+        }
+        if !settings.skip_quotas {
+            let listed = self.client.quotas().await;
+            plans.push((
+                "quotas",
+                "--skip-quotas",
+                listed.map(|quotas| access::plan_quotas(&image, link, &quotas)),
+            ));
+        }
+        for (what, flag, plan) in plans {
+            let plan = match plan {
+                Ok(plan) => plan,
+                Err(error) => {
+                    notes.problems.push(format!(
+                        "cannot read the source's {what}: {error}; a link with {flag} leaves them out"
+                    ));
+                    continue;
+                }
+            };
+            notes.warnings.extend(plan.warnings);
+            match self.manager.alter(&self.link.name, plan.changes, false).await {
+                Ok(results) => {
+                    let rejected = results.into_iter().filter(|result| result.code != 0);
+                    notes.warnings.extend(
+                        rejected.map(|result| format!("one of the {what} is not copied: {}", result.message)),
+                    );
+                }
+                Err(error) => notes
+                    .problems
+                    .push(format!("cannot store the source's {what}: {error}")),
+            }
+        }
+        notes
+    }
+
+    /// Copies the offsets of the groups that have no members in this cluster. With `validate_only`, it only counts them.
+    pub(super) async fn copy_groups(
+        &self,
+        planner: &mut GroupOffsetPlanner,
+        validate_only: bool,
+    ) -> OperationResult<GroupSyncOutcome> {
+        let mut groups = self.client.list_groups().await?;
+        groups.retain(|group| {
+            matches!(group.group_type, GroupType::Classic | GroupType::Consumer)
+                && self.selection.has_group(&group.group_id)
+        });
+        planner.retain(&groups);
+        let mut outcome = GroupSyncOutcome::default();
+        if groups.is_empty() {
+            return Ok(outcome);
+        }
+        let image = self.manager.image();
+        let reports = self
+            .manager
+            .collect_reports(&image, &self.link.name, &BTreeSet::new())
+            .await;
+        for groups in groups.chunks(CHUNK) {
+            let round = GroupSyncRound {
+                image: &image,
+                link: &self.link.name,
+                reports: &reports,
+                now_ms: wall_ms(),
+            };
+            let ids: Vec<_> = groups.iter().map(|group| group.group_id.clone()).collect();
+            let committed = self.client.committed_offsets(&ids, false).await?;
+            let (mut imports, mut active) = (Vec::new(), HashSet::new());
+            for group in groups {
+                let id = &group.group_id;
+                match committed.get(id) {
+                    Some(Ok(offsets)) => {
+                        let Some(import) = planner.plan(round, group, offsets) else {
+                            continue;
+                        };
+                        if is_active(group) && !import.offsets.is_empty() {
+                            active.insert(id);
+                            outcome.at_source.push(id.clone());
+                        }
+                        imports.push(import);
+                    }
+                    Some(Err(error)) if !error.is(ErrorCode::GroupIdNotFound) => {
+                        outcome.notes.problems.push(format!(
+                            "group {id:?}: the source does not return its offsets: {error}"
+                        ));
+                    }
+                    _ => {}
+                }
+            }
+            outcome.copied += imports.len();
+            if validate_only {
+                continue;
+            }
+            for (id, error) in self.manager.import_groups(imports).await {
+                outcome.copied -= 1;
+                match error {
+                    ErrorCode::NonEmptyGroup if active.contains(&id) => outcome.notes.warnings.push(format!(
+                        "group {id:?} has members in both clusters, so its records are consumed twice; its offsets are not copied"
+                    )),
+                    ErrorCode::NonEmptyGroup => {}
+                    error if error.is_retriable() => outcome.deferred += 1,
+                    error => outcome.notes.problems.push(format!("group {id:?}: its offsets cannot be stored: {error}")),
+                }
+            }
+        }
+        if outcome.deferred > 0 {
+            let groups = outcome.deferred;
+            outcome.notes.warnings.push(format!("the offsets of {groups} groups are not copied yet, because their coordinators here are unavailable"));
+        }
+        Ok(outcome)
+    }
+
+    /// Describes the records that the source has beyond the promotion points. No consumer of this cluster gets them.
+    async fn writes_after_promotion(&self, source: &ClusterMetadata) -> OperationResult<Vec<String>> {
+        let image = self.manager.image();
+        let promoted = image
+            .mirrors
+            .topics_of(&self.link.name)
+            .filter(|(_, mirror)| mirror.is_promoted());
+        let topics = promoted.filter_map(|(id, mirror)| {
+            let topic = image.topics.get(&id)?;
+            let at_source = source.topics.get(&topic.name)?.as_ref().ok()?;
+            (at_source.id == mirror.source_topic_id).then(|| Arc::clone(topic))
+        });
+        let topics: Vec<_> = topics.collect();
+        let promotion_offset = |name: &mirror::client::NamedPartition| {
+            image
+                .mirrors
+                .topics
+                .get(&image.topic(name.topic.as_str())?.id)?
+                .promotion_offset(name.partition)
+        };
+        let mut partitions = named_partitions(&topics);
+        partitions.retain(|name| promotion_offset(name).is_some());
+        let ends = self.client.list_offsets(&partitions, OffsetSpec::Latest).await?;
+        let beyond = ends.into_iter().filter_map(|(name, end)| {
+            let (end, promoted) = (end.ok()?, promotion_offset(&name)?);
+            (end > promoted).then(|| format!(
+                "{name}: the source has records at offsets {promoted} to {}, which this cluster lacks because it was promoted \
+                 before them; move the producers that still write there, and copy those records if you need them",
+                end.0 - 1
+            ))
+        });
+        Ok(beyond.collect())
+    }
+}

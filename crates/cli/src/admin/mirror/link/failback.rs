@@ -1,0 +1,384 @@
+//! `ottla mirror failback` and `ottla mirror reverse`, which turn a link between two Ottla clusters around.
+//!
+//! Both run against the cluster that has the link, and also call its source, the *peer*. The link on this cluster is
+//! deleted last, so an interrupted command can be repeated. At no point do both clusters accept writes because of it.
+
+use std::path::PathBuf;
+use std::process::ExitCode;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, bail};
+use protocol::grpc::v1::{
+    AlterMirrorLinkRequest, CreateMirrorLinkRequest, DeleteMirrorLinkRequest, DemoteTopicsRequest,
+    KafkaError, MirrorLinkDescription, MirrorLinkSettings, MirrorTopicDescription, PromoteMirrorRequest,
+    SetTopicsReadOnlyRequest,
+};
+
+use super::promote::{Promotion, TimeoutArgs, print_warnings};
+use super::{LinkArgs, describe, describe_one};
+use crate::admin::output::OutputTable;
+use crate::admin::{AuthenticatedAdminClient, ConnectionArgs, OutputFormat, confirm, failure, response_of};
+use crate::printable::eprint_line;
+
+const POLL_INTERVAL: Duration = Duration::from_millis(300);
+/// The number of topics in one call.
+const TOPICS_PER_CALL: usize = 500;
+
+/// How to reach the peer, and how the peer reaches this cluster.
+#[derive(Debug, clap::Args)]
+struct PeerArgs {
+    /// Client ports of the link's source, which must be an Ottla cluster, as host:port,host:port.
+    /// [default: bootstrap.servers of --peer-command-config]
+    #[arg(long, value_name = "SERVERS", required_unless_present = "peer_command_config")]
+    peer_bootstrap_server: Option<String>,
+    /// A client properties file with which this command administers the link's source.
+    #[arg(long, value_name = "FILE")]
+    peer_command_config: Option<PathBuf>,
+    /// A client properties file for this cluster, at this absolute path on each of the source's brokers.
+    #[arg(long, value_name = "FILE", required_unless_present = "reverse_servers")]
+    reverse_config: Option<String>,
+    /// This cluster's brokers as the source's brokers reach them, if they need neither TLS nor SASL.
+    #[arg(long, value_name = "SERVERS", conflicts_with = "reverse_config")]
+    reverse_servers: Option<String>,
+}
+
+#[derive(Debug, clap::Args)]
+pub(in crate::admin::mirror) struct FailbackArgs {
+    #[command(flatten)]
+    link: LinkArgs,
+    #[command(flatten)]
+    peer: PeerArgs,
+    /// Do not ask for confirmation.
+    #[arg(long)]
+    yes: bool,
+    #[command(flatten)]
+    timeout: TimeoutArgs,
+}
+
+#[derive(Debug, clap::Args)]
+pub(in crate::admin::mirror) struct ReverseArgs {
+    #[command(flatten)]
+    link: LinkArgs,
+    #[command(flatten)]
+    peer: PeerArgs,
+    /// Undo a reversal that was interrupted before the promotion: make the source's topics writable again.
+    #[arg(long, conflicts_with = "dry_run")]
+    cancel: bool,
+    /// Go ahead although a producer id occurs both in the link's topics and in this cluster's own.
+    #[arg(long)]
+    ignore_producer_id_conflicts: bool,
+    #[command(flatten)]
+    timeout: TimeoutArgs,
+}
+
+/// Clients for both clusters of a link.
+struct ClusterPair<'a> {
+    name: &'a str,
+    local: &'a mut AuthenticatedAdminClient,
+    peer: AuthenticatedAdminClient,
+    /// The link on this cluster, or `None` if it has been turned around already.
+    link: Option<MirrorLinkDescription>,
+    /// The settings of the link in the opposite direction.
+    reverse: MirrorLinkSettings,
+}
+
+impl<'a> ClusterPair<'a> {
+    /// Connects to the peer, and checks that it is the link's source and can reach this cluster.
+    async fn connect(
+        local: &'a mut AuthenticatedAdminClient,
+        name: &'a str,
+        arguments: PeerArgs,
+    ) -> anyhow::Result<Self> {
+        let target = ConnectionArgs {
+            bootstrap_server: arguments.peer_bootstrap_server,
+            output: OutputFormat::Table,
+            command_config: arguments.peer_command_config,
+        };
+        let mut peer = target
+            .connect()
+            .await
+            .context("cannot connect to the link's source")?;
+        let (mut ours, theirs) = (
+            describe(local, name, false).await?,
+            describe(&mut peer, name, false).await?,
+        );
+        let link = ours.links.pop();
+        match &link {
+            Some(link) if link.source_cluster_id != theirs.cluster_id => {
+                bail!(
+                    "link {name} copies from cluster {}, but the peer is cluster {}",
+                    link.source_cluster_id,
+                    theirs.cluster_id
+                )
+            }
+            None if theirs
+                .links
+                .iter()
+                .all(|link| link.source_cluster_id != ours.cluster_id) =>
+            {
+                bail!("mirror link {name:?} does not exist; `ottla mirror list` shows the links")
+            }
+            _ => {}
+        }
+        let reverse = MirrorLinkSettings {
+            source_config: arguments.reverse_config.unwrap_or_default(),
+            source_servers: arguments.reverse_servers.unwrap_or_default(),
+            replication_factor: 0,
+            ..link
+                .as_ref()
+                .and_then(|link| link.settings.clone())
+                .unwrap_or_default()
+        };
+        let mut pair = Self {
+            name,
+            local,
+            peer,
+            link,
+            reverse,
+        };
+        if pair.link.is_some() {
+            let reached = pair.create_reverse_link(true).await?;
+            if reached != ours.cluster_id {
+                bail!(
+                    "the reverse address leads to cluster {reached}, but this is cluster {}",
+                    ours.cluster_id
+                );
+            }
+        }
+        Ok(pair)
+    }
+
+    /// Creates the link on the peer, and returns the id of the cluster that it reaches.
+    async fn create_reverse_link(&mut self, validate_only: bool) -> anyhow::Result<String> {
+        let request = CreateMirrorLinkRequest {
+            name: self.name.to_owned(),
+            settings: Some(self.reverse.clone()),
+            validate_only,
+            replace: true,
+        };
+        let created = response_of(self.peer.create_mirror_link(request).await);
+        Ok(created
+            .context("the peer cannot create the reverse link")?
+            .source_cluster_id)
+    }
+
+    /// Stops or resumes writes to the peer's originals of the topics that are not promoted here.
+    async fn set_peer_read_only(&mut self, read_only: bool, validate_only: bool) -> anyhow::Result<()> {
+        let mut topics = describe_one(self.local, self.name, false).await?.topics;
+        topics.retain(|topic| topic.promotion.is_none());
+        for topics in topics.chunks(TOPICS_PER_CALL) {
+            let request = SetTopicsReadOnlyRequest {
+                topic_ids: topics.iter().map(|topic| topic.source_topic_id.clone()).collect(),
+                read_only,
+                validate_only,
+            };
+            let mut results = response_of(self.peer.set_topics_read_only(request).await)?.results;
+            // A topic that the peer has deleted must not keep the others read-only. The promotion reports it.
+            let unknown = i32::from(protocol::ErrorCode::UnknownTopicId.code());
+            results
+                .iter_mut()
+                .filter(|result| result.code == unknown)
+                .for_each(|result| result.code = 0);
+            check_results(topics, &results)?;
+        }
+        Ok(())
+    }
+
+    /// Cancels the promotion, and only then lets the peer accept writes again.
+    async fn cancel_reversal(&mut self) -> anyhow::Result<()> {
+        let request = AlterMirrorLinkRequest {
+            name: self.name.to_owned(),
+            paused: Some(false),
+            ..AlterMirrorLinkRequest::default()
+        };
+        response_of(self.local.alter_mirror_link(request).await)?;
+        self.set_peer_read_only(false, false).await
+    }
+
+    /// Makes the peer a mirror of this cluster's promoted topics, and deletes the link here.
+    async fn turn_around(&mut self) -> anyhow::Result<()> {
+        let topics = describe_one(self.local, self.name, false).await?.topics;
+        self.create_reverse_link(false).await?;
+        for topics in topics.chunks(TOPICS_PER_CALL) {
+            let without_details = |topic: &MirrorTopicDescription| MirrorTopicDescription {
+                partitions: Vec::new(),
+                ..topic.clone()
+            };
+            let request = DemoteTopicsRequest {
+                link: self.name.to_owned(),
+                topics: topics.iter().map(without_details).collect(),
+                validate_only: false,
+            };
+            check_results(
+                topics,
+                &response_of(self.peer.demote_topics(request).await)?.results,
+            )?;
+        }
+        let request = DeleteMirrorLinkRequest {
+            name: self.name.to_owned(),
+            ..DeleteMirrorLinkRequest::default()
+        };
+        response_of(self.local.delete_mirror_link(request).await).map(drop)
+    }
+
+    /// Waits until the peer has truncated its topics, and prints the records that it moved to stray replicas.
+    async fn report_diverged(&mut self, deadline: Instant, format: OutputFormat) -> anyhow::Result<ExitCode> {
+        let link = loop {
+            let link = describe_one(&mut self.peer, self.name, false).await?;
+            let left = link
+                .topics
+                .iter()
+                .flat_map(|topic| &topic.partitions)
+                .filter(|at| at.truncating)
+                .count();
+            if left == 0 {
+                break link;
+            }
+            if Instant::now() >= deadline {
+                bail!(
+                    "the peer is still truncating {left} partitions; `ottla mirror status {}` there shows why",
+                    self.name
+                );
+            }
+            tokio::time::sleep(POLL_INTERVAL).await;
+        };
+        let mut rows = OutputTable::new([
+            "topic",
+            "partition",
+            "first diverged",
+            "last diverged",
+            "broker",
+            "stray replica",
+        ]);
+        for topic in link.topics {
+            for (partition, diverged) in topic
+                .partitions
+                .into_iter()
+                .filter_map(|at| Some((at.partition, at.diverged?)))
+            {
+                rows.push([
+                    topic.name.as_str().into(),
+                    partition.into(),
+                    diverged.first_offset.into(),
+                    (diverged.end_offset - 1).into(),
+                    diverged.broker_id.into(),
+                    diverged.path.into(),
+                ]);
+            }
+        }
+        rows.print_if_any(format);
+        eprint_line!(
+            "link {} now runs on the peer, and copies from this cluster",
+            self.name
+        );
+        Ok(ExitCode::SUCCESS)
+    }
+}
+
+fn check_results(topics: &[MirrorTopicDescription], results: &[KafkaError]) -> anyhow::Result<()> {
+    let errors = topics
+        .iter()
+        .zip(results)
+        .filter_map(|(topic, result)| Some((&topic.name, failure(Some(result))?)));
+    let count = errors
+        .inspect(|(topic, error)| eprint_line!("{topic}: {error}"))
+        .count();
+    if count > 0 {
+        bail!("the peer rejected {count} topics; correct that, and repeat the command");
+    }
+    Ok(())
+}
+
+impl FailbackArgs {
+    pub(super) async fn run(
+        self,
+        client: &mut AuthenticatedAdminClient,
+        format: OutputFormat,
+    ) -> anyhow::Result<ExitCode> {
+        let mut pair = ClusterPair::connect(client, &self.link.name, self.peer).await?;
+        if let Some(link) = &pair.link {
+            if let Some(topic) = link.topics.iter().find(|topic| topic.promotion.is_none()) {
+                bail!(
+                    "topic {} is not promoted here; run `ottla mirror failover` first, or use `ottla mirror reverse`",
+                    topic.name
+                );
+            }
+            eprint_line!(
+                "{} topics of cluster {} become read-only mirrors, and their records beyond the promotion points move to stray replicas",
+                link.topics.len(),
+                link.source_cluster_id
+            );
+            for problem in &link.problems {
+                eprint_line!("{problem}");
+            }
+            if self.link.dry_run {
+                self.link.report("is turned around");
+                return Ok(ExitCode::SUCCESS);
+            }
+            confirm(self.yes)?;
+            pair.turn_around().await?;
+        }
+        pair.report_diverged(self.timeout.deadline(), format).await
+    }
+}
+
+impl ReverseArgs {
+    pub(super) async fn run(
+        self,
+        client: &mut AuthenticatedAdminClient,
+        format: OutputFormat,
+    ) -> anyhow::Result<ExitCode> {
+        let mut pair = ClusterPair::connect(client, &self.link.name, self.peer).await?;
+        let deadline = self.timeout.deadline();
+        let Some(link) = &pair.link else {
+            if self.cancel {
+                bail!(
+                    "the link has been turned around already; run `ottla mirror reverse` against the peer to turn it back"
+                );
+            }
+            return pair.report_diverged(deadline, format).await;
+        };
+        if self.cancel {
+            pair.cancel_reversal().await?;
+            self.link
+                .report("is running, and its source accepts writes to the topics that are not promoted");
+            return Ok(ExitCode::SUCCESS);
+        }
+        if let Some(problem) = link.problems.first().filter(|_| link.state != "promoted") {
+            bail!("the link has a problem, so nothing was changed: {problem}");
+        }
+        if self.link.dry_run {
+            pair.set_peer_read_only(true, true).await?;
+            self.link
+                .report("is turned around, and writes pause until its lag is copied");
+            return Ok(ExitCode::SUCCESS);
+        }
+        let request = PromoteMirrorRequest {
+            name: self.link.name.clone(),
+            ignore_producer_id_conflicts: self.ignore_producer_id_conflicts,
+            ..PromoteMirrorRequest::default()
+        };
+        let mut promotion = Promotion::new(request, deadline);
+        let promoted = async {
+            loop {
+                // Repeated, because the link may have got new topics.
+                pair.set_peer_read_only(true, false).await?;
+                if let Some(response) = promotion.attempt(pair.local).await? {
+                    return anyhow::Ok(response);
+                }
+            }
+        };
+        match promoted.await {
+            Ok(response) => print_warnings(&response),
+            Err(error) => {
+                let outcome = match pair.cancel_reversal().await {
+                    Ok(()) => "the reversal failed, and the source accepts writes to the topics that are not promoted".to_owned(),
+                    Err(why) => format!("the source's topics may still be read-only ({why}); repeat the command, or add --cancel"),
+                };
+                return Err(error.context(outcome));
+            }
+        }
+        pair.turn_around().await?;
+        pair.report_diverged(deadline, format).await
+    }
+}

@@ -1,0 +1,75 @@
+//! Copies ACLs and quotas from a link's source. A link changes and removes only those that it created.
+
+use metadata::{access, mirrors};
+use protocol::grpc::v1::{
+    AclRecord, AlterClientQuota, AlterClientQuotasRequest, AlterQuotaValue, ClientQuotaRecord,
+};
+use security::acl::ResourceType;
+use security::quota::QuotaKey;
+
+use super::{ChangeResult, LinkDecision, MirrorError};
+use crate::decisions::alter_client_quotas;
+
+impl LinkDecision<'_> {
+    pub(super) fn sync_acl(self, change: &AclRecord) -> ChangeResult {
+        let link = self.running_link()?;
+        let acl =
+            access::acl_from_wire(&change.acl.clone().unwrap_or_default()).map_err(MirrorError::Invalid)?;
+        acl.check()
+            .map_err(|error| MirrorError::Invalid(error.to_string()))?;
+        if acl.resource_type == ResourceType::Cluster {
+            // Such an ACL could lock this cluster's administrators out, or give their rights to the source's.
+            return Err(MirrorError::Invalid(
+                "ACLs on the cluster resource are not copied".to_owned(),
+            ));
+        }
+        let (is_owned, exists) = (link.acls.contains(&acl), self.image().acls.contains(&acl));
+        let mut records = Vec::new();
+        if change.removed && is_owned {
+            records.extend(exists.then(|| access::remove_acl_record(&acl)));
+            records.push(mirrors::acl_ownership_record(self.name, &acl, true));
+        } else if !change.removed && !exists {
+            records.push(access::acl_record(&acl));
+            records.push(mirrors::acl_ownership_record(self.name, &acl, false));
+        }
+        Ok(records)
+    }
+
+    pub(super) fn sync_quota(self, change: &ClientQuotaRecord) -> ChangeResult {
+        let link = self.running_link()?;
+        let entity = change
+            .entity
+            .as_ref()
+            .map(access::entity_from_wire)
+            .unwrap_or_default();
+        let key = QuotaKey::from_text(&change.key);
+        let key = key.ok_or_else(|| MirrorError::Invalid(format!("{:?} is not a quota key", change.key)))?;
+        let is_owned = link.quotas.contains(&(entity.clone(), key));
+        let exists = self
+            .image()
+            .client_quotas
+            .get(&entity)
+            .is_some_and(|values| values.contains_key(&key));
+        if !is_owned && (exists || change.value.is_none()) {
+            return Ok(Vec::new());
+        }
+        let request = AlterClientQuotasRequest {
+            entries: vec![AlterClientQuota {
+                entity: change.entity.clone(),
+                values: vec![AlterQuotaValue {
+                    key: change.key.clone(),
+                    value: change.value,
+                }],
+            }],
+            ..AlterClientQuotasRequest::default()
+        };
+        let mut altered = alter_client_quotas(self.view, &request);
+        MirrorError::first_of(altered.reply)?;
+        if is_owned == change.value.is_none() {
+            altered
+                .records
+                .push(mirrors::quota_ownership_record(self.name, &entity, key, is_owned));
+        }
+        Ok(altered.records)
+    }
+}

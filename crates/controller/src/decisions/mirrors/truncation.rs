@@ -1,0 +1,90 @@
+//! Truncates a mirror partition in two steps, each in leader epochs of its own.
+//!
+//! In the first step the leader copies the records to a stray replica. In the second, every replica removes them. The
+//! leader reports the end of each step, and copying resumes after the second.
+
+use metadata::mirrors::{self, MirrorPartition};
+use protocol::grpc::v1::{AdvanceTruncationChange, BeginTruncationChange, MirrorTruncation};
+use protocol::{LeaderEpoch, PartitionIndex, TopicPartition};
+
+use super::{ChangeResult, LinkDecision, MirrorError, epoch_above};
+
+impl LinkDecision<'_> {
+    pub(super) fn begin_truncation(self, change: &BeginTruncationChange) -> ChangeResult {
+        let (tp, old) = self.partition_in_epoch(&change.topic_id, change.partition, change.leader_epoch)?;
+        if old.truncation.is_some() {
+            return Ok(Vec::new());
+        }
+        if change.offset < 0 {
+            return Err(MirrorError::Invalid(format!(
+                "{} is not an offset",
+                change.offset
+            )));
+        }
+        let truncating = MirrorPartition {
+            truncation: Some(MirrorTruncation {
+                offset: change.offset,
+                discard_all: change.discard_all,
+                saved: false,
+            }),
+            truncated_ms: self.inputs.now_ms,
+            emptied: false,
+            diverged: None,
+        };
+        in_new_epoch(tp, &truncating, change.leader_epoch)
+    }
+
+    pub(super) fn advance_truncation(self, change: &AdvanceTruncationChange) -> ChangeResult {
+        let (tp, mut partition) =
+            self.partition_in_epoch(&change.topic_id, change.partition, change.leader_epoch)?;
+        match &mut partition.truncation {
+            None => return Ok(Vec::new()),
+            Some(truncation) if truncation.saved => partition.truncation = None,
+            Some(truncation) => {
+                truncation.saved = true;
+                truncation.discard_all |= change.discard_all;
+                partition.emptied = truncation.discard_all;
+                partition.diverged.clone_from(&change.diverged);
+            }
+        }
+        in_new_epoch(tp, &partition, change.leader_epoch)
+    }
+
+    /// The state of an unpromoted mirror partition that is still in the given leader epoch.
+    fn partition_in_epoch(
+        self,
+        topic_id: &[u8],
+        index: i32,
+        leader_epoch: i32,
+    ) -> Result<(TopicPartition, MirrorPartition), MirrorError> {
+        let (topic, mirror) = self.mirror_topic(topic_id)?;
+        if mirror.is_promoted() {
+            return Err(MirrorError::conflict(
+                topic,
+                "is promoted, and is never truncated",
+            ));
+        }
+        let tp = TopicPartition::new(topic.id, PartitionIndex(index));
+        let registration = self.image().partition(tp);
+        let registration =
+            registration.ok_or_else(|| MirrorError::conflict(topic, &format!("has no partition {index}")))?;
+        let (presented, current) = (LeaderEpoch(leader_epoch), registration.leader_epoch);
+        if presented != current {
+            return Err(MirrorError::FencedLeaderEpoch { presented, current });
+        }
+        let state = self.image().mirrors.partitions.get(&tp);
+        Ok((
+            tp,
+            state
+                .map(|state| MirrorPartition::clone(state))
+                .unwrap_or_default(),
+        ))
+    }
+}
+
+fn in_new_epoch(tp: TopicPartition, partition: &MirrorPartition, leader_epoch: i32) -> ChangeResult {
+    Ok(vec![
+        mirrors::partition_record(tp, partition),
+        mirrors::leader_epoch_record(tp, epoch_above(leader_epoch, 1)?),
+    ])
+}

@@ -1,0 +1,395 @@
+//! Tests for the decisions about mirror links.
+
+use controller::decisions::{self, MirrorDecisionInputs};
+use metadata::mirrors::WriteAccess;
+use metadata::{ConfigResource, SnapshotReader, access, snapshot_entries};
+use protocol::features::MIRROR_LINKS;
+use protocol::grpc::v1::mirror_change::Change;
+use protocol::grpc::v1::{
+    Acl, AclRecord, AdvanceTruncationChange, AlterLinkChange, AlterMirrorRequest, BeginPromotionChange,
+    BeginTruncationChange, ClientQuotaRecord, CompletePromotionChange, ConfigEntry, CreateLinkChange,
+    CreatePartitionsRequest, DeleteLinkChange, DemoteTopicChange, MirrorChange, MirrorLinkSettings,
+    MirrorPromotionPoint, NewPartitions, QuotaEntity, RaiseEpochChange, ReadOnlyTopicRecord, SyncTopicChange,
+    TopicPromotion,
+};
+use protocol::{ErrorCode, PartitionIndex, TRANSACTION_STATE, TopicId, TopicPartition};
+
+use crate::cluster::{Cluster, code};
+
+const SOURCE_ID: TopicId = TopicId(uuid::Uuid::from_u128(900));
+const FIRST: TopicPartition = TopicPartition {
+    topic_id: SOURCE_ID,
+    partition: PartitionIndex(0),
+};
+const INPUTS: MirrorDecisionInputs = MirrorDecisionInputs {
+    now_ms: 1_000,
+    seed: 7,
+    fresh_id: TopicId::random,
+};
+
+fn request(change: Change) -> AlterMirrorRequest {
+    AlterMirrorRequest {
+        link: "old".to_owned(),
+        changes: vec![MirrorChange { change: Some(change) }],
+        validate_only: false,
+    }
+}
+
+/// Makes a change, and checks what every change must keep true.
+fn change(cluster: &mut Cluster, change: Change) -> ErrorCode {
+    let (before, request) = (cluster.image.clone(), request(change));
+    let outcome = decisions::alter_mirror(cluster.view(), &request, INPUTS).unwrap();
+    let result = code(cluster.commit(outcome).first());
+    let image = &cluster.image;
+    for topic in image.topics.values() {
+        for (&index, partition) in &topic.partitions {
+            let tp = TopicPartition::new(topic.id, index);
+            let rules = |image: &metadata::ClusterImage| {
+                (image.mirrors.write_access(tp), image.mirrors.truncation(tp))
+            };
+            let is_same_epoch = before
+                .partition(tp)
+                .is_some_and(|old| old.leader_epoch == partition.leader_epoch);
+            assert!(
+                !is_same_epoch || rules(&before) == rules(image),
+                "{tp} changed within a leader epoch"
+            );
+        }
+    }
+    let (header, entries) = snapshot_entries(image);
+    let mut reader = SnapshotReader::new(&header).unwrap();
+    entries.for_each(|entry| reader.entry(&entry).unwrap());
+    assert_eq!(reader.finish(), *image, "a snapshot restores the image");
+    let repeated = decisions::alter_mirror(cluster.view(), &request, INPUTS).unwrap();
+    assert_eq!(repeated.records, [], "a repeated change has no effect");
+    result
+}
+
+fn create_link(source: &str, topics: &str, replace: bool) -> Change {
+    Change::CreateLink(CreateLinkChange {
+        settings: Some(MirrorLinkSettings {
+            topics: topics.to_owned(),
+            ..MirrorLinkSettings::default()
+        }),
+        source_cluster_id: source.to_owned(),
+        replace,
+    })
+}
+
+fn sync_orders(partitions: i32, retention_ms: &str) -> Change {
+    Change::SyncTopic(SyncTopicChange {
+        name: "orders".to_owned(),
+        source_topic_id: SOURCE_ID.to_vec().into(),
+        partitions,
+        source_replication_factor: 3,
+        source_leader_epoch: 5,
+        configs: vec![ConfigEntry {
+            key: "retention.ms".to_owned(),
+            value: Some(retention_ms.to_owned()),
+        }],
+    })
+}
+
+fn begin(failover: bool) -> Change {
+    let topic_ids = vec![SOURCE_ID.to_vec().into()];
+    Change::BeginPromotion(BeginPromotionChange { topic_ids, failover })
+}
+
+fn complete(failover: bool) -> Change {
+    Change::CompletePromotion(CompletePromotionChange {
+        topics: vec![TopicPromotion {
+            topic_id: SOURCE_ID.to_vec().into(),
+            offsets: vec![80],
+            source_leader_epoch: 500,
+        }],
+        failover,
+        coordinator_epoch: 17,
+    })
+}
+
+fn epoch(cluster: &Cluster, tp: TopicPartition) -> i32 {
+    cluster.partition(tp).leader_epoch.get()
+}
+
+fn truncate(cluster: &Cluster) -> Change {
+    Change::BeginTruncation(BeginTruncationChange {
+        topic_id: SOURCE_ID.to_vec().into(),
+        leader_epoch: epoch(cluster, FIRST),
+        offset: 10,
+        ..BeginTruncationChange::default()
+    })
+}
+
+fn advance(cluster: &Cluster, tp: TopicPartition) -> Change {
+    Change::AdvanceTruncation(AdvanceTruncationChange {
+        topic_id: tp.topic_id.to_vec().into(),
+        leader_epoch: epoch(cluster, tp),
+        ..AdvanceTruncationChange::default()
+    })
+}
+
+/// Two brokers, the link `old`, and its topic `orders` with one partition.
+fn mirroring() -> Cluster {
+    let mut cluster = Cluster::with_brokers(&[1, 2], |_| "");
+    cluster.finalize(MIRROR_LINKS);
+    assert_eq!(
+        change(&mut cluster, create_link("source", "", false)),
+        ErrorCode::None
+    );
+    assert_eq!(change(&mut cluster, sync_orders(1, "60000")), ErrorCode::None);
+    cluster
+}
+
+#[test]
+fn links_need_their_feature_level() {
+    let mut cluster = Cluster::with_brokers(&[1], |_| "");
+    cluster.finalize(MIRROR_LINKS - 1);
+    let error = decisions::alter_mirror(cluster.view(), &request(create_link("source", "", false)), INPUTS)
+        .unwrap_err();
+    assert_eq!(code(Some(&error)), ErrorCode::UnsupportedVersion);
+}
+
+#[test]
+fn the_first_link_moves_the_producer_ids_and_a_link_keeps_its_source() {
+    let mut cluster = mirroring();
+    let start = cluster.image.producer_id_range_start;
+    assert!(start.get() >= 1 << 41 && cluster.image.next_producer_id == start);
+    assert_eq!(
+        change(&mut cluster, create_link("source", "a", false)),
+        ErrorCode::PolicyViolation
+    );
+    assert_eq!(
+        change(&mut cluster, create_link("another", "", true)),
+        ErrorCode::PolicyViolation
+    );
+    assert_eq!(
+        change(&mut cluster, create_link("source", "a", true)),
+        ErrorCode::None
+    );
+    assert_eq!(cluster.image.producer_id_range_start, start);
+}
+
+#[test]
+fn a_mirror_topic_follows_its_source_and_only_its_source() {
+    let mut cluster = mirroring();
+    assert_eq!(
+        (cluster.partition(FIRST).replicas.len(), epoch(&cluster, FIRST)),
+        (2, 105)
+    );
+    assert_eq!(change(&mut cluster, sync_orders(2, "70000")), ErrorCode::None);
+    let resource = ConfigResource::Topic("orders".parse().unwrap());
+    assert_eq!(cluster.image.config(&resource, "retention.ms"), Some("70000"));
+    assert_eq!(
+        epoch(&cluster, TopicPartition::new(SOURCE_ID, PartitionIndex(1))),
+        105
+    );
+    let more = CreatePartitionsRequest {
+        topics: vec![NewPartitions {
+            name: "orders".to_owned(),
+            count: 3,
+            assignments: Vec::new(),
+        }],
+        ..CreatePartitionsRequest::default()
+    };
+    let rejected = decisions::create_partitions(cluster.view(), &more, 0).reply;
+    assert_eq!(code(rejected[0].error.as_ref()), ErrorCode::PolicyViolation);
+    for (source_leader_epoch, result, raised) in [
+        (104, ErrorCode::None, 105),
+        (105, ErrorCode::None, 205),
+        (i32::MAX, ErrorCode::InvalidRequest, 205),
+    ] {
+        let raise = RaiseEpochChange {
+            topic_id: SOURCE_ID.to_vec().into(),
+            partition: 0,
+            source_leader_epoch,
+        };
+        assert_eq!(
+            (
+                change(&mut cluster, Change::RaiseEpoch(raise)),
+                epoch(&cluster, FIRST)
+            ),
+            (result, raised)
+        );
+    }
+}
+
+#[test]
+fn a_deleted_mirror_is_copied_again_under_another_id() {
+    let mut cluster = mirroring();
+    let delete = |delete_topics| Change::DeleteLink(DeleteLinkChange { delete_topics });
+    assert_eq!(change(&mut cluster, delete(false)), ErrorCode::PolicyViolation);
+    assert_eq!(change(&mut cluster, delete(true)), ErrorCode::None);
+    assert!(cluster.image.topics.is_empty() && cluster.image.mirrors.topics.is_empty());
+    change(&mut cluster, create_link("source", "", false));
+    change(&mut cluster, sync_orders(1, "60000"));
+    let id = cluster.image.topic("orders").unwrap().id;
+    assert!(id != SOURCE_ID && cluster.image.mirrors.topics[&id].source_topic_id == SOURCE_ID);
+}
+
+#[test]
+fn a_promotion_raises_epochs_and_ends_every_influence_of_the_source() {
+    let mut cluster = mirroring();
+    let coordinator = cluster.create(TRANSACTION_STATE, &[1], &[]);
+    assert_eq!(
+        change(&mut cluster, complete(false)),
+        ErrorCode::PolicyViolation,
+        "it has not begun"
+    );
+    assert_eq!(change(&mut cluster, begin(false)), ErrorCode::None);
+    assert_eq!(cluster.image.mirrors.write_access(FIRST), WriteAccess::Mirror);
+    assert_eq!(change(&mut cluster, complete(false)), ErrorCode::None);
+    assert_eq!(cluster.image.mirrors.write_access(FIRST), WriteAccess::Clients);
+    assert_eq!(
+        (epoch(&cluster, FIRST), epoch(&cluster, coordinator)),
+        (10_500, 17)
+    );
+    for late in [sync_orders(1, "1"), truncate(&cluster)] {
+        assert_eq!(change(&mut cluster, late), ErrorCode::PolicyViolation);
+    }
+    assert_eq!(
+        change(
+            &mut cluster,
+            Change::DeleteLink(DeleteLinkChange { delete_topics: true })
+        ),
+        ErrorCode::None
+    );
+    assert!(cluster.image.topic("orders").is_some());
+}
+
+#[test]
+fn resuming_cancels_a_failover() {
+    let mut cluster = mirroring();
+    change(&mut cluster, begin(true));
+    assert_eq!(
+        cluster.image.mirrors.write_access(FIRST),
+        WriteAccess::FrozenMirror
+    );
+    assert_eq!(change(&mut cluster, begin(false)), ErrorCode::PolicyViolation);
+    let resume = AlterLinkChange {
+        paused: Some(false),
+        bytes_per_second: None,
+    };
+    change(&mut cluster, Change::AlterLink(resume));
+    assert_eq!(change(&mut cluster, complete(true)), ErrorCode::PolicyViolation);
+    assert_eq!(cluster.image.mirrors.write_access(FIRST), WriteAccess::Mirror);
+}
+
+#[test]
+fn a_truncation_takes_two_reports_from_the_current_leader_and_blocks_promotion() {
+    let mut cluster = mirroring();
+    let begun = truncate(&cluster);
+    assert_eq!(change(&mut cluster, begun), ErrorCode::None);
+    let outdated = advance(&cluster, FIRST);
+    change(&mut cluster, begin(true));
+    assert_eq!(change(&mut cluster, outdated), ErrorCode::FencedLeaderEpoch);
+    for saved in [false, true] {
+        assert_eq!(
+            cluster
+                .image
+                .mirrors
+                .truncation(FIRST)
+                .map(|truncation| truncation.saved),
+            Some(saved)
+        );
+        assert_eq!(change(&mut cluster, complete(true)), ErrorCode::PolicyViolation);
+        let report = advance(&cluster, FIRST);
+        assert_eq!(change(&mut cluster, report), ErrorCode::None);
+    }
+    assert_eq!(change(&mut cluster, complete(true)), ErrorCode::None);
+}
+
+#[test]
+fn a_topic_is_demoted_only_for_a_later_promotion_than_its_own() {
+    let mut cluster = mirroring();
+    change(&mut cluster, begin(false));
+    change(&mut cluster, complete(false));
+    let topic_id = bytes::Bytes::from(SOURCE_ID.to_vec());
+    let read_only = ReadOnlyTopicRecord {
+        topic_id: topic_id.clone(),
+        read_only: true,
+    };
+    change(&mut cluster, Change::SetReadOnly(read_only));
+    assert_eq!(
+        cluster.image.mirrors.write_access(FIRST),
+        WriteAccess::MarkersOnly
+    );
+    let demote = |leader_epoch| {
+        Change::DemoteTopic(DemoteTopicChange {
+            topic_id: topic_id.clone(),
+            source_topic_id: topic_id.clone(),
+            promotion: Some(MirrorPromotionPoint {
+                leader_epoch,
+                offsets: vec![90],
+            }),
+        })
+    };
+    assert_eq!(change(&mut cluster, demote(10_000)), ErrorCode::PolicyViolation);
+    assert_eq!(change(&mut cluster, demote(20_600)), ErrorCode::None);
+    let mirrors = &cluster.image.mirrors;
+    assert_eq!(
+        mirrors
+            .truncation(FIRST)
+            .map(|truncation| (truncation.offset, truncation.saved)),
+        Some((90, false))
+    );
+    assert!(mirrors.read_only_topics.is_empty() && epoch(&cluster, FIRST) > 20_600);
+}
+
+#[test]
+fn a_link_removes_only_the_acls_and_quotas_that_it_created() {
+    let mut cluster = mirroring();
+    let acl = |resource_type, name: &str| Acl {
+        resource_type,
+        pattern_type: 3,
+        resource_name: name.to_owned(),
+        principal: "User:alice".to_owned(),
+        host: "*".to_owned(),
+        operation: 2,
+        permission: 3,
+    };
+    let sync_acl = |acl, removed| {
+        Change::SyncAcl(AclRecord {
+            acl: Some(acl),
+            removed,
+        })
+    };
+    let entity = |user: &str| QuotaEntity {
+        user: Some(user.to_owned()),
+        ..QuotaEntity::default()
+    };
+    let sync_quota = |user, value| {
+        let (entity, key) = (Some(entity(user)), "producer_byte_rate".to_owned());
+        Change::SyncQuota(ClientQuotaRecord { entity, key, value })
+    };
+    let key = security::quota::QuotaKey::from_text("producer_byte_rate").unwrap();
+    cluster.commit_records(vec![
+        access::acl_record(&access::acl_from_wire(&acl(2, "own")).unwrap()),
+        access::quota_record(&access::entity_from_wire(&entity("own")), key, Some(1.0)),
+    ]);
+    let own = (cluster.image.acls.clone(), cluster.image.client_quotas.clone());
+    for removed in [false, true] {
+        for name in ["own", "copied"] {
+            assert_eq!(
+                change(&mut cluster, sync_acl(acl(2, name), removed)),
+                ErrorCode::None
+            );
+            assert_eq!(
+                change(&mut cluster, sync_quota(name, (!removed).then_some(2.0))),
+                ErrorCode::None
+            );
+        }
+        let count = if removed { 1 } else { 2 };
+        assert_eq!(
+            (cluster.image.acls.len(), cluster.image.client_quotas.len()),
+            (count, count)
+        );
+    }
+    assert_eq!(
+        (cluster.image.acls.clone(), cluster.image.client_quotas.clone()),
+        own
+    );
+    assert_eq!(
+        change(&mut cluster, sync_acl(acl(4, "kafka-cluster"), false)),
+        ErrorCode::InvalidRequest
+    );
+}

@@ -1,0 +1,147 @@
+//! Builds the metadata records of mirror links.
+
+use protocol::grpc::v1::{
+    LeaderEpochRecord, MetadataRecord, MirrorLinkRecord, MirrorLinkSettings, MirrorOwnershipRecord,
+    MirrorPartitionRecord, MirrorTopicRecord, ProducerIdRangeRecord, ReadOnlyTopicRecord,
+    metadata_record::Record,
+};
+use protocol::{ClusterId, LeaderEpoch, ProducerId, TopicId, TopicPartition};
+use security::acl::AclBinding;
+use security::quota::{QuotaEntity, QuotaKey};
+
+use super::{MirrorPartition, MirrorTopic};
+use crate::records::record;
+use crate::{ClusterImage, access};
+
+/// The record that raises a partition's leader epoch to `epoch`.
+pub fn leader_epoch_record(tp: TopicPartition, epoch: LeaderEpoch) -> MetadataRecord {
+    record(Record::LeaderEpoch(LeaderEpochRecord {
+        topic_id: tp.topic_id.to_vec().into(),
+        partition: tp.partition.get(),
+        leader_epoch: epoch.get(),
+    }))
+}
+
+/// The record that moves the cluster to its own range of producer ids.
+pub fn producer_id_range_record(start: ProducerId) -> MetadataRecord {
+    record(Record::ProducerIdRange(ProducerIdRangeRecord {
+        start: start.get(),
+    }))
+}
+
+/// The record that creates or replaces a link.
+pub fn link_record(
+    name: &str,
+    settings: &MirrorLinkSettings,
+    source: &ClusterId,
+    paused: bool,
+) -> MetadataRecord {
+    record(Record::MirrorLink(MirrorLinkRecord {
+        name: name.to_owned(),
+        settings: Some(settings.clone()),
+        source_cluster_id: source.to_string(),
+        paused,
+    }))
+}
+
+/// The record that removes a link. Its remaining topics become ordinary topics.
+pub fn remove_link_record(name: &str) -> MetadataRecord {
+    record(Record::MirrorLink(MirrorLinkRecord {
+        name: name.to_owned(),
+        ..MirrorLinkRecord::default()
+    }))
+}
+
+/// The record that sets a topic's mirror state.
+pub fn topic_record(id: TopicId, topic: &MirrorTopic) -> MetadataRecord {
+    record(Record::MirrorTopic(MirrorTopicRecord {
+        topic_id: id.to_vec().into(),
+        link: topic.link.clone(),
+        source_topic_id: topic.source_topic_id.to_vec().into(),
+        state: topic.state.into(),
+        since_ms: topic.since_ms,
+        demoted: topic.demoted,
+        promotion: topic.promotion.clone(),
+    }))
+}
+
+/// The record that sets a mirror partition's truncation state.
+pub fn partition_record(tp: TopicPartition, partition: &MirrorPartition) -> MetadataRecord {
+    record(Record::MirrorPartition(MirrorPartitionRecord {
+        topic_id: tp.topic_id.to_vec().into(),
+        partition: tp.partition.get(),
+        truncation: partition.truncation,
+        truncated_ms: partition.truncated_ms,
+        emptied: partition.emptied,
+        diverged: partition.diverged.clone(),
+    }))
+}
+
+/// The record that notes or withdraws that a link created an ACL.
+pub fn acl_ownership_record(link: &str, acl: &AclBinding, removed: bool) -> MetadataRecord {
+    record(Record::MirrorOwnership(MirrorOwnershipRecord {
+        link: link.to_owned(),
+        acl: Some(access::acl_to_wire(acl)),
+        removed,
+        ..MirrorOwnershipRecord::default()
+    }))
+}
+
+/// The record that notes or withdraws that a link created a quota.
+pub fn quota_ownership_record(
+    link: &str,
+    entity: &QuotaEntity,
+    key: QuotaKey,
+    removed: bool,
+) -> MetadataRecord {
+    record(Record::MirrorOwnership(MirrorOwnershipRecord {
+        link: link.to_owned(),
+        acl: None,
+        quota_entity: Some(access::entity_to_wire(entity)),
+        quota_key: key.as_str().to_owned(),
+        removed,
+    }))
+}
+
+/// The record that makes a topic read-only, or writable again.
+pub fn read_only_record(id: TopicId, read_only: bool) -> MetadataRecord {
+    record(Record::ReadOnlyTopic(ReadOnlyTopicRecord {
+        topic_id: id.to_vec().into(),
+        read_only,
+    }))
+}
+
+/// The records that rebuild the image's mirror state. They must follow the topics and the next producer id.
+pub(crate) fn snapshot_records(image: &ClusterImage) -> impl Iterator<Item = MetadataRecord> + use<> {
+    let mirrors = image.mirrors.clone();
+    let start = image.producer_id_range_start;
+    let range = (start.get() != 0).then(|| producer_id_range_record(start));
+    let links = mirrors.links.into_iter().flat_map(|(name, link)| {
+        let mut records = vec![link_record(
+            &name,
+            &link.settings,
+            &link.source_cluster_id,
+            link.paused,
+        )];
+        records.extend(
+            link.acls
+                .iter()
+                .map(|acl| acl_ownership_record(&name, acl, false)),
+        );
+        let quotas = link.quotas.iter();
+        records.extend(quotas.map(|(entity, key)| quota_ownership_record(&name, entity, *key, false)));
+        records
+    });
+    let topics = mirrors
+        .topics
+        .into_iter()
+        .map(|(id, topic)| topic_record(id, &topic));
+    let partitions = mirrors.partitions.into_iter();
+    let read_only = mirrors.read_only_topics.into_iter();
+    range
+        .into_iter()
+        .chain(links)
+        .chain(topics)
+        .chain(partitions.map(|(tp, partition)| partition_record(tp, &partition)))
+        .chain(read_only.map(|id| read_only_record(id, true)))
+}

@@ -1,0 +1,67 @@
+//! The decisions of a running mirror link, as pure functions of the cluster image and of what the source returned.
+//!
+//! The broker's `mirroring` module does the I/O around them, and the controller validates the changes that they plan.
+
+pub mod access;
+pub mod copy;
+pub mod groups;
+pub mod promotion;
+pub mod reports;
+mod selection;
+pub mod status;
+#[cfg(test)]
+mod tests;
+pub mod topics;
+
+pub use selection::{InvalidPattern, LinkSelection, NamePattern};
+
+/// The maximum number of problems, and of warnings, that are reported for one link.
+const MAX_NOTES: usize = 20;
+
+/// The messages for the operator that one step produced.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct LinkNotes {
+    /// What stops data or metadata from being copied.
+    pub problems: Vec<String>,
+    /// What is left out on purpose, or deserves attention.
+    pub warnings: Vec<String>,
+}
+
+impl LinkNotes {
+    /// Adds the messages of another step.
+    pub fn extend(&mut self, other: Self) {
+        self.problems.extend(other.problems);
+        self.warnings.extend(other.warnings);
+    }
+}
+
+/// Shortens a list of messages, and ends it with the number that were dropped.
+pub fn abridged(mut messages: Vec<String>) -> Vec<String> {
+    if messages.len() > MAX_NOTES {
+        let dropped = messages.len() - (MAX_NOTES - 1);
+        messages.truncate(MAX_NOTES - 1);
+        messages.push(format!("and {dropped} more"));
+    }
+    messages
+}
+
+/// Collects the subjects that share a message, so that a problem of 10,000 partitions takes one line.
+#[derive(Debug, Default)]
+struct GroupedMessages(std::collections::BTreeMap<String, (String, usize)>);
+
+impl GroupedMessages {
+    fn add(&mut self, subject: impl std::fmt::Display, message: &str) {
+        match self.0.get_mut(message) {
+            Some((_, others)) => *others += 1,
+            None => drop(self.0.insert(message.to_owned(), (subject.to_string(), 0))),
+        }
+    }
+
+    fn into_lines(self) -> Vec<String> {
+        let lines = self.0.into_iter().map(|(message, (first, others))| match others {
+            0 => format!("{first}: {message}"),
+            _ => format!("{first} and {others} more: {message}"),
+        });
+        lines.collect()
+    }
+}

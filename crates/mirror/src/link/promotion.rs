@@ -1,0 +1,253 @@
+//! Decides whether topics can be promoted, and which transactional ids move with them.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use metadata::{ClusterImage, Topic};
+use protocol::grpc::v1::{ImportedTransactionalId, MirrorOpenTransaction, TopicPromotion};
+use protocol::{Offset, TopicName, TopicPartition};
+
+use super::GroupedMessages;
+use super::reports::LinkReports;
+use super::topics::{MISSING, RECREATED, highest_leader_epoch};
+use crate::client::{
+    BrokerError, ClusterMetadata, NamedPartition, TransactionDescription, TransactionListing,
+};
+
+/// One offset of each source partition.
+pub type SourceOffsets = BTreeMap<NamedPartition, Result<Offset, BrokerError>>;
+
+/// What the source reported about the topics to promote.
+#[derive(Clone, Debug)]
+pub struct SourceState {
+    /// Its topics.
+    pub metadata: ClusterMetadata,
+    /// The high watermarks.
+    pub ends: SourceOffsets,
+    /// The last stable offsets, which were read after the high watermarks.
+    pub stable: SourceOffsets,
+}
+
+/// The outcome of comparing mirrors with their source.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct PromotionCheck {
+    /// Why the topics cannot be promoted yet.
+    pub blockers: Vec<String>,
+    /// The offsets that are still to be copied.
+    pub lag: i64,
+    /// Where to promote each topic. Complete only if there is no blocker.
+    pub topics: Vec<TopicPromotion>,
+}
+
+/// The partitions of these topics, under their names at the source.
+pub fn named_partitions(topics: &[Arc<Topic>]) -> Vec<NamedPartition> {
+    let partitions = topics.iter().flat_map(|topic| {
+        topic.partitions.keys().map(|&partition| NamedPartition {
+            topic: topic.name.clone(),
+            partition,
+        })
+    });
+    partitions.collect()
+}
+
+/// Checks that the topics can be promoted at their log ends. With `source`, each must also have committed all of the
+/// source's records, and have no open transaction. A failover has no `source`.
+pub fn check_topics(
+    image: &ClusterImage,
+    topics: &[Arc<Topic>],
+    reports: &LinkReports,
+    source: Option<&SourceState>,
+) -> PromotionCheck {
+    let (mut check, mut blockers) = (PromotionCheck::default(), GroupedMessages::default());
+    for topic in topics {
+        let mut promotion = TopicPromotion {
+            topic_id: topic.id.to_vec().into(),
+            ..TopicPromotion::default()
+        };
+        match source.map(|source| source_leader_epoch(image, topic, &source.metadata)) {
+            Some(Ok(epoch)) => promotion.source_leader_epoch = epoch,
+            Some(Err(why)) => {
+                blockers.add(format_args!("topic {}", topic.name), why);
+                continue;
+            }
+            None => {}
+        }
+        for &partition in topic.partitions.keys() {
+            let name = NamedPartition {
+                topic: topic.name.clone(),
+                partition,
+            };
+            match check_partition(
+                image,
+                TopicPartition::new(topic.id, partition),
+                &name,
+                reports,
+                source,
+                &mut check.lag,
+            ) {
+                Ok(offset) => promotion.offsets.push(offset),
+                Err(why) => blockers.add(name, &why),
+            }
+        }
+        check.topics.push(promotion);
+    }
+    check.blockers = blockers.into_lines();
+    if source.is_some() && check.blockers.is_empty() {
+        check
+            .blockers
+            .extend(reports.open_transactions.iter().map(describe_open_transaction));
+    }
+    check
+}
+
+/// The highest leader epoch of the source's topic, if that is the topic that was copied and has no more partitions.
+fn source_leader_epoch(
+    image: &ClusterImage,
+    topic: &Topic,
+    metadata: &ClusterMetadata,
+) -> Result<i32, &'static str> {
+    let Some(Ok(source)) = metadata.topics.get(&topic.name) else {
+        return Err(MISSING);
+    };
+    if image
+        .mirrors
+        .topics
+        .get(&topic.id)
+        .is_none_or(|mirror| mirror.source_topic_id != source.id)
+    {
+        return Err(RECREATED);
+    }
+    if source.partitions.len() > topic.partitions.len() {
+        return Err("the source has partitions that are not copied yet");
+    }
+    Ok(highest_leader_epoch(source))
+}
+
+/// The offset at which a partition can be promoted. Adds the offsets that it lacks to `lag`.
+fn check_partition(
+    image: &ClusterImage,
+    tp: TopicPartition,
+    name: &NamedPartition,
+    reports: &LinkReports,
+    source: Option<&SourceState>,
+    lag: &mut i64,
+) -> Result<i64, String> {
+    if image.mirrors.truncation(tp).is_some() {
+        return Err("it is being truncated, which needs the brokers of all its replicas".to_owned());
+    }
+    let report = reports
+        .partitions
+        .get(&tp)
+        .ok_or("its leader in this cluster is down or has not reported yet")?;
+    let Some(source) = source else {
+        return Ok(report.log_end);
+    };
+    if !report.problem.is_empty() {
+        return Err(report.problem.clone());
+    }
+    let offset = |offsets: &SourceOffsets| match offsets.get(name) {
+        Some(Ok(offset)) => Ok(offset.get()),
+        Some(Err(error)) => Err(format!("the source does not report its end offset: {error}")),
+        None => Err("the source does not report its end offset".to_owned()),
+    };
+    let (end, stable) = (offset(&source.ends)?, offset(&source.stable)?);
+    *lag = lag.saturating_add(end.saturating_sub(report.high_watermark).max(0));
+    if stable > end || report.log_end > end {
+        Err(STILL_WRITTEN.to_owned())
+    } else if report.high_watermark < end {
+        Err("not all of the source's records are copied and committed yet".to_owned())
+    } else if stable < end {
+        let is_here = |open: &&MirrorOpenTransaction| {
+            open.topic == name.topic.as_str() && open.partition == name.partition.get()
+        };
+        let producer = reports.open_transactions.iter().find(is_here);
+        let producer = producer.map_or_else(String::new, |open| format!(" of producer {}", open.producer_id));
+        Err(format!(
+            "a transaction{producer} is open at the source since offset {stable}; {END_TRANSACTION}"
+        ))
+    } else if report.source_high_watermark != Some(end) {
+        // Only a fetch from the log end shows that the two logs have not diverged.
+        Err("its leader has not compared its log with the source's yet".to_owned())
+    } else {
+        Ok(end)
+    }
+}
+
+/// The blocker for a source whose end offsets move.
+pub const STILL_WRITTEN: &str = "the source is still being written to; stop its producers";
+const END_TRANSACTION: &str = "let its producer end it, wait for its timeout, or abort it there if it hangs";
+
+fn describe_open_transaction(open: &MirrorOpenTransaction) -> String {
+    format!(
+        "{}-{}: the transaction of producer {} since offset {} has no marker in the copy; `ottla mirror failover` aborts it",
+        open.topic, open.partition, open.producer_id, open.first_offset
+    )
+}
+
+/// Describes the producer ids that occur both in the topics to promote and in this cluster's own. They may belong to
+/// two different producers, and a partition would take one's batches for duplicates of the other's.
+pub fn producer_id_conflict(reports: &LinkReports) -> Option<String> {
+    let mut both = reports.producer_ids.intersection(&reports.other_producer_ids);
+    let first = both.next()?;
+    Some(format!(
+        "producer id {first} and {} more occur both in these topics and in this cluster's own; restart this cluster's \
+         producers that began before the link was created, so that they get new ids, and then pass \
+         --ignore-producer-id-conflicts",
+        both.count()
+    ))
+}
+
+/// The transactional ids whose details a promotion needs. The last promotion of a link takes all of them, because a
+/// running producer may not have written yet.
+pub fn transactional_ids_to_describe(
+    listed: &[TransactionListing],
+    reports: &LinkReports,
+    is_last: bool,
+) -> Vec<String> {
+    let needed = listed.iter().filter(|listing| {
+        is_last || listing.is_open() || reports.transactional_producer_ids.contains(&listing.producer_id)
+    });
+    needed.map(|listing| listing.transactional_id.clone()).collect()
+}
+
+/// The transactional ids to import with `topics`, or the open transactions that block their promotion.
+pub fn plan_transactional_ids(
+    described: BTreeMap<String, TransactionDescription>,
+    topics: &[Arc<Topic>],
+    reports: &LinkReports,
+    is_last: bool,
+) -> Result<Vec<ImportedTransactionalId>, Vec<String>> {
+    let names: BTreeSet<&TopicName> = topics.iter().map(|topic| &topic.name).collect();
+    let (mut imports, mut blockers) = (Vec::new(), Vec::new());
+    for (id, transaction) in described {
+        let has_written = reports
+            .transactional_producer_ids
+            .contains(&transaction.producer_id);
+        if transaction.is_open() {
+            if has_written
+                || transaction
+                    .partitions
+                    .iter()
+                    .any(|partition| names.contains(&partition.topic))
+            {
+                blockers.push(format!(
+                    "transactional id {id:?} has an open transaction at the source; {END_TRANSACTION}"
+                ));
+            }
+        } else if (has_written || is_last) && transaction.state != "Dead" {
+            imports.push(ImportedTransactionalId {
+                transactional_id: id,
+                producer_id: transaction.producer_id.get(),
+                producer_epoch: transaction.producer_epoch.0.into(),
+                timeout_ms: transaction.timeout_ms,
+                state: transaction.state,
+                replace: has_written,
+            });
+        }
+    }
+    if blockers.is_empty() {
+        Ok(imports)
+    } else {
+        Err(blockers)
+    }
+}

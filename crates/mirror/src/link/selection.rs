@@ -1,0 +1,82 @@
+//! Which topics and groups a link copies.
+
+use protocol::grpc::v1::MirrorLinkSettings;
+use regex::{Regex, RegexBuilder};
+
+/// The maximum length of a pattern. It is enough for a list of a thousand names.
+const MAX_PATTERN_BYTES: usize = 64 << 10;
+
+/// A regular expression that cannot be used.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("the pattern for {what} is invalid: {why}")]
+pub struct InvalidPattern {
+    what: &'static str,
+    why: String,
+}
+
+/// A regular expression that must match a whole name.
+#[derive(Clone, Debug)]
+pub struct NamePattern(Option<Regex>);
+
+impl NamePattern {
+    /// Compiles a pattern for `what`, which the error names. The empty pattern matches every name.
+    pub fn new(what: &'static str, pattern: &str) -> Result<Self, InvalidPattern> {
+        if pattern.is_empty() {
+            return Ok(Self(None));
+        }
+        if pattern.len() > MAX_PATTERN_BYTES {
+            let why = format!("it is longer than {MAX_PATTERN_BYTES} bytes");
+            return Err(InvalidPattern { what, why });
+        }
+        // Checked alone first, because a pattern such as `a)|(b` is valid only inside the anchors.
+        let compiled =
+            Regex::new(pattern).and_then(|_| RegexBuilder::new(&format!("^(?:{pattern})$")).build());
+        compiled
+            .map(|regex| Self(Some(regex)))
+            .map_err(|error| InvalidPattern {
+                what,
+                why: error.to_string().lines().last().unwrap_or_default().to_owned(),
+            })
+    }
+
+    /// Whether the pattern matches all of `name`.
+    pub fn matches(&self, name: &str) -> bool {
+        self.0.as_ref().is_none_or(|regex| regex.is_match(name))
+    }
+}
+
+/// The compiled patterns of a link.
+#[derive(Clone, Debug)]
+pub struct LinkSelection {
+    topics: NamePattern,
+    excluded_topics: Option<NamePattern>,
+    groups: NamePattern,
+}
+
+impl LinkSelection {
+    /// Compiles the patterns in a link's settings.
+    pub fn new(settings: &MirrorLinkSettings) -> Result<Self, InvalidPattern> {
+        let excluded = Some(&settings.exclude_topics).filter(|pattern| !pattern.is_empty());
+        Ok(Self {
+            topics: NamePattern::new("topics", &settings.topics)?,
+            excluded_topics: excluded
+                .map(|pattern| NamePattern::new("excluded topics", pattern))
+                .transpose()?,
+            groups: NamePattern::new("groups", &settings.groups)?,
+        })
+    }
+
+    /// Whether the link copies this topic. Names that begin with `__` belong to the source's own internal topics.
+    pub fn has_topic(&self, name: &str) -> bool {
+        let is_excluded = self
+            .excluded_topics
+            .as_ref()
+            .is_some_and(|pattern| pattern.matches(name));
+        !name.starts_with("__") && !is_excluded && self.topics.matches(name)
+    }
+
+    /// Whether the link copies this group's offsets.
+    pub fn has_group(&self, group_id: &str) -> bool {
+        self.groups.matches(group_id)
+    }
+}

@@ -1,0 +1,220 @@
+//! Plans the changes that make a link's topics match the source's.
+
+use std::collections::BTreeMap;
+
+use metadata::configs::{ConfigScope, validate};
+use metadata::{ClusterImage, ConfigResource};
+use protocol::TopicName;
+use protocol::grpc::v1::{ConfigEntry as ConfigChange, SyncTopicChange};
+
+use super::{GroupedMessages, LinkSelection};
+use crate::client::{ClusterMetadata, ConfigEntry, ConfigSource, TopicMetadata};
+
+/// The keys that decide which records a topic keeps. They are set here even if the source has them only as defaults,
+/// because this cluster's defaults may differ.
+const PINNED_KEYS: [&str; 7] = [
+    "cleanup.policy",
+    "delete.retention.ms",
+    "max.message.bytes",
+    "message.timestamp.type",
+    "min.compaction.lag.ms",
+    "retention.bytes",
+    "retention.ms",
+];
+/// The keys about durability. They are copied when the topic is created, and then belong to this cluster's operator.
+const INITIAL_KEYS: [&str; 4] = [
+    "flush.messages",
+    "flush.ms",
+    "min.insync.replicas",
+    "unclean.leader.election.enable",
+];
+
+/// How a topic of the source relates to this cluster.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum TopicRelation {
+    /// The link is to create the topic.
+    New,
+    /// The link copies the topic, and has this many partitions of it.
+    Mirrored(usize),
+    /// The topic is not the link's concern: it is not selected, or it is promoted or being failed over.
+    Ignored,
+    /// The link selects the topic but cannot copy it, for this reason.
+    Conflict(&'static str),
+}
+
+/// Why a mirror topic stops if its name has another id at the source.
+pub const RECREATED: &str = "the topic was deleted and created again at the source; the old records are kept here. \
+     Delete the topic here to copy the new one, or keep it with `ottla mirror failover`";
+/// Why a mirror topic stops if the source no longer lists it.
+pub const MISSING: &str = "the source no longer has the topic, or the link's user may not describe it; its records are \
+     kept here. Delete the topic here, or keep it with `ottla mirror failover`";
+
+/// Classifies one of the source's topics.
+pub fn relation(
+    image: &ClusterImage,
+    link: &str,
+    selection: &LinkSelection,
+    name: &TopicName,
+    source: &TopicMetadata,
+) -> TopicRelation {
+    let local = image.topic(name.as_str());
+    let mirror = local.and_then(|topic| image.mirrors.topics.get(&topic.id));
+    match (local, mirror.filter(|mirror| mirror.link == link)) {
+        (Some(_), Some(mirror)) if !mirror.follows_source() => TopicRelation::Ignored,
+        (Some(_), Some(mirror)) if mirror.source_topic_id != source.id => TopicRelation::Conflict(RECREATED),
+        (Some(topic), Some(_)) => TopicRelation::Mirrored(topic.partitions.len()),
+        _ if source.is_internal || !selection.has_topic(name.as_str()) => TopicRelation::Ignored,
+        (Some(_), None) => TopicRelation::Conflict(
+            "this cluster has another topic with that name; delete it, or exclude it with `ottla mirror create --replace \
+             --exclude-topics`",
+        ),
+        (None, _) => TopicRelation::New,
+    }
+}
+
+/// The topics whose configuration must be read to sync the link, and the problems of those that cannot be copied. Unless
+/// `all` is set, the topics are only those that are new or have new partitions.
+pub fn topics_to_sync(
+    image: &ClusterImage,
+    link: &str,
+    selection: &LinkSelection,
+    source: &ClusterMetadata,
+    all: bool,
+) -> (Vec<TopicName>, Vec<String>) {
+    let (mut names, mut problems) = (Vec::new(), GroupedMessages::default());
+    for (name, topic) in &source.topics {
+        match topic
+            .as_ref()
+            .map(|topic| (topic, relation(image, link, selection, name, topic)))
+        {
+            Ok((_, TopicRelation::New)) => names.push(name.clone()),
+            Ok((topic, TopicRelation::Mirrored(partitions)))
+                if all || partitions < topic.partitions.len() =>
+            {
+                names.push(name.clone());
+            }
+            // The partitions' leaders report a recreated topic.
+            Ok((_, TopicRelation::Conflict(why))) if why != RECREATED => {
+                problems.add(format_args!("topic {name}"), why)
+            }
+            Err(error) if selection.has_topic(name.as_str()) => {
+                problems.add(
+                    format_args!("topic {name}"),
+                    &format!("the source does not describe it: {error}"),
+                );
+            }
+            _ => {}
+        }
+    }
+    (names, problems.into_lines())
+}
+
+/// Plans topic changes, and collects the settings that cannot be copied.
+#[derive(Debug)]
+pub struct TopicPlanner<'a> {
+    image: &'a ClusterImage,
+    own_retention: bool,
+    skipped: GroupedMessages,
+}
+
+impl<'a> TopicPlanner<'a> {
+    /// Starts a plan. With `own_retention`, the `retention.*` keys are set only when a topic is created.
+    pub fn new(image: &'a ClusterImage, own_retention: bool) -> Self {
+        Self {
+            image,
+            own_retention,
+            skipped: GroupedMessages::default(),
+        }
+    }
+
+    /// The change that creates or updates a topic, or `None` if it matches the source.
+    pub fn plan(
+        &mut self,
+        name: &TopicName,
+        source: &TopicMetadata,
+        configs: &[ConfigEntry],
+    ) -> Option<SyncTopicChange> {
+        let local = self.image.topic(name.as_str());
+        let resource = ConfigResource::Topic(name.clone());
+        let wanted = self.wanted_configs(name, configs, local.is_none());
+        let changed = wanted
+            .into_iter()
+            .filter(|(key, value)| self.image.config(&resource, key) != *value);
+        let configs: Vec<_> = changed
+            .map(|(key, value)| ConfigChange {
+                key: key.to_owned(),
+                value: value.map(str::to_owned),
+            })
+            .collect();
+        if configs.is_empty() && local.is_some_and(|local| local.partitions.len() >= source.partitions.len())
+        {
+            return None;
+        }
+        let replicas = source.partitions.iter().map(|partition| partition.replicas.len());
+        Some(SyncTopicChange {
+            name: name.to_string(),
+            source_topic_id: source.id.to_vec().into(),
+            partitions: source.partitions.len() as i32,
+            // A partition has more replicas while it is being reassigned.
+            source_replication_factor: replicas.min().unwrap_or(1) as i32,
+            source_leader_epoch: highest_leader_epoch(source),
+            configs,
+        })
+    }
+
+    /// The value that each synced key should have here. A key that the source does not list is left alone.
+    fn wanted_configs<'c>(
+        &mut self,
+        name: &TopicName,
+        configs: &'c [ConfigEntry],
+        is_new: bool,
+    ) -> BTreeMap<&'c str, Option<&'c str>> {
+        let mut wanted = BTreeMap::new();
+        for entry in configs {
+            let key = entry.name.as_str();
+            let is_initial =
+                INITIAL_KEYS.contains(&key) || (self.own_retention && key.starts_with("retention."));
+            // The throttled replicas are the source's brokers.
+            if key.ends_with(".throttled.replicas") || (is_initial && !is_new) {
+                continue;
+            }
+            if entry.source != ConfigSource::Topic && !PINNED_KEYS.contains(&key) {
+                wanted.insert(key, None);
+                continue;
+            }
+            let Some(value) = entry.value.as_deref() else {
+                continue;
+            };
+            let skipped = match validate(ConfigScope::Topic, key, value) {
+                Err(error) => error.to_string(),
+                // Operators use it to stop writes at the source before a promotion.
+                Ok(()) if key == "max.message.bytes" && value.trim() == "0" => {
+                    "max.message.bytes=0 would reject every write".to_owned()
+                }
+                Ok(()) => {
+                    wanted.insert(key, Some(value));
+                    continue;
+                }
+            };
+            self.skipped.add(
+                format_args!("topic {name}"),
+                &format!("a setting is not copied: {skipped}"),
+            );
+        }
+        wanted
+    }
+
+    /// The warnings about settings that were not copied.
+    pub fn into_warnings(self) -> Vec<String> {
+        self.skipped.into_lines()
+    }
+}
+
+/// The highest leader epoch of a source topic's partitions, or 0 if none is known.
+pub fn highest_leader_epoch(topic: &TopicMetadata) -> i32 {
+    let epochs = topic
+        .partitions
+        .iter()
+        .filter_map(|partition| partition.leader_epoch);
+    epochs.max().map_or(0, protocol::LeaderEpoch::get)
+}
