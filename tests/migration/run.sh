@@ -4,7 +4,8 @@
 #   tests/migration/run.sh [VERSION:LAYOUT…]
 #
 # LAYOUT is single (one node), combined (three nodes with both roles) or dedicated (one controller and two brokers).
-# Brokers of the last two have two log directories each. The default is 4.4.0:single 4.4.0:dedicated 3.9.1:combined.
+# Brokers of the last two have two log directories each. The layout live instead copies one running node over a mirror
+# link, and moves its running clients. The default is 4.4.0:single 4.4.0:dedicated 3.9.1:combined 4.4.0:live.
 # Kafka's jars come from Maven Central. OTTLA_BIN names a binary to use instead of a development build.
 set -euo pipefail
 root=$(cd "$(dirname "${BASH_SOURCE[0]}")/../.." && pwd)
@@ -14,7 +15,7 @@ cd "$root"
 require java javac mvn python3
 
 target=${CARGO_TARGET_DIR:-$root/target}
-[ $# -gt 0 ] || set -- 4.4.0:single 4.4.0:dedicated 3.9.1:combined
+[ $# -gt 0 ] || set -- 4.4.0:single 4.4.0:dedicated 3.9.1:combined 4.4.0:live
 if [ -z "${OTTLA_BIN:-}" ]; then
   cargo build --quiet --bin ottla
   OTTLA_BIN=$target/debug/ottla
@@ -34,5 +35,7 @@ for scenario in "$@"; do
     touch "$kafka/complete"
   fi
   echo "== Kafka ${scenario%:*}, ${scenario#*:}"
-  PYTHONPATH=tests/migration PYTHONDONTWRITEBYTECODE=1 "$python" -m offline "$OTTLA_BIN" "$kafka/libs" "${scenario#*:}"
+  arguments=(offline "$OTTLA_BIN" "$kafka/libs" "${scenario#*:}")
+  [ "${scenario#*:}" != live ] || arguments=(live "$OTTLA_BIN" "$kafka/libs")
+  PYTHONPATH=tests/migration PYTHONDONTWRITEBYTECODE=1 "$python" -m "${arguments[@]}"
 done

@@ -9,7 +9,7 @@ use futures::future::join_all;
 use metadata::mirrors::{MirrorTopic, WriteAccess};
 use protocol::batch::{EndMarker, TransactionOutcome, TransactionVersion};
 use protocol::grpc::v1::{AdvanceTruncationChange, DivergedRecords, MirrorTruncation, mirror_change::Change};
-use protocol::{CoordinatorEpoch, LeaderEpoch, Offset, ProducerEpoch, TopicPartition};
+use protocol::{BrokerId, CoordinatorEpoch, LeaderEpoch, Offset, ProducerEpoch, TopicPartition};
 use replication::{EndTransaction, MirrorPosition, OpenTransaction, Partition};
 use tokio::time::{Instant, sleep};
 
@@ -71,7 +71,7 @@ pub(super) async fn run(manager: Arc<MirrorManager>, link: Arc<RunningLink>) {
                     reports.push(report(tp, epoch))
                 }
                 Some(truncation) if truncation.saved => {
-                    let is_down = |id| image.brokers.get(id).is_none_or(|broker| broker.fenced);
+                    let is_down = |id: &BrokerId| image.brokers.get(id).is_none_or(|broker| broker.fenced);
                     if let Some(down) = image
                         .partition(tp)
                         .and_then(|partition| partition.replicas.iter().find(|id| is_down(id)))

@@ -105,7 +105,7 @@ async fn round(manager: &MirrorManager, link: &RunningLink, memory: &mut SyncMem
             notes.extend(full.clone());
             notes.problems.extend(problems);
         } else {
-            // The ACLs come first, so that a new topic is never readable without them.
+            // The ACLs come first, so that they protect a new topic from the start.
             notes.extend(sync.copy_access().await);
             notes.extend(sync.copy_topics(&source).await?);
             // A round with a problem is repeated in full, so that the status shows its remedy soon.

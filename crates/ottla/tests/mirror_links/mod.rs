@@ -264,3 +264,35 @@ fn failover_failback_and_reverse_keep_every_acknowledged_record() {
     expect_same(&east, &west, 0, 0);
     expect_in_sync(&west);
 }
+
+#[test]
+fn an_unclean_election_at_the_source_stalls_the_link_until_a_resync() {
+    let (mut east, west) = clusters();
+    east.run(&format!("configs alter --topic {TOPIC} --set unclean.leader.election.enable=true"));
+    produce(&east, 0, &batch(&[b"in both replicas"])).unwrap();
+    link(&east, &west);
+    let old_leader = leader(&east, 0);
+    let follower = 3 - old_leader;
+    east.stop(follower);
+    produce(&east, 0, &batch(&[b"only on the old leader"])).unwrap();
+    expect_same(&east, &west, 0, 0);
+    let lost = fetch(&east, 0, 1).records.unwrap();
+
+    east.kill(&[old_leader]);
+    east.start(&[follower]);
+    east.wait_until_ready(&[follower]);
+    for offset in 1..3 {
+        assert_eq!(produce(&east, 0, &batch(&[b"after the election"])), Ok(offset));
+    }
+    wait_until("the divergence is reported", || {
+        attempt(&mut west.command("mirror status old")).1.contains("ottla mirror resync")
+    });
+    assert_eq!(fetch(&west, 0, 1).records.unwrap(), lost);
+
+    assert_eq!(west.rows("mirror resync old --yes").len(), 1);
+    expect_same(&east, &west, 0, 0);
+    let status = attempt(&mut west.command("mirror status old")).1;
+    let stray = status.split_whitespace().find(|word| word.ends_with("-stray")).expect(&status);
+    assert_eq!(fs::read(format!("{stray}/{:020}.log", 1)).unwrap(), lost);
+    expect_in_sync(&west);
+}

@@ -328,6 +328,26 @@ fn no_response_or_metric_names_a_topic_that_the_caller_may_not_describe() {
 }
 
 #[test]
+fn mirror_link_methods_need_rights_on_the_cluster() {
+    let node = start(&[]);
+    let descriptors = DescriptorPool::decode(protocol::grpc::FILE_DESCRIPTOR_SET).unwrap();
+    let admin = descriptors.get_service_by_name("ottla.v1.Admin").unwrap();
+    let is_for_links = |method: &MethodDescriptor| method.input().parent_file().name().ends_with("mirror.proto");
+    let methods: Vec<_> = admin.methods().filter(is_for_links).collect();
+    assert_eq!(methods.len(), 8);
+    tokio::runtime::Runtime::new().unwrap().block_on(async {
+        for source in [STRANGER, Ipv4Addr::LOCALHOST] {
+            let endpoint = Endpoint::from_shared(format!("http://{}", node.address())).unwrap();
+            let channel = endpoint.local_address(Some(source.into())).connect_lazy();
+            for method in &methods {
+                let seen = call(&channel, method, &DynamicMessage::new(method.input())).await;
+                assert_eq!(seen.contains("PermissionDenied"), source == STRANGER, "{}: {seen}", method.name());
+            }
+        }
+    });
+}
+
+#[test]
 fn a_setting_makes_metrics_with_topic_names_public() {
     let node = start(&["ottla.metrics.names.public=true"]);
     retry_until("lag is shown", || {

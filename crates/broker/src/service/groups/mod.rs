@@ -257,7 +257,9 @@ fn required_operation(requested: &GroupRequest) -> Operation {
         | GroupRequest::Describe(_)
         | GroupRequest::DescribeConsumer(_)
         | GroupRequest::List(_) => Operation::Describe,
-        GroupRequest::Delete(_) | GroupRequest::DeleteOffsets(_) => Operation::Delete,
+        GroupRequest::Delete(_) | GroupRequest::DeleteOffsets(_) | GroupRequest::Import(_) => {
+            Operation::Delete
+        }
     }
 }
 
