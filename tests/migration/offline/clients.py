@@ -8,7 +8,6 @@ from typing import Any
 
 from confluent_kafka import (
     Consumer,
-    ConsumerGroupTopicPartitions,
     KafkaError,
     KafkaException,
     Message,
@@ -191,6 +190,15 @@ class Clients:
         consumer.close()
         return sorted(records)
 
+    def committed(self, group: str) -> list[int]:
+        """Asks through a consumer, because librdkafka's admin client can crash while a coordinator is starting."""
+        consumer = Consumer(self.alice | {"group.id": group, "enable.auto.commit": False})
+        partitions = [TopicPartition("orders", partition) for partition in range(PARTITIONS)]
+        offsets = [one.offset for one in wait_for("a coordinator", lambda: consumer.committed(partitions, 10))]
+        consumer.close()
+        assert min(offsets) > 0, offsets
+        return offsets
+
     def is_denied(self, topic: str) -> bool:
         errors = []
         producer = Producer(self.alice)
@@ -206,11 +214,7 @@ class Clients:
             ResourceType.ANY, None, ResourcePatternType.ANY, None, None, AclOperation.ANY, AclPermissionType.ANY
         )
         own = ConfigSource.DYNAMIC_TOPIC_CONFIG.value
-        offsets = {}
-        for group in GROUPS:
-            request = [ConsumerGroupTopicPartitions(group)]
-            [found] = wait_for("a coordinator", lambda request=request: results(admin.list_consumer_group_offsets(request)))
-            offsets[group] = sorted((one.topic, one.partition, one.offset) for one in found.topic_partitions)
+        offsets = {group: self.committed(group) for group in GROUPS}
         orders = {(partition, offset): value for partition, offset, _, value in self.read("orders")}
         assert orders == self.acknowledged, (len(orders), len(self.acknowledged))
         assert self.is_denied("idle")
