@@ -49,7 +49,10 @@ pub(crate) enum BlockingMode {
 enum DiskTask {
     Job(DiskJob),
     Strand(Arc<SerialExecutorInner>),
-    Appends(Vec<Arc<SerialExecutorInner>>),
+    Appends {
+        directory: usize,
+        executors: Vec<Arc<SerialExecutorInner>>,
+    },
 }
 
 #[derive(Default)]
@@ -214,7 +217,7 @@ impl DiskThreadPoolInner {
             match task {
                 DiskTask::Job(job) => run(job),
                 DiskTask::Strand(strand) => self.take_turn(strand),
-                DiskTask::Appends(executors) => self.run_appends(executors),
+                DiskTask::Appends { executors, .. } => self.run_appends(executors),
             }
         }
     }

@@ -74,7 +74,7 @@ pub use format::clean_shutdown::boot_id;
 pub use fs::durable_file::{read_if_present, remove_durably, sync_dir, write_atomically, write_for_owner};
 pub use fs::paced_file::IncrementallySyncedFile;
 pub use log::{
-    AbortedTransaction, AppendError, AppendInfo, AppendOutcome, CompactError, CompactionResources,
+    AbortedTransaction, AppendError, AppendInfo, AppendOutcome, CompactError, CompactionRunOptions,
     CompactionStats, FileRange, LeaderAppend, Log, OpenOptions, PreparedLogRead, ReadCommittedResult,
     ReadOutcome, ReadRequest, Records, TimestampedOffset, TransferMode,
 };

@@ -52,7 +52,7 @@ use protocol::{LeaderEpoch, Offset, ProducerId};
 
 pub use append::{AppendError, AppendInfo, AppendOutcome, LeaderAppend};
 pub use cached_read::{PreparedLogRead, TransferMode};
-pub use compact::{CompactError, CompactionResources, CompactionStats};
+pub use compact::{CompactError, CompactionRunOptions, CompactionStats};
 pub use file_range::{FileRange, Records};
 pub(crate) use journaled::AddToGroupCommitResult;
 pub use open::OpenOptions;

@@ -167,7 +167,9 @@ impl LogDirBrokerEpochStates {
                 *self.epoch.lock() = Some(epoch);
             }
             // The failing directory is offline by now. The next image triggers a retry.
-            Err(error) => warn!(%error, %epoch, "failed to store the broker epoch in every log directory"),
+            Err(error) => {
+                warn!(%error, %epoch, "cannot store the broker epoch in at least one log directory; retrying")
+            }
         }
     }
 

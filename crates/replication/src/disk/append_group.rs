@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use super::{
-    BlockingMode, DiskJobCompletionCallback, DiskTask, DiskThreadPoolInner, SerialExecutorInner, push_task,
-    run,
+    BlockingMode, DiskJobCompletionCallback, DiskTask, DiskThreadPoolInner, ReadyTaskQueue,
+    SerialExecutorInner, push_task, run,
 };
 use crate::hand_off::merge_hand_offs;
 
@@ -48,28 +48,55 @@ impl AppendGroup {
         self.executors.push(append.executor);
     }
 
-    /// Queues the group and wakes one thread. If the pool has been shut down, the appends are dropped instead, which
-    /// tells their callers that they did not run.
+    /// Queues the group and wakes one thread, unless it can join a queued group. If the pool has been shut down, the
+    /// appends are dropped instead, which tells their callers that they did not run.
     pub(crate) fn start(mut self) {
-        let ready = self.pool.ready.lock();
+        let mut ready = self.pool.ready.lock();
         if ready.closed {
             drop(ready);
             for executor in self.executors {
                 let jobs = std::mem::take(&mut executor.state.lock().jobs);
                 drop(jobs);
             }
-        } else if self.executors.len() == 1 {
-            push_task(ready, DiskTask::Strand(self.executors.swap_remove(0)));
+        } else if let Some(queued) = ready.joinable_group(self.directory, self.executors.len()) {
+            queued.append(&mut self.executors);
         } else {
-            push_task(ready, DiskTask::Appends(self.executors));
+            let (directory, executors) = (self.directory, self.executors);
+            push_task(ready, DiskTask::Appends { directory, executors });
         }
+    }
+}
+
+impl ReadyTaskQueue {
+    /// Returns a queued group of this log directory that has room for `appends` more.
+    ///
+    /// While threads are idle, a queued group waits only for a thread that has been woken but has no CPU yet. A second
+    /// thread would compete with it for the CPU. If no thread is idle, groups stay apart so that they run in parallel.
+    fn joinable_group(
+        &mut self,
+        directory: usize,
+        appends: usize,
+    ) -> Option<&mut Vec<Arc<SerialExecutorInner>>> {
+        if self.idle.is_empty() {
+            return None;
+        }
+        self.tasks.iter_mut().rev().find_map(|task| match task {
+            DiskTask::Appends {
+                directory: queued,
+                executors,
+            } if *queued == directory && executors.len() + appends <= APPENDS_MAX => Some(executors),
+            _ => None,
+        })
     }
 }
 
 impl DiskThreadPoolInner {
     /// Runs the first job of each executor, and then all of their follow-up jobs. Later jobs may be slow, so an executor
     /// that has more goes back to the pool's queue.
-    pub(super) fn run_appends(&self, executors: Vec<Arc<SerialExecutorInner>>) {
+    pub(super) fn run_appends(&self, mut executors: Vec<Arc<SerialExecutorInner>>) {
+        if executors.len() == 1 {
+            return self.take_turn(executors.swap_remove(0));
+        }
         let mut follow_ups: Vec<DiskJobCompletionCallback> = Vec::with_capacity(executors.len());
         merge_hand_offs(|| {
             for executor in executors {
@@ -100,6 +127,8 @@ mod tests {
     use std::collections::HashSet;
     use std::sync::mpsc;
 
+    use parking_lot::Mutex;
+
     use super::*;
     use crate::disk::DiskThreadPool;
 
@@ -123,6 +152,32 @@ mod tests {
         assert_eq!(events, [["append"; 50], ["follow-up"; 50]].concat());
         assert_eq!(threads.len(), 1);
         pool.shutdown();
+    }
+
+    #[test]
+    fn appends_join_a_queued_group_of_their_directory_while_threads_are_idle() {
+        // Without threads, the groups stay in the queue.
+        let pool = Arc::new(DiskThreadPoolInner {
+            ready: Mutex::default(),
+            threads: 4,
+            jobs_max: 16,
+        });
+        pool.ready.lock().idle = vec![std::thread::current(); 4];
+        for (directory, appends) in [(0, 1), (1, 2), (0, 3), (0, APPENDS_MAX), (1, 1), (2, 1), (2, 1)] {
+            let group = AppendGroup {
+                pool: Arc::clone(&pool),
+                directory,
+                executors: (0..appends).map(|_| Arc::default()).collect(),
+            };
+            group.start();
+        }
+        let ready = pool.ready.lock();
+        let queued = ready.tasks.iter().map(|task| match task {
+            DiskTask::Appends { directory, executors } => (*directory, executors.len()),
+            _ => panic!("only appends were queued"),
+        });
+        let expected = [(0, 4), (1, 3), (0, APPENDS_MAX), (2, 1), (2, 1)];
+        assert_eq!(queued.collect::<Vec<_>>(), expected);
     }
 
     #[test]

@@ -18,7 +18,7 @@ use super::changed_partitions::ChangedPartitions;
 use super::completed_appends::{CompletedAppend, CompletedAppends};
 use super::grpc::{self, LeaderMessages};
 use super::in_flight::InFlightFutures;
-use super::link::{LeaderChannel, LeaderConnector};
+use super::link::{GrpcChannelToLeader, LeaderConnector};
 use super::ports::{FollowerPartitions, LocalBroker, SubscriptionGuard};
 use super::stream_state::{FollowerStream, LogOperation, ReplicationStreamKind, StreamMessage};
 use super::timer::DeadlineTimer;
@@ -84,7 +84,7 @@ struct CompletedLogTruncation {
 }
 
 struct LeaderConnection {
-    channel: Arc<LeaderChannel>,
+    channel: Arc<GrpcChannelToLeader>,
     inbound: LeaderMessages,
     outbound: mpsc::Sender<FollowerMessage>,
     /// This broker's epoch when the stream was opened.

@@ -20,7 +20,7 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 /// replication streams watch `last_read` instead, and [discard](LeaderConnector::discard) a channel that receives
 /// nothing.
 #[derive(Debug)]
-pub(super) struct LeaderChannel {
+pub(super) struct GrpcChannelToLeader {
     address: String,
     pub(super) channel: Channel,
     pub(super) last_read: LastReadTime,
@@ -48,7 +48,7 @@ pub(super) struct LeaderConnector {
     leader: BrokerId,
     dialer: Dialer,
     lost: DisconnectedLeaders,
-    channel: Mutex<Option<Arc<LeaderChannel>>>,
+    channel: Mutex<Option<Arc<GrpcChannelToLeader>>>,
 }
 
 impl LeaderConnector {
@@ -77,14 +77,17 @@ impl LeaderConnector {
 
     /// Discards the unresponsive channel `silent`, so that the next stream uses a new connection. Does nothing if the
     /// other stream to this leader has already replaced it.
-    pub(super) fn discard(&self, silent: &Arc<LeaderChannel>) {
+    pub(super) fn discard(&self, silent: &Arc<GrpcChannelToLeader>) {
         self.channel
             .lock()
             .take_if(|current| Arc::ptr_eq(current, silent));
     }
 
     /// Returns the channel to the leader. A new one is created if there is none or the address has changed.
-    pub(super) fn channel(&self, image: &ClusterImage) -> Result<Arc<LeaderChannel>, LeaderConnectError> {
+    pub(super) fn channel(
+        &self,
+        image: &ClusterImage,
+    ) -> Result<Arc<GrpcChannelToLeader>, LeaderConnectError> {
         let address = image
             .brokers
             .get(&self.leader)
@@ -100,14 +103,14 @@ impl LeaderConnector {
     }
 }
 
-fn open(dialer: &Dialer, address: &str) -> Result<LeaderChannel, tonic::transport::Error> {
+fn open(dialer: &Dialer, address: &str) -> Result<GrpcChannelToLeader, tonic::transport::Error> {
     let endpoint = Dialer::endpoint(address)?
         .connect_timeout(CONNECT_TIMEOUT)
         .initial_stream_window_size(STREAM_WINDOW_BYTES)
         .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
         .max_frame_size(FRAME_BYTES);
     let last_read = LastReadTime::default();
-    Ok(LeaderChannel {
+    Ok(GrpcChannelToLeader {
         address: address.to_owned(),
         channel: dialer.connect_lazy_monitored(&endpoint, last_read.clone()),
         last_read,

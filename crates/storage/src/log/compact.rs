@@ -34,9 +34,9 @@ use crate::{
     segment::Segment,
 };
 
-/// The resources and limits for one compaction.
+/// The memory limits, I/O throttle and other inputs of one compaction.
 #[derive(Clone, Copy, Debug)]
-pub struct CompactionResources<'a> {
+pub struct CompactionRunOptions<'a> {
     /// Bytes that the map of keys may take.
     pub map_bytes: u64,
     /// How full the map may get, 0 to 1.
@@ -199,7 +199,7 @@ impl Log {
         &self,
         dirtiness: &DirtyStats,
         now_ms: i64,
-        resources: &CompactionResources<'_>,
+        resources: &CompactionRunOptions<'_>,
     ) -> Result<CompactionStats, CompactError> {
         let generation = dirtiness.generation;
         let first = |log: &Self| log.segments.load()[0].base();

@@ -28,7 +28,7 @@ use super::{
 use crate::{
     compaction::{DirtyStats, IoThrottler},
     error::StorageError,
-    log::{CompactError, CompactionResources, Log},
+    log::{CompactError, CompactionRunOptions, Log},
     metric_names,
 };
 
@@ -383,7 +383,7 @@ impl LogManager {
     fn clean(&self, log: &Log, dirtiness: &DirtyStats, now_ms: i64) -> Result<(), CompactError> {
         let started = Instant::now();
         let config = self.cleaners.config.load();
-        let resources = CompactionResources {
+        let resources = CompactionRunOptions {
             map_bytes: config.share(config.dedupe_buffer_bytes),
             load_factor: config.load_factor,
             // Half of it for reading.

@@ -13,7 +13,7 @@ use protocol::{
     batch::{BatchHeader, HEADER_LEN, emptied},
 };
 
-use super::{CompactError, CompactionResources, CompactionStats, output::CleanedSegmentWriter, unread};
+use super::{CompactError, CompactionRunOptions, CompactionStats, output::CleanedSegmentWriter, unread};
 use crate::compaction::filter::{
     BatchCompactionInputs, BatchDecision, CompactionFilter, FilterError, FilteredBatch, marker_of, walk,
 };
@@ -59,7 +59,7 @@ struct SealedSegment {
 /// The state of one compaction in progress.
 struct CompactionRun<'a> {
     log: &'a Log,
-    resources: &'a CompactionResources<'a>,
+    resources: &'a CompactionRunOptions<'a>,
     generation: u64,
     last_batches: LastProducerBatches,
     removal: TombstoneRemovalBounds,
@@ -81,7 +81,7 @@ pub(super) fn run(
     log: &Log,
     dirtiness: &DirtyStats,
     now_ms: i64,
-    resources: &CompactionResources<'_>,
+    resources: &CompactionRunOptions<'_>,
 ) -> Result<(CompactionStats, Option<PendingTombstoneRemoval>), CompactError> {
     let all = log.segments.load_full();
     if log.generation() != dirtiness.generation {

@@ -20,7 +20,7 @@ use protocol::batch::{BatchBuilder, BatchHeader, BatchIterator, Compression, HEA
 use protocol::records::{DecompressionLimits, RecordIterator, RequiredOffsetDeltaOrder, open, recompress};
 use protocol::{LeaderEpoch, Offset, ProducerId};
 
-use super::{CompactError, CompactionResources, CompactionStats, Log};
+use super::{CompactError, CompactionRunOptions, CompactionStats, Log};
 use crate::{
     IoThrottler, LogConfig, TombstoneRemovalBounds,
     dump::{DumpOptions, dump_segment},
@@ -182,7 +182,7 @@ fn compact_by(
     cluster_ms: i64,
     map_bytes: u64,
 ) -> Result<CompactionStats, CompactError> {
-    let resources = CompactionResources {
+    let resources = CompactionRunOptions {
         map_bytes,
         load_factor: 0.9,
         io_buffer: 100,
@@ -413,7 +413,7 @@ fn an_interrupted_compaction_leaves_no_files() {
     log.roll(0).expect("roll");
     log.flush().expect("flush");
     let stopping = AtomicBool::new(true);
-    let resources = CompactionResources {
+    let resources = CompactionRunOptions {
         map_bytes: 1 << 20,
         load_factor: 0.9,
         io_buffer: 100,
@@ -488,7 +488,7 @@ fn dirty_stats_from_before_a_truncation_are_invalid() {
         .dirtiness(Offset(20), TombstoneRemovalBounds::UNREPLICATED, 0)
         .expect("known");
     log.truncate_to(Offset(5)).expect("cut");
-    let resources = CompactionResources {
+    let resources = CompactionRunOptions {
         map_bytes: 1 << 20,
         load_factor: 0.9,
         io_buffer: 100,

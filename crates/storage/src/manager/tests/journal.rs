@@ -10,7 +10,7 @@ use crate::format::FileKind;
 use crate::fs::disk::faults;
 use crate::journal::format::BLOCK;
 use crate::journal::{CommitOutcome, Journal, MAX_ENTRY_BYTES};
-use crate::{CompactionResources, IoThrottler, TombstoneRemovalBounds, dump};
+use crate::{CompactionRunOptions, IoThrottler, TombstoneRemovalBounds, dump};
 
 const JOURNAL: &str = ".journal";
 const TOKEN: &str = ".journal-token";
@@ -414,7 +414,7 @@ fn a_replay_does_not_write_into_a_compacted_segment() {
     }
     log.roll(0).expect("roll");
     log.flush().expect("flush");
-    let resources = CompactionResources {
+    let resources = CompactionRunOptions {
         map_bytes: 1 << 20,
         load_factor: 0.9,
         io_buffer: 100,

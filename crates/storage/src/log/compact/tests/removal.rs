@@ -16,7 +16,7 @@ fn below(offset: i64) -> TombstoneRemovalBounds {
 /// Compacts for as long as a cleaner thread would, and returns the number of runs.
 fn clean_while_due(log: &Log, removal: TombstoneRemovalBounds, now_ms: i64) -> usize {
     log.flush().expect("flush");
-    let resources = CompactionResources {
+    let resources = CompactionRunOptions {
         map_bytes: 1 << 20,
         load_factor: 0.9,
         io_buffer: 100,

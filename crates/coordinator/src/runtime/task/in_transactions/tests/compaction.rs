@@ -2,7 +2,7 @@
 
 use std::sync::atomic::AtomicBool;
 
-use storage::{CompactionResources, IoThrottler};
+use storage::{CompactionRunOptions, IoThrottler};
 
 use super::*;
 use crate::random::SplitMix64;
@@ -17,7 +17,7 @@ impl Bench {
     fn compact(&self, now_ms: i64) -> u64 {
         let log = self.broker.logs.get(self.partition.tp()).expect("open");
         log.flush().expect("flushes");
-        let resources = CompactionResources {
+        let resources = CompactionRunOptions {
             map_bytes: 1 << 20,
             load_factor: 0.9,
             io_buffer: 4096,
