@@ -123,9 +123,8 @@ fn sign_of_other_brokers(draft: &UnvalidatedNodeConfig) -> Option<String> {
     if id > 1 && id != FIRST_GENERATED_ID {
         return Some(format!("broker.id={id}"));
     }
-    // Some single brokers use a ZooKeeper ensemble. They must lower this factor from Kafka's default of 3.
-    let has_one_replica = draft.get("offsets.topic.replication.factor") == Some("1");
-    if draft.list("zookeeper.connect").len() > 1 && !has_one_replica {
+    // `offsets.topic.replication.factor=1` proves nothing: Kafka's sample file sets it, and clusters are built from copies.
+    if draft.list("zookeeper.connect").len() > 1 {
         return Some("zookeeper.connect with several servers".to_owned());
     }
     if let Some(key) = ["broker.rack", "replica.selector.class"]

@@ -320,11 +320,11 @@ fn a_single_zookeeper_mode_broker_keeps_its_id() {
 }
 
 #[test]
-fn a_zookeeper_ensemble_is_no_sign_of_other_brokers_with_one_offsets_replica() {
+fn a_zookeeper_ensemble_needs_a_confirmation_even_with_one_offsets_replica() {
     let variables = "KAFKA_ZOOKEEPER_CONNECT=a:2181,b:2181,c:2181 KAFKA_OFFSETS_TOPIC_REPLICATION_FACTOR=1";
-    from_variables(variables).expect("a single broker");
-    let error = from_variables(&format!("{variables} KAFKA_BROKER_ID=2")).expect_err("another sign");
-    assert!(error.to_string().contains("broker.id=2"), "{error}");
+    let error = from_variables(variables).expect_err("there may be other brokers");
+    assert!(error.to_string().contains("several servers"), "{error}");
+    from_variables(&format!("{variables} OTTLA_OTTLA_SINGLE_BROKER=true")).expect("a single broker");
 }
 
 #[test]
