@@ -20,6 +20,7 @@ mod space;
 
 use std::{
     fs::File,
+    os::unix::fs::MetadataExt,
     path::{Path, PathBuf},
     sync::{
         Arc, Weak,
@@ -69,6 +70,8 @@ pub(crate) struct Journal {
     unlisted_file: Mutex<Option<JournalFileWithSize>>,
     /// The directory, if `syncfs` is reliable on it. `syncfs` reports the write-back errors since this was opened.
     file_system: Option<File>,
+    /// Whether `syncfs` has failed. It reports an error only once, so a later success would prove nothing.
+    has_syncfs_failed: AtomicBool,
     health: Arc<DirectoryHealth>,
     is_enabled: AtomicBool,
     /// See [`Journal::freeze`].
@@ -102,6 +105,7 @@ impl Journal {
             unlisted_file: Mutex::default(),
             // The crash model runs on tmpfs, and simulates `syncfs`.
             file_system: Some(disk::open(dir)?).filter(|dir| cfg!(test) || syncfs::is_dependable(dir)),
+            has_syncfs_failed: AtomicBool::new(false),
             health,
             is_enabled: AtomicBool::new(false),
             is_frozen: AtomicBool::new(false),
@@ -127,9 +131,12 @@ impl Journal {
         }
     }
 
-    /// A token that no other log has.
-    pub(crate) fn new_token(&self) -> JournalToken {
-        self.id.token(self.next_token.fetch_add(1, Ordering::Relaxed))
+    /// Returns a token that no other log has, for the log in `log_dir`. A log on another file system gets none, because
+    /// a checkpoint's `syncfs` would not cover it.
+    pub(crate) fn new_token(&self, log_dir: &Path) -> Option<JournalToken> {
+        let device = |path: &Path| path.metadata().ok().map(|metadata| metadata.dev());
+        (device(log_dir)? == device(&self.dir)?)
+            .then(|| self.id.token(self.next_token.fetch_add(1, Ordering::Relaxed)))
     }
 
     /// Whether the journal takes entries. Not blocking.

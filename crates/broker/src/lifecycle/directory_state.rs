@@ -168,7 +168,7 @@ impl LogDirBrokerEpochStates {
             }
             // The failing directory is offline by now. The next image triggers a retry.
             Err(error) => {
-                warn!(%error, %epoch, "cannot store the broker epoch in at least one log directory; retrying")
+                warn!(%error, %epoch, "cannot store the broker epoch in at least one log directory; retrying");
             }
         }
     }

@@ -145,6 +145,8 @@ pub(crate) fn sync_dir(path: &Path) -> Result<(), StorageError> {
 pub(crate) fn sync_file_system(dir: &File, path: &Path) -> Result<(), StorageError> {
     step("syncfs", path)
         .and_then(|()| Ok(rustix::fs::syncfs(dir)?))
+        // Before Linux 5.17, `syncfs` does not report a failed commit of the file system's journal.
+        .and_then(|()| dir.sync_all())
         .map_err(StorageError::io("sync the file system of", path))
 }
 

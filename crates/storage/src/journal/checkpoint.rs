@@ -63,13 +63,9 @@ impl Journal {
         let began = Instant::now();
         plan.logs.sort_unstable_by_key(Weak::as_ptr);
         plan.logs.dedup_by(|a, b| a.ptr_eq(b));
-        match &self.file_system {
-            Some(dir) if plan.logs.len() >= syncfs_from_logs => self.sync_together(dir, &plan.logs)?,
-            _ => {
-                if !self.sync_each(&plan.logs, spread)? {
-                    return Ok(());
-                }
-            }
+        let is_synced = plan.logs.len() >= syncfs_from_logs && self.sync_together(&plan.logs);
+        if !is_synced && !self.sync_each(&plan.logs, spread)? {
+            return Ok(());
         }
         if self.must_keep_files() {
             return Ok(());
@@ -104,10 +100,8 @@ impl Journal {
             burst_bytes += log.journaled_bytes();
             let sync_began = Instant::now();
             log.sync_journaled()?;
-            if speed.on_sync(sync_began.elapsed(), logs.len())
-                && let Some(dir) = &self.file_system
-            {
-                return self.sync_together(dir, &logs[done..]).map(|()| true);
+            if speed.on_sync(sync_began.elapsed(), logs.len()) && self.sync_together(&logs[done..]) {
+                return Ok(true);
             }
             some_closed |= log.is_closed();
         }
@@ -118,22 +112,28 @@ impl Journal {
         Ok(true)
     }
 
-    fn sync_together(&self, dir: &std::fs::File, logs: &[Weak<Log>]) -> Result<(), StorageError> {
+    /// Syncs the logs with one `syncfs`, and returns whether that worked. If not, they must be synced one by one, which
+    /// shows whether an error concerns one of them or another program's file.
+    fn sync_together(&self, logs: &[Weak<Log>]) -> bool {
+        let is_usable = !self.has_syncfs_failed.load(Ordering::Relaxed);
+        let Some(dir) = self.file_system.as_ref().filter(|_| is_usable) else {
+            return false;
+        };
         let open = logs.iter().filter_map(Weak::upgrade);
         let covered: Vec<_> = open
             .filter_map(|log| Some((log.sync_target()?, Arc::downgrade(&log))))
             .collect();
-        // A write-back error is reported only once, so a retry would prove nothing.
-        disk::sync_file_system(dir, &self.dir).inspect_err(|error| {
-            self.health.fail(error);
-            self.freeze(error);
-        })?;
+        if let Err(error) = disk::sync_file_system(dir, &self.dir) {
+            self.has_syncfs_failed.store(true, Ordering::Relaxed);
+            tracing::warn!(%error, "syncfs failed; journal checkpoints sync each log separately until the broker restarts");
+            return false;
+        }
         for (target, log) in covered {
             if let Some(log) = log.upgrade() {
                 log.publish_checkpointed(target);
             }
         }
-        Ok(())
+        true
     }
 
     fn fail_unless_out_of_descriptors(&self, error: &StorageError) {

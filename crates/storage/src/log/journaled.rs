@@ -267,7 +267,8 @@ impl Log {
         if !self.journal.wants_to_join.swap(false, Ordering::Relaxed) || self.token().is_some() {
             return;
         }
-        let Some(token) = self.journal.journal.get().map(|journal| journal.new_token()) else {
+        let journal = self.journal.journal.get();
+        let Some(token) = journal.and_then(|journal| journal.new_token(&self.files.dir())) else {
             return;
         };
         if let Err(error) = disk::create(&self.files.dir().join(token.file_name())) {

@@ -484,6 +484,41 @@ fn a_log_that_fails_alone_keeps_its_entries_for_the_next_startup() {
 }
 
 #[test]
+fn a_failed_syncfs_fails_the_directory_only_if_a_log_cannot_be_synced() {
+    for is_own_error in [false, true] {
+        let fixture = Fixture::new(2);
+        let checkpoint = || fixture.journal().checkpoint_with(Duration::ZERO, 1);
+        assert_eq!(fixture.write("second"), 0);
+        let fail = move |operation, path: &Path| match operation {
+            "syncfs" => Err(rustix::io::Errno::IO.into()),
+            "sync" if is_own_error && path.extension().is_some_and(|extension| extension == "log") => {
+                Err(rustix::io::Errno::IO.into())
+            }
+            _ => Ok(()),
+        };
+        assert_eq!(faults::with(fail, checkpoint).is_err(), is_own_error);
+        assert_eq!(fixture.manager.all_offline(), is_own_error);
+        if !is_own_error {
+            assert!(fixture.logs.iter().all(|log| log.recovery_point() == Offset(2)));
+            assert_eq!(fixture.write("third"), 0);
+            let no_syncfs = |operation, _: &Path| {
+                assert_ne!(operation, "syncfs", "it reports an error only once");
+                Ok(())
+            };
+            faults::with(no_syncfs, checkpoint).expect("syncs each log");
+            assert!(fixture.logs.iter().all(|log| log.recovery_point() == Offset(3)));
+        }
+    }
+}
+
+#[test]
+fn a_log_on_another_file_system_gets_no_token() {
+    let fixture = Fixture::new(2);
+    assert!(fixture.journal().new_token(&fixture.logs[0].dir()).is_some());
+    assert!(fixture.journal().new_token(Path::new("/dev")).is_none());
+}
+
+#[test]
 fn commits_and_checkpoints_need_no_disk_space() {
     let fixture = Fixture::new(2);
     fixture.journal().set_capacity(64 << 20);
