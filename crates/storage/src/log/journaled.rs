@@ -32,7 +32,7 @@ use crate::segment::SegmentSyncPoint;
 
 /// The average number of journaled bytes after which a log is flushed without waiting for a checkpoint. A larger sync
 /// would delay the group commits that queue behind it on the disk.
-const WRITE_BEHIND_BYTES: u64 = 1 << 20;
+const WRITE_BEHIND_BYTES: u64 = 256 << 10;
 
 /// A log's link to the journal of its directory.
 #[derive(Debug, Default)]
@@ -267,7 +267,8 @@ impl Log {
         if !self.journal.wants_to_join.swap(false, Ordering::Relaxed) || self.token().is_some() {
             return;
         }
-        let Some(token) = self.journal.journal.get().map(|journal| journal.new_token()) else {
+        let journal = self.journal.journal.get();
+        let Some(token) = journal.and_then(|journal| journal.new_token(&self.files.dir())) else {
             return;
         };
         if let Err(error) = disk::create(&self.files.dir().join(token.file_name())) {
