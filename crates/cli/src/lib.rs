@@ -11,6 +11,7 @@ mod error_message;
 pub mod kafka_tools;
 pub mod passwords;
 pub mod printable;
+pub mod profiles;
 pub mod signals;
 
 pub use error_message::error_message;

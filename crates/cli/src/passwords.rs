@@ -17,7 +17,7 @@ use crate::printable::eprint_line;
 pub fn read(file: Option<&Path>, user: &str) -> anyhow::Result<Secret> {
     let password = if let Some(file) = file {
         let text = fs::read_to_string(file).with_context(|| format!("cannot read {}", file.display()))?;
-        Secret::new(text.lines().next().unwrap_or_default())
+        first_line(&text)
     } else if io::stdin().is_terminal() {
         let first = prompt_without_echo(&format!("Password for {user}: "))?;
         let again = prompt_without_echo("Once more: ")?;
@@ -52,8 +52,17 @@ fn line() -> anyhow::Result<Secret> {
         .lock()
         .read_line(&mut line)
         .context("cannot read a password from standard input")?;
-    let line = line.strip_suffix('\n').unwrap_or(&line);
-    Ok(Secret::new(line.strip_suffix('\r').unwrap_or(line)))
+    Ok(first_line(&line))
+}
+
+/// The first line of `text`, without its end and without the byte order mark that some editors write.
+fn first_line(text: &str) -> Secret {
+    let text = text.strip_prefix('\u{feff}').unwrap_or(text);
+    Secret::new(
+        text.split('\n')
+            .next()
+            .map_or("", |line| line.strip_suffix('\r').unwrap_or(line)),
+    )
 }
 
 /// Derives a SCRAM credential with a new salt.
@@ -111,6 +120,7 @@ mod tests {
         for (text, expected) in [
             ("a b\n", Some("a b")),
             ("ä\r\nmore", Some("ä")),
+            ("\u{feff}a\r\n", Some("a")),
             ("\n", None),
             ("", None),
         ] {

@@ -1,5 +1,6 @@
 //! Makes untrusted text safe to print in a terminal or a log.
 
+use std::borrow::Cow;
 use std::io::Write;
 use std::sync::LazyLock;
 
@@ -30,6 +31,11 @@ pub fn printable_record(bytes: &[u8]) -> String {
 /// Formats indented JSON in which control and other invisible characters are `\u` escapes. `serde_json` itself escapes
 /// only those below U+0020.
 pub fn printable_json(value: &serde_json::Value) -> String {
+    escape_json(&format!("{value:#}")).into_owned()
+}
+
+/// Replaces the invisible characters of serialized JSON with `\u` escapes, and keeps its line breaks.
+pub(crate) fn escape_json(json: &str) -> Cow<'_, str> {
     let escape = |found: &Captures<'_>| match &found[0] {
         "\n" => "\n".to_owned(),
         other => {
@@ -40,7 +46,7 @@ pub fn printable_json(value: &serde_json::Value) -> String {
             units.concat()
         }
     };
-    INVISIBLE.replace_all(&format!("{value:#}"), escape).into_owned()
+    INVISIBLE.replace_all(json, escape)
 }
 
 /// Writes one escaped line. A reader that has stopped reading, such as `head`, is not an error.

@@ -11,9 +11,9 @@ mod config;
 mod logging;
 mod roles;
 
-use std::process::ExitCode;
+use std::{ffi::OsString, process::ExitCode};
 
-use clap::Parser;
+use clap::{CommandFactory, FromArgMatches, Parser};
 use cli::kafka_tools::ToolDispatchOutcome;
 
 use commands::Command;
@@ -22,18 +22,26 @@ use commands::Command;
 #[derive(Debug, Parser)]
 #[command(name = "ottla", version, arg_required_else_help = true)]
 #[command(after_help = "Examples:\n  ottla dev\n  ottla topics create orders --partitions 6\n  ottla doctor")]
+#[command(mut_subcommands = cli::profiles::add_option)]
 struct Arguments {
     #[command(subcommand)]
     command: Command,
 }
 
+/// Parses the command line, with the defaults of the profile that it selects. Exits after a usage error or the help.
+fn parse(words: &[OsString]) -> anyhow::Result<Command> {
+    let matches = Arguments::command().get_matches_from(words);
+    let parser = cli::profiles::apply_selected(Arguments::command(), &matches)?;
+    Ok(Arguments::from_arg_matches(&parser.get_matches_from(words))?.command)
+}
+
 /// Parses the command line and runs the command.
 pub fn run() -> ExitCode {
     let arguments = match cli::kafka_tools::dispatch(std::env::args_os().collect()) {
-        ToolDispatchOutcome::Ottla(arguments) => Arguments::parse_from(arguments),
+        ToolDispatchOutcome::Ottla(arguments) => arguments,
         ToolDispatchOutcome::Finished(code) => return code,
     };
-    match arguments.command.run() {
+    match parse(&arguments).and_then(Command::run) {
         Ok(code) => code,
         Err(error) => {
             cli::printable::eprint_report(&format!("ottla: {}", cli::error_message(&error)));

@@ -8,7 +8,7 @@ use protocol::grpc::v1::{
 };
 use security::acl::{CLUSTER, Operation, PatternType, Permission, ResourceType};
 
-use super::{ConnectionArgs, OutputFormat, check, failure, output::OutputTable, response_of};
+use super::{ConnectionArgs, OutputFormat, acl_hints, check, failure, output::OutputTable, response_of};
 use crate::printable::{eprint_line, print_line};
 
 /// Arguments of `ottla acls`.
@@ -298,6 +298,9 @@ fn add(target: &ConnectionArgs, acls: Vec<AdminAcl>) -> anyhow::Result<ExitCode>
         !acls.is_empty(),
         "no resource given: specify --topic, --group, --transactional-id or --cluster"
     );
+    for hint in acl_hints::for_acls(&acls) {
+        eprint_line!("ottla: warning: {hint}");
+    }
     target.run(async |mut client| {
         let request = AddAclsRequest { acls: acls.clone() };
         let reply = response_of(client.add_acls(request).await)?;
@@ -335,6 +338,9 @@ fn remove(target: &ConnectionArgs, filter: AdminAclFilter) -> anyhow::Result<Exi
 }
 
 fn explain(target: &ConnectionArgs, request: ExplainAccessRequest) -> anyhow::Result<ExitCode> {
+    if let Some(hint) = acl_hints::for_principal(&request.principal) {
+        eprint_line!("ottla: warning: {hint}");
+    }
     target.run(async |mut client| {
         let reply = response_of(client.explain_access(request).await)?;
         check(reply.error.as_ref())?;

@@ -23,7 +23,7 @@ const LARGEST_RESPONSE: usize = 64 << 20;
 pub(super) struct BootstrapOptions {
     /// Client ports of one or more brokers, as host:port,host:port.
     /// [default: bootstrap.servers of --command-config, or else localhost:9092]
-    #[arg(long, env = "OTTLA_BOOTSTRAP_SERVER")]
+    #[arg(long, short = 'b', env = "OTTLA_BOOTSTRAP_SERVER")]
     bootstrap_server: Option<String>,
     /// A client properties file for a secured cluster, as used by Kafka's tools (security.protocol,
     /// ssl.truststore.location, sasl.mechanism, sasl.jaas.config).

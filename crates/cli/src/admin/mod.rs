@@ -1,5 +1,6 @@
 //! Code shared by the gRPC admin commands, such as `ottla topics`, `groups`, `configs` and `acls`.
 
+mod acl_hints;
 mod acls;
 mod balance;
 mod bootstrap;
@@ -7,6 +8,7 @@ mod brokers;
 mod client_config;
 mod cluster;
 mod configs;
+mod delete_records;
 mod doctor;
 mod features;
 #[cfg(feature = "librdkafka")]
@@ -33,10 +35,12 @@ use std::{
     io::{BufRead, IsTerminal},
     path::PathBuf,
     process::ExitCode,
-    time::Duration,
+    time::{Duration, Instant},
 };
 
+use ::mirror::client::{ClientSettings, KafkaClient};
 use anyhow::{Context, bail};
+use properties::client_file::{bootstrap_servers, read_client_properties};
 use protocol::grpc::v1::{AssignedTopic, KafkaError, admin_client::AdminClient};
 use serde_json::Value;
 use tonic::Code;
@@ -59,7 +63,7 @@ use login::AuthenticatedChannel;
 pub use mirror::MirrorArgs;
 
 use crate::printable::eprint_line;
-pub(crate) use output::OutputFormat;
+pub(crate) use output::{OutputFormat, OutputTable};
 pub use partitions::PartitionsArgs;
 pub use quorum::QuorumCommand;
 pub use quotas::QuotasArgs;
@@ -68,12 +72,15 @@ pub use topics::TopicsArgs;
 pub use transactions::TransactionsArgs;
 pub use users::{ScramUserImport, UsersCommand};
 
+/// The timeout for connecting to one bootstrap server.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
+
 /// The connection and output options of the admin commands.
 #[derive(Debug, Clone, clap::Args)]
 pub struct ConnectionArgs {
     /// Client ports of one or more brokers, as host:port,host:port. The first one that has contact with the controllers is used.
     /// [default: bootstrap.servers of --command-config, or else localhost:9092]
-    #[arg(long, env = "OTTLA_BOOTSTRAP_SERVER", global = true)]
+    #[arg(long, short = 'b', env = "OTTLA_BOOTSTRAP_SERVER", global = true)]
     pub(crate) bootstrap_server: Option<String>,
     /// The output format.
     #[arg(long, value_enum, default_value_t = OutputFormat::Table, global = true)]
@@ -92,7 +99,7 @@ impl ConnectionArgs {
     pub(crate) async fn connect(&self) -> anyhow::Result<AuthenticatedAdminClient> {
         let config = self.command_config.as_deref().map(ClientConfig::read);
         let config = config.transpose()?.unwrap_or_default();
-        let servers = properties::client_file::bootstrap_servers(
+        let servers = bootstrap_servers(
             self.bootstrap_server.as_deref(),
             config.bootstrap_servers.as_deref(),
         );
@@ -100,10 +107,11 @@ impl ConnectionArgs {
         let addresses = servers.split(',').map(str::trim);
         let addresses: Vec<&str> = addresses.filter(|address| !address.is_empty()).collect();
         let (mut last, mut fallback) = (None, None);
-        for &address in &addresses {
+        for (index, &address) in addresses.iter().enumerate() {
+            let started = Instant::now();
             let endpoint = Dialer::endpoint(address)
                 .with_context(|| format!("{address:?} is not host:port"))?
-                .connect_timeout(Duration::from_secs(3))
+                .connect_timeout(CONNECT_TIMEOUT)
                 .timeout(Duration::from_secs(90));
             match dialer.connect(&endpoint).await {
                 Ok(channel) => {
@@ -114,7 +122,15 @@ impl ConnectionArgs {
                     }
                     fallback.get_or_insert(client);
                 }
-                Err(error) => last = Some((address, error)),
+                Err(error) => {
+                    // Several timeouts in a row would otherwise be a long silence.
+                    if let Some(next) = addresses.get(index + 1)
+                        && started.elapsed() >= CONNECT_TIMEOUT
+                    {
+                        eprint_line!("ottla: connecting to {address} timed out; trying {next}");
+                    }
+                    last = Some((address, error));
+                }
             }
         }
         if let Some(client) = fallback {
@@ -136,11 +152,18 @@ impl ConnectionArgs {
         F: FnOnce(AuthenticatedAdminClient) -> Fut,
         Fut: Future<Output = anyhow::Result<T>>,
     {
-        tokio::runtime::Builder::new_current_thread()
-            .enable_all()
-            .build()
-            .context("cannot start the tokio runtime")?
-            .block_on(async { call(self.connect().await?).await })
+        block_on(async { call(self.connect().await?).await })?
+    }
+
+    /// Creates a client for the requests that brokers serve only over the Kafka protocol.
+    fn kafka_client(&self) -> anyhow::Result<KafkaClient> {
+        let properties = self.command_config.as_deref().map(read_client_properties);
+        let properties = properties.transpose()?.unwrap_or_default();
+        let configured = properties.get("bootstrap.servers").map(String::as_str);
+        let servers = bootstrap_servers(self.bootstrap_server.as_deref(), configured);
+        let settings = ClientSettings::from_properties(&properties, Some(&servers));
+        let settings = settings.context("--bootstrap-server or --command-config is not valid")?;
+        Ok(KafkaClient::new(settings))
     }
 }
 

@@ -1,6 +1,7 @@
 //! Parses times and durations in human-friendly formats and in those of Kafka's tools.
 
 use std::sync::LazyLock;
+use std::time::{SystemTime, UNIX_EPOCH};
 
 use anyhow::{Context, ensure};
 use chrono::DateTime;
@@ -13,10 +14,16 @@ const DAY: i64 = 24 * HOUR;
 /// The maximum number of digits in a fraction of a second. Digits beyond milliseconds are ignored.
 const FRACTION: usize = 9;
 
+/// This machine's time in milliseconds since 1970.
+pub(crate) fn now() -> i64 {
+    let elapsed = SystemTime::now().duration_since(UNIX_EPOCH);
+    elapsed.map_or(0, |elapsed| elapsed.as_millis() as i64)
+}
+
 /// Parses a number of milliseconds since 1970, or a time such as `2026-11-21T08:30:00Z`, to milliseconds. A fraction of
 /// a second is optional. The zone is `Z` or an offset such as `+01:00`; without one the time is UTC, as in
 /// `kafka-consumer-groups`.
-pub(super) fn time(text: &str) -> anyhow::Result<i64> {
+pub(crate) fn time(text: &str) -> anyhow::Result<i64> {
     let millis = text.parse().ok().or_else(|| date_and_time(text));
     let millis = millis.with_context(|| {
         format!(
@@ -55,7 +62,7 @@ pub(super) fn format(millis: i64) -> String {
 
 /// Parses a duration to milliseconds. It is written as `90s`, `30m`, `2h30m`, `7d` or `250ms`, or in ISO 8601 as
 /// `PT2H30M` or `P7D`.
-pub(super) fn duration(text: &str) -> anyhow::Result<i64> {
+pub(crate) fn duration(text: &str) -> anyhow::Result<i64> {
     let iso = text.strip_prefix(['P', 'p']);
     let millis = iso.map_or_else(|| with_units(text), |parts| iso_8601(&parts.to_ascii_uppercase()));
     millis.with_context(|| format!("{text:?} is not a duration such as 90s, 30m, 2h30m, 7d, PT2H30M or P7D"))

@@ -7,6 +7,7 @@ use protocol::grpc::v1::{
     AdminTopicResult, DescribeTopicsRequest, ListTopicsRequest, PartitionDescription, PartitionTarget,
 };
 
+use super::delete_records::DeleteRecordsArgs;
 use super::{ConnectionArgs, check, failure, output::OutputTable, pairs, partitions, response_of};
 use crate::printable::eprint_line;
 
@@ -27,10 +28,10 @@ enum TopicsCommand {
         /// The topic's name.
         name: String,
         /// Number of partitions; default: the cluster's `num.partitions`.
-        #[arg(long)]
+        #[arg(long, short)]
         partitions: Option<i32>,
         /// Replicas per partition; default: the cluster's `default.replication.factor`.
-        #[arg(long)]
+        #[arg(long, short)]
         replication_factor: Option<i32>,
         /// Set a configuration key of the topic.
         #[arg(long = "config", value_name = "KEY=VALUE")]
@@ -59,6 +60,9 @@ enum TopicsCommand {
         #[arg(required = true)]
         names: Vec<String>,
     },
+    /// Delete a topic's records up to an offset or a time. The topic and its offsets remain.
+    #[command(after_help = "Example:\n  ottla topics delete-records orders --older-than 7d --dry-run")]
+    DeleteRecords(DeleteRecordsArgs),
     /// Increase a topic's partition count. This changes which partition a key maps to.
     #[command(after_help = "Example:\n  ottla topics add-partitions orders --total 12")]
     AddPartitions {
@@ -186,6 +190,7 @@ impl TopicsArgs {
                 let reply = response_of(client.admin_delete_topics(request).await)?;
                 Ok(print_results(reply.topics, format))
             }),
+            TopicsCommand::DeleteRecords(command) => command.run(&self.target),
             TopicsCommand::SetReplicationFactor { name, factor } => self.target.run(async |mut client| {
                 let names = vec![name.clone()];
                 let reply = response_of(client.describe_topics(DescribeTopicsRequest { names }).await)?;

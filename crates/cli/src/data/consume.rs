@@ -2,24 +2,30 @@
 
 use std::{
     process::ExitCode,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
     thread,
     time::{Duration, Instant},
 };
 
 use anyhow::{Context, bail, ensure};
 use rdkafka::{
-    ClientConfig, Offset, TopicPartitionList,
+    ClientConfig, TopicPartitionList,
     consumer::{BaseConsumer, Consumer},
     error::{KafkaError, RDKafkaErrorCode},
 };
 use tokio_util::sync::CancellationToken;
 
-use super::KafkaClientArgs;
 use super::client_errors::ErrorRateLimiter;
-use super::lines::LineFormat;
+use super::lines::{LineFormat, RecordEncoding};
 use super::printing::{
-    OffsetCommitPolicy, PrintingConsumerContext, is_broken_pipe, is_retriable_commit_error,
+    OffsetCommitPolicy, PrintingConsumerContext, RecordFormat, is_broken_pipe, is_retriable_commit_error,
 };
+use super::record_template::RecordTemplate;
+use super::{ConsoleFormat, KafkaClientArgs, StartPosition, configured_servers, unreachable};
+use crate::admin::timestamp;
 use crate::printable::eprint_line;
 use crate::signals;
 
@@ -28,6 +34,8 @@ const POLL_TIMEOUT: Duration = Duration::from_millis(200);
 /// The default interval between offset commits, as in Kafka's `auto.commit.interval.ms`.
 const COMMIT_INTERVAL: Duration = Duration::from_secs(5);
 
+/// The timeout for reading metadata, and for a lookup by time.
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long the consumer's final offset commit at exit is retried while the group is rebalancing.
 const FINAL_COMMIT_TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -47,9 +55,12 @@ pub struct ConsumeArgs {
     /// committed offset.
     #[arg(long, conflicts_with = "offset")]
     pub(crate) from_beginning: bool,
-    /// Start at this offset; −n starts n records before the end.
-    #[arg(long, short, requires = "partition", allow_negative_numbers = true)]
-    pub(crate) offset: Option<i64>,
+    /// Where to start in each partition: beginning, end, an offset, -N for the last N records, a time such as
+    /// 2026-11-21T08:30:00Z, or an age such as 10m. With --group, only beginning and end apply, and only to partitions
+    /// without a committed offset.
+    #[arg(long, short, allow_negative_numbers = true, value_name = "POSITION")]
+    #[arg(value_parser = |text: &str| StartPosition::parse(text, timestamp::now()))]
+    pub(crate) offset: Option<StartPosition>,
     /// The isolation level. `read_committed` omits records of open and aborted transactions, and is the default unless
     /// a property overrides it.
     #[arg(long, value_enum, value_name = "LEVEL")]
@@ -63,6 +74,16 @@ pub struct ConsumeArgs {
     /// Exit if no record arrives for this long.
     #[arg(skip)]
     pub(crate) idle_timeout: Option<Duration>,
+    /// The output format. JSON has each record's topic, partition, offset, timestamp, key, headers and value.
+    #[arg(long, value_enum, default_value_t)]
+    pub(crate) output: RecordEncoding,
+    /// Print each record with this format string: %t topic, %p partition, %o offset, %T timestamp, %k key, %K key size,
+    /// %h headers, %s value, %S value size. A null is printed as NULL, with size -1.
+    #[arg(long = "format", short = 'f', value_name = "FORMAT", conflicts_with_all = ["key_separator", "headers"])]
+    pub(crate) template: Option<RecordTemplate>,
+    /// The output format of Kafka's console consumer, which replaces the other options.
+    #[arg(skip)]
+    pub(crate) console: Option<ConsoleFormat>,
     #[command(flatten)]
     pub(crate) format: LineFormat,
     #[command(flatten)]
@@ -94,6 +115,12 @@ impl ConsumeArgs {
             !self.exit || (self.topics.len() == 1 && !self.topics[0].starts_with('^')),
             "--exit needs a single topic: end-of-partition events do not identify the topic"
         );
+        let (format, config) = (self.record_format()?, self.config()?);
+        let has_contact = Arc::new(AtomicBool::new(false));
+        let watched = Arc::clone(&has_contact);
+        unreachable::watch(configured_servers(&config), move || {
+            watched.load(Ordering::Relaxed)
+        });
         // This runtime only handles signals. The consumer has its own threads.
         let signals = tokio::runtime::Builder::new_multi_thread()
             .worker_threads(1)
@@ -105,8 +132,8 @@ impl ConsumeArgs {
             signals::watch()?
         };
         let consumed = match &self.group {
-            Some(group) => self.as_member(group, &stop),
-            None => self.assigned(&stop),
+            Some(group) => self.as_member(config, format, group, &has_contact, &stop),
+            None => self.assigned(config, format, &has_contact, &stop),
         };
         signals.shutdown_background();
         match consumed {
@@ -117,52 +144,79 @@ impl ConsumeArgs {
     }
 
     /// Consumes manually assigned partitions.
-    fn assigned(&self, stop: &CancellationToken) -> anyhow::Result<u64> {
-        let mut config = self.config()?;
+    fn assigned(
+        &self,
+        mut config: ClientConfig,
+        format: RecordFormat,
+        has_contact: &AtomicBool,
+        stop: &CancellationToken,
+    ) -> anyhow::Result<u64> {
         // No group is joined, but librdkafka requires a group id.
         config
             .set("group.id", "ottla-consume")
             .set("enable.auto.commit", "false")
             .set("enable.partition.eof", "true");
         let consumer: BaseConsumer<PrintingConsumerContext> = config
-            .create_with_context(PrintingConsumerContext::new(
-                self.format.clone(),
-                OffsetCommitPolicy::None,
-            ))
+            .create_with_context(PrintingConsumerContext::new(format, OffsetCommitPolicy::None))
             .context("cannot create a consumer")?;
         // The library asks for its first token by an event, and connects once it has one. Nothing is assigned yet.
         drop(consumer.poll(Duration::ZERO));
+        let default_start = if self.from_beginning {
+            StartPosition::Beginning
+        } else {
+            StartPosition::End
+        };
+        let start = self.offset.unwrap_or(default_start);
         let mut assignment = TopicPartitionList::new();
         for topic in &self.topics {
-            for partition in self.partitions(&consumer, topic)? {
-                assignment.add_partition_offset(topic, partition, self.start())?;
+            for partition in self.partitions(&consumer, topic, configured_servers(&config))? {
+                assignment.add_partition_offset(topic, partition, start.to_offset())?;
             }
+            has_contact.store(true, Ordering::Relaxed);
+        }
+        if let StartPosition::Time(_) = start {
+            assignment = offsets_at_times(&consumer, assignment)?;
         }
         consumer
             .assign(&assignment)
             .context("cannot assign the partitions")?;
-        self.print(&consumer, stop)
+        self.print(&consumer, has_contact, stop)
     }
 
     /// Consumes as a group member, and leaves the group at the end.
-    fn as_member(&self, group: &str, stop: &CancellationToken) -> anyhow::Result<u64> {
-        let mut config = self.config()?;
+    fn as_member(
+        &self,
+        mut config: ClientConfig,
+        format: RecordFormat,
+        group: &str,
+        has_contact: &AtomicBool,
+        stop: &CancellationToken,
+    ) -> anyhow::Result<u64> {
         // Auto-commit is on by default, as in Kafka. It is implemented here so that only printed records are committed.
         let commits = commits(&config)?;
         config
             .set("group.id", group)
             .set("enable.auto.commit", "false")
             .set("enable.partition.eof", "true");
+        if !matches!(
+            self.offset,
+            None | Some(StartPosition::Beginning | StartPosition::End)
+        ) {
+            eprint_line!(
+                "ottla: warning: a group starts at its committed offsets, not at --offset; change them with `ottla groups reset-offsets`"
+            );
+        }
         if config.get("auto.offset.reset").is_none() {
-            let reset = if self.from_beginning { "earliest" } else { "latest" };
+            let from_beginning = self.from_beginning || self.offset == Some(StartPosition::Beginning);
+            let reset = if from_beginning { "earliest" } else { "latest" };
             config.set("auto.offset.reset", reset);
         }
         let consumer: BaseConsumer<PrintingConsumerContext> = config
-            .create_with_context(PrintingConsumerContext::new(self.format.clone(), commits))
+            .create_with_context(PrintingConsumerContext::new(format, commits))
             .context("cannot create a consumer")?;
         let topics: Vec<&str> = self.topics.iter().map(String::as_str).collect();
         consumer.subscribe(&topics).context("cannot subscribe")?;
-        let consumed = self.print(&consumer, stop);
+        let consumed = self.print(&consumer, has_contact, stop);
         leave_group(consumer);
         consumed
     }
@@ -179,30 +233,31 @@ impl ConsumeArgs {
         Ok(config)
     }
 
-    fn start(&self) -> Offset {
-        match self.offset {
-            Some(offset @ 0..) => Offset::Offset(offset),
-            Some(offset) => Offset::OffsetTail(offset.saturating_neg()),
-            None if self.from_beginning => Offset::Beginning,
-            None => Offset::End,
-        }
+    fn record_format(&self) -> anyhow::Result<RecordFormat> {
+        Ok(match (self.output, &self.template, &self.console) {
+            (RecordEncoding::Json, template, _) => {
+                ensure!(
+                    template.is_none() && !self.format.has_separators(),
+                    "--output json prints every field: remove --format, --key-separator and --headers"
+                );
+                RecordFormat::Json
+            }
+            (_, Some(template), _) => RecordFormat::Template(template.clone()),
+            (_, _, Some(console)) => RecordFormat::Console(console.clone()),
+            _ => RecordFormat::Line(self.format.clone()),
+        })
     }
 
     fn partitions(
         &self,
         consumer: &BaseConsumer<PrintingConsumerContext>,
         topic: &str,
+        servers: &str,
     ) -> anyhow::Result<Vec<i32>> {
         let metadata = consumer
-            .fetch_metadata(Some(topic), Duration::from_secs(30))
+            .fetch_metadata(Some(topic), LOOKUP_TIMEOUT)
             .with_context(|| {
-                format!(
-                    "the cluster's metadata could not be fetched; is it running at {}?",
-                    self.client
-                        .bootstrap_server
-                        .as_deref()
-                        .unwrap_or("the bootstrap servers")
-                )
+                format!("the cluster's metadata could not be fetched; is it running at {servers}?")
             })?;
         let found = metadata
             .topics()
@@ -232,6 +287,7 @@ impl ConsumeArgs {
     fn print(
         &self,
         consumer: &BaseConsumer<PrintingConsumerContext>,
+        has_contact: &AtomicBool,
         stop: &CancellationToken,
     ) -> anyhow::Result<u64> {
         let printing = consumer.context();
@@ -255,6 +311,9 @@ impl ConsumeArgs {
                 committed = Instant::now();
             }
             let event = consumer.poll(POLL_TIMEOUT);
+            if printing.has_joined() {
+                has_contact.store(true, Ordering::Relaxed);
+            }
             let is_idle = self
                 .idle_timeout
                 .is_some_and(|timeout| last_record.elapsed() >= timeout);
@@ -296,6 +355,26 @@ impl ConsumeArgs {
         }
         commit_before_exit(consumer).map(|()| printed)
     }
+}
+
+/// Replaces each partition's timestamp with the first offset at or after it, or with the end if there is none.
+fn offsets_at_times(
+    consumer: &BaseConsumer<PrintingConsumerContext>,
+    times: TopicPartitionList,
+) -> anyhow::Result<TopicPartitionList> {
+    let offsets = consumer.offsets_for_times(times, LOOKUP_TIMEOUT);
+    let offsets = offsets.context("cannot look up the offsets at that time")?;
+    for found in offsets.elements() {
+        // A failed partition still holds its timestamp, which must not be used as an offset.
+        found.error().with_context(|| {
+            format!(
+                "cannot look up the offset of {}-{} at that time",
+                found.topic(),
+                found.partition()
+            )
+        })?;
+    }
+    Ok(offsets)
 }
 
 /// Closes the consumer, which leaves its group. librdkafka's close has no timeout and can hang during a cooperative rebalance,

@@ -1,8 +1,19 @@
 //! The line format of a record: `header=value,…<tab>key<separator>value`, depending on the options.
 
 use anyhow::{Context, bail};
+use rdkafka::Message;
+use rdkafka::message::{Header, Headers, OwnedHeaders};
 
-use super::ConsoleFormat;
+/// Whether lines are text or JSON.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::ValueEnum)]
+pub(crate) enum RecordEncoding {
+    /// Plain lines.
+    #[default]
+    #[value(alias = "table")]
+    Text,
+    /// One JSON object per line.
+    Json,
+}
 
 /// The options that define the line format.
 #[derive(Debug, Clone, Default, clap::Args)]
@@ -16,22 +27,56 @@ pub(crate) struct LineFormat {
     /// Whether input headers are written as `name:value`, as in Kafka's console producer, instead of `name=value`.
     #[arg(skip)]
     pub(crate) kafka_headers: bool,
-    /// The output format of Kafka's console consumer, which replaces the other options.
-    #[arg(skip)]
-    pub(crate) console: Option<ConsoleFormat>,
 }
 
-/// An input line of `ottla produce`, split into headers, key and value.
+/// A record that `ottla produce` has read from a line.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) struct ParsedLine<'a> {
-    pub(crate) headers: Vec<(&'a str, &'a str)>,
-    pub(crate) key: Option<&'a str>,
-    pub(crate) value: &'a str,
+pub(super) struct InputRecord {
+    pub(super) partition: Option<i32>,
+    pub(super) timestamp: Option<i64>,
+    pub(super) key: Option<Vec<u8>>,
+    pub(super) headers: Vec<(String, Option<Vec<u8>>)>,
+    /// `None` is a tombstone.
+    pub(super) value: Option<Vec<u8>>,
+}
+
+impl InputRecord {
+    /// The headers as librdkafka takes them.
+    pub(super) fn owned_headers(&self) -> OwnedHeaders {
+        self.headers
+            .iter()
+            .fold(OwnedHeaders::new(), |headers, (key, value)| {
+                let value = value.as_ref();
+                headers.insert(Header { key, value })
+            })
+    }
+
+    /// The record as a consumer would receive it, at offset 7 of the topic `orders`.
+    #[cfg(test)]
+    pub(super) fn to_message(&self) -> rdkafka::message::OwnedMessage {
+        use rdkafka::Timestamp;
+
+        rdkafka::message::OwnedMessage::new(
+            self.value.clone(),
+            self.key.clone(),
+            "orders".to_owned(),
+            self.timestamp
+                .map_or(Timestamp::NotAvailable, Timestamp::CreateTime),
+            self.partition.unwrap_or_default(),
+            7,
+            Some(self.owned_headers()),
+        )
+    }
 }
 
 impl LineFormat {
+    /// Whether a line has more parts than the value.
+    pub(super) fn has_separators(&self) -> bool {
+        self.headers || self.key_separator.is_some()
+    }
+
     /// Parses a line. Fails if a part that the options require is missing.
-    pub(crate) fn parse<'a>(&self, line: &'a str) -> anyhow::Result<ParsedLine<'a>> {
+    pub(super) fn parse(&self, line: &str) -> anyhow::Result<InputRecord> {
         let (headers, rest) = if self.headers {
             let (headers, rest) = line
                 .split_once('\t')
@@ -43,6 +88,7 @@ impl LineFormat {
                 .map(|header| {
                     header
                         .split_once(separator)
+                        .map(|(name, value)| (name.to_owned(), Some(value.into())))
                         .with_context(|| format!("header {header:?} is not name{separator}value"))
                 })
                 .collect::<anyhow::Result<_>>()?;
@@ -57,33 +103,33 @@ impl LineFormat {
             },
             None => (None, rest),
         };
-        Ok(ParsedLine { headers, key, value })
+        Ok(InputRecord {
+            partition: None,
+            timestamp: None,
+            key: key.map(Into::into),
+            headers,
+            value: Some(value.into()),
+        })
     }
 
     /// Writes a record as a line, without the line's end.
-    pub(crate) fn write(
-        &self,
-        out: &mut Vec<u8>,
-        headers: &[(&str, &[u8])],
-        key: Option<&[u8]>,
-        value: &[u8],
-    ) {
+    pub(super) fn write(&self, out: &mut Vec<u8>, record: &impl Message) {
         if self.headers {
-            for (at, (name, value)) in headers.iter().enumerate() {
+            for (at, header) in record.headers().into_iter().flat_map(Headers::iter).enumerate() {
                 if at > 0 {
                     out.push(b',');
                 }
-                out.extend_from_slice(name.as_bytes());
+                out.extend_from_slice(header.key.as_bytes());
                 out.push(b'=');
-                out.extend_from_slice(value);
+                out.extend_from_slice(header.value.unwrap_or_default());
             }
             out.push(b'\t');
         }
         if let Some(separator) = &self.key_separator {
-            out.extend_from_slice(key.unwrap_or_default());
+            out.extend_from_slice(record.key().unwrap_or_default());
             out.extend_from_slice(separator.as_bytes());
         }
-        out.extend_from_slice(value);
+        out.extend_from_slice(record.payload().unwrap_or_default());
     }
 }
 
@@ -102,21 +148,13 @@ mod tests {
     #[test]
     fn lines_round_trip() {
         let line = "a=1,a=2\tkey:value:with:colons";
-        let cut = format().parse(line).expect("well formed");
-        assert_eq!(cut.headers, [("a", "1"), ("a", "2")]);
-        assert_eq!((cut.key, cut.value), (Some("key"), "value:with:colons"));
-        let headers: Vec<_> = cut
-            .headers
-            .iter()
-            .map(|(name, value)| (*name, value.as_bytes()))
-            .collect();
+        let record = format().parse(line).expect("well formed");
+        let header = |value: &str| ("a".to_owned(), Some(value.into()));
+        assert_eq!(record.headers, [header("1"), header("2")]);
+        assert_eq!(record.key, Some("key".into()));
+        assert_eq!(record.value, Some("value:with:colons".into()));
         let mut out = Vec::new();
-        format().write(
-            &mut out,
-            &headers,
-            cut.key.map(str::as_bytes),
-            cut.value.as_bytes(),
-        );
+        format().write(&mut out, &record.to_message());
         assert_eq!(out, line.as_bytes());
     }
 
@@ -125,6 +163,9 @@ mod tests {
         assert!(format().parse("no tab").is_err());
         assert!(format().parse("x\tk:v").is_err());
         assert!(format().parse("\tno separator").is_err());
-        assert_eq!(LineFormat::default().parse("k:v").expect("plain").value, "k:v");
+        assert_eq!(
+            LineFormat::default().parse("k:v").expect("plain").value,
+            Some("k:v".into())
+        );
     }
 }

@@ -3,12 +3,17 @@
 pub mod client_errors;
 mod console_format;
 mod consume;
+mod input_lines;
+mod json_record;
 mod lines;
 mod printing;
 mod produce;
+mod record_template;
 mod secured;
 mod stall;
+mod start_position;
 mod token;
+mod unreachable;
 
 use std::path::PathBuf;
 
@@ -20,15 +25,16 @@ use super::admin::{ConnectionArgs, OutputFormat};
 
 pub(crate) use console_format::ConsoleFormat;
 pub use consume::ConsumeArgs;
-pub(crate) use lines::LineFormat;
+pub(crate) use lines::{LineFormat, RecordEncoding};
 pub use produce::ProduceArgs;
+pub(crate) use start_position::StartPosition;
 
 /// The options for connecting to the cluster, and Kafka client properties that override the command's defaults.
 #[derive(Debug, Clone, clap::Args)]
 pub(crate) struct KafkaClientArgs {
     /// Client ports of one or more brokers, as host:port,host:port.
     /// [default: bootstrap.servers of --command-config, or else localhost:9092]
-    #[arg(long, env = "OTTLA_BOOTSTRAP_SERVER")]
+    #[arg(long, short = 'b', env = "OTTLA_BOOTSTRAP_SERVER")]
     pub(crate) bootstrap_server: Option<String>,
     /// A client properties file for a secured cluster, as used by Kafka's tools (security.protocol, sasl.mechanism,
     /// sasl.jaas.config).
@@ -42,6 +48,14 @@ pub(crate) struct KafkaClientArgs {
         value_name = "KEY=VALUE"
     )]
     pub(crate) properties: Vec<String>,
+}
+
+/// The bootstrap servers that librdkafka uses, under either name of the property.
+fn configured_servers(config: &ClientConfig) -> &str {
+    let servers = config.get("metadata.broker.list");
+    servers
+        .or_else(|| config.get("bootstrap.servers"))
+        .unwrap_or_default()
 }
 
 impl KafkaClientArgs {

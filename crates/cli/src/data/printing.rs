@@ -21,11 +21,20 @@ use rdkafka::{
     client::OAuthToken,
     consumer::{BaseConsumer, CommitMode, Consumer, ConsumerContext, Rebalance},
     error::{KafkaError, RDKafkaErrorCode},
-    message::{BorrowedMessage, Headers},
+    message::BorrowedMessage,
 };
 
-use super::{lines::LineFormat, token};
+use super::{ConsoleFormat, json_record, lines::LineFormat, record_template::RecordTemplate, token};
 use crate::printable::{eprint_line, printable_record};
+
+/// How a record is printed.
+#[derive(Clone, Debug)]
+pub(super) enum RecordFormat {
+    Line(LineFormat),
+    Console(ConsoleFormat),
+    Template(RecordTemplate),
+    Json,
+}
 
 /// Whether and when offsets are committed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -41,7 +50,7 @@ pub(super) enum OffsetCommitPolicy {
 /// The consumer context that prints records and handles librdkafka's rebalance callbacks.
 #[derive(Debug)]
 pub(super) struct PrintingConsumerContext {
-    format: LineFormat,
+    format: RecordFormat,
     commits: OffsetCommitPolicy,
     /// Whether this member has received an assignment.
     joined: AtomicBool,
@@ -66,7 +75,7 @@ struct ConsumerPositions {
 }
 
 impl PrintingConsumerContext {
-    pub(super) fn new(format: LineFormat, commits: OffsetCommitPolicy) -> Self {
+    pub(super) fn new(format: RecordFormat, commits: OffsetCommitPolicy) -> Self {
         let stdout = io::stdout();
         Self {
             format,
@@ -95,22 +104,14 @@ impl PrintingConsumerContext {
     }
 
     pub(super) fn print(&self, message: &BorrowedMessage<'_>) -> anyhow::Result<()> {
-        let headers: Vec<(&str, &[u8])> = message
-            .headers()
-            .map(|headers| {
-                headers
-                    .iter()
-                    .map(|header| (header.key, header.value.unwrap_or_default()))
-                    .collect()
-            })
-            .unwrap_or_default();
         let mut printed = self.printed();
         let mut line = mem::take(&mut printed.line);
         line.clear();
-        let value = message.payload().unwrap_or_default();
-        match &self.format.console {
-            Some(console) => console.write(&mut line, message),
-            None => self.format.write(&mut line, &headers, message.key(), value),
+        match &self.format {
+            RecordFormat::Line(format) => format.write(&mut line, message),
+            RecordFormat::Console(format) => format.write(&mut line, message),
+            RecordFormat::Template(template) => template.write(&mut line, message),
+            RecordFormat::Json => json_record::write(&mut line, message),
         }
         if printed.to_terminal {
             line = printable_record(&line).into_bytes();

@@ -2,7 +2,7 @@
 
 use std::{
     error::Error,
-    io::{BufRead, IsTerminal},
+    io::IsTerminal,
     process::ExitCode,
     sync::{
         Arc,
@@ -11,18 +11,25 @@ use std::{
     time::Duration,
 };
 
-use anyhow::{Context, bail};
+use anyhow::{Context, bail, ensure};
 use indicatif::{ProgressBar, ProgressStyle};
 use rdkafka::{
     ClientContext, Message,
     client::OAuthToken,
     error::{KafkaError, RDKafkaErrorCode},
-    message::{Header, OwnedHeaders},
     producer::{BaseRecord, DeliveryResult, Producer as _, ProducerContext, ThreadedProducer},
 };
 
-use super::{KafkaClientArgs, lines::LineFormat, stall, token};
+use super::input_lines::InputLines;
+use super::lines::{InputRecord, LineFormat, RecordEncoding};
+use super::{KafkaClientArgs, configured_servers, json_record, stall, token, unreachable};
+use crate::admin::{OutputFormat, OutputTable};
 use crate::printable::eprint_line;
+
+/// librdkafka's default for `message.max.bytes`.
+const DEFAULT_MAX_RECORD_BYTES: u64 = 1_000_000;
+/// How much longer than its record a line may be. JSON can need six characters for one byte.
+const MAX_LINE_BYTES_PER_RECORD_BYTE: u64 = 8;
 
 /// Write lines from standard input to a topic.
 #[derive(Debug, clap::Args)]
@@ -32,6 +39,16 @@ pub struct ProduceArgs {
     /// Write to this partition instead of partitioning by key.
     #[arg(long, short)]
     pub(crate) partition: Option<i32>,
+    /// The input format. JSON is what `ottla consume --output json` prints; its records keep their partitions and
+    /// timestamps.
+    #[arg(long, value_enum, default_value_t)]
+    pub(crate) input: RecordEncoding,
+    /// With --input json, partition by key instead of keeping each record's partition.
+    #[arg(long, conflicts_with = "partition")]
+    pub(crate) repartition: bool,
+    /// With json, print the numbers of acknowledged and failed records at the end.
+    #[arg(long, value_enum, default_value_t)]
+    pub(crate) output: RecordEncoding,
     #[command(flatten)]
     pub(crate) format: LineFormat,
     #[command(flatten)]
@@ -82,10 +99,14 @@ impl ProducerContext for DeliveryReportContext {
             Err((error, message)) => {
                 // Only the first failures are printed. The rest are counted.
                 if self.0.failed.fetch_add(1, Ordering::Relaxed) < 5 {
-                    eprint_line!(
-                        "ottla: a record for partition {} failed: {error}",
-                        message.partition()
-                    );
+                    let partition = message.partition();
+                    let reason = match error.rdkafka_error_code() {
+                        Some(RDKafkaErrorCode::UnknownPartition) => {
+                            missing_partition(message.topic(), partition)
+                        }
+                        _ => error.to_string(),
+                    };
+                    eprint_line!("ottla: a record for partition {partition} failed: {reason}");
                 }
             }
         }
@@ -95,6 +116,13 @@ impl ProducerContext for DeliveryReportContext {
 impl ProduceArgs {
     /// Runs the command and returns its exit code.
     pub fn run(self) -> anyhow::Result<ExitCode> {
+        match self.input {
+            RecordEncoding::Text => ensure!(!self.repartition, "--repartition needs --input json"),
+            RecordEncoding::Json => ensure!(
+                !self.format.has_separators(),
+                "--input json has its own keys and headers: remove --key-separator and --headers"
+            ),
+        }
         let mut config = self.client.config()?;
         // These are defaults. Properties from the command line take precedence.
         for (key, value) in [
@@ -112,20 +140,43 @@ impl ProduceArgs {
             .context("cannot create a producer")?;
         let target = self.client.target();
         stall::watch(Arc::clone(&counts), target, self.topic.clone(), self.partition);
+        let watched = Arc::clone(&counts);
+        unreachable::watch(configured_servers(&config), move || watched.settled() > 0);
+        let max_record_bytes = config.get("message.max.bytes").and_then(|text| text.parse().ok());
+        let max_record_bytes = max_record_bytes.unwrap_or(DEFAULT_MAX_RECORD_BYTES);
+        let max_line_bytes = max_record_bytes * MAX_LINE_BYTES_PER_RECORD_BYTE;
+        let mut lines = InputLines::new(std::io::stdin().lock(), max_line_bytes);
         let progress = progress();
-        for line in std::io::stdin().lock().lines() {
-            let line = line.context("cannot read standard input")?;
-            self.send(&producer, &line)
-                .with_context(|| format!("line {}", counts.sent() + 1))?;
-            counts.sent.fetch_add(1, Ordering::Relaxed);
-            progress.set_position(counts.acknowledged());
-        }
-        producer
-            .flush(Duration::from_secs(300))
-            .context("some records were not acknowledged")?;
+        let mut send_all = || {
+            while let Some(line) = lines.read()? {
+                if let Some(record) = self.parse(&line)? {
+                    self.send(&producer, &record)?;
+                    counts.sent.fetch_add(1, Ordering::Relaxed);
+                    progress.set_position(counts.acknowledged());
+                }
+            }
+            anyhow::Ok(())
+        };
+        let input_result = send_all();
+        // The records before a bad line are delivered too, so that the user knows where to resume.
+        let flushed = producer.flush(Duration::from_secs(300));
         progress.finish_and_clear();
-        let (sent, failed) = (counts.sent(), counts.failed.load(Ordering::Relaxed));
-        if failed > 0 {
+        let (sent, acknowledged) = (counts.sent(), counts.acknowledged());
+        let failed = sent.saturating_sub(acknowledged);
+        if self.output == RecordEncoding::Json {
+            let mut rows = OutputTable::new(["topic", "acknowledged", "failed"]);
+            rows.push([self.topic.as_str().into(), acknowledged.into(), failed.into()]);
+            rows.print(OutputFormat::Json);
+        }
+        if input_result.is_err() && sent > 0 {
+            eprint_line!(
+                "ottla: {acknowledged} of the {sent} records before line {} were acknowledged",
+                lines.number()
+            );
+        }
+        input_result.with_context(|| format!("line {}", lines.number()))?;
+        flushed.context("some records were not acknowledged")?;
+        if counts.failed.load(Ordering::Relaxed) > 0 {
             bail!("{failed} of {sent} records were not acknowledged");
         }
         if std::io::stderr().is_terminal() {
@@ -134,27 +185,31 @@ impl ProduceArgs {
         Ok(ExitCode::SUCCESS)
     }
 
-    fn send(&self, producer: &ThreadedProducer<DeliveryReportContext>, line: &str) -> anyhow::Result<()> {
-        let cut = self.format.parse(line)?;
-        let mut record: BaseRecord<'_, str, str> = BaseRecord::to(&self.topic).payload(cut.value);
-        if let Some(key) = cut.key {
-            record = record.key(key);
+    /// Parses a line. A blank line is skipped if the format has no record that it could stand for.
+    fn parse(&self, line: &str) -> anyhow::Result<Option<InputRecord>> {
+        let parsed = match self.input {
+            RecordEncoding::Text => self.format.parse(line),
+            RecordEncoding::Json => json_record::parse(line),
+        };
+        match parsed {
+            Err(_) if line.trim().is_empty() => Ok(None),
+            parsed => parsed.map(Some),
         }
-        if let Some(partition) = self.partition {
-            record = record.partition(partition);
-        }
-        if !cut.headers.is_empty() {
-            let headers = cut
-                .headers
-                .into_iter()
-                .fold(OwnedHeaders::new(), |headers, (key, value)| {
-                    headers.insert(Header {
-                        key,
-                        value: Some(value),
-                    })
-                });
-            record = record.headers(headers);
-        }
+    }
+
+    fn send(
+        &self,
+        producer: &ThreadedProducer<DeliveryReportContext>,
+        input: &InputRecord,
+    ) -> anyhow::Result<()> {
+        let mut record: BaseRecord<'_, [u8], [u8]> = BaseRecord::to(&self.topic);
+        record.payload = input.value.as_deref();
+        record.key = input.key.as_deref();
+        record.timestamp = input.timestamp;
+        record.partition = self
+            .partition
+            .or_else(|| input.partition.filter(|_| !self.repartition));
+        record.headers = (!input.headers.is_empty()).then(|| input.owned_headers());
         loop {
             match producer.send(record) {
                 Ok(()) => return Ok(()),
@@ -163,10 +218,22 @@ impl ProduceArgs {
                     producer.poll(Duration::from_millis(50));
                     // Acknowledgements empty the queue; waiting for one is not a sleep.
                 }
+                Err((KafkaError::MessageProduction(RDKafkaErrorCode::UnknownPartition), back)) => {
+                    bail!(
+                        "{}",
+                        missing_partition(&self.topic, back.partition.unwrap_or_default())
+                    );
+                }
                 Err((error, _)) => return Err(error.into()),
             }
         }
     }
+}
+
+fn missing_partition(topic: &str, partition: i32) -> String {
+    format!(
+        "topic {topic} has no partition {partition}: choose one with --partition, or use --repartition with JSON input"
+    )
 }
 
 /// Creates the progress indicator for acknowledged records. It is hidden unless standard error is a terminal.

@@ -6,7 +6,7 @@ use anyhow::{Context, ensure};
 
 use super::{console_client::ConsoleToolClientSettings, topics::include_pattern};
 use crate::admin::pairs;
-use crate::data::{ConsoleFormat, ConsumeArgs, LineFormat};
+use crate::data::{ConsoleFormat, ConsumeArgs, LineFormat, RecordEncoding, StartPosition};
 use crate::printable::eprint_line;
 
 /// Print the records of topics.
@@ -111,16 +111,16 @@ impl ConsoleConsumer {
             group: self.partition.is_none().then_some(group),
             partition: self.partition,
             from_beginning,
-            offset,
+            offset: offset.map(StartPosition::Offset),
             isolation: None,
             // In Kafka, -1 means no limit.
             count: self.max_messages.and_then(|count| u64::try_from(count).ok()),
             exit: false,
             idle_timeout: self.timeout_ms.map(Duration::from_millis),
-            format: LineFormat {
-                console,
-                ..LineFormat::default()
-            },
+            output: RecordEncoding::Text,
+            template: None,
+            console,
+            format: LineFormat::default(),
             client: client.connect()?,
         };
         if let Some(count) = consume.consume()? {

@@ -6,7 +6,7 @@ use anyhow::bail;
 
 use super::console_client::ConsoleToolClientSettings;
 use crate::admin::pairs;
-use crate::data::{LineFormat, ProduceArgs};
+use crate::data::{LineFormat, ProduceArgs, RecordEncoding};
 
 /// Write lines from standard input to a topic.
 #[derive(Debug, clap::Parser)]
@@ -79,6 +79,9 @@ impl ConsoleProducer {
         ProduceArgs {
             topic: self.topic,
             partition: None,
+            input: RecordEncoding::Text,
+            repartition: false,
+            output: RecordEncoding::Text,
             format,
             client: client.connect()?,
         }
@@ -102,6 +105,5 @@ fn line_format(properties: &[String]) -> anyhow::Result<LineFormat> {
         key_separator: has_key.then_some(separator),
         headers,
         kafka_headers: true,
-        console: None,
     })
 }

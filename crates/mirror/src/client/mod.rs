@@ -1,4 +1,4 @@
-//! A read-only Kafka client for Kafka 3.0 or later, and for Ottla.
+//! A Kafka client for Kafka 3.0 or later, and for Ottla. It only reads, except for [`KafkaClient::delete_records`].
 //!
 //! librdkafka does not expose record batches, so this client is built directly on `kafka-protocol`. It has three layers:
 //!
@@ -15,6 +15,7 @@ mod access;
 mod cluster;
 mod configs;
 mod connection;
+mod delete_records;
 mod error;
 mod fetch;
 mod groups;

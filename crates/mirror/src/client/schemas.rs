@@ -140,6 +140,17 @@ pub(super) const SCHEMAS: &[ResponseSchema] = &[
         ],
     ),
     ResponseSchema::new(
+        ApiKey::DeleteRecords,
+        2..=2,
+        &[
+            THROTTLE_TIME,
+            all(array(&Struct(&[
+                all(STR),                                               // topic
+                all(array(&Struct(&[all(I32), all(I64), ERROR_CODE]))), // partition, log start offset
+            ]))),
+        ],
+    ),
+    ResponseSchema::new(
         ApiKey::Fetch,
         12..=16,
         &[

@@ -122,6 +122,7 @@ fn every_schema_agrees_with_the_decoder_and_rejects_damage() {
         check_schema::<kafka::DescribeClientQuotasRequest>,
         check_schema::<kafka::DescribeUserScramCredentialsRequest>,
         check_schema::<kafka::DescribeLogDirsRequest>,
+        check_schema::<kafka::DeleteRecordsRequest>,
     ];
     assert_eq!(checks.len(), SCHEMAS.len());
     for check in checks {

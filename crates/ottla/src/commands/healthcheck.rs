@@ -37,7 +37,7 @@ pub(crate) struct HealthcheckArgs {
     address: Option<String>,
     /// Client addresses as host:port,host:port. Only the first is checked, because each node reports only its own
     /// health.
-    #[arg(long)]
+    #[arg(long, short = 'b')]
     bootstrap_server: Option<String>,
     /// The node's properties file. It takes precedence over --bootstrap-server.
     #[arg(long, short, value_name = "FILE")]

@@ -132,9 +132,14 @@ pub(crate) enum Command {
     #[cfg(feature = "librdkafka")]
     Produce(data::ProduceArgs),
     /// Print the records of a topic as lines.
-    #[command(after_help = "Example:\n  ottla consume orders --from-beginning --exit")]
+    #[command(
+        after_help = "Examples:\n  ottla consume orders --from-beginning --exit\n  ottla consume orders -o -10 --output json"
+    )]
     #[cfg(feature = "librdkafka")]
     Consume(data::ConsumeArgs),
+    /// Save the connection options of clusters under names, for --profile.
+    #[command(after_help = "Example:\n  ottla profiles set prod -b broker-1:9092\n  ottla profiles list")]
+    Profiles(cli::profiles::ProfilesArgs),
     /// Print segment files of a log.
     #[command(after_help = "Example:\n  ottla dump-log --print-data-log orders-0/00000000000000000000.log")]
     DumpLog(dump_log::DumpLogArgs),
@@ -185,6 +190,7 @@ impl Command {
             Self::Produce(command) => command.run(),
             #[cfg(feature = "librdkafka")]
             Self::Consume(command) => command.run(),
+            Self::Profiles(command) => command.run(),
             Self::DumpLog(command) => command.run(),
             Self::Healthcheck(command) => command.run(),
             Self::Completions(command) => command.run(),

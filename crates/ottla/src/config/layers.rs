@@ -29,10 +29,11 @@ use super::{
 const MAX_FILE_BYTES: u64 = 16 << 20;
 
 /// Environment variables that are not configuration keys.
-const RESERVED: [&str; 6] = [
+const RESERVED: [&str; 7] = [
     "OTTLA_KAFKA_ENV",
     "OTTLA_BOOTSTRAP_SERVER",
     "OTTLA_COMMAND_CONFIG",
+    "OTTLA_PROFILE",
     "OTTLA_LOG",
     "OTTLA_BIN",
     "OTTLA_NO_INITIAL_CONTROLLERS",

@@ -9,6 +9,7 @@ mod report;
 
 use std::{io::Write, process::ExitCode, time::Duration};
 
+use super::OutputFormat;
 use super::bootstrap::{BootstrapOptions, block_on};
 use checks::validate;
 use gather::gather;
@@ -21,8 +22,11 @@ use crate::printable::eprint_line;
 pub struct DoctorArgs {
     #[command(flatten)]
     bootstrap: BootstrapOptions,
-    /// Print the report as one JSON object.
-    #[arg(long)]
+    /// The output format. The JSON report is one object.
+    #[arg(long, value_enum, default_value_t = OutputFormat::Table)]
+    output: OutputFormat,
+    /// The same as --output json.
+    #[arg(long, conflicts_with = "output")]
     json: bool,
     /// Seconds between the two checks. A problem is reported only if both find it.
     // Brokers cache a diagnosis for one second, so an earlier second check would get the same result.
@@ -35,7 +39,7 @@ impl DoctorArgs {
     pub fn run(self) -> ExitCode {
         match self.examine() {
             Ok(report) => {
-                let text = if self.json {
+                let text = if self.json || self.output == OutputFormat::Json {
                     crate::printable::printable_json(&report.json())
                 } else {
                     report.to_string()

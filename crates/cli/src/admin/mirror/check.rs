@@ -6,7 +6,7 @@ use anyhow::Context;
 use mirror::check::{CheckFinding, CheckReport, CheckVerdict, evaluate, observe_source, observe_target};
 use serde_json::{Value, json};
 
-use super::{INCONCLUSIVE, SourceArgs, target_client};
+use super::{INCONCLUSIVE, SourceArgs};
 use crate::admin::{ConnectionArgs, OutputFormat, block_on, units};
 use crate::printable::{print_line, printable_json};
 
@@ -26,7 +26,7 @@ impl CheckArgs {
     pub(super) fn run(&self, connection: &ConnectionArgs) -> anyhow::Result<ExitCode> {
         let source = self.source.client()?;
         let has_target = connection.bootstrap_server.is_some() || connection.command_config.is_some();
-        let target = has_target.then(|| target_client(connection)).transpose()?;
+        let target = has_target.then(|| connection.kafka_client()).transpose()?;
         let report = block_on(async {
             let target = match &target {
                 Some(target) => Some(observe_target(target).await.context("cannot read the target")?),

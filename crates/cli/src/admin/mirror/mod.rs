@@ -4,11 +4,9 @@ mod check;
 mod link;
 mod verify;
 
-use std::{collections::HashMap, path::PathBuf, process::ExitCode};
+use std::{path::PathBuf, process::ExitCode};
 
-use anyhow::Context;
 use mirror::client::{ClientSettings, KafkaClient};
-use properties::client_file::{bootstrap_servers, read_client_properties};
 use protocol::TopicName;
 use regex::Regex;
 
@@ -96,20 +94,4 @@ impl SourceArgs {
             .as_ref()
             .is_none_or(|pattern| pattern.is_match(topic.as_str()))
     }
-}
-
-/// Creates a Kafka client for the Ottla cluster.
-fn target_client(target: &ConnectionArgs) -> anyhow::Result<KafkaClient> {
-    let properties = target
-        .command_config
-        .as_deref()
-        .map(read_client_properties)
-        .transpose()?;
-    let properties: HashMap<_, _> = properties.unwrap_or_default();
-    let configured = properties.get("bootstrap.servers").map(String::as_str);
-    let servers = bootstrap_servers(target.bootstrap_server.as_deref(), configured);
-    let settings = ClientSettings::from_properties(&properties, Some(&servers));
-    Ok(KafkaClient::new(settings.context(
-        "--bootstrap-server or --command-config is not valid",
-    )?))
 }

@@ -9,7 +9,7 @@ use mirror::client::NamedPartition;
 use mirror::verify::{OffsetRanges, PartitionReport, VerifyOutcome, VerifyProgress, verify};
 use serde_json::{Value, json};
 
-use super::{INCONCLUSIVE, SourceArgs, target_client};
+use super::{INCONCLUSIVE, SourceArgs};
 use crate::admin::{ConnectionArgs, OutputFormat, block_on, output::OutputTable, units};
 use crate::printable::{eprint_line, print_line};
 
@@ -21,7 +21,7 @@ pub(super) struct VerifyArgs {
 
 impl VerifyArgs {
     pub(super) fn run(&self, connection: &ConnectionArgs) -> anyhow::Result<ExitCode> {
-        let (source, target) = (self.source.client()?, target_client(connection)?);
+        let (source, target) = (self.source.client()?, connection.kafka_client()?);
         let (progress, spinner, started) = (
             VerifyProgress::default(),
             ProgressBar::new_spinner(),

@@ -1,0 +1,193 @@
+//! JSON input and output, start positions, `topics delete-records` and profiles, against a real node.
+
+use std::io::Write;
+use std::net::{Ipv4Addr, SocketAddr};
+use std::process::{Command, Output, Stdio};
+
+use harness::DevNode;
+use harness::server_node::{ServerNode, ottla};
+use serde_json::{Value, json};
+
+use super::TIMEOUT;
+
+fn run(mut command: Command, input: &str) -> Output {
+    command
+        .stdin(Stdio::piped())
+        .stdout(Stdio::piped())
+        .stderr(Stdio::piped());
+    let mut child = command.spawn().unwrap();
+    child.stdin.take().unwrap().write_all(input.as_bytes()).unwrap();
+    child.wait_with_output().unwrap()
+}
+
+fn command(node: &DevNode, words: &str) -> Command {
+    let mut command = ottla(&words.split(' ').collect::<Vec<_>>());
+    command.arg("-b").arg(node.address().to_string());
+    command
+}
+
+/// Runs a command that must succeed, and returns its standard output.
+fn succeed(command: Command, input: &str) -> String {
+    let output = run(command, input);
+    assert!(output.status.success(), "{output:?}");
+    String::from_utf8(output.stdout).unwrap()
+}
+
+/// Runs a command that must fail, and returns its standard error.
+fn fail(command: Command, input: &str) -> String {
+    let output = run(command, input);
+    assert!(!output.status.success(), "{output:?}");
+    String::from_utf8(output.stderr).unwrap()
+}
+
+/// The sorted lines that `ottla consume` prints until the end of the topic.
+fn consume(node: &DevNode, words: &str) -> Vec<String> {
+    let output = succeed(command(node, &format!("consume --exit {words}")), "");
+    let mut lines: Vec<String> = output.lines().map(str::to_owned).collect();
+    lines.sort();
+    lines
+}
+
+/// Creates a topic whose two partitions each have the offsets 0 to 2, with the timestamps 1000, 2000 and 3000.
+fn create_with_records(node: &DevNode, topic: &str) {
+    succeed(
+        command(
+            node,
+            &format!("topics create {topic} -p 2 -r 1 --config retention.ms=-1"),
+        ),
+        "",
+    );
+    let record =
+        |n: i32| json!({"partition": n % 2, "timestamp": 1000 * (1 + n / 2), "value": n}).to_string();
+    let input: Vec<String> = (0..6).map(record).collect();
+    succeed(
+        command(node, &format!("produce {topic} --input json")),
+        &input.join("\n"),
+    );
+}
+
+#[test]
+fn json_round_trips_nulls_empty_values_and_binary_data() {
+    let node = DevNode::shared();
+    succeed(
+        command(&node, "topics create json -p 2 --config retention.ms=-1"),
+        "",
+    );
+    let records = [
+        r#"{"topic":"json","partition":0,"offset":0,"timestamp":1000,"key":"","headers":[],"value":null}"#,
+        r#"{"topic":"json","partition":0,"offset":1,"timestamp":1001,"key":null,"headers":[],"value":""}"#,
+        r#"{"topic":"json","partition":1,"offset":0,"timestamp":1002,"key_base64":"/w==","headers":[{"key":"a","value":null},{"key":"a","value":""}],"value_base64":"AP8="}"#,
+    ];
+    let saved_on_windows = format!("\u{feff}{}\r\n\r\n", records.join("\r\n"));
+    let summary = succeed(
+        command(&node, "produce json --input json --output json"),
+        &saved_on_windows,
+    );
+    let summary: Value = serde_json::from_str(&summary).unwrap();
+    assert_eq!(
+        summary,
+        json!([{"topic": "json", "acknowledged": 3, "failed": 0}])
+    );
+    assert_eq!(consume(&node, "json -o beginning --output json"), records);
+
+    let elsewhere = r#"{"partition":5,"value":"x"}"#;
+    let error = fail(command(&node, "produce json --input json"), elsewhere);
+    assert!(error.contains("topic json has no partition 5"), "{error}");
+    succeed(
+        command(&node, "produce json --input json --repartition"),
+        elsewhere,
+    );
+}
+
+#[test]
+fn the_records_before_a_malformed_line_are_delivered() {
+    let node = DevNode::shared();
+    succeed(command(&node, "topics create malformed -p 1"), "");
+    let error = fail(
+        command(&node, "produce malformed -K :"),
+        "a:1\n\nb:2\noops\nc:3\n",
+    );
+    assert!(error.contains("2 of the 2 records before line 4"), "{error}");
+    assert_eq!(consume(&node, "malformed -o beginning -f %k=%s"), ["a=1", "b=2"]);
+}
+
+#[test]
+fn a_start_position_applies_to_every_partition() {
+    let node = DevNode::shared();
+    create_with_records(&node, "positions");
+    for (position, expected) in [
+        ("-1", &["0@2", "1@2"][..]),
+        ("1970-01-01T00:00:01.500Z", &["0@1", "0@2", "1@1", "1@2"]),
+        ("2 -p 1", &["1@2"]),
+        ("10m", &[]),
+        ("end", &[]),
+    ] {
+        assert_eq!(
+            consume(&node, &format!("positions -f %p@%o -o {position}")),
+            expected,
+            "{position}"
+        );
+    }
+}
+
+#[test]
+fn records_are_deleted_only_up_to_the_boundary_and_only_when_confirmed() {
+    let node = DevNode::shared();
+    create_with_records(&node, "trimmed");
+    let delete = |words: &str| command(&node, &format!("topics delete-records trimmed {words}"));
+    let remaining = || consume(&node, "trimmed -o beginning -f %p@%o");
+    for (words, reason) in [
+        ("--all", "pass --yes"),
+        ("--before-offset 1 --yes", "add --partition"),
+        ("--before-offset 4 -p 0 --yes", "above the latest offset"),
+    ] {
+        let error = fail(delete(words), "");
+        assert!(error.contains(reason), "{error}");
+    }
+    let plan: Value = serde_json::from_str(&succeed(delete("--all --dry-run --output json"), "")).unwrap();
+    assert_eq!(plan[1]["new_start_offset"], 3);
+    assert_eq!(remaining().len(), 6);
+
+    succeed(delete("--before-time 1970-01-01T00:00:02Z --yes"), "");
+    succeed(delete("--before-offset 2 -p 1 --yes"), "");
+    assert_eq!(remaining(), ["0@1", "0@2", "1@2"]);
+    succeed(delete("--older-than 1d --yes"), "");
+    assert!(remaining().is_empty());
+}
+
+#[test]
+fn a_profile_overrides_the_environment_and_a_flag_overrides_the_profile() {
+    let node = DevNode::shared();
+    let home = tempfile::tempdir().unwrap();
+    let with_home = |words: &str| {
+        let mut command = ottla(&words.split(' ').collect::<Vec<_>>());
+        command.env("XDG_CONFIG_HOME", home.path());
+        command.env("OTTLA_BOOTSTRAP_SERVER", "not an address");
+        command.env("OTTLA_COMMAND_CONFIG", home.path().join("missing"));
+        command
+    };
+    succeed(with_home(&format!("profiles set dev -b {}", node.address())), "");
+    succeed(with_home("topics create profiled --profile dev"), "");
+    let mut consume = with_home("consume profiled --exit");
+    consume.env("OTTLA_PROFILE", "dev");
+    succeed(consume, "");
+    let error = fail(with_home("topics --profile dev list -b ,"), "");
+    assert!(error.contains("names no broker"), "{error}");
+    let error = fail(with_home("topics list --profile prod"), "");
+    assert!(error.contains("the profiles are dev"), "{error}");
+}
+
+#[test]
+fn an_unreachable_bootstrap_server_is_named() {
+    // The port is bound, so that nothing else can take it, but it refuses connections.
+    let socket = tokio::net::TcpSocket::new_v4().unwrap();
+    socket.bind(SocketAddr::from((Ipv4Addr::LOCALHOST, 0))).unwrap();
+    let address = socket.local_addr().unwrap().to_string();
+    let dir = tempfile::tempdir().unwrap();
+    let mut consumer = ServerNode::spawn(
+        ottla(&["consume", "orders", "-b", &address]),
+        dir.path().join("log"),
+    );
+    let expected = format!("cannot reach {address} (the connection is refused)");
+    consumer.expect_log(TIMEOUT, "the warning", |output| output.contains(&expected));
+}
