@@ -109,8 +109,7 @@ pub(crate) fn update_features(node: &DevNode, version: i16) {
     };
     let request = UpdateFeaturesRequest::default().with_feature_updates(vec![update]);
     let response = node.client().call(version, &request);
-    let refused = response.error_code != 0 || response.results.iter().any(|result| result.error_code != 0);
-    assert!(refused, "{response:?}");
+    assert_eq!(response.error_code, ErrorCode::InvalidUpdateVersion.code());
 }
 
 pub(crate) fn unregister_broker(node: &DevNode, version: i16) {

@@ -8,10 +8,7 @@ use kafka_protocol::{
     },
     protocol::StrBytes,
 };
-use protocol::{
-    ErrorCode,
-    grpc::v1::{self, FeatureUpdate, FeatureUpgradeType, NamedError},
-};
+use protocol::grpc::v1::{self, FeatureUpdate, FeatureUpgradeType, NamedError};
 
 use crate::api::kafka::api::KafkaApi;
 use crate::api::kafka::dispatch::run;
@@ -58,14 +55,16 @@ fn to_wire(version: i16, update: FeatureUpdateKey) -> FeatureUpdate {
     }
 }
 
-/// Builds the response. From version 2, a failed update is reported as a single top-level error.
+/// Builds the response. The first failure is the top-level error in every version, because some clients read nothing else.
+/// Versions 0 and 1 also have a result for each feature.
 fn response(version: i16, features: Vec<NamedError>) -> UpdateFeaturesResponse {
+    let mut errors = features.iter().filter_map(|feature| feature.error.as_ref());
+    let (code, text) = admin::outcome(errors.find(|error| error.code != 0).cloned());
+    let response = UpdateFeaturesResponse::default()
+        .with_error_code(code)
+        .with_error_message(text);
     if version >= 2 {
-        let failed = features.into_iter().filter_map(|feature| feature.error);
-        let (code, text) = admin::outcome(failed.into_iter().find(|error| error.code != 0));
-        return UpdateFeaturesResponse::default()
-            .with_error_code(code)
-            .with_error_message(text);
+        return response;
     }
     let results = features.into_iter().map(|feature| {
         let (code, text) = admin::outcome(feature.error);
@@ -74,9 +73,7 @@ fn response(version: i16, features: Vec<NamedError>) -> UpdateFeaturesResponse {
             .with_error_code(code)
             .with_error_message(text)
     });
-    UpdateFeaturesResponse::default()
-        .with_error_code(ErrorCode::None.code())
-        .with_results(results.collect())
+    response.with_results(results.collect())
 }
 
 #[cfg(test)]
@@ -103,10 +100,10 @@ mod tests {
     }
 
     #[test]
-    fn errors_are_per_feature_and_top_level_from_version_2() {
+    fn the_first_failure_is_the_top_level_error_in_every_version() {
         let old = response(1, refused());
         let codes: Vec<_> = old.results.iter().map(|result| result.error_code).collect();
-        assert_eq!((old.error_code, &codes[..]), (0, &[0, 95][..]));
+        assert_eq!((old.error_code, &codes[..]), (95, &[0, 95][..]));
         let new = response(2, refused());
         assert_eq!((new.error_code, new.results.len()), (95, 0));
         assert_eq!(new.error_message.as_deref(), Some("no such level"));
