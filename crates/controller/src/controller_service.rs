@@ -387,7 +387,7 @@ impl Controller for ControllerService {
         let request = request.into_inner();
         let (header, block) = self
             .decide(move |view| {
-                decisions::allocate_producer_ids(view, &request)
+                decisions::allocate_producer_ids(view, &request, rand::random())
                     .map_err(|error| decisions::kafka_error(&error))
             })
             .await?;

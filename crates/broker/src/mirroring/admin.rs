@@ -21,6 +21,14 @@ use super::link::RunningLink;
 use super::source::client_settings;
 use super::{MirrorManager, MirrorOperationError, OperationResult};
 
+const LOW_PRODUCER_IDS: &str = "this cluster has issued producer ids that the source may have issued too; before a producer \
+     that runs here now writes to a promoted topic, restart it, and change its transactional.id if it has one";
+
+/// Whether the cluster counted producer ids from 0, as Kafka does, and has no range of its own yet.
+fn has_issued_low_producer_ids(image: &ClusterImage) -> bool {
+    image.producer_id_range_start.get() == 0 && (1..1 << 40).contains(&image.next_producer_id.get())
+}
+
 impl MirrorManager {
     /// The link as the current metadata defines it. Its tasks may not have been started yet.
     pub(super) fn running_link(&self, name: &str) -> OperationResult<Arc<RunningLink>> {
@@ -57,10 +65,12 @@ impl MirrorManager {
             .metadata(None)
             .await?;
         let existed = self.image().mirrors.links.contains_key(&request.name);
+        let low_ids = has_issued_low_producer_ids(&self.image()).then(|| LOW_PRODUCER_IDS.to_owned());
         let change = Change::CreateLink(CreateLinkChange {
             settings: Some(settings),
             source_cluster_id: source.cluster_id.to_string(),
             replace: request.replace,
+            follow_retention: request.follow_retention,
         });
         self.alter_one(&request.name, change, request.validate_only)
             .await?;
@@ -72,6 +82,7 @@ impl MirrorManager {
             source_cluster_id: source.cluster_id.to_string(),
             topics: topics.map(ToString::to_string).collect(),
             existed,
+            warnings: low_ids.into_iter().collect(),
         })
     }
 
@@ -127,8 +138,17 @@ impl MirrorManager {
                 });
             }
         }
+        let read_only = image
+            .mirrors
+            .read_only_topics
+            .iter()
+            .filter_map(|id| image.topics.get(id));
+        let read_only_topics = read_only
+            .map(|topic| (topic.id.to_string(), topic.name.to_string()))
+            .collect();
         DescribeMirrorLinksResponse {
             links: join_all(links).await,
+            read_only_topics,
             cluster_id: image
                 .cluster_id
                 .as_ref()
@@ -193,7 +213,7 @@ impl MirrorManager {
         let plans: Vec<_> = request
             .topics
             .iter()
-            .map(|promoted| plan_demotion(&image, promoted))
+            .map(|promoted| plan_demotion(&image, promoted, request.require_read_only))
             .collect();
         let changes = plans
             .iter()
@@ -248,6 +268,7 @@ fn describe_repair(repair: MirrorRepair, log_end: i64) -> String {
 fn plan_demotion(
     image: &ClusterImage,
     promoted: &MirrorTopicDescription,
+    require_read_only: bool,
 ) -> Result<Option<DemoteTopicChange>, String> {
     let name = &promoted.name;
     let Some(topic) = image.topic(name) else {
@@ -272,5 +293,6 @@ fn plan_demotion(
         topic_id: topic.id.to_vec().into(),
         source_topic_id: source_id.to_vec().into(),
         promotion: promoted.promotion.clone(),
+        require_read_only,
     }))
 }

@@ -21,7 +21,7 @@ const PROBE_LIMITS: FetchLimits = FetchLimits {
 };
 
 /// Handles the partitions whose fetch was out of range or diverged. A log that has never had a record moves to the
-/// source's log start offset. Any other fails.
+/// source's log start offset, unless this leader has seen the source's log start at 0. Any other fails.
 pub(super) async fn diagnose(assignment: &FetchAssignment, mismatched: &[&PendingFetch<'_>]) {
     if mismatched.is_empty() {
         return;
@@ -68,8 +68,16 @@ async fn diagnose_partition(
     source: std::ops::Range<Offset>,
 ) -> Result<(), String> {
     let (log_start, log_end) = (fetch.position.log_start, fetch.position.log_end);
-    if log_end == Offset::ZERO && source.start > log_end {
-        tracing::debug!(partition = %fetch.route.partition.name, offset = %source.start, "the mirror starts at the source's log start offset");
+    let has_fetched = fetch
+        .route
+        .partition
+        .state
+        .lock()
+        .progress
+        .source_high_watermark()
+        .is_some();
+    if log_end == Offset::ZERO && source.start > log_end && !has_fetched {
+        tracing::info!(partition = %fetch.route.partition.name, offset = %source.start, "the mirror starts at the source's log start offset");
         let started = fetch.replica.start_mirror_at(fetch.position, source.start).await;
         return started.map_err(|error| error.to_string());
     }

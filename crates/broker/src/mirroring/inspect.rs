@@ -37,7 +37,7 @@ impl MirrorManager {
         let partitions = partitions
             .filter_map(|(tp, _)| self.partition_report(&link, tp, now_ms))
             .collect();
-        let sync = link.sync.lock().clone();
+        let sync = link.sync_report(&image);
         RelayInspectMirrorReply {
             partitions,
             copied_bytes: link.copied_bytes.load(Ordering::Relaxed),

@@ -35,8 +35,9 @@ pub(super) struct RunningLink {
     pub(super) truncation_errors: Mutex<HashMap<TopicPartition, String>>,
     /// Notified when a fetch shows that the source's metadata has changed.
     pub(super) routes_outdated: Notify,
-    /// The result of the last metadata sync, while this broker is the one that syncs.
-    pub(super) sync: Mutex<Option<MirrorSyncReport>>,
+    /// The result of the last metadata sync, while this broker is the one that syncs, and the number of demoted topics
+    /// when it began.
+    pub(super) sync: Mutex<Option<(MirrorSyncReport, usize)>>,
     pub(super) copied_bytes: AtomicU64,
     /// The time at which the rate limit allows the next fetch.
     next_fetch: Mutex<Instant>,
@@ -119,6 +120,22 @@ impl RunningLink {
             );
         }
         stop.drop_guard()
+    }
+
+    /// The number of the link's topics that were this cluster's own.
+    pub(super) fn demoted_topic_count(&self, image: &ClusterImage) -> usize {
+        image
+            .mirrors
+            .topics_of(&self.name)
+            .filter(|(_, topic)| topic.demoted)
+            .count()
+    }
+
+    /// The result of the last metadata sync. One from before a demotion is left out, because it took the demoted topics
+    /// for name conflicts.
+    pub(super) fn sync_report(&self, image: &ClusterImage) -> Option<MirrorSyncReport> {
+        let (report, demoted) = self.sync.lock().clone()?;
+        (demoted == self.demoted_topic_count(image)).then_some(report)
     }
 
     /// Waits until the rate limit allows another fetch.

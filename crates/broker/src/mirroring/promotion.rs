@@ -8,14 +8,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use metadata::{ClusterImage, Topic};
-use mirror::client::{ClusterMetadata, OffsetSpec};
+use mirror::client::OffsetSpec;
 use mirror::link::groups::GroupOffsetPlanner;
 use mirror::link::promotion::{
     PromotionCheck, STILL_WRITTEN, SourceState, check_topics, named_partitions, plan_transactional_ids,
     producer_id_conflict, transactional_ids_to_describe,
 };
 use mirror::link::reports::LinkReports;
-use mirror::link::topics::{TopicRelation, relation};
+use mirror::link::topics::uncopied_topics;
 use mirror::link::{NamePattern, abridged};
 use protocol::grpc::v1::{
     BeginPromotionChange, CompletePromotionChange, ImportedTransactionalId, PromoteMirrorRequest,
@@ -24,6 +24,7 @@ use protocol::grpc::v1::{
 use protocol::{ErrorCode, TopicId};
 use tokio::time::{Instant, sleep_until};
 
+use super::link::RunningLink;
 use super::sync::LinkSync;
 use super::{MirrorManager, MirrorOperationError, OperationResult};
 
@@ -53,7 +54,7 @@ impl MirrorManager {
         let outcome = if request.failover {
             attempt.fail_over().await
         } else if self.image().mirrors.is_complete(&request.name) {
-            attempt.begin().await.map(drop)
+            attempt.confirm(&link).await
         } else {
             attempt.promote(&LinkSync::new(self, &link).await?).await
         };
@@ -123,7 +124,14 @@ impl PromotionAttempt<'_> {
         let (client, is_real) = (&sync.client, !self.request.validate_only);
         let metadata = client.metadata(None).await?;
         let (image, pending) = self.begin().await?;
-        if self.is_blocked_by(self.uncopied_topics(&image, sync, &metadata)) || pending.is_empty() {
+        let uncopied = uncopied_topics(
+            &image,
+            &self.request.name,
+            &sync.selection,
+            &self.pattern,
+            &metadata,
+        );
+        if self.is_blocked_by(uncopied) || pending.is_empty() {
             return Ok(());
         }
         let partitions = named_partitions(&pending);
@@ -134,6 +142,7 @@ impl PromotionAttempt<'_> {
             metadata,
             ends,
             stable,
+            log_ends: client.list_offsets(&partitions, OffsetSpec::LogEnd).await?,
         };
         let reports = self
             .manager
@@ -142,7 +151,7 @@ impl PromotionAttempt<'_> {
         let mut check = check_topics(&image, &pending, &reports, Some(&source));
         self.response.lag = check.lag;
         let conflict = producer_id_conflict(&reports).filter(|_| !self.request.ignore_producer_id_conflicts);
-        if self.is_blocked_by(check.blockers.drain(..).chain(conflict)) {
+        if self.is_blocked_by(conflict.into_iter().chain(check.blockers.drain(..))) {
             return Ok(());
         }
         if is_real {
@@ -163,13 +172,13 @@ impl PromotionAttempt<'_> {
             == pending.len();
         let transactional_ids = self.transactional_ids(sync, &pending, &reports, is_last).await?;
         let groups = sync
-            .copy_groups(&mut GroupOffsetPlanner::default(), !is_real)
+            .copy_groups(&mut GroupOffsetPlanner::default(), Some(&reports), !is_real)
             .await?;
         self.response.group_count = groups.copied as i32;
         self.response.warnings.extend(groups.notes.warnings);
         let deferred = (groups.deferred > 0)
             .then(|| "some group coordinators of this cluster are not ready yet".to_owned());
-        let has_moved = client.list_offsets(&partitions, OffsetSpec::Latest).await? != source.ends;
+        let has_moved = client.list_offsets(&partitions, OffsetSpec::LogEnd).await? != source.ends;
         let written = has_moved.then(|| STILL_WRITTEN.to_owned());
         if self.is_blocked_by(groups.notes.problems.into_iter().chain(deferred).chain(written)) {
             return Ok(());
@@ -191,32 +200,20 @@ impl PromotionAttempt<'_> {
         self.complete(check, &reports).await
     }
 
-    /// Describes the selected topics of the source that have no mirror here. A promotion would leave them behind.
-    fn uncopied_topics(
-        &self,
-        image: &ClusterImage,
-        sync: &LinkSync<'_>,
-        source: &ClusterMetadata,
-    ) -> Vec<String> {
-        let selected = source
-            .topics
-            .iter()
-            .filter(|(name, _)| self.pattern.matches(name.as_str()));
-        let uncopied = selected.filter_map(|(name, topic)| {
-            let why = match topic
-                .as_ref()
-                .map(|topic| relation(image, &self.request.name, &sync.selection, name, topic))
-            {
-                Ok(TopicRelation::New) => "it is not copied yet".to_owned(),
-                Ok(TopicRelation::Conflict(why)) => why.to_owned(),
-                Err(error) if sync.selection.has_topic(name.as_str()) => {
-                    format!("the source does not describe it: {error}")
-                }
-                _ => return None,
-            };
-            Some(format!("topic {name}: {why}"))
-        });
-        uncopied.collect()
+    /// Repeats a promotion that has finished. It fails if the source still runs and has topics that were left behind.
+    async fn confirm(&mut self, link: &RunningLink) -> OperationResult<()> {
+        let (image, _) = self.begin().await?;
+        let Ok(sync) = LinkSync::new(self.manager, link).await else {
+            return Ok(());
+        };
+        let Ok(source) = sync.client.metadata(None).await else {
+            return Ok(());
+        };
+        let uncopied = uncopied_topics(&image, &link.name, &sync.selection, &self.pattern, &source);
+        uncopied
+            .into_iter()
+            .next()
+            .map_or(Ok(()), |why| Err(MirrorOperationError::Rejected(why)))
     }
 
     /// Reads the transactional ids that move with the topics. Open transactions become blockers.

@@ -52,6 +52,11 @@ pub(super) async fn client_settings(
                 "{file:?} is not a regular file of at most {MAX_FILE_BYTES} bytes"
             ));
         }
+        // A producer chooses the text in a segment or journal, and its placeholders could then read any other file.
+        // Every such file has a NUL byte in its first header.
+        if std::fs::read(path).is_ok_and(|bytes| bytes.contains(&0)) {
+            return Err(format!("{file:?} is not a text file"));
+        }
         let settings = ClientSettings::read(path, None).map_err(|error| error.to_string())?;
         Ok((settings, found.modified().ok()))
     });

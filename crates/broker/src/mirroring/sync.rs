@@ -3,18 +3,18 @@
 //! One broker does this for each link. Two may overlap after a failure, which is harmless: the controller and the
 //! coordinators check each change against their own state, and the next round corrects an outdated one.
 
-use std::collections::{BTreeSet, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use metadata::ClusterImage;
-use mirror::client::{ClusterMetadata, GroupType, KafkaClient, OffsetSpec};
+use mirror::client::{ClusterMetadata, GroupType, KafkaClient, NamedPartition, OffsetSpec};
 use mirror::link::groups::{GroupOffsetPlanner, GroupSyncRound, is_active};
-use mirror::link::promotion::named_partitions;
-use mirror::link::topics::{TopicPlanner, topics_to_sync};
-use mirror::link::{LinkNotes, LinkSelection, abridged, access};
+use mirror::link::reports::LinkReports;
+use mirror::link::topics::{TopicPlanner, topics_to_sync, uncopied_topics};
+use mirror::link::{LinkNotes, LinkSelection, NamePattern, abridged, access};
 use protocol::grpc::v1::{MirrorSyncReport, mirror_change::Change};
-use protocol::{BrokerId, ErrorCode};
+use protocol::{BrokerId, ErrorCode, Offset, PartitionIndex};
 use tokio::time::{Instant, sleep};
 
 use super::link::RunningLink;
@@ -72,8 +72,13 @@ pub(super) async fn run(manager: Arc<MirrorManager>, link: Arc<RunningLink>) {
         if syncing_broker(&manager.image(), &link.name) == Some(manager.broker.node_id)
             && !manager.broker.images.is_stale()
         {
+            let demoted = link.demoted_topic_count(&manager.image());
             let report = round(&manager, &link, &mut memory).await;
-            let earlier = link.sync.lock().replace(report.clone()).unwrap_or_default();
+            let (earlier, _) = link
+                .sync
+                .lock()
+                .replace((report.clone(), demoted))
+                .unwrap_or_default();
             if let Some(problem) = report.problems.first().filter(|_| earlier.problems.is_empty()) {
                 tracing::warn!(
                     link = link.name,
@@ -101,6 +106,14 @@ async fn round(manager: &MirrorManager, link: &RunningLink, memory: &mut SyncMem
             .filter(|(at, _)| at.elapsed() < FULL_INTERVAL);
         if is_complete {
             memory.full = None;
+            let all = NamePattern::default();
+            notes.problems.extend(uncopied_topics(
+                &manager.image(),
+                &link.name,
+                &sync.selection,
+                &all,
+                &source,
+            ));
         } else if let Some((_, full)) = recent.filter(|_| grown.is_empty()) {
             notes.extend(full.clone());
             notes.problems.extend(problems);
@@ -112,7 +125,7 @@ async fn round(manager: &MirrorManager, link: &RunningLink, memory: &mut SyncMem
             memory.full = notes.problems.is_empty().then(|| (Instant::now(), notes.clone()));
         }
         notes.problems.extend(sync.writes_after_promotion(&source).await?);
-        let groups = sync.copy_groups(&mut memory.offsets, false).await?;
+        let groups = sync.copy_groups(&mut memory.offsets, None, false).await?;
         notes.extend(groups.notes);
         groups_at_source = groups.at_source;
         Ok::<_, MirrorOperationError>(())
@@ -180,16 +193,14 @@ impl<'a> LinkSync<'a> {
     pub(super) async fn copy_access(&self) -> LinkNotes {
         let (image, settings) = (self.manager.image(), &self.link.settings);
         let mut notes = LinkNotes::default();
-        let Some(link) = image.mirrors.links.get(&self.link.name) else {
-            return notes;
-        };
+        let link = &self.link.name;
         let mut plans = Vec::new();
         if !settings.skip_acls {
             let listed = self.client.acls().await;
             plans.push((
                 "ACLs",
                 "--skip-acls",
-                listed.map(|acls| access::plan_acls(&image, link, &acls)),
+                listed.map(|acls| access::plan_acls(&image, link, &self.selection, &acls)),
             ));
         }
         if !settings.skip_quotas {
@@ -227,9 +238,12 @@ impl<'a> LinkSync<'a> {
     }
 
     /// Copies the offsets of the groups that have no members in this cluster. With `validate_only`, it only counts them.
+    ///
+    /// A partition without a report is skipped, so a promotion passes the complete `reports` that it has checked.
     pub(super) async fn copy_groups(
         &self,
         planner: &mut GroupOffsetPlanner,
+        reports: Option<&LinkReports>,
         validate_only: bool,
     ) -> OperationResult<GroupSyncOutcome> {
         let mut groups = self.client.list_groups().await?;
@@ -243,15 +257,20 @@ impl<'a> LinkSync<'a> {
             return Ok(outcome);
         }
         let image = self.manager.image();
-        let reports = self
-            .manager
-            .collect_reports(&image, &self.link.name, &BTreeSet::new())
-            .await;
+        let reports = match reports {
+            Some(reports) => reports,
+            None => {
+                &self
+                    .manager
+                    .collect_reports(&image, &self.link.name, &BTreeSet::new())
+                    .await
+            }
+        };
         for groups in groups.chunks(CHUNK) {
             let round = GroupSyncRound {
                 image: &image,
                 link: &self.link.name,
-                reports: &reports,
+                reports,
                 now_ms: wall_ms(),
             };
             let ids: Vec<_> = groups.iter().map(|group| group.group_id.clone()).collect();
@@ -308,24 +327,30 @@ impl<'a> LinkSync<'a> {
             .mirrors
             .topics_of(&self.link.name)
             .filter(|(_, mirror)| mirror.is_promoted());
-        let topics = promoted.filter_map(|(id, mirror)| {
-            let topic = image.topics.get(&id)?;
-            let at_source = source.topics.get(&topic.name)?.as_ref().ok()?;
-            (at_source.id == mirror.source_topic_id).then(|| Arc::clone(topic))
-        });
-        let topics: Vec<_> = topics.collect();
-        let promotion_offset = |name: &mirror::client::NamedPartition| {
-            image
-                .mirrors
-                .topics
-                .get(&image.topic(name.topic.as_str())?.id)?
-                .promotion_offset(name.partition)
-        };
-        let mut partitions = named_partitions(&topics);
-        partitions.retain(|name| promotion_offset(name).is_some());
+        let mut points = BTreeMap::new();
+        for (id, mirror) in promoted {
+            let name = image.topics.get(&id).map(|topic| &topic.name);
+            let Some((name, Ok(topic))) = name.and_then(|name| source.topics.get_key_value(name)) else {
+                continue;
+            };
+            let count = if topic.id == mirror.source_topic_id {
+                topic.partitions.len()
+            } else {
+                0
+            };
+            // A partition that the source added after the promotion has no record here.
+            points.extend((0..count as i32).map(PartitionIndex).map(|partition| {
+                let named = NamedPartition {
+                    topic: name.clone(),
+                    partition,
+                };
+                (named, mirror.promotion_offset(partition).unwrap_or(Offset::ZERO))
+            }));
+        }
+        let partitions: Vec<_> = points.keys().cloned().collect();
         let ends = self.client.list_offsets(&partitions, OffsetSpec::Latest).await?;
         let beyond = ends.into_iter().filter_map(|(name, end)| {
-            let (end, promoted) = (end.ok()?, promotion_offset(&name)?);
+            let (end, promoted) = (end.ok()?, *points.get(&name)?);
             (end > promoted).then(|| format!(
                 "{name}: the source has records at offsets {promoted} to {}, which this cluster lacks because it was promoted \
                  before them; move the producers that still write there, and copy those records if you need them",

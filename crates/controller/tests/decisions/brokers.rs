@@ -300,12 +300,12 @@ fn producer_ids_are_allocated_only_once() {
         broker_epoch: cluster.epoch(1).get(),
     };
     for expected in [0, 1000, 2000] {
-        let outcome = decisions::allocate_producer_ids(cluster.view(), &request).expect("current");
+        let outcome = decisions::allocate_producer_ids(cluster.view(), &request, 7).expect("current");
         let block = cluster.commit(outcome);
         assert_eq!((block.first, block.count), (ProducerId(expected), 1000));
     }
     cluster.restart(1);
-    assert!(decisions::allocate_producer_ids(cluster.view(), &request).is_err());
+    assert!(decisions::allocate_producer_ids(cluster.view(), &request, 7).is_err());
 }
 
 #[test]

@@ -6,11 +6,11 @@ use metadata::{ConfigResource, SnapshotReader, access, snapshot_entries};
 use protocol::features::MIRROR_LINKS;
 use protocol::grpc::v1::mirror_change::Change;
 use protocol::grpc::v1::{
-    Acl, AclRecord, AdvanceTruncationChange, AlterLinkChange, AlterMirrorRequest, BeginPromotionChange,
-    BeginTruncationChange, ClientQuotaRecord, CompletePromotionChange, ConfigEntry, CreateLinkChange,
-    CreatePartitionsRequest, DeleteLinkChange, DemoteTopicChange, MirrorChange, MirrorLinkSettings,
-    MirrorPromotionPoint, NewPartitions, QuotaEntity, RaiseEpochChange, ReadOnlyTopicRecord, SyncTopicChange,
-    TopicPromotion,
+    Acl, AclRecord, AdvanceTruncationChange, AllocateProducerIdsRequest, AlterLinkChange, AlterMirrorRequest,
+    BeginPromotionChange, BeginTruncationChange, ClientQuotaRecord, CompletePromotionChange, ConfigEntry,
+    CreateLinkChange, CreatePartitionsRequest, DeleteLinkChange, DemoteTopicChange, MirrorChange,
+    MirrorLinkSettings, MirrorPromotionPoint, NewPartitions, QuotaEntity, RaiseEpochChange,
+    ReadOnlyTopicRecord, SyncTopicChange, TopicPromotion,
 };
 use protocol::{ErrorCode, PartitionIndex, TRANSACTION_STATE, TopicId, TopicPartition};
 
@@ -73,6 +73,7 @@ fn create_link(source: &str, topics: &str, replace: bool) -> Change {
         }),
         source_cluster_id: source.to_owned(),
         replace,
+        follow_retention: false,
     })
 }
 
@@ -95,15 +96,33 @@ fn begin(failover: bool) -> Change {
     Change::BeginPromotion(BeginPromotionChange { topic_ids, failover })
 }
 
-fn complete(failover: bool) -> Change {
+fn completion(cluster: &Cluster, failover: bool) -> Change {
     Change::CompletePromotion(CompletePromotionChange {
         topics: vec![TopicPromotion {
             topic_id: SOURCE_ID.to_vec().into(),
             offsets: vec![80],
             source_leader_epoch: 500,
+            leader_epochs: vec![epoch(cluster, FIRST)],
         }],
         failover,
         coordinator_epoch: 17,
+    })
+}
+
+fn complete(cluster: &mut Cluster, failover: bool) -> ErrorCode {
+    let completion = completion(cluster, failover);
+    change(cluster, completion)
+}
+
+fn demote(leader_epoch: i32, require_read_only: bool) -> Change {
+    Change::DemoteTopic(DemoteTopicChange {
+        topic_id: SOURCE_ID.to_vec().into(),
+        source_topic_id: SOURCE_ID.to_vec().into(),
+        promotion: Some(MirrorPromotionPoint {
+            leader_epoch,
+            offsets: vec![90],
+        }),
+        require_read_only,
     })
 }
 
@@ -231,13 +250,13 @@ fn a_promotion_raises_epochs_and_ends_every_influence_of_the_source() {
     let mut cluster = mirroring();
     let coordinator = cluster.create(TRANSACTION_STATE, &[1], &[]);
     assert_eq!(
-        change(&mut cluster, complete(false)),
+        complete(&mut cluster, false),
         ErrorCode::PolicyViolation,
         "it has not begun"
     );
     assert_eq!(change(&mut cluster, begin(false)), ErrorCode::None);
     assert_eq!(cluster.image.mirrors.write_access(FIRST), WriteAccess::Mirror);
-    assert_eq!(change(&mut cluster, complete(false)), ErrorCode::None);
+    assert_eq!(complete(&mut cluster, false), ErrorCode::None);
     assert_eq!(cluster.image.mirrors.write_access(FIRST), WriteAccess::Clients);
     assert_eq!(
         (epoch(&cluster, FIRST), epoch(&cluster, coordinator)),
@@ -270,7 +289,7 @@ fn resuming_cancels_a_failover() {
         bytes_per_second: None,
     };
     change(&mut cluster, Change::AlterLink(resume));
-    assert_eq!(change(&mut cluster, complete(true)), ErrorCode::PolicyViolation);
+    assert_eq!(complete(&mut cluster, true), ErrorCode::PolicyViolation);
     assert_eq!(cluster.image.mirrors.write_access(FIRST), WriteAccess::Mirror);
 }
 
@@ -291,21 +310,25 @@ fn a_truncation_takes_two_reports_from_the_current_leader_and_blocks_promotion()
                 .map(|truncation| truncation.saved),
             Some(saved)
         );
-        assert_eq!(change(&mut cluster, complete(true)), ErrorCode::PolicyViolation);
+        assert_eq!(complete(&mut cluster, true), ErrorCode::PolicyViolation);
         let report = advance(&cluster, FIRST);
         assert_eq!(change(&mut cluster, report), ErrorCode::None);
     }
-    assert_eq!(change(&mut cluster, complete(true)), ErrorCode::None);
+    assert_eq!(complete(&mut cluster, true), ErrorCode::None);
 }
 
 #[test]
 fn a_topic_is_demoted_only_for_a_later_promotion_than_its_own() {
     let mut cluster = mirroring();
     change(&mut cluster, begin(false));
-    change(&mut cluster, complete(false));
-    let topic_id = bytes::Bytes::from(SOURCE_ID.to_vec());
+    complete(&mut cluster, false);
+    assert_eq!(
+        change(&mut cluster, demote(20_600, true)),
+        ErrorCode::PolicyViolation,
+        "it is writable"
+    );
     let read_only = ReadOnlyTopicRecord {
-        topic_id: topic_id.clone(),
+        topic_id: SOURCE_ID.to_vec().into(),
         read_only: true,
     };
     change(&mut cluster, Change::SetReadOnly(read_only));
@@ -313,18 +336,11 @@ fn a_topic_is_demoted_only_for_a_later_promotion_than_its_own() {
         cluster.image.mirrors.write_access(FIRST),
         WriteAccess::MarkersOnly
     );
-    let demote = |leader_epoch| {
-        Change::DemoteTopic(DemoteTopicChange {
-            topic_id: topic_id.clone(),
-            source_topic_id: topic_id.clone(),
-            promotion: Some(MirrorPromotionPoint {
-                leader_epoch,
-                offsets: vec![90],
-            }),
-        })
-    };
-    assert_eq!(change(&mut cluster, demote(10_000)), ErrorCode::PolicyViolation);
-    assert_eq!(change(&mut cluster, demote(20_600)), ErrorCode::None);
+    assert_eq!(
+        change(&mut cluster, demote(10_000, true)),
+        ErrorCode::PolicyViolation
+    );
+    assert_eq!(change(&mut cluster, demote(20_600, true)), ErrorCode::None);
     let mirrors = &cluster.image.mirrors;
     assert_eq!(
         mirrors
@@ -392,4 +408,80 @@ fn a_link_removes_only_the_acls_and_quotas_that_it_created() {
         change(&mut cluster, sync_acl(acl(4, "kafka-cluster"), false)),
         ErrorCode::InvalidRequest
     );
+
+    // After a failback, the source's ACLs and quotas are copies of this cluster's.
+    change(&mut cluster, begin(false));
+    complete(&mut cluster, false);
+    assert_eq!(change(&mut cluster, demote(20_600, false)), ErrorCode::None);
+    for removed in [false, true] {
+        change(&mut cluster, sync_acl(acl(2, "own"), removed));
+        change(&mut cluster, sync_quota("own", (!removed).then_some(1.0)));
+    }
+    assert_eq!(
+        (cluster.image.acls.len(), cluster.image.client_quotas.len()),
+        (0, 0)
+    );
+}
+
+#[test]
+fn a_new_cluster_issues_producer_ids_only_from_its_own_range() {
+    let mut cluster = Cluster::with_brokers(&[1], |_| "");
+    cluster.finalize(MIRROR_LINKS);
+    let request = AllocateProducerIdsRequest {
+        broker_id: 1,
+        broker_epoch: cluster.epoch(1).get(),
+    };
+    for (seed, expected) in [(7, 7), (5_000, 1_007)] {
+        let outcome = decisions::allocate_producer_ids(cluster.view(), &request, seed).unwrap();
+        assert_eq!(cluster.commit(outcome).first.get(), (1 << 41) + expected);
+    }
+    change(&mut cluster, create_link("source", "", false));
+    assert_eq!(cluster.image.next_producer_id.get(), (1 << 41) + 2_007);
+}
+
+#[test]
+fn a_replacement_neither_drops_own_retention_by_accident_nor_selects_topics_in_vain() {
+    let mut cluster = mirroring();
+    let replace = |own_retention, follow_retention| {
+        Change::CreateLink(CreateLinkChange {
+            settings: Some(MirrorLinkSettings {
+                own_retention,
+                ..MirrorLinkSettings::default()
+            }),
+            source_cluster_id: "source".to_owned(),
+            replace: true,
+            follow_retention,
+        })
+    };
+    let state = |cluster: &Cluster| {
+        (
+            cluster.image.mirrors.follows_source_retention(SOURCE_ID),
+            epoch(cluster, FIRST),
+        )
+    };
+    assert_eq!(change(&mut cluster, replace(true, false)), ErrorCode::None);
+    assert_eq!(
+        change(&mut cluster, replace(false, false)),
+        ErrorCode::PolicyViolation
+    );
+    assert_eq!(state(&cluster), (false, 106));
+    assert_eq!(change(&mut cluster, replace(false, true)), ErrorCode::None);
+    assert_eq!(state(&cluster), (true, 107));
+
+    change(&mut cluster, begin(false));
+    complete(&mut cluster, false);
+    assert!(!cluster.image.mirrors.follows_source_retention(SOURCE_ID));
+    assert_eq!(
+        change(&mut cluster, create_link("source", "more", true)),
+        ErrorCode::PolicyViolation
+    );
+}
+
+#[test]
+fn a_failover_does_not_use_the_log_end_of_an_earlier_leader() {
+    let mut cluster = mirroring();
+    let outdated = completion(&cluster, true);
+    change(&mut cluster, begin(true));
+    assert_eq!(change(&mut cluster, outdated), ErrorCode::PolicyViolation);
+    assert_eq!(complete(&mut cluster, true), ErrorCode::None);
 }

@@ -143,6 +143,18 @@ impl MirrorImage {
         topics.peek().is_some() && topics.all(|(_, topic)| topic.is_promoted())
     }
 
+    /// Whether the link has a topic that was this cluster's own before a failback or reversal.
+    pub fn has_demoted_topics(&self, link: &str) -> bool {
+        self.topics_of(link).any(|(_, topic)| topic.demoted)
+    }
+
+    /// Whether only the source decides which of the topic's records are deleted. This cluster's retention then does not
+    /// apply, because the copied settings may be outdated.
+    pub fn follows_source_retention(&self, id: TopicId) -> bool {
+        let link = self.unpromoted(id).and_then(|topic| self.links.get(&topic.link));
+        link.is_some_and(|link| !link.settings.own_retention)
+    }
+
     /// The partition's truncation in progress.
     pub fn truncation(&self, tp: TopicPartition) -> Option<MirrorTruncation> {
         self.partitions.get(&tp)?.truncation

@@ -17,6 +17,8 @@ pub enum OffsetSpec {
     Latest,
     /// The last stable offset, below which no transaction is open.
     LastStable,
+    /// The log end offset, which includes records that are not committed yet.
+    LogEnd,
 }
 
 impl KafkaClient {
@@ -40,6 +42,8 @@ impl KafkaClient {
 
 fn request(partitions: &[NamedPartition], which: OffsetSpec) -> ListOffsetsRequest {
     let timestamp = if which == OffsetSpec::Earliest { -2 } else { -1 };
+    // Kafka calls −2 the debugging replica id.
+    let replica_id = if which == OffsetSpec::LogEnd { -2 } else { -1 };
     let partition = |index| {
         ListOffsetsPartition::default()
             .with_partition_index(index)
@@ -51,7 +55,7 @@ fn request(partitions: &[NamedPartition], which: OffsetSpec) -> ListOffsetsReque
             .with_partitions(indexes.map(partition).collect())
     });
     ListOffsetsRequest::default()
-        .with_replica_id(messages::BrokerId(-1))
+        .with_replica_id(messages::BrokerId(replica_id))
         .with_isolation_level(i8::from(which == OffsetSpec::LastStable))
         .with_topics(topics.collect())
 }

@@ -20,15 +20,18 @@ pub fn is_active(group: &GroupListing) -> bool {
 #[derive(Clone, Copy, Debug)]
 struct SeenOffset {
     offset: Offset,
-    /// When it was last seen to move back, in milliseconds since 1970, or 0.
+    /// Whether the group had members at the source.
+    was_active: bool,
+    /// When it was last seen to move back or the group to become active, in milliseconds since 1970, or 0.
     rewound_ms: i64,
 }
 
 /// Plans the imports of one link, round after round.
 ///
 /// An import normally moves an offset only forward. A slow round can then not undo a later one, and no round undoes the
-/// progress of a consumer that has moved here. An offset moves back only if it was reset at the source, or if it is
-/// older than the partition's last truncation.
+/// progress of a consumer that has moved here. An offset moves back only if it was reset at the source, if it is
+/// older than the partition's last truncation, or if the group is newly seen to run at the source. The last rule covers
+/// resets that no round saw.
 #[derive(Debug, Default)]
 pub struct GroupOffsetPlanner {
     seen: HashMap<String, HashMap<TopicPartition, SeenOffset>>,
@@ -96,15 +99,21 @@ fn plan_offset(
         return None;
     }
     let before = seen.get(&tp).copied();
-    let rewound_ms = before.map_or(0, |before| {
-        if committed.offset < before.offset {
-            round.now_ms
-        } else {
-            before.rewound_ms
-        }
-    });
     let offset = committed.offset;
-    seen.insert(tp, SeenOffset { offset, rewound_ms });
+    let has_started = is_active && before.is_none_or(|before| !before.was_active);
+    let rewound_ms = if has_started || before.is_some_and(|before| offset < before.offset) {
+        round.now_ms
+    } else {
+        before.map_or(0, |before| before.rewound_ms)
+    };
+    seen.insert(
+        tp,
+        SeenOffset {
+            offset,
+            was_active: is_active,
+            rewound_ms,
+        },
+    );
     let (limit, rewind_before_ms) = if mirror.is_promoted() {
         // The offsets of a promoted topic are this cluster's. Only consumers that still run at the source move them.
         let has_moved = before.is_some_and(|before| before.offset != offset);

@@ -26,6 +26,8 @@ pub struct SourceState {
     pub ends: SourceOffsets,
     /// The last stable offsets, which were read after the high watermarks.
     pub stable: SourceOffsets,
+    /// The log end offsets. Records between them and the high watermarks may have been acknowledged with `acks=1`.
+    pub log_ends: SourceOffsets,
 }
 
 /// The outcome of comparing mirrors with their source.
@@ -85,11 +87,23 @@ pub fn check_topics(
                 source,
                 &mut check.lag,
             ) {
-                Ok(offset) => promotion.offsets.push(offset),
+                Ok((offset, leader_epoch)) => {
+                    promotion.offsets.push(offset);
+                    promotion.leader_epochs.push(leader_epoch);
+                }
                 Err(why) => blockers.add(name, &why),
             }
         }
         check.topics.push(promotion);
+    }
+    for name in source
+        .into_iter()
+        .flat_map(|source| offline_coordinators(&source.metadata))
+    {
+        blockers.add(
+            name,
+            "it has no leader at the source, so some groups or transactional ids cannot be read",
+        );
     }
     check.blockers = blockers.into_lines();
     if source.is_some() && check.blockers.is_empty() {
@@ -98,6 +112,20 @@ pub fn check_topics(
             .extend(reports.open_transactions.iter().map(describe_open_transaction));
     }
     check
+}
+
+/// The source's internal topics that have an offline partition. The source's listings silently omit what it holds.
+fn offline_coordinators(source: &ClusterMetadata) -> impl Iterator<Item = &TopicName> {
+    let offline = source.topics.iter().filter(|(_, topic)| {
+        topic.as_ref().is_ok_and(|topic| {
+            topic.is_internal
+                && topic
+                    .partitions
+                    .iter()
+                    .any(|partition| partition.leader.is_none())
+        })
+    });
+    offline.map(|(name, _)| name)
 }
 
 /// The highest leader epoch of the source's topic, if that is the topic that was copied and has no more partitions.
@@ -123,7 +151,7 @@ fn source_leader_epoch(
     Ok(highest_leader_epoch(source))
 }
 
-/// The offset at which a partition can be promoted. Adds the offsets that it lacks to `lag`.
+/// The offset at which a partition can be promoted, and the leader epoch in which it was read. Adds the offsets that it lacks to `lag`.
 fn check_partition(
     image: &ClusterImage,
     tp: TopicPartition,
@@ -131,7 +159,7 @@ fn check_partition(
     reports: &LinkReports,
     source: Option<&SourceState>,
     lag: &mut i64,
-) -> Result<i64, String> {
+) -> Result<(i64, i32), String> {
     if image.mirrors.truncation(tp).is_some() {
         return Err("it is being truncated, which needs the brokers of all its replicas".to_owned());
     }
@@ -140,7 +168,7 @@ fn check_partition(
         .get(&tp)
         .ok_or("its leader in this cluster is down or has not reported yet")?;
     let Some(source) = source else {
-        return Ok(report.log_end);
+        return Ok((report.log_end, report.leader_epoch));
     };
     if !report.problem.is_empty() {
         return Err(report.problem.clone());
@@ -156,6 +184,8 @@ fn check_partition(
         Err(STILL_WRITTEN.to_owned())
     } else if report.high_watermark < end {
         Err("not all of the source's records are copied and committed yet".to_owned())
+    } else if offset(&source.log_ends)? > end {
+        Err("the source has records that it has not committed; stop its producers, and check its in-sync replicas".to_owned())
     } else if stable < end {
         let is_here = |open: &&MirrorOpenTransaction| {
             open.topic == name.topic.as_str() && open.partition == name.partition.get()
@@ -169,7 +199,7 @@ fn check_partition(
         // Only a fetch from the log end shows that the two logs have not diverged.
         Err("its leader has not compared its log with the source's yet".to_owned())
     } else {
-        Ok(end)
+        Ok((end, report.leader_epoch))
     }
 }
 
@@ -189,13 +219,17 @@ fn describe_open_transaction(open: &MirrorOpenTransaction) -> String {
 pub fn producer_id_conflict(reports: &LinkReports) -> Option<String> {
     let mut both = reports.producer_ids.intersection(&reports.other_producer_ids);
     let first = both.next()?;
-    Some(format!(
-        "producer id {first} and {} more occur both in these topics and in this cluster's own; restart this cluster's \
-         producers that began before the link was created, so that they get new ids, and then pass \
-         --ignore-producer-id-conflicts",
-        both.count()
-    ))
+    let ids = match both.count() {
+        0 => format!("producer id {first} occurs"),
+        more => format!("producer id {first} and {more} more occur"),
+    };
+    Some(format!("{ids} {PRODUCER_ID_CONFLICT}"))
 }
+
+/// The end of the blocker for a producer id conflict, which waiting does not resolve.
+pub const PRODUCER_ID_CONFLICT: &str = "both in these topics and in this cluster's own; restart this cluster's producers that \
+     began before the link was created, give the transactional ones a new transactional.id, and then pass \
+     --ignore-producer-id-conflicts";
 
 /// The transactional ids whose details a promotion needs. The last promotion of a link takes all of them, because a
 /// running producer may not have written yet.

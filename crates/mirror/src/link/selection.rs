@@ -14,8 +14,8 @@ pub struct InvalidPattern {
     why: String,
 }
 
-/// A regular expression that must match a whole name.
-#[derive(Clone, Debug)]
+/// A regular expression that must match a whole name. The default matches every name.
+#[derive(Clone, Debug, Default)]
 pub struct NamePattern(Option<Regex>);
 
 impl NamePattern {

@@ -22,7 +22,7 @@ use super::groups::{GroupOffsetPlanner, GroupSyncRound};
 use super::promotion::{SourceState, check_topics, plan_transactional_ids, producer_id_conflict};
 use super::reports::LinkReports;
 use super::status::describe_link;
-use super::topics::{TopicPlanner, topics_to_sync};
+use super::topics::{TopicPlanner, topics_to_sync, uncopied_topics};
 use super::{LinkSelection, NamePattern};
 use crate::client::{
     AclListing, ClusterMetadata, CommittedOffset, ConfigEntry, ConfigSource, GroupListing, GroupType,
@@ -262,21 +262,42 @@ fn acls_are_copied_denials_first_and_without_the_write_block() {
             allow.clone(),
             deny.clone(),
             acl(2, "a", "User:*", 2),
+            acl(2, "not-selected", "User:bob", 3),
+            acl(3, "not-selected", "User:bob", 3),
             acl(4, "kafka-cluster", "User:root", 3),
         ],
         unsupported: Vec::new(),
     };
-    let plan = plan_acls(&image, &image.mirrors.links["old"], &listing);
+    let settings = MirrorLinkSettings {
+        topics: "a".to_owned(),
+        groups: "g".to_owned(),
+        ..MirrorLinkSettings::default()
+    };
+    let selection = LinkSelection::new(&settings).unwrap();
+    let plan = plan_acls(&image, "old", &selection, &listing);
     let expected = [(deny, false), (allow, false), (gone, true)].map(|(acl, removed)| {
         let acl = Some(access::acl_to_wire(&acl));
         Change::SyncAcl(protocol::grpc::v1::AclRecord { acl, removed })
     });
     assert_eq!((plan.changes, plan.warnings.len()), (expected.to_vec(), 2));
-    (listing.has_authorizer, listing.bindings) = (false, Vec::new());
+
+    let own = image
+        .speculate(&[records::topic_record(TopicId::random(), &name("a"))])
+        .unwrap();
+    listing.bindings = vec![
+        acl(2, "a", "User:bob", 3),
+        acl(2, "*", "User:bob", 3),
+        acl(2, "gone", "User:eve", 3),
+    ];
+    let plan = plan_acls(&own, "old", &selection, &listing);
     assert_eq!(
-        plan_acls(&image, &image.mirrors.links["old"], &listing).changes,
-        []
+        plan.changes.len(),
+        2,
+        "the wildcard is added, and the link's own ACL is removed"
     );
+    assert!(plan.warnings[0].contains("own topic a:"), "{plan:?}");
+    (listing.has_authorizer, listing.bindings) = (false, Vec::new());
+    assert_eq!(plan_acls(&image, "old", &selection, &listing).changes, []);
 }
 
 #[test]
@@ -359,7 +380,9 @@ fn offsets_are_limited_to_the_copy_and_rewound_only_after_a_reset() {
             import.offsets[0].rewind_before_ms,
         ))
     };
-    assert_eq!(plan(&image(None), "Stable", 90, 5_000), Some((80, -1, SINCE_MS)));
+    assert_eq!(plan(&image(None), "Empty", 20, 3_000), Some((20, 5, SINCE_MS)));
+    assert_eq!(plan(&image(None), "Stable", 30, 4_000), Some((30, 5, 4_000)));
+    assert_eq!(plan(&image(None), "Stable", 90, 5_000), Some((80, -1, 4_000)));
     assert_eq!(plan(&image(None), "Empty", 10, 6_000), Some((10, 5, 6_000)));
     assert_eq!(plan(&image(None), "Empty", 10, 7_000), Some((10, 5, 6_000)));
     assert_eq!(plan(&image(Some(70)), "Empty", 10, 8_000), None);
@@ -374,9 +397,20 @@ fn a_promotion_needs_every_record_committed_and_every_transaction_ended() {
         metadata: source(&[("orders", topic)]),
         ends: [(orders_0(), Ok(Offset(end)))].into(),
         stable: [(orders_0(), Ok(Offset(stable)))].into(),
+        log_ends: [(orders_0(), Ok(Offset(end)))].into(),
     };
     let same = || source_topic(topic_id(), 1);
-    let cases: [(SourceState, Change, &str); 9] = [
+    let (mut uncommitted, mut offline) = (state(80, 80, same()), state(80, 80, same()));
+    uncommitted.log_ends.insert(orders_0(), Ok(Offset(81)));
+    let mut offsets_topic = source_topic(TopicId::random(), 2);
+    (offsets_topic.is_internal, offsets_topic.partitions[1].leader) = (true, None);
+    offline
+        .metadata
+        .topics
+        .insert(name("__consumer_offsets"), Ok(offsets_topic));
+    let cases: [(SourceState, Change, &str); 11] = [
+        (uncommitted, |_| {}, "has not committed"),
+        (offline, |_| {}, "some groups or transactional ids cannot be read"),
         (state(81, 81, same()), |_| {}, "not all of the source's records"),
         (
             state(80, 80, same()),
@@ -528,4 +562,29 @@ fn a_link_has_no_lag_until_every_leader_has_fetched() {
         describe(&image(Some(80)), |report| report.source_high_watermark = None),
         "promoted Some(0)"
     );
+}
+
+#[test]
+fn a_selected_topic_without_a_mirror_is_reported_before_and_after_the_promotion() {
+    let selection = LinkSelection::new(&MirrorLinkSettings::default()).unwrap();
+    let source = source(&[
+        ("orders", source_topic(topic_id(), 1)),
+        ("late", source_topic(TopicId::random(), 1)),
+    ]);
+    let uncopied = |image: &ClusterImage, link, pattern| {
+        uncopied_topics(
+            image,
+            link,
+            &selection,
+            &NamePattern::new("topics", pattern).unwrap(),
+            &source,
+        )
+        .concat()
+    };
+    assert_eq!(
+        uncopied(&image(None), "old", ""),
+        "topic late: it is not copied yet"
+    );
+    assert!(uncopied(&image(Some(80)), "old", "").ends_with("create another link for it"));
+    assert_eq!(uncopied(&image(Some(80)), "another", "orders"), "");
 }

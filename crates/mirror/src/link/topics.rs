@@ -7,7 +7,7 @@ use metadata::{ClusterImage, ConfigResource};
 use protocol::TopicName;
 use protocol::grpc::v1::{ConfigEntry as ConfigChange, SyncTopicChange};
 
-use super::{GroupedMessages, LinkSelection};
+use super::{GroupedMessages, LinkSelection, NamePattern};
 use crate::client::{ClusterMetadata, ConfigEntry, ConfigSource, TopicMetadata};
 
 /// The keys that decide which records a topic keeps. They are set here even if the source has them only as defaults,
@@ -107,6 +107,41 @@ pub fn topics_to_sync(
         }
     }
     (names, problems.into_lines())
+}
+
+/// Describes the source's topics that the link selects and `pattern` matches, but that have no mirror here. They would
+/// be left behind when the source is shut down.
+pub fn uncopied_topics(
+    image: &ClusterImage,
+    link: &str,
+    selection: &LinkSelection,
+    pattern: &NamePattern,
+    source: &ClusterMetadata,
+) -> Vec<String> {
+    let (is_complete, mut problems) = (image.mirrors.is_complete(link), GroupedMessages::default());
+    for (name, topic) in source
+        .topics
+        .iter()
+        .filter(|(name, _)| pattern.matches(name.as_str()))
+    {
+        let mirror = image
+            .topic(name.as_str())
+            .and_then(|local| image.mirrors.topics.get(&local.id));
+        let why = match topic.as_ref().map(|topic| (topic.id, relation(image, link, selection, name, topic))) {
+            // Another link has copied it.
+            Ok((id, _)) if mirror.is_some_and(|mirror| mirror.source_topic_id == id) => continue,
+            Ok((_, TopicRelation::New | TopicRelation::Conflict(_))) if is_complete => {
+                "it was not copied, and a link whose topics are all promoted copies no others; create another link for it"
+                    .to_owned()
+            }
+            Ok((_, TopicRelation::New)) => "it is not copied yet".to_owned(),
+            Ok((_, TopicRelation::Conflict(why))) => why.to_owned(),
+            Err(error) if selection.has_topic(name.as_str()) => format!("the source does not describe it: {error}"),
+            _ => continue,
+        };
+        problems.add(format_args!("topic {name}"), &why);
+    }
+    problems.into_lines()
 }
 
 /// Plans topic changes, and collects the settings that cannot be copied.

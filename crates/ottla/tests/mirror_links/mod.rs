@@ -89,6 +89,10 @@ fn a_link_copies_through_failovers_and_clients_continue_after_the_promotion() {
         &format!("mirror create old --source-servers 127.0.0.1:{}", free_port()),
     );
     assert!(nowhere.contains("cannot read the source"), "{nowhere}");
+    let segment = west.write("segment", "\0\nbootstrap.servers=${file:/etc/hostname:key}\n");
+    assert!(
+        fails(&west, &format!("mirror create old --source-config {segment}")).contains("not a text file")
+    );
     link(&east, &west);
     link(&east, &west);
     west.run("mirror status old --wait-for-lag 0");
@@ -159,12 +163,16 @@ fn a_link_copies_through_failovers_and_clients_continue_after_the_promotion() {
     );
     heartbeat(&west, "modern", 0).unwrap();
 
-    produce(&east, 1, &batch(&[b"forgotten producer"])).unwrap();
-    wait_until("the late write is reported", || {
-        attempt(&mut west.command("mirror status old"))
-            .1
-            .contains("promoted before them")
+    east.run(&format!("topics add-partitions {TOPIC} --total 3"));
+    east.run("topics create late --partitions 1 --replication-factor 1");
+    for partition in [1, 2] {
+        produce(&east, partition, &batch(&[b"forgotten producer"])).unwrap();
+    }
+    wait_until("the late writes and the late topic are reported", || {
+        let status = attempt(&mut west.command("mirror status old")).1;
+        status.matches("promoted before them").count() == 2 && status.contains("topic late")
     });
+    assert!(fails(&west, "mirror promote old").contains("create another link"));
     west.run("mirror delete old");
     assert!(west.rows("mirror list").is_empty());
 }
@@ -208,6 +216,12 @@ fn failover_failback_and_reverse_keep_every_acknowledged_record() {
     assert_eq!(fetch(&west, 0, 0).aborted_transactions.unwrap().len(), 1);
     commit(&west, "readers", 3);
 
+    let (peer, reverse) = (east.bootstrap_servers(), west.bootstrap_servers());
+    let rejected = fails(
+        &west,
+        &format!("mirror reverse old --peer-bootstrap-server {peer} --reverse-servers {reverse}"),
+    );
+    assert!(rejected.contains("use `ottla mirror failback`"), "{rejected}");
     let report = turn("failback old --yes", &west, &east);
     assert_eq!(report, turn("failback old --yes", &west, &east));
     assert_eq!((report.len(), report[0]["first_diverged"].as_i64()), (1, Some(2)));
@@ -256,6 +270,8 @@ fn failover_failback_and_reverse_keep_every_acknowledged_record() {
     expect_same(&west, &east, 1, 2);
 
     assert_eq!(turn("reverse old", &east, &west), Vec::<serde_json::Value>::new());
+    // This fails if the new link reports its demoted topics as name conflicts.
+    west.run("mirror status old");
     assert_eq!(produce(&east, 0, &batch(&[b"back in the east"])), Ok(6));
     assert_eq!(
         produce(&west, 0, &batch(&[b"rejected"])),
@@ -263,12 +279,30 @@ fn failover_failback_and_reverse_keep_every_acknowledged_record() {
     );
     expect_same(&east, &west, 0, 0);
     expect_in_sync(&west);
+
+    // The open transaction holds up a reversal, which is then interrupted.
+    Producer::new(&east, true)
+        .send_in_transaction(&east, b"open")
+        .unwrap();
+    let line = format!("mirror reverse old --peer-bootstrap-server {peer} --reverse-servers {reverse}");
+    let mut reversal = west.command(&line).spawn().unwrap();
+    wait_until("the source is read-only", || {
+        east.rows("mirror make-writable --dry-run").len() == 1
+    });
+    reversal.kill().unwrap();
+    reversal.wait().unwrap();
+    let doctor = attempt(&mut east.command("doctor --interval 1")).1;
+    assert!(doctor.contains("make-writable"), "{doctor}");
+    assert_eq!(east.rows("mirror make-writable --yes").len(), 1);
+    assert_eq!(produce(&east, 0, &batch(&[b"writable again"])), Ok(8));
 }
 
 #[test]
 fn an_unclean_election_at_the_source_stalls_the_link_until_a_resync() {
     let (mut east, west) = clusters();
-    east.run(&format!("configs alter --topic {TOPIC} --set unclean.leader.election.enable=true"));
+    east.run(&format!(
+        "configs alter --topic {TOPIC} --set unclean.leader.election.enable=true"
+    ));
     produce(&east, 0, &batch(&[b"in both replicas"])).unwrap();
     link(&east, &west);
     let old_leader = leader(&east, 0);
@@ -285,14 +319,19 @@ fn an_unclean_election_at_the_source_stalls_the_link_until_a_resync() {
         assert_eq!(produce(&east, 0, &batch(&[b"after the election"])), Ok(offset));
     }
     wait_until("the divergence is reported", || {
-        attempt(&mut west.command("mirror status old")).1.contains("ottla mirror resync")
+        attempt(&mut west.command("mirror status old"))
+            .1
+            .contains("ottla mirror resync")
     });
     assert_eq!(fetch(&west, 0, 1).records.unwrap(), lost);
 
     assert_eq!(west.rows("mirror resync old --yes").len(), 1);
     expect_same(&east, &west, 0, 0);
     let status = attempt(&mut west.command("mirror status old")).1;
-    let stray = status.split_whitespace().find(|word| word.ends_with("-stray")).expect(&status);
+    let stray = status
+        .split_whitespace()
+        .find(|word| word.ends_with("-stray"))
+        .expect(&status);
     assert_eq!(fs::read(format!("{stray}/{:020}.log", 1)).unwrap(), lost);
     expect_in_sync(&west);
 }

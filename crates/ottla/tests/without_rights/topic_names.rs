@@ -332,7 +332,8 @@ fn mirror_link_methods_need_rights_on_the_cluster() {
     let node = start(&[]);
     let descriptors = DescriptorPool::decode(protocol::grpc::FILE_DESCRIPTOR_SET).unwrap();
     let admin = descriptors.get_service_by_name("ottla.v1.Admin").unwrap();
-    let is_for_links = |method: &MethodDescriptor| method.input().parent_file().name().ends_with("mirror.proto");
+    let is_for_links =
+        |method: &MethodDescriptor| method.input().parent_file().name().ends_with("mirror.proto");
     let methods: Vec<_> = admin.methods().filter(is_for_links).collect();
     assert_eq!(methods.len(), 8);
     tokio::runtime::Runtime::new().unwrap().block_on(async {
@@ -341,7 +342,12 @@ fn mirror_link_methods_need_rights_on_the_cluster() {
             let channel = endpoint.local_address(Some(source.into())).connect_lazy();
             for method in &methods {
                 let seen = call(&channel, method, &DynamicMessage::new(method.input())).await;
-                assert_eq!(seen.contains("PermissionDenied"), source == STRANGER, "{}: {seen}", method.name());
+                assert_eq!(
+                    seen.contains("PermissionDenied"),
+                    source == STRANGER,
+                    "{}: {seen}",
+                    method.name()
+                );
             }
         }
     });

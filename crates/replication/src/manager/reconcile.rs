@@ -139,7 +139,13 @@ impl ReplicaManager {
         let mut wanted = Vec::with_capacity(partitions.len());
         for &tp in partitions {
             if let Some((topic, _)) = self.wanted(image, tp) {
-                let resolve = || log_config(&TopicSettings::resolve(image, &topic.name, &self.node_defaults));
+                let resolve = || {
+                    let mut settings = TopicSettings::resolve(image, &topic.name, &self.node_defaults);
+                    if image.mirrors.follows_source_retention(topic.id) {
+                        (settings.retention, settings.retention_bytes) = (None, None);
+                    }
+                    log_config(&settings)
+                };
                 configs.entry(tp.topic_id).or_insert_with(resolve);
                 wanted.push(tp);
             }

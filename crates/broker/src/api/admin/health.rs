@@ -202,6 +202,7 @@ impl HealthReportInputs<'_> {
         let (mut notes, warnings): (Vec<_>, Vec<_>) = placement
             .chain(partitions::throttled_moves(image, &causes))
             .chain(self.links.iter().filter_map(mirrors::of_link))
+            .chain(mirrors::read_only_topics(image))
             .partition(|found| found.level() == HealthLevel::Ok);
         problems.extend(warnings);
         notes.truncate(MAX_PROBLEMS);

@@ -13,6 +13,8 @@ pub(crate) enum OffsetSpec {
     Earliest,
     /// The high watermark or last stable offset, depending on the isolation level.
     Latest,
+    /// The log end offset, which includes records that are not committed yet.
+    LogEnd,
     /// The record with the largest timestamp.
     MaxTimestamp,
     /// The first record at or after this time, in milliseconds since the Unix epoch.
@@ -65,6 +67,9 @@ impl CallerScopedBrokerService {
             OffsetSpec::Latest => replica
                 .latest(current, isolation)
                 .map(|(offset, epoch)| position((offset, Some(epoch)))),
+            OffsetSpec::LogEnd => replica
+                .latest(current, isolation)
+                .map(|_| position((replica.offsets().log_end, None))),
             OffsetSpec::MaxTimestamp => replica
                 .max_timestamp(current, isolation)
                 .await

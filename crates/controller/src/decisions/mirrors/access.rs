@@ -1,4 +1,7 @@
-//! Copies ACLs and quotas from a link's source. A link changes and removes only those that it created.
+//! Copies ACLs and quotas from a link's source. A link changes and removes only those that it owns.
+//!
+//! It owns what it created. After a failback or reversal it also adopts those that equal the source's, because the
+//! source's are copies of them, and a revocation there must take effect here.
 
 use metadata::{access, mirrors};
 use protocol::grpc::v1::{
@@ -28,8 +31,10 @@ impl LinkDecision<'_> {
         if change.removed && is_owned {
             records.extend(exists.then(|| access::remove_acl_record(&acl)));
             records.push(mirrors::acl_ownership_record(self.name, &acl, true));
-        } else if !change.removed && !exists {
-            records.push(access::acl_record(&acl));
+        } else if !change.removed
+            && (!exists || (!is_owned && self.image().mirrors.has_demoted_topics(self.name)))
+        {
+            records.extend((!exists).then(|| access::acl_record(&acl)));
             records.push(mirrors::acl_ownership_record(self.name, &acl, false));
         }
         Ok(records)
@@ -45,13 +50,18 @@ impl LinkDecision<'_> {
         let key = QuotaKey::from_text(&change.key);
         let key = key.ok_or_else(|| MirrorError::Invalid(format!("{:?} is not a quota key", change.key)))?;
         let is_owned = link.quotas.contains(&(entity.clone(), key));
-        let exists = self
+        let local = self
             .image()
             .client_quotas
             .get(&entity)
-            .is_some_and(|values| values.contains_key(&key));
-        if !is_owned && (exists || change.value.is_none()) {
-            return Ok(Vec::new());
+            .and_then(|values| values.get(&key))
+            .copied();
+        if !is_owned && (local.is_some() || change.value.is_none()) {
+            let adopts = local.is_some()
+                && local == change.value
+                && self.image().mirrors.has_demoted_topics(self.name);
+            let adopted = adopts.then(|| mirrors::quota_ownership_record(self.name, &entity, key, false));
+            return Ok(adopted.into_iter().collect());
         }
         let request = AlterClientQuotasRequest {
             entries: vec![AlterClientQuota {

@@ -5,19 +5,15 @@ use protocol::grpc::v1::{
     AlterLinkChange, CreateLinkChange, DeleteLinkChange, DeleteTopicsRequest, MirrorLinkSettings,
     MirrorTopicState, TopicRef,
 };
-use protocol::{ClusterId, LeaderEpoch, ProducerId};
+use protocol::{ClusterId, LeaderEpoch};
 
 use super::{ChangeResult, LinkDecision, MirrorError, new_epochs};
 use crate::decisions::delete_topics;
+use crate::decisions::producer_ids::random_range_start;
 
 /// The maximum number of links. Each needs its own connections and fetch buffers on every broker.
 const MAX_LINKS: usize = 16;
 const MAX_NAME_BYTES: usize = 64;
-
-/// The bounds of the start of a cluster's own range of producer ids. Kafka counts from 0 and never reaches the lower
-/// one. Below the upper one, ids are exact as JSON numbers. Two clusters that each issue a billion ids overlap with a
-/// probability of one in two million.
-const PRODUCER_ID_RANGE_STARTS: std::ops::Range<u64> = 1 << 41..1 << 52;
 
 impl LinkDecision<'_> {
     pub(super) fn create_link(self, change: &CreateLinkChange) -> ChangeResult {
@@ -54,6 +50,23 @@ impl LinkDecision<'_> {
                     "mirror link {name:?} exists with other settings; pass --replace to change them"
                 )));
             }
+            Some(old)
+                if old.settings.own_retention && !settings.own_retention && !change.follow_retention =>
+            {
+                return Err(MirrorError::Conflict(format!(
+                    "mirror link {name:?} keeps records that its source has deleted; pass --own-retention again, or \
+                     --follow-retention to delete them"
+                )));
+            }
+            Some(old)
+                if image.mirrors.is_complete(name)
+                    && (&old.settings.topics, &old.settings.exclude_topics)
+                        != (&settings.topics, &settings.exclude_topics) =>
+            {
+                return Err(MirrorError::Conflict(format!(
+                    "all topics of mirror link {name:?} are promoted, so it copies no others; create another link for them"
+                )));
+            }
             None if image.mirrors.links.len() >= MAX_LINKS => {
                 return Err(MirrorError::Conflict(format!(
                     "the cluster has the maximum of {MAX_LINKS} mirror links; delete one first"
@@ -68,11 +81,18 @@ impl LinkDecision<'_> {
             old.is_some_and(|old| old.paused),
         )];
         if image.producer_id_range_start.get() == 0 {
-            let std::ops::Range { start, end } = PRODUCER_ID_RANGE_STARTS;
-            let start = ProducerId((start + self.inputs.seed % (end - start)) as i64);
-            records.push(mirrors::producer_id_range_record(
-                start.max(image.next_producer_id),
-            ));
+            let start = random_range_start(self.inputs.seed).max(image.next_producer_id);
+            records.push(mirrors::producer_id_range_record(start));
+        }
+        if old.is_some_and(|old| old.settings.own_retention != settings.own_retention) {
+            // A new epoch makes the replicas resolve their retention again.
+            for (id, _) in image
+                .mirrors
+                .topics_of(name)
+                .filter(|(_, topic)| !topic.is_promoted())
+            {
+                records.extend(new_epochs(self.topic(&id.to_vec())?, LeaderEpoch::ZERO)?);
+            }
         }
         Ok(records)
     }

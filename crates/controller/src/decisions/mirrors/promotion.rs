@@ -93,12 +93,19 @@ impl LinkDecision<'_> {
                 "is being truncated; wait until `ottla mirror status` shows it mirroring",
             ));
         }
-        let epochs = topic
+        let epochs: Vec<_> = topic
             .partitions
             .values()
-            .map(|partition| partition.leader_epoch.get());
+            .map(|partition| partition.leader_epoch.get())
+            .collect();
+        if failover && epochs != promotion.leader_epochs {
+            return Err(MirrorError::conflict(
+                topic,
+                "has got a new leader during the failover; repeat the command",
+            ));
+        }
         let epoch = epoch_above(
-            epochs.fold(promotion.source_leader_epoch, i32::max),
+            epochs.into_iter().fold(promotion.source_leader_epoch, i32::max),
             PROMOTION_EPOCH_GAP,
         )?;
         let promoted = MirrorTopic {
@@ -148,6 +155,11 @@ impl LinkDecision<'_> {
                 }
                 Some(_) => {}
             }
+        }
+        if change.require_read_only && !self.image().mirrors.read_only_topics.contains(&topic.id) {
+            let why =
+                "is writable, and may have records that the other cluster lacks; use `ottla mirror failback`";
+            return Err(MirrorError::conflict(topic, why));
         }
         let mirror = MirrorTopic {
             link: self.name.to_owned(),

@@ -1,5 +1,6 @@
 //! The health of mirror links.
 
+use metadata::ClusterImage;
 use protocol::grpc::v1::{HealthLevel, HealthProblem, MirrorLinkDescription};
 
 use super::problem;
@@ -21,4 +22,20 @@ pub(super) fn of_link(link: &MirrorLinkDescription) -> Option<HealthProblem> {
         None => return None,
     };
     Some(problem(level, "mirror-link", sentence, advice))
+}
+
+/// A warning while a reversal, which may have been interrupted, keeps topics read-only.
+pub(super) fn read_only_topics(image: &ClusterImage) -> Option<HealthProblem> {
+    let topics = &image.mirrors.read_only_topics;
+    let first = &image.topics.get(topics.get_min()?)?.name;
+    let others = match topics.len() - 1 {
+        0 => " is".to_owned(),
+        more => format!(" and {more} more are"),
+    };
+    Some(problem(
+        HealthLevel::Warning,
+        "mirror-link",
+        format!("Topic {first}{others} read-only because of `ottla mirror reverse`."),
+        "If that command has ended, repeat it. If the other cluster is lost, run `ottla mirror make-writable`.".to_owned(),
+    ))
 }

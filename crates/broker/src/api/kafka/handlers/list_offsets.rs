@@ -26,6 +26,8 @@ const EARLIEST: i64 = -2;
 const MAX_TIMESTAMP: i64 = -3;
 const EARLIEST_LOCAL: i64 = -4;
 const LATEST_TIERED: i64 = -5;
+/// The replica id for which the latest offset is the log end offset. A mirror link uses it before a promotion.
+const DEBUGGING_REPLICA_ID: i32 = -2;
 
 async fn handle(request: RequestContext, message: ListOffsetsRequest) -> ListOffsetsResponse {
     let isolation = if message.isolation_level == 1 {
@@ -33,13 +35,18 @@ async fn handle(request: RequestContext, message: ListOffsetsRequest) -> ListOff
     } else {
         FetchIsolation::ReadUncommitted
     };
+    let latest = if message.replica_id.0 == DEBUGGING_REPLICA_ID {
+        OffsetSpec::LogEnd
+    } else {
+        OffsetSpec::Latest
+    };
     let mut topics = Vec::with_capacity(message.topics.len());
     for topic in message.topics {
         let reference = TopicRef::Name(topic.name.to_string());
         let mut partitions = Vec::with_capacity(topic.partitions.len());
         for partition in &topic.partitions {
             let index = partition.partition_index;
-            let response = match find(&request, &reference, partition, isolation).await {
+            let response = match find(&request, &reference, partition, latest, isolation).await {
                 Ok(Some(found)) => ListOffsetsPartitionResponse::default()
                     .with_timestamp(found.timestamp.unwrap_or(-1))
                     .with_offset(found.offset.get())
@@ -75,10 +82,11 @@ async fn find(
     request: &RequestContext,
     topic: &TopicRef,
     partition: &ListOffsetsPartition,
+    latest: OffsetSpec,
     isolation: FetchIsolation,
 ) -> Result<Option<FoundOffset>, ErrorCode> {
     let at = match (partition.timestamp, request.version) {
-        (LATEST, _) => OffsetSpec::Latest,
+        (LATEST, _) => latest,
         (EARLIEST, _) => OffsetSpec::Earliest,
         (MAX_TIMESTAMP, 7..) => OffsetSpec::MaxTimestamp,
         (EARLIEST_LOCAL, 8..) => OffsetSpec::Earliest,

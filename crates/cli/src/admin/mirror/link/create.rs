@@ -7,6 +7,7 @@ use protocol::grpc::v1::{CreateMirrorLinkRequest, MirrorLinkSettings};
 use super::LinkArgs;
 use crate::admin::output::OutputTable;
 use crate::admin::{AuthenticatedAdminClient, OutputFormat, response_of};
+use crate::printable::eprint_line;
 
 #[derive(Debug, clap::Args)]
 pub(in crate::admin::mirror) struct CreateArgs {
@@ -46,6 +47,9 @@ pub(in crate::admin::mirror) struct CreateArgs {
     /// Replace all settings of an existing link to the same cluster. It keeps the topics that it has.
     #[arg(long)]
     replace: bool,
+    /// With --replace, end --own-retention. The mirror then deletes every record that the source no longer has.
+    #[arg(long, requires = "replace", conflicts_with = "own_retention")]
+    follow_retention: bool,
 }
 
 /// Parses a rate such as `1048576` or `1M`.
@@ -82,8 +86,12 @@ impl CreateArgs {
             }),
             validate_only: self.link.dry_run,
             replace: self.replace,
+            follow_retention: self.follow_retention,
         };
         let created = response_of(client.create_mirror_link(request).await)?;
+        for warning in &created.warnings {
+            eprint_line!("warning: {warning}");
+        }
         let (count, source) = (created.topics.len(), created.source_cluster_id);
         let mut rows = OutputTable::new(["topic"]);
         for topic in created.topics {

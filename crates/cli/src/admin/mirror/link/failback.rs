@@ -3,11 +3,13 @@
 //! Both run against the cluster that has the link, and also call its source, the *peer*. The link on this cluster is
 //! deleted last, so an interrupted command can be repeated. At no point do both clusters accept writes because of it.
 
+use std::collections::HashSet;
 use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail};
+use mirror::link::promotion::PRODUCER_ID_CONFLICT;
 use protocol::grpc::v1::{
     AlterMirrorLinkRequest, CreateMirrorLinkRequest, DeleteMirrorLinkRequest, DemoteTopicsRequest,
     KafkaError, MirrorLinkDescription, MirrorLinkSettings, MirrorTopicDescription, PromoteMirrorRequest,
@@ -78,6 +80,8 @@ struct ClusterPair<'a> {
     peer: AuthenticatedAdminClient,
     /// The link on this cluster, or `None` if it has been turned around already.
     link: Option<MirrorLinkDescription>,
+    /// A topic that is promoted here, and neither read-only nor a mirror at the peer.
+    writable_in_both: Option<String>,
     /// The settings of the link in the opposite direction.
     reverse: MirrorLinkSettings,
 }
@@ -120,6 +124,19 @@ impl<'a> ClusterPair<'a> {
             }
             _ => {}
         }
+        let demoted = theirs
+            .links
+            .iter()
+            .flat_map(|link| &link.topics)
+            .filter(|topic| topic.promotion.is_none());
+        let closed: HashSet<_> = demoted
+            .map(|topic| &topic.topic_id)
+            .chain(theirs.read_only_topics.keys())
+            .collect();
+        let mut topics = link.iter().flat_map(|link| &link.topics);
+        let writable =
+            topics.find(|topic| topic.promotion.is_some() && !closed.contains(&topic.source_topic_id));
+        let writable_in_both = writable.map(|topic| topic.name.clone());
         let reverse = MirrorLinkSettings {
             source_config: arguments.reverse_config.unwrap_or_default(),
             source_servers: arguments.reverse_servers.unwrap_or_default(),
@@ -134,6 +151,7 @@ impl<'a> ClusterPair<'a> {
             local,
             peer,
             link,
+            writable_in_both,
             reverse,
         };
         if pair.link.is_some() {
@@ -155,6 +173,7 @@ impl<'a> ClusterPair<'a> {
             settings: Some(self.reverse.clone()),
             validate_only,
             replace: true,
+            follow_retention: false,
         };
         let created = response_of(self.peer.create_mirror_link(request).await);
         Ok(created
@@ -196,7 +215,7 @@ impl<'a> ClusterPair<'a> {
     }
 
     /// Makes the peer a mirror of this cluster's promoted topics, and deletes the link here.
-    async fn turn_around(&mut self) -> anyhow::Result<()> {
+    async fn turn_around(&mut self, require_read_only: bool) -> anyhow::Result<()> {
         let topics = describe_one(self.local, self.name, false).await?.topics;
         self.create_reverse_link(false).await?;
         for topics in topics.chunks(TOPICS_PER_CALL) {
@@ -208,6 +227,7 @@ impl<'a> ClusterPair<'a> {
                 link: self.name.to_owned(),
                 topics: topics.iter().map(without_details).collect(),
                 validate_only: false,
+                require_read_only,
             };
             check_results(
                 topics,
@@ -316,7 +336,7 @@ impl FailbackArgs {
                 return Ok(ExitCode::SUCCESS);
             }
             confirm(self.yes)?;
-            pair.turn_around().await?;
+            pair.turn_around(false).await?;
         }
         pair.report_diverged(self.timeout.deadline(), format).await
     }
@@ -347,17 +367,44 @@ impl ReverseArgs {
         if let Some(problem) = link.problems.first().filter(|_| link.state != "promoted") {
             bail!("the link has a problem, so nothing was changed: {problem}");
         }
-        if self.link.dry_run {
-            pair.set_peer_read_only(true, true).await?;
-            self.link
-                .report("is turned around, and writes pause until its lag is copied");
-            return Ok(ExitCode::SUCCESS);
+        if link.state == "paused" {
+            bail!(
+                "the link is paused; run `ottla mirror resume {}` first",
+                self.link.name
+            );
+        }
+        if let Some(topic) = &pair.writable_in_both {
+            bail!(
+                "topic {topic} is writable in both clusters, so the source may have records that this cluster lacks; \
+                 nothing was changed; use `ottla mirror failback`"
+            );
         }
         let request = PromoteMirrorRequest {
             name: self.link.name.clone(),
             ignore_producer_id_conflicts: self.ignore_producer_id_conflicts,
             ..PromoteMirrorRequest::default()
         };
+        let trial = PromoteMirrorRequest {
+            validate_only: true,
+            ..request.clone()
+        };
+        let trial = response_of(pair.local.promote_mirror(trial).await)?;
+        if let Some(conflict) = trial
+            .blockers
+            .iter()
+            .find(|blocker| blocker.ends_with(PRODUCER_ID_CONFLICT))
+        {
+            bail!("nothing was changed, because {conflict}");
+        }
+        eprint_line!(
+            "writes pause until the lag is copied, which is {} offsets now",
+            trial.lag
+        );
+        if self.link.dry_run {
+            pair.set_peer_read_only(true, true).await?;
+            self.link.report("is turned around");
+            return Ok(ExitCode::SUCCESS);
+        }
         let mut promotion = Promotion::new(request, deadline);
         let promoted = async {
             loop {
@@ -378,7 +425,7 @@ impl ReverseArgs {
                 return Err(error.context(outcome));
             }
         }
-        pair.turn_around().await?;
+        pair.turn_around(true).await?;
         pair.report_diverged(deadline, format).await
     }
 }

@@ -2,6 +2,7 @@
 
 mod create;
 mod failback;
+mod make_writable;
 mod progress;
 mod promote;
 mod status;
@@ -79,6 +80,9 @@ pub(super) enum LinkCommand {
         after_help = "Example:\n  ottla mirror reverse dr --peer-bootstrap-server east-1:9092 --reverse-servers west-1:9092"
     )]
     Reverse(failback::ReverseArgs),
+    /// Make this cluster's topics writable again after an interrupted `reverse`, if the other cluster is lost.
+    #[command(after_help = "Example:\n  ottla mirror make-writable --dry-run")]
+    MakeWritable(make_writable::MakeWritableArgs),
     /// Delete a link. Its promoted topics stay, and so do the ACLs and quotas that it copied.
     #[command(after_help = "Example:\n  ottla mirror delete old")]
     Delete {
@@ -136,6 +140,7 @@ impl LinkCommand {
                 Self::Failover(arguments) => arguments.run(client, format).await,
                 Self::Failback(arguments) => arguments.run(client, format).await,
                 Self::Reverse(arguments) => arguments.run(client, format).await,
+                Self::MakeWritable(arguments) => arguments.run(client, format).await,
                 Self::Delete {
                     link,
                     delete_topics,

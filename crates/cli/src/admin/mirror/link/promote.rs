@@ -101,10 +101,7 @@ impl Promotion {
             bail!("the topics cannot be promoted yet; nothing was changed");
         }
         if is_last {
-            let name = &self.request.name;
-            bail!(
-                "timed out; repeat the command to go on waiting, or cancel the promotion with `ottla mirror resume {name}`"
-            );
+            bail!("timed out; repeat the command, or pass a longer --timeout");
         }
         tokio::time::sleep(RETRY_INTERVAL).await;
         Ok(None)
@@ -115,8 +112,16 @@ impl Promotion {
         client: &mut AuthenticatedAdminClient,
     ) -> anyhow::Result<PromoteMirrorResponse> {
         loop {
-            if let Some(response) = self.attempt(client).await? {
-                return Ok(response);
+            match self.attempt(client).await {
+                Ok(Some(response)) => return Ok(response),
+                Ok(None) => {}
+                Err(error) if self.reported.is_some() && !self.request.validate_only => {
+                    let name = &self.request.name;
+                    return Err(error.context(format!(
+                        "the promotion has not finished, and `ottla mirror resume {name}` cancels it"
+                    )));
+                }
+                Err(error) => return Err(error),
             }
         }
     }
@@ -172,10 +177,13 @@ impl FailoverArgs {
             validate_only: true,
         };
         let mut response = response_of(client.promote_mirror(request.clone()).await)?;
-        eprint_line!(
-            "the copy lacked at least {} offsets at its last fetch, and lacks every record that the source has received since",
-            response.lag
-        );
+        eprint_line!("records that the source has received since the link's last fetch will be missing");
+        if response.lag > 0 {
+            eprint_line!(
+                "so will the {} offsets by which the copy lagged then",
+                response.lag
+            );
+        }
         if self.link.dry_run {
             for blocker in &response.blockers {
                 eprint_line!("waiting: {blocker}");
