@@ -1,21 +1,28 @@
 #!/usr/bin/env bash
-# Imports real Kafka clusters into Ottla, starts Kafka again on its old directories, and exports Ottla's records back.
+# Moves data and clients between real Kafka clusters and Ottla.
 #
-#   tests/migration/run.sh [VERSION:LAYOUT…]
+#   tests/migration/run.sh [SCENARIO…]        the default is all scenarios
 #
-# LAYOUT is single (one node), combined (three nodes with both roles) or dedicated (one controller and two brokers).
-# Brokers of the last two have two log directories each. The layout live instead copies one running node over a mirror
-# link, and moves its running clients. The default is 4.4.0:single 4.4.0:dedicated 3.9.1:combined 4.4.0:live.
+#   VERSION:LAYOUT        Imports a stopped Kafka cluster, starts Kafka again on its old directories, and exports Ottla's records
+#                         back. LAYOUT is single (one node), combined (three nodes with both roles) or dedicated (one controller
+#                         and two brokers). Brokers of the last two have two log directories each.
+#   VERSION:same_address  Copies one node over a mirror link, and gives Ottla its address. Java and librdkafka clients continue.
+#   VERSION:under_load    Moves a Streams application, a KIP-848 group and an idempotent producer from three brokers over a mirror
+#                         link, with a broker killed on each side. Then runs `ottla mirror verify`, also on an altered batch.
+#   disaster_recovery     Fails over, fails back and reverses between two Ottla clusters under load.
+#
 # Kafka's jars come from Maven Central. OTTLA_BIN names a binary to use instead of a development build.
 set -euo pipefail
 root=$(cd "$(dirname "${BASH_SOURCE[0]}")/../.." && pwd)
 cd "$root"
 # shellcheck source=/dev/null
 . scripts/requirements.sh
-require java javac mvn python3
+# shellcheck source=/dev/null
+. bench/kafka/jars.sh
+require java javac mvn openssl python3
 
 target=${CARGO_TARGET_DIR:-$root/target}
-[ $# -gt 0 ] || set -- 4.4.0:single 4.4.0:dedicated 3.9.1:combined 4.4.0:live
+[ $# -gt 0 ] || set -- 4.4.0:single 4.4.0:dedicated 3.9.1:combined 4.4.0:same_address 4.4.0:under_load disaster_recovery
 if [ -z "${OTTLA_BIN:-}" ]; then
   cargo build --quiet --bin ottla
   OTTLA_BIN=$target/debug/ottla
@@ -27,15 +34,22 @@ if [ ! -x "$python" ]; then
   again "$python" -m pip install --quiet --requirement tests/clients/requirements.txt
 fi
 
+export PYTHONPATH=tests/migration PYTHONDONTWRITEBYTECODE=1
 for scenario in "$@"; do
-  kafka=$target/bench/kafka-${scenario%:*}
-  if [ ! -e "$kafka/complete" ]; then
-    again mvn --batch-mode --quiet --file bench/kafka/pom.xml dependency:copy-dependencies \
-      -Dkafka.version="${scenario%:*}" -DoutputDirectory="$kafka/libs"
-    touch "$kafka/complete"
+  echo "== $scenario"
+  if [ "$scenario" = disaster_recovery ]; then
+    "$python" -m live.disaster_recovery "$OTTLA_BIN"
+    continue
   fi
-  echo "== Kafka ${scenario%:*}, ${scenario#*:}"
-  arguments=(offline "$OTTLA_BIN" "$kafka/libs" "${scenario#*:}")
-  [ "${scenario#*:}" != live ] || arguments=(live "$OTTLA_BIN" "$kafka/libs")
-  PYTHONPATH=tests/migration PYTHONDONTWRITEBYTECODE=1 "$python" -m "${arguments[@]}"
+  kafka=$target/bench/kafka-${scenario%:*}
+  fetch_jars bench/kafka/pom.xml "$kafka" -Dkafka.version="${scenario%:*}"
+  case ${scenario#*:} in
+    same_address) "$python" -m live.same_address "$OTTLA_BIN" "$kafka/libs" ;;
+    under_load)
+      clients=$target/bench/kafka-tools-$(kafka_version tests/clients/java/pom.xml)
+      fetch_jars tests/clients/java/pom.xml "$clients"
+      "$python" -m live.under_load "$OTTLA_BIN" "$kafka/libs" "$clients/libs"
+      ;;
+    *) "$python" -m offline "$OTTLA_BIN" "$kafka/libs" "${scenario#*:}" ;;
+  esac
 done

@@ -1,1 +1,1 @@
-"""Moves running clients from a real Kafka cluster to Ottla over a mirror link."""
+"""Scenarios for mirror links, with real clients and real clusters."""

@@ -1,25 +1,21 @@
-"""Copies a running Kafka node, promotes the copy and gives it Kafka's address: python -m live OTTLA KAFKA_LIBS."""
+"""Copies a running Kafka node, promotes the copy and gives it Kafka's address: python -m live.same_address OTTLA KAFKA_LIBS."""
 
-import shutil
 import subprocess
 import sys
-import tempfile
 from contextlib import ExitStack
 from pathlib import Path
 
 from confluent_kafka.admin import AclBinding, AclOperation, AclPermissionType, NewTopic, ResourcePatternType, ResourceType
 
 from offline.clients import PARTITIONS, Clients, results, wait_for
-from offline.cluster import Cluster
 
+from .clusters import LinkedCluster, workspace
 from .running_clients import RunningClients
 
 
-def fill(kafka: Cluster) -> Clients:
-    kafka.format_kafka()
-    kafka.start("kafka")
+def fill(kafka: LinkedCluster) -> Clients:
+    kafka.format_and_start()
     clients = Clients(kafka)
-    clients.connect()
     clients.create_everything()
     results(clients.admin.create_topics([NewTopic(topic, PARTITIONS, 1) for topic in ("java", "librdkafka")]))
     cluster = (ResourceType.BROKER, "kafka-cluster", ResourcePatternType.LITERAL, "User:alice", "*")
@@ -32,7 +28,7 @@ def fill(kafka: Cluster) -> Clients:
     return clients
 
 
-def source_config(kafka: Cluster) -> str:
+def source_config(kafka: LinkedCluster) -> str:
     file = kafka.root / "source.properties"
     file.write_text(
         f"bootstrap.servers={kafka.bootstrap('CLIENT')}\n"
@@ -44,20 +40,15 @@ def source_config(kafka: Cluster) -> str:
     return str(file)
 
 
-def take_over_address(ottla: Cluster, kafka: Cluster) -> None:
+def take_over_address(ottla: LinkedCluster, kafka: LinkedCluster) -> None:
     kafka.kill()
     ottla.stop()
-    file = ottla.nodes[0].file("ottla")
-    file.write_text(file.read_text().replace(ottla.bootstrap(), kafka.bootstrap()))
     ottla.nodes[0].ports["ADMIN"] = kafka.nodes[0].ports["ADMIN"]
-    ottla.start("ottla")
-    Clients(ottla).connect()
+    ottla.configure({})
+    ottla.restart()
 
 
-def move(kafka: Cluster, ottla: Cluster, processes: ExitStack) -> None:
-    def mirror(*arguments: str) -> None:
-        print(ottla.ottla("mirror", *arguments, "--bootstrap-server", ottla.bootstrap()), end="", flush=True)
-
+def move(kafka: LinkedCluster, ottla: LinkedCluster, processes: ExitStack) -> None:
     filler = fill(kafka)
     librdkafka = RunningClients(kafka.bootstrap())
     program = [*kafka.java, str(Path(__file__).with_name("RunningClients.java")), kafka.bootstrap()]
@@ -71,32 +62,26 @@ def move(kafka: Cluster, ottla: Cluster, processes: ExitStack) -> None:
         print(f"ok: the Java and librdkafka clients wrote and read {label}", flush=True)
 
     run_round("before the link")
-    ottla.start("ottla")
-    Clients(ottla).connect()
+    ottla.format_and_start()
     source = ["--source-config", source_config(kafka)]
-    mirror("create", "old", *source)
+    ottla.mirror("create", "old", *source)
     filler.produce(300)
     run_round("during the copy")
-    mirror("status", "old", "--wait-for-lag", "0")
-    mirror("promote", "old")
-    mirror("verify", *source)
+    ottla.mirror("status", "old", "--wait-for-lag", "0")
+    ottla.mirror("promote", "old")
+    ottla.mirror("verify", *source)
     take_over_address(ottla, kafka)
     run_round("on Ottla")
     run_round("on Ottla again")
-    mirror("delete", "old")
+    ottla.mirror("delete", "old")
 
 
-def main(binary: str, libs: str) -> None:
-    root = Path(tempfile.mkdtemp(prefix="ottla-live-"))
-    print(f"The logs are in {root}, which is removed after a success.", flush=True)
-    with ExitStack() as processes:
-        clusters = []
-        for name in ("source", "mirror"):
-            (root / name).mkdir()
-            clusters.append(Cluster(binary, libs, "single", root / name))
-            processes.callback(clusters[-1].kill)
-        move(*clusters, processes)
-    shutil.rmtree(root)
+def run(root: Path, processes: ExitStack, binary: str, libs: str) -> None:
+    kafka, ottla = (LinkedCluster(system, binary, libs, root / system, "single") for system in ("kafka", "ottla"))
+    processes.callback(kafka.kill)
+    processes.callback(ottla.kill)
+    move(kafka, ottla, processes)
 
 
-main(*sys.argv[1:])
+with workspace() as folder_and_processes:
+    run(*folder_and_processes, *sys.argv[1:])

@@ -1,0 +1,14 @@
+# shellcheck shell=bash
+# Sourced in the repository's root, after scripts/requirements.sh.
+
+# fetch_jars POM FOLDER [MAVEN_OPTION…]: copies the POM's dependencies from Maven Central to FOLDER/libs, once.
+fetch_jars() {
+  [ -e "$2/complete" ] && return
+  again mvn --batch-mode --quiet --file "$1" dependency:copy-dependencies -DoutputDirectory="$2/libs" "${@:3}" >&2
+  touch "$2/complete"
+}
+
+# kafka_version POM: prints the Kafka version that the POM names.
+kafka_version() {
+  sed -n 's|.*<kafka.version>\(.*\)</kafka.version>.*|\1|p' "$1"
+}
