@@ -73,12 +73,14 @@ export interface CreateMirrorLinkRequest {
   settings?: MirrorLinkSettings;
   validateOnly: boolean;
   replace: boolean;
+  followRetention: boolean;
 }
 
 export interface CreateMirrorLinkResponse {
   sourceClusterId: string;
   topics: string[];
   existed: boolean;
+  warnings: string[];
 }
 
 export interface AlterMirrorLinkRequest {
@@ -110,6 +112,7 @@ export interface DescribeMirrorLinksRequest {
 export interface DescribeMirrorLinksResponse {
   links: MirrorLinkDescription[];
   clusterId: string;
+  readOnlyTopics: Record<string, string>;
 }
 
 export interface MirrorLinkDescription {
@@ -196,6 +199,7 @@ export interface DemoteTopicsRequest {
   link: string;
   topics: MirrorTopicDescription[];
   validateOnly: boolean;
+  requireReadOnly: boolean;
 }
 
 export interface DemoteTopicsResponse {

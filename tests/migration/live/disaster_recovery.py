@@ -9,7 +9,6 @@ from pathlib import Path
 
 from confluent_kafka import Consumer, KafkaError, Message, Producer, TopicPartition
 from confluent_kafka.admin import NewTopic
-
 from offline.clients import PARTITIONS, TIMEOUT, Clients, results, wait_for
 
 from .clusters import LinkedCluster, workspace

@@ -3,7 +3,6 @@
 import time
 
 from confluent_kafka import Consumer, Producer
-
 from offline.clients import PARTITIONS, TIMEOUT
 
 TOPIC = "librdkafka"

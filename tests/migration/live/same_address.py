@@ -5,8 +5,14 @@ import sys
 from contextlib import ExitStack
 from pathlib import Path
 
-from confluent_kafka.admin import AclBinding, AclOperation, AclPermissionType, NewTopic, ResourcePatternType, ResourceType
-
+from confluent_kafka.admin import (
+    AclBinding,
+    AclOperation,
+    AclPermissionType,
+    NewTopic,
+    ResourcePatternType,
+    ResourceType,
+)
 from offline.clients import PARTITIONS, Clients, results, wait_for
 
 from .clusters import LinkedCluster, workspace

@@ -27,7 +27,6 @@ from confluent_kafka.admin import (
     ScramMechanism,
     UserScramCredentialUpsertion,
 )
-
 from offline.clients import PARTITIONS, TIMEOUT, Clients, results, wait_for
 
 from .clusters import LinkedCluster, workspace

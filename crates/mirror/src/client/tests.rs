@@ -102,7 +102,7 @@ fn check_schema<R: Request>() {
 
 #[test]
 fn every_schema_agrees_with_the_decoder_and_rejects_damage() {
-    let checks: [fn(); 19] = [
+    let checks: [fn(); 20] = [
         check_schema::<kafka::ApiVersionsRequest>,
         check_schema::<kafka::SaslHandshakeRequest>,
         check_schema::<kafka::SaslAuthenticateRequest>,
