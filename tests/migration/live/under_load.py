@@ -34,7 +34,7 @@ from .records import read_topic, read_values, stored_batches
 
 RECORDS_PER_SECOND = 1000
 # Old records of 1,000 bytes, which keep the rate-limited link busy while brokers are killed.
-HISTORY_RECORDS = 150_000
+HISTORY_RECORDS = 90_000
 BOOTSTRAP_NAME, OTTLA_HOST = "bootstrap.test", "127.0.0.2"
 # The link's permissions, as docs/migration.md lists them.
 PERMISSIONS = [
@@ -109,6 +109,7 @@ def start_kafka(kafka: LinkedCluster) -> list[str]:
     file.write_text(
         f"bootstrap.servers={kafka.bootstrap('CLIENT')}\n"
         f"security.protocol=SASL_SSL\nssl.truststore.type=PEM\nssl.truststore.location={certificate}\n"
+        "socket.connection.setup.timeout.ms=60000\n"
         "sasl.mechanism=SCRAM-SHA-256\n"
         'sasl.jaas.config=org.apache.kafka.common.security.scram.ScramLoginModule required username="mover" password="secret";\n'
     )
@@ -128,7 +129,7 @@ def copy_through_failures(kafka: LinkedCluster, ottla: LinkedCluster, applicatio
     def lag() -> int | None:
         return next((link["lag"] for link in ottla.mirror_rows("list") if link["topics"]), None)
 
-    ottla.mirror("create", "old", *source, "--rate-limit", "500K")
+    ottla.mirror("create", "old", *source, "--rate-limit", "200K")
     for cluster in (kafka, ottla):
         application.wait_for_more(3 * RECORDS_PER_SECOND)
         left = wait_for("a known lag", lag)
@@ -139,7 +140,7 @@ def copy_through_failures(kafka: LinkedCluster, ottla: LinkedCluster, applicatio
     for cluster in (kafka, ottla):
         cluster.restart()
     print("restarted both nodes", flush=True)
-    ottla.mirror("throttle", "old", "4M")
+    ottla.mirror("throttle", "old", "2M")
     deadline = time.monotonic() + TIMEOUT
     # Streams deletes the records of its repartition topic once it has processed them, which overtakes a mirror that lags.
     while subprocess.run(ottla.mirror_command("status", "old", "--wait-for-lag", "1000"), check=False).returncode != 0:

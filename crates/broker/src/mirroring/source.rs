@@ -47,9 +47,10 @@ pub(super) async fn client_settings(
         let found = std::fs::metadata(path).map_err(|error| {
             format!("cannot read {file:?}: {error}; the file must be at that path on every broker")
         })?;
-        if !found.is_file() || found.len() > MAX_FILE_BYTES {
+        // Files in /proc have size 0, whatever they contain.
+        if !found.is_file() || !(1..=MAX_FILE_BYTES).contains(&found.len()) {
             return Err(format!(
-                "{file:?} is not a regular file of at most {MAX_FILE_BYTES} bytes"
+                "{file:?} is not a regular file of 1 to {MAX_FILE_BYTES} bytes"
             ));
         }
         // A producer chooses the text in a segment or journal, and its placeholders could then read any other file.

@@ -26,6 +26,8 @@ use crate::control_plane::clock::wall_ms;
 const INTERVAL: Duration = Duration::from_secs(2);
 /// How often a round also copies all settings, ACLs and quotas. A round that finds new partitions always does.
 const FULL_INTERVAL: Duration = Duration::from_secs(30);
+/// How long retriable errors from the source last before they are reported.
+const TRANSIENT_ERROR_TIME: Duration = Duration::from_secs(10);
 /// The number of topics or groups whose details are held in memory at a time.
 const CHUNK: usize = 1_000;
 /// The maximum number of groups that the status names.
@@ -55,6 +57,8 @@ struct SyncMemory {
     offsets: GroupOffsetPlanner,
     /// The time and the notes of the last round that copied all settings, ACLs and quotas.
     full: Option<(Instant, LinkNotes)>,
+    /// When the current series of retriable errors from the source began.
+    failing_since: Option<Instant>,
 }
 
 /// The broker that syncs a link. Different links tend to get different brokers.
@@ -73,18 +77,19 @@ pub(super) async fn run(manager: Arc<MirrorManager>, link: Arc<RunningLink>) {
             && !manager.broker.images.is_stale()
         {
             let demoted = link.demoted_topic_count(&manager.image());
-            let report = round(&manager, &link, &mut memory).await;
-            let (earlier, _) = link
-                .sync
-                .lock()
-                .replace((report.clone(), demoted))
-                .unwrap_or_default();
-            if let Some(problem) = report.problems.first().filter(|_| earlier.problems.is_empty()) {
-                tracing::warn!(
-                    link = link.name,
-                    problem,
-                    "the mirror link has a problem; `ottla mirror status` lists all"
-                );
+            if let Some(report) = round(&manager, &link, &mut memory).await {
+                let (earlier, _) = link
+                    .sync
+                    .lock()
+                    .replace((report.clone(), demoted))
+                    .unwrap_or_default();
+                if let Some(problem) = report.problems.first().filter(|_| earlier.problems.is_empty()) {
+                    tracing::warn!(
+                        link = link.name,
+                        problem,
+                        "the mirror link has a problem; `ottla mirror status` lists all"
+                    );
+                }
             }
         } else {
             (*link.sync.lock(), memory) = (None, SyncMemory::default());
@@ -93,7 +98,12 @@ pub(super) async fn run(manager: Arc<MirrorManager>, link: Arc<RunningLink>) {
     }
 }
 
-async fn round(manager: &MirrorManager, link: &RunningLink, memory: &mut SyncMemory) -> MirrorSyncReport {
+/// Runs one round. Returns no report if it met an error that may still pass, such as a leader change at the source.
+async fn round(
+    manager: &MirrorManager,
+    link: &RunningLink,
+    memory: &mut SyncMemory,
+) -> Option<MirrorSyncReport> {
     let (mut notes, mut groups_at_source) = (LinkNotes::default(), Vec::new());
     let is_complete = manager.image().mirrors.is_complete(&link.name);
     let synced = async {
@@ -133,6 +143,11 @@ async fn round(manager: &MirrorManager, link: &RunningLink, memory: &mut SyncMem
     if let Err(error) = synced.await {
         if let MirrorOperationError::Source(error) = &error {
             link.source.on_error(error);
+            if error.is_retriable()
+                && memory.failing_since.get_or_insert_with(Instant::now).elapsed() < TRANSIENT_ERROR_TIME
+            {
+                return None;
+            }
         }
         // The source of a finished move is expected to go away.
         let messages = if is_complete {
@@ -141,13 +156,15 @@ async fn round(manager: &MirrorManager, link: &RunningLink, memory: &mut SyncMem
             &mut notes.problems
         };
         messages.insert(0, format!("broker {}: {error}", manager.broker.node_id));
+    } else {
+        memory.failing_since = None;
     }
     groups_at_source.truncate(MAX_GROUPS_LISTED);
-    MirrorSyncReport {
+    Some(MirrorSyncReport {
         problems: abridged(notes.problems),
         warnings: abridged(notes.warnings),
         groups_at_source,
-    }
+    })
 }
 
 impl<'a> LinkSync<'a> {

@@ -177,6 +177,9 @@ pub(crate) fn response_of<T>(result: Result<tonic::Response<T>, tonic::Status>) 
                 status.message()
             )
         }
+        Err(status) if status.code() == Code::Unimplemented && status.message().is_empty() => {
+            bail!("the server does not know this command; use a broker's client port, or upgrade the broker")
+        }
         // The error came from the transport, not from the broker.
         Err(status) if std::error::Error::source(&status).is_some() => bail!(
             "the connection closed before a response arrived ({}): if the port requires TLS, pass --command-config a file \

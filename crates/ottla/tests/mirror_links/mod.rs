@@ -222,6 +222,14 @@ fn failover_failback_and_reverse_keep_every_acknowledged_record() {
         &format!("mirror reverse old --peer-bootstrap-server {peer} --reverse-servers {reverse}"),
     );
     assert!(rejected.contains("use `ottla mirror failback`"), "{rejected}");
+    let misdirected = fails(
+        &east,
+        &format!("mirror failback old --yes --peer-bootstrap-server {reverse} --reverse-servers {peer}"),
+    );
+    assert!(
+        misdirected.contains("run the command against that cluster"),
+        "{misdirected}"
+    );
     let report = turn("failback old --yes", &west, &east);
     assert_eq!(report, turn("failback old --yes", &west, &east));
     assert_eq!((report.len(), report[0]["first_diverged"].as_i64()), (1, Some(2)));
@@ -237,6 +245,11 @@ fn failover_failback_and_reverse_keep_every_acknowledged_record() {
         Err(ErrorCode::PolicyViolation)
     );
     expect_in_sync(&east);
+
+    west.run("topics create gone --partitions 1 --replication-factor 1");
+    wait_until("the new topic is mirrored", || {
+        east.rows("mirror list")[0]["topics"] == 2
+    });
 
     // West deletes records that east has not copied.
     east.run("mirror pause old");
@@ -269,6 +282,12 @@ fn failover_failback_and_reverse_keep_every_acknowledged_record() {
     assert_eq!(east.rows("mirror resync old --yes").len(), 1);
     expect_same(&west, &east, 1, 2);
 
+    // A topic that the source has deleted is kept here, and does not hold up the reversal.
+    west.run("topics delete gone");
+    east.run("mirror failover old --topics gone --yes");
+    wait_until("the link has no problem", || {
+        east.rows("mirror list")[0]["problems"] == 0
+    });
     assert_eq!(turn("reverse old", &east, &west), Vec::<serde_json::Value>::new());
     // This fails if the new link reports its demoted topics as name conflicts.
     west.run("mirror status old");
@@ -287,13 +306,19 @@ fn failover_failback_and_reverse_keep_every_acknowledged_record() {
     let line = format!("mirror reverse old --peer-bootstrap-server {peer} --reverse-servers {reverse}");
     let mut reversal = west.command(&line).spawn().unwrap();
     wait_until("the source is read-only", || {
-        east.rows("mirror make-writable --dry-run").len() == 1
+        east.rows(&format!("mirror make-writable --topics {TOPIC} --dry-run"))
+            .len()
+            == 1
     });
     reversal.kill().unwrap();
     reversal.wait().unwrap();
     let doctor = attempt(&mut east.command("doctor --interval 1")).1;
     assert!(doctor.contains("make-writable"), "{doctor}");
-    assert_eq!(east.rows("mirror make-writable --yes").len(), 1);
+    assert_eq!(
+        east.rows(&format!("mirror make-writable --topics {TOPIC} --yes"))
+            .len(),
+        1
+    );
     assert_eq!(produce(&east, 0, &batch(&[b"writable again"])), Ok(8));
 }
 

@@ -80,8 +80,8 @@ struct ClusterPair<'a> {
     peer: AuthenticatedAdminClient,
     /// The link on this cluster, or `None` if it has been turned around already.
     link: Option<MirrorLinkDescription>,
-    /// A topic that is promoted here, and neither read-only nor a mirror at the peer.
-    writable_in_both: Option<String>,
+    /// The topics that are promoted here, and neither read-only nor mirrors at the peer. It may have deleted them.
+    unfenced: Vec<MirrorTopicDescription>,
     /// The settings of the link in the opposite direction.
     reverse: MirrorLinkSettings,
 }
@@ -122,7 +122,15 @@ impl<'a> ClusterPair<'a> {
             {
                 bail!("mirror link {name:?} does not exist; `ottla mirror list` shows the links")
             }
-            _ => {}
+            None if theirs.links.iter().any(|link| link.promoted_topic_count > 0) => {
+                bail!(
+                    "link {name} is on the peer, which has promoted its topics; run the command against that cluster"
+                )
+            }
+            None => eprint_line!(
+                "nothing is changed, because link {name} is on the peer already; to turn it around, run the command there"
+            ),
+            Some(_) => {}
         }
         let demoted = theirs
             .links
@@ -133,10 +141,10 @@ impl<'a> ClusterPair<'a> {
             .map(|topic| &topic.topic_id)
             .chain(theirs.read_only_topics.keys())
             .collect();
-        let mut topics = link.iter().flat_map(|link| &link.topics);
-        let writable =
-            topics.find(|topic| topic.promotion.is_some() && !closed.contains(&topic.source_topic_id));
-        let writable_in_both = writable.map(|topic| topic.name.clone());
+        let topics = link.iter().flat_map(|link| &link.topics);
+        let unfenced =
+            topics.filter(|topic| topic.promotion.is_some() && !closed.contains(&topic.source_topic_id));
+        let unfenced = unfenced.cloned().collect();
         let reverse = MirrorLinkSettings {
             source_config: arguments.reverse_config.unwrap_or_default(),
             source_servers: arguments.reverse_servers.unwrap_or_default(),
@@ -151,7 +159,7 @@ impl<'a> ClusterPair<'a> {
             local,
             peer,
             link,
-            writable_in_both,
+            unfenced,
             reverse,
         };
         if pair.link.is_some() {
@@ -181,6 +189,26 @@ impl<'a> ClusterPair<'a> {
             .source_cluster_id)
     }
 
+    /// Returns a topic to which clients can write in both clusters.
+    async fn writable_in_both(&mut self) -> anyhow::Result<Option<String>> {
+        for topics in self.unfenced.chunks(TOPICS_PER_CALL) {
+            let request = SetTopicsReadOnlyRequest {
+                topic_ids: topics.iter().map(|topic| topic.source_topic_id.clone()).collect(),
+                read_only: false,
+                validate_only: true,
+            };
+            let results = response_of(self.peer.set_topics_read_only(request).await)?.results;
+            if let Some((topic, _)) = topics
+                .iter()
+                .zip(&results)
+                .find(|(_, result)| !is_unknown_topic(result))
+            {
+                return Ok(Some(topic.name.clone()));
+            }
+        }
+        Ok(None)
+    }
+
     /// Stops or resumes writes to the peer's originals of the topics that are not promoted here.
     async fn set_peer_read_only(&mut self, read_only: bool, validate_only: bool) -> anyhow::Result<()> {
         let mut topics = describe_one(self.local, self.name, false).await?.topics;
@@ -193,10 +221,9 @@ impl<'a> ClusterPair<'a> {
             };
             let mut results = response_of(self.peer.set_topics_read_only(request).await)?.results;
             // A topic that the peer has deleted must not keep the others read-only. The promotion reports it.
-            let unknown = i32::from(protocol::ErrorCode::UnknownTopicId.code());
             results
                 .iter_mut()
-                .filter(|result| result.code == unknown)
+                .filter(|result| is_unknown_topic(result))
                 .for_each(|result| result.code = 0);
             check_results(topics, &results)?;
         }
@@ -295,6 +322,10 @@ impl<'a> ClusterPair<'a> {
     }
 }
 
+fn is_unknown_topic(result: &KafkaError) -> bool {
+    result.code == i32::from(protocol::ErrorCode::UnknownTopicId.code())
+}
+
 fn check_results(topics: &[MirrorTopicDescription], results: &[KafkaError]) -> anyhow::Result<()> {
     let errors = topics
         .iter()
@@ -373,11 +404,20 @@ impl ReverseArgs {
                 self.link.name
             );
         }
-        if let Some(topic) = &pair.writable_in_both {
+        let is_promoted = link.state == "promoted";
+        if let Some(topic) = pair.writable_in_both().await? {
             bail!(
                 "topic {topic} is writable in both clusters, so the source may have records that this cluster lacks; \
                  nothing was changed; use `ottla mirror failback`"
             );
+        }
+        if is_promoted {
+            if self.link.dry_run {
+                self.link.report("is turned around");
+                return Ok(ExitCode::SUCCESS);
+            }
+            pair.turn_around(true).await?;
+            return pair.report_diverged(deadline, format).await;
         }
         let request = PromoteMirrorRequest {
             name: self.link.name.clone(),
