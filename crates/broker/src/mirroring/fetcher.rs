@@ -155,7 +155,7 @@ impl Fetcher {
                 Ok(records) if records.diverging_epoch.is_some() => mismatched.push(fetch),
                 Err(error) if error.is(ErrorCode::OffsetOutOfRange) => mismatched.push(fetch),
                 Ok(records) if self.has_all_tombstones(fetch, &records, sent_ms).await => {
-                    accepted.push((fetch, records))
+                    accepted.push((fetch, records));
                 }
                 Ok(_) => {}
                 Err(error) => self.on_partition_error(fetch, &error),

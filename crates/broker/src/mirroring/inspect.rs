@@ -110,7 +110,7 @@ impl MirrorManager {
                         .iter()
                         .map(|(id, _)| *id)
                         .filter(|id| !own_range.contains(id))
-                        .map(|id| id.get()),
+                        .map(protocol::ProducerId::get),
                 );
                 continue;
             };

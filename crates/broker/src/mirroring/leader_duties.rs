@@ -68,7 +68,7 @@ pub(super) async fn run(manager: Arc<MirrorManager>, link: Arc<RunningLink>) {
                         .then_some((tp, epoch))
                 }),
                 Some(truncation) if truncation.saved && position.all_followers_fetched => {
-                    reports.push(report(tp, epoch))
+                    reports.push(report(tp, epoch));
                 }
                 Some(truncation) if truncation.saved => {
                     let is_down = |id: &BrokerId| image.brokers.get(id).is_none_or(|broker| broker.fenced);

@@ -394,6 +394,13 @@ impl Controller for Services {
         Err(Status::unimplemented("not in these tests"))
     }
 
+    async fn alter_mirror(
+        &self,
+        _: Request<AlterMirrorRequest>,
+    ) -> Result<Response<AlterMirrorReply>, Status> {
+        Err(Status::unimplemented("not in these tests"))
+    }
+
     async fn add_voter(&self, _: Request<AddVoterRequest>) -> Result<Response<AddVoterReply>, Status> {
         Err(Status::unimplemented("not in these tests"))
     }

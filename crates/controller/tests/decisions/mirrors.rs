@@ -38,7 +38,7 @@ fn request(change: Change) -> AlterMirrorRequest {
 /// Makes a change, and checks what every change must keep true.
 fn change(cluster: &mut Cluster, change: Change) -> ErrorCode {
     let (before, request) = (cluster.image.clone(), request(change));
-    let outcome = decisions::alter_mirror(cluster.view(), &request, INPUTS).unwrap();
+    let outcome = decisions::alter_mirror(cluster.view(), &request, INPUTS).expect("the level allows links");
     let result = code(cluster.commit(outcome).first());
     let image = &cluster.image;
     for topic in image.topics.values() {
@@ -57,10 +57,10 @@ fn change(cluster: &mut Cluster, change: Change) -> ErrorCode {
         }
     }
     let (header, entries) = snapshot_entries(image);
-    let mut reader = SnapshotReader::new(&header).unwrap();
-    entries.for_each(|entry| reader.entry(&entry).unwrap());
+    let mut reader = SnapshotReader::new(&header).expect("a valid header");
+    entries.for_each(|entry| reader.entry(&entry).expect("a valid entry"));
     assert_eq!(reader.finish(), *image, "a snapshot restores the image");
-    let repeated = decisions::alter_mirror(cluster.view(), &request, INPUTS).unwrap();
+    let repeated = decisions::alter_mirror(cluster.view(), &request, INPUTS).expect("the level allows links");
     assert_eq!(repeated.records, [], "a repeated change has no effect");
     result
 }

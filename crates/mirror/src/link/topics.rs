@@ -95,7 +95,7 @@ pub fn topics_to_sync(
             }
             // The partitions' leaders report a recreated topic.
             Ok((_, TopicRelation::Conflict(why))) if why != RECREATED => {
-                problems.add(format_args!("topic {name}"), why)
+                problems.add(format_args!("topic {name}"), why);
             }
             Err(error) if selection.has_topic(name.as_str()) => {
                 problems.add(

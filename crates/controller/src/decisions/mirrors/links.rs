@@ -121,7 +121,7 @@ impl LinkDecision<'_> {
                 MirrorTopicState::Mirroring | MirrorTopicState::Promoted => continue,
                 MirrorTopicState::Promoting => {}
                 MirrorTopicState::FailingOver => {
-                    records.extend(new_epochs(self.topic(&id.to_vec())?, LeaderEpoch::ZERO)?)
+                    records.extend(new_epochs(self.topic(&id.to_vec())?, LeaderEpoch::ZERO)?);
                 }
             }
             let resumed = MirrorTopic {
