@@ -13,6 +13,9 @@ use crate::error::{Result, io_error, reject};
 
 /// The lock file of a log directory, in both Kafka and Ottla.
 pub(crate) const LOCK_FILE: &str = ".lock";
+/// The checkpoint file in an imported directory that has each replica's last leader epoch in Kafka. An export uses it to
+/// find the records that Kafka has received since.
+pub(crate) const IMPORTED_EPOCHS_FILE: &str = "imported-leader-epochs";
 /// The number of bytes after which copied replicas are made durable, which bounds the work that an interruption loses.
 const GROUP_BYTES: u64 = 1 << 30;
 /// The number of replicas that are made durable together. Syncing many small files in a row needs few commits of the
@@ -113,15 +116,26 @@ pub(crate) fn lock_ottla_dir(dir: &Path, operation: FlockOperation) -> Result<Op
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
         file => file.map_err(io_error("open", &path))?,
     };
+    lock(file, dir, operation).map(Some)
+}
+
+/// Keeps other exports out of one of Kafka's log directories, until the returned file is dropped. The lock is on the
+/// directory itself, so nothing is written.
+pub(crate) fn lock_for_export(dir: &Path) -> Result<File> {
+    let file = File::open(dir).map_err(io_error("open", dir))?;
+    lock(file, dir, FlockOperation::NonBlockingLockExclusive)
+}
+
+fn lock(file: File, dir: &Path, operation: FlockOperation) -> Result<File> {
     match rustix::fs::flock(&file, operation) {
-        Ok(()) => Ok(Some(file)),
+        Ok(()) => Ok(file),
         Err(rustix::io::Errno::WOULDBLOCK) => {
             reject!(
                 "{} is in use by another Ottla process. Stop that process first",
                 dir.display()
             )
         }
-        Err(errno) => Err(io_error("lock", &path)(errno.into())),
+        Err(errno) => Err(io_error("lock", dir)(errno.into())),
     }
 }
 

@@ -21,6 +21,9 @@ pub(crate) const CLEAN_SHUTDOWN_FILE: &str = ".kafka_cleanshutdown";
 pub(crate) const RESTART_KAFKA: &str =
     "Start Kafka, wait until all replicas are in sync, and stop it cleanly";
 
+const ZOOKEEPER_ADVICE: &str =
+    "migrate it to KRaft with Kafka 3.9 first, or copy its topics with MirrorMaker 2";
+
 /// Where a Kafka node keeps its files.
 #[derive(Clone, Debug, Default)]
 pub struct KafkaNodePaths {
@@ -186,7 +189,8 @@ impl StoppedKafkaNode {
 fn choose_metadata(paths: &KafkaNodePaths, dirs: &[PathBuf], node_id: BrokerId) -> Result<KraftLog> {
     let Some(own) = dirs.iter().rev().find(|dir| dir.join(kraft::LOG_NAME).is_dir()) else {
         reject!(
-            "none of the directories contains {}. If the node has a metadata.log.dir, name it with --metadata-log-dir",
+            "none of the directories contains {}. If the node has a metadata.log.dir, name it with --metadata-log-dir. If \
+             the cluster uses ZooKeeper, {ZOOKEEPER_ADVICE}",
             kraft::LOG_NAME
         );
     };
@@ -256,23 +260,25 @@ impl KafkaDirIdentity {
             );
         };
         let values = java_properties::read(&bytes[..]).unwrap_or_default();
-        if values.contains_key("broker.id") {
-            reject!(
-                "{} belongs to a broker in ZooKeeper mode. Migrate the cluster to KRaft with Kafka 3.9 first, or copy its \
-                 topics with MirrorMaker 2",
-                dir.display()
-            );
-        }
         let parse = || {
-            values.get("version").filter(|version| *version == "1")?;
+            // A broker that was migrated from ZooKeeper keeps version 0.
+            let id_key = match values.get("version")?.as_str() {
+                "0" => "broker.id",
+                "1" => "node.id",
+                _ => return None,
+            };
             Some(Self {
                 cluster_id: ClusterId::new(values.get("cluster.id")?).ok()?,
-                node_id: BrokerId(values.get("node.id")?.parse().ok()?),
+                node_id: BrokerId(values.get(id_key)?.parse().ok()?),
                 directory_id: values.get("directory.id")?.parse().ok()?,
             })
         };
         match parse() {
             Some(identity) => Ok(identity),
+            None if values.contains_key("broker.id") => reject!(
+                "{} has not been used by a broker in KRaft mode. If the cluster uses ZooKeeper, {ZOOKEEPER_ADVICE}",
+                dir.display()
+            ),
             None => reject!(
                 "{} lacks version=1, cluster.id, node.id or directory.id. Run the cluster with Kafka 3.9 to 4.4 first",
                 path.display()

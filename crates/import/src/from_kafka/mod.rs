@@ -103,7 +103,8 @@ impl ImportPlan {
             image,
             metadata_log_dir: ottla.metadata_log_dir.clone(),
             targets,
-            warnings: abridged(translated.warnings),
+            // None is omitted, because any of them may be about a security setting.
+            warnings: translated.warnings,
         };
         plan.find_replicas()?;
         plan.targets.retain(|target| !target.is_complete);

@@ -1,7 +1,7 @@
 //! One of Ottla's directories while it is being filled.
 //!
-//! The file `imported-from-kafka` is written first and names the metadata that the import uses. `meta.properties` is
-//! written last. Until then no node starts on the directory, and a repeated import continues it.
+//! The file `imported-from-kafka` is written first and names the metadata that the import uses. The real `meta.properties`
+//! is written last. Until then no command formats the directory or starts on it, and a repeated import continues it.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -23,6 +23,8 @@ use crate::segments;
 
 const MARKER_FILE: &str = "imported-from-kafka";
 const SCRATCH_DIR: &str = "import.tmp";
+/// The contents of `meta.properties` during the import. Every other command rejects this version and prints it.
+const UNFINISHED_IDENTITY: &[u8] = b"version=unfinished-import-from-kafka\n";
 
 /// A directory of the Ottla node.
 #[derive(Debug)]
@@ -63,7 +65,10 @@ impl TargetDir {
             "version=1\nfingerprint={lineage}\nnode.id={}\nkafka.directory.id={source_id}\n",
             kafka.node_id
         );
-        let identity = meta_properties::load(path)?;
+        let identity = match files::read(&path.join(meta_properties::FILE_NAME))? {
+            Some(found) if found == UNFINISHED_IDENTITY => None,
+            _ => meta_properties::load(path)?,
+        };
         let new_id = translate::new_directory_id(lineage, kafka.node_id, source_id);
         match files::read(&path.join(MARKER_FILE))? {
             Some(found) if found == marker.as_bytes() => {}
@@ -117,6 +122,10 @@ impl TargetDir {
         files::write(&self.path.join(files::LOCK_FILE), [])?;
         let lock = files::lock_ottla_dir(&self.path, FlockOperation::NonBlockingLockExclusive)?;
         files::write_durably(&self.path.join(MARKER_FILE), &self.marker)?;
+        let identity = self.path.join(meta_properties::FILE_NAME);
+        if !files::exists(&identity)? {
+            files::write_durably(&identity, UNFINISHED_IDENTITY)?;
+        }
         Ok(lock)
     }
 
@@ -167,6 +176,11 @@ impl TargetDir {
             .iter()
             .map(|replica| (replica.name.clone(), replica.topic_id));
         files::write_checkpoint(&self.path, TOPIC_IDS, &topic_ids.collect())?;
+        let epochs = self
+            .replicas
+            .iter()
+            .map(|replica| (replica.name.clone(), replica.leader_epoch.get()));
+        files::write_checkpoint(&self.path, files::IMPORTED_EPOCHS_FILE, &epochs.collect())?;
         files::write_checkpoint(&self.path, LOG_START_OFFSETS, &starts)?;
         files::write_checkpoint(&self.path, CLEANER_OFFSETS, &first_dirty)?;
         files::write_checkpoint(&self.path, RECOVERY_POINTS, &ends)?;

@@ -154,7 +154,8 @@ fn an_interrupted_import_continues_and_a_finished_one_is_left_alone() {
         .unwrap()
         .run(&CopyProgress::default(), |_| Err(io::ErrorKind::Other.into()));
     assert_rejected(interrupted, "cannot write to");
-    assert_eq!(meta_properties::load(&machine.path("ottla/disk0")).unwrap(), None);
+    let unfinished = meta_properties::load(&machine.path("ottla/disk0")).map_err(MigrationError::from);
+    assert_rejected(unfinished, "unfinished-import-from-kafka");
     fs::create_dir(machine.path("ottla/disk1/import.tmp")).unwrap();
     fs::rename(
         machine.path("ottla/disk1/orders-1"),
@@ -319,4 +320,48 @@ fn group_records_of_unknown_kinds_warn_and_of_unknown_versions_are_rejected() {
     };
     assert!(import_record(b"\0\x0b\0\x01g", b"\0\0").unwrap()[0].contains("share groups"));
     assert_rejected(import_record(b"\0\x02\0\x01g", b"\0\x63"), "value version 99");
+}
+
+#[test]
+fn a_broker_that_was_migrated_from_zookeeper_is_imported_and_one_that_was_not_is_rejected() {
+    let machine = KafkaMachine::new(&[]);
+    let file = machine.path("kafka/disk0/meta.properties");
+    let identity = fs::read_to_string(&file).unwrap();
+    fs::write(
+        &file,
+        identity
+            .replace("version=1", "version=0")
+            .replace("node.id", "broker.id"),
+    )
+    .unwrap();
+    import(&machine).unwrap();
+    fs::remove_dir_all(machine.path("kafka/disk0").join(kraft::LOG_NAME)).unwrap();
+    assert_rejected(machine.plan(), "If the cluster uses ZooKeeper");
+    fs::write(&file, "version=0\nbroker.id=1\ncluster.id=test\n").unwrap();
+    assert_rejected(machine.plan(), "If the cluster uses ZooKeeper");
+}
+
+#[test]
+fn an_acl_with_a_host_name_is_named_as_the_problem() {
+    let fields = [
+        &[1; 16][..],
+        &[2],
+        &string("orders"),
+        &[3],
+        &string("User:alice"),
+        &string("app.example"),
+        &[3, 3],
+    ];
+    let machine = KafkaMachine::new(&[record(18, 0, &fields)]);
+    assert_rejected(machine.plan(), "\"app.example\" is not a valid host");
+}
+
+#[test]
+fn a_dropped_security_setting_is_reported_after_any_number_of_other_keys() {
+    let mut configs: Vec<_> = (0..50)
+        .map(|nth| config(2, "orders", &format!("unknown.{nth}"), "1"))
+        .collect();
+    configs.push(config(4, "1", "listener.name.a.ssl.client.auth", "required"));
+    let plan = KafkaMachine::new(&configs).plan().unwrap();
+    assert!(plan.warnings().last().unwrap().contains("ssl.client.auth"));
 }

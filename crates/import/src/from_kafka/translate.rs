@@ -221,7 +221,11 @@ impl TranslatedMetadata {
     fn add_acls(&mut self, kafka: &KafkaMetadata) {
         let mut seen = BTreeSet::new();
         for acl in kafka.acls.values() {
-            match access::acl_from_wire(acl) {
+            let checked = access::acl_from_wire(acl).and_then(|binding| {
+                binding.check().map_err(|error| error.to_string())?;
+                Ok(binding)
+            });
+            match checked {
                 Ok(binding) if seen.insert(acl.encode_to_vec()) => {
                     self.records.push(access::acl_record(&binding));
                 }

@@ -11,6 +11,8 @@ use super::record::{KraftRecord, KraftRecordError, MetadataChange, PartitionChan
 
 /// Kafka's code for a topic as a configuration resource.
 const TOPIC_RESOURCE: i8 = 2;
+/// Kafka's code for a broker as a configuration resource. The empty name means the cluster-wide default.
+const BROKER_RESOURCE: i8 = 4;
 
 /// A quota's entity: a name for each entity type, or `None` for that type's default.
 pub(crate) type QuotaEntityParts = BTreeMap<String, Option<String>>;
@@ -135,6 +137,14 @@ impl KafkaMetadata {
 
     pub(crate) fn topic_config(&self, topic: &TopicName, key: &str) -> Option<&String> {
         self.configs.get(&(TOPIC_RESOURCE, topic.to_string()))?.get(key)
+    }
+
+    /// Whether the dynamic configuration lets Kafka elect any replica of the topic. Kafka's files may also allow that.
+    pub(crate) fn allows_unclean_election(&self, topic: &TopicName) -> bool {
+        const KEY: &str = "unclean.leader.election.enable";
+        let default = || self.configs.get(&(BROKER_RESOURCE, String::new()))?.get(KEY);
+        let value = self.topic_config(topic, KEY).or_else(default);
+        value.is_some_and(|value| value.trim().eq_ignore_ascii_case("true"))
     }
 
     fn change(&mut self, change: MetadataChange) -> Result<(), KraftRecordError> {

@@ -42,6 +42,8 @@ pub struct ReplicaInventory {
     pub(super) metadata_offset: i64,
     /// The brokers that were not fenced.
     pub(super) live_brokers: Vec<i32>,
+    /// The epoch of each registered broker, which rises whenever that broker starts.
+    pub(super) broker_epochs: BTreeMap<i32, i64>,
     pub(super) topics: BTreeMap<String, InventoryTopic>,
 }
 
@@ -105,6 +107,14 @@ impl ClusterInventory {
                 other.cluster_id,
                 newest.node_id,
                 newest.cluster_id
+            );
+        }
+        let is_stale = |(id, inventory): &(&i32, &ReplicaInventory)| {
+            inventory.broker_epochs.get(*id) < newest.broker_epochs.get(*id)
+        };
+        if let Some((id, _)) = cluster.0.iter().find(is_stale) {
+            reject!(
+                "Ottla's broker {id} has run since its inventory, or the copy of its directories, was made. Make a new one"
             );
         }
         // Only these brokers can have led a partition after the newest known metadata.

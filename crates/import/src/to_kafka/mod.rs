@@ -10,7 +10,8 @@ mod rewrite;
 mod stored_log;
 mod swap;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs::File;
 use std::path::{Path, PathBuf};
 
 use protocol::{BrokerId, LeaderEpoch, LineageId, Offset, PartitionIndex, TopicId, TopicPartition};
@@ -25,7 +26,7 @@ pub use self::ottla_broker::StoppedOttlaBroker;
 use self::rewrite::BatchRewriter;
 use self::stored_log::{ClosedLogDir, StoredLog};
 use self::swap::{IN_PROGRESS_DIR, LogDirSwap};
-use crate::error::{MigrationError, Result, abridged, reject, reject_all};
+use crate::error::{MigrationError, Result, reject, reject_all};
 use crate::files::{self, ReplicaStaging};
 use crate::from_kafka::translate;
 use crate::kafka_node::{self, RESTART_KAFKA, StoppedKafkaNode};
@@ -84,7 +85,8 @@ struct ExportedLogDir {
     replacements: Vec<ReplicaReplacement>,
 }
 
-/// A validated export into one Kafka broker. Building it changes nothing.
+/// A validated export into one Kafka broker. Building it changes nothing. No other export into that broker can begin while
+/// this value exists.
 #[derive(Debug)]
 pub struct ExportPlan {
     kafka: StoppedKafkaNode,
@@ -93,6 +95,9 @@ pub struct ExportPlan {
     counts: ExportCounts,
     fingerprint: LineageId,
     warnings: Vec<String>,
+    /// The partitions, by topic, whose replicas in Kafka have records that Ottla may lack.
+    diverged: BTreeMap<String, Vec<i32>>,
+    _locks: Vec<File>,
 }
 
 /// Finishes an export that was interrupted while it exchanged the replicas, which leaves Kafka unable to start. It needs
@@ -100,6 +105,7 @@ pub struct ExportPlan {
 pub fn finish_interrupted(kafka: &KafkaNodePaths) -> Result<bool, MigrationError> {
     let mut found = false;
     for dir in &kafka.log_dirs {
+        let _lock = files::lock_for_export(dir)?;
         kafka_node::ensure_not_running(dir)?;
         found |= LogDirSwap::finish_interrupted(dir)?;
     }
@@ -109,6 +115,9 @@ pub fn finish_interrupted(kafka: &KafkaNodePaths) -> Result<bool, MigrationError
 impl ExportPlan {
     /// Reads both clusters' metadata and checkpoint files. It does not read the partitions' records.
     pub fn new(mut request: ExportRequest) -> Result<Self, MigrationError> {
+        let kafka = StoppedKafkaNode::open(&request.kafka)?;
+        let locks = kafka.log_dirs.iter().map(|dir| files::lock_for_export(&dir.path));
+        let locks = locks.collect::<Result<_>>()?;
         if let Some(dir) = request
             .kafka
             .log_dirs
@@ -120,7 +129,6 @@ impl ExportPlan {
                 dir.display()
             );
         }
-        let kafka = StoppedKafkaNode::open(&request.kafka)?;
         if kafka.log_dirs.is_empty() || request.brokers.is_empty() {
             reject!(
                 "an export needs the log directories of a Kafka broker and of an Ottla broker. Controllers need no export"
@@ -130,7 +138,7 @@ impl ExportPlan {
         let cluster = ClusterInventory::new(request.inventories.drain(..).chain(local))?;
         let mut topics: Vec<_> = cluster.newest().topics.iter().collect();
         topics.retain(|(name, _)| !request.skipped_topics.contains(*name));
-        let mut warnings = compare_topics(&kafka.log.metadata, &topics, &request.skipped_topics)?;
+        let warnings = compare_topics(&kafka.log.metadata, &topics, &request.skipped_topics)?;
 
         let mut partitions = Vec::new();
         let mut hash = Sha256::new();
@@ -183,7 +191,9 @@ impl ExportPlan {
             dirs,
             counts: ExportCounts::default(),
             fingerprint: LineageId(translate::uuid_of(hash.chain_update(kafka_fingerprint.0))),
-            warnings: Vec::new(),
+            warnings,
+            diverged: BTreeMap::new(),
+            _locks: locks,
         };
         let mut problems = Vec::new();
         for (name, tp, broker, bounds) in partitions {
@@ -194,8 +204,12 @@ impl ExportPlan {
         }
         reject_all(problems)?;
         plan.dirs.retain(|dir| !dir.is_complete);
-        warnings.extend(abridged(std::mem::take(&mut plan.warnings)));
-        plan.warnings = warnings;
+        // Every topic is named. After a mirror link, the many partitions of the internal topics always differ.
+        for (topic, partitions) in &plan.diverged {
+            plan.warnings.push(format!(
+                "topic {topic} has records that Ottla may lack in partitions {partitions:?}, which are moved aside"
+            ));
+        }
         Ok(plan)
     }
 
@@ -283,6 +297,17 @@ impl ExportPlan {
             return Ok(());
         };
         let is_same_topic = kafka_id == tp.topic_id;
+        // An empty leader would make the other replicas truncate everything.
+        let is_electable = partition.is_electable(node_id) || metadata.allows_unclean_election(&name.0);
+        if dir.is_complete && is_electable && current.bounds.end < best.end {
+            reject!(
+                "{} was exported before, but now ends at offset {} instead of {}. To export it again, move {} away",
+                current.dir.display(),
+                current.bounds.end,
+                best.end,
+                dir.swap.work_dir.display()
+            );
+        }
         if dir.is_complete || (current.bounds == best && (is_same_topic || best.end == 0)) {
             self.counts.unchanged += 1;
             return Ok(());
@@ -298,13 +323,20 @@ impl ExportPlan {
             ..log.clone()
         });
         match &source {
-            None if partition.is_electable(node_id) => reject!(
+            None if is_electable => reject!(
                 "Kafka may elect broker {node_id} for {dir_name}, but its complete log is on Ottla's broker {holder}. Mount or \
                  copy that broker's log directories, and add them to --ottla-dirs"
             ),
             None => self.counts.emptied += 1,
             Some(source) => {
-                if has_diverged(partition, node_id, &current, is_same_topic, source) {
+                let imported = self
+                    .request
+                    .brokers
+                    .iter()
+                    .find_map(|broker| broker.imported_epochs.get(&name));
+                let is_newer =
+                    imported.is_some_and(|epoch| current.bounds.epoch.map(i64::from) > Some(epoch.get()));
+                if has_diverged(partition, node_id, &current, !is_same_topic || is_newer, source) {
                     if !self.request.replace_diverged {
                         reject!(
                             "{} has records that Ottla may lack. Use --replace-diverged to move them aside, or --skip-topics \
@@ -312,10 +344,8 @@ impl ExportPlan {
                             current.dir.display()
                         );
                     }
-                    self.warnings.push(format!(
-                        "{} has records that Ottla may lack, which are moved aside",
-                        current.dir.display()
-                    ));
+                    let partitions = self.diverged.entry(topic.to_owned()).or_default();
+                    partitions.push(tp.partition.get());
                 }
                 self.counts.replaced += 1;
             }
@@ -348,11 +378,14 @@ fn find_replica<'a>(
 }
 
 /// Whether Kafka's replica has records that Ottla's log never had. Outside the last ISR, such records were not committed.
+///
+/// `ends_with_foreign_record` is set if Kafka's topic is another one, or its last record was written after the import.
+/// Ottla's epochs do not show the latter once it has deleted the records around that offset.
 fn has_diverged(
     partition: &KafkaPartition,
     node_id: BrokerId,
     kafka: &StoredLog,
-    is_same_topic: bool,
+    ends_with_foreign_record: bool,
     ottla: &StoredLog,
 ) -> bool {
     let LogBounds { start, end, epoch } = kafka.bounds;
@@ -361,16 +394,18 @@ fn has_diverged(
     }
     let ottla_end = Offset(ottla.bounds.end);
     let shared = epoch.and_then(|epoch| ottla.epochs.end_offset(LeaderEpoch(epoch), ottla_end));
-    !is_same_topic || end > shared.map_or(ottla_end, |(_, shared_end)| shared_end).get()
+    ends_with_foreign_record || end > shared.map_or(ottla_end, |(_, shared_end)| shared_end).get()
 }
 
-/// Checks that Kafka has each exported topic with the same partitions. Returns warnings about other differences.
+/// Checks that Kafka has each exported topic with the same partitions. Returns warnings about other differences, one
+/// for all topics that differ in the same way.
 fn compare_topics(
     kafka: &KafkaMetadata,
     topics: &[(&String, &InventoryTopic)],
     skipped: &BTreeSet<String>,
 ) -> Result<Vec<String>> {
-    let (mut problems, mut warnings) = (Vec::new(), Vec::new());
+    let mut problems = Vec::new();
+    let mut differences: BTreeMap<String, Vec<&str>> = BTreeMap::new();
     for (name, topic) in topics {
         let count = topic.partitions.len();
         let Some(kafka_topic) = kafka.topic(name) else {
@@ -390,9 +425,8 @@ fn compare_topics(
             );
             if own != theirs {
                 let [own, theirs] = [own, theirs].map(|value| value.map_or("the default", String::as_str));
-                warnings.push(format!(
-                    "topic {name} has {key} at {own} in Ottla and at {theirs} in Kafka, which keeps its value"
-                ));
+                let difference = format!("{key} is {own} in Ottla, but Kafka keeps {theirs}");
+                differences.entry(difference).or_default().push(name.as_str());
             }
         }
     }
@@ -402,8 +436,14 @@ fn compare_topics(
         .topic_ids
         .keys()
         .filter(|name| !exported.contains(name.as_str()) && !skipped.contains(name.as_str()));
-    warnings.extend(left.map(|name| format!("Ottla has no topic {name}, so it stays in Kafka as it is")));
-    Ok(abridged(warnings))
+    for name in left {
+        let difference = "Ottla has no such topic, so Kafka's stays as it is".to_owned();
+        differences.entry(difference).or_default().push(name.as_str());
+    }
+    let warnings = differences
+        .into_iter()
+        .map(|(difference, topics)| format!("{difference}: {}", topics.join(", ")));
+    Ok(warnings.collect())
 }
 
 impl ReplicaReplacement {
@@ -431,6 +471,7 @@ impl ExportedLogDir {
 
     /// Writes the new replicas and checkpoint files next to Kafka's directory.
     fn stage(&self, rewriter: &BatchRewriter<'_>, progress: &CopyProgress) -> Result<()> {
+        self.swap.create_work_dir()?;
         let mut staging = ReplicaStaging::new(self.swap.work_dir.join("copying"), self.staged.clone())?;
         for replica in self.remaining() {
             let name = files::dir_name(&replica.name);

@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use metadata::{ClusterImage, ConfigResource};
 use protocol::{BrokerId, DirectoryId, Offset, TopicPartition};
 use rustix::fs::FlockOperation;
+use storage::format::checkpoint::OffsetsByPartition;
 use storage::format::{LOSS_FILE, SWAP_SUFFIX, meta_properties};
 
 use super::inventory::{INVENTORY_VERSION, InventoryPartition, InventoryTopic, ReplicaInventory};
@@ -26,6 +27,8 @@ const LOSS_FILES: [&str; 2] = [LOSS_FILE, "segments-missing"];
 pub struct StoppedOttlaBroker {
     inventory: ReplicaInventory,
     pub(super) logs: BTreeMap<TopicPartition, StoredLog>,
+    /// Kafka's leader epoch for each partition that was imported into this broker.
+    pub(super) imported_epochs: OffsetsByPartition,
     _locks: Vec<File>,
 }
 
@@ -145,11 +148,20 @@ impl StoppedOttlaBroker {
             node_id: node_id.get(),
             metadata_offset: image.offset.map_or(-1, Offset::get),
             live_brokers: image.live_brokers().map(|broker| broker.id.get()).collect(),
+            broker_epochs: image
+                .brokers
+                .values()
+                .map(|broker| (broker.id.get(), broker.epoch.get()))
+                .collect(),
             topics,
         };
         Ok(Self {
             inventory,
             logs,
+            imported_epochs: dirs
+                .into_iter()
+                .flat_map(|(_, dir)| dir.imported_epochs)
+                .collect(),
             _locks: locks,
         })
     }

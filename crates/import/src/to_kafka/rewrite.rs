@@ -10,14 +10,15 @@ use std::path::Path;
 use coordinator::group::records::GroupStateChange;
 use protocol::batch::{BatchHeader, Compression, EndMarker, HEADER_LEN, placed_prefix, renew_crc};
 use protocol::records::{RecordIterator, RequiredOffsetDeltaOrder};
-use protocol::{CONSUMER_OFFSETS, LeaderEpoch, Offset, TRANSACTION_STATE, TopicName};
+use protocol::{CONSUMER_OFFSETS, LeaderEpoch, Offset, ProducerId, TRANSACTION_STATE, TopicName};
 use storage::format::epochs::EpochCache;
 use storage::format::{EPOCH_CHECKPOINT_FILE, FileKind};
 
 use super::stored_log::StoredLog;
 use crate::error::{Result, io_error, reject};
+use crate::from_kafka::translate::PRODUCER_ID_RANGE;
 use crate::kraft::KafkaMetadata;
-use crate::segments::{self, BUFFER_BYTES, BatchReader};
+use crate::segments::{self, BUFFER_BYTES, BatchReader, for_each_record};
 use crate::{CopyProgress, files};
 
 const ADVICE: &str = "Start Ottla, let it rebuild the replica from another, and stop it cleanly";
@@ -74,6 +75,15 @@ impl<'a> BatchRewriter<'a> {
             end = segment.base;
             while let Some(header) = reader.next_batch()? {
                 end = header.next_offset();
+                let unissued = self.unissued_producer_id(topic, &header, reader.batch());
+                if let Some(id) = unissued.map_err(|problem| reader.invalid(problem))? {
+                    reject!(
+                        "{} has producer id {id}, which Kafka has not issued yet. Kafka would take the first records of that \
+                         future producer for duplicates, and discard them. Add {topic} to --skip-topics, and copy its records \
+                         with MirrorMaker 2",
+                        source.dir.display()
+                    );
+                }
                 let rewritten = self.rewrite(topic, epoch, &header, reader.batch());
                 rewritten.map_err(|problem| reader.invalid(problem))?;
                 if let Some((file, path)) = &mut output {
@@ -95,6 +105,29 @@ impl<'a> BatchRewriter<'a> {
         target.map_or(Ok(()), |target| {
             files::write(&target.join(EPOCH_CHECKPOINT_FILE), epochs.to_text())
         })
+    }
+
+    /// A producer id in the batch that Kafka will give to another producer. A cluster that was not imported may have some.
+    fn unissued_producer_id(
+        &self,
+        topic: &TopicName,
+        header: &BatchHeader,
+        batch: &[u8],
+    ) -> Result<Option<ProducerId>, String> {
+        let is_unissued =
+            |id: &ProducerId| (self.kafka.next_producer_id..PRODUCER_ID_RANGE).contains(&id.get());
+        let mut found = header.producer_id.filter(is_unissued);
+        if topic.as_str() == TRANSACTION_STATE && !header.is_control() {
+            for_each_record(header, batch, |_, key, value| {
+                if let Ok((_, Some(transaction))) = coordinator::transaction::record::decode(key, value)
+                    && is_unissued(&transaction.producer.id)
+                {
+                    found = Some(transaction.producer.id);
+                }
+                Ok(())
+            })?;
+        }
+        Ok(found)
     }
 
     fn rewrite(

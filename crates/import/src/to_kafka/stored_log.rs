@@ -30,6 +30,8 @@ pub(super) struct ClosedLogDir {
     pub(super) ends: OffsetsByPartition,
     pub(super) starts: OffsetsByPartition,
     pub(super) first_dirty: OffsetsByPartition,
+    /// Kafka's leader epochs at the time of the import, if this is an imported directory.
+    pub(super) imported_epochs: OffsetsByPartition,
 }
 
 impl ClosedLogDir {
@@ -39,6 +41,7 @@ impl ClosedLogDir {
             ends: files::read_checkpoint(path, RECOVERY_POINTS)?,
             starts: files::read_checkpoint(path, LOG_START_OFFSETS)?,
             first_dirty: files::read_checkpoint(path, CLEANER_OFFSETS)?,
+            imported_epochs: files::read_checkpoint(path, files::IMPORTED_EPOCHS_FILE)?,
         })
     }
 

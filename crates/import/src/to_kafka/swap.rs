@@ -12,7 +12,7 @@
 //! log start offset, and may delete their segments.
 
 use std::fs;
-use std::os::unix::fs::{MetadataExt, chown};
+use std::os::unix::fs::{DirBuilderExt, MetadataExt, chown};
 use std::path::{Path, PathBuf};
 
 use uuid::Uuid;
@@ -76,6 +76,16 @@ impl LogDirSwap {
 
     pub(super) fn is_complete(&self) -> Result<bool> {
         files::exists(&self.work_dir.join("complete"))
+    }
+
+    /// Creates the directories of the export. They hold records, so they grant no more access than the log directory.
+    pub(super) fn create_work_dir(&self) -> Result<()> {
+        let mode = inspect(&self.log_dir)?.mode() & 0o777;
+        let created = fs::DirBuilder::new()
+            .recursive(true)
+            .mode(mode)
+            .create(&self.work_dir);
+        created.map_err(io_error("create", &self.work_dir))
     }
 
     /// The directory for the new entries. `inputs` identifies everything besides the exported logs that they depend on.

@@ -1,17 +1,18 @@
 //! Tests of the export, on directories that `fixtures` builds.
 
 use std::fs;
+use std::os::unix::fs::PermissionsExt;
 
 use coordinator::group::records::{GroupStateChange, OffsetKey, OffsetValue};
 use metadata::{ClusterImage, PartitionRegistration, records};
-use protocol::batch::{EndMarker, TransactionOutcome, placed_prefix};
+use protocol::batch::{BatchBuilder, EndMarker, TransactionOutcome, placed_prefix};
 use protocol::{CONSUMER_OFFSETS, CoordinatorEpoch, PartitionEpoch, ProducerEpoch, ProducerId};
 use storage::format::{EPOCH_CHECKPOINT_FILE, meta_properties};
 
 use super::*;
 use crate::fixtures::{
-    EPOCH, KafkaMachine, ORDERS, assert_rejected, batch_of, contents, partition, topic, write_replica,
-    write_segment,
+    EPOCH, KafkaMachine, ORDERS, assert_rejected, batch_of, config, contents, partition, topic,
+    write_replica, write_segment,
 };
 use crate::segments::{BatchReader, for_each_record};
 
@@ -140,6 +141,7 @@ fn replicas_are_replaced_with_lowered_epochs_and_the_old_ones_are_kept() {
     );
     assert_eq!(contents(&ottla.dirs[0]), source);
 
+    drop(plan);
     let exported = contents(&machine.path("kafka"));
     assert!(export(ottla.request(&machine)).unwrap().is_complete());
     assert_eq!(contents(&machine.path("kafka")), exported);
@@ -156,6 +158,7 @@ fn an_export_that_was_interrupted_between_two_renames_is_finished() {
         plan.kept_in().next().unwrap().join("orders-0"),
     )
     .unwrap();
+    drop(plan);
     assert_rejected(ExportPlan::new(ottla.request(&machine)), "was interrupted");
     assert!(finish_interrupted(&machine.paths).unwrap());
     assert_exported(&machine);
@@ -287,4 +290,182 @@ fn markers_and_committed_offsets_lose_the_epochs_that_kafka_does_not_know() {
         decoded.unwrap();
     }
     assert_eq!(commits, [commit(Some(EPOCH)), commit(None)]);
+}
+
+#[test]
+fn a_second_export_into_the_same_broker_is_rejected_while_the_first_runs() {
+    let machine = KafkaMachine::new(&[]);
+    let ottla = OttlaCluster::new(&machine, [GROWN; 2]);
+    let _running = ExportPlan::new(ottla.request(&machine)).unwrap();
+    assert_rejected(finish_interrupted(&machine.paths), "in use by another");
+    assert_rejected(export(ottla.request(&machine)), "in use by another");
+}
+
+#[test]
+fn producer_ids_that_kafka_will_issue_are_rejected() {
+    let export_with = |name: &str, batch: Vec<u8>| {
+        let id = TopicId::random();
+        let machine = KafkaMachine::new(&[topic(name, id), partition(id, 0, &[1])]);
+        write_replica(&machine.path(&format!("kafka/disk0/{name}-0")), id, &[]);
+        let mut ottla = OttlaCluster::new(&machine, [GROWN; 2]);
+        ottla.add_topic(name, id, 1, [&[0]; 2]);
+        write_segment(&ottla.dirs[0].join(format!("{name}-0")), 0, &batch);
+        export(ottla.request(&machine)).map(drop)
+    };
+    for producer_id in [4999, 5000, translate::PRODUCER_ID_RANGE] {
+        let idempotent = BatchBuilder {
+            producer_id,
+            producer_epoch: 0,
+            base_sequence: 0,
+            ..BatchBuilder::default()
+        };
+        // An empty transaction in version 0: epoch, timeout and status, no partitions, and two timestamps.
+        let transaction = [
+            &[0; 2][..],
+            &producer_id.to_be_bytes(),
+            &[0; 7],
+            &[0xFF; 4],
+            &[0; 16],
+        ]
+        .concat();
+        for result in [
+            export_with(
+                "payments",
+                idempotent.build_records(&[(Some(b"key"), Some(b"value"))]),
+            ),
+            export_with(
+                protocol::TRANSACTION_STATE,
+                batch_of(0, 0, b"\0\0\0\x01t", &transaction),
+            ),
+        ] {
+            if producer_id == 5000 {
+                assert_rejected(result, "producer id 5000, which Kafka has not issued");
+            } else {
+                result.unwrap();
+            }
+        }
+    }
+}
+
+#[test]
+fn a_replica_is_not_emptied_if_kafka_may_elect_it_uncleanly() {
+    for (kind, name) in [(2, "orders"), (4, "")] {
+        let machine = KafkaMachine::new(&[config(kind, name, "unclean.leader.election.enable", "true")]);
+        let ottla = OttlaCluster::new(&machine, [GROWN; 2]);
+        write_replica(&ottla.dirs[0].join("orders-1"), ORDERS, &[0, EPOCH]);
+        assert_rejected(export(ottla.request(&machine)), "may elect broker 1 for orders-1");
+    }
+}
+
+#[test]
+fn a_restored_directory_does_not_count_as_exported() {
+    let machine = KafkaMachine::new(&[]);
+    let ottla = OttlaCluster::new(&machine, [GROWN; 2]);
+    let kept = export(ottla.request(&machine)).unwrap().kept_in().next().unwrap();
+    write_replica(&machine.path("kafka/disk0/orders-0"), ORDERS, &[0, EPOCH]);
+    fs::remove_file(machine.path("kafka/disk0").join(RECOVERY_POINTS)).unwrap();
+    assert_rejected(
+        export(ottla.request(&machine)),
+        "now ends at offset 2 instead of 3",
+    );
+    fs::rename(kept.parent().unwrap(), machine.path("first-export")).unwrap();
+    export(ottla.request(&machine)).unwrap();
+    assert_exported(&machine);
+}
+
+#[test]
+fn kafkas_newer_records_are_found_after_ottla_has_deleted_their_offsets() {
+    let machine = KafkaMachine::new(&[]);
+    let ottla = OttlaCluster::new(&machine, [&[OTTLA_EPOCH; 5]; 2]);
+    machine
+        .plan()
+        .unwrap()
+        .run(&CopyProgress::default(), |_| Ok(()))
+        .unwrap();
+    let imported = machine.path("ottla/disk0").join(files::IMPORTED_EPOCHS_FILE);
+    fs::copy(imported, ottla.dirs[0].join(files::IMPORTED_EPOCHS_FILE)).unwrap();
+    for dir in &ottla.dirs {
+        for replica in ["orders-0", "orders-1"] {
+            fs::write(
+                dir.join(replica).join(EPOCH_CHECKPOINT_FILE),
+                format!("0\n1\n{OTTLA_EPOCH} 4\n"),
+            )
+            .unwrap();
+        }
+    }
+    ExportPlan::new(ottla.request(&machine)).unwrap();
+
+    write_replica(
+        &machine.path("kafka/disk0/orders-0"),
+        ORDERS,
+        &[0, EPOCH, EPOCH + 2],
+    );
+    assert_rejected(export(ottla.request(&machine)), "--replace-diverged");
+}
+
+#[test]
+fn an_inventory_from_before_its_brokers_last_start_is_rejected() {
+    let machine = KafkaMachine::new(&[]);
+    let mut ottla = OttlaCluster::new(&machine, [GROWN; 2]);
+    let old = ottla.request(&machine).inventories;
+    let registered = machine.plan().unwrap().image().brokers.clone();
+    ottla.image.brokers = registered;
+    ottla.image.offset = Some(Offset(2));
+    let request = ExportRequest {
+        inventories: old,
+        ..ottla.request(&machine)
+    };
+    assert_rejected(export(request), "broker 2 has run since its inventory");
+    export(ottla.request(&machine)).unwrap();
+}
+
+#[test]
+fn the_old_replicas_stay_as_private_as_their_log_directory() {
+    let machine = KafkaMachine::new(&[]);
+    let ottla = OttlaCluster::new(&machine, [GROWN; 2]);
+    fs::set_permissions(machine.path("kafka/disk0"), fs::Permissions::from_mode(0o700)).unwrap();
+    export(ottla.request(&machine)).unwrap();
+    let kept = fs::metadata(machine.path("kafka/disk0.before-export")).unwrap();
+    assert_eq!(kept.permissions().mode() & 0o777, 0o700);
+}
+
+#[test]
+fn every_topic_that_differs_is_named_however_many_there_are() {
+    let topics: Vec<_> = (10..40)
+        .map(|nth| (format!("t{nth}"), TopicId::random()))
+        .collect();
+    let mut created = Vec::new();
+    for (name, id) in &topics {
+        created.extend([
+            topic(name, *id),
+            partition(*id, 0, &[1]),
+            config(2, name, "retention.ms", "1"),
+        ]);
+    }
+    let machine = KafkaMachine::new(&created);
+    let mut ottla = OttlaCluster::new(&machine, [GROWN; 2]);
+    for (name, id) in &topics {
+        write_replica(
+            &machine.path(&format!("kafka/disk0/{name}-0")),
+            *id,
+            &[0, EPOCH, EPOCH],
+        );
+        ottla.add_topic(name, *id, 1, [GROWN; 2]);
+    }
+    let request = ExportRequest {
+        replace_diverged: true,
+        ..ottla.request(&machine)
+    };
+    let plan = ExportPlan::new(request).unwrap();
+    let [retention, .., last] = plan.warnings() else {
+        panic!("{:?}", plan.warnings());
+    };
+    assert!(
+        retention.starts_with("retention.ms") && retention.ends_with("t38, t39"),
+        "{retention}"
+    );
+    assert!(
+        last.starts_with("topic t39 has records that Ottla may lack"),
+        "{last}"
+    );
 }
