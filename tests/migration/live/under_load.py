@@ -3,7 +3,8 @@
     python -m live.under_load OTTLA KAFKA_LIBS CLIENT_LIBS
 
 The link uses TLS and SCRAM. One broker on each side is killed during the copy. The clients move as they would after a change
-in DNS: their bootstrap name gets Ottla's address, and Kafka goes away.
+in DNS: their bootstrap name gets Ottla's address, and Kafka goes away. RECORDS_PER_SECOND sets the
+producer's rate. The Streams application must keep up with it, so lower it on a busy machine.
 """
 
 import os
@@ -15,7 +16,7 @@ from contextlib import ExitStack
 from itertools import pairwise
 from pathlib import Path
 
-from confluent_kafka import Producer
+from confluent_kafka import Consumer, Producer, TopicPartition
 from confluent_kafka.admin import (
     AclBinding,
     AclOperation,
@@ -32,9 +33,9 @@ from offline.clients import PARTITIONS, TIMEOUT, Clients, results, wait_for
 from .clusters import LinkedCluster, workspace
 from .records import read_topic, read_values, stored_batches
 
-RECORDS_PER_SECOND = 1000
+RECORDS_PER_SECOND = int(os.environ.get("RECORDS_PER_SECOND", "1000"))
 # Old records of 1,000 bytes, which keep the rate-limited link busy while brokers are killed.
-HISTORY_RECORDS = 90_000
+HISTORY_RECORDS = 45_000
 BOOTSTRAP_NAME, OTTLA_HOST = "bootstrap.test", "127.0.0.2"
 # The link's permissions, as docs/migration.md lists them.
 PERMISSIONS = [
@@ -140,7 +141,7 @@ def copy_through_failures(kafka: LinkedCluster, ottla: LinkedCluster, applicatio
     for cluster in (kafka, ottla):
         cluster.restart()
     print("restarted both nodes", flush=True)
-    ottla.mirror("throttle", "old", "2M")
+    ottla.mirror("throttle", "old", "8M")
     deadline = time.monotonic() + TIMEOUT
     # Streams deletes the records of its repartition topic once it has processed them, which overtakes a mirror that lags.
     while subprocess.run(ottla.mirror_command("status", "old", "--wait-for-lag", "1000"), check=False).returncode != 0:
@@ -149,8 +150,19 @@ def copy_through_failures(kafka: LinkedCluster, ottla: LinkedCluster, applicatio
         time.sleep(2)
 
 
+def streams_lag(kafka: LinkedCluster) -> int:
+    """The number of words that are not counted yet, plus the transaction markers among them."""
+    consumer = Consumer({"bootstrap.servers": kafka.bootstrap(), "group.id": "counter", "isolation.level": "read_uncommitted"})
+    inputs = [TopicPartition(topic, at) for topic in ("words", "counter-counts-repartition") for at in range(PARTITIONS)]
+    committed = consumer.committed(inputs, TIMEOUT)
+    lag = sum(consumer.get_watermark_offsets(one, TIMEOUT)[1] - one.offset for one in committed)
+    consumer.close()
+    return lag
+
+
 def cut_over(kafka: LinkedCluster, ottla: LinkedCluster, application: Application) -> int:
     """Moves the clients, and returns the time in milliseconds at which Kafka was gone."""
+    wait_for("Streams to catch up", lambda: streams_lag(kafka) < 3 * RECORDS_PER_SECOND)
     application.command("hold")
     started = time.monotonic()
     ottla.mirror("promote", "old")

@@ -35,7 +35,7 @@ pub(super) fn read_only_topics(image: &ClusterImage) -> Option<HealthProblem> {
     Some(problem(
         HealthLevel::Warning,
         "mirror-link",
-        format!("Topic {first}{others} read-only because of `ottla mirror reverse`."),
-        "If that command has ended, repeat it. If the other cluster is lost, run `ottla mirror make-writable`.".to_owned(),
+        format!("Topic {first}{others} read-only because a mirror link is being reversed."),
+        "If the reversal was interrupted, repeat it. If the other cluster is lost, run `ottla mirror make-writable`.".to_owned(),
     ))
 }
