@@ -123,7 +123,7 @@ public class Application {
             "state.dir", folder.resolve("state").toString(),
             "default.key.serde", Serdes.StringSerde.class.getName(),
             "default.value.serde", Serdes.StringSerde.class.getName(),
-            "commit.interval.ms", "500",
+            "commit.interval.ms", "1000",
             "statestore.cache.max.bytes", "0")));
         streams.setUncaughtExceptionHandler(failure -> {
             replacedThreads.println(System.currentTimeMillis() + " " + String.valueOf(failure).replace('\n', ' '));

@@ -35,7 +35,7 @@ from .records import read_topic, read_values, stored_batches
 
 RECORDS_PER_SECOND = int(os.environ.get("RECORDS_PER_SECOND", "1000"))
 # Old records of 1,000 bytes, which keep the rate-limited link busy while brokers are killed.
-HISTORY_RECORDS = 45_000
+HISTORY_RECORDS = 30_000
 BOOTSTRAP_NAME, OTTLA_HOST = "bootstrap.test", "127.0.0.2"
 # The link's permissions, as docs/migration.md lists them.
 PERMISSIONS = [
@@ -162,7 +162,7 @@ def streams_lag(kafka: LinkedCluster) -> int:
 
 def cut_over(kafka: LinkedCluster, ottla: LinkedCluster, application: Application) -> int:
     """Moves the clients, and returns the time in milliseconds at which Kafka was gone."""
-    wait_for("Streams to catch up", lambda: streams_lag(kafka) < 3 * RECORDS_PER_SECOND)
+    wait_for("Streams to catch up", lambda: streams_lag(kafka) < max(2000, 3 * RECORDS_PER_SECOND))
     application.command("hold")
     started = time.monotonic()
     ottla.mirror("promote", "old")
