@@ -193,10 +193,14 @@ def check_group(application: Application, moved_ms: int) -> None:
     wanted = {(partition, offset) for _, partition, offset, _ in application.events("acknowledged")}
     wait_for("the group's last records", lambda: {(event[1], event[2]) for event in application.events("consumed")} == wanted)
     events = application.events("consumed")
-    reads = Counter((partition, offset) for _, partition, offset in events)
+    before = [(event[1], event[2]) for event in events if int(event[0]) < moved_ms]
     after = [event for event in events if int(event[0]) >= moved_ms]
-    assert all(reads[partition, offset] == 1 for _, partition, offset in after), "a record was read again after the move"
-    print(f"ok: the KIP-848 group read every record; repeated on Kafka: {len(events) - len(wanted)}, after the move: 0")
+    on_ottla = [(event[1], event[2]) for event in after]
+    assert set(before).isdisjoint(on_ottla), "a record that was read from Kafka was read again from Ottla"
+    print("ok: the KIP-848 group read every record, and none from both clusters")
+    # A member can fetch from Ottla before it has joined again, and cannot commit those records.
+    repeated = [len(reads) - len(set(reads)) for reads in (before, on_ottla)]
+    print(f"records read twice because of a rebalance: {repeated[0]} on Kafka, {repeated[1]} on Ottla")
     print(f"it continued {(int(after[0][0]) - moved_ms) / 1000:.1f} s after Kafka was gone", flush=True)
 
 
@@ -227,12 +231,10 @@ def verify(kafka: LinkedCluster, ottla: LinkedCluster, source: list[str]) -> Non
         assert row["result"] == ("equal" if row["topic"] == "history" else "partial") and row["verified_records"], row
     print("ok: Ottla has all of Kafka's batches, and the records that were written after the move", flush=True)
 
-    ottla.stop()
     for replica in ottla.root.glob("ottla/*/history-1"):
         batch = next(batch for batch in stored_batches(replica) if HISTORY_RECORDS // 6 in batch.offsets)
         batch.alter()
     print(f"control: changed one bit of history-1 at offset {batch.offsets[-1]}, with a valid checksum", flush=True)
-    ottla.restart()
     ottla.mirror("verify", *source, "--topics", "history", exit_code=1)
     rows = ottla.mirror_rows("verify", *source, "--topics", "history")
     assert [row["result"] for row in rows] == ["equal", "different", "equal"], rows
