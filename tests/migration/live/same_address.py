@@ -57,7 +57,8 @@ def take_over_address(ottla: LinkedCluster, kafka: LinkedCluster) -> None:
 def move(kafka: LinkedCluster, ottla: LinkedCluster, processes: ExitStack) -> None:
     filler = fill(kafka)
     librdkafka = RunningClients(kafka.bootstrap())
-    program = [*kafka.java, str(Path(__file__).with_name("RunningClients.java")), kafka.bootstrap()]
+    quiet = "-Dorg.slf4j.simpleLogger.defaultLogLevel=error"
+    program = [*kafka.java, quiet, str(Path(__file__).with_name("RunningClients.java")), kafka.bootstrap()]
     java = subprocess.Popen(program, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True, bufsize=1)
     processes.callback(java.kill)
 
@@ -75,7 +76,8 @@ def move(kafka: LinkedCluster, ottla: LinkedCluster, processes: ExitStack) -> No
     run_round("during the copy")
     ottla.mirror("status", "old", "--wait-for-lag", "0")
     ottla.mirror("promote", "old")
-    ottla.mirror("verify", *source)
+    # Kafka may have compacted `profiles` since it was copied.
+    ottla.mirror("verify", *source, "--topics", "orders|payments|idle|java|librdkafka")
     take_over_address(ottla, kafka)
     run_round("on Ottla")
     run_round("on Ottla again")
