@@ -404,6 +404,28 @@ tests:
       - {expr: *firing, eval_time: 4m, exp_samples: []}
       - {expr: *firing, eval_time: 5m, exp_samples: [{labels: '{alertname="MirrorStalled"}', value: 1}]}
 
+  - name: the object store is down
+    interval: 1m
+    input_series:
+      - *controller
+      - *broker
+      - {series: 'ottla_tier_store_available{job="a", instance="b1"}', values: 0x70}
+      - {series: 'ottla_tier_overdue_seconds{job="a", instance="b1"}', values: 0+60x70}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 9m, exp_samples: []}
+      - {expr: *firing, eval_time: 10m, exp_samples: [{labels: '{alertname="TieringStalled"}', value: 1}]}
+
+  - name: a remote segment is damaged
+    interval: 1m
+    input_series:
+      - *controller
+      - *broker
+      - {series: 'ottla_tier_damaged_objects_total{job="a", instance="b1"}', values: 0x5 1x64}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 5m, exp_samples: []}
+      - {expr: *firing, eval_time: 7m, exp_samples: [{labels: '{alertname="TieredObjectDamaged"}', value: 1}]}
+      - {expr: *firing, eval_time: 30m, exp_samples: []}
+
   - name: Prometheus may not describe the cluster
     interval: 1m
     input_series:

@@ -272,6 +272,21 @@ groups:
           summary: "Mirror link {{ $labels.link }} has {{ $value }} problems on {{ $labels.instance }}."
           runbook: docs/operations.md#mirrorstalled
 
+      - alert: TieringStalled
+        expr: ottla_tier_store_available == 0 or ottla_tier_overdue_seconds > 60
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} cannot use the object store, or its uploads are overdue."
+          runbook: docs/operations.md#tieringstalled
+
+      - alert: TieredObjectDamaged
+        expr: increase(ottla_tier_damaged_objects_total[15m]) > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} needs an object in tiered storage that is missing or damaged."
+          runbook: docs/operations.md#tieredobjectdamaged
+
       - alert: MetricNamesWithheld
         expr: ottla_metrics_names_withheld == 1
         for: 15m

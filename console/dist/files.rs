@@ -1,10 +1,10 @@
 // Written by console/build.mjs: the pages' files, each with its path below the broker's address.
 &[
     ConsoleFile {
-        path: "console/app-3OJWFUXH.js",
+        path: "console/app-UUBKE2P4.js",
         media_type: "text/javascript; charset=utf-8",
         caching: CachePolicy::Forever,
-        content: include_bytes!("app-3OJWFUXH.js"),
+        content: include_bytes!("app-UUBKE2P4.js"),
     },
     ConsoleFile {
         path: "console/chunk-OK3SY36I.js",

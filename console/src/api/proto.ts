@@ -252,6 +252,12 @@ export interface AdminMethods {
   PromoteMirror: { request: PromoteMirrorRequest; response: PromoteMirrorResponse; kind: "single" };
   DemoteTopics: { request: DemoteTopicsRequest; response: DemoteTopicsResponse; kind: "single" };
   SetTopicsReadOnly: { request: SetTopicsReadOnlyRequest; response: SetTopicsReadOnlyResponse; kind: "single" };
+  DescribeTiering: { request: DescribeTieringRequest; response: DescribeTieringResponse; kind: "single" };
+  ListTierBackups: { request: ListTierBackupsRequest; response: ListTierBackupsResponse; kind: "single" };
+  RestoreTopic: { request: RestoreTopicRequest; response: RestoreTopicResponse; kind: "single" };
+  RestoreAccessRules: { request: RestoreAccessRulesRequest; response: RestoreAccessRulesResponse; kind: "single" };
+  RestoreGroupOffsets: { request: RestoreGroupOffsetsRequest; response: RestoreGroupOffsetsResponse; kind: "single" };
+  AdoptTieredObjects: { request: AdoptTieredObjectsRequest; response: AdoptTieredObjectsResponse; kind: "single" };
   ListGroups: { request: ListGroupsRequest; response: ListGroupsResponse; kind: "single" };
   DescribeGroup: { request: DescribeGroupRequest; response: DescribeGroupResponse; kind: "single" };
   DescribeGroupLag: { request: DescribeGroupLagRequest; response: DescribeGroupLagResponse; kind: "single" };
@@ -1168,6 +1174,119 @@ export interface AlterQuotasRequest {
 export interface AlterQuotasResponse {
   error?: KafkaError;
 }
+
+export interface DescribeTieringRequest {
+  topic: string;
+}
+
+export interface DescribeTieringResponse {
+  brokers: TieringBroker[];
+  topics: TieredTopicStatus[];
+  pendingPurges: number;
+  unavailable: string[];
+}
+
+export interface TieringBroker {
+  brokerId: number;
+  url: string;
+  error: string;
+  unknownObjects: string[];
+  damagedObject: string;
+}
+
+export interface TieredTopicStatus {
+  name: string;
+  usage?: TierUsage;
+  partitions: TieredPartitionStatus[];
+  hasReadOnlyObjects: boolean;
+}
+
+export interface TierUsage {
+  localBytes: string;
+  remoteBytes: string;
+  uploadLagBytes: string;
+  uploadLagMs: string;
+  overdueMs: string;
+  error: string;
+}
+
+export interface TieredPartitionStatus {
+  partition: number;
+  logStartOffset: string;
+  localStartOffset: string;
+  tieredEndOffset: string;
+  logEndOffset: string;
+  usage?: TierUsage;
+}
+
+export type ListTierBackupsRequest = Record<string, never>;
+
+export interface ListTierBackupsResponse {
+  backups: TierBackup[];
+}
+
+export interface TierBackup {
+  source: string;
+  clusterId: string;
+  writtenMs: string;
+  isThisCluster: boolean;
+  topics: TierBackupTopic[];
+  error: string;
+}
+
+export interface TierBackupTopic {
+  name: string;
+  partitions: number;
+  tiered: boolean;
+  deleted: boolean;
+}
+
+export interface RestoreTopicRequest {
+  source: string;
+  topic: string;
+  newName: string;
+  replicationFactor: number;
+  deleted: boolean;
+  validateOnly: boolean;
+}
+
+export interface RestoreTopicResponse {
+  endOffsets: string[];
+  remoteBytes: string;
+  existed: boolean;
+  warnings: string[];
+}
+
+export interface RestoreAccessRulesRequest {
+  source: string;
+}
+
+export interface RestoreAccessRulesResponse {
+  acls: number;
+  quotas: number;
+}
+
+export interface RestoreGroupOffsetsRequest {
+  source: string;
+  topics: RestoredTopicEnds[];
+}
+
+export interface RestoredTopicEnds {
+  topic: string;
+  endOffsets: string[];
+}
+
+export interface RestoreGroupOffsetsResponse {
+  groups: number;
+  loweredOffsets: number;
+  failures: string[];
+}
+
+export interface AdoptTieredObjectsRequest {
+  topic: string;
+}
+
+export type AdoptTieredObjectsResponse = Record<string, never>;
 
 export interface RecordsMethods {
   Produce: { request: ProduceRequest; response: ProduceResponse; kind: "single" };

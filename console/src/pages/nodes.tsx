@@ -13,6 +13,7 @@ import { type Column, Table } from "../parts/table.tsx";
 import { Text } from "../parts/text.tsx";
 import { Moves } from "./balance.tsx";
 import { MirrorLinks } from "./mirror_links.tsx";
+import { TieredTopics } from "./tiered_topics.tsx";
 
 function Condition({ of }: { of: BrokerNode }) {
   if (of.fenced) return <State tone="bad">fenced</State>;
@@ -102,6 +103,7 @@ export function Nodes() {
             />
             <Moves />
             <MirrorLinks />
+            <TieredTopics />
             <MayRestart brokers={data.brokers} />
             <Table
               caption={counted(data.controllers.length, "controller")}

@@ -14,6 +14,7 @@ import { say } from "../parts/said.tsx";
 import { Tabs } from "../parts/tabs.tsx";
 import { Produce } from "./produce.tsx";
 import { Records } from "./records.tsx";
+import { TieredPartitions } from "./tiered_topics.tsx";
 import { Partitions } from "./topic_partitions.tsx";
 
 const TABS = { records: "Records", partitions: "Partitions", settings: "Settings", produce: "Produce" };
@@ -24,7 +25,15 @@ export function Topic({ path, query }: { path: string[]; query: Query }) {
   const isReadOnly = useSession().data?.access === "read";
   const [isDeleting, startDeleting] = useState(false);
   const page = (topic: TopicDescription): ComponentChildren => {
-    if (tab === "partitions") return <Partitions topic={topic} query={query} />;
+    if (tab === "partitions") {
+      const isTiered = topic.configs["remote.storage.enable"]?.trim().toLowerCase() === "true";
+      return (
+        <>
+          <Partitions topic={topic} query={query} />
+          {isTiered && <TieredPartitions topic={name} />}
+        </>
+      );
+    }
     if (tab === "settings") return <Configs scope="ADMIN_CONFIG_SCOPE_TOPIC" name={name} query={query} />;
     if (tab === "produce") return <Produce topic={topic} />;
     return <Records key={name} topic={topic} path={path.slice(2)} query={query} />;

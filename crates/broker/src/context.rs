@@ -50,6 +50,8 @@ pub struct BrokerContext {
     pub transactions: TransactionCoordinator,
     /// The mirror links.
     pub(crate) mirrors: Arc<MirrorManager>,
+    /// Tiered storage.
+    pub(crate) tiering: Arc<tiering::TieredStorage>,
     /// Connections to the inter-broker listeners of other brokers.
     pub(crate) peers: PeerConnections,
     /// Shuts down this broker or another one on request.

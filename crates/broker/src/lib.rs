@@ -13,7 +13,7 @@
 //! 3. `service`
 //! 4. `relay`
 //! 5. `context`
-//! 6. `monitoring`, `mirroring`
+//! 6. `monitoring`, `mirroring`, `tiered_storage`
 //! 7. `coordinators`, `partitions`
 //! 8. `clients`
 //! 9. `peers`
@@ -34,3 +34,4 @@ pub mod partitions;
 pub mod peers;
 mod relay;
 mod service;
+mod tiered_storage;

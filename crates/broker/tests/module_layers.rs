@@ -14,7 +14,7 @@ const LAYERS: [&[&str]; 11] = [
     &["peers"],
     &["clients"],
     &["coordinators", "partitions"],
-    &["monitoring", "mirroring"],
+    &["monitoring", "mirroring", "tiered_storage"],
     &["context"],
     &["relay"],
     &["service"],

@@ -14,14 +14,15 @@ use protocol::grpc::v1::{
     AlterClientQuotasReply, AlterClientQuotasRequest, AlterConfigsReply, AlterConfigsRequest,
     AlterMirrorReply, AlterMirrorRequest, AlterPartitionReassignmentsReply,
     AlterPartitionReassignmentsRequest, AlterPartitionsReply, AlterPartitionsRequest,
-    AlterScramCredentialsReply, AlterScramCredentialsRequest, AssignDirectoriesReply,
-    AssignDirectoriesRequest, ControllerReplyHeader, CreateAclsReply, CreateAclsRequest,
-    CreatePartitionsReply, CreatePartitionsRequest, CreateTopicsReply, CreateTopicsRequest, DeleteAclsReply,
-    DeleteAclsRequest, DeleteTopicsReply, DeleteTopicsRequest, DescribeBalanceReply, DescribeBalanceRequest,
-    DescribeQuorumReply, DescribeQuorumRequest, DrainBrokerReply, DrainBrokerRequest, ElectLeadersReply,
-    ElectLeadersRequest, KafkaError, PrepareShutdownReply, PrepareShutdownRequest, QuorumMember,
-    RecoverPartitionsReply, RecoverPartitionsRequest, RemoveVoterReply, RemoveVoterRequest,
-    UnregisterBrokerReply, UnregisterBrokerRequest, UpdateFeaturesReply, UpdateFeaturesRequest,
+    AlterScramCredentialsReply, AlterScramCredentialsRequest, AlterTieringReply, AlterTieringRequest,
+    AssignDirectoriesReply, AssignDirectoriesRequest, ControllerReplyHeader, CreateAclsReply,
+    CreateAclsRequest, CreatePartitionsReply, CreatePartitionsRequest, CreateTopicsReply,
+    CreateTopicsRequest, DeleteAclsReply, DeleteAclsRequest, DeleteTopicsReply, DeleteTopicsRequest,
+    DescribeBalanceReply, DescribeBalanceRequest, DescribeQuorumReply, DescribeQuorumRequest,
+    DrainBrokerReply, DrainBrokerRequest, ElectLeadersReply, ElectLeadersRequest, KafkaError,
+    PrepareShutdownReply, PrepareShutdownRequest, QuorumMember, RecoverPartitionsReply,
+    RecoverPartitionsRequest, RemoveVoterReply, RemoveVoterRequest, UnregisterBrokerReply,
+    UnregisterBrokerRequest, UpdateFeaturesReply, UpdateFeaturesRequest,
 };
 use protocol::{BrokerId, DirectoryId, ErrorCode, Offset, TopicId};
 use tokio::sync::{Mutex, mpsc, watch};
@@ -509,6 +510,20 @@ impl Controller for ControllerService {
         Ok(Response::new(AlterMirrorReply {
             header: Some(header),
             results,
+        }))
+    }
+
+    async fn alter_tiering(
+        &self,
+        request: Request<AlterTieringRequest>,
+    ) -> Result<Response<AlterTieringReply>, Status> {
+        let (request, seed) = (request.into_inner(), rand::random());
+        let (header, results) = self
+            .decide(move |view| decisions::alter_tiering(view, &request, seed, TopicId::random))
+            .await?;
+        Ok(Response::new(AlterTieringReply {
+            header: Some(header),
+            results: results.unwrap_or_default(),
         }))
     }
 

@@ -272,6 +272,8 @@ pub struct ClusterImage {
     pub producer_id_range_start: ProducerId,
     /// Mirror links and the state of their topics.
     pub mirrors: crate::mirrors::MirrorImage,
+    /// The object store, the tiered topics and their partitions' manifests.
+    pub tiering: crate::tiering::TieringImage,
     /// Finalized feature levels.
     pub features: OrdMap<String, i16>,
     /// The buffered records of a metadata transaction that has begun and not ended. They are not visible in the image

@@ -312,6 +312,10 @@ impl ClusterImage {
             Record::MirrorPartition(record) => self.set_mirror_partition(record),
             Record::MirrorOwnership(record) => self.set_mirror_ownership(record),
             Record::ReadOnlyTopic(record) => self.set_read_only(record),
+            Record::TierStore(record) => self.set_tier_store(record),
+            Record::TieredTopic(record) => self.set_tiered_topic(record),
+            Record::TierPointer(record) => self.set_tier_pointer(record),
+            Record::TierPurge(record) => self.set_tier_purge(record),
             Record::BeginTransaction(_) | Record::EndTransaction(_) | Record::AbortTransaction(_) => {
                 contradiction("a metadata transaction marker is nested in another transaction".to_owned())
             }
@@ -467,6 +471,7 @@ impl ClusterImage {
         }
         self.topic_ids.remove(&topic.name);
         self.mirrors.remove_topic(id);
+        self.tiering.remove_topic(id);
         self.deleted_topics.insert(id);
         self.configs.remove(&ConfigResource::Topic(topic.name.clone()));
         Ok(())

@@ -24,6 +24,7 @@ pub mod records;
 mod recovered_image;
 mod replica_counts;
 mod snapshot;
+pub mod tiering;
 
 pub use assignment_origin::AssignmentOrigin;
 pub use deleted_topics::DeletedTopics;

@@ -110,6 +110,7 @@ impl<I: Iterator<Item = MetadataRecord>> Iterator for SnapshotEntryIterator<I> {
 fn image_records(image: ClusterImage) -> impl Iterator<Item = MetadataRecord> {
     let lineage = image.lineage;
     let mirrors = crate::mirrors::snapshot_records(&image);
+    let tiering = crate::tiering::snapshot_records(&image.tiering);
     let cluster = image.cluster_id.as_ref().map(ClusterId::to_string);
     let cluster = cluster.map(|cluster_id| {
         records::record(Record::Cluster(ClusterRecord {
@@ -174,6 +175,7 @@ fn image_records(image: ClusterImage) -> impl Iterator<Item = MetadataRecord> {
         .chain(configs)
         .chain(access)
         .chain(mirrors)
+        .chain(tiering)
         .chain(pending)
 }
 

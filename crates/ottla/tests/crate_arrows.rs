@@ -16,6 +16,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ),
     ("storage", &["protocol", "metadata"]),
     ("replication", &["protocol", "transport", "metadata", "storage"]),
+    ("tiering", &["protocol", "metadata", "storage", "replication"]),
     ("coordinator", &["protocol", "metadata", "storage", "replication"]),
     (
         "controller",
@@ -61,6 +62,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "replication",
             "coordinator",
             "mirror",
+            "tiering",
         ],
     ),
     (
@@ -79,6 +81,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "cli",
             "import",
             "properties",
+            "tiering",
         ],
     ),
 ];

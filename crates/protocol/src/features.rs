@@ -16,6 +16,7 @@ use crate::grpc::v1::SupportedFeature;
 /// | 4 | recovery of a partition with an empty log on another broker (`PartitionRecord.log_reset_epoch`) |
 /// | 5 | brokers' write-ahead journals |
 /// | 6 | mirror links, read-only topics, raised leader epochs and the cluster's own range of producer ids |
+/// | 7 | tiered storage |
 pub const METADATA_VERSION: &str = "metadata.version";
 
 /// The level of `metadata.version` from which the active controller's log entries have sequence numbers, and the
@@ -41,8 +42,12 @@ pub const WRITE_AHEAD_JOURNAL: i16 = 5;
 /// The level of `metadata.version` that adds mirror links. An older node cannot read their records.
 pub const MIRROR_LINKS: i16 = 6;
 
+/// The level of `metadata.version` that adds tiered storage. An older node cannot read its records, and would take a
+/// partition's local log for all of it.
+pub const TIERED_STORAGE: i16 = 7;
+
 /// The level of `metadata.version` that new clusters start with.
-pub const NEWEST_METADATA_VERSION: i16 = MIRROR_LINKS;
+pub const NEWEST_METADATA_VERSION: i16 = TIERED_STORAGE;
 
 /// The feature that maps a group id with a negative hash to a partition of `__consumer_offsets`. Level 1 uses Kafka's
 /// mapping, and level 0 that of commit b4c8e7f. New clusters start at 1. A cluster that already has the topic keeps its

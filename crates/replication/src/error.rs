@@ -78,6 +78,9 @@ pub enum FollowerFetchError {
         "the follower is an eligible leader replica (ELR) but lacks the first records of the leader's log"
     )]
     IncompleteLog,
+    /// The records that the follower lacks are in tiered storage. It must restart its log at the tiered end.
+    #[error("the records after the follower's log end are in tiered storage")]
+    Tiered,
 }
 
 impl FollowerFetchError {
@@ -88,6 +91,7 @@ impl FollowerFetchError {
             Self::NotReplica(_) => ErrorCode::NotLeaderOrFollower,
             Self::StaleBrokerEpoch { .. } => ErrorCode::StaleBrokerEpoch,
             Self::IncompleteLog => ErrorCode::IneligibleReplica,
+            Self::Tiered => ErrorCode::OffsetMovedToTieredStorage,
             Self::RetentionPending => ErrorCode::OffsetNotAvailable,
             Self::OutOfRange { .. } => ErrorCode::OffsetOutOfRange,
         }
@@ -117,6 +121,9 @@ pub enum PartitionReadError {
     /// The log could not be read.
     #[error("the log could not be read")]
     Storage,
+    /// The records are only in tiered storage, which could not be read.
+    #[error("the records could not be read from tiered storage")]
+    RemoteStorage,
     /// The log is corrupt.
     #[error("the log is corrupt")]
     Corrupt,
@@ -132,7 +139,7 @@ impl PartitionReadError {
             Self::Role(role) => role.code(),
             Self::OutOfRange { .. } => ErrorCode::OffsetOutOfRange,
             Self::NotAvailable => ErrorCode::OffsetNotAvailable,
-            Self::Storage => ErrorCode::KafkaStorageError,
+            Self::Storage | Self::RemoteStorage => ErrorCode::KafkaStorageError,
             Self::Corrupt => ErrorCode::CorruptMessage,
             Self::Busy => ErrorCode::RequestTimedOut,
         }
@@ -280,6 +287,10 @@ pub enum ReplicationError {
         /// The sending leader's epoch.
         leader_epoch: LeaderEpoch,
     },
+    /// The leader did not report its tiered end, or this broker's metadata does not show it yet. The operation can be
+    /// retried.
+    #[error("the partition's tiered end is not known yet")]
+    UnknownTieredEnd,
     /// The broker is out of disk space or file descriptors. The operation can be retried.
     #[error("the disk is full, or no file descriptors are left")]
     Exhausted,

@@ -25,6 +25,7 @@ mod log_dir_move;
 mod manager;
 pub mod metric_names;
 mod partition;
+mod remote;
 pub mod replica_removal;
 mod shared;
 mod state;
@@ -48,10 +49,12 @@ pub use hand_off::{merge_hand_offs, merge_hand_offs_of, notify_after_hand_offs};
 pub use listeners::ListenerSubscription;
 pub use manager::{LogDirectory, ReplicaLogDescription, ReplicaManager, ReplicaManagerConfig};
 pub use partition::{
-    Acks, ClientReadRequest, DiskFullError, EndTransaction, EpochEndOffset, FetchIsolation, FetchedRecords,
-    MirrorCommit, MirrorPosition, Partition, PartitionOffsets, PartitionStatus, PendingAppendHandle,
-    ProduceAppendRequest, ReplicaRole, SavedRecords, TrafficCounters, TrafficCounts,
+    Acks, ClientReadRequest, DiskFullError, EndTransaction, EpochEndOffset, FetchAttempt, FetchIsolation,
+    FetchedRecords, LeaderLogView, MirrorCommit, MirrorPosition, Partition, PartitionOffsets,
+    PartitionStatus, PendingAppendHandle, ProduceAppendRequest, ReplicaRole, SavedRecords,
+    TIERED_SEGMENT_BYTES, TieredOutcomes, TrafficCounters, TrafficCounts,
 };
+pub use remote::{RemoteLogReader, RemoteReadFailed, TieredEnd, TieredEndSource};
 pub use shared::LeadershipLease;
 pub use state::{
     BrokerLookup, EpochLookup, FollowerProgress, FollowerState, IsrState, LeaderState, LogView,

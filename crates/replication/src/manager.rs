@@ -144,6 +144,19 @@ impl ReplicaManager {
         debug_assert!(first, "the fetcher is set only once");
     }
 
+    /// Connects the tiered partitions to their leaders and, if this broker has one, to the object store. Only the first
+    /// call has an effect.
+    pub fn set_tiered_storage(
+        &self,
+        leaders: Arc<dyn crate::TieredEndSource>,
+        reader: Option<Arc<dyn crate::RemoteLogReader>>,
+    ) {
+        self.shared.tier.leaders.get_or_init(|| leaders);
+        if let Some(reader) = reader {
+            self.shared.tier.reader.get_or_init(|| reader);
+        }
+    }
+
     /// Returns the queue that lets large reads run one at a time, so that they do not starve the async worker threads.
     /// Other code on this broker that copies many bytes uses the same queue.
     pub fn bulk_queue(&self) -> &crate::ReplicaCopyConcurrencyLimiter {

@@ -22,11 +22,13 @@ mod lead;
 mod mirror;
 mod read;
 mod read_guard;
+mod remote_read;
 mod replicate;
 mod role;
 mod status;
 mod tail;
 mod throttling;
+mod tiered;
 mod traffic;
 mod transactions;
 
@@ -40,13 +42,14 @@ use storage::{FlushFailed, FlushListener, Log, StorageError};
 pub use append::{Acks, PendingAppendHandle, ProduceAppendRequest};
 pub use disk_space::DiskFullError;
 pub use mirror::{MirrorCommit, MirrorPosition, SavedRecords};
-pub use read::{ClientReadRequest, EpochEndOffset, FetchIsolation, FetchedRecords};
+pub use read::{ClientReadRequest, EpochEndOffset, FetchAttempt, FetchIsolation, FetchedRecords};
 pub(crate) use replicate::{ReplicatedAppendOutcome, append_following};
 pub(crate) use role::RoleAssignment;
 pub(crate) use status::ReplicaCounts;
 pub use status::{PartitionOffsets, PartitionStatus, ReplicaRole};
 pub(crate) use tail::TailCacheMemoryBudget;
 pub(crate) use throttling::ThrottleConfig;
+pub use tiered::{LeaderLogView, TIERED_SEGMENT_BYTES, TieredOutcomes};
 pub use traffic::{TrafficCounters, TrafficCounts};
 pub use transactions::EndTransaction;
 
@@ -103,6 +106,8 @@ struct PartitionMutableState {
     /// The leader epoch and the offset of the last unscheduled retention check. Such a check runs when a follower
     /// reports a log start offset above the leader's.
     retention_checked: Option<(LeaderEpoch, Offset)>,
+    /// The assignment that makes this replica the leader once its log agrees with tiered storage.
+    awaiting_tier: Option<Box<RoleAssignment>>,
 }
 
 /// Whether a replica's disk has space, judging by the last write and the last flush.
@@ -292,6 +297,7 @@ impl Partition {
                 copying: ThrottleConfig::default(),
                 hinted: remembered.unwrap_or(Offset::ZERO),
                 retention_checked: None,
+                awaiting_tier: None,
             }),
             listeners: Arc::default(),
             traffic: TrafficCounters::default(),

@@ -17,6 +17,7 @@ use crate::{
     change_log::PartitionChangeLogLimiter,
     disk::{DiskQueueFull, DiskThreadPool},
     partition::TailCacheMemoryBudget,
+    remote::SharedTierContext,
     throttles::ReplicationThrottles,
 };
 
@@ -47,6 +48,7 @@ pub(crate) struct SharedReplicaContext {
     pub(crate) follower_cache_bytes: AtomicU64,
     /// The latest metadata image that was passed to the replica manager.
     pub(crate) image: ArcSwap<ClusterImage>,
+    pub(crate) tier: SharedTierContext,
     my_epoch: AtomicI64,
     leases_ended: AtomicU64,
     followers: OnceLock<Weak<dyn ReplicaFetcher>>,
@@ -84,6 +86,7 @@ impl SharedReplicaContext {
             throttles: ReplicationThrottles::default(),
             follower_cache_bytes: AtomicU64::new(u64::MAX),
             image: ArcSwap::default(),
+            tier: SharedTierContext::default(),
             my_epoch: AtomicI64::new(-1),
             leases_ended: AtomicU64::new(0),
             followers: OnceLock::new(),

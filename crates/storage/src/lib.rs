@@ -76,7 +76,7 @@ pub use fs::paced_file::IncrementallySyncedFile;
 pub use log::{
     AbortedTransaction, AppendError, AppendInfo, AppendOutcome, CompactError, CompactionRunOptions,
     CompactionStats, FileRange, LeaderAppend, Log, OpenOptions, PreparedLogRead, ReadCommittedResult,
-    ReadOutcome, ReadRequest, Records, TimestampedOffset, TransferMode,
+    ReadOutcome, ReadRequest, Records, SegmentSpan, TimestampedOffset, TransferMode,
 };
 pub use log_config::LogConfig;
 pub use manager::{

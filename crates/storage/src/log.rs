@@ -31,6 +31,7 @@ mod retention;
 mod roll;
 mod sync;
 mod sync_failure;
+mod tiered;
 mod timestamps;
 mod transactions;
 mod truncate;
@@ -57,6 +58,7 @@ pub use file_range::{FileRange, Records};
 pub(crate) use journaled::AddToGroupCommitResult;
 pub use open::OpenOptions;
 pub use read::{ReadOutcome, ReadRequest};
+pub use tiered::SegmentSpan;
 pub use timestamps::TimestampedOffset;
 pub use transactions::{AbortedTransaction, ReadCommittedResult};
 

@@ -412,6 +412,12 @@ impl ProducerState {
         })
     }
 
+    /// Removes the producers that have no open transaction.
+    pub fn retain_open_transactions(&mut self) {
+        self.producers
+            .retain(|_, producer| producer.entry.transaction_start.is_some());
+    }
+
     /// The state of one producer.
     pub fn get(&self, producer_id: ProducerId) -> Option<&ProducerEntry> {
         self.producers.get(&producer_id).map(|producer| &producer.entry)

@@ -492,6 +492,7 @@ impl Broker {
             }
             FollowerTruncation::Restart { log_start } => log_start,
             FollowerTruncation::LeaveElr => unreachable!("the leader's retention check always succeeds"),
+            FollowerTruncation::SkipTiered => unreachable!("the simulation has no tiered topics"),
         };
         context.checker.counts.truncations += u64::from(target < log.end());
         if (now.log_start..=now.log_end).contains(&target) {

@@ -11,7 +11,7 @@ use protocol::grpc::v1::{
     RelayCommittedReply, RelayCommittedRequest, RelayFetchOffsetsReply, RelayFetchOffsetsRequest,
     RelayImportReply, RelayImportRequest, RelayInspectMirrorReply, RelayInspectMirrorRequest,
     RelayJoinTransactionReply, RelayJoinTransactionRequest, RelayReadReply, RelayReadRequest,
-    RelayWriteMarkersReply, RelayWriteMarkersRequest,
+    RelayTieredEndReply, RelayTieredEndRequest, RelayWriteMarkersReply, RelayWriteMarkersRequest,
 };
 use protocol::{BrokerId, LeaderEpoch, Offset, TopicId};
 use tokio::time::Instant;
@@ -194,6 +194,25 @@ impl Relay for InterBrokerForwardingService {
         let request = request.into_inner();
         self.send_hello(request.hello.as_ref())?;
         Ok(Response::new(self.broker.mirrors.import_here(request).await))
+    }
+
+    async fn describe_tiered_end(
+        &self,
+        request: Request<RelayTieredEndRequest>,
+    ) -> Result<Response<RelayTieredEndReply>, Status> {
+        let request = request.into_inner();
+        self.send_hello(request.hello.as_ref())?;
+        let replica = self
+            .broker
+            .replicas
+            .partition(topic_partition(&request.topic_id, request.partition)?);
+        let replica = replica.map_err(|code| Status::unavailable(code.to_string()))?;
+        let end = replica.tiered_end(LeaderEpoch(request.leader_epoch)).await;
+        let end = end.map_err(|error| Status::unavailable(error.to_string()))?;
+        Ok(Response::new(RelayTieredEndReply {
+            offset: end.offset.get(),
+            producer_snapshot: end.producers.snapshot_bytes().into(),
+        }))
     }
 
     type WriteMarkersStream = BoxStream<'static, Result<RelayWriteMarkersReply, Status>>;

@@ -161,6 +161,14 @@ impl GroupCoordinator {
         self.shards.end_transaction(partition, end, deadline).await
     }
 
+    /// Returns the persistent state of the groups in one `__consumer_offsets` partition, if it is loaded on this broker.
+    pub(crate) async fn snapshot(
+        &self,
+        partition: PartitionIndex,
+    ) -> Option<coordinator::group::GroupShardSnapshot> {
+        self.shards.inspect(partition, GroupShard::snapshot).await
+    }
+
     /// Runs `look` on the group state of each `__consumer_offsets` partition that this broker leads, between the
     /// requests that the partition's coordinator handles.
     pub(crate) async fn inspect_all<T: Send + 'static>(

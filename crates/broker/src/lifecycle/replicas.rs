@@ -6,6 +6,7 @@ use replication::streams::{FetcherManager, LeaderService, LocalBroker};
 use replication::{ReplicaFetcher, ReplicaManager, ReplicaManagerConfig};
 use storage::LogManager;
 use storage::hints::PersistentHighWatermarkCache;
+use tiering::{TieredStorage, TieredStorageDependencies};
 use tracing::warn;
 
 use super::reconciler::LocalBrokerIdentity;
@@ -13,6 +14,8 @@ use super::start::CoreBrokerComponents;
 use super::{StartError, recovered};
 use crate::control_plane::directory_channel::AssignReplicasToDirsSender;
 use crate::control_plane::isr_channel::ControllerIsrChannel;
+use crate::peers::PeerConnections;
+use crate::tiered_storage::{ControllerTierChannel, LeaderTieredEnds};
 
 /// The name of the store for high watermark checkpoints, in the first log directory.
 const HIGH_WATERMARK_CACHE_NAME: &str = "hints";
@@ -22,6 +25,7 @@ pub(super) struct ReplicationComponents {
     pub(super) manager: Arc<ReplicaManager>,
     pub(super) fetchers: Arc<FetcherManager>,
     pub(super) leaders: LeaderService,
+    pub(super) tiering: Arc<TieredStorage>,
 }
 
 impl ReplicationComponents {
@@ -45,11 +49,37 @@ impl ReplicationComponents {
         manager.set_fetcher(&followers);
         let leaders = LeaderService::new(local, manager.clone(), base.stop.child_token());
         Ok(Self {
+            tiering: start_tiering(base, logs, &manager).await?,
             manager,
             fetchers,
             leaders,
         })
     }
+}
+
+async fn start_tiering(
+    base: &CoreBrokerComponents,
+    logs: &Arc<LogManager>,
+    replicas: &Arc<ReplicaManager>,
+) -> Result<Arc<TieredStorage>, StartError> {
+    let channel = ControllerTierChannel::start(
+        Arc::clone(replicas),
+        base.broker_epoch.clone(),
+        base.controller.clone(),
+        base.stop.child_token(),
+    );
+    let parts = TieredStorageDependencies {
+        node_id: base.config.node_id,
+        node: base.config.node_defaults.clone(),
+        replicas: Arc::clone(replicas),
+        logs: Arc::clone(logs),
+        controller: Arc::new(channel),
+        clock: Arc::new(base.clock.clone()),
+    };
+    let tiering = TieredStorage::start(parts, base.stop.child_token()).await?;
+    let peers = PeerConnections::new(Arc::clone(&base.identity), base.images.clone());
+    replicas.set_tiered_storage(Arc::new(LeaderTieredEnds(peers)), tiering.reader());
+    Ok(tiering)
 }
 
 async fn open_manager(

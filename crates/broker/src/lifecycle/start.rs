@@ -54,6 +54,7 @@ use crate::peers::PeerConnections;
 use crate::peers::shutdown::BrokerShutdownRequester;
 use crate::relay::write_markers;
 use crate::service::hanging_monitor;
+use crate::tiered_storage::back_up_groups;
 use server::http;
 use server::http::{MetricsPage, RemovableMetricSeries};
 use server::listener::BindError;
@@ -87,6 +88,9 @@ pub enum StartError {
     /// A log directory's identity could not be read.
     #[error(transparent)]
     Identity(#[from] MetaPropertiesError),
+    /// The object store's configuration is invalid.
+    #[error(transparent)]
+    Tiering(#[from] tiering::StartError),
     /// A thread could not be spawned, or a socket's address could not be read.
     #[error("operating system error: {0}")]
     System(#[from] std::io::Error),
@@ -304,7 +308,14 @@ impl CoreBrokerComponents {
             transactions: transactions.clone(),
             node_defaults: self.config.node_defaults.clone(),
         };
+        let tiering = Arc::clone(&replicas.tiering);
+        if tiering.has_store() {
+            let (images, config) = (self.images.clone(), Arc::clone(&self.config));
+            let backups = back_up_groups(Arc::clone(&tiering), groups.clone(), images, config);
+            tokio::spawn(self.stop.child_token().run_until_cancelled_owned(backups));
+        }
         let context = Arc::new(BrokerContext {
+            tiering,
             shutdown: BrokerShutdownRequester::new(me, peers.clone(), shutdown_requested.clone()),
             mirrors: MirrorManager::start(mirrors, self.stop.child_token()),
             groups,

@@ -30,7 +30,7 @@ const CONCURRENCY: usize = 64;
 const IMPORT_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// The ids that were not imported, each with its error.
-pub(super) type ImportErrors = Vec<(String, ErrorCode)>;
+pub(crate) type ImportErrors = Vec<(String, ErrorCode)>;
 
 impl MirrorManager {
     /// Runs an import at this broker's coordinators.
@@ -123,7 +123,7 @@ impl MirrorManager {
     }
 
     /// Imports groups at their coordinators.
-    pub(super) async fn import_groups(&self, imports: Vec<ImportedGroup>) -> ImportErrors {
+    pub(crate) async fn import_groups(&self, imports: Vec<ImportedGroup>) -> ImportErrors {
         if imports.is_empty() {
             return Vec::new();
         }

@@ -6,7 +6,9 @@
 use std::{sync::Arc, time::Duration};
 
 use protocol::{BrokerId, ErrorCode, LeaderEpoch, Offset};
-use replication::{ClientReadRequest, FetchIsolation, FetchedRecords, ListenerSubscription, Partition};
+use replication::{
+    ClientReadRequest, FetchAttempt, FetchIsolation, FetchedRecords, ListenerSubscription, Partition,
+};
 use storage::{Records, TransferMode};
 use tokio::time::Instant;
 
@@ -394,7 +396,11 @@ async fn read_part(
         last_fetched_epoch: wanted.last_fetched_epoch.filter(|_| from == wanted.from),
         from_follower_ok: wanted.replicas == ConsumerReadReplicaPolicy::AnyReplica,
     };
-    let (read, next) = match replica.fetch(request, wanted.transfer).await {
+    let FetchAttempt {
+        found: read,
+        next,
+        is_downloading,
+    } = match replica.try_fetch(request, wanted.transfer).await {
         Ok(read) => read,
         Err(error) => return failed(error.code()),
     };
@@ -402,7 +408,8 @@ async fn read_part(
     PartitionFetchResult {
         bytes: read.records.len(),
         next,
-        full: read.diverging_epoch.is_none() && end.is_some_and(|end| next < end),
+        // The end of the download wakes the fetch.
+        full: !is_downloading && read.diverging_epoch.is_none() && end.is_some_and(|end| next < end),
         found: Ok(read.map(|records| match records {
             Records::Memory(bytes) => Records::Memory(held.count(bytes)),
             Records::File(_) => records,

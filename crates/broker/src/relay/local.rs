@@ -15,6 +15,9 @@ use crate::{
     },
 };
 
+/// How long a read that does not wait for new records waits for a download from tiered storage.
+const DOWNLOAD_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(5);
+
 /// Appends one batch and waits as `acks` requires. With acks=0, it waits until the batch is in the local log.
 pub(crate) async fn append(
     broker: &BrokerContext,
@@ -71,6 +74,28 @@ pub(crate) async fn read(
         Records::Memory(bytes) => bytes,
         Records::File(_) => unreachable!("the read requested records in memory"),
     };
-    let found = read::read(&wanted, limits, &broker.memory).await;
+    // A caller that does not wait takes an empty result for the end of the log, so remote records must be there first.
+    let remote = match &wanted[..] {
+        [only] if limits.wait_until.is_none_or(|until| until <= Instant::now()) => {
+            let replica = only.replica.as_ref().ok();
+            replica
+                .filter(|replica| replica.is_only_remote(only.from))
+                .map(|replica| replica.download(only.from))
+        }
+        _ => None,
+    };
+    let is_remote = remote.is_some();
+    if let Some(download) = remote {
+        // After a timeout, the download continues for the caller's retry.
+        let _ = tokio::time::timeout(DOWNLOAD_TIMEOUT, download).await;
+    }
+    let mut found = read::read(&wanted, limits, &broker.memory).await;
+    if is_remote
+        && found[0]
+            .as_ref()
+            .is_ok_and(|read| read.records.is_empty() && read.diverging_epoch.is_none())
+    {
+        found[0] = Err(ErrorCode::KafkaStorageError);
+    }
     found.into_iter().map(|found| Ok(found?.map(copied))).collect()
 }

@@ -23,6 +23,7 @@ pub(crate) use cluster::NoMetadataYet;
 use cluster::changes::not_allowed;
 pub(crate) use cluster::coordinators::CoordinatorType;
 pub(crate) use cluster::log_directories::RemoveStrayLogError;
+pub(crate) use cluster::restore::RestoreOperationError;
 pub(crate) use forwarding::ForwardingPolicy;
 pub(crate) use groups::mismatch;
 pub(crate) use records::fetch::FetchOptions;

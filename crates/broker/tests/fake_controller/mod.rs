@@ -249,6 +249,13 @@ impl Controller for Services {
         }
     }
 
+    async fn alter_tiering(
+        &self,
+        _: Request<protocol::grpc::v1::AlterTieringRequest>,
+    ) -> Result<Response<protocol::grpc::v1::AlterTieringReply>, Status> {
+        Err(Status::unimplemented("not in these tests"))
+    }
+
     async fn delete_topics(
         &self,
         _: Request<DeleteTopicsRequest>,

@@ -19,7 +19,7 @@ use protocol::{
 
 use super::{
     AlterConfigsError, ControllerResult, DecisionContext, elections::all_partitions, internal_topics,
-    kafka_error, partition_change::PartitionChange, success,
+    kafka_error, partition_change::PartitionChange, success, tiering,
 };
 
 /// The configuration keys that determine which replicas may be elected leader. Controllers and partition leaders must
@@ -149,12 +149,13 @@ fn alter(
         .filter(|(key, value)| old.get(*key) != value.as_ref())
         .map(|(key, value)| records::config_record(&resource, key, value.as_deref()))
         .collect();
-    let changed = with_consequences(view, &resource, made)?;
+    let mut changed = with_consequences(view, &resource, made)?;
     check_cleaner(view.image, &changed.0, &resource)?;
     match &resource {
         ConfigResource::Broker(id) => {
             let broker = NodeDefaults::of_broker(*id, view.defaults.values().clone());
             internal_topics::check_cleanup_policy(view.image, &changed.0, &broker)?;
+            tiering::check_inherited_policy(view.image, &changed.0, &broker)?;
         }
         _ => internal_topics::check_cleanup_policy(view.image, &changed.0, view.defaults)?,
     }
@@ -162,8 +163,16 @@ fn alter(
         ConfigResource::Group(group) => {
             SessionAndHeartbeatOverrides::set_for(&changed.0, group).check(&changed.0, view.defaults)?;
         }
-        ConfigResource::Topic(name) => TopicSettings::check(&changed.0, name, view.defaults)?,
-        ConfigResource::Broker(_) | ConfigResource::ClusterDefault => {}
+        ConfigResource::Topic(name) => {
+            TopicSettings::check(&changed.0, name, view.defaults)?;
+            let tiered = tiering::records_for_config(&changed.0, name, view.defaults)?;
+            changed.0 = changed.0.speculate(&tiered)?;
+            changed.1.extend(tiered);
+        }
+        ConfigResource::ClusterDefault => {
+            tiering::check_inherited_policy(view.image, &changed.0, view.defaults)?;
+        }
+        ConfigResource::Broker(_) => {}
     }
     Ok(changed)
 }

@@ -43,6 +43,7 @@ mod replica_limits;
 mod scram;
 mod session_tracker;
 mod stopping_voters;
+mod tiering;
 mod topics;
 
 pub use absent::awaited_directory;
@@ -82,6 +83,7 @@ pub use session_tracker::{
     MonotonicTime, ProbeResult, SessionAction, SessionEnded, SessionId, SessionTracker,
 };
 pub use stopping_voters::VotersInControlledShutdown;
+pub use tiering::alter_tiering;
 pub use topics::{MAX_PARTITIONS_PER_REQUEST, create_partitions, create_topics, delete_topics};
 
 use std::sync::Arc;

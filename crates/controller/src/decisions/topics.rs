@@ -112,6 +112,11 @@ fn create_topic(
         internal_topics::check_cleanup_policy(&working.image, &configured, working.view.defaults)?;
     }
     TopicSettings::check(&configured, &name, working.view.defaults)?;
+    new_records.extend(super::tiering::records_for_config(
+        &configured,
+        &name,
+        working.view.defaults,
+    )?);
     let is_explicit = !requested_change.assignments.is_empty();
     new_records.extend(working.partition_records(&configured, id, 0, &assignments, is_explicit));
     working.add(new_records, assignments.len())?;

@@ -17,4 +17,5 @@ mod mirrors;
 mod placement;
 mod reassignments;
 mod recovered;
+mod tiering;
 mod topics;

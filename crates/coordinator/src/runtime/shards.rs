@@ -158,6 +158,17 @@ impl<S: CoordinatorShard> ShardRegistry<S> {
         seen.into_iter().flatten().collect()
     }
 
+    /// Runs `look` on the coordinator state of one partition. Returns `None` unless that state is loaded on this broker.
+    pub async fn inspect<T: Send + 'static>(
+        &self,
+        partition: PartitionIndex,
+        look: impl FnOnce(&S) -> T + Send + 'static,
+    ) -> Option<T> {
+        let shard = self.running.read().get(&partition).cloned();
+        let shard = shard.filter(|shard| shard.serving.load(Ordering::Acquire))?;
+        inspect_shard(&shard, look).await.ok()
+    }
+
     /// Waits until the shards have seen the changes in `image`. Otherwise a request could reach the shard of an earlier
     /// leader epoch, or commit an offset for a recreated topic just before the old topic's offsets are deleted.
     async fn follow(&self, image: &ClusterImage) {

@@ -206,7 +206,7 @@ fn metadata_that_cannot_be_imported_is_rejected() {
         ),
         (
             config(2, "orders", "remote.storage.enable", "true"),
-            "no tiered storage",
+            "remote segments",
         ),
         (feature("metadata.version", 34), "metadata.version 34"),
         (record(21, 0, &[&[1]]), "ZooKeeper"),

@@ -202,6 +202,15 @@ impl TranslatedMetadata {
             };
             for (key, value) in values {
                 match validate(scope, key, value) {
+                    Ok(())
+                        if key == metadata::configs::TIERING_KEY
+                            && value.trim().eq_ignore_ascii_case("true") =>
+                    {
+                        self.blockers.push(format!(
+                            "{owner} uses tiered storage, and Ottla cannot read Kafka's remote segments. Copy the \
+                             topic with a mirror link instead"
+                        ));
+                    }
                     Ok(()) => self
                         .records
                         .push(records::config_record(&resource, key, Some(value))),
@@ -270,7 +279,7 @@ impl TranslatedMetadata {
     }
 }
 
-/// Whether a key that Ottla rejects decides what happens to a topic's records, such as tiered storage or retention.
+/// Whether a key that Ottla rejects decides what happens to a topic's records, such as retention.
 fn must_not_be_dropped(scope: ConfigScope, key: &str, error: &ConfigError) -> bool {
     let mut topic_defaults = TOPIC_CONFIGS.iter().flat_map(|def| def.synonyms);
     match error {

@@ -104,6 +104,19 @@ impl StoppedOttlaBroker {
         }
         let (mut logs, mut topics) = (BTreeMap::new(), BTreeMap::new());
         for topic in image.topics.values() {
+            let mut pointers = image
+                .tiering
+                .topics
+                .get(&topic.id)
+                .into_iter()
+                .flat_map(|tiered| tiered.pointers.values());
+            if pointers.any(metadata::tiering::TierPointer::has_remote_records) {
+                reject!(
+                    "topic {} has records in tiered storage, which the export cannot read. Copy the topic with a \
+                     Kafka client, and then delete it or turn its remote.storage.enable off",
+                    topic.name
+                );
+            }
             let mut partitions = Vec::new();
             for (&index, partition) in &topic.partitions {
                 let mut found = None;

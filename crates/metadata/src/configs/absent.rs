@@ -1,5 +1,5 @@
 //! Kafka keys that Ottla does not implement, such as those for ZooKeeper, KRaft's transport, some quota settings and
-//! tiered storage. A node that is given one starts and warns that the key has no effect.
+//! tiered storage plugins. A node that is given one starts and warns that the key has no effect.
 
 use super::{ignored_keys::ignored_def, listener_keys};
 
@@ -142,7 +142,6 @@ pub static KNOWN_BUT_ABSENT: &[&str] = &[
     "remote.log.manager.copy.quota.window.size.seconds",
     "remote.log.manager.fetch.quota.window.num",
     "remote.log.manager.fetch.quota.window.size.seconds",
-    "remote.log.manager.task.interval.ms",
     "remote.log.manager.task.retry.backoff.max.ms",
     "remote.log.manager.task.retry.backoff.ms",
     "remote.log.manager.task.retry.jitter",

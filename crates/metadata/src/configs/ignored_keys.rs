@@ -36,40 +36,10 @@ pub static IGNORED_CONFIGS: &[ConfigDef] = &[
         ValidValues::Only(&[""], "Ottla cannot cordon log directories"),
     ),
     ignored(
-        "follower.fetch.last.tiered.offset.enable",
-        ConfigType::Boolean,
-        "false",
-        ValidValues::Only(&["false"], "Ottla has no tiered storage"),
-    ),
-    ignored(
         "group.coordinator.cached.buffer.max.bytes",
         ConfigType::Int,
         "1048588",
         ValidValues::AtLeast(524_288),
-    ),
-    ignored(
-        "log.local.retention.bytes",
-        ConfigType::Long,
-        "-2",
-        ValidValues::AtLeast(-2),
-    ),
-    ignored(
-        "log.local.retention.ms",
-        ConfigType::Long,
-        "-2",
-        ValidValues::AtLeast(-2),
-    ),
-    ignored(
-        "log.remote.copy.lag.bytes",
-        ConfigType::Long,
-        "-1",
-        ValidValues::AtLeast(-1),
-    ),
-    ignored(
-        "log.remote.copy.lag.ms",
-        ConfigType::Long,
-        "0",
-        ValidValues::AtLeast(-1),
     ),
     ignored(
         "log.roll.jitter.hours",
@@ -132,12 +102,6 @@ pub static IGNORED_CONFIGS: &[ConfigDef] = &[
         ValidValues::AtLeast(1),
     ),
     ignored(
-        "remote.list.offsets.request.timeout.ms",
-        ConfigType::Long,
-        "30000",
-        ValidValues::AtLeast(1),
-    ),
-    ignored(
         "remote.log.index.file.cache.total.size.bytes",
         ConfigType::Long,
         "1073741824",
@@ -150,21 +114,9 @@ pub static IGNORED_CONFIGS: &[ConfigDef] = &[
         ValidValues::AtLeast(1),
     ),
     ignored(
-        "remote.log.manager.copy.max.bytes.per.second",
-        ConfigType::Long,
-        "9223372036854775807",
-        ValidValues::AtLeast(1),
-    ),
-    ignored(
         "remote.log.manager.expiration.thread.pool.size",
         ConfigType::Int,
         "10",
-        ValidValues::AtLeast(1),
-    ),
-    ignored(
-        "remote.log.manager.fetch.max.bytes.per.second",
-        ConfigType::Long,
-        "9223372036854775807",
         ValidValues::AtLeast(1),
     ),
     ignored(

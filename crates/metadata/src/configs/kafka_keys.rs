@@ -6,12 +6,13 @@ use super::{
 
 /// The Kafka keys whose default differs in Ottla. `docs/coming-from-kafka.md` and the key descriptions give the
 /// reasons.
-const OUR_DEFAULTS: [&str; 12] = [
+const OUR_DEFAULTS: [&str; 13] = [
     "broker.heartbeat.interval.ms",
     "broker.session.timeout.ms",
     "controller.listener.names",
     "controller.quorum.voters",
     "flush.messages",
+    "follower.fetch.last.tiered.offset.enable",
     "listener.security.protocol.map",
     "log.dir",
     "log.flush.interval.messages",

@@ -33,6 +33,7 @@ mod node_table;
 mod partition_verification;
 mod replication_rates;
 mod resolve;
+mod tier_settings;
 mod topic_settings;
 mod topic_table;
 mod validate;
@@ -59,6 +60,10 @@ pub use node_table::{NODE_CONFIGS, node_default};
 pub use partition_verification::verifies_partitions;
 pub use replication_rates::{ReplicationThrottleRates, ThrottleSide, is_throttled};
 pub use resolve::{ConfigSource, NodeDefaults};
+pub use tier_settings::{
+    BrokerTierSettings, RetentionLimits, TIERING_KEY, TopicTierSettings, UploadPolicy,
+    followers_skip_tiered_records, is_tiering_key,
+};
 pub use topic_settings::{
     CleanupPolicy, TopicCompression, TopicSettings, flush_messages, min_insync_replicas,
     unclean_leader_election,

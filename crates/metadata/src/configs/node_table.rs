@@ -263,6 +263,14 @@ pub static NODE_CONFIGS: &[ConfigDef] = &[
         "Whether topics can be deleted. Read by controllers.",
     ),
     live(
+        "follower.fetch.last.tiered.offset.enable",
+        ConfigType::Boolean,
+        "true",
+        ValidValues::Any,
+        "Whether a leader lets a new or far outdated follower of a tiered partition skip the uploaded records, even \
+         if the leader still has a local copy (Kafka's default: false).",
+    ),
+    live(
         "follower.replication.throttled.rate",
         ConfigType::Long,
         NEVER,
@@ -532,6 +540,20 @@ pub static NODE_CONFIGS: &[ConfigDef] = &[
         ValidValues::AtLeast(4),
         "Default of the topic key `segment.index.bytes`.",
     ),
+    live(
+        "log.local.retention.bytes",
+        ConfigType::Long,
+        "-2",
+        ValidValues::AtLeast(-2),
+        "The default of the topic key `local.retention.bytes`.",
+    ),
+    live(
+        "log.local.retention.ms",
+        ConfigType::Long,
+        "-2",
+        ValidValues::AtLeast(-2),
+        "The default of the topic key `local.retention.ms`.",
+    ),
     topic_default(
         "log.message.timestamp.after.max.ms",
         ConfigType::Long,
@@ -559,6 +581,20 @@ pub static NODE_CONFIGS: &[ConfigDef] = &[
         Some("false"),
         ValidValues::Any,
         "Default of the topic key `preallocate`.",
+    ),
+    live(
+        "log.remote.copy.lag.bytes",
+        ConfigType::Long,
+        "-1",
+        ValidValues::AtLeast(-1),
+        "The default of the topic key `remote.copy.lag.bytes`.",
+    ),
+    live(
+        "log.remote.copy.lag.ms",
+        ConfigType::Long,
+        "0",
+        ValidValues::AtLeast(-1),
+        "The default of the topic key `remote.copy.lag.ms`.",
     ),
     topic_default(
         "log.retention.bytes",
@@ -939,12 +975,116 @@ pub static NODE_CONFIGS: &[ConfigDef] = &[
          as `broker.id=2` suggests others.",
     ),
     fixed(
+        "ottla.tier.access.key.id",
+        ConfigType::String,
+        None,
+        ValidValues::NonEmpty,
+        "The access key id for an S3 object store, or the storage account's name for Azure.",
+    ),
+    fixed(
+        "ottla.tier.cache.bytes",
+        ConfigType::Long,
+        Some("268435456"),
+        ValidValues::AtLeast(16_777_216),
+        "The memory for records, indexes and manifests that the broker downloads from the object store.",
+    ),
+    live(
+        "ottla.tier.delete.delay.ms",
+        ConfigType::Long,
+        "3600000",
+        ValidValues::AtLeast(0),
+        "How long expired segments and deleted topics stay in the object store. Objects of failed uploads are removed \
+         after 24 times as long.",
+    ),
+    fixed(
+        "ottla.tier.endpoint",
+        ConfigType::String,
+        None,
+        ValidValues::NonEmpty,
+        "The URL of the object store's server, if it is not the cloud provider's usual one. An `http://` URL disables \
+         TLS.",
+    ),
+    fixed(
+        "ottla.tier.instance.credentials",
+        ConfigType::Boolean,
+        Some("false"),
+        ValidValues::Any,
+        "Whether the broker asks the cloud's metadata service for the object store's credentials. It never does \
+         unless this is `true`.",
+    ),
+    fixed(
+        "ottla.tier.region",
+        ConfigType::String,
+        Some("us-east-1"),
+        ValidValues::NonEmpty,
+        "The region of an S3 bucket.",
+    ),
+    fixed(
+        "ottla.tier.secret.access.key",
+        ConfigType::Password,
+        None,
+        ValidValues::NonEmpty,
+        "The secret access key for an S3 object store, or the storage account's key for Azure.",
+    ),
+    fixed(
+        "ottla.tier.service.account.file",
+        ConfigType::String,
+        None,
+        ValidValues::NonEmpty,
+        "The JSON key file of a service account, for Google Cloud Storage.",
+    ),
+    live(
+        "ottla.tier.upload.interval.ms",
+        ConfigType::Long,
+        "900000",
+        ValidValues::AtLeast(1),
+        "How long a tiered partition's records may wait for their segment to be sealed before they are uploaded \
+         anyway.",
+    ),
+    fixed(
+        "ottla.tier.url",
+        ConfigType::String,
+        None,
+        ValidValues::Any,
+        "The object store for tiered topics: `s3://BUCKET/PREFIX`, `gs://BUCKET/PREFIX`, `az://CONTAINER/PREFIX` or a \
+         folder. All brokers must name the same store.",
+    ),
+    fixed(
         "process.roles",
         ConfigType::List,
         None,
         ValidValues::OneOf(&["broker", "controller"]),
         "The node's roles: `broker`, `controller` or both. Required, except in a ZooKeeper-mode file and in container \
          mode, where the default is a cluster of one node.",
+    ),
+    live(
+        "remote.list.offsets.request.timeout.ms",
+        ConfigType::Long,
+        "30000",
+        ValidValues::AtLeast(1),
+        "How long a ListOffsets request without a timeout of its own may search by timestamp.",
+    ),
+    live(
+        "remote.log.manager.copy.max.bytes.per.second",
+        ConfigType::Long,
+        "9223372036854775807",
+        ValidValues::AtLeast(1),
+        "The maximum rate at which this broker uploads records to the object store.",
+    ),
+    live(
+        "remote.log.manager.fetch.max.bytes.per.second",
+        ConfigType::Long,
+        "9223372036854775807",
+        ValidValues::AtLeast(1),
+        "The maximum rate at which this broker downloads records from the object store.",
+    ),
+    live(
+        "remote.log.manager.task.interval.ms",
+        ConfigType::Long,
+        "30000",
+        ValidValues::AtLeast(1),
+        "How often the broker applies retention to its tiered partitions, checks its access to the object store, and \
+         backs up changed metadata and group offsets.",
     ),
     live(
         "replica.alter.log.dirs.io.max.bytes.per.second",

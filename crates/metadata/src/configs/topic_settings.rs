@@ -219,10 +219,10 @@ pub fn flush_messages(image: &ClusterImage, topic: &TopicName, node: &NodeDefaul
         .unsigned_abs()
 }
 
-struct TopicConfigLookup<'a> {
-    image: &'a ClusterImage,
-    topic: &'a TopicName,
-    node: &'a NodeDefaults,
+pub(super) struct TopicConfigLookup<'a> {
+    pub(super) image: &'a ClusterImage,
+    pub(super) topic: &'a TopicName,
+    pub(super) node: &'a NodeDefaults,
 }
 
 impl TopicConfigLookup<'_> {
@@ -233,12 +233,12 @@ impl TopicConfigLookup<'_> {
             .map(|found| found.value.trim().to_owned())
     }
 
-    fn text(&self, key: &'static str) -> String {
+    pub(super) fn text(&self, key: &'static str) -> String {
         self.find(key)
             .expect("a key that is looked up by text is in the table, with a default")
     }
 
-    fn number(&self, key: &'static str) -> i64 {
+    pub(super) fn number(&self, key: &'static str) -> i64 {
         // The value has already been validated.
         self.text(key)
             .parse()
@@ -260,7 +260,7 @@ impl TopicConfigLookup<'_> {
         (level != codec_s_own).then_some(level)
     }
 
-    fn actual(&self, key: &'static str) -> bool {
+    pub(super) fn actual(&self, key: &'static str) -> bool {
         self.text(key).eq_ignore_ascii_case("true")
     }
 

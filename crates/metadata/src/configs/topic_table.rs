@@ -34,9 +34,6 @@ const fn neutral(
     topic(name, kind, default, valid, &[], doc)
 }
 
-/// The reason for rejecting values that enable tiered storage.
-const NO_TIERS: &str = "Ottla has no tiered storage";
-
 /// `Long.MAX_VALUE`: Kafka's way of writing "never".
 const NEVER: &str = "9223372036854775807";
 
@@ -152,19 +149,23 @@ pub static TOPIC_CONFIGS: &[ConfigDef] = &[
         "The leaders that are limited to `leader.replication.throttled.rate` when they send to out-of-sync replicas, \
          as a list of `partition:broker`, or `*` for all.",
     ),
-    neutral(
+    topic(
         "local.retention.bytes",
         ConfigType::Long,
         "-2",
         ValidValues::AtLeast(-2),
-        "A tiered storage setting. It has no effect, because Ottla does not support tiered storage.",
+        &[BrokerSynonym::of("log.local.retention.bytes")],
+        "The size to which a tiered partition's local log may grow before its oldest uploaded segments are deleted. \
+         -2 means `retention.bytes`, and -1 means no limit.",
     ),
-    neutral(
+    topic(
         "local.retention.ms",
         ConfigType::Long,
         "-2",
         ValidValues::AtLeast(-2),
-        "A tiered storage setting. It has no effect, because Ottla does not support tiered storage.",
+        &[BrokerSynonym::of("log.local.retention.ms")],
+        "How long a tiered topic keeps the local copy of an uploaded segment after its largest timestamp. -2 means \
+         `retention.ms`, and -1 means no limit.",
     ),
     topic(
         "max.compaction.lag.ms",
@@ -252,40 +253,48 @@ pub static TOPIC_CONFIGS: &[ConfigDef] = &[
         &[BrokerSynonym::of("log.preallocate")],
         "Whether disk space is reserved for a whole segment when it is created.",
     ),
-    neutral(
+    topic(
         "remote.copy.lag.bytes",
         ConfigType::Long,
         "-1",
         ValidValues::AtLeast(-1),
-        "A tiered storage setting. It has no effect, because Ottla does not support tiered storage.",
+        &[BrokerSynonym::of("log.remote.copy.lag.bytes")],
+        "A segment is uploaded once this many bytes follow it, even before `remote.copy.lag.ms` has passed. -1 means \
+         `local.retention.bytes`.",
     ),
-    neutral(
+    topic(
         "remote.copy.lag.ms",
         ConfigType::Long,
         "0",
         ValidValues::AtLeast(-1),
-        "A tiered storage setting. It has no effect, because Ottla does not support tiered storage.",
+        &[BrokerSynonym::of("log.remote.copy.lag.ms")],
+        "How long after its largest timestamp a segment is uploaded. 0 means at once, and -1 means \
+         `local.retention.ms`.",
     ),
-    neutral(
+    topic(
         "remote.log.copy.disable",
         ConfigType::Boolean,
         "false",
-        ValidValues::Only(&["false"], NO_TIERS),
-        "Stops copying to tiered storage in Kafka. Ottla does not support tiered storage.",
+        ValidValues::Any,
+        &[],
+        "Stops a tiered topic's uploads and keeps its remote records readable. The local retention must equal the \
+         total retention.",
     ),
-    neutral(
+    topic(
         "remote.log.delete.on.disable",
         ConfigType::Boolean,
         "false",
         ValidValues::Any,
-        "A tiered storage setting. It has no effect, because Ottla does not support tiered storage.",
+        &[],
+        "Must be `true` to turn `remote.storage.enable` off, which deletes the topic's remote records.",
     ),
-    neutral(
+    topic(
         "remote.storage.enable",
         ConfigType::Boolean,
         "false",
-        ValidValues::Only(&["false"], NO_TIERS),
-        "Enables tiered storage in Kafka. Ottla does not support it.",
+        ValidValues::Any,
+        &[],
+        "Whether the topic's records are uploaded to the object store that `ottla.tier.url` names.",
     ),
     topic(
         "retention.bytes",

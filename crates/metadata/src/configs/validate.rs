@@ -214,9 +214,9 @@ mod tests {
             "configuration ssl.provider is an Apache Kafka key that Ottla does not support"
         );
         assert_eq!(
-            error(ConfigScope::Topic, "remote.storage.enable", "true"),
-            "invalid value \"true\" for configuration remote.storage.enable: Ottla has no tiered storage; \
-             it can only be \"false\""
+            error(ConfigScope::Topic, "segment.jitter.ms", "5"),
+            "invalid value \"5\" for configuration segment.jitter.ms: Ottla closes segments at `segment.ms` exactly; \
+             it can only be \"0\""
         );
         assert!(
             error(ConfigScope::Topic, "leader.replication.throttled.replicas", "0-1")

@@ -21,9 +21,6 @@ const PLUGIN_KEYS: [&str; 4] = [
     "create.topic.policy.class.name",
     "principal.builder.class",
 ];
-/// The prefixes of the topic keys that Ottla accepts but that matter only with tiered storage.
-const TIERED_STORAGE_PREFIXES: [&str; 2] = ["local.retention.", "remote."];
-
 pub(super) fn check(
     source: &SourceObservation,
     target: Option<&TargetObservation>,
@@ -91,9 +88,10 @@ fn check_topic_entry(
     let definition = TOPIC_CONFIGS.iter().find(|definition| definition.name == key);
     match (key, value) {
         ("remote.storage.enable", "true") => {
-            let problem = "These topics use tiered storage, which Ottla lacks. The size estimate omits their remote data.";
-            let next_step = "Leave the topics out, or disable tiered storage for them.";
-            findings.add(Blocker, "tiered-storage", topics, problem, next_step);
+            let problem = "These topics use tiered storage. A mirror keeps all of their records on its disks, and the size estimate omits the remote ones.";
+            let next_step =
+                "Make room for the remote records, and set remote.storage.enable=true after the promotion.";
+            findings.add(Warning, "tiered-storage", topics, problem, next_step);
             return;
         }
         ("unclean.leader.election.enable", "true") => {
@@ -104,9 +102,6 @@ fn check_topic_entry(
         _ => {}
     }
     let is_override = entry.source == ConfigSource::Topic;
-    let is_tiered = TIERED_STORAGE_PREFIXES
-        .iter()
-        .any(|prefix| key.starts_with(prefix));
     match (validate(ConfigScope::Topic, key, value), definition) {
         // Kafka 3 and other vendors have defaults for keys that Ottla does not know.
         (Err(_), None) if !is_override => {}
@@ -137,11 +132,8 @@ fn check_topic_entry(
                 next_step,
             );
         }
-        (Ok(()), _) if is_tiered => {
-            let problem = format!("{key} has no effect in Ottla, which has no tiered storage.");
-            let topics = topics.iter().filter(|_| is_override);
-            findings.add(Warning, "topic-config", topics, problem, "Remove the setting.");
-        }
+        // These keys take effect only once the topic is tiered here.
+        (Ok(()), _) if metadata::configs::is_tiering_key(key) => {}
         (Ok(()), Some(definition)) if !is_override => {
             let configured = target_default(definition, target_configs);
             for topic in topics {

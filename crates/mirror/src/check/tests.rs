@@ -217,9 +217,9 @@ async fn topic_configuration_is_compared_with_what_ottla_supports() {
             Topic,
             "remote.storage.enable",
             "true",
-            Some("blocker tiered-storage"),
+            Some("warning tiered-storage"),
         ),
-        (Topic, "local.retention.ms", "5", Some("warning topic-config")),
+        (Topic, "local.retention.ms", "5", None),
         (Topic, "segment.jitter.ms", "5", Some("blocker topic-config")),
         (Broker, "segment.jitter.ms", "5", Some("warning topic-config")),
         (

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use metadata::configs::{ConfigScope, validate};
+use metadata::configs::{ConfigScope, TIERING_KEY, validate};
 use metadata::{ClusterImage, ConfigResource};
 use protocol::TopicName;
 use protocol::grpc::v1::{ConfigEntry as ConfigChange, SyncTopicChange};
@@ -222,6 +222,9 @@ impl<'a> TopicPlanner<'a> {
             };
             let skipped = match validate(ConfigScope::Topic, key, value) {
                 Err(error) => error.to_string(),
+                Ok(()) if key == TIERING_KEY && value.trim().eq_ignore_ascii_case("true") => {
+                    format!("a mirror cannot be tiered; set {TIERING_KEY}=true after its promotion")
+                }
                 // Operators use it to stop writes at the source before a promotion.
                 Ok(()) if key == "max.message.bytes" && value.trim() == "0" => {
                     "max.message.bytes=0 would reject every write".to_owned()

@@ -54,6 +54,7 @@ impl DevArgs {
                     "metadata.log.dir",
                     self.data.join("metadata").display().to_string(),
                 ),
+                ("ottla.tier.url", self.data.join("tier").display().to_string()),
                 ("default.replication.factor", "1".to_owned()),
                 ("offsets.topic.replication.factor", "1".to_owned()),
                 // As in Kafka's sample configuration, a new group does not wait for more members.

@@ -127,6 +127,9 @@ pub(crate) enum Command {
     /// Copy topics from another cluster at their original offsets, and move their clients here.
     #[command(after_help = "Example:\n  ottla mirror check --source-config kafka.properties")]
     Mirror(admin::MirrorArgs),
+    /// Show the state of tiered storage, and restore topics or a whole cluster from the object store.
+    #[command(after_help = "Example:\n  ottla tier status")]
+    Tier(admin::TierArgs),
     /// Write lines from standard input to a topic.
     #[command(after_help = "Example:\n  ottla produce orders --key-separator : < orders.txt")]
     #[cfg(feature = "librdkafka")]
@@ -186,6 +189,7 @@ impl Command {
             Self::Partitions(command) => command.run(),
             Self::Balance(command) => command.run(),
             Self::Mirror(command) => command.run(),
+            Self::Tier(command) => command.run(),
             #[cfg(feature = "librdkafka")]
             Self::Produce(command) => command.run(),
             #[cfg(feature = "librdkafka")]

@@ -326,6 +326,8 @@ fn broker(
     });
     let endpoints: Vec<Endpoint> = endpoints.collect();
     let values = reader.values();
+    let node_defaults = NodeDefaults::new(values.clone());
+    tiering::StoreSettings::of(&node_defaults)?;
     Ok(BrokerConfig {
         node_id,
         cluster_id: None,
@@ -365,7 +367,7 @@ fn broker(
         flush_threads: reader.number("ottla.flush.threads")?,
         retention_check: reader.millis("log.retention.check.interval.ms")?,
         recovery_threads_per_dir: reader.number("num.recovery.threads.per.data.dir")?,
-        node_defaults: NodeDefaults::new(values.clone()),
+        node_defaults,
         static_values: values.clone(),
     })
 }

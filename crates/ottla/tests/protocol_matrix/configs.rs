@@ -241,9 +241,9 @@ fn config_changes_without_effect_are_accepted() {
     ] {
         set(&mut client, &topic.name, key, neutral);
     }
-    let tiered = [("remote.storage.enable", SET, Some("true"))];
+    let jitter = [("segment.jitter.ms", SET, Some("5"))];
     assert_eq!(
-        change(&mut client, &topic.name, &tiered),
+        change(&mut client, &topic.name, &jitter),
         ErrorCode::InvalidConfig.code()
     );
     let keep_all = [("cleanup.policy", SUBTRACT, Some("delete"))];

@@ -16,7 +16,8 @@ use metadata::{
     ClusterImage, ConfigResource, PartitionRegistration, Topic,
     configs::{
         CleanerSettings, ReplicationThrottleRates, ThrottleSide, TopicSettings, disk_reserve,
-        follower_cache_bytes, is_throttled, journal_bytes, min_insync_replicas, move_bytes_per_second,
+        follower_cache_bytes, followers_skip_tiered_records, is_throttled, journal_bytes,
+        min_insync_replicas, move_bytes_per_second,
     },
     delta::ImageDelta,
 };
@@ -93,6 +94,8 @@ impl ReplicaManager {
         }
         let cached = follower_cache_bytes(&newer, &self.node_defaults);
         self.shared.follower_cache_bytes.store(cached, Ordering::Relaxed);
+        let skip = followers_skip_tiered_records(&newer, &self.node_defaults);
+        self.shared.tier.followers_skip.store(skip, Ordering::Relaxed);
         self.shared
             .throttles
             .set(ReplicationThrottleRates::resolve(&newer, &self.node_defaults));
@@ -144,7 +147,13 @@ impl ReplicaManager {
                     if image.mirrors.follows_source_retention(topic.id) {
                         (settings.retention, settings.retention_bytes) = (None, None);
                     }
-                    log_config(&settings)
+                    let mut config = log_config(&settings);
+                    if image.tiering.topics.contains_key(&topic.id) {
+                        config.segment_bytes = config.segment_bytes.min(crate::TIERED_SEGMENT_BYTES);
+                        // The controller cannot see a `log.cleanup.policy` in this broker's file.
+                        config.compact = false;
+                    }
+                    config
                 };
                 configs.entry(tp.topic_id).or_insert_with(resolve);
                 wanted.push(tp);

@@ -30,7 +30,11 @@ impl Partition {
             let view = core.view(&log);
             CleanupBounds {
                 high_watermark: core.state.high_watermark().max(view.start),
-                delete_below: core.state.retention_limit(view),
+                // A tiered log's start is advanced by `evict_below`, so that only uploaded records are deleted.
+                delete_below: match self.tier_pointer() {
+                    Some(_) => view.start,
+                    None => core.state.retention_limit(view),
+                },
                 follower_lacks_room: core
                     .state
                     .leader()
@@ -82,9 +86,14 @@ impl Partition {
             }
             core.state.high_watermark()
         };
-        if offset <= high_watermark
-            && let Err(error) = self.shared.logs.delete_if_expired(&self.log(), offset)
-        {
+        let deleted = match self.tier_pointer() {
+            _ if offset > high_watermark => Ok(()),
+            Some(pointer) => self
+                .log()
+                .advance_log_start(offset.min(pointer.evictable_below())),
+            None => self.shared.logs.delete_if_expired(&self.log(), offset),
+        };
+        if let Err(error) = deleted {
             tracing::warn!(topic = %self.topic, partition = %self.tp.partition, %error, %offset, "retention cannot advance the log start offset");
             self.storage_failed_if_dead();
         }

@@ -63,6 +63,10 @@ impl Partition {
     /// high watermark and deleting.
     fn delete_now(&self, up_to: Option<Offset>) -> Result<Offset, PartitionReadError> {
         let high_watermark = self.core.lock().state.settled_high_watermark(None)?;
+        if self.tier_pointer().is_some() {
+            // Tiering has just been turned on. The retry commits the new log start offset to the metadata.
+            return Err(PartitionReadError::NotAvailable);
+        }
         let log = self.log.load();
         let target = up_to.unwrap_or(high_watermark);
         if target > high_watermark {

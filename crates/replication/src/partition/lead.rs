@@ -43,6 +43,11 @@ impl Partition {
         let mut after = ActionsAfterUnlock::default();
         let mut verdict = None;
         let mut core = self.core.lock();
+        if self.follower_skips_to_tiered_end(fetch.position.log_end)
+            && core.state.check_append(Some(fetch.leader_epoch)).is_ok()
+        {
+            return Err(FollowerFetchError::Tiered);
+        }
         core.event(self, &mut after, |state, facts| {
             match state.on_follower_fetch(from, broker_epoch, fetch, &LogEpochs(&self.log.load()), facts) {
                 Ok((response, effects)) => {
@@ -72,7 +77,15 @@ impl Partition {
             self.check_retention(fetch.leader_epoch, position.log_start);
             verdict = Err(FollowerFetchError::RetentionPending);
         }
-        verdict
+        match verdict {
+            // The records were evicted after the check above.
+            Err(FollowerFetchError::OutOfRange { .. })
+                if self.follower_skips_to_tiered_end(position.log_end) =>
+            {
+                Err(FollowerFetchError::Tiered)
+            }
+            verdict => verdict,
+        }
     }
 
     /// Reads the batches from `from` on for a follower in this leader epoch. This includes records that are neither
@@ -101,6 +114,9 @@ impl Partition {
             high_watermark,
             log_start,
         };
+        if from < log_start && self.follower_skips_to_tiered_end(from) {
+            return Err(ErrorCode::OffsetMovedToTieredStorage);
+        }
         if from < log_start || from > upper {
             return Err(ErrorCode::OffsetOutOfRange);
         }
@@ -123,6 +139,11 @@ impl Partition {
         match self.read_guarded(read_guard, move |log| log.read(read)).await {
             Err(_busy) => Err(PartitionReadError::Busy.code()),
             Ok(Err(LogTruncated)) => Ok(nothing),
+            Ok(Ok(Err(storage::StorageError::OffsetOutOfRange { .. })))
+                if self.follower_skips_to_tiered_end(from) =>
+            {
+                Err(ErrorCode::OffsetMovedToTieredStorage)
+            }
             Ok(Ok(Err(error))) => Err(self.map_read_error(from, &error, false).code()),
             Ok(Ok(Ok(outcome))) => Ok(BatchesForFollower {
                 base: outcome.first.unwrap_or(from),

@@ -1,6 +1,7 @@
 //! Client reads: fetching records and looking up offsets.
 
 use bytes::Bytes;
+use metadata::tiering::TierPointer;
 use protocol::{BrokerId, LeaderEpoch, Offset};
 use storage::{
     AbortedTransaction, Log, ReadCommittedResult, ReadRequest, Records, StorageError, TimestampedOffset,
@@ -84,6 +85,18 @@ impl<R> FetchedRecords<R> {
     }
 }
 
+/// The result of a consumer's read that does not wait for tiered storage.
+#[derive(Debug)]
+pub struct FetchAttempt {
+    /// The records and offsets.
+    pub found: FetchedRecords<Records>,
+    /// The next offset to fetch.
+    pub next: Offset,
+    /// Whether there are no records because they are still being downloaded. The listeners of
+    /// [`Partition::subscribe_high_watermark`] are notified when the download ends.
+    pub is_downloading: bool,
+}
+
 /// A read that has passed validation, with a guard that detects whether the log is truncated before the read completes.
 struct ValidatedRead {
     read: ReadRequest,
@@ -91,6 +104,8 @@ struct ValidatedRead {
     read_guard: TruncationGuard,
     /// Whether this is the partition's only replica.
     sole: bool,
+    /// The partition's pointer, if the records are only in tiered storage.
+    remote: Option<TierPointer>,
 }
 
 impl From<LogTruncated> for PartitionReadError {
@@ -115,7 +130,14 @@ impl Partition {
     pub async fn read(&self, request: ClientReadRequest) -> Result<FetchedRecords, PartitionReadError> {
         let (mut found, allowed) = self.allow(request)?;
         if let Some(allowed) = allowed {
-            let ReadCommittedResult { read, aborted } = self.read_disk(allowed).await?;
+            let ReadCommittedResult { read, aborted } = match &allowed.remote {
+                Some(pointer) => {
+                    self.download(request.from).await;
+                    let read = self.read_remote(pointer, allowed.read, allowed.isolation)?;
+                    read.ok_or(PartitionReadError::RemoteStorage)?
+                }
+                None => self.read_disk(allowed).await?,
+            };
             (found.records, found.aborted) = (read.bytes, aborted);
         }
         Ok(found)
@@ -128,18 +150,51 @@ impl Partition {
         request: ClientReadRequest,
         transfer: TransferMode,
     ) -> Result<(FetchedRecords<Records>, Offset), PartitionReadError> {
+        let attempt = self.try_fetch(request, transfer).await?;
+        Ok((attempt.found, attempt.next))
+    }
+
+    /// Like [`Partition::fetch`], and also tells whether the records are being downloaded from tiered storage.
+    pub async fn try_fetch(
+        &self,
+        request: ClientReadRequest,
+        transfer: TransferMode,
+    ) -> Result<FetchAttempt, PartitionReadError> {
         let (found, allowed) = self.allow(request)?;
-        let (mut found, mut next) = (found.map(Records::Memory), request.from);
-        if let Some(allowed) = allowed {
-            (found.records, found.aborted, next) = match self.read_cache(&allowed, transfer).await {
-                Some(cached) => cached,
-                None => {
-                    let ReadCommittedResult { read, aborted } = self.read_disk(allowed).await?;
-                    (Records::Memory(read.bytes), aborted, read.next_offset)
+        let mut attempt = FetchAttempt {
+            found: found.map(Records::Memory),
+            next: request.from,
+            is_downloading: false,
+        };
+        let Some(mut allowed) = allowed else {
+            return Ok(attempt);
+        };
+        let (read, isolation) = (allowed.read, allowed.isolation);
+        let remote = match allowed.remote.take() {
+            Some(pointer) => self.read_remote(&pointer, read, isolation)?,
+            None => {
+                if let Some(cached) = self.read_cache(&allowed, transfer).await {
+                    (attempt.found.records, attempt.found.aborted, attempt.next) = cached;
+                    return Ok(attempt);
                 }
-            };
+                match self.read_disk(allowed).await {
+                    // The local copy was evicted during the read.
+                    Err(PartitionReadError::NotAvailable) if self.is_only_remote(request.from) => {
+                        self.start_download(request.from);
+                        None
+                    }
+                    result => Some(result?),
+                }
+            }
+        };
+        match remote {
+            Some(ReadCommittedResult { read, aborted }) => {
+                attempt.next = read.next_offset;
+                (attempt.found.records, attempt.found.aborted) = (Records::Memory(read.bytes), aborted);
+            }
+            None => attempt.is_downloading = true,
         }
-        Ok((found, next))
+        Ok(attempt)
     }
 
     /// Validates a client's read request. Returns the response with only its offsets filled in and, if records are
@@ -150,13 +205,30 @@ impl Partition {
     ) -> Result<(FetchedRecords, Option<ValidatedRead>), PartitionReadError> {
         let core = self.core.lock();
         let read_guard = self.read_guard();
-        let view = core.view(&self.log.load());
+        let mut view = core.view(&self.log.load());
+        // Records are evicted only after the pointer has changed, so the pointer is read second.
+        let (local_start, pointer) = (view.start, self.tier_pointer());
+        if let Some(pointer) = &pointer {
+            // A follower's metadata may not show yet the upload that let the leader evict records.
+            let start = match core.state.leader() {
+                Ok(_) => pointer.visible_start(local_start),
+                Err(_) => pointer.log_start,
+            };
+            view.start = start.min(view.end);
+        }
         let committed = core.state.check_read(
             request.from,
             request.current_leader_epoch,
             request.from_follower_ok,
             view,
         )?;
+        let remote = pointer.filter(|_| request.from < local_start);
+        if remote
+            .as_ref()
+            .is_some_and(|pointer| request.from >= pointer.end())
+        {
+            return Err(PartitionReadError::NotAvailable);
+        }
         // A follower whose high watermark is below the fetch offset reports none, because clients would mistake it for
         // a truncation.
         let settled = core.state.settled_high_watermark(None) != Err(PartitionReadError::NotAvailable)
@@ -191,6 +263,7 @@ impl Partition {
             isolation: request.isolation,
             read_guard,
             sole,
+            remote,
         };
         Ok((found, (has_records && wants_records).then_some(allowed)))
     }
@@ -216,6 +289,7 @@ impl Partition {
             isolation,
             read_guard,
             sole,
+            ..
         } = allowed;
         let reading = self.read_guarded(read_guard, move |log| match isolation {
             FetchIsolation::ReadCommitted => log.read_committed(read),
@@ -280,6 +354,15 @@ impl Partition {
         sole: bool,
     ) -> PartitionReadError {
         match error {
+            // The records were evicted during the read. A consumer must retry, and not reset its offset.
+            StorageError::OffsetOutOfRange { log_start, .. }
+                if from < *log_start
+                    && self
+                        .tier_pointer()
+                        .is_some_and(|pointer| from >= pointer.log_start) =>
+            {
+                PartitionReadError::NotAvailable
+            }
             StorageError::OffsetOutOfRange {
                 log_start, log_end, ..
             } => PartitionReadError::OutOfRange {
@@ -310,7 +393,7 @@ impl Partition {
         let core = self.core.lock();
         core.state.check_append(requested)?;
         let log = self.log.load();
-        let start = core.view(&log).start;
+        let start = self.visible_start(core.view(&log).start);
         Ok((start, log.epoch_at(start)))
     }
 
@@ -335,10 +418,21 @@ impl Partition {
         requested: Option<LeaderEpoch>,
         isolation: FetchIsolation,
     ) -> Result<Option<TimestampedOffset>, PartitionReadError> {
-        self.search(requested, isolation, move |log| {
-            log.offset_for_timestamp(timestamp)
-        })
-        .await
+        loop {
+            let local_start = self.log.load().log_start_offset();
+            if let Some(found) = self
+                .remote_offset_for_timestamp(timestamp, requested, local_start)
+                .await?
+            {
+                return Ok(Some(found));
+            }
+            let search = move |log: &Log| log.offset_for_timestamp(timestamp);
+            let found = self.search(requested, isolation, search).await?;
+            // Neither search has seen the records that were evicted between the two.
+            if self.log.load().log_start_offset() == local_start || self.tier_pointer().is_none() {
+                return Ok(found);
+            }
+        }
     }
 
     /// Returns the record with the largest timestamp (KIP-734), if it is visible to consumers.
@@ -347,7 +441,13 @@ impl Partition {
         requested: Option<LeaderEpoch>,
         isolation: FetchIsolation,
     ) -> Result<Option<TimestampedOffset>, PartitionReadError> {
-        self.search(requested, isolation, Log::max_timestamp).await
+        let local = self.search(requested, isolation, Log::max_timestamp).await?;
+        // The pointer is read second, so it covers the records that were evicted before the local search.
+        let at_least = local.map_or(0, |local| local.timestamp);
+        match self.remote_largest_timestamp(at_least).await? {
+            Some(timestamp) => self.offset_for_timestamp(timestamp, requested, isolation).await,
+            None => Ok(local),
+        }
     }
 
     async fn search(
@@ -356,6 +456,7 @@ impl Partition {
         isolation: FetchIsolation,
         search: impl FnOnce(&Log) -> Result<Option<TimestampedOffset>, StorageError> + Send + 'static,
     ) -> Result<Option<TimestampedOffset>, PartitionReadError> {
+        self.apply_committed_log_start().await;
         let (end, read_guard) = {
             let core = self.core.lock();
             let committed = core.state.settled_high_watermark(requested)?;

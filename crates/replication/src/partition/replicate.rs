@@ -39,7 +39,7 @@ impl Partition {
             leader_epoch,
             in_sync: core.state.is_in_sync_follower(),
             lacks_room: core.room.is_lacking() || self.log.load().full_disk().is_some(),
-            position: core.position(&self.log.load()),
+            position: self.including_remote(core.position(&self.log.load())),
             compaction: core.state.compaction_progress(),
         })
     }
@@ -230,7 +230,7 @@ impl Partition {
         }
     }
 
-    fn replica_error(&self, error: &AppendError) -> ReplicationError {
+    pub(super) fn replica_error(&self, error: &AppendError) -> ReplicationError {
         tracing::warn!(topic = %self.topic, partition = %self.tp.partition, %error, "replication failed");
         match error {
             AppendError::Storage(storage) if storage.is_exhaustion() => ReplicationError::Exhausted,
@@ -392,7 +392,15 @@ impl Partition {
                 "truncation cannot make this replica match the leader's log; deleting its records and replicating \
                  them again from scratch"
             );
-            return self.restart(target.min(start));
+            // Without the producer state at `target`, a tiered log can continue only from the tiered end.
+            let is_tiered = self
+                .tier_pointer()
+                .is_some_and(|pointer| pointer.has_remote_records());
+            return self.restart(if is_tiered {
+                Offset::ZERO
+            } else {
+                target.min(start)
+            });
         }
         if target < high_watermark {
             // Committed records are lost. Only an unclean election or a lost disk on another broker causes this.

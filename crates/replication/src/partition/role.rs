@@ -43,6 +43,11 @@ impl Partition {
 
     /// Applies the role and configuration. Runs on the partition's serial executor.
     fn apply_assignment(&self, role_assignment: &RoleAssignment) {
+        self.take_role(role_assignment, self.must_reconcile_with_tier(role_assignment));
+    }
+
+    /// Like [`Self::apply_assignment`]. With `awaits_tier`, a replica that is named as the leader does not lead yet.
+    pub(super) fn take_role(&self, role_assignment: &RoleAssignment, awaits_tier: bool) {
         if *self.log.load().config() != role_assignment.log_config {
             self.log.load().set_config(role_assignment.log_config.clone());
         }
@@ -56,7 +61,7 @@ impl Partition {
                 registration: &role_assignment.registration,
                 my_epoch: role_assignment.my_epoch,
                 // The broker may have resigned its leaderships while this job was queued.
-                may_lead: role_assignment.lease == self.shared.lease(),
+                may_lead: role_assignment.lease == self.shared.lease() && !awaits_tier,
                 min_isr: role_assignment.min_isr,
             };
             core.copying = role_assignment.copying.clone();
@@ -70,6 +75,7 @@ impl Partition {
             });
             if transition != RoleTransition::Stale {
                 core.state.set_write_access(role_assignment.access);
+                core.awaiting_tier = awaits_tier.then(|| Box::new(role_assignment.clone()));
             }
             if let RoleTransition::BecameFollower { .. } = transition {
                 core.fail_pending_requests(RoleError::NotLeader, &mut after);
@@ -184,6 +190,7 @@ impl Partition {
                 return;
             }
             core.state.fail();
+            core.awaiting_tier = None;
             core.fail_pending_requests(RoleError::Failed, &mut after);
             after.high_watermark_moved = true;
         }
@@ -209,6 +216,7 @@ impl Partition {
         let mut after = ActionsAfterUnlock::default();
         {
             let mut core = self.core.lock();
+            core.awaiting_tier = None;
             core.event(self, &mut after, |state, _| {
                 state.retire();
                 PartitionEffects::default()

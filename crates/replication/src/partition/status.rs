@@ -8,7 +8,7 @@ use crate::Role;
 /// A consistent snapshot of a replica's offsets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PartitionOffsets {
-    /// The log start offset.
+    /// The log start offset, which includes the records in tiered storage.
     pub log_start: Offset,
     /// The high watermark, as far as this replica knows it.
     pub high_watermark: Offset,
@@ -104,7 +104,7 @@ impl Partition {
         let view = core.view(&self.log.load());
         let high_watermark = core.state.high_watermark().max(view.start);
         PartitionOffsets {
-            log_start: view.start,
+            log_start: self.visible_start(view.start).min(high_watermark),
             high_watermark,
             last_stable: self.log.load().last_stable_offset(high_watermark),
             log_end: view.end,

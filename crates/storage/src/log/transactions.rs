@@ -146,6 +146,21 @@ fn aborted_within<E>(
     until: Offset,
     with_aborted: impl Fn(&Segment, &mut dyn FnMut(&[TransactionIndexEntry]) -> bool) -> Result<bool, E>,
 ) -> Result<Vec<AbortedTransaction>, E> {
+    let aborted = aborted_entries_within(segments, from, until, with_aborted)?;
+    let listed = aborted.into_iter().map(|entry| AbortedTransaction {
+        producer_id: entry.producer_id,
+        first_offset: entry.first_offset,
+    });
+    Ok(listed.collect())
+}
+
+/// Like [`aborted_within`], but returns the transaction index entries, which include the markers' offsets.
+pub(super) fn aborted_entries_within<E>(
+    segments: &SegmentList,
+    from: Offset,
+    until: Offset,
+    with_aborted: impl Fn(&Segment, &mut dyn FnMut(&[TransactionIndexEntry]) -> bool) -> Result<bool, E>,
+) -> Result<Vec<TransactionIndexEntry>, E> {
     let mut aborted: Vec<TransactionIndexEntry> = Vec::new();
     if from >= until {
         return Ok(Vec::new());
@@ -169,11 +184,7 @@ fn aborted_within<E>(
         }
     }
     aborted.sort_unstable_by_key(|entry| entry.first_offset);
-    let listed = aborted.into_iter().map(|entry| AbortedTransaction {
-        producer_id: entry.producer_id,
-        first_offset: entry.first_offset,
-    });
-    Ok(listed.collect())
+    Ok(aborted)
 }
 
 #[cfg(test)]

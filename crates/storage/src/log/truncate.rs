@@ -82,6 +82,16 @@ impl Log {
     /// Removes all records and restarts the log at `offset`. Used by a follower whose log ends below the leader's log
     /// start offset, and by a voter that installs a snapshot.
     pub fn truncate_fully_and_start_at(&self, offset: Offset) -> Result<(), StorageError> {
+        self.restart_with_producers(offset, ProducerState::new())
+    }
+
+    /// Like [`Log::truncate_fully_and_start_at`], for a log whose records below `offset` exist elsewhere and left
+    /// `producers` behind. After a crash, the log has that state if it starts at `offset`.
+    pub fn restart_with_producers(
+        &self,
+        offset: Offset,
+        producers: ProducerState,
+    ) -> Result<(), StorageError> {
         let _structure = self.structure.lock();
         let mut writer = self.lock_writer_outside_journal()?;
         self.check_usable(&writer)?;
@@ -101,7 +111,8 @@ impl Log {
         self.lower_end(&mut writer, offset);
         self.epochs.write().clear();
         writer.epochs_dirty = true;
-        self.producers.lock().clear();
+        let snapshot = (!producers.is_empty()).then(|| producers.snapshot_bytes());
+        *self.producers.lock() = producers;
         writer.unsynced.clear();
         writer.unsynced_snapshots.clear();
         writer.active_dirty = false;
@@ -116,6 +127,11 @@ impl Log {
             })
             .and_then(|()| self.remove_snapshots_above(Offset(-1)))
             .and_then(|()| disk::sync_open_dir(&directory, &self.files.dir()))
+            .and_then(|()| {
+                // Recovery discards a snapshot without a segment, but would use a segment without its snapshot.
+                let path = self.files.path(FileKind::ProducerSnapshot, offset);
+                snapshot.map_or(Ok(()), |snapshot| disk::replace_durably(&path, &snapshot))
+            })
             .and_then(|()| Segment::create(&self.files, offset, self.config.load().index_interval_bytes));
         match restarted {
             Ok(first) => {

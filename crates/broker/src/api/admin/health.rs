@@ -8,6 +8,7 @@ mod partitions;
 mod placement;
 #[cfg(test)]
 mod tests;
+mod tiering;
 
 use std::collections::BTreeSet;
 use std::fmt::Write;
@@ -17,15 +18,16 @@ use futures::future::join_all;
 use metadata::ClusterImage;
 use protocol::BrokerId;
 use protocol::grpc::v1::{
-    BrokerLogDirectory, DescribeBrokerRequest, DescribeHealthResponse, DescribeMirrorLinksRequest, DiskUse,
-    HealthLevel, HealthProblem, MirrorLinkDescription, TopicFigures,
+    BrokerLogDirectory, DescribeBrokerRequest, DescribeHealthResponse, DescribeMirrorLinksRequest,
+    DescribeTieringRequest, DescribeTieringResponse, DiskUse, HealthLevel, HealthProblem,
+    MirrorLinkDescription, TopicFigures,
 };
 use security::acl::Operation;
 use tokio::time::{Instant, timeout};
 use tonic::Status;
 
 use super::{denied, log_directories};
-use crate::service::{CallerScopedBrokerService, ForwardingPolicy};
+use crate::service::{AuthorizationGrant, CallerScopedBrokerService, ForwardingPolicy};
 use causes::OutOfSyncAnalyzer;
 use partitions::{PartitionProblemKind, PartitionProblems};
 
@@ -45,10 +47,13 @@ type LogDirsByBroker = Vec<(BrokerId, Result<Vec<BrokerLogDirectory>, String>)>;
 
 pub(super) async fn describe(service: &CallerScopedBrokerService) -> Result<DescribeHealthResponse, Status> {
     let grant = service.authorize_cluster(Operation::Describe).map_err(denied)?;
-    service.health(grant, build_health_report(service)).await
+    service.health(grant, build_health_report(service, grant)).await
 }
 
-async fn build_health_report(service: &CallerScopedBrokerService) -> Result<DescribeHealthResponse, Status> {
+async fn build_health_report(
+    service: &CallerScopedBrokerService,
+    grant: AuthorizationGrant,
+) -> Result<DescribeHealthResponse, Status> {
     let image = super::whole(service)?;
     let brokers = image.live_brokers().map(|broker| broker.id);
     let disks = brokers.map(|id| async move {
@@ -66,7 +71,20 @@ async fn build_health_report(service: &CallerScopedBrokerService) -> Result<Desc
         let described = described.and_then(|known| known.map_err(|status| status.message().to_owned()));
         (id, described.map(|known| known.log_directories))
     });
-    let (quorum, disks, figures, links) = tokio::join!(
+    let tiering = async {
+        if !service.uses_tiering(grant) {
+            return DescribeTieringResponse::default();
+        }
+        service
+            .describe_tiering(
+                grant,
+                DescribeTieringRequest::default(),
+                ForwardingPolicy::Cluster,
+            )
+            .await
+    };
+    let (tiering, quorum, disks, figures, links) = tokio::join!(
+        tiering,
         service.describe_quorum(Instant::now() + TIMEOUT),
         join_all(disks),
         service.figures(ForwardingPolicy::Cluster),
@@ -82,6 +100,7 @@ async fn build_health_report(service: &CallerScopedBrokerService) -> Result<Desc
         configured_voters: service.configured_voters(),
         disks,
         traffic: figures.total(),
+        tiering,
         links: links.map(|described| described.links).unwrap_or_default(),
     };
     Ok(seen.validate())
@@ -98,6 +117,7 @@ struct HealthReportInputs<'a> {
     disks: LogDirsByBroker,
     traffic: TopicFigures,
     links: Vec<MirrorLinkDescription>,
+    tiering: DescribeTieringResponse,
 }
 
 fn problem(
@@ -202,6 +222,7 @@ impl HealthReportInputs<'_> {
         let (mut notes, warnings): (Vec<_>, Vec<_>) = placement
             .chain(partitions::throttled_moves(image, &causes))
             .chain(self.links.iter().filter_map(mirrors::of_link))
+            .chain(tiering::problems(&self.tiering))
             .chain(mirrors::read_only_topics(image))
             .partition(|found| found.level() == HealthLevel::Ok);
         problems.extend(warnings);

@@ -31,30 +31,33 @@ use protocol::{
         AdminDrainBrokerRequest, AdminDrainBrokerResponse, AdminElectLeadersRequest,
         AdminElectLeadersResponse, AdminElection, AdminListOffsetsRequest, AdminListOffsetsResponse,
         AdminRecoverPartitionsRequest, AdminRecoverPartitionsResponse, AdminUnregisterBrokerRequest,
-        AdminUnregisterBrokerResponse, AdminUpdateFeaturesRequest, AdminUpdateFeaturesResponse, AlterConfig,
-        AlterConfigsRequest, AlterConfigsResource, AlterMirrorLinkRequest, AlterMirrorLinkResponse,
-        AlterQuotasRequest, AlterQuotasResponse, ConfigDescription, ConfigOp, ConfigResourceType,
-        CreateMirrorLinkRequest, CreateMirrorLinkResponse, CreatePartitionsRequest, CreateTopicsRequest,
-        DeleteMirrorLinkRequest, DeleteMirrorLinkResponse, DeleteTopicsRequest, DemoteTopicsRequest,
-        DemoteTopicsResponse, DescribeBrokerRequest, DescribeBrokerResponse, DescribeClusterRequest,
-        DescribeClusterResponse, DescribeConfigsRequest, DescribeConfigsResponse, DescribeFeaturesRequest,
-        DescribeFeaturesResponse, DescribeGroupLagRequest, DescribeGroupLagResponse, DescribeGroupRequest,
-        DescribeGroupResponse, DescribeHealthRequest, DescribeHealthResponse, DescribeListenerRequest,
-        DescribeListenerResponse, DescribeMirrorLinksRequest, DescribeMirrorLinksResponse,
-        DescribeTopicsRequest, DescribeTopicsResponse, DescribeTransactionRequest,
+        AdminUnregisterBrokerResponse, AdminUpdateFeaturesRequest, AdminUpdateFeaturesResponse,
+        AdoptTieredObjectsRequest, AdoptTieredObjectsResponse, AlterConfig, AlterConfigsRequest,
+        AlterConfigsResource, AlterMirrorLinkRequest, AlterMirrorLinkResponse, AlterQuotasRequest,
+        AlterQuotasResponse, ConfigDescription, ConfigOp, ConfigResourceType, CreateMirrorLinkRequest,
+        CreateMirrorLinkResponse, CreatePartitionsRequest, CreateTopicsRequest, DeleteMirrorLinkRequest,
+        DeleteMirrorLinkResponse, DeleteTopicsRequest, DemoteTopicsRequest, DemoteTopicsResponse,
+        DescribeBrokerRequest, DescribeBrokerResponse, DescribeClusterRequest, DescribeClusterResponse,
+        DescribeConfigsRequest, DescribeConfigsResponse, DescribeFeaturesRequest, DescribeFeaturesResponse,
+        DescribeGroupLagRequest, DescribeGroupLagResponse, DescribeGroupRequest, DescribeGroupResponse,
+        DescribeHealthRequest, DescribeHealthResponse, DescribeListenerRequest, DescribeListenerResponse,
+        DescribeMirrorLinksRequest, DescribeMirrorLinksResponse, DescribeTieringRequest,
+        DescribeTieringResponse, DescribeTopicsRequest, DescribeTopicsResponse, DescribeTransactionRequest,
         DescribeTransactionResponse, DiagnoseBrokerRequest, DiagnoseBrokerResponse, DrainBrokerRequest,
         ElectLeadersRequest, ExplainAccessRequest, ExplainAccessResponse, FindHangingTransactionsRequest,
         FindHangingTransactionsResponse, KafkaError, ListAclsRequest, ListAclsResponse, ListBrokersRequest,
         ListBrokersResponse, ListGroupsRequest, ListGroupsResponse, ListQuotasRequest, ListQuotasResponse,
-        ListReassignmentsRequest, ListReassignmentsResponse, ListTopicsRequest, ListTopicsResponse,
-        ListTransactionsRequest, ListTransactionsResponse, ListUsersRequest, ListUsersResponse,
-        NewPartitions, PartitionRef, PromoteMirrorRequest, PromoteMirrorResponse, RecoverPartitionsRequest,
-        RemoveAclsRequest, RemoveAclsResponse, RemoveAsideReplicaRequest, RemoveAsideReplicaResponse,
-        RemoveControllerRequest, RemoveControllerResponse, RemoveUserRequest, RemoveUserResponse,
-        ResetGroupOffsetsRequest, ResetGroupOffsetsResponse, ResyncMirrorRequest, ResyncMirrorResponse,
-        SetPasswordRequest, SetPasswordResponse, SetTopicsReadOnlyRequest, SetTopicsReadOnlyResponse,
-        ShutdownBrokerRequest, ShutdownBrokerResponse, TopicRef, UnregisterBrokerRequest,
-        admin_server::Admin,
+        ListReassignmentsRequest, ListReassignmentsResponse, ListTierBackupsRequest, ListTierBackupsResponse,
+        ListTopicsRequest, ListTopicsResponse, ListTransactionsRequest, ListTransactionsResponse,
+        ListUsersRequest, ListUsersResponse, NewPartitions, PartitionRef, PromoteMirrorRequest,
+        PromoteMirrorResponse, RecoverPartitionsRequest, RemoveAclsRequest, RemoveAclsResponse,
+        RemoveAsideReplicaRequest, RemoveAsideReplicaResponse, RemoveControllerRequest,
+        RemoveControllerResponse, RemoveUserRequest, RemoveUserResponse, ResetGroupOffsetsRequest,
+        ResetGroupOffsetsResponse, RestoreAccessRulesRequest, RestoreAccessRulesResponse,
+        RestoreGroupOffsetsRequest, RestoreGroupOffsetsResponse, RestoreTopicRequest, RestoreTopicResponse,
+        ResyncMirrorRequest, ResyncMirrorResponse, SetPasswordRequest, SetPasswordResponse,
+        SetTopicsReadOnlyRequest, SetTopicsReadOnlyResponse, ShutdownBrokerRequest, ShutdownBrokerResponse,
+        TopicRef, UnregisterBrokerRequest, admin_server::Admin,
     },
 };
 use security::acl::Operation;
@@ -68,7 +71,7 @@ use crate::peers::admin;
 use crate::relay::kafka_error;
 use crate::service::{
     CallerScopedBrokerService, DescribeConfigsError, ForwardingPolicy, MetadataFreshnessCheckMethod,
-    NoMetadataYet,
+    NoMetadataYet, RestoreOperationError,
 };
 
 /// The timeout for an admin operation that changes metadata, if the caller gives none.
@@ -120,6 +123,20 @@ impl AdminService {
 impl From<NoMetadataYet> for Status {
     fn from(error: NoMetadataYet) -> Self {
         Self::unavailable(error.to_string())
+    }
+}
+
+impl From<RestoreOperationError> for Status {
+    fn from(error: RestoreOperationError) -> Self {
+        let text = error.to_string();
+        match error {
+            RestoreOperationError::Controller(error) => status(&error),
+            RestoreOperationError::Backup(tiering::backup::RestoreError::Store(_)) => Self::unavailable(text),
+            RestoreOperationError::Commit(tiering::CommitError::Unknown(_)) => Self::deadline_exceeded(text),
+            RestoreOperationError::Backup(_)
+            | RestoreOperationError::Commit(_)
+            | RestoreOperationError::Rejected(_) => Self::failed_precondition(text),
+        }
     }
 }
 
@@ -667,6 +684,67 @@ impl Admin for AdminService {
         mirrors::create(&service, request.into_inner())
             .await
             .map(Response::new)
+    }
+
+    async fn describe_tiering(
+        &self,
+        request: Request<DescribeTieringRequest>,
+    ) -> Result<Response<DescribeTieringResponse>, Status> {
+        let (service, reach) = (self.service(&request), self.reach(&request));
+        let grant = service.authorize_cluster(Operation::Describe).map_err(denied)?;
+        service.known_view()?;
+        Ok(Response::new(
+            service.describe_tiering(grant, request.into_inner(), reach).await,
+        ))
+    }
+
+    async fn list_tier_backups(
+        &self,
+        request: Request<ListTierBackupsRequest>,
+    ) -> Result<Response<ListTierBackupsResponse>, Status> {
+        let backups = self.service(&request).list_tier_backups().await?;
+        Ok(Response::new(ListTierBackupsResponse { backups }))
+    }
+
+    async fn restore_topic(
+        &self,
+        request: Request<RestoreTopicRequest>,
+    ) -> Result<Response<RestoreTopicResponse>, Status> {
+        Ok(Response::new(
+            self.service(&request).restore_topic(request.get_ref()).await?,
+        ))
+    }
+
+    async fn restore_access_rules(
+        &self,
+        request: Request<RestoreAccessRulesRequest>,
+    ) -> Result<Response<RestoreAccessRulesResponse>, Status> {
+        Ok(Response::new(
+            self.service(&request)
+                .restore_access_rules(&request.get_ref().source)
+                .await?,
+        ))
+    }
+
+    async fn restore_group_offsets(
+        &self,
+        request: Request<RestoreGroupOffsetsRequest>,
+    ) -> Result<Response<RestoreGroupOffsetsResponse>, Status> {
+        Ok(Response::new(
+            self.service(&request)
+                .restore_group_offsets(request.get_ref())
+                .await?,
+        ))
+    }
+
+    async fn adopt_tiered_objects(
+        &self,
+        request: Request<AdoptTieredObjectsRequest>,
+    ) -> Result<Response<AdoptTieredObjectsResponse>, Status> {
+        self.service(&request)
+            .adopt_tiered_objects(request.into_inner().topic)
+            .await?;
+        Ok(Response::new(AdoptTieredObjectsResponse {}))
     }
 
     async fn describe_mirror_links(

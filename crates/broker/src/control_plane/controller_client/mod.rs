@@ -19,14 +19,15 @@ use protocol::grpc::v1::{
     AlterClientQuotasReply, AlterClientQuotasRequest, AlterConfigsReply, AlterConfigsRequest,
     AlterMirrorReply, AlterMirrorRequest, AlterPartitionReassignmentsReply,
     AlterPartitionReassignmentsRequest, AlterPartitionsReply, AlterPartitionsRequest,
-    AlterScramCredentialsReply, AlterScramCredentialsRequest, AssignDirectoriesReply,
-    AssignDirectoriesRequest, ControllerReplyHeader, CreateAclsReply, CreateAclsRequest,
-    CreatePartitionsReply, CreatePartitionsRequest, CreateTopicsReply, CreateTopicsRequest, DeleteAclsReply,
-    DeleteAclsRequest, DeleteTopicsReply, DeleteTopicsRequest, DescribeBalanceReply, DescribeBalanceRequest,
-    DescribeQuorumReply, DescribeQuorumRequest, DrainBrokerReply, DrainBrokerRequest, ElectLeadersReply,
-    ElectLeadersRequest, PrepareShutdownReply, PrepareShutdownRequest, RecoverPartitionsReply,
-    RecoverPartitionsRequest, RemoveVoterReply, RemoveVoterRequest, UnregisterBrokerReply,
-    UnregisterBrokerRequest, UpdateFeaturesReply, UpdateFeaturesRequest,
+    AlterScramCredentialsReply, AlterScramCredentialsRequest, AlterTieringReply, AlterTieringRequest,
+    AssignDirectoriesReply, AssignDirectoriesRequest, ControllerReplyHeader, CreateAclsReply,
+    CreateAclsRequest, CreatePartitionsReply, CreatePartitionsRequest, CreateTopicsReply,
+    CreateTopicsRequest, DeleteAclsReply, DeleteAclsRequest, DeleteTopicsReply, DeleteTopicsRequest,
+    DescribeBalanceReply, DescribeBalanceRequest, DescribeQuorumReply, DescribeQuorumRequest,
+    DrainBrokerReply, DrainBrokerRequest, ElectLeadersReply, ElectLeadersRequest, PrepareShutdownReply,
+    PrepareShutdownRequest, RecoverPartitionsReply, RecoverPartitionsRequest, RemoveVoterReply,
+    RemoveVoterRequest, UnregisterBrokerReply, UnregisterBrokerRequest, UpdateFeaturesReply,
+    UpdateFeaturesRequest,
 };
 use protocol::{ErrorCode, Offset};
 use tokio::time::{Instant, timeout_at};
@@ -150,6 +151,8 @@ calls! {
     alter_client_quotas(AlterClientQuotasRequest) -> AlterClientQuotasReply, Idempotent, OwnImage;
     /// Changes a mirror link and its topics. A change that has been made already has no effect.
     alter_mirror(AlterMirrorRequest) -> AlterMirrorReply, Idempotent, OwnImage;
+    /// Commits manifests, and makes the other changes of tiered storage. A change that has been made already has no effect.
+    alter_tiering(AlterTieringRequest) -> AlterTieringReply, Idempotent, Response;
     /// Adds a controller to the quorum. Idempotent.
     add_voter(AddVoterRequest) -> AddVoterReply, Idempotent, Response;
     /// Removes a controller from the quorum. It is not retried, because a second attempt would report an unknown voter.

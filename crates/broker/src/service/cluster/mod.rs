@@ -7,6 +7,8 @@ pub(crate) mod log_directories;
 pub(crate) mod mirrors;
 pub(crate) mod peer;
 pub(crate) mod quorum;
+pub(crate) mod restore;
+pub(crate) mod tiering;
 
 use std::sync::Arc;
 

@@ -1,8 +1,13 @@
 //! Looks up the earliest offset, the latest offset or an offset by timestamp in partitions that this broker leads.
 
+use std::time::Duration;
+
+use metadata::configs::BrokerTierSettings;
+use metadata::tiering::TierPointer;
 use protocol::{ErrorCode, LeaderEpoch, Offset, PartitionIndex, TopicPartition};
 use replication::{FetchIsolation, PartitionReadError, TimestampedOffset};
 use security::acl::Operation;
+use tokio::time::{Instant, timeout_at};
 
 use crate::service::{CallerScopedBrokerService, TopicRef};
 
@@ -11,6 +16,10 @@ use crate::service::{CallerScopedBrokerService, TopicRef};
 pub(crate) enum OffsetSpec {
     /// The log start offset.
     Earliest,
+    /// The first offset in the leader's local log.
+    EarliestLocal,
+    /// The last offset in tiered storage.
+    LatestTiered,
     /// The high watermark or last stable offset, depending on the isolation level.
     Latest,
     /// The log end offset, which includes records that are not committed yet.
@@ -42,7 +51,8 @@ impl From<TimestampedOffset> for FoundOffset {
 
 impl CallerScopedBrokerService {
     /// Looks up an offset. Returns `None` if no record matches. `current` is the leader epoch that the caller believes
-    /// is current.
+    /// is current. A search of a tiered partition by timestamp ends `timeout` after `began`, or else after
+    /// `remote.list.offsets.request.timeout.ms`.
     pub(crate) async fn find_offset(
         &self,
         topic: &TopicRef,
@@ -50,6 +60,7 @@ impl CallerScopedBrokerService {
         at: OffsetSpec,
         isolation: FetchIsolation,
         current: Option<LeaderEpoch>,
+        (began, timeout): (Instant, Option<Duration>),
     ) -> Result<Option<FoundOffset>, ErrorCode> {
         let view = self.view();
         let topic = view.topic(topic, Operation::Describe)?;
@@ -62,22 +73,49 @@ impl CallerScopedBrokerService {
                 epoch,
             })
         };
-        let found = match at {
-            OffsetSpec::Earliest => replica.earliest(current).map(position),
-            OffsetSpec::Latest => replica
-                .latest(current, isolation)
-                .map(|(offset, epoch)| position((offset, Some(epoch)))),
-            OffsetSpec::LogEnd => replica
-                .latest(current, isolation)
-                .map(|_| position((replica.offsets().log_end, None))),
-            OffsetSpec::MaxTimestamp => replica
-                .max_timestamp(current, isolation)
+        let lookup = async {
+            match at {
+                OffsetSpec::EarliestLocal => replica.earliest(current).map(|(start, _)| {
+                    let log = replica.log();
+                    let start = start.max(log.log_start_offset());
+                    position((start, log.epoch_at(start)))
+                }),
+                OffsetSpec::LatestTiered => replica.earliest(current).map(|_| {
+                    let pointer = replica.tier_pointer().filter(TierPointer::has_remote_records)?;
+                    let manifest = pointer.manifest?;
+                    position((
+                        Offset(manifest.end_offset - 1),
+                        LeaderEpoch::from_wire(manifest.end_epoch),
+                    ))
+                }),
+                OffsetSpec::Earliest => replica.earliest(current).map(position),
+                OffsetSpec::Latest => replica
+                    .latest(current, isolation)
+                    .map(|(offset, epoch)| position((offset, Some(epoch)))),
+                OffsetSpec::LogEnd => replica
+                    .latest(current, isolation)
+                    .map(|_| position((replica.offsets().log_end, None))),
+                OffsetSpec::MaxTimestamp => replica
+                    .max_timestamp(current, isolation)
+                    .await
+                    .map(|found| found.map(Into::into)),
+                OffsetSpec::Timestamp(time) => replica
+                    .offset_for_timestamp(time, current, isolation)
+                    .await
+                    .map(|found| found.map(Into::into)),
+            }
+        };
+        let found = if matches!(at, OffsetSpec::MaxTimestamp | OffsetSpec::Timestamp(_))
+            && replica.tier_pointer().is_some()
+        {
+            let node = &self.broker(topic.grant).config.node_defaults;
+            let timeout = timeout
+                .unwrap_or_else(|| BrokerTierSettings::resolve(view.whole(topic.grant), node).search_timeout);
+            timeout_at(began + timeout, lookup)
                 .await
-                .map(|found| found.map(Into::into)),
-            OffsetSpec::Timestamp(time) => replica
-                .offset_for_timestamp(time, current, isolation)
-                .await
-                .map(|found| found.map(Into::into)),
+                .map_err(|_| ErrorCode::RequestTimedOut)?
+        } else {
+            lookup.await
         };
         found.map_err(PartitionReadError::code)
     }

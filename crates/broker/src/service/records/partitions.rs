@@ -8,7 +8,7 @@ use replication::{EpochEndOffset, Partition, PartitionReadError, RoleError};
 use security::acl::Operation;
 use tokio::time::{Instant, timeout_at};
 
-use crate::service::{CallerScopedBrokerService, TopicRef};
+use crate::service::{AuthorizationGrant, CallerScopedBrokerService, TopicRef};
 
 impl CallerScopedBrokerService {
     /// Deletes the records before `up_to`, or all committed records, and returns the new log start offset. Waits until
@@ -26,12 +26,26 @@ impl CallerScopedBrokerService {
             return Err(ErrorCode::OffsetOutOfRange);
         }
         let deleting = async {
-            let low_watermark = replica.delete_records(up_to).await?;
-            replica.deleted_by_all(low_watermark).await?;
-            Ok::<_, PartitionReadError>(low_watermark)
+            if replica.tier_pointer().is_some() {
+                // `purgeable` has authorized the deletion.
+                return self
+                    .broker(AuthorizationGrant::FREE)
+                    .tiering
+                    .delete_records(&replica, up_to)
+                    .await;
+            }
+            let low_watermark = replica
+                .delete_records(up_to)
+                .await
+                .map_err(PartitionReadError::code)?;
+            replica
+                .deleted_by_all(low_watermark)
+                .await
+                .map_err(PartitionReadError::code)?;
+            Ok(low_watermark)
         };
         match timeout_at(deadline, deleting).await {
-            Ok(deleted) => deleted.map_err(PartitionReadError::code),
+            Ok(deleted) => deleted,
             Err(_) => Err(ErrorCode::RequestTimedOut),
         }
     }
@@ -58,7 +72,7 @@ impl CallerScopedBrokerService {
 
     /// The end offset of `epoch` in the leader's log. `current` is the leader epoch that the caller believes is
     /// current.
-    pub(crate) fn end_of_epoch(
+    pub(crate) async fn end_of_epoch(
         &self,
         topic: &TopicRef,
         partition: PartitionIndex,
@@ -70,7 +84,8 @@ impl CallerScopedBrokerService {
         let tp = TopicPartition::new(topic.id, partition);
         let replica = self.broker(topic.grant).replicas.partition(tp)?;
         replica
-            .end_offset_for_epoch(epoch, current)
+            .end_offset_for_epoch_in_all_tiers(epoch, current)
+            .await
             .map_err(RoleError::code)
     }
 }

@@ -28,6 +28,7 @@ pub(super) enum CheckKind {
     Rack,
     Balance,
     Mirror,
+    Tier,
 }
 
 impl CheckKind {
@@ -50,6 +51,7 @@ impl CheckKind {
             Self::Partition => "partition",
             Self::Rack => "rack",
             Self::Mirror => "mirror",
+            Self::Tier => "tier",
             Self::Balance => "balance",
         }
     }

@@ -26,6 +26,15 @@ impl LinkDecision<'_> {
                 "an internal or empty topic cannot be mirrored".to_owned(),
             ));
         }
+        if change.configs.iter().any(|config| {
+            config.key == metadata::configs::TIERING_KEY
+                && config
+                    .value
+                    .as_deref()
+                    .is_some_and(|value| value.trim().eq_ignore_ascii_case("true"))
+        }) {
+            return Err(MirrorError::Invalid("a mirror topic cannot be tiered".to_owned()));
+        }
         let (id, present, mut records) = match self.image().topic(&change.name) {
             Some(topic) => (
                 topic.id,

@@ -160,6 +160,9 @@ impl FollowedPartition {
             {
                 return Err(ActionAfterPendingAppends::Repair(FollowerTruncation::LeaveElr));
             }
+            PartitionUpdateBody::Closed(ErrorCode::OffsetMovedToTieredStorage) => {
+                return Err(ActionAfterPendingAppends::Repair(FollowerTruncation::SkipTiered));
+            }
             PartitionUpdateBody::Closed(_) => return Err(ActionAfterPendingAppends::Backoff),
             &PartitionUpdateBody::Diverged { epoch, end_offset } => {
                 // A truncation that changed nothing would get the same response forever.

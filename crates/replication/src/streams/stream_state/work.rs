@@ -95,6 +95,8 @@ pub enum FollowerTruncation {
     /// The follower lacks the first records of the leader's log and must be rebuilt. Its log stays untouched until the
     /// replica has left the eligible leader replicas (ELR).
     LeaveElr,
+    /// Empty the log and restart it after the records that are in tiered storage, provided that it still ends below them.
+    SkipTiered,
 }
 
 /// A request to append batches to a follower's log. Without batches, it only applies the leader's offsets.

@@ -71,6 +71,7 @@ fn validate(image: &ClusterImage, disks: LogDirsByBroker) -> DescribeHealthRespo
         disks,
         traffic: TopicFigures::default(),
         links: Vec::new(),
+        tiering: DescribeTieringResponse::default(),
     };
     seen.validate()
 }

@@ -1,8 +1,11 @@
 //! ListOffsets (key 2), versions 1–10: looks up partitions' earliest offsets, latest offsets or offsets by timestamp.
 //!
 //! Special timestamps: −1 latest, −2 earliest, −3 the record with the largest timestamp (from version 7), −4 earliest
-//! local (from 8; everything is local), −5 latest tiered (from 9; nothing is tiered).
+//! local (from 8), −5 latest tiered (from 9).
 
+use std::time::Duration;
+
+use futures::StreamExt;
 use kafka_protocol::messages::{
     ApiKey, ListOffsetsRequest, ListOffsetsResponse,
     list_offsets_request::ListOffsetsPartition,
@@ -10,6 +13,7 @@ use kafka_protocol::messages::{
 };
 use protocol::{ErrorCode, LeaderEpoch, PartitionIndex};
 use replication::FetchIsolation;
+use tokio::time::Instant;
 
 use crate::api::kafka::api::KafkaApi;
 use crate::api::kafka::dispatch::run;
@@ -29,12 +33,21 @@ const LATEST_TIERED: i64 = -5;
 /// The replica id for which the latest offset is the log end offset. A mirror link uses it before a promotion.
 const DEBUGGING_REPLICA_ID: i32 = -2;
 
+/// The number of a topic's partitions that are searched at a time. A search in tiered storage takes several requests.
+const CONCURRENCY: usize = 16;
+
 async fn handle(request: RequestContext, message: ListOffsetsRequest) -> ListOffsetsResponse {
     let isolation = if message.isolation_level == 1 {
         FetchIsolation::ReadCommitted
     } else {
         FetchIsolation::ReadUncommitted
     };
+    // Versions before 10 have no timeout, and decode as 0 (KIP-1075).
+    let timeout = u64::try_from(message.timeout_ms)
+        .ok()
+        .filter(|&ms| ms > 0)
+        .map(Duration::from_millis);
+    let (request, timeout) = (&request, (Instant::now(), timeout));
     let latest = if message.replica_id.0 == DEBUGGING_REPLICA_ID {
         OffsetSpec::LogEnd
     } else {
@@ -42,11 +55,10 @@ async fn handle(request: RequestContext, message: ListOffsetsRequest) -> ListOff
     };
     let mut topics = Vec::with_capacity(message.topics.len());
     for topic in message.topics {
-        let reference = TopicRef::Name(topic.name.to_string());
-        let mut partitions = Vec::with_capacity(topic.partitions.len());
-        for partition in &topic.partitions {
+        let reference = &TopicRef::Name(topic.name.to_string());
+        let partitions = futures::stream::iter(topic.partitions).map(|partition| async move {
             let index = partition.partition_index;
-            let response = match find(&request, &reference, partition, latest, isolation).await {
+            let response = match find(request, reference, &partition, latest, isolation, timeout).await {
                 Ok(Some(found)) => ListOffsetsPartitionResponse::default()
                     .with_timestamp(found.timestamp.unwrap_or(-1))
                     .with_offset(found.offset.get())
@@ -59,8 +71,9 @@ async fn handle(request: RequestContext, message: ListOffsetsRequest) -> ListOff
                 Ok(None) => nothing(ErrorCode::None),
                 Err(error) => nothing(known_codes::for_version(request.key, request.version, error)),
             };
-            partitions.push(response.with_partition_index(index));
-        }
+            response.with_partition_index(index)
+        });
+        let partitions = partitions.buffered(CONCURRENCY).collect().await;
         topics.push(
             ListOffsetsTopicResponse::default()
                 .with_name(topic.name)
@@ -84,13 +97,14 @@ async fn find(
     partition: &ListOffsetsPartition,
     latest: OffsetSpec,
     isolation: FetchIsolation,
+    timeout: (Instant, Option<Duration>),
 ) -> Result<Option<FoundOffset>, ErrorCode> {
     let at = match (partition.timestamp, request.version) {
         (LATEST, _) => latest,
         (EARLIEST, _) => OffsetSpec::Earliest,
         (MAX_TIMESTAMP, 7..) => OffsetSpec::MaxTimestamp,
-        (EARLIEST_LOCAL, 8..) => OffsetSpec::Earliest,
-        (LATEST_TIERED, 9..) => return Ok(None),
+        (EARLIEST_LOCAL, 8..) => OffsetSpec::EarliestLocal,
+        (LATEST_TIERED, 9..) => OffsetSpec::LatestTiered,
         (timestamp @ 0.., _) => OffsetSpec::Timestamp(timestamp),
         _ => return Err(ErrorCode::UnsupportedVersion),
     };
@@ -98,6 +112,6 @@ async fn find(
     let current = LeaderEpoch::from_wire(partition.current_leader_epoch);
     request
         .service
-        .find_offset(topic, index, at, isolation, current)
+        .find_offset(topic, index, at, isolation, current, timeout)
         .await
 }

@@ -1,6 +1,7 @@
 //! OffsetForLeaderEpoch (key 23), versions 2–4: returns an epoch's end offset in the leader's log (KIP-101, KIP-279,
 //! KIP-320). Consumers use it after a failover to detect log truncation.
 
+use futures::StreamExt;
 use kafka_protocol::messages::{
     ApiKey, OffsetForLeaderEpochRequest, OffsetForLeaderEpochResponse,
     offset_for_leader_epoch_response::{EpochEndOffset, OffsetForLeaderTopicResult},
@@ -16,25 +17,26 @@ pub(crate) const API: KafkaApi = KafkaApi::new(ApiKey::OffsetForLeaderEpoch, 2, 
     run(request, body, handle)
 });
 
+/// The number of partitions that may wait for a manifest from tiered storage at a time.
+const CONCURRENCY: usize = 32;
+
 async fn handle(
     request: RequestContext,
     message: OffsetForLeaderEpochRequest,
 ) -> OffsetForLeaderEpochResponse {
     let mut topics = Vec::with_capacity(message.topics.len());
     for topic in message.topics {
-        let reference = TopicRef::Name(topic.topic.to_string());
-        let partitions = topic
-            .partitions
-            .iter()
-            .map(|requested| {
-                let end = request.service.end_of_epoch(
-                    &reference,
+        let (reference, service) = (&TopicRef::Name(topic.topic.to_string()), &request.service);
+        let partitions = futures::stream::iter(topic.partitions)
+            .map(|requested| async move {
+                let end = service.end_of_epoch(
+                    reference,
                     PartitionIndex(requested.partition),
                     LeaderEpoch(requested.leader_epoch),
                     LeaderEpoch::from_wire(requested.current_leader_epoch),
                 );
                 let response = EpochEndOffset::default().with_partition(requested.partition);
-                match end {
+                match end.await {
                     // A negative epoch has no end offset, although the log would treat it as preceding all epochs.
                     Ok(Some(end)) if requested.leader_epoch >= 0 => response
                         .with_leader_epoch(end.epoch.get())
@@ -46,7 +48,9 @@ async fn handle(
                         .with_end_offset(-1),
                 }
             })
-            .collect();
+            .buffered(CONCURRENCY)
+            .collect()
+            .await;
         topics.push(
             OffsetForLeaderTopicResult::default()
                 .with_topic(topic.topic)

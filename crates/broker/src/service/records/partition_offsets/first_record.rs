@@ -19,7 +19,8 @@ pub(super) async fn first_record(leader: &Partition, from: Offset) -> Result<Off
     let (end, _) = leader.latest(None, FetchIsolation::ReadUncommitted)?;
     let (stable, _) = leader.latest(None, FetchIsolation::ReadCommitted)?;
     for max_bytes in READ_BYTES {
-        if next >= end {
+        // Measuring lag must not download records.
+        if next >= end || leader.is_only_remote(next) {
             break;
         }
         let read = ClientReadRequest {

@@ -34,6 +34,7 @@ pub(super) fn validate(cluster: &CollectedClusterDiagnostics, report: &mut Docto
             "shared-rack" => report.add(finding(CheckKind::Rack, problem)),
             "voters" => report.add(finding(CheckKind::Quorum, problem)),
             "mirror-link" => report.add(finding(CheckKind::Mirror, problem)),
+            "tiered-storage" => report.add(finding(CheckKind::Tier, problem)),
             _ if problem.topic.is_empty() => report.add(finding(CheckKind::Broker, problem)),
             _ => report.add(finding(CheckKind::Partition, problem)),
         }
@@ -43,6 +44,7 @@ pub(super) fn validate(cluster: &CollectedClusterDiagnostics, report: &mut Docto
             "voters" => CheckKind::Quorum,
             "shared-rack" => CheckKind::Rack,
             "mirror-link" => CheckKind::Mirror,
+            "tiered-storage" => CheckKind::Tier,
             _ => CheckKind::Balance,
         };
         Finding {

@@ -1,0 +1,95 @@
+//! Collects the state of tiered storage from all brokers.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use futures::future::join_all;
+use protocol::features::TIERED_STORAGE;
+use protocol::grpc::v1::{DescribeTieringRequest, DescribeTieringResponse};
+use tonic::Status;
+
+use crate::service::{AuthorizationGrant, CallerScopedBrokerService, ForwardingPolicy};
+
+/// The timeout for another broker's part.
+const TIMEOUT: Duration = Duration::from_secs(3);
+
+impl CallerScopedBrokerService {
+    /// Whether this broker has an object store, or the cluster has registered one.
+    pub(crate) fn uses_tiering(&self, grant: AuthorizationGrant) -> bool {
+        let (broker, image) = (self.broker(grant), self.image());
+        image.metadata_version() >= TIERED_STORAGE
+            && (broker.tiering.has_store() || image.tiering.store.is_some())
+    }
+
+    /// Describes the tiered topics and the brokers' access to the store. `grant` is for describing the cluster.
+    pub(crate) async fn describe_tiering(
+        &self,
+        grant: AuthorizationGrant,
+        request: DescribeTieringRequest,
+        forwarding: ForwardingPolicy,
+    ) -> DescribeTieringResponse {
+        let (broker, image) = (self.broker(grant), self.image());
+        let mut described = broker
+            .tiering
+            .describe(Some(request.topic.as_str()).filter(|name| !name.is_empty()));
+        if forwarding == ForwardingPolicy::LocalOnly || image.metadata_version() < TIERED_STORAGE {
+            return described;
+        }
+        let others = image
+            .live_brokers()
+            .map(|other| other.id)
+            .filter(|&id| id != self.broker_id());
+        let queries = others.map(|id| {
+            let request = request.clone();
+            let query = async move {
+                broker
+                    .peers
+                    .admin(id, TIMEOUT)
+                    .await?
+                    .describe_tiering(request)
+                    .await
+            };
+            async move {
+                let response = tokio::time::timeout(TIMEOUT, query).await;
+                (
+                    id,
+                    response
+                        .unwrap_or_else(|_| Err(Status::deadline_exceeded("the broker does not respond"))),
+                )
+            }
+        });
+        let responses = join_all(queries).await;
+        let mut topics: BTreeMap<_, _> = described
+            .topics
+            .drain(..)
+            .map(|topic| (topic.name.clone(), topic))
+            .collect();
+        for (id, response) in responses {
+            let part = match response {
+                Ok(part) => part.into_inner(),
+                Err(status) => {
+                    described
+                        .unavailable
+                        .push(format!("broker {id}: {}", status.message()));
+                    continue;
+                }
+            };
+            described.brokers.extend(part.brokers);
+            for more in part.topics {
+                if let Some(topic) = topics.get_mut(&more.name) {
+                    tiering::add_usage(
+                        topic.usage.get_or_insert_default(),
+                        &more.usage.unwrap_or_default(),
+                    );
+                    topic.partitions.extend(more.partitions);
+                }
+            }
+        }
+        described.brokers.sort_by_key(|broker| broker.broker_id);
+        described.topics.extend(topics.into_values());
+        for topic in &mut described.topics {
+            topic.partitions.sort_by_key(|partition| partition.partition);
+        }
+        described
+    }
+}

@@ -1,0 +1,91 @@
+//! Backs up the committed offsets of tiered topics, for the groups that this broker coordinates.
+
+use std::collections::HashMap;
+use std::hash::{BuildHasher, RandomState};
+use std::sync::Arc;
+use std::time::Duration;
+
+use coordinator::group::GroupShardSnapshot;
+use metadata::ClusterImage;
+use metadata::configs::BrokerTierSettings;
+use prost::Message;
+use protocol::CONSUMER_OFFSETS;
+use protocol::grpc::v1::{GroupBackup, GroupOffsetsBackup, OffsetBackup};
+use tiering::TieredStorage;
+use tokio::time::{Instant, sleep};
+
+use crate::config::BrokerConfig;
+use crate::control_plane::session::MetadataImageStore;
+use crate::coordinators::GroupCoordinator;
+
+/// How often the task checks whether a backup is due. The interval between backups can change at any time.
+const POLL: Duration = Duration::from_secs(1);
+
+/// Writes each `__consumer_offsets` partition's offsets once per task interval, if they have changed.
+pub(crate) async fn back_up_groups(
+    tiering: Arc<TieredStorage>,
+    groups: GroupCoordinator,
+    images: MetadataImageStore,
+    config: Arc<BrokerConfig>,
+) {
+    // The leader epoch and the hash of each partition's last backup.
+    let mut written = HashMap::new();
+    let (hasher, mut last_round) = (RandomState::new(), Instant::now());
+    loop {
+        let interval = BrokerTierSettings::resolve(&images.current(), &config.node_defaults).task_interval;
+        sleep(interval.clamp(Duration::from_millis(10), POLL)).await;
+        let image = images.current();
+        let Some(topic) = image.topic(CONSUMER_OFFSETS) else {
+            continue;
+        };
+        if last_round.elapsed() < interval || image.tiering.topics.is_empty() {
+            continue;
+        }
+        last_round = Instant::now();
+        for (&index, partition) in topic
+            .partitions
+            .iter()
+            .filter(|(_, known)| known.leader == Some(config.node_id))
+        {
+            let Some(snapshot) = groups.snapshot(index).await else {
+                continue;
+            };
+            let (backup, epoch) = (offsets_of_tiered_topics(&image, snapshot), partition.leader_epoch);
+            let version = (epoch, hasher.hash_one(backup.encode_to_vec()));
+            let previous = written.get(&index).copied();
+            let is_first = previous.is_none_or(|(previous_epoch, _)| previous_epoch != epoch);
+            if previous != Some(version) && tiering.back_up_groups((index, epoch), &backup, is_first).await {
+                written.insert(index, version);
+            }
+        }
+    }
+}
+
+fn offsets_of_tiered_topics(image: &ClusterImage, snapshot: GroupShardSnapshot) -> GroupOffsetsBackup {
+    let is_tiered = |name: &str| {
+        image
+            .topic_ids
+            .get(name)
+            .is_some_and(|id| image.tiering.topics.contains_key(id))
+    };
+    let groups = snapshot.0.into_iter().map(|(id, group)| {
+        let offsets = group
+            .offsets
+            .iter()
+            .filter(|((topic, _), value)| value.offset.get() >= 0 && is_tiered(topic));
+        let offsets = offsets.map(|((topic, partition), value)| OffsetBackup {
+            topic: topic.to_string(),
+            partition: partition.get(),
+            offset: value.offset.get(),
+            metadata: value.metadata.to_string(),
+        });
+        GroupBackup {
+            group_id: id.as_str().to_owned(),
+            consumer_protocol: group.consumer.is_some(),
+            offsets: offsets.collect(),
+        }
+    });
+    GroupOffsetsBackup {
+        groups: groups.filter(|group| !group.offsets.is_empty()).collect(),
+    }
+}

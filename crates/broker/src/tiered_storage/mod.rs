@@ -1,0 +1,9 @@
+//! Connects the [`tiering`] crate to the rest of the broker: the controller, the other brokers and the group coordinator.
+
+mod commits;
+mod group_backup;
+mod tiered_end;
+
+pub(crate) use commits::ControllerTierChannel;
+pub(crate) use group_backup::back_up_groups;
+pub(crate) use tiered_end::LeaderTieredEnds;

@@ -1,0 +1,212 @@
+//! The settings of tiered storage, for a topic and for a broker.
+
+use std::time::Duration;
+
+use protocol::TopicName;
+use protocol::features::{METADATA_VERSION, TIERED_STORAGE};
+
+use super::def::{ConfigError, list_items};
+use super::resolve::{NodeDefaults, node_setting};
+use super::topic_settings::TopicConfigLookup;
+use crate::ClusterImage;
+
+/// The topic key that turns tiered storage on.
+pub const TIERING_KEY: &str = "remote.storage.enable";
+
+/// The value of a `local.retention` key that selects the total retention.
+const SAME_AS_TOTAL: i64 = -2;
+
+/// Whether a topic key matters only with tiered storage.
+pub fn is_tiering_key(key: &str) -> bool {
+    key.starts_with("remote.") || key.starts_with("local.retention.")
+}
+
+/// A limit by age and a limit by size, of which the first that is reached applies. `None` means no limit.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct RetentionLimits {
+    /// The age in milliseconds.
+    pub ms: Option<i64>,
+    /// The size in bytes.
+    pub bytes: Option<u64>,
+}
+
+impl RetentionLimits {
+    fn new(ms: i64, bytes: i64) -> Self {
+        Self {
+            ms: Some(ms).filter(|ms| (0..i64::MAX).contains(ms)),
+            bytes: u64::try_from(bytes).ok(),
+        }
+    }
+}
+
+/// When a tiered topic's records are uploaded.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum UploadPolicy {
+    /// As soon as their segment is sealed, or after `ottla.tier.upload.interval.ms`.
+    Prompt,
+    /// When their segment exceeds these limits (`remote.copy.lag.ms` and `remote.copy.lag.bytes`).
+    Delayed(RetentionLimits),
+    /// Never (`remote.log.copy.disable`).
+    Disabled,
+}
+
+/// A topic's effective settings for tiered storage on one node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct TopicTierSettings {
+    /// The retention of local and remote records together. It has no limits unless `cleanup.policy` has `delete`.
+    pub total: RetentionLimits,
+    /// The retention of the local copies of uploaded records.
+    pub local: RetentionLimits,
+    /// When records are uploaded.
+    pub uploads: UploadPolicy,
+}
+
+/// The local and the total value of a retention key, such as `retention.ms`, with -2 resolved.
+fn local_and_total(lookup: &TopicConfigLookup<'_>, local: &'static str, total: &'static str) -> (i64, i64) {
+    let total = lookup.number(total);
+    match lookup.number(local) {
+        SAME_AS_TOTAL => (total, total),
+        local => (local, total),
+    }
+}
+
+impl TopicTierSettings {
+    /// Resolves the settings of `topic` on the node at `image`.
+    pub fn resolve(image: &ClusterImage, topic: &TopicName, node: &NodeDefaults) -> Self {
+        let lookup = TopicConfigLookup { image, topic, node };
+        let (local_ms, total_ms) = local_and_total(&lookup, "local.retention.ms", "retention.ms");
+        let (local_bytes, total_bytes) = local_and_total(&lookup, "local.retention.bytes", "retention.bytes");
+        let or_local = |key, local| Some(lookup.number(key)).filter(|&lag| lag >= 0).unwrap_or(local);
+        let lag = RetentionLimits::new(
+            or_local("remote.copy.lag.ms", local_ms),
+            or_local("remote.copy.lag.bytes", local_bytes),
+        );
+        let uploads = if lookup.actual("remote.log.copy.disable") {
+            UploadPolicy::Disabled
+        } else if lag.ms == Some(0) || lag.bytes == Some(0) || lag == RetentionLimits::default() {
+            UploadPolicy::Prompt
+        } else {
+            UploadPolicy::Delayed(lag)
+        };
+        let deletes = list_items(&lookup.text("cleanup.policy")).contains(&"delete");
+        Self {
+            total: if deletes {
+                RetentionLimits::new(total_ms, total_bytes)
+            } else {
+                RetentionLimits::default()
+            },
+            local: RetentionLimits::new(local_ms, local_bytes),
+            uploads,
+        }
+    }
+
+    /// Whether the topic's configuration asks for tiered storage.
+    pub fn is_requested(image: &ClusterImage, topic: &TopicName) -> bool {
+        let node = &NodeDefaults::default();
+        TopicConfigLookup { image, topic, node }.actual(TIERING_KEY)
+    }
+
+    /// Checks that the topic can be tiered with its configuration in `image`.
+    pub fn check(image: &ClusterImage, topic: &TopicName, node: &NodeDefaults) -> Result<(), ConfigError> {
+        let conflict = |why: String| Err(ConfigError::Conflict(why));
+        if image.metadata_version() < TIERED_STORAGE {
+            return conflict(format!(
+                "{TIERING_KEY} needs {METADATA_VERSION} {TIERED_STORAGE}, and the cluster is at {}: once every node \
+                 runs this version, run `ottla features upgrade`",
+                image.metadata_version()
+            ));
+        }
+        if topic.is_internal() {
+            return conflict(format!("the internal topic {topic} cannot be tiered"));
+        }
+        let lookup = TopicConfigLookup { image, topic, node };
+        if list_items(&lookup.text("cleanup.policy")).contains(&"compact") {
+            return conflict(format!(
+                "Remote log storage is unsupported for the compacted topics: topic {topic} cannot have both \
+                 {TIERING_KEY}=true and a cleanup.policy with compact"
+            ));
+        }
+        for (local_key, total_key) in [
+            ("local.retention.ms", "retention.ms"),
+            ("local.retention.bytes", "retention.bytes"),
+        ] {
+            let (local, total) = local_and_total(&lookup, local_key, total_key);
+            if total >= 0 && (local < 0 || local > total) {
+                return conflict(format!(
+                    "{local_key} ({local}) must not exceed {total_key} ({total})"
+                ));
+            }
+            if local != total && lookup.actual("remote.log.copy.disable") {
+                return conflict(format!(
+                    "with remote.log.copy.disable=true, {local_key} ({local}) must equal {total_key} ({total}) or be -2"
+                ));
+            }
+        }
+        Ok(())
+    }
+
+    /// Checks that the operator has agreed to the deletion that turning tiered storage off causes (KIP-950).
+    pub fn check_disabling(image: &ClusterImage, topic: &TopicName) -> Result<(), ConfigError> {
+        let node = &NodeDefaults::default();
+        if (TopicConfigLookup { image, topic, node }).actual("remote.log.delete.on.disable") {
+            return Ok(());
+        }
+        Err(ConfigError::Conflict(format!(
+            "turning {TIERING_KEY} off deletes the remote records of topic {topic}: set \
+             remote.log.delete.on.disable=true to accept that, or remote.log.copy.disable=true to stop uploads and \
+             keep the records"
+        )))
+    }
+}
+
+/// A broker's settings for tiered storage that can change while it runs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct BrokerTierSettings {
+    /// `remote.log.manager.task.interval.ms`.
+    pub task_interval: Duration,
+    /// `ottla.tier.upload.interval.ms`.
+    pub upload_interval: Duration,
+    /// `ottla.tier.delete.delay.ms`.
+    pub delete_delay: Duration,
+    /// `remote.list.offsets.request.timeout.ms`.
+    pub search_timeout: Duration,
+    /// `remote.log.manager.copy.max.bytes.per.second`.
+    pub upload_bytes_per_second: u64,
+    /// `remote.log.manager.fetch.max.bytes.per.second`.
+    pub download_bytes_per_second: u64,
+}
+
+impl BrokerTierSettings {
+    /// Resolves the settings of the node at `image`. Durations are capped at ten years, so that adding them to an
+    /// instant cannot overflow.
+    pub fn resolve(image: &ClusterImage, node: &NodeDefaults) -> Self {
+        const MAX_MS: u64 = 10 * 365 * 24 * 3_600_000;
+        let duration = |key| Duration::from_millis(node_setting::<u64>(image, node, key).min(MAX_MS));
+        Self {
+            task_interval: duration("remote.log.manager.task.interval.ms"),
+            upload_interval: duration("ottla.tier.upload.interval.ms"),
+            delete_delay: duration("ottla.tier.delete.delay.ms"),
+            search_timeout: duration("remote.list.offsets.request.timeout.ms"),
+            upload_bytes_per_second: node_setting(
+                image,
+                node,
+                "remote.log.manager.copy.max.bytes.per.second",
+            ),
+            download_bytes_per_second: node_setting(
+                image,
+                node,
+                "remote.log.manager.fetch.max.bytes.per.second",
+            ),
+        }
+    }
+
+    /// The interval between searches for orphaned objects, which is also the age below which an orphan is kept.
+    pub fn sweep_interval(&self) -> Duration {
+        (self.delete_delay * 24).max(Duration::from_secs(1))
+    }
+}
+
+/// The node's `follower.fetch.last.tiered.offset.enable` at `image`.
+pub fn followers_skip_tiered_records(image: &ClusterImage, node: &NodeDefaults) -> bool {
+    node_setting(image, node, "follower.fetch.last.tiered.offset.enable")
+}

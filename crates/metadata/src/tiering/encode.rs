@@ -1,0 +1,67 @@
+//! Builds tiered storage's metadata records.
+
+use protocol::grpc::v1::metadata_record::Record;
+use protocol::grpc::v1::{
+    InheritedTierDirectory, ManifestSummary, MetadataRecord, TierPointerRecord, TierPurgeRecord,
+    TierPurgeState, TierStoreRecord, TieredTopicRecord,
+};
+use protocol::{Offset, TopicId, TopicPartition};
+
+use super::TieringImage;
+use crate::records::record;
+
+/// The record that names the cluster's object store.
+pub fn store_record(id: &str) -> MetadataRecord {
+    record(Record::TierStore(TierStoreRecord { id: id.to_owned() }))
+}
+
+/// The record that turns tiering on for a topic, or changes its inherited directories.
+pub fn topic_record(id: TopicId, directory: &str, inherited: &[InheritedTierDirectory]) -> MetadataRecord {
+    record(Record::TieredTopic(TieredTopicRecord {
+        topic_id: id.to_vec().into(),
+        directory: directory.to_owned(),
+        inherited: inherited.to_vec(),
+    }))
+}
+
+/// The record that turns tiering off for a topic, and schedules its objects for deletion.
+pub fn untiered_record(id: TopicId) -> MetadataRecord {
+    topic_record(id, "", &[])
+}
+
+/// The record that sets a partition's log start offset, and its manifest if one is given.
+pub fn pointer_record(
+    tp: TopicPartition,
+    log_start: Offset,
+    manifest: Option<&ManifestSummary>,
+) -> MetadataRecord {
+    record(Record::TierPointer(TierPointerRecord {
+        topic_id: tp.topic_id.to_vec().into(),
+        partition: tp.partition.get(),
+        log_start_offset: log_start.get(),
+        manifest: manifest.cloned(),
+    }))
+}
+
+/// The record that sets the state of a directory's purge.
+pub fn purge_record(directory: &str, state: TierPurgeState) -> MetadataRecord {
+    record(Record::TierPurge(TierPurgeRecord {
+        directory: directory.to_owned(),
+        state: state.into(),
+    }))
+}
+
+/// The records that rebuild `tiering` in an image that has its topics.
+pub(crate) fn snapshot_records(tiering: &TieringImage) -> impl Iterator<Item = MetadataRecord> + use<> {
+    let store = tiering.store.as_deref().map(store_record);
+    let topics = tiering.topics.clone().into_iter().flat_map(|(id, topic)| {
+        let pointers = topic.pointers.clone().into_iter().map(move |(index, pointer)| {
+            let tp = TopicPartition::new(id, index);
+            pointer_record(tp, pointer.log_start, pointer.manifest.as_deref())
+        });
+        std::iter::once(topic_record(id, &topic.directory, &topic.inherited)).chain(pointers)
+    });
+    let purges = tiering.purges.clone().into_iter();
+    let purges = purges.map(|(directory, state)| purge_record(&directory, state));
+    store.into_iter().chain(topics).chain(purges)
+}

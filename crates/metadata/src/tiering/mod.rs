@@ -1,0 +1,163 @@
+//! The metadata of tiered storage: the object store, the tiered topics, and one pointer per partition.
+//!
+//! The lists of segments are in the store. The image names only each partition's current manifest, so it does not grow
+//! with the retained data. Committing that name is the only fence against a deposed leader ([`commit_records`]).
+
+mod apply;
+mod commit;
+mod encode;
+#[cfg(test)]
+mod tests;
+
+use std::sync::Arc;
+
+use imbl::OrdMap;
+use protocol::grpc::v1::{InheritedTierDirectory, ManifestSummary, TierPurgeState};
+use protocol::{Offset, PartitionIndex, TopicId, TopicPartition};
+
+pub use commit::{TierCommitError, commit_records};
+pub(crate) use encode::snapshot_records;
+pub use encode::{pointer_record, purge_record, store_record, topic_record, untiered_record};
+
+use crate::ClusterImage;
+
+/// The tiered storage part of the cluster image.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct TieringImage {
+    /// The id of the marker object that identifies the cluster's store, once a broker has written one.
+    pub store: Option<String>,
+    /// The topics with `remote.storage.enable=true`.
+    pub topics: OrdMap<TopicId, Arc<TieredTopic>>,
+    /// The directories that no topic uses any more, and whose objects are to be deleted.
+    pub purges: OrdMap<String, TierPurgeState>,
+}
+
+/// A topic whose records are uploaded to the object store.
+#[derive(Clone, Debug, PartialEq)]
+pub struct TieredTopic {
+    /// The directory to which the topic's leaders write.
+    pub directory: String,
+    /// The directories that the topic was restored from, newest first.
+    pub inherited: Vec<InheritedTierDirectory>,
+    /// The pointers of the partitions that have committed one.
+    pub pointers: OrdMap<PartitionIndex, TierPointer>,
+}
+
+/// The committed state of a tiered partition. Neither of its offsets ever decreases.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct TierPointer {
+    /// The offset below which retention or DeleteRecords has deleted the records, both local and remote.
+    pub log_start: Offset,
+    /// The current manifest, unless nothing has been uploaded yet.
+    pub manifest: Option<Arc<ManifestSummary>>,
+}
+
+impl TierPointer {
+    /// The tiered end: the offset after the last uploaded record.
+    pub fn end(&self) -> Offset {
+        Offset(self.manifest.as_ref().map_or(0, |manifest| manifest.end_offset))
+    }
+
+    /// The manifest's sequence number, or 0 if there is none.
+    pub fn sequence(&self) -> u64 {
+        self.manifest.as_ref().map_or(0, |manifest| manifest.sequence)
+    }
+
+    /// Whether the store has records that are not deleted.
+    pub fn has_remote_records(&self) -> bool {
+        self.log_start < self.end()
+    }
+
+    /// The offset below which no local copy is needed, because the records are uploaded or deleted.
+    pub fn evictable_below(&self) -> Offset {
+        self.end().max(self.log_start)
+    }
+
+    /// The first offset that consumers can read from a replica whose own log begins at `local_start`.
+    pub fn visible_start(&self, local_start: Offset) -> Offset {
+        if self.has_remote_records() {
+            self.log_start
+        } else {
+            self.log_start.max(local_start)
+        }
+    }
+
+    /// Whether the store has records, and has all of those that a log which begins at `local_start` lacks.
+    pub fn precedes(&self, local_start: Offset) -> bool {
+        self.has_remote_records() && local_start <= self.end()
+    }
+}
+
+impl TieredTopic {
+    /// The directories in which the topic may delete objects.
+    pub fn owned_directories(&self) -> impl Iterator<Item = &str> {
+        let owned = self.inherited.iter().filter(|inherited| inherited.owned);
+        std::iter::once(self.directory.as_str()).chain(owned.map(|inherited| inherited.directory.as_str()))
+    }
+
+    /// All directories from which the topic may read, newest first.
+    pub fn directories(&self) -> impl Iterator<Item = &str> {
+        let inherited = self
+            .inherited
+            .iter()
+            .map(|inherited| inherited.directory.as_str());
+        std::iter::once(self.directory.as_str()).chain(inherited)
+    }
+
+    /// Whether the topic may delete the object `key`.
+    pub fn owns(&self, key: &str) -> bool {
+        self.owned_directories()
+            .any(|directory| is_inside(key, directory))
+    }
+
+    /// A partition's pointer, which is empty until its first commit.
+    pub fn pointer(&self, partition: PartitionIndex) -> TierPointer {
+        self.pointers.get(&partition).cloned().unwrap_or_default()
+    }
+}
+
+/// Whether `key` is below `directory`.
+pub fn is_inside(key: &str, directory: &str) -> bool {
+    key.strip_prefix(directory)
+        .is_some_and(|rest| rest.starts_with('/'))
+}
+
+impl TieringImage {
+    /// A partition's pointer, or `None` if its topic is not tiered.
+    pub fn pointer(&self, tp: TopicPartition) -> Option<TierPointer> {
+        Some(self.topics.get(&tp.topic_id)?.pointer(tp.partition))
+    }
+
+    /// Whether the store has objects of this cluster, so that it must not be replaced by another one.
+    pub fn is_store_in_use(&self) -> bool {
+        let mut pointers = self.topics.values().flat_map(|topic| topic.pointers.values());
+        !self.purges.is_empty() || pointers.any(|pointer| pointer.manifest.is_some())
+    }
+
+    /// Ends a topic's tiering, and schedules the directories that it owns for a purge.
+    pub(crate) fn remove_topic(&mut self, id: TopicId) {
+        if let Some(topic) = self.topics.remove(&id) {
+            for directory in topic.owned_directories() {
+                self.purges
+                    .insert(directory.to_owned(), TierPurgeState::Scheduled);
+            }
+        }
+    }
+}
+
+impl ClusterImage {
+    /// A directory for a topic that becomes tiered after this image: `LINEAGE/TOPIC_ID.GENERATION`. The generation is
+    /// at least the next metadata offset, so no directory is used twice.
+    pub fn new_tier_directory(&self, topic: TopicId) -> String {
+        let lineage = self.lineage.map(|lineage| lineage.id).unwrap_or_default();
+        let mut generation = self.offset.map_or(0, |offset| offset.next().get());
+        loop {
+            let directory = format!("{lineage}/{topic}.{generation}");
+            // Tiering may have been turned off by a record that is still in flight.
+            if !self.tiering.purges.contains_key(&directory) {
+                return directory;
+            }
+            generation += 1;
+        }
+    }
+}

@@ -1,0 +1,348 @@
+//! A replica of a tiered partition: evicting local records, and continuing a log from the tiered end.
+//!
+//! The log holds only the local records, and the leader replicates its start offset as for any other partition. The
+//! records below it are found through the partition's [`TierPointer`] in the metadata. Tiered records are never
+//! truncated, so a log that ends below the tiered end can always be discarded.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use metadata::tiering::TierPointer;
+use protocol::batch::{BatchHeader, EndMarker, TransactionOutcome, TransactionVersion};
+use protocol::{CoordinatorEpoch, LeaderEpoch, Offset, ProducerId};
+use storage::{AppendOrigin, LeaderAppend, Log, ProducerState, ReadRequest, StorageError};
+
+use super::{ActionsAfterUnlock, Partition, RoleAssignment};
+use crate::shared::SharedReplicaContext;
+use crate::{
+    LogPosition, PartitionEffects, PartitionReadError, ReplicationError, Role, RoleError, TieredEnd,
+};
+
+/// The maximum `segment.bytes` of a tiered log. It is also the size of the uploaded objects, and the amount of uploaded
+/// data that an outdated follower still copies instead of skipping it.
+pub const TIERED_SEGMENT_BYTES: u32 = 128 << 20;
+
+/// A leader's log, with its offsets at one moment.
+#[derive(Clone, Debug)]
+pub struct LeaderLogView {
+    /// The log.
+    pub log: Arc<Log>,
+    /// The log's truncation counter. While it is unchanged, so are the records below `stable`.
+    pub generation: u64,
+    /// The leader epoch.
+    pub leader_epoch: LeaderEpoch,
+    /// The local log's start offset.
+    pub start: Offset,
+    /// The last stable offset.
+    pub stable: Offset,
+    /// The high watermark.
+    pub high_watermark: Offset,
+    /// The log end offset.
+    pub end: Offset,
+    /// Whether the disk of this replica or of a follower is full.
+    pub lacks_room: bool,
+}
+
+/// The transactions that span the tiered end, and their outcomes, as the last uploaded segment records them.
+#[derive(Clone, Debug, Default)]
+pub struct TieredOutcomes {
+    /// The producers whose transactions are open at the tiered end.
+    pub open: ProducerState,
+    /// Those of them that aborted. The others committed.
+    pub aborted: Vec<ProducerId>,
+}
+
+/// The way in which a new leader's log disagrees with tiered storage.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum TierMismatch {
+    /// The log is shorter or has other records, and must restart at this offset.
+    Records(Offset),
+    /// The log lacks the markers of transactions whose records have been uploaded.
+    Markers,
+}
+
+/// Compares a log with the pointer. Only an unclean election, a lost disk or a restore causes a mismatch.
+fn mismatch(log: &Log, pointer: &TierPointer) -> Result<Option<TierMismatch>, StorageError> {
+    let end = pointer.evictable_below();
+    if log.log_end_offset() < end {
+        return Ok(Some(TierMismatch::Records(end)));
+    }
+    let Some(manifest) = pointer.manifest.as_ref().filter(|_| pointer.has_remote_records()) else {
+        return Ok(None);
+    };
+    let (last, epoch) = (Offset(end.0 - 1), LeaderEpoch(manifest.end_epoch));
+    if log.log_start_offset() < end && log.epoch_at(last) != Some(epoch) {
+        // The epoch cache is derived data, so only the batch itself justifies discarding the log.
+        let read = log.read(ReadRequest {
+            from: last,
+            upper: log.log_end_offset(),
+            max_bytes: 1,
+            min_one_batch: true,
+        })?;
+        let header = BatchHeader::parse(&read.bytes).ok();
+        if header.is_none_or(|header| (header.leader_epoch, header.next_offset()) != (epoch, end)) {
+            return Ok(Some(TierMismatch::Records(end)));
+        }
+    }
+    let open = log.open_transactions();
+    let lacks_markers = open.first().is_some_and(|oldest| oldest.first_offset < end);
+    Ok(lacks_markers.then_some(TierMismatch::Markers))
+}
+
+impl Partition {
+    /// Returns the partition's pointer in this broker's metadata, or `None` if its topic is not tiered.
+    pub fn tier_pointer(&self) -> Option<TierPointer> {
+        self.shared.image.load().tiering.pointer(self.tp)
+    }
+
+    /// Returns the first offset that consumers can read if the local log starts at `local_start`.
+    pub(super) fn visible_start(&self, local_start: Offset) -> Offset {
+        self.tier_pointer()
+            .map_or(local_start, |pointer| pointer.visible_start(local_start))
+    }
+
+    /// Whether `offset` is below both the local log and the tiered end.
+    pub fn is_only_remote(&self, offset: Offset) -> bool {
+        let start = self.log.load().log_start_offset();
+        offset < start
+            && self
+                .tier_pointer()
+                .is_some_and(|pointer| pointer.has_remote_records() && offset < pointer.end())
+    }
+
+    /// Returns the position that a follower reports. It lacks no records if tiered storage has those below its log.
+    pub(super) fn including_remote(&self, mut position: LogPosition) -> LogPosition {
+        if self
+            .tier_pointer()
+            .is_some_and(|pointer| pointer.precedes(position.log_start))
+        {
+            position.log_start = Offset::ZERO;
+        }
+        position
+    }
+
+    /// Whether a follower whose log ends at `follower_end` restarts at the tiered end instead of copying up to it.
+    pub(super) fn follower_skips_to_tiered_end(&self, follower_end: Offset) -> bool {
+        let Some(pointer) = self.tier_pointer().filter(|pointer| follower_end < pointer.end()) else {
+            return false;
+        };
+        let log = self.log.load();
+        let start = log.log_start_offset();
+        let is_far_behind = || {
+            follower_end == Offset::ZERO
+                || log.bytes_between(follower_end, pointer.end()) > TIERED_SEGMENT_BYTES.into()
+        };
+        let may_skip = self.shared.tier.followers_skip.load(Ordering::Relaxed);
+        pointer.precedes(start) && (follower_end < start || may_skip && is_far_behind())
+    }
+
+    /// Returns the state with which a follower in leader epoch `epoch` continues after the uploaded records.
+    pub async fn tiered_end(&self, epoch: LeaderEpoch) -> Result<TieredEnd, PartitionReadError> {
+        let read_guard = {
+            let core = self.core.lock();
+            core.state.check_append(Some(epoch))?;
+            self.read_guard()
+        };
+        let pointer = self.tier_pointer().filter(TierPointer::has_remote_records);
+        let offset = pointer.ok_or(PartitionReadError::NotAvailable)?.end();
+        let read = self
+            .read_guarded(read_guard, move |log| log.producers_at(offset))
+            .await;
+        let producers = read.map_err(|_busy| PartitionReadError::Busy)??;
+        let producers = producers.map_err(|error| self.map_read_error(offset, &error, true))?;
+        Ok(TieredEnd { offset, producers })
+    }
+
+    /// Empties a follower's log and restarts it at the tiered end of the leader of `epoch`. A log that has reached that
+    /// offset is left unchanged.
+    pub async fn skip_tiered(&self, epoch: LeaderEpoch) -> Result<LogPosition, ReplicationError> {
+        let following = self.core.lock().state.following();
+        let (leader, _) = following.ok_or(RoleError::NotLeader)?;
+        let leaders = self
+            .shared
+            .tier
+            .leaders
+            .get()
+            .ok_or(ReplicationError::UnknownTieredEnd)?;
+        let TieredEnd { offset, producers } = leaders.tiered_end(leader, self.tp, epoch).await.map_err(|error| {
+            tracing::warn!(topic = %self.topic, partition = %self.tp.partition, %leader, %error, "cannot get the tiered end from the leader; will retry");
+            ReplicationError::UnknownTieredEnd
+        })?;
+        let partition = self.this();
+        let restarted = self.strand.run(move || {
+            let log_end = {
+                let core = partition.core.lock();
+                core.state.check_follows(epoch)?;
+                core.end
+            };
+            if log_end >= offset {
+                return Err(ReplicationError::Outdated { log_end });
+            }
+            // Until this broker's metadata shows the upload, the leader would take the log for an incomplete one.
+            if !partition.tier_pointer().is_some_and(|pointer| pointer.precedes(offset)) {
+                return Err(ReplicationError::UnknownTieredEnd);
+            }
+            tracing::info!(topic = %partition.topic, partition = %partition.tp.partition, %log_end, %offset, "skipping the records in tiered storage");
+            let log = partition.log();
+            if log.full_disk().is_some() {
+                // The restart needs a little space. If this fails, the restart reports why.
+                let _ = log.advance_log_start(log_end);
+            }
+            partition.change_log(offset, |log| log.restart_with_producers(offset, producers))
+        });
+        restarted.await.map_err(|_| ReplicationError::Busy)?
+    }
+
+    /// Returns the leader's log and offsets, or `None` if this replica does not lead.
+    pub fn leader_log(&self) -> Option<LeaderLogView> {
+        let core = self.core.lock();
+        let (leader, log) = (core.state.leader().ok()?, self.log());
+        let view = core.view(&log);
+        let high_watermark = core.state.high_watermark().max(view.start);
+        Some(LeaderLogView {
+            generation: log.generation(),
+            leader_epoch: leader.epoch(),
+            start: view.start,
+            stable: log.last_stable_offset(high_watermark),
+            high_watermark,
+            end: view.end,
+            lacks_room: leader.has_follower_without_room() || log.full_disk().is_some(),
+            log,
+        })
+    }
+
+    /// Deletes the leader's local records below `offset`, as far as this broker's metadata shows them as uploaded or
+    /// deleted. The followers then delete theirs. Blocks on the disk.
+    pub fn evict_below(&self, offset: Offset) -> Result<(), StorageError> {
+        let (Some(view), Some(pointer)) = (self.leader_log(), self.tier_pointer()) else {
+            return Ok(());
+        };
+        let offset = offset.min(view.high_watermark).min(pointer.evictable_below());
+        if offset <= view.start {
+            return Ok(());
+        }
+        // The active segment can be deleted only after a roll. On a full disk that may fail, and the rest must go anyway.
+        let rolled = if offset == view.end {
+            view.log.roll(SharedReplicaContext::wall_clock_ms())
+        } else {
+            Ok(())
+        };
+        let evicted = view.log.advance_log_start(offset).and(rolled);
+        let mut after = ActionsAfterUnlock::default();
+        self.core
+            .lock()
+            .event(self, &mut after, |_, _| PartitionEffects::default());
+        self.run_deferred(after);
+        evicted.inspect_err(|_| self.storage_failed_if_dead())
+    }
+
+    /// Deletes the leader's local records below the log start offset in the metadata, if it still has any.
+    pub async fn apply_committed_log_start(&self) {
+        let start = self.tier_pointer().map(|pointer| pointer.log_start);
+        let Some(start) = start.filter(|&start| start > self.log.load().log_start_offset()) else {
+            return;
+        };
+        let partition = self.this();
+        // After a failure, the next retention check tries again.
+        if let Ok(Err(error)) = self.strand.run(move || partition.evict_below(start)).await {
+            tracing::warn!(topic = %self.topic, partition = %self.tp.partition, %error, "cannot delete the records below the log start offset");
+        }
+    }
+
+    /// Whether the assignment starts a leader epoch on this replica although its log disagrees with tiered storage. Runs
+    /// on the partition's serial executor.
+    pub(super) fn must_reconcile_with_tier(&self, assignment: &RoleAssignment) -> bool {
+        let registration = &assignment.registration;
+        let Some(pointer) = self
+            .tier_pointer()
+            .filter(|_| registration.leader == Some(self.shared.broker))
+        else {
+            return false;
+        };
+        let continues = matches!(
+            self.core.lock().state.role(),
+            Role::Leader(leader) | Role::Resigned(leader) if leader.epoch() == registration.leader_epoch
+        );
+        !continues && !matches!(mismatch(&self.log(), &pointer), Ok(None))
+    }
+
+    /// Whether the replica has been elected, and leads only after [`Partition::reconcile_with_tier`].
+    pub fn awaits_tier(&self) -> bool {
+        self.core.lock().awaiting_tier.is_some()
+    }
+
+    /// Makes an elected replica's log agree with tiered storage, and lets it lead. `outcomes` belongs to the end of
+    /// `pointer`. Nothing happens if the election or the pointer is out of date.
+    pub async fn reconcile_with_tier(
+        &self,
+        pointer: TierPointer,
+        outcomes: TieredOutcomes,
+    ) -> Result<(), ReplicationError> {
+        let partition = self.this();
+        let reconciled = self
+            .strand
+            .run(move || partition.reconcile_now(&pointer, outcomes));
+        reconciled.await.map_err(|_| ReplicationError::Busy)?
+    }
+
+    /// Runs on the partition's serial executor.
+    fn reconcile_now(&self, pointer: &TierPointer, outcomes: TieredOutcomes) -> Result<(), ReplicationError> {
+        let Some(assignment) = self.core.lock().awaiting_tier.clone() else {
+            return Ok(());
+        };
+        let (image, epoch) = (
+            self.shared.image.load_full(),
+            assignment.registration.leader_epoch,
+        );
+        let is_current = image
+            .partition(self.tp)
+            .is_some_and(|known| known.leader_epoch == epoch)
+            && image.tiering.pointer(self.tp).as_ref() == Some(pointer)
+            && assignment.lease == self.shared.lease();
+        if !is_current {
+            return Ok(());
+        }
+        let log = self.log();
+        let found = mismatch(&log, pointer).map_err(|error| self.replica_error(&error.into()))?;
+        if let Some(TierMismatch::Records(offset)) = found {
+            tracing::warn!(
+                topic = %self.topic, partition = %self.tp.partition, log_end = %log.log_end_offset(), %offset,
+                "the new leader's log lacks records that are in tiered storage; continuing after those records"
+            );
+            self.change_log(offset, |log| {
+                log.restart_with_producers(offset, outcomes.open.clone())
+            })?;
+        }
+        for open in log.open_transactions() {
+            let uploaded = outcomes.open.get(open.producer_id);
+            let Some(uploaded) = uploaded.filter(|_| open.first_offset < pointer.end()) else {
+                continue;
+            };
+            let is_aborted = outcomes.aborted.contains(&open.producer_id);
+            let known = log
+                .producer(open.producer_id)
+                .and_then(|entry| entry.coordinator_epoch());
+            let marker = EndMarker {
+                end: if is_aborted {
+                    TransactionOutcome::Abort
+                } else {
+                    TransactionOutcome::Commit
+                },
+                coordinator_epoch: known
+                    .max(uploaded.coordinator_epoch())
+                    .unwrap_or(CoordinatorEpoch(0)),
+            };
+            let now_ms = SharedReplicaContext::wall_clock_ms();
+            let appended = log.append_as_leader(LeaderAppend {
+                batches: marker.batch(open.producer_id, open.epoch, now_ms).into(),
+                leader_epoch: epoch,
+                now_ms,
+                log_append_time: None,
+                origin: AppendOrigin::Marker(TransactionVersion::V1),
+            });
+            appended.map_err(|error| self.replica_error(&error))?;
+        }
+        self.take_role(&assignment, false);
+        Ok(())
+    }
+}

@@ -1,0 +1,93 @@
+//! The traits through which the replicas of tiered partitions reach the object store and their leaders.
+
+use std::collections::HashSet;
+use std::sync::atomic::AtomicBool;
+use std::sync::{Arc, OnceLock};
+
+use futures::future::BoxFuture;
+use metadata::tiering::TierPointer;
+use parking_lot::Mutex;
+use protocol::{BrokerId, LeaderEpoch, Offset, TopicPartition};
+use storage::{ProducerState, ReadCommittedResult, ReadRequest, TimestampedOffset};
+
+use crate::{EpochEndOffset, PartitionReadError};
+
+/// The object store failed, or an object is missing or damaged. The reader has logged the cause.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct RemoteReadFailed;
+
+impl From<RemoteReadFailed> for PartitionReadError {
+    fn from(_: RemoteReadFailed) -> Self {
+        Self::RemoteStorage
+    }
+}
+
+/// Read access to the records that a [`TierPointer`] names. Records below the pointer's log start offset are ignored.
+/// Every future ends within the store's timeouts, plus any wait for cache memory.
+pub trait RemoteLogReader: Send + Sync {
+    /// Reads from memory, and returns `None` if a download is needed first. It never waits.
+    fn read_cached(
+        &self,
+        pointer: &TierPointer,
+        request: ReadRequest,
+    ) -> Option<Result<ReadCommittedResult, RemoteReadFailed>>;
+
+    /// Downloads what a read at `from` needs. For a short time afterwards, [`Self::read_cached`] returns the records or
+    /// the failure.
+    fn download(&self, pointer: TierPointer, from: Offset) -> BoxFuture<'static, ()>;
+
+    /// Finds the first record whose timestamp is at least `timestamp`. Blocks that begin at or after `until` need not be
+    /// searched.
+    fn offset_for_timestamp(
+        &self,
+        pointer: TierPointer,
+        timestamp: i64,
+        until: Offset,
+    ) -> BoxFuture<'static, Result<Option<TimestampedOffset>, RemoteReadFailed>>;
+
+    /// Finds the largest timestamp of all records.
+    fn largest_timestamp(
+        &self,
+        pointer: TierPointer,
+    ) -> BoxFuture<'static, Result<Option<i64>, RemoteReadFailed>>;
+
+    /// Finds the end of a leader epoch, if a later epoch has been uploaded.
+    fn end_of_epoch(
+        &self,
+        pointer: TierPointer,
+        epoch: LeaderEpoch,
+    ) -> BoxFuture<'static, Result<Option<EpochEndOffset>, RemoteReadFailed>>;
+}
+
+/// The state with which a log continues after the uploaded records.
+#[derive(Clone, Debug)]
+pub struct TieredEnd {
+    /// The offset after the last uploaded record.
+    pub offset: Offset,
+    /// The producers as of that offset.
+    pub producers: ProducerState,
+}
+
+/// The channel through which a follower asks its leader for the [`TieredEnd`]. It does not use the object store, so
+/// replicas are rebuilt during an outage too.
+pub trait TieredEndSource: Send + Sync {
+    /// Returns the result of [`Partition::tiered_end`](crate::Partition::tiered_end) on `leader`, or why it failed.
+    fn tiered_end(
+        &self,
+        leader: BrokerId,
+        partition: TopicPartition,
+        epoch: LeaderEpoch,
+    ) -> BoxFuture<'static, Result<TieredEnd, String>>;
+}
+
+/// The state that the tiered partitions of a broker share.
+#[derive(Default)]
+pub(crate) struct SharedTierContext {
+    /// Unset on a broker without an object store.
+    pub(crate) reader: OnceLock<Arc<dyn RemoteLogReader>>,
+    pub(crate) leaders: OnceLock<Arc<dyn TieredEndSource>>,
+    /// The fetch offsets whose records are being downloaded.
+    pub(crate) downloads: Mutex<HashSet<(TopicPartition, Offset)>>,
+    /// `follower.fetch.last.tiered.offset.enable`.
+    pub(crate) followers_skip: AtomicBool,
+}

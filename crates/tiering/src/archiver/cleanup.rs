@@ -1,0 +1,194 @@
+//! Deletes a partition's released objects and its orphans.
+//!
+//! Both decisions use only a committed manifest, and stay right however many commits have followed it. So they are safe
+//! on a deposed leader too.
+
+use std::collections::HashSet;
+
+use protocol::grpc::v1::{ManifestSummary, ReleasedObject};
+use tokio::time::Instant;
+
+use super::{PartitionArchiver, PendingDeletions, StepContext};
+use crate::context::{RemoteStore, TaskError};
+use crate::format::{MAX_MESSAGE_BYTES, ObjectName, Page};
+use crate::store::{StoreError, StoreErrorKind};
+
+/// The number of unknown objects that are reported for one partition.
+const MAX_UNKNOWN: usize = 5;
+
+/// Returns the keys of the segments that are released together with a page. A page is deleted after its segments, so
+/// one that is missing has none left.
+async fn released_segments(
+    store: &RemoteStore,
+    released: &ReleasedObject,
+) -> Result<Vec<String>, StoreError> {
+    if !released.with_segments {
+        return Ok(Vec::new());
+    }
+    match store.bucket.get(&released.key, 0..MAX_MESSAGE_BYTES / 16).await {
+        // The segments of a damaged page become orphans once the page is deleted.
+        Ok(bytes) => Ok(Page::decode(&bytes)
+            .into_iter()
+            .flat_map(|page| page.0.segments)
+            .map(|segment| segment.key)
+            .collect()),
+        Err(error) if error.concerns_object() => Ok(Vec::new()),
+        Err(error) => Err(error),
+    }
+}
+
+impl PartitionArchiver {
+    /// Runs the deletions and the sweep that are due. Both need the cluster's time.
+    pub(super) async fn clean_up(&mut self, step: &StepContext<'_>) -> Result<(), TaskError> {
+        let (Some(summary), Some(now_ms)) = (&step.pointer.manifest, step.tier.clock.now_ms()) else {
+            return Ok(());
+        };
+        let released_before = now_ms.saturating_sub(step.settings.delete_delay.as_millis() as i64);
+        let is_due = match self.pending_deletions {
+            PendingDeletions::Unknown => (1..=released_before).contains(&summary.released_ms),
+            PendingDeletions::None => false,
+            PendingDeletions::Since(earliest) => earliest <= released_before,
+        };
+        let (now, interval) = (Instant::now(), step.settings.sweep_interval());
+        // The first sweeps are spread over the interval, so that a new leader of many partitions does not list them all at once.
+        let spread = || {
+            f64::from(crc32c::crc32c(
+                format!("{}{}", step.directory(), step.epoch).as_bytes(),
+            )) / f64::from(u32::MAX)
+        };
+        let next_sweep = self
+            .next_sweep
+            .unwrap_or_else(|| now + interval.mul_f64(spread()))
+            .min(now + interval);
+        self.next_sweep = Some(next_sweep);
+        if is_due || next_sweep <= now {
+            self.delete_released(step, summary, released_before).await?;
+        }
+        if next_sweep <= now {
+            self.sweep(step, summary, now_ms.saturating_sub(interval.as_millis() as i64))
+                .await?;
+            self.next_sweep = Some(now + interval);
+        }
+        Ok(())
+    }
+
+    /// Deletes the objects that were released at or before `before_ms`, unless another topic or cluster owns them.
+    async fn delete_released(
+        &mut self,
+        step: &StepContext<'_>,
+        summary: &ManifestSummary,
+        before_ms: i64,
+    ) -> Result<(), TaskError> {
+        let store = step.tier.verified_store(&step.image)?;
+        let manifest = store.reader.manifest(summary).await?;
+        let pending = manifest
+            .0
+            .released
+            .iter()
+            .filter(|released| !self.deleted.contains(&released.key));
+        let (due, later): (Vec<_>, Vec<_>) = pending.partition(|released| released.released_ms <= before_ms);
+        let delete = |mut keys: Vec<String>| {
+            keys.retain(|key| step.topic.owns(key) && ObjectName::parse(key).is_some());
+            (!keys.is_empty()).then(|| store.bucket.delete(keys))
+        };
+        for released in &due {
+            if let Some(deletion) = delete(released_segments(store, released).await?) {
+                deletion.await?;
+            }
+        }
+        let keys: Vec<_> = due.iter().map(|released| released.key.clone()).collect();
+        if let Some(deletion) = delete(keys.clone()) {
+            deletion.await?;
+        }
+        self.deleted.extend(keys);
+        let earliest = later.iter().map(|released| released.released_ms).min();
+        self.pending_deletions = earliest.map_or(PendingDeletions::None, PendingDeletions::Since);
+        Ok(())
+    }
+
+    /// Lists the partition's directory. It deletes the orphans that were written before `before_ms`, and reports
+    /// unknown and missing objects.
+    async fn sweep(
+        &mut self,
+        step: &StepContext<'_>,
+        summary: &ManifestSummary,
+        before_ms: i64,
+    ) -> Result<(), TaskError> {
+        let (store, directory) = (step.tier.verified_store(&step.image)?, step.directory());
+        let manifest = store.reader.manifest(summary).await?;
+        let mut needed: HashSet<String> = manifest
+            .0
+            .segments
+            .iter()
+            .map(|segment| segment.key.clone())
+            .collect();
+        needed.insert(summary.key.clone());
+        for page in &manifest.0.pages {
+            needed.insert(page.key.clone());
+            needed.extend(
+                store
+                    .reader
+                    .page(page)
+                    .await?
+                    .0
+                    .segments
+                    .iter()
+                    .map(|segment| segment.key.clone()),
+            );
+        }
+        let mut released = HashSet::new();
+        for object in manifest
+            .0
+            .released
+            .iter()
+            .filter(|object| !self.deleted.contains(&object.key))
+        {
+            released.extend(released_segments(store, object).await?);
+            released.insert(object.key.clone());
+        }
+        let (mut orphans, mut unknown) = (Vec::new(), Vec::new());
+        let listed = store.bucket.list(&directory, usize::MAX).await?;
+        for object in &listed {
+            if needed.contains(&object.key) || released.contains(&object.key) {
+                continue;
+            }
+            match ObjectName::parse_in(&object.key, &directory) {
+                Some(name) if name.sequence <= summary.sequence && object.modified_ms < before_ms => {
+                    orphans.push(object.key.clone());
+                }
+                Some(_) => {}
+                None => unknown.push(object.key.clone()),
+            }
+        }
+        unknown.sort_unstable();
+        unknown.truncate(MAX_UNKNOWN);
+        if !unknown.is_empty() && unknown != self.unknown_objects {
+            tracing::warn!(partition = %step.tp, objects = ?unknown, "the object store has objects that Ottla did not write; they are kept");
+        }
+        self.unknown_objects = unknown;
+        for object in &listed {
+            needed.remove(&object.key);
+        }
+        let missing = needed
+            .iter()
+            .find(|key| ObjectName::parse_in(key, &directory).is_some());
+        if let Some(key) = missing {
+            // A later commit may have released it. Otherwise an orphan may be all that is left of its records.
+            let current = step.tier.controller.image().tiering.pointer(step.tp);
+            if current.is_some_and(|current| current.sequence() == summary.sequence) {
+                store.reader.report(&StoreError::new(
+                    StoreErrorKind::Missing,
+                    "find",
+                    key,
+                    "the object does not exist",
+                ));
+            }
+            return Ok(());
+        }
+        if !orphans.is_empty() {
+            tracing::info!(partition = %step.tp, count = orphans.len(), "deleting the objects of failed uploads");
+            store.bucket.delete(orphans).await?;
+        }
+        Ok(())
+    }
+}

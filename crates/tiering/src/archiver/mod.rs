@@ -1,0 +1,212 @@
+//! Carries out the tiering of one partition in one leader epoch.
+//!
+//! Objects are written first, then a manifest that names them, and then the controller commits the manifest's name. A
+//! failure at any point leaves only objects that nothing names. An object is deleted only after a commit has released
+//! it, or has made it impossible to publish (`cleanup`).
+
+mod cleanup;
+mod publish;
+
+use std::collections::HashSet;
+use std::sync::Arc;
+
+use metadata::ClusterImage;
+use metadata::configs::{BrokerTierSettings, TopicTierSettings};
+use metadata::tiering::{TierPointer, TieredTopic, is_inside};
+use protocol::grpc::v1::tiering_change::Change;
+use protocol::grpc::v1::{ManifestSummary, TierCommit};
+use protocol::{LeaderEpoch, Offset, TopicPartition};
+use tokio::time::Instant;
+
+use crate::context::{CommitError, TaskError, TierContext};
+use crate::format::partition_directory;
+use crate::leader_log::LeaderLog;
+use crate::plan::{PartitionPlanner, Urgency};
+
+/// The maximum number of steps in one run. Every step makes progress, so this only bounds a task's turn.
+const MAX_STEPS: usize = 8;
+
+/// Builds a commit that raises a partition's log start offset.
+pub(crate) fn start_commit(
+    tp: TopicPartition,
+    epoch: LeaderEpoch,
+    topic: &TieredTopic,
+    start: Offset,
+) -> TierCommit {
+    TierCommit {
+        topic_id: tp.topic_id.to_vec().into(),
+        partition: tp.partition.get(),
+        leader_epoch: epoch.get(),
+        directory: topic.directory.clone(),
+        log_start_offset: start.get(),
+        ..TierCommit::default()
+    }
+}
+
+/// The committed metadata on which one step is based. It may be out of date.
+struct StepContext<'a> {
+    tier: &'a TierContext,
+    image: Arc<ClusterImage>,
+    settings: BrokerTierSettings,
+    tp: TopicPartition,
+    epoch: LeaderEpoch,
+    topic: Arc<TieredTopic>,
+    pointer: TierPointer,
+}
+
+impl StepContext<'_> {
+    fn directory(&self) -> String {
+        partition_directory(&self.topic.directory, self.tp.partition)
+    }
+
+    fn manifest_commit(&self, manifest: ManifestSummary) -> TierCommit {
+        let start = Offset(manifest.log_start_offset);
+        TierCommit {
+            manifest: Some(manifest),
+            previous_sequence: self.pointer.sequence(),
+            store_id: self.image.tiering.store.clone().unwrap_or_default(),
+            ..start_commit(self.tp, self.epoch, &self.topic, start)
+        }
+    }
+}
+
+/// What a leader knows about its partition's released objects.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum PendingDeletions {
+    /// It has not read the manifest.
+    Unknown,
+    None,
+    /// The earliest release time of those that it has not deleted.
+    Since(i64),
+}
+
+/// The state of one partition's tiering in one leader epoch. Losing it costs only repeated work.
+#[derive(Debug)]
+pub(crate) struct PartitionArchiver {
+    tp: TopicPartition,
+    /// A commit with an unknown outcome. It is repeated unchanged, so that its objects are not uploaded again.
+    unconfirmed: Option<TierCommit>,
+    pending_deletions: PendingDeletions,
+    /// The released objects that are deleted, and that the next manifest need not list.
+    deleted: HashSet<String>,
+    next_sweep: Option<Instant>,
+    /// Whether the store has been searched for the manifests of commits that a quorum recovery has lost.
+    has_searched: bool,
+    /// Some of the objects in the partition's directory that the last sweep did not recognise.
+    pub(crate) unknown_objects: Vec<String>,
+}
+
+impl PartitionArchiver {
+    pub(crate) fn new(tp: TopicPartition) -> Self {
+        Self {
+            tp,
+            unconfirmed: None,
+            pending_deletions: PendingDeletions::Unknown,
+            deleted: HashSet::new(),
+            next_sweep: None,
+            has_searched: false,
+            unknown_objects: Vec::new(),
+        }
+    }
+
+    /// Does the work that is due, with at most one upload. Returns whether more is due.
+    pub(crate) async fn run(
+        &mut self,
+        tier: &TierContext,
+        log: &impl LeaderLog,
+        mut urgency: Urgency,
+    ) -> Result<bool, TaskError> {
+        if let Some(commit) = self.unconfirmed.take() {
+            self.commit(tier, commit).await?;
+        }
+        let mut has_published = false;
+        for _ in 0..MAX_STEPS {
+            // The position is read before the metadata, which then shows every commit that allowed an eviction.
+            let (Some(position), image) = (log.position(), tier.controller.image()) else {
+                return Ok(false);
+            };
+            let (Some(topic), Some(known)) = (
+                image.tiering.topics.get(&self.tp.topic_id),
+                image.topics.get(&self.tp.topic_id),
+            ) else {
+                return Ok(false);
+            };
+            if image
+                .partition(self.tp)
+                .is_none_or(|partition| partition.leader_epoch != position.epoch)
+            {
+                return Ok(false);
+            }
+            let settings = TopicTierSettings::resolve(&image, &known.name, &tier.node);
+            let step = StepContext {
+                tier,
+                settings: tier.settings(&image),
+                tp: self.tp,
+                epoch: position.epoch,
+                pointer: topic.pointer(self.tp.partition),
+                topic: Arc::clone(topic),
+                image: Arc::clone(&image),
+            };
+            let segments = log.segments().await?;
+            let planner = PartitionPlanner {
+                pointer: &step.pointer,
+                position,
+                segments: &segments,
+                settings,
+                now_ms: tier.clock.now_ms(),
+                urgency,
+            };
+            if planner.has_gap() && !image.recoveries.is_empty() && !self.has_searched {
+                let commit = publish::recover_lost_commits(&step, log, position).await?;
+                self.has_searched = true;
+                if let Some(commit) = commit {
+                    self.commit(tier, commit).await?;
+                }
+                continue;
+            }
+            if let Some(offset) = planner.eviction() {
+                log.evict_below(offset).await?;
+                urgency.low_space = false;
+                continue;
+            }
+            if let Some(start) = planner.expired_start() {
+                self.commit(tier, start_commit(self.tp, step.epoch, &step.topic, start))
+                    .await?;
+                continue;
+            }
+            if has_published {
+                // Deletions get their turn even while uploads never catch up.
+                self.clean_up(&step).await?;
+            }
+            let upload = planner.upload(tier.sizes.segment_bytes);
+            // The source of a restore may delete its manifest at any time.
+            let is_inherited = step
+                .pointer
+                .manifest
+                .as_ref()
+                .is_some_and(|known| !is_inside(&known.key, &step.topic.directory));
+            let is_due = upload.is_some() || is_inherited || planner.manifest_is_outdated();
+            if has_published {
+                return Ok(is_due);
+            }
+            if !is_due {
+                self.clean_up(&step).await?;
+                return Ok(false);
+            }
+            let commit = self.publish(&step, log, &planner, upload).await?;
+            self.commit(tier, commit).await?;
+            has_published = true;
+            urgency.flush = false;
+        }
+        Ok(true)
+    }
+
+    /// Sends a commit. Its objects are never deleted here, because even a rejection may follow an attempt that succeeded.
+    async fn commit(&mut self, tier: &TierContext, commit: TierCommit) -> Result<(), TaskError> {
+        let result = tier.controller.alter(Change::Commit(commit.clone())).await;
+        if let Err(CommitError::Unknown(_)) = &result {
+            self.unconfirmed = Some(commit);
+        }
+        Ok(result?)
+    }
+}

@@ -1,0 +1,278 @@
+//! Writes a partition's next manifest, and the segment and pages that it adds.
+
+use std::time::Duration;
+
+use protocol::Offset;
+use protocol::batch::BatchHeader;
+use protocol::grpc::v1::{RemoteSegment, TierCommit, TierManifest, TierPage, TierPageSummary};
+
+use super::{PartitionArchiver, PendingDeletions, StepContext};
+use crate::backup::find_manifest;
+use crate::context::{RemoteStore, TaskError};
+use crate::format::{self, Expiry, Manifest, ObjectKind, ObjectName, Page, SegmentBuilder};
+use crate::leader_log::{LeaderLog, LeaderPosition, READ_BYTES};
+use crate::plan::{PartitionPlanner, PlannedUpload};
+use crate::store::{ObjectWriter, PARTS_IN_MEMORY};
+
+/// How long a replaced manifest is kept at most. It holds no records, and each is listed until it is deleted.
+const MANIFEST_DELETE_DELAY: Duration = Duration::from_secs(300);
+
+/// The objects that are written for one manifest.
+struct ManifestDraft<'a> {
+    step: &'a StepContext<'a>,
+    store: &'a RemoteStore,
+    manifest: Manifest,
+    sequence: u64,
+    now_ms: i64,
+    /// The keys of the segment and the pages that may have been written.
+    written: Vec<String>,
+}
+
+impl PartitionArchiver {
+    /// Applies retention to the manifest, adds `upload`, and writes the result. Returns the commit that publishes it.
+    pub(super) async fn publish(
+        &mut self,
+        step: &StepContext<'_>,
+        log: &impl LeaderLog,
+        planner: &PartitionPlanner<'_>,
+        upload: Option<PlannedUpload>,
+    ) -> Result<TierCommit, TaskError> {
+        let store = step.tier.verified_store(&step.image)?;
+        let mut manifest = match &step.pointer.manifest {
+            Some(summary) => match store.reader.manifest(summary).await {
+                Ok(loaded) => Manifest::clone(&loaded),
+                // All of its records are deleted, so uploads can continue. Its objects become orphans.
+                Err(error) if error.concerns_object() && !step.pointer.has_remote_records() => {
+                    Manifest(TierManifest {
+                        end_offset: summary.end_offset,
+                        ..TierManifest::default()
+                    })
+                }
+                Err(error) => {
+                    store.reader.report(&error);
+                    return Err(error.into());
+                }
+            },
+            None => Manifest::default(),
+        };
+        let mut still_deleted = std::collections::HashSet::new();
+        manifest
+            .0
+            .released
+            .retain(|released| match self.deleted.take(&released.key) {
+                Some(key) => !still_deleted.insert(key),
+                None => true,
+            });
+        // The commit may fail, and the current manifest then still lists them.
+        self.deleted = still_deleted;
+        let mut expiry = planner.remote_expiry(manifest.segment_bytes());
+        let mut draft = ManifestDraft::new(step, store, manifest, step.pointer.sequence() + 1);
+        if let Err(error) = draft.prepare(log, &mut expiry, upload).await {
+            // No manifest names these objects. If this fails too, a sweep removes them.
+            if !draft.written.is_empty() {
+                let _ = store.bucket.delete(draft.written).await;
+            }
+            return Err(error);
+        }
+        let earliest = draft
+            .manifest
+            .0
+            .released
+            .iter()
+            .map(|released| released.released_ms)
+            .min();
+        if let Some(earliest) = earliest {
+            self.pending_deletions = PendingDeletions::Since(earliest);
+        }
+        draft.finish(expiry.log_start).await
+    }
+}
+
+/// Searches the store for a manifest that reaches the local log, and returns the commit that publishes a copy of it. A
+/// quorum recovery can lose commits after which the replicas have already evicted the records.
+pub(super) async fn recover_lost_commits(
+    step: &StepContext<'_>,
+    log: &impl LeaderLog,
+    position: LeaderPosition,
+) -> Result<Option<TierCommit>, TaskError> {
+    let store = step.tier.verified_store(&step.image)?;
+    let Some(found) = find_manifest(&*store.bucket, &step.directory()).await? else {
+        return Ok(None);
+    };
+    let end = Offset(found.summary.end_offset);
+    if end <= step.pointer.end() || end > position.end {
+        return Ok(None);
+    }
+    if end > position.start {
+        let last = BatchHeader::parse(&log.read(Offset(end.get() - 1)..end).await?).ok();
+        if last.is_none_or(|last| last.leader_epoch.get() != found.summary.end_epoch) {
+            return Ok(None);
+        }
+    }
+    tracing::warn!(
+        partition = %step.tp, manifest = found.summary.key, committed_end = %step.pointer.end(), %end,
+        "the metadata has lost uploads in a quorum recovery; publishing them again"
+    );
+    let sequence = found
+        .summary
+        .sequence
+        .max(step.pointer.sequence())
+        .saturating_add(1);
+    let log_start = step.pointer.log_start.max(Offset(found.summary.log_start_offset));
+    ManifestDraft::new(step, store, found.manifest, sequence)
+        .finish(log_start)
+        .await
+        .map(Some)
+}
+
+impl<'a> ManifestDraft<'a> {
+    fn new(step: &'a StepContext<'a>, store: &'a RemoteStore, manifest: Manifest, sequence: u64) -> Self {
+        Self {
+            step,
+            store,
+            manifest,
+            sequence,
+            now_ms: step.tier.clock.cluster_ms(),
+            written: Vec::new(),
+        }
+    }
+
+    fn new_key(&mut self, kind: ObjectKind) -> String {
+        let key = format!(
+            "{}/{}",
+            self.step.directory(),
+            ObjectName::new(kind, self.sequence, self.step.epoch)
+        );
+        self.written.push(key.clone());
+        key
+    }
+
+    /// Writes everything but the manifest itself.
+    async fn prepare(
+        &mut self,
+        log: &impl LeaderLog,
+        expiry: &mut Expiry,
+        upload: Option<PlannedUpload>,
+    ) -> Result<(), TaskError> {
+        if let Some(previous) = &self.step.pointer.manifest {
+            let early = self
+                .step
+                .settings
+                .delete_delay
+                .saturating_sub(MANIFEST_DELETE_DELAY);
+            self.manifest.release(
+                previous.key.clone(),
+                self.now_ms.saturating_sub(early.as_millis() as i64),
+            );
+        }
+        self.expire(expiry).await?;
+        if let Some(upload) = upload {
+            self.upload(log, upload).await?;
+        }
+        let page_segments = self.step.tier.sizes.page_segments;
+        if self.manifest.0.segments.len() > page_segments {
+            let segments = self.manifest.0.segments.drain(..page_segments).collect();
+            let page = self.write_page(segments).await?;
+            self.manifest.0.pages.push(page);
+        }
+        Ok(())
+    }
+
+    /// Releases the segments that are deleted or have expired. A page that keeps some of its segments is rewritten.
+    async fn expire(&mut self, expiry: &mut Expiry) -> Result<(), TaskError> {
+        while self.manifest.expire_whole(expiry, self.now_ms) {
+            let first = self.manifest.0.pages[0].clone();
+            let mut segments = self.store.reader.page(&first).await?.0.segments.clone();
+            let expired = expiry.take_segments(&mut segments);
+            if expired.is_empty() {
+                break;
+            }
+            for key in expired.into_iter().map(|segment| segment.key).chain([first.key]) {
+                self.manifest.release(key, self.now_ms);
+            }
+            if !segments.is_empty() {
+                self.manifest.0.pages[0] = self.write_page(segments).await?;
+                break;
+            }
+            self.manifest.0.pages.remove(0);
+        }
+        Ok(())
+    }
+
+    async fn write_page(&mut self, segments: Vec<RemoteSegment>) -> Result<TierPageSummary, TaskError> {
+        let (page, key) = (Page(TierPage { segments }), self.new_key(ObjectKind::Page));
+        let bytes = format::encode(&page.0);
+        let length = bytes.len() as u64;
+        self.store.bucket.put(&key, bytes).await?;
+        Ok(page.summary(key, length))
+    }
+
+    async fn upload(&mut self, log: &impl LeaderLog, upload: PlannedUpload) -> Result<(), TaskError> {
+        let (store, sizes, base) = (self.store, self.step.tier.sizes, upload.range.start);
+        let memory = (2 * upload.max_bytes).min((PARTS_IN_MEMORY * sizes.part_bytes + READ_BYTES) as u64);
+        let _memory = store.upload_memory.acquire_many(memory as u32).await;
+        let key = self.new_key(ObjectKind::Segment);
+        let mut writer = ObjectWriter::new(&*store.bucket, &key, sizes.part_bytes);
+        let mut builder = SegmentBuilder::new(base, sizes.block_bytes);
+        let copy = async {
+            while builder.end < upload.range.end && builder.bytes < sizes.segment_bytes {
+                let batches = log.read(builder.end..upload.range.end).await?;
+                if batches.is_empty() {
+                    break;
+                }
+                builder.add(&batches).map_err(TaskError::Log)?;
+                store.upload_rate.acquire(batches.len()).await;
+                writer.write(&batches).await?;
+            }
+            if builder.bytes == 0 {
+                return Err(TaskError::Log(format!(
+                    "it has no batch from offset {base} to {}",
+                    upload.range.end
+                )));
+            }
+            let (aborted, producers) = log.transactions(base..builder.end).await?;
+            let footer = builder.footer(&aborted, producers);
+            writer.write(&footer).await?;
+            Ok(footer.len() as u64)
+        };
+        let footer_bytes = match copy.await {
+            Ok(bytes) => bytes,
+            Err(error) => {
+                writer.abort().await;
+                return Err(error);
+            }
+        };
+        writer.finish().await?;
+        let pointer = &self.step.pointer;
+        if pointer.has_remote_records() && base > pointer.end() {
+            tracing::error!(
+                partition = %self.step.tp, from = %pointer.end(), until = %base,
+                "neither the leader nor tiered storage has these offsets; consumers will skip them"
+            );
+        }
+        let segment = RemoteSegment {
+            key,
+            base_offset: base.get(),
+            end_offset: builder.end.get(),
+            batch_bytes: builder.bytes,
+            footer_bytes,
+            max_timestamp: builder.max_timestamp(),
+            uploaded_ms: self.now_ms,
+        };
+        self.manifest.append(segment, &builder.epochs);
+        Ok(())
+    }
+
+    /// Writes the manifest. After a failure it may exist anyway, and a restore may use it, so nothing is deleted.
+    async fn finish(mut self, log_start: Offset) -> Result<TierCommit, TaskError> {
+        self.manifest.set_log_start(log_start);
+        let (key, bytes) = (
+            self.new_key(ObjectKind::Manifest),
+            format::encode(&self.manifest.0),
+        );
+        let summary = self.manifest.summary(key, bytes.len() as u64, self.sequence);
+        self.store.bucket.put(&summary.key, bytes).await?;
+        self.store.reader.remember(&summary, self.manifest);
+        Ok(self.step.manifest_commit(summary))
+    }
+}

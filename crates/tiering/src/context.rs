@@ -1,0 +1,139 @@
+//! The components that all of a broker's tiering tasks share.
+
+use std::sync::Arc;
+
+use futures::future::BoxFuture;
+use metadata::ClusterImage;
+use metadata::configs::{BrokerTierSettings, NodeDefaults};
+use parking_lot::Mutex;
+use protocol::ErrorCode;
+use protocol::grpc::v1::tiering_change::Change;
+use replication::TIERED_SEGMENT_BYTES;
+use storage::RetentionClock;
+use tokio::runtime::Handle;
+use tokio::sync::Semaphore;
+
+use crate::rate::RateLimiter;
+use crate::reader::RemoteReader;
+use crate::store::{Bucket, StoreError};
+
+/// The memory for the buffers of all uploads together.
+const UPLOAD_MEMORY_BYTES: usize = 96 << 20;
+
+/// Why the controller has not confirmed a change.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum CommitError {
+    /// The controller rejected the change. An earlier attempt at the same change may still have succeeded.
+    #[error("{message}")]
+    Rejected {
+        /// The Kafka error code.
+        code: ErrorCode,
+        /// The controller's explanation.
+        message: String,
+    },
+    /// No response arrived. The change may have been applied, or may still be.
+    #[error("{0}")]
+    Unknown(String),
+}
+
+/// A broker's access to the metadata and to the active controller.
+pub trait TierController: Send + Sync {
+    /// Returns the committed metadata that this broker's replicas use.
+    fn image(&self) -> Arc<ClusterImage>;
+
+    /// Asks the controller for a change. After a success, [`Self::image`] shows it.
+    fn alter(&self, change: Change) -> BoxFuture<'static, Result<(), CommitError>>;
+}
+
+/// Why a background task did not finish. It is repeated later.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum TaskError {
+    #[error(transparent)]
+    Store(#[from] StoreError),
+    /// The broker has no store, or its last check of the store failed.
+    #[error("{0}")]
+    NoStore(String),
+    #[error("the controller did not confirm a change to tiered storage: {0}")]
+    Commit(#[from] CommitError),
+    #[error("cannot use the local log: {0}")]
+    Log(String),
+}
+
+/// The sizes of objects and their parts. Readers do not depend on them.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct ObjectSizes {
+    pub(crate) segment_bytes: u64,
+    /// The size of a multipart upload's parts. S3 needs at least 5 MiB.
+    pub(crate) part_bytes: usize,
+    pub(crate) block_bytes: usize,
+    /// The number of segments in a page.
+    pub(crate) page_segments: usize,
+}
+
+impl Default for ObjectSizes {
+    fn default() -> Self {
+        Self {
+            segment_bytes: TIERED_SEGMENT_BYTES.into(),
+            part_bytes: 8 << 20,
+            block_bytes: 2 << 20,
+            page_segments: 256,
+        }
+    }
+}
+
+/// The configured store.
+pub(crate) struct RemoteStore {
+    pub(crate) bucket: Arc<dyn Bucket>,
+    pub(crate) reader: RemoteReader,
+    pub(crate) upload_rate: RateLimiter,
+    /// One permit for each byte of upload buffers.
+    pub(crate) upload_memory: Semaphore,
+    /// The id whose marker the last check found in the store, or why it found none.
+    pub(crate) verified_id: Mutex<Result<String, String>>,
+}
+
+impl RemoteStore {
+    pub(crate) fn new(bucket: Arc<dyn Bucket>, cache_bytes: usize, runtime: Handle) -> Self {
+        Self {
+            reader: RemoteReader::new(Arc::clone(&bucket), cache_bytes, runtime),
+            bucket,
+            upload_rate: RateLimiter::unlimited(),
+            upload_memory: Semaphore::new(UPLOAD_MEMORY_BYTES),
+            verified_id: Mutex::new(Err(UNCHECKED.to_owned())),
+        }
+    }
+}
+
+const UNCHECKED: &str = "the broker has not checked the object store yet";
+
+pub(crate) struct TierContext {
+    pub(crate) controller: Arc<dyn TierController>,
+    pub(crate) clock: Arc<dyn RetentionClock>,
+    pub(crate) node: NodeDefaults,
+    pub(crate) store: Option<RemoteStore>,
+    pub(crate) sizes: ObjectSizes,
+}
+
+impl TierContext {
+    pub(crate) fn settings(&self, image: &ClusterImage) -> BrokerTierSettings {
+        BrokerTierSettings::resolve(image, &self.node)
+    }
+
+    /// Returns the store for reading.
+    pub(crate) fn configured_store(&self) -> Result<&RemoteStore, TaskError> {
+        let why = "the broker has no object store. Set ottla.tier.url in its configuration, and restart it";
+        self.store
+            .as_ref()
+            .ok_or_else(|| TaskError::NoStore(why.to_owned()))
+    }
+
+    /// Returns the store for writing and deleting, which requires that it is the one that `image` names.
+    pub(crate) fn verified_store(&self, image: &ClusterImage) -> Result<&RemoteStore, TaskError> {
+        let store = self.configured_store()?;
+        match &*store.verified_id.lock() {
+            Ok(id) if image.tiering.store.as_ref() == Some(id) => Ok(store),
+            Ok(_) => Err(TaskError::NoStore(UNCHECKED.to_owned())),
+            Err(why) => Err(TaskError::NoStore(why.clone())),
+        }
+    }
+}

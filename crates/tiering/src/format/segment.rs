@@ -1,0 +1,219 @@
+//! A remote segment: record batches exactly as in the log, followed by a footer.
+//!
+//! The footer divides the batches into blocks. A block holds whole batches and has its own checksum, so a read needs one
+//! block and nothing around it.
+
+use bytes::Bytes;
+use protocol::batch::BatchHeader;
+use protocol::grpc::v1::{RemoteAbortedTransaction, RemoteBlock, RemoteSegmentFooter, TierEpochStart};
+use protocol::{Offset, ProducerId};
+use replication::TieredOutcomes;
+use storage::format::TransactionIndexEntry;
+use storage::{AbortedTransaction, ProducerState};
+
+/// The distance in bytes between two entries of a block's index in memory.
+const INDEX_INTERVAL: usize = 8 << 10;
+
+/// Collects a segment's footer while its batches are written.
+#[derive(Debug)]
+pub(crate) struct SegmentBuilder {
+    block_bytes: usize,
+    blocks: Vec<RemoteBlock>,
+    /// The offset after the last batch.
+    pub(crate) end: Offset,
+    /// The size of the batches.
+    pub(crate) bytes: u64,
+    /// The first offset of each leader epoch.
+    pub(crate) epochs: Vec<TierEpochStart>,
+}
+
+impl SegmentBuilder {
+    /// Begins a segment at `base`. A block exceeds `block_bytes` only if it has a single batch.
+    pub(crate) fn new(base: Offset, block_bytes: usize) -> Self {
+        Self {
+            block_bytes,
+            blocks: Vec::new(),
+            end: base,
+            bytes: 0,
+            epochs: Vec::new(),
+        }
+    }
+
+    /// Adds whole batches that follow the earlier ones.
+    pub(crate) fn add(&mut self, mut batches: &[u8]) -> Result<(), String> {
+        while !batches.is_empty() {
+            let header = BatchHeader::parse(batches).map_err(|error| error.to_string())?;
+            if header.next_offset() <= self.end {
+                return Err(format!(
+                    "the batch at offset {} is out of order",
+                    header.base_offset
+                ));
+            }
+            let (batch, rest) = batches.split_at(header.size);
+            if self
+                .blocks
+                .last()
+                .is_none_or(|block| block.bytes as usize + batch.len() > self.block_bytes)
+            {
+                self.blocks.push(RemoteBlock {
+                    position: self.bytes,
+                    max_timestamp: -1,
+                    ..RemoteBlock::default()
+                });
+            }
+            let block = self.blocks.last_mut().expect("a block was added");
+            block.end_offset = header.next_offset().get();
+            block.bytes += batch.len() as u32;
+            block.crc = crc32c::crc32c_append(block.crc, batch);
+            if header.record_count > 0 {
+                block.max_timestamp = block.max_timestamp.max(header.max_timestamp);
+            }
+            if self
+                .epochs
+                .last()
+                .is_none_or(|last| last.epoch != header.leader_epoch.get())
+            {
+                self.epochs.push(TierEpochStart {
+                    epoch: header.leader_epoch.get(),
+                    start_offset: header.base_offset.max(self.end).get(),
+                });
+            }
+            self.end = header.next_offset();
+            self.bytes += batch.len() as u64;
+            batches = rest;
+        }
+        Ok(())
+    }
+
+    /// The largest timestamp of the records, or −1.
+    pub(crate) fn max_timestamp(&self) -> i64 {
+        self.blocks
+            .iter()
+            .map(|block| block.max_timestamp)
+            .max()
+            .unwrap_or(-1)
+    }
+
+    /// Encodes the footer. `aborted` are the transactions that overlap the segment, and `producers` is the state at its
+    /// end.
+    pub(crate) fn footer(&self, aborted: &[TransactionIndexEntry], mut producers: ProducerState) -> Bytes {
+        let aborted = aborted.iter().map(|entry| RemoteAbortedTransaction {
+            producer_id: entry.producer_id.get(),
+            first_offset: entry.first_offset.get(),
+            marker_offset: entry.last_offset.get(),
+        });
+        producers.retain_open_transactions();
+        super::encode(&RemoteSegmentFooter {
+            blocks: self.blocks.clone(),
+            aborted: aborted.collect(),
+            open_transactions: producers.snapshot_bytes().into(),
+        })
+    }
+}
+
+/// A validated [`RemoteSegmentFooter`]. It has at least one block, and its blocks are adjacent and in offset order.
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) struct Footer(pub(crate) RemoteSegmentFooter);
+
+impl Footer {
+    pub(crate) fn decode(bytes: &[u8]) -> Result<Self, String> {
+        let footer: RemoteSegmentFooter = super::decode(bytes)?;
+        let (mut position, mut end) = (0, 0);
+        for block in &footer.blocks {
+            if block.position != position || block.bytes == 0 || block.end_offset <= end {
+                return Err(format!("its block at byte {} is out of order", block.position));
+            }
+            (position, end) = (position + u64::from(block.bytes), block.end_offset);
+        }
+        if footer.blocks.is_empty() {
+            return Err("it has no blocks".to_owned());
+        }
+        Ok(Self(footer))
+    }
+
+    /// The index of the first block that ends after `offset`, or the number of blocks.
+    pub(crate) fn block_with(&self, offset: Offset) -> usize {
+        self.0
+            .blocks
+            .partition_point(|block| block.end_offset <= offset.get())
+    }
+
+    /// The aborted transactions that overlap `from..until`. One that ended before `from` must not be listed: a consumer
+    /// would never see its marker, and would drop the producer's later transactions.
+    pub(crate) fn aborted_within(&self, from: Offset, until: Offset) -> Vec<AbortedTransaction> {
+        let begun = self
+            .0
+            .aborted
+            .iter()
+            .take_while(|aborted| aborted.first_offset < until.get());
+        let overlapping = begun.filter(|aborted| aborted.marker_offset >= from.get());
+        let listed = overlapping.map(|aborted| AbortedTransaction {
+            producer_id: ProducerId(aborted.producer_id),
+            first_offset: Offset(aborted.first_offset),
+        });
+        listed.collect()
+    }
+
+    /// The transactions that are open at `end`, the end of the segment, and how they ended.
+    pub(crate) fn outcomes(&self, end: Offset) -> Result<TieredOutcomes, String> {
+        let spanning = self
+            .0
+            .aborted
+            .iter()
+            .filter(|aborted| aborted.marker_offset >= end.get());
+        Ok(TieredOutcomes {
+            open: ProducerState::from_snapshot(&self.0.open_transactions)
+                .map_err(|error| error.to_string())?,
+            aborted: spanning.map(|aborted| ProducerId(aborted.producer_id)).collect(),
+        })
+    }
+}
+
+/// A downloaded and verified block.
+#[derive(Debug)]
+pub(crate) struct Block {
+    bytes: Bytes,
+    /// The base offsets and positions of some batches, including the first.
+    index: Vec<(Offset, usize)>,
+}
+
+impl Block {
+    /// Verifies `bytes` against the footer's entry.
+    pub(crate) fn new(bytes: Bytes, listed: &RemoteBlock) -> Result<Self, String> {
+        let damaged = |what: &str| format!("the block at byte {} {what}", listed.position);
+        if bytes.len() != listed.bytes as usize || crc32c::crc32c(&bytes) != listed.crc {
+            return Err(damaged("does not match its checksum"));
+        }
+        let (mut index, mut position, mut end) = (Vec::<(Offset, usize)>::new(), 0, Offset::ZERO);
+        while position < bytes.len() {
+            let header = BatchHeader::parse(&bytes[position..]).ok();
+            let header = header
+                .filter(|header| header.base_offset >= end)
+                .ok_or_else(|| damaged("has an invalid batch"))?;
+            if index
+                .last()
+                .is_none_or(|&(_, indexed)| position - indexed >= INDEX_INTERVAL)
+            {
+                index.push((header.base_offset, position));
+            }
+            (position, end) = (position + header.size, header.next_offset());
+        }
+        if end.get() != listed.end_offset {
+            return Err(damaged("ends at another offset than its footer says"));
+        }
+        Ok(Self { bytes, index })
+    }
+
+    /// The batches that end after `from`.
+    pub(crate) fn batches_from(&self, from: Offset) -> impl Iterator<Item = (BatchHeader, &[u8])> {
+        let after = self.index.partition_point(|&(base, _)| base <= from);
+        let mut rest = &self.bytes[after.checked_sub(1).map_or(0, |at| self.index[at].1)..];
+        let batches = std::iter::from_fn(move || {
+            let header = BatchHeader::parse(rest).ok()?;
+            let batch;
+            (batch, rest) = rest.split_at(header.size);
+            Some((header, batch))
+        });
+        batches.skip_while(move |(header, _)| header.next_offset() <= from)
+    }
+}

@@ -1,0 +1,159 @@
+//! A leader's local log, as the uploader sees it.
+
+use std::ops::Range;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use protocol::{LeaderEpoch, Offset};
+use replication::{ClientReadRequest, FetchIsolation, LeaderLogView, Partition};
+use storage::format::TransactionIndexEntry;
+use storage::{Log, ProducerState, ReadRequest, SegmentSpan, StorageError};
+use tokio::runtime::Handle;
+
+use crate::context::TaskError;
+
+/// The number of bytes that an upload reads from the log at a time.
+pub(crate) const READ_BYTES: usize = 1 << 20;
+
+/// A leader's offsets at one moment: `start ≤ stable ≤ high_watermark ≤ end`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct LeaderPosition {
+    pub(crate) epoch: LeaderEpoch,
+    /// The local log's start offset.
+    pub(crate) start: Offset,
+    /// The last stable offset. The records below it never change, and their transactions have ended.
+    pub(crate) stable: Offset,
+    pub(crate) high_watermark: Offset,
+    pub(crate) end: Offset,
+    /// Whether a replica's disk is full.
+    pub(crate) lacks_room: bool,
+}
+
+/// The log of one leader in one leader epoch. No method returns data that another leader wrote in place of this one's.
+pub(crate) trait LeaderLog: Sync {
+    /// Returns the current offsets, or `None` once the replica knows that the epoch is over.
+    fn position(&self) -> Option<LeaderPosition>;
+
+    /// Returns every segment with the time from which its retention counts. The last one is the active segment.
+    fn segments(&self) -> impl Future<Output = Result<Vec<(SegmentSpan, i64)>, TaskError>> + Send;
+
+    /// Reads the first batches that end in `range`, with verified checksums.
+    fn read(&self, range: Range<Offset>) -> impl Future<Output = Result<Bytes, TaskError>> + Send;
+
+    /// Returns the aborted transactions that overlap `range`, and the producers at its end.
+    fn transactions(
+        &self,
+        range: Range<Offset>,
+    ) -> impl Future<Output = Result<(Vec<TransactionIndexEntry>, ProducerState), TaskError>> + Send;
+
+    /// Deletes the local records below `offset`.
+    fn evict_below(&self, offset: Offset) -> impl Future<Output = Result<(), TaskError>> + Send;
+}
+
+/// The [`LeaderLog`] of a replica.
+pub(crate) struct ReplicaLog {
+    pub(crate) partition: Arc<Partition>,
+    /// The state in which the task began.
+    pub(crate) began: LeaderLogView,
+    /// The broker's main runtime. Work that takes a log's locks runs on its threads, which have normal priority.
+    pub(crate) foreground: Handle,
+}
+
+async fn run_blocking<T: Send + 'static>(
+    runtime: &Handle,
+    job: impl FnOnce() -> T + Send + 'static,
+) -> Result<T, TaskError> {
+    runtime
+        .spawn_blocking(job)
+        .await
+        .map_err(|error| TaskError::Log(error.to_string()))
+}
+
+fn log_error(error: StorageError) -> TaskError {
+    TaskError::Log(error.to_string())
+}
+
+impl ReplicaLog {
+    /// Runs `read` on a blocking thread, and fails if the log has been truncated since the task began.
+    async fn guarded<T: Send + 'static>(
+        &self,
+        runtime: &Handle,
+        read: impl FnOnce(&Log) -> T + Send + 'static,
+    ) -> Result<T, TaskError> {
+        let log = Arc::clone(&self.began.log);
+        let value = run_blocking(runtime, move || read(&log)).await?;
+        if self.began.log.generation() != self.began.generation {
+            return Err(TaskError::Log(
+                "the broker no longer leads the partition".to_owned(),
+            ));
+        }
+        Ok(value)
+    }
+}
+
+impl LeaderLog for ReplicaLog {
+    fn position(&self) -> Option<LeaderPosition> {
+        let now = self.partition.leader_log()?;
+        let is_same = now.leader_epoch == self.began.leader_epoch && Arc::ptr_eq(&now.log, &self.began.log);
+        is_same.then_some(LeaderPosition {
+            epoch: now.leader_epoch,
+            start: now.start,
+            stable: now.stable,
+            high_watermark: now.high_watermark,
+            end: now.end,
+            lacks_room: now.lacks_room,
+        })
+    }
+
+    async fn segments(&self) -> Result<Vec<(SegmentSpan, i64)>, TaskError> {
+        self.guarded(&self.foreground, Log::segment_spans)
+            .await?
+            .map_err(log_error)
+    }
+
+    async fn read(&self, range: Range<Offset>) -> Result<Bytes, TaskError> {
+        let request = ReadRequest {
+            from: range.start,
+            upper: range.end,
+            max_bytes: READ_BYTES,
+            min_one_batch: true,
+        };
+        let read = self
+            .guarded(&Handle::current(), move |log| log.read(request))
+            .await?;
+        if let Err(StorageError::Corrupt { .. }) = &read {
+            // A consumer's read takes a corrupt replica offline if another one can replace it and upload the records.
+            let as_consumer = ClientReadRequest {
+                from: range.start,
+                max_bytes: READ_BYTES,
+                min_one_batch: true,
+                isolation: FetchIsolation::ReadUncommitted,
+                current_leader_epoch: Some(self.began.leader_epoch),
+                last_fetched_epoch: None,
+                from_follower_ok: false,
+            };
+            let _ = self.partition.read(as_consumer).await;
+        }
+        read.map(|read| read.bytes).map_err(log_error)
+    }
+
+    async fn transactions(
+        &self,
+        range: Range<Offset>,
+    ) -> Result<(Vec<TransactionIndexEntry>, ProducerState), TaskError> {
+        let read = move |log: &Log| {
+            Ok((
+                log.aborted_overlapping(range.start, range.end)?,
+                log.producers_at(range.end)?,
+            ))
+        };
+        self.guarded(&self.foreground, read).await?.map_err(log_error)
+    }
+
+    async fn evict_below(&self, offset: Offset) -> Result<(), TaskError> {
+        let partition = Arc::clone(&self.partition);
+        run_blocking(&self.foreground, move || partition.evict_below(offset))
+            .await?
+            .map_err(log_error)
+    }
+}

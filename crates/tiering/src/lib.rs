@@ -1,0 +1,31 @@
+//! Tiered storage: partitions' older records in an object store (`docs/internals/tiering.md`).
+//!
+//! **Owns** the objects in the store: remote segments, manifests and backups. It uploads them for the partitions that
+//! this broker leads, reads them through a cache of fixed size, and deletes them.
+//!
+//! **Never** decides what is published. A manifest counts only once the controller has committed its name, and an object
+//! is deleted only if committed metadata shows that no manifest can name it again. Objects whose names it does not
+//! recognise are reported and kept.
+
+mod archiver;
+pub mod backup;
+mod cache;
+mod context;
+pub mod format;
+mod housekeeping;
+mod leader_log;
+mod manager;
+pub mod metric_names;
+#[cfg(test)]
+mod model;
+mod plan;
+mod rate;
+mod reader;
+mod scheduler;
+mod search;
+mod store;
+
+pub use context::{CommitError, TierController};
+pub use manager::{StartError, TieredStorage, TieredStorageDependencies};
+pub use scheduler::add_usage;
+pub use store::{StoreError, StoreSettings, StoreSettingsError};

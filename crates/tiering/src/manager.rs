@@ -1,0 +1,399 @@
+//! Starts and connects a broker's tiered storage.
+
+use std::collections::{BTreeMap, HashMap};
+use std::sync::{Arc, Once};
+use std::time::Duration;
+
+use metadata::ClusterImage;
+use metadata::configs::NodeDefaults;
+use parking_lot::Mutex;
+use protocol::grpc::v1::tiering_change::Change;
+use protocol::grpc::v1::{ClusterBackup, GroupOffsetsBackup};
+use protocol::{BrokerId, ErrorCode, LeaderEpoch, Offset, PartitionIndex, TopicPartition};
+use replication::{FetchIsolation, Partition, PartitionReadError, RemoteLogReader, ReplicaManager};
+use storage::{LogManager, RetentionClock};
+use tokio::runtime::{Handle, Runtime};
+use tokio::sync::Notify;
+use tokio::time::{Instant, sleep, timeout};
+use tokio_util::sync::CancellationToken;
+
+use crate::archiver::start_commit;
+use crate::context::{CommitError, ObjectSizes, RemoteStore, TaskError, TierContext, TierController};
+use crate::housekeeping::{MetadataBackup, Purger, StoreCheck, unknown_directories};
+use crate::scheduler::{Scheduler, TrackedPartition};
+use crate::store::{ListedObject, StoreClient, StoreSettings, StoreSettingsError};
+use crate::{backup, format};
+
+/// The nice value of the store's threads. Checksums, signatures and TLS for cold data yield to producers.
+const NICENESS: i32 = 5;
+/// The shortest interval between two checks of the store, and the longest while it fails.
+const RECHECK: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(5));
+
+/// The components that tiered storage uses.
+pub struct TieredStorageDependencies {
+    /// This broker's id.
+    pub node_id: BrokerId,
+    /// The broker's static configuration.
+    pub node: NodeDefaults,
+    /// The broker's replicas.
+    pub replicas: Arc<ReplicaManager>,
+    /// The broker's logs.
+    pub logs: Arc<LogManager>,
+    /// The metadata and the controller.
+    pub controller: Arc<dyn TierController>,
+    /// The clock for deletions.
+    pub clock: Arc<dyn RetentionClock>,
+}
+
+impl std::fmt::Debug for TieredStorageDependencies {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("TieredStorageDependencies")
+            .field("node_id", &self.node_id)
+            .finish_non_exhaustive()
+    }
+}
+
+/// Why tiered storage cannot start.
+#[derive(Debug, thiserror::Error)]
+pub enum StartError {
+    /// The configuration is invalid.
+    #[error(transparent)]
+    Settings(#[from] StoreSettingsError),
+    /// The threads cannot be started.
+    #[error("cannot start the threads of tiered storage: {0}")]
+    Threads(#[from] std::io::Error),
+}
+
+/// The store's runtime. Unlike a [`Runtime`], it may be dropped in async code.
+struct StoreRuntime(Option<Runtime>);
+
+impl Drop for StoreRuntime {
+    fn drop(&mut self) {
+        if let Some(runtime) = self.0.take() {
+            runtime.shutdown_background();
+        }
+    }
+}
+
+/// A broker's tiered storage. Without a store it still applies total retention, and reports that it needs one.
+pub struct TieredStorage {
+    pub(crate) node_id: BrokerId,
+    /// `ottla.tier.url`, or empty.
+    pub(crate) url: String,
+    pub(crate) context: TierContext,
+    pub(crate) replicas: Arc<ReplicaManager>,
+    pub(crate) logs: Arc<LogManager>,
+    /// The broker's main runtime.
+    pub(crate) foreground: Handle,
+    pub(crate) partitions: Mutex<HashMap<TopicPartition, TrackedPartition>>,
+    /// Makes the broker check the store now.
+    pub(crate) store_failed: Notify,
+    /// The last error of each task that does not belong to a partition, while it fails.
+    pub(crate) task_errors: Mutex<BTreeMap<&'static str, String>>,
+    pub(crate) unknown_directories: Mutex<Vec<String>>,
+    pub(crate) last_read_backup: Mutex<Option<(ListedObject, Arc<ClusterBackup>)>>,
+    pub(crate) metrics_described: Once,
+}
+
+impl std::fmt::Debug for TieredStorage {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("TieredStorage")
+            .field("url", &self.url)
+            .finish_non_exhaustive()
+    }
+}
+
+fn start_runtime() -> std::io::Result<Runtime> {
+    let cores = std::thread::available_parallelism().map_or(1, usize::from);
+    tokio::runtime::Builder::new_multi_thread()
+        .worker_threads((cores / 2).clamp(1, 8))
+        .max_blocking_threads(32)
+        .thread_name("ottla-tier")
+        .on_thread_start(|| {
+            // On Linux this affects only the calling thread. If it fails, the thread keeps its priority.
+            if rustix::process::getpriority_process(None).is_ok_and(|current| current < NICENESS) {
+                let _ = rustix::process::setpriority_process(None, NICENESS);
+            }
+        })
+        .enable_all()
+        .build()
+}
+
+impl TieredStorage {
+    /// Starts the background tasks, which run until `stop` is cancelled. It sends no request, so an unavailable store
+    /// does not delay a broker's startup.
+    pub async fn start(
+        parts: TieredStorageDependencies,
+        stop: CancellationToken,
+    ) -> Result<Arc<Self>, StartError> {
+        let (foreground, settings) = (Handle::current(), StoreSettings::of(&parts.node)?);
+        let url = settings
+            .as_ref()
+            .map(|settings| settings.url.clone())
+            .unwrap_or_default();
+        let (mut background, mut store) = (foreground.clone(), None);
+        if let Some(settings) = settings {
+            let runtime = start_runtime()?;
+            background = runtime.handle().clone();
+            let (runtime, stop) = (StoreRuntime(Some(runtime)), stop.clone());
+            tokio::spawn(async move {
+                stop.cancelled().await;
+                drop(runtime);
+            });
+            let handle = background.clone();
+            let client = tokio::task::spawn_blocking(move || StoreClient::open(&settings, handle));
+            let client = client.await.map_err(std::io::Error::other)??;
+            let cache_bytes = parts.node.value_or_default("ottla.tier.cache.bytes");
+            let cache_bytes = cache_bytes
+                .and_then(|bytes| bytes.trim().parse().ok())
+                .unwrap_or(usize::MAX / 2);
+            store = Some(RemoteStore::new(
+                Arc::new(client),
+                cache_bytes,
+                background.clone(),
+            ));
+        }
+        let storage = Arc::new(Self {
+            node_id: parts.node_id,
+            url,
+            context: TierContext {
+                controller: parts.controller,
+                clock: parts.clock,
+                node: parts.node,
+                store,
+                sizes: ObjectSizes::default(),
+            },
+            replicas: parts.replicas,
+            logs: parts.logs,
+            foreground,
+            partitions: Mutex::default(),
+            store_failed: Notify::new(),
+            task_errors: Mutex::default(),
+            unknown_directories: Mutex::default(),
+            last_read_backup: Mutex::default(),
+            metrics_described: Once::new(),
+        });
+        let this = || Arc::clone(&storage);
+        background.spawn(stop.clone().run_until_cancelled_owned(Scheduler::run(this())));
+        if storage.context.store.is_some() {
+            background.spawn(stop.clone().run_until_cancelled_owned(this().watch_store()));
+            background.spawn(stop.clone().run_until_cancelled_owned(this().back_up_metadata()));
+            background.spawn(stop.run_until_cancelled_owned(this().purge()));
+        }
+        Ok(storage)
+    }
+
+    /// The reader for this broker's replicas, if it has a store.
+    pub fn reader(&self) -> Option<Arc<dyn RemoteLogReader>> {
+        Some(Arc::new(self.context.store.as_ref()?.reader.clone()))
+    }
+
+    /// Whether the broker has an `ottla.tier.url`.
+    pub fn has_store(&self) -> bool {
+        self.context.store.is_some()
+    }
+
+    /// Sends a change to the controller, and waits until this broker's replicas see it.
+    pub async fn alter(&self, change: Change) -> Result<(), CommitError> {
+        self.context.controller.alter(change).await
+    }
+
+    /// Checks that this broker reaches the cluster's store. The error says why it does not, and what to do.
+    pub fn check_store(&self) -> Result<(), String> {
+        let image = self.context.controller.image();
+        self.context
+            .verified_store(&image)
+            .map(drop)
+            .map_err(|error| error.to_string())
+    }
+
+    /// Deletes a tiered partition's records below `up_to`, or below the high watermark, and returns the log start offset.
+    /// The offset is committed to the metadata, so this needs neither the store nor the followers.
+    pub async fn delete_records(
+        &self,
+        partition: &Partition,
+        up_to: Option<Offset>,
+    ) -> Result<Offset, ErrorCode> {
+        let latest = partition.latest(None, FetchIsolation::ReadUncommitted);
+        let (high_watermark, epoch) = latest.map_err(PartitionReadError::code)?;
+        let (tp, start, image) = (
+            partition.tp(),
+            up_to.unwrap_or(high_watermark),
+            self.context.controller.image(),
+        );
+        if start > high_watermark {
+            return Err(ErrorCode::OffsetOutOfRange);
+        }
+        let topic = image
+            .tiering
+            .topics
+            .get(&tp.topic_id)
+            .ok_or(ErrorCode::NotLeaderOrFollower)?;
+        match self
+            .alter(Change::Commit(start_commit(tp, epoch, topic, start)))
+            .await
+        {
+            Ok(()) => {}
+            Err(CommitError::Rejected { .. }) => return Err(ErrorCode::NotLeaderOrFollower),
+            Err(CommitError::Unknown(_)) => return Err(ErrorCode::RequestTimedOut),
+        }
+        partition.apply_committed_log_start().await;
+        Ok(partition.offsets().log_start.max(start))
+    }
+
+    /// Writes the committed offsets of a partition of `__consumer_offsets` that this broker leads in `epoch`. `is_first`
+    /// says that it is the first time in that epoch. Returns whether it succeeded.
+    pub async fn back_up_groups(
+        &self,
+        (partition, epoch): (PartitionIndex, LeaderEpoch),
+        groups: &GroupOffsetsBackup,
+        is_first: bool,
+    ) -> bool {
+        let image = self.context.controller.image();
+        let directory = format!(
+            "{}/{partition}",
+            backup::groups_directory(&backup::cluster_directory(&image))
+        );
+        let write = async {
+            let bucket = &*self.context.verified_store(&image)?.bucket;
+            Ok(backup::write_version(
+                bucket,
+                &directory,
+                epoch.get() as u64,
+                format::encode(groups),
+                is_first,
+            )
+            .await?)
+        };
+        self.note_result("back up group offsets", write.await)
+    }
+
+    /// Records a task's result for [`Self::describe`], logs a new failure, and returns whether it succeeded.
+    fn note_result(&self, task: &'static str, result: Result<(), TaskError>) -> bool {
+        let mut errors = self.task_errors.lock();
+        match &result {
+            // The check of the store reports that.
+            Ok(()) | Err(TaskError::NoStore(_)) => drop(errors.remove(task)),
+            Err(error) => {
+                if errors.insert(task, format!("cannot {task}: {error}")).is_none() {
+                    tracing::warn!(%error, "cannot {task}; will retry");
+                }
+            }
+        }
+        result.is_ok()
+    }
+
+    /// Checks the store periodically, and at once after a failure or when the metadata names another one.
+    async fn watch_store(self: Arc<Self>) {
+        let Some(store) = &self.context.store else { return };
+        let (mut check, mut backoff, mut has_logged) = (StoreCheck::default(), RECHECK.0, false);
+        loop {
+            sleep(RECHECK.0).await;
+            let image = self.context.controller.image();
+            if image
+                .brokers
+                .get(&self.node_id)
+                .is_none_or(|me| me.epoch != self.replicas.broker_epoch())
+            {
+                continue;
+            }
+            let result = check.run(&self.context, store, &self.url).await;
+            match &result {
+                Ok(_) if std::mem::take(&mut has_logged) => {
+                    tracing::info!(url = self.url, "the object store is available again");
+                }
+                Err(_) if image.metadata_version() < protocol::features::TIERED_STORAGE => {}
+                // The first attempts may lose the race to register the store.
+                Err(error) if backoff > 4 * RECHECK.0 && !std::mem::replace(&mut has_logged, true) => {
+                    tracing::error!(error, "the object store is unavailable; uploads are paused");
+                }
+                _ => {}
+            }
+            let interval = self.context.settings(&image).task_interval;
+            backoff = if result.is_ok() {
+                RECHECK.0
+            } else {
+                (backoff * 2).min(RECHECK.1)
+            };
+            let until = Instant::now()
+                + if result.is_ok() {
+                    interval
+                } else {
+                    backoff.min(interval)
+                };
+            let checked = result.as_ref().ok().or(image.tiering.store.as_ref()).cloned();
+            *store.verified_id.lock() = result;
+            drop(image);
+            while Instant::now() < until && self.context.controller.image().tiering.store == checked {
+                let pause = until
+                    .saturating_duration_since(Instant::now())
+                    .min(Duration::from_secs(1));
+                if timeout(pause, self.store_failed.notified()).await.is_ok() {
+                    break;
+                }
+            }
+        }
+    }
+
+    /// Waits for one task interval. Returns the metadata if this broker then looks after the whole store.
+    async fn next_turn(&self) -> Option<Arc<ClusterImage>> {
+        let began = Instant::now();
+        loop {
+            let interval = self
+                .context
+                .settings(&self.context.controller.image())
+                .task_interval;
+            match interval
+                .checked_sub(began.elapsed())
+                .filter(|left| !left.is_zero())
+            {
+                Some(left) => sleep(left.min(Duration::from_secs(1))).await,
+                None => break,
+            }
+        }
+        let image = self.context.controller.image();
+        let is_first = image
+            .live_brokers()
+            .next()
+            .is_some_and(|first| first.id == self.node_id);
+        is_first.then_some(image)
+    }
+
+    async fn back_up_metadata(self: Arc<Self>) {
+        let mut backup = MetadataBackup::default();
+        loop {
+            let result = if self.next_turn().await.is_some() {
+                backup.run(&self.context).await
+            } else {
+                // Another broker may write newer backups meanwhile.
+                backup = MetadataBackup::default();
+                Ok(())
+            };
+            self.note_result("back up the metadata", result);
+        }
+    }
+
+    async fn purge(self: Arc<Self>) {
+        let (mut purger, mut audited) = (Purger::default(), None::<Instant>);
+        loop {
+            let Some(settings) = self.next_turn().await.map(|image| self.context.settings(&image)) else {
+                audited = None;
+                self.unknown_directories.lock().clear();
+                self.note_result("purge deleted topics", Ok(()));
+                continue;
+            };
+            let mut result = purger.run(&self.context, settings.delete_delay).await;
+            if result.is_ok() && audited.is_none_or(|audited| audited.elapsed() >= settings.sweep_interval())
+            {
+                result = unknown_directories(&self.context).await.map(|unknown| {
+                    let mut known = self.unknown_directories.lock();
+                    if !unknown.is_empty() && unknown != *known {
+                        tracing::warn!(directories = ?unknown, "the object store has directories that no topic uses; they are kept");
+                    }
+                    (*known, audited) = (unknown, Some(Instant::now()));
+                });
+            }
+            self.note_result("purge deleted topics", result);
+        }
+    }
+}

@@ -1,0 +1,466 @@
+//! Reads manifests, pages, footers and blocks through the caches, and serves consumers' fetches from them.
+
+use std::any::Any;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::FutureExt;
+use futures::future::{BoxFuture, join_all};
+use metadata::tiering::TierPointer;
+use parking_lot::Mutex;
+use protocol::grpc::v1::{ManifestSummary, RemoteBlock, RemoteSegment, TierPageSummary};
+use protocol::{LeaderEpoch, Offset};
+use replication::{EpochEndOffset, RemoteLogReader, RemoteReadFailed, TieredOutcomes};
+use storage::{ReadCommittedResult, ReadOutcome, ReadRequest, TimestampedOffset};
+use tokio::runtime::Handle;
+use tokio::time::Instant;
+
+use crate::cache::{Cache, CacheKey};
+use crate::format::{Block, Footer, MAX_MESSAGE_BYTES, Manifest, Page};
+use crate::metric_names;
+use crate::rate::RateLimiter;
+use crate::store::{Bucket, StoreError, StoreFuture};
+
+/// How long a downloaded block waits for its reader before it may be evicted.
+const BLOCK_PROTECTION: Duration = Duration::from_secs(2);
+/// The least memory that is accounted for a block. It bounds the number of cached blocks.
+const MIN_BLOCK_WEIGHT: usize = 64 << 10;
+/// How far ahead of a sequential reader blocks are downloaded, in bytes and in segments.
+const READ_AHEAD_BYTES: u64 = 16 << 20;
+const READ_AHEAD_SEGMENTS: usize = 8;
+/// The minimum interval between two log messages about failed reads.
+const LOG_INTERVAL: Duration = Duration::from_secs(10);
+/// How long a missing or damaged object is reported after it was last needed.
+const DAMAGE_LIFETIME: Duration = Duration::from_secs(900);
+
+/// Whether a lookup may download.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Access {
+    /// The lookup never waits, and fails with [`LookupError::NotCached`] instead.
+    CacheOnly,
+    Download,
+}
+
+/// Why a part of an object is not available.
+#[derive(Debug)]
+pub(crate) enum LookupError {
+    NotCached,
+    Store(StoreError),
+}
+
+impl From<StoreError> for LookupError {
+    fn from(error: StoreError) -> Self {
+        Self::Store(error)
+    }
+}
+
+impl LookupError {
+    /// The error of a lookup with [`Access::Download`].
+    fn into_store_error(self) -> StoreError {
+        match self {
+            Self::Store(error) => error,
+            Self::NotCached => unreachable!("the lookup was allowed to download"),
+        }
+    }
+}
+
+#[derive(Debug, Default)]
+struct ReadFailures {
+    logged: Option<Instant>,
+    damaged: Option<(Instant, StoreError)>,
+}
+
+/// The reader of one broker. Clones share the caches.
+#[derive(Clone)]
+pub(crate) struct RemoteReader {
+    bucket: Arc<dyn Bucket>,
+    /// Manifests, pages and footers. They have their own cache, so that they never wait for memory behind blocks.
+    indexes: Arc<Cache<Arc<dyn Any + Send + Sync>>>,
+    blocks: Arc<Cache<Arc<Block>>>,
+    pub(crate) rate: Arc<RateLimiter>,
+    failures: Arc<Mutex<ReadFailures>>,
+    runtime: Handle,
+}
+
+/// The memory of a decoded manifest, page or footer of `bytes` bytes.
+fn index_weight(bytes: u64) -> usize {
+    1024 + 3 * bytes as usize
+}
+
+impl RemoteReader {
+    pub(crate) fn new(bucket: Arc<dyn Bucket>, cache_bytes: usize, runtime: Handle) -> Self {
+        Self {
+            bucket,
+            indexes: Cache::new(cache_bytes / 8, Duration::ZERO, runtime.clone()),
+            blocks: Cache::new(cache_bytes - cache_bytes / 8, BLOCK_PROTECTION, runtime.clone()),
+            rate: Arc::new(RateLimiter::unlimited()),
+            failures: Arc::default(),
+            runtime,
+        }
+    }
+
+    pub(crate) fn cached_bytes(&self) -> usize {
+        self.indexes.reserved() + self.blocks.reserved()
+    }
+
+    /// The latest missing or damaged object, if it was needed recently.
+    pub(crate) fn recent_damage(&self) -> Option<StoreError> {
+        let damaged = self.failures.lock().damaged.clone();
+        damaged
+            .filter(|(at, _)| at.elapsed() < DAMAGE_LIFETIME)
+            .map(|(_, error)| error)
+    }
+
+    /// Records and logs the failure to read an object that a committed manifest names.
+    pub(crate) fn report(&self, error: &StoreError) -> RemoteReadFailed {
+        let (mut failures, now) = (self.failures.lock(), Instant::now());
+        if error.concerns_object() {
+            metrics::counter!(metric_names::DAMAGED_OBJECTS).increment(1);
+            failures.damaged = Some((now, error.clone()));
+        }
+        if failures.logged.is_none_or(|logged| now - logged >= LOG_INTERVAL) {
+            failures.logged = Some(now);
+            tracing::error!(%error, "a read from tiered storage failed");
+        }
+        RemoteReadFailed
+    }
+
+    async fn index<T: Any + Send + Sync>(
+        &self,
+        key: &str,
+        (position, bytes): (u64, u64),
+        decode: fn(&[u8]) -> Result<T, String>,
+        access: Access,
+    ) -> Result<Arc<T>, LookupError> {
+        let (Some(end), 1..=MAX_MESSAGE_BYTES) = (position.checked_add(bytes), bytes) else {
+            return Err(StoreError::damaged(key, format_args!("its index cannot have {bytes} bytes")).into());
+        };
+        let cache_key = (key.to_owned(), position);
+        let value = match access {
+            Access::CacheOnly => self.indexes.peek(&cache_key).ok_or(LookupError::NotCached)??,
+            Access::Download => {
+                let (bucket, key) = (Arc::clone(&self.bucket), key.to_owned());
+                let load = async move {
+                    let bytes = bucket.get(&key, position..end).await?;
+                    let value = decode(&bytes).map_err(|why| StoreError::damaged(&key, why))?;
+                    Ok(Arc::new(value) as Arc<dyn Any + Send + Sync>)
+                };
+                self.indexes.get(cache_key, index_weight(bytes), load).await?
+            }
+        };
+        value
+            .downcast()
+            .map_err(|_| StoreError::damaged(key, "it is listed as two kinds of object").into())
+    }
+
+    async fn manifest_with(
+        &self,
+        summary: &ManifestSummary,
+        access: Access,
+    ) -> Result<Arc<Manifest>, LookupError> {
+        self.index(
+            &summary.key,
+            (0, summary.manifest_bytes),
+            Manifest::decode,
+            access,
+        )
+        .await
+    }
+
+    async fn page_with(&self, page: &TierPageSummary, access: Access) -> Result<Arc<Page>, LookupError> {
+        self.index(&page.key, (0, page.page_bytes), Page::decode, access)
+            .await
+    }
+
+    async fn footer_with(&self, segment: &RemoteSegment, access: Access) -> Result<Arc<Footer>, LookupError> {
+        let range = (segment.batch_bytes, segment.footer_bytes);
+        let footer = self.index(&segment.key, range, Footer::decode, access).await?;
+        if footer.0.blocks.last().map(|last| last.end_offset) != Some(segment.end_offset) {
+            return Err(
+                StoreError::damaged(&segment.key, "it has other offsets than its manifest says").into(),
+            );
+        }
+        Ok(footer)
+    }
+
+    pub(crate) async fn manifest(&self, summary: &ManifestSummary) -> Result<Arc<Manifest>, StoreError> {
+        self.manifest_with(summary, Access::Download)
+            .await
+            .map_err(LookupError::into_store_error)
+    }
+
+    pub(crate) async fn page(&self, page: &TierPageSummary) -> Result<Arc<Page>, StoreError> {
+        self.page_with(page, Access::Download)
+            .await
+            .map_err(LookupError::into_store_error)
+    }
+
+    pub(crate) async fn footer(&self, segment: &RemoteSegment) -> Result<Arc<Footer>, StoreError> {
+        self.footer_with(segment, Access::Download)
+            .await
+            .map_err(LookupError::into_store_error)
+    }
+
+    /// Caches a manifest that this broker has just written, so that its next upload need not read it.
+    pub(crate) fn remember(&self, summary: &ManifestSummary, manifest: Manifest) {
+        let value: Arc<dyn Any + Send + Sync> = Arc::new(manifest);
+        let weight = index_weight(summary.manifest_bytes);
+        drop(
+            self.indexes
+                .get((summary.key.clone(), 0), weight, std::future::ready(Ok(value))),
+        );
+    }
+
+    /// Starts downloading a block, unless it is cached.
+    pub(crate) fn block(&self, segment: &RemoteSegment, listed: &RemoteBlock) -> StoreFuture<Arc<Block>> {
+        let (bucket, rate, key, listed) = (
+            Arc::clone(&self.bucket),
+            Arc::clone(&self.rate),
+            segment.key.clone(),
+            *listed,
+        );
+        let bytes = listed.bytes as usize;
+        let load = async move {
+            rate.acquire(bytes).await;
+            let bytes = bucket
+                .get(&key, listed.position..listed.position + u64::from(listed.bytes))
+                .await?;
+            Block::new(bytes, &listed)
+                .map(Arc::new)
+                .map_err(|why| StoreError::damaged(&key, why))
+        };
+        let weight = (bytes + bytes / 256).max(MIN_BLOCK_WEIGHT);
+        self.blocks.get(block_key(segment, &listed), weight, load)
+    }
+
+    /// Lets the cache evict a block, because its reader is done with it.
+    pub(crate) fn release(&self, segment: &RemoteSegment, listed: &RemoteBlock) {
+        self.blocks.release(&block_key(segment, listed));
+    }
+
+    /// Returns the first segment that ends after `offset`.
+    async fn segment_with(
+        &self,
+        pointer: &TierPointer,
+        offset: Offset,
+        access: Access,
+    ) -> Result<Option<RemoteSegment>, LookupError> {
+        let Some(summary) = &pointer.manifest else {
+            return Ok(None);
+        };
+        let manifest = self.manifest_with(summary, access).await?;
+        let find = |segments: &[RemoteSegment]| {
+            segments
+                .get(segments.partition_point(|segment| segment.end_offset <= offset.get()))
+                .cloned()
+        };
+        let pages = &manifest.0.pages;
+        match pages.get(pages.partition_point(|page| page.end_offset <= offset.get())) {
+            Some(page) => Ok(find(&self.page_with(page, access).await?.0.segments)),
+            None => Ok(find(&manifest.0.segments)),
+        }
+    }
+
+    /// Like [`Self::segment_with`] for an offset below the tiered end, and also returns the segment's footer.
+    async fn locate(
+        &self,
+        pointer: &TierPointer,
+        offset: Offset,
+        access: Access,
+    ) -> Result<(RemoteSegment, Arc<Footer>), LookupError> {
+        let segment = self.segment_with(pointer, offset, access).await?.ok_or_else(|| {
+            let key = pointer
+                .manifest
+                .as_ref()
+                .map_or("the manifest", |summary| &summary.key);
+            StoreError::damaged(key, format_args!("it lists no segment with offset {offset}"))
+        })?;
+        let footer = self.footer_with(&segment, access).await?;
+        Ok((segment, footer))
+    }
+
+    /// Copies batches from the cached blocks of one segment. The copy does not keep a block in memory.
+    async fn read(
+        &self,
+        pointer: &TierPointer,
+        request: ReadRequest,
+    ) -> Result<ReadCommittedResult, LookupError> {
+        let (segment, footer) = self.locate(pointer, request.from, Access::CacheOnly).await?;
+        let (mut bytes, mut first, mut next) = (Vec::new(), None, request.from);
+        let mut has_finished_block = false;
+        for listed in &footer.0.blocks[footer.block_with(request.from)..] {
+            let block = match self.blocks.peek(&block_key(&segment, listed)) {
+                Some(Ok(block)) => block,
+                _ if first.is_some() => break,
+                Some(Err(error)) => return Err(error.into()),
+                None => return Err(LookupError::NotCached),
+            };
+            let batches = block.batches_from(next);
+            let mut taken = Vec::new();
+            let mut size = bytes.len();
+            let mut is_full = false;
+            for (header, batch) in batches {
+                let fits =
+                    size + batch.len() <= request.max_bytes || (first.is_none() && request.min_one_batch);
+                if !fits || header.next_offset() > request.upper {
+                    is_full = true;
+                    break;
+                }
+                first.get_or_insert(header.base_offset);
+                (size, next) = (size + batch.len(), header.next_offset());
+                taken.push(batch);
+            }
+            bytes.reserve_exact(size - bytes.len());
+            for batch in taken {
+                bytes.extend_from_slice(batch);
+            }
+            if is_full {
+                break;
+            }
+            self.release(&segment, listed);
+            has_finished_block = true;
+        }
+        if has_finished_block && next < pointer.end() {
+            self.runtime.spawn(self.clone().read_ahead(pointer.clone(), next));
+        }
+        Ok(ReadCommittedResult {
+            aborted: if first.is_some() {
+                footer.aborted_within(request.from, next)
+            } else {
+                Vec::new()
+            },
+            read: ReadOutcome {
+                bytes: Bytes::from(bytes),
+                first,
+                next_offset: next,
+            },
+        })
+    }
+
+    /// Starts the downloads that a sequential reader at `from` needs next, as far as the cache has spare room. Failures
+    /// are left to the reader that needs the records.
+    async fn read_ahead(self, pointer: TierPointer, from: Offset) {
+        let (mut offset, mut budget, mut ranges) = (from, READ_AHEAD_BYTES, Vec::new());
+        while budget > 0 && ranges.len() < READ_AHEAD_SEGMENTS && self.blocks.has_spare_room() {
+            let Ok(Some(segment)) = self.segment_with(&pointer, offset, Access::Download).await else {
+                break;
+            };
+            // Only the first segment's footer is needed to know how much of the segment remains.
+            let mut start = 0;
+            if offset.get() > segment.base_offset
+                && let Ok(footer) = self.footer(&segment).await
+            {
+                start = footer.0.blocks[footer.block_with(offset)].position;
+            }
+            let bytes = segment.batch_bytes.saturating_sub(start).min(budget);
+            (offset, budget) = (Offset(segment.end_offset), budget - bytes);
+            ranges.push((segment, start..start + bytes));
+        }
+        let reader = &self;
+        let downloads = ranges.iter().map(|(segment, range)| async move {
+            let Ok(footer) = reader.footer(segment).await else {
+                return;
+            };
+            let blocks = footer
+                .0
+                .blocks
+                .iter()
+                .filter(|block| range.contains(&block.position));
+            for listed in blocks.take_while(|_| reader.blocks.has_spare_room()) {
+                drop(reader.block(segment, listed));
+            }
+        });
+        join_all(downloads).await;
+    }
+
+    /// Returns the transactions that span the tiered end.
+    pub(crate) async fn outcomes_at_end(&self, pointer: &TierPointer) -> Result<TieredOutcomes, StoreError> {
+        let located = self
+            .locate(pointer, Offset(pointer.end().get() - 1), Access::Download)
+            .await;
+        let (segment, footer) = located.map_err(LookupError::into_store_error)?;
+        footer
+            .outcomes(pointer.end())
+            .map_err(|why| StoreError::damaged(&segment.key, why))
+    }
+
+    /// Runs a lookup on the store's runtime, because it may decompress batches.
+    fn lookup<T: Send + 'static>(
+        &self,
+        lookup: impl Future<Output = Result<T, StoreError>> + Send + 'static,
+    ) -> BoxFuture<'static, Result<T, RemoteReadFailed>> {
+        let (reader, task) = (
+            self.clone(),
+            tokio_util::task::AbortOnDropHandle::new(self.runtime.spawn(lookup)),
+        );
+        task.map(move |found| {
+            found
+                .map_err(|_stopped| RemoteReadFailed)?
+                .map_err(|error| reader.report(&error))
+        })
+        .boxed()
+    }
+}
+
+fn block_key(segment: &RemoteSegment, listed: &RemoteBlock) -> CacheKey {
+    (segment.key.clone(), listed.position)
+}
+
+impl RemoteLogReader for RemoteReader {
+    fn read_cached(
+        &self,
+        pointer: &TierPointer,
+        request: ReadRequest,
+    ) -> Option<Result<ReadCommittedResult, RemoteReadFailed>> {
+        match self.read(pointer, request).now_or_never()? {
+            Ok(read) => Some(Ok(read)),
+            Err(LookupError::NotCached) => None,
+            Err(LookupError::Store(error)) => Some(Err(self.report(&error))),
+        }
+    }
+
+    fn download(&self, pointer: TierPointer, from: Offset) -> BoxFuture<'static, ()> {
+        let reader = self.clone();
+        Box::pin(async move {
+            // The caches keep a failure for the read that follows.
+            if let Ok((segment, footer)) = reader.locate(&pointer, from, Access::Download).await {
+                let _ = reader
+                    .block(&segment, &footer.0.blocks[footer.block_with(from)])
+                    .await;
+            }
+        })
+    }
+
+    fn offset_for_timestamp(
+        &self,
+        pointer: TierPointer,
+        timestamp: i64,
+        until: Offset,
+    ) -> BoxFuture<'static, Result<Option<TimestampedOffset>, RemoteReadFailed>> {
+        let reader = self.clone();
+        self.lookup(async move { reader.find_timestamp(&pointer, timestamp, until).await })
+    }
+
+    fn largest_timestamp(
+        &self,
+        pointer: TierPointer,
+    ) -> BoxFuture<'static, Result<Option<i64>, RemoteReadFailed>> {
+        let reader = self.clone();
+        self.lookup(async move { reader.find_largest_timestamp(&pointer).await })
+    }
+
+    fn end_of_epoch(
+        &self,
+        pointer: TierPointer,
+        epoch: LeaderEpoch,
+    ) -> BoxFuture<'static, Result<Option<EpochEndOffset>, RemoteReadFailed>> {
+        let reader = self.clone();
+        self.lookup(async move {
+            match &pointer.manifest {
+                Some(summary) => Ok(reader.manifest(summary).await?.end_of_epoch(epoch)),
+                None => Ok(None),
+            }
+        })
+    }
+}

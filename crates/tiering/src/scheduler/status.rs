@@ -1,0 +1,208 @@
+//! The sizes, lags and problems of a broker's tiered partitions, for metrics and for `DescribeTiering`.
+
+use std::time::Duration;
+
+use metadata::ClusterImage;
+use metadata::configs::{BrokerTierSettings, TopicTierSettings, UploadPolicy};
+use metadata::tiering::TierPointer;
+use protocol::TopicPartition;
+use protocol::features::TIERED_STORAGE;
+use protocol::grpc::v1::{
+    DescribeTieringResponse, TierUsage, TieredPartitionStatus, TieredTopicStatus, TieringBroker,
+};
+use replication::LeaderLogView;
+use tokio::time::Instant;
+
+use super::{TrackedPartition, first_pending};
+use crate::housekeeping::MAX_UNKNOWN;
+use crate::{TieredStorage, metric_names};
+
+/// Adds a partition's or another broker's usage to `total`. The error that has lasted longest is kept.
+pub fn add_usage(total: &mut TierUsage, more: &TierUsage) {
+    if !more.error.is_empty() && (total.error.is_empty() || more.overdue_ms > total.overdue_ms) {
+        total.error.clone_from(&more.error);
+    }
+    total.local_bytes += more.local_bytes;
+    total.remote_bytes = total.remote_bytes.saturating_add(more.remote_bytes);
+    total.upload_lag_bytes += more.upload_lag_bytes;
+    total.upload_lag_ms = total.upload_lag_ms.max(more.upload_lag_ms);
+    total.overdue_ms = total.overdue_ms.max(more.overdue_ms);
+}
+
+impl TrackedPartition {
+    /// The partition's usage. `view` is `None` while the elected replica waits for the store.
+    pub(super) fn usage(
+        &self,
+        pointer: &TierPointer,
+        view: Option<&LeaderLogView>,
+        uploads: UploadPolicy,
+        settings: BrokerTierSettings,
+        now: Instant,
+    ) -> TierUsage {
+        let lag = self.lag.age(now);
+        let late = match uploads {
+            UploadPolicy::Prompt => lag.saturating_sub(settings.upload_interval),
+            UploadPolicy::Delayed(_) | UploadPolicy::Disabled => Duration::ZERO,
+        };
+        let failing = self.failure.as_ref().map_or(Duration::ZERO, |failure| {
+            now.saturating_duration_since(failure.since)
+        });
+        let error = match (&self.failure, view) {
+            (Some(failure), Some(_)) => failure.error.to_string(),
+            (Some(failure), None) => format!(
+                "the new leader lacks records and must read the store first: {}",
+                failure.error
+            ),
+            (None, Some(view))
+                if !late.is_zero()
+                    && view.stable <= first_pending(pointer, view)
+                    && view.stable < view.high_watermark =>
+            {
+                format!(
+                    "the open transaction at offset {} holds back the uploads. `ottla transactions find-hanging` \
+                     shows whether it is hanging",
+                    view.stable
+                )
+            }
+            (None, _) => String::new(),
+        };
+        let manifest = pointer.manifest.as_ref().filter(|_| pointer.has_remote_records());
+        TierUsage {
+            local_bytes: view.map_or(0, |view| view.log.size_bytes()),
+            remote_bytes: manifest.map_or(0, |manifest| manifest.segment_bytes),
+            upload_lag_bytes: view.map_or(0, |view| {
+                view.log.bytes_between(first_pending(pointer, view), view.end)
+            }),
+            upload_lag_ms: lag.as_millis() as u64,
+            overdue_ms: late.max(failing).as_millis() as u64,
+            error,
+        }
+    }
+}
+
+impl TieredStorage {
+    /// Why the broker cannot use the store, if it has one or needs one.
+    fn store_problem(&self, image: &ClusterImage) -> Option<String> {
+        let is_needed = self.has_store() || !image.tiering.topics.is_empty();
+        let error = self.context.verified_store(image).err();
+        error
+            .filter(|_| is_needed && image.metadata_version() >= TIERED_STORAGE)
+            .map(|error| error.to_string())
+    }
+
+    /// Sets the gauges. A broker that has never had a store or a tiered topic has none.
+    pub(super) fn report_usage(&self, total: &TierUsage, has_tiered_topics: bool) {
+        if has_tiered_topics || self.context.store.is_some() {
+            self.metrics_described.call_once(metric_names::describe);
+        }
+        if !self.metrics_described.is_completed() {
+            return;
+        }
+        let is_available = self.store_problem(&self.context.controller.image()).is_none();
+        let cached = self
+            .context
+            .store
+            .as_ref()
+            .map_or(0, |store| store.reader.cached_bytes());
+        for (name, value) in [
+            (metric_names::STORE_AVAILABLE, f64::from(u8::from(is_available))),
+            (metric_names::LOCAL_BYTES, total.local_bytes as f64),
+            (metric_names::REMOTE_BYTES, total.remote_bytes as f64),
+            (metric_names::UPLOAD_LAG_BYTES, total.upload_lag_bytes as f64),
+            (
+                metric_names::UPLOAD_LAG_SECONDS,
+                total.upload_lag_ms as f64 / 1000.0,
+            ),
+            (metric_names::OVERDUE_SECONDS, total.overdue_ms as f64 / 1000.0),
+            (metric_names::CACHE_BYTES, cached as f64),
+        ] {
+            metrics::gauge!(name).set(value);
+        }
+    }
+
+    /// Describes this broker and the tiered partitions that it leads. Every tiered topic is listed, or only `only`, with
+    /// its partitions.
+    pub fn describe(&self, only: Option<&str>) -> DescribeTieringResponse {
+        let (image, now) = (self.context.controller.image(), Instant::now());
+        let settings = self.context.settings(&image);
+        let mut unknown_objects = self.unknown_directories.lock().clone();
+        let mut topics = Vec::new();
+        for (id, tiered) in &image.tiering.topics {
+            let Some(topic) = image
+                .topics
+                .get(id)
+                .filter(|topic| only.is_none_or(|only| topic.name.as_str() == only))
+            else {
+                continue;
+            };
+            let uploads = TopicTierSettings::resolve(&image, &topic.name, &self.context.node).uploads;
+            let (mut total, mut partitions) = (TierUsage::default(), Vec::new());
+            for (&index, _) in topic
+                .partitions
+                .iter()
+                .filter(|(_, known)| known.leader == Some(self.node_id))
+            {
+                let (tp, pointer) = (TopicPartition::new(*id, index), tiered.pointer(index));
+                let view = self
+                    .replicas
+                    .partition(tp)
+                    .ok()
+                    .and_then(|partition| partition.leader_log());
+                let usage_of = |tracked: &TrackedPartition| {
+                    tracked.usage(&pointer, view.as_ref(), uploads, settings, now)
+                };
+                let mut usage = match self.partitions.lock().get(&tp) {
+                    Some(tracked) => {
+                        let room = MAX_UNKNOWN.saturating_sub(unknown_objects.len());
+                        unknown_objects.extend(tracked.unknown_objects.iter().take(room).cloned());
+                        usage_of(tracked)
+                    }
+                    None => usage_of(&TrackedPartition::new(tp, Default::default(), now)),
+                };
+                if !usage.error.is_empty() {
+                    usage.error = format!("partition {index}: {}", usage.error);
+                }
+                add_usage(&mut total, &usage);
+                let (start, end) = view.map_or_else(
+                    || (pointer.evictable_below(), pointer.evictable_below()),
+                    |view| (view.start, view.end),
+                );
+                partitions.extend(only.map(|_| TieredPartitionStatus {
+                    partition: index.get(),
+                    log_start_offset: pointer.visible_start(start).get(),
+                    local_start_offset: start.max(pointer.log_start).get(),
+                    tiered_end_offset: pointer.end().get(),
+                    log_end_offset: end.get(),
+                    usage: Some(usage),
+                }));
+            }
+            topics.push(TieredTopicStatus {
+                name: topic.name.to_string(),
+                usage: Some(total),
+                partitions,
+                has_read_only_objects: tiered.inherited.iter().any(|inherited| !inherited.owned),
+            });
+        }
+        let error = self.store_problem(&image);
+        let damage = self
+            .context
+            .store
+            .as_ref()
+            .and_then(|store| store.reader.recent_damage());
+        let broker = TieringBroker {
+            broker_id: self.node_id.get(),
+            url: self.url.clone(),
+            error: error
+                .or_else(|| self.task_errors.lock().values().next().cloned())
+                .unwrap_or_default(),
+            unknown_objects,
+            damaged_object: damage.map(|error| error.to_string()).unwrap_or_default(),
+        };
+        DescribeTieringResponse {
+            brokers: vec![broker],
+            topics,
+            pending_purges: image.tiering.purges.len() as u32,
+            unavailable: Vec::new(),
+        }
+    }
+}

@@ -1,0 +1,83 @@
+//! The errors of the object store, each with its remedy.
+
+use std::fmt::Display;
+
+/// The maximum length of a cause in an error message, in characters. A server's response may be a whole web page.
+const MAX_CAUSE: usize = 400;
+
+/// The class of a [`StoreError`], which determines the remedy.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum StoreErrorKind {
+    /// The store is unreachable or failed.
+    Unavailable,
+    /// The credentials are wrong or lack a permission.
+    Denied,
+    NoBucket,
+    /// The object does not exist.
+    Missing,
+    /// The object's contents are invalid.
+    Damaged,
+}
+
+/// A failed operation on the object store. Its message names the object and the remedy.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("cannot {operation} {object}: {cause}. {}", self.remedy())]
+pub struct StoreError {
+    pub(crate) kind: StoreErrorKind,
+    operation: &'static str,
+    object: String,
+    cause: String,
+}
+
+impl StoreError {
+    pub(crate) fn new(
+        kind: StoreErrorKind,
+        operation: &'static str,
+        object: &str,
+        cause: impl Display,
+    ) -> Self {
+        let cause = cause.to_string();
+        let cause = cause.split_whitespace().collect::<Vec<_>>().join(" ");
+        Self {
+            kind,
+            operation,
+            object: object.to_owned(),
+            cause: cause
+                .trim_end_matches('.')
+                .chars()
+                .filter(|c| !c.is_control())
+                .take(MAX_CAUSE)
+                .collect(),
+        }
+    }
+
+    /// The error for an object whose contents are invalid.
+    pub(crate) fn damaged(key: &str, cause: impl Display) -> Self {
+        Self::new(
+            StoreErrorKind::Damaged,
+            "read",
+            key,
+            format_args!("the object is damaged: {cause}"),
+        )
+    }
+
+    /// Whether the store works, and the object is missing or damaged.
+    pub(crate) fn concerns_object(&self) -> bool {
+        matches!(self.kind, StoreErrorKind::Missing | StoreErrorKind::Damaged)
+    }
+
+    fn remedy(&self) -> &'static str {
+        match self.kind {
+            StoreErrorKind::Unavailable => {
+                "Check that the store is running, and that ottla.tier.url and ottla.tier.endpoint are correct"
+            }
+            StoreErrorKind::Denied => {
+                "Check the credentials in the ottla.tier keys: they must allow reading, writing, listing and deleting"
+            }
+            StoreErrorKind::NoBucket => "Create the bucket, or correct ottla.tier.url",
+            StoreErrorKind::Missing | StoreErrorKind::Damaged => {
+                "Restore the object from an earlier version or a copy, or delete its records with DeleteRecords"
+            }
+        }
+    }
+}

@@ -1,0 +1,66 @@
+//! The object store, reduced to the operations that tiered storage uses.
+
+mod client;
+mod error;
+mod settings;
+mod writer;
+
+use std::fmt::Debug;
+use std::ops::Range;
+
+use bytes::Bytes;
+use futures::future::BoxFuture;
+
+pub(crate) use client::StoreClient;
+pub use error::StoreError;
+pub(crate) use error::StoreErrorKind;
+pub use settings::{StoreSettings, StoreSettingsError};
+pub(crate) use writer::{ObjectWriter, PARTS_IN_MEMORY};
+
+/// The result of an operation on the store.
+pub(crate) type StoreFuture<T> = BoxFuture<'static, Result<T, StoreError>>;
+
+/// An object in a listing.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct ListedObject {
+    pub(crate) key: String,
+    pub(crate) bytes: u64,
+    /// When the object was written, by the store's clock.
+    pub(crate) modified_ms: i64,
+}
+
+/// A bucket, or a prefix or folder that serves as one. Keys are relative to it.
+///
+/// A write is atomic and durable when it succeeds. A write or deletion that fails may still take effect, even later. No
+/// operation is conditional, because the controller orders all changes.
+pub(crate) trait Bucket: Debug + Send + Sync {
+    /// Writes an object.
+    fn put(&self, key: &str, bytes: Bytes) -> StoreFuture<()>;
+
+    /// Begins to write an object in parts.
+    fn begin_upload(&self, key: &str) -> StoreFuture<Box<dyn PartUpload>>;
+
+    /// Reads a range of an object. The result is shorter if the object ends inside the range.
+    fn get(&self, key: &str, range: Range<u64>) -> StoreFuture<Bytes>;
+
+    /// Lists up to `limit` of the objects anywhere below `directory`, in no order.
+    fn list(&self, directory: &str, limit: usize) -> StoreFuture<Vec<ListedObject>>;
+
+    /// Lists the keys of the directories directly below `directory`, which is empty for the top. Some may be empty.
+    fn list_directories(&self, directory: &str) -> StoreFuture<Vec<String>>;
+
+    /// Deletes objects. A key that does not exist is not an error.
+    fn delete(&self, keys: Vec<String>) -> StoreFuture<()>;
+}
+
+/// An object that is being written in parts. It does not exist until it is completed.
+pub(crate) trait PartUpload: Send {
+    /// Starts writing the next part.
+    fn put_part(&mut self, bytes: Bytes) -> StoreFuture<()>;
+
+    /// Creates the object from the parts, all of which must have been written. A failure discards the parts.
+    fn complete(self: Box<Self>) -> StoreFuture<()>;
+
+    /// Discards the parts.
+    fn abort(self: Box<Self>) -> StoreFuture<()>;
+}

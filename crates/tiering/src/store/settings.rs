@@ -1,0 +1,244 @@
+//! The location of the object store and its credentials. Parsing them opens no connection.
+
+use std::fmt;
+use std::path::PathBuf;
+
+use metadata::configs::NodeDefaults;
+
+const URL: &str = "ottla.tier.url";
+const KEY_ID: &str = "ottla.tier.access.key.id";
+const SECRET: &str = "ottla.tier.secret.access.key";
+const ACCOUNT_FILE: &str = "ottla.tier.service.account.file";
+const INSTANCE: &str = "ottla.tier.instance.credentials";
+
+/// Why the `ottla.tier` keys do not describe a usable store.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{0}")]
+pub struct StoreSettingsError(pub(super) String);
+
+/// A cloud's object storage service.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Provider {
+    S3,
+    Gcs,
+    Azure,
+}
+
+/// How a broker authenticates. There is no default, because the client library would ask a metadata service.
+#[derive(Clone, PartialEq, Eq)]
+pub(super) enum Credentials {
+    /// The secret that belongs to [`CloudBucket::key_id`].
+    Secret(String),
+    ServiceAccountFile(String),
+    /// The operator has allowed requests to the cloud's metadata service.
+    Instance,
+}
+
+impl fmt::Debug for Credentials {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Secret(_) => "Secret",
+            Self::ServiceAccountFile(_) => "ServiceAccountFile",
+            Self::Instance => "Instance",
+        })
+    }
+}
+
+/// A prefix in a cloud bucket, and how to reach it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct CloudBucket {
+    pub(super) provider: Provider,
+    pub(super) bucket: String,
+    pub(super) prefix: String,
+    pub(super) endpoint: Option<String>,
+    pub(super) region: String,
+    /// S3's access key id, or Azure's account name. Empty if it is not needed.
+    pub(super) key_id: String,
+    pub(super) credentials: Credentials,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum StoreLocation {
+    Folder(PathBuf),
+    Cloud(CloudBucket),
+}
+
+/// The validated `ottla.tier` keys that name the store.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct StoreSettings {
+    pub(crate) url: String,
+    pub(super) location: StoreLocation,
+}
+
+fn invalid<T>(why: impl Into<String>) -> Result<T, StoreSettingsError> {
+    Err(StoreSettingsError(why.into()))
+}
+
+impl StoreSettings {
+    /// Reads a node's settings. Returns `None` if it has no `ottla.tier.url`.
+    pub fn of(node: &NodeDefaults) -> Result<Option<Self>, StoreSettingsError> {
+        let value = |key| {
+            node.value_or_default(key)
+                .map(str::trim)
+                .filter(|value| !value.is_empty())
+        };
+        let Some(url) = value(URL) else {
+            return Ok(None);
+        };
+        let location = match url.split_once("://") {
+            None => StoreLocation::Folder(url.into()),
+            Some(("file", path)) if path.starts_with('/') => StoreLocation::Folder(path.into()),
+            Some(("s3", rest)) => StoreLocation::Cloud(cloud_bucket(Provider::S3, rest, value)?),
+            Some(("gs", rest)) => StoreLocation::Cloud(cloud_bucket(Provider::Gcs, rest, value)?),
+            Some(("az", rest)) => StoreLocation::Cloud(cloud_bucket(Provider::Azure, rest, value)?),
+            Some(_) => {
+                return invalid(format!(
+                    "{URL} must be s3://BUCKET/PREFIX, gs://BUCKET/PREFIX, az://CONTAINER/PREFIX, file:///FOLDER or a \
+                     path. A server's address belongs in ottla.tier.endpoint"
+                ));
+            }
+        };
+        Ok(Some(Self {
+            url: url.trim_end_matches('/').to_owned(),
+            location,
+        }))
+    }
+}
+
+fn cloud_bucket<'a>(
+    provider: Provider,
+    rest: &str,
+    value: impl Fn(&'static str) -> Option<&'a str>,
+) -> Result<CloudBucket, StoreSettingsError> {
+    let (bucket, prefix) = rest.split_once('/').unwrap_or((rest, ""));
+    let is_plain = |text: &str| {
+        text.bytes()
+            .all(|byte| byte.is_ascii_alphanumeric() || b"._-/=".contains(&byte))
+    };
+    // The URL is not quoted, because it may contain a secret.
+    if bucket.is_empty() || !is_plain(rest) {
+        return invalid(format!(
+            "the bucket and prefix in {URL} may contain only letters, digits and . _ - / =. Credentials have keys of \
+             their own"
+        ));
+    }
+    let endpoint = value("ottla.tier.endpoint");
+    if let Some(endpoint) = endpoint {
+        let address = endpoint
+            .strip_prefix("https://")
+            .or_else(|| endpoint.strip_prefix("http://"));
+        let is_address = |address: &str| is_plain(&address.replace([':', '[', ']'], ""));
+        if !address.is_some_and(is_address) || reqwest::Url::parse(endpoint).is_err() {
+            return invalid(
+                "ottla.tier.endpoint must be a URL such as https://HOST:PORT, without credentials",
+            );
+        }
+    }
+    let key_id = value(KEY_ID);
+    if key_id.is_some_and(|id| !id.bytes().all(|byte| byte.is_ascii_graphic())) {
+        return invalid(format!(
+            "{KEY_ID} may contain only printable ASCII characters, without spaces"
+        ));
+    }
+    let explicit = match provider {
+        Provider::S3 | Provider::Azure => key_id
+            .and_then(|_| value(SECRET))
+            .map(str::to_owned)
+            .map(Credentials::Secret),
+        Provider::Gcs => value(ACCOUNT_FILE)
+            .map(str::to_owned)
+            .map(Credentials::ServiceAccountFile),
+    };
+    let needed = match provider {
+        Provider::S3 | Provider::Azure => format!("{KEY_ID} and {SECRET}"),
+        Provider::Gcs => ACCOUNT_FILE.to_owned(),
+    };
+    let credentials = match (
+        explicit,
+        value(INSTANCE).is_some_and(|value| value.eq_ignore_ascii_case("true")),
+    ) {
+        (Some(explicit), false) => explicit,
+        (Some(_), true) => return invalid(format!("set either {needed} or {INSTANCE}=true, not both")),
+        (None, true) if provider == Provider::Azure && key_id.is_none() => {
+            return invalid(format!("{KEY_ID} must name the Azure storage account"));
+        }
+        (None, true) => Credentials::Instance,
+        (None, false) => {
+            return invalid(format!(
+                "{URL} needs credentials: set {needed}, or {INSTANCE}=true to use those of the cloud instance"
+            ));
+        }
+    };
+    Ok(CloudBucket {
+        provider,
+        bucket: bucket.to_owned(),
+        prefix: prefix.trim_matches('/').to_owned(),
+        endpoint: endpoint.map(str::to_owned),
+        region: value("ottla.tier.region").unwrap_or_default().to_owned(),
+        key_id: key_id.unwrap_or_default().to_owned(),
+        credentials,
+    })
+}
+
+/// These tests only parse. They build no client, so a broken guard cannot cause a request.
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn parse(values: &[(&str, &str)]) -> Result<Option<StoreSettings>, String> {
+        let values = values
+            .iter()
+            .map(|&(key, value)| (key.to_owned(), value.to_owned()));
+        StoreSettings::of(&NodeDefaults::new(values.collect())).map_err(|error| error.0)
+    }
+
+    #[test]
+    fn a_cloud_store_without_complete_credentials_is_rejected() {
+        for url in ["s3://bucket", "gs://bucket/prefix", "az://container"] {
+            for partial in [(KEY_ID, "id"), (SECRET, "secret"), (INSTANCE, "false")] {
+                assert!(
+                    parse(&[(URL, url), partial])
+                        .unwrap_err()
+                        .contains("needs credentials"),
+                    "{url}"
+                );
+            }
+        }
+        let wrong_kind = parse(&[(URL, "gs://bucket"), (KEY_ID, "id"), (SECRET, "secret")]);
+        assert!(wrong_kind.unwrap_err().contains(ACCOUNT_FILE));
+    }
+
+    #[test]
+    fn secrets_appear_in_no_message() {
+        let endpoint = "ottla.tier.endpoint";
+        let keys = [
+            (URL, "s3://bucket/a/b/"),
+            (KEY_ID, "id"),
+            (SECRET, "hunter2"),
+            (endpoint, "http://127.0.0.1:1"),
+        ];
+        let settings = parse(&keys).unwrap().unwrap();
+        assert!(matches!(&settings.location, StoreLocation::Cloud(cloud) if cloud.prefix == "a/b"));
+        assert!(!format!("{settings:?}").contains("hunter2"));
+        for wrong in [
+            (URL, "s3://id:hunter2@bucket"),
+            (URL, "http://id:hunter2@host"),
+            (endpoint, "http://id:hunter2@host"),
+        ] {
+            assert!(
+                !parse(&[&keys[..], &[wrong]].concat())
+                    .unwrap_err()
+                    .contains("hunter2")
+            );
+        }
+    }
+
+    #[test]
+    fn a_folder_needs_no_credentials() {
+        for url in ["/mnt/tier", "file:///mnt/tier"] {
+            let location = parse(&[(URL, url)]).unwrap().unwrap().location;
+            assert_eq!(location, StoreLocation::Folder("/mnt/tier".into()));
+        }
+        assert_eq!(parse(&[(URL, " ")]), Ok(None));
+    }
+}
