@@ -2,7 +2,7 @@
 # Faults on a schedule against a real cluster, and a checker that judges what clients saw.
 # docs/internals/chaos.md says what is done and what is checked.
 #
-#   scripts/chaos.sh [--deck usual|slow|operator|moving|voters|healing] [--minutes N | --seconds N] [--seed S] [--runs R] [--dir DIR] [--debug]
+#   scripts/chaos.sh [--deck usual|slow|operator|moving|voters|healing|tiered] [--minutes N | --seconds N] [--seed S] [--runs R] [--dir DIR] [--debug]
 #   scripts/chaos.sh --jobs N --runs R …    N runs at a time, a line for each, and a total
 #   scripts/chaos.sh --control [--debug]    a loss, and an aborted record that is read, both made on purpose: the
 #                                           checker must notice
@@ -15,6 +15,7 @@ root=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)
 cd "$root"
 . scripts/requirements.sh
 
+arguments=("$@")
 seconds=60
 seed=$(date +%s)
 runs=1
@@ -48,7 +49,8 @@ done
 case "$deck" in
   usual | operator | moving | voters) ;;
   slow | healing) require strace faketime ;;
-  *) echo "chaos: --deck is usual, slow, operator, moving, voters or healing, not ${deck:-empty}" >&2; exit 2 ;;
+  tiered) [ -n "${OTTLA_TEST_S3_PORT:-}" ] || exec scripts/with-s3.sh scripts/chaos.sh "${arguments[@]}" ;;
+  *) echo "chaos: --deck is usual, slow, operator, moving, voters, healing or tiered, not ${deck:-empty}" >&2; exit 2 ;;
 esac
 require cargo cc make
 

@@ -63,6 +63,8 @@ cat "$later"
 rm -f "$later"
 [ "$status" -eq 0 ] || exit "$status"
 cargo test --workspace --locked --doc
+step "tiered storage on an S3 server"
+scripts/with-s3.sh cargo test --workspace --locked --test replicas_move -- --ignored tiered_storage
 step "stock clients: confluent-kafka, kafka-python, aiokafka, kcat, Apache Kafka's Java tools"
 tests/clients/run.sh
 step "the console in a browser"

@@ -3,7 +3,9 @@
 
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails here")]
 
+mod kafka_requests;
 mod mirror_links;
+mod tiered_storage;
 
 use std::{
     collections::BTreeSet,

@@ -19,6 +19,7 @@ mod replicas;
 mod run;
 mod schedule;
 mod settings;
+mod store;
 mod tool;
 mod topic;
 mod transactions;
@@ -215,6 +216,10 @@ fn tell_what_happened(happened: &Happened, deck: Deck) {
     println!("faults: {:?}", happened.faults);
     match deck {
         Deck::Usual | Deck::Voters | Deck::Healing => {}
+        Deck::Tiered => println!(
+            "the store's faults hit {} requests and responses; the final read began with {} remote bytes",
+            happened.store_faults, happened.remote_bytes
+        ),
         Deck::Moving => println!("partitions got other replicas {} times", happened.moves),
         Deck::Slow => println!(
             "{} system calls were late; settings were changed {} times",

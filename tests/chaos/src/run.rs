@@ -25,6 +25,7 @@ use crate::{
     replicas,
     schedule::{Deck, Schedule, Shape, healing},
     settings,
+    store::FaultyStore,
     topic::TopicView,
     transactions::{self, OfTransactions},
     watch::{self, Watched},
@@ -54,6 +55,10 @@ pub(crate) struct Happened {
     pub(crate) settings_changed: usize,
     /// The number of reassignment commands that succeeded.
     pub(crate) moves: usize,
+    /// The number of requests and responses that the object store's faults hit.
+    pub(crate) store_faults: usize,
+    /// The size of the tiered topics in the object store before the final read.
+    pub(crate) remote_bytes: u64,
     /// Observations needed to interpret the result for the compacted topic.
     pub(crate) watched: Watched,
 }
@@ -78,19 +83,28 @@ pub(crate) fn run(
         deck, seed, shape, ..
     } = game;
     let slow = deck == Deck::Slow;
-    let mut cluster = Cluster::start(&cluster_config(binary, dir, game))?;
+    let store = (deck == Deck::Tiered)
+        .then(|| FaultyStore::start(seed))
+        .transpose()?;
+    let mut config = cluster_config(binary, dir, game);
+    config
+        .settings
+        .extend(store.iter().flat_map(FaultyStore::broker_settings));
+    let mut cluster = Cluster::start(&config)?;
     let further = if slow {
         settings::for_wrong_clocks().to_vec()
     } else {
         Vec::new()
     };
+    let mut uncompacted = further.clone();
+    uncompacted.extend(store.iter().flat_map(|_| FaultyStore::topic_settings()));
     let target = Target {
         bootstrap: cluster.bootstrap().to_owned(),
-        topic: cluster.create_topic("chaos", shape.partitions, &further)?,
+        topic: cluster.create_topic("chaos", shape.partitions, &uncompacted)?,
         partitions: shape.partitions,
     };
     let compacted = compacted::create(&cluster, &further)?;
-    let transactional = transactions::create(&cluster, &further)?;
+    let transactional = transactions::create(&cluster, &uncompacted)?;
     recorder.log_message(&format!(
         "topics {}, {} and {} at {}, data in {}",
         target.topic,
@@ -155,7 +169,15 @@ pub(crate) fn run(
         let moves = mover
             .filter(|_| deck == Deck::Moving)
             .map(|mover| scope.spawn(move || mover.run(seed)));
-        let played = play(&mut cluster, &view, game, mover, recorder, &mut happened);
+        let played = play(
+            &mut cluster,
+            &view,
+            game,
+            mover,
+            store.as_ref(),
+            recorder,
+            &mut happened,
+        );
         // Stops all threads, even after an error.
         mover.inspect(|mover| mover.stop());
         stop_writing.store(true, Ordering::Relaxed);
@@ -182,6 +204,12 @@ pub(crate) fn run(
     if let Err(error) = view.wait_in_sync(shape.brokers, IN_SYNC_AGAIN) {
         happened.failures.push(format!("after the last write: {error:#}"));
     }
+    if store.is_some() {
+        match evict_everything(&mut cluster, [&target, &transactional]) {
+            Ok(bytes) => happened.remote_bytes = bytes,
+            Err(error) => happened.failures.push(format!("after the last write: {error:#}")),
+        }
+    }
     let ends = reader::read_everything::<OfValues>(&target, recorder, READ)?;
     let key_ends = reader::read_everything::<OfKeys>(&compacted, recorder, READ)?;
     let committed_ends = reader::read_everything::<OfTransactions>(&transactional, recorder, READ)?;
@@ -190,7 +218,9 @@ pub(crate) fn run(
         .iter()
         .map(|broker| broker.disks.as_slice())
         .collect();
-    for (topic, ends) in [(&target.topic, &ends), (&transactional.topic, &committed_ends)] {
+    // The replicas of tiered topics are empty by now.
+    let compared = [(&target.topic, &ends), (&transactional.topic, &committed_ends)];
+    for (topic, ends) in compared.into_iter().filter(|_| store.is_none()) {
         match replicas::compare(&brokers, topic, ends) {
             Ok((differences, batches)) => {
                 happened.batches_compared += batches;
@@ -211,6 +241,37 @@ pub(crate) fn run(
         happened.failures.push(format!("after all was over: {error:#}"));
     }
     Ok(happened)
+}
+
+/// Waits until the topics' records are only in the store, and restarts the brokers to empty their caches. The final read
+/// then needs every object that the committed manifests name. Returns the topics' remote size.
+fn evict_everything(cluster: &mut Cluster, targets: [&Target; 2]) -> anyhow::Result<u64> {
+    let (deadline, mut bytes) = (Instant::now() + IN_SYNC_AGAIN, 0);
+    for target in targets {
+        loop {
+            let rows = cluster
+                .rows(&["tier", "status", &target.topic])
+                .unwrap_or_default();
+            if rows.len() == target.partitions as usize
+                && rows.iter().all(|row| row["local_start"] == row["end"])
+            {
+                bytes += rows.iter().filter_map(|row| row["remote"].as_u64()).sum::<u64>();
+                break;
+            }
+            anyhow::ensure!(
+                Instant::now() < deadline,
+                "{} still has local records: {rows:?}",
+                target.topic
+            );
+            std::thread::sleep(Duration::from_millis(200));
+        }
+    }
+    for number in 1..=cluster.brokers().len() as u32 {
+        cluster.broker(number).kill()?;
+    }
+    cluster.start_all()?;
+    cluster.wait_ready()?;
+    Ok(bytes)
 }
 
 fn cluster_config(binary: &Path, dir: &Path, game: Game) -> ClusterConfig {
@@ -265,6 +326,7 @@ fn play(
     view: &TopicView,
     game: Game,
     mover: Option<&Mover<'_>>,
+    store: Option<&FaultyStore>,
     recorder: &Recorder,
     happened: &mut Happened,
 ) -> anyhow::Result<()> {
@@ -281,6 +343,7 @@ fn play(
     };
     let mut injector = Injector::new(view, replicas, recorder);
     let end = Instant::now() + duration;
+    store.inspect(|store| store.begin_faults());
     for episode in Schedule::new(deck, shape, seed) {
         std::thread::sleep(Duration::from_millis(episode.quiet_ms));
         if Instant::now() >= end {
@@ -305,6 +368,7 @@ fn play(
     happened.done = injector.done();
     happened.late_calls = cluster.late_calls();
     recorder.log_message("healing");
+    happened.store_faults = store.map_or(0, FaultyStore::end_faults);
     cluster.start_all()?;
     let healed = Instant::now();
     if let Err(error) = cluster.wait_ready() {

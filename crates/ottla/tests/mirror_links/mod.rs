@@ -1,13 +1,13 @@
 //! Mirror links between two clusters of real processes.
 
-mod kafka;
-
 use std::fs;
 
 use harness::{Cluster, attempt, batch, free_port, http_get, records_of, wait_until};
 use protocol::ErrorCode;
 
-use self::kafka::{Producer, TOPIC, commit, committed, delete_records, fetch, heartbeat, leader, produce};
+use crate::kafka_requests::{
+    Producer, TOPIC, commit, committed, delete_records, fetch, heartbeat, leader, produce,
+};
 
 /// A cluster with two brokers and a controller.
 fn start(id: &str) -> Cluster {

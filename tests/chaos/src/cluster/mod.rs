@@ -211,6 +211,15 @@ impl Cluster {
         }
     }
 
+    /// Runs an admin command, and returns the rows of its JSON output.
+    pub(crate) fn rows(&self, command: &[&str]) -> anyhow::Result<Vec<serde_json::Value>> {
+        let options = ["--output", "json", "--bootstrap-server", &self.bootstrap];
+        Ok(serde_json::from_str(&ottla(
+            &self.binary,
+            &[command, &options].concat(),
+        )?)?)
+    }
+
     /// Retries a command that creates a topic until it succeeds. On a busy machine a broker may be fenced for a while,
     /// and during a controller election the outcome of a request is unknown.
     fn ottla_in_time(&self, arguments: &[&str]) -> anyhow::Result<()> {

@@ -47,6 +47,8 @@ pub(crate) enum Deck {
     /// Brokers are lost permanently, join and are drained, and replicas and controllers are replaced. A kill, a pause,
     /// a blocked link or a full disk interrupts each of these.
     Healing,
+    /// The usual faults, on tiered topics whose store fails, stalls and loses responses.
+    Tiered,
 }
 
 /// A fault and the quiet period before it.
@@ -71,7 +73,7 @@ const REPLACEMENTS: usize = 5;
 impl Deck {
     fn cards(self) -> Vec<Card> {
         match self {
-            Self::Usual | Self::Moving => usual::DECK.map(Card::Usual).to_vec(),
+            Self::Usual | Self::Moving | Self::Tiered => usual::DECK.map(Card::Usual).to_vec(),
             Self::Voters => {
                 let usual = usual::DECK.map(Card::Usual).into_iter();
                 usual.chain([Card::ReplaceController; REPLACEMENTS]).collect()
@@ -85,7 +87,9 @@ impl Deck {
     /// The cards that are played before the first deal.
     fn opening(self) -> Vec<Card> {
         match self {
-            Self::Usual | Self::Slow | Self::Moving | Self::Voters | Self::Healing => Vec::new(),
+            Self::Usual | Self::Slow | Self::Moving | Self::Voters | Self::Healing | Self::Tiered => {
+                Vec::new()
+            }
             Self::Operator => operator::OPENING.map(Card::Operator).to_vec(),
         }
     }
@@ -118,8 +122,10 @@ impl Schedule {
             // Leaves time for records to be written before the backup.
             Deck::Operator if card == Card::Operator(operator::Card::Copy) => random.between(1000, 2000),
             // Sometimes the next fault comes before the cluster has recovered from the last one.
-            Deck::Usual | Deck::Moving | Deck::Voters if random.one_in(3) => random.between(0, 300),
-            Deck::Usual | Deck::Moving | Deck::Voters => random.between(500, 4000),
+            Deck::Usual | Deck::Moving | Deck::Voters | Deck::Tiered if random.one_in(3) => {
+                random.between(0, 300)
+            }
+            Deck::Usual | Deck::Moving | Deck::Voters | Deck::Tiered => random.between(500, 4000),
             // Leaves time for records to be written, so that there is data to move.
             Deck::Healing => random.between(1000, 2000),
             // These faults take long enough by themselves.

@@ -7,13 +7,14 @@ const SHAPE: Shape = Shape {
     disks: 2,
     session_timeout: Duration::from_secs(3),
 };
-const DECKS: [Deck; 6] = [
+const DECKS: [Deck; 7] = [
     Deck::Usual,
     Deck::Slow,
     Deck::Operator,
     Deck::Moving,
     Deck::Voters,
     Deck::Healing,
+    Deck::Tiered,
 ];
 
 fn first(deck: Deck, seed: u64, count: usize) -> Vec<Episode> {

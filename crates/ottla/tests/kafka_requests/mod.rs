@@ -9,6 +9,7 @@ use kafka_protocol::messages::add_partitions_to_txn_request::AddPartitionsToTxnT
 use kafka_protocol::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use kafka_protocol::messages::fetch_response::PartitionData;
+use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use kafka_protocol::messages::offset_commit_request::{
     OffsetCommitRequestPartition, OffsetCommitRequestTopic,
@@ -16,8 +17,8 @@ use kafka_protocol::messages::offset_commit_request::{
 use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use kafka_protocol::messages::{
     AddPartitionsToTxnRequest, ConsumerGroupHeartbeatRequest, DeleteRecordsRequest, EndTxnRequest,
-    FetchRequest, FindCoordinatorRequest, InitProducerIdRequest, MetadataRequest, OffsetCommitRequest,
-    OffsetFetchRequest, ProduceRequest,
+    FetchRequest, FetchResponse, FindCoordinatorRequest, InitProducerIdRequest, ListOffsetsRequest,
+    MetadataRequest, OffsetCommitRequest, OffsetFetchRequest, ProduceRequest,
 };
 use kafka_protocol::protocol::Request;
 use protocol::ErrorCode;
@@ -124,6 +125,22 @@ pub(super) fn produce(cluster: &Cluster, partition: i32, batch: &Bytes) -> Resul
 
 /// Fetches with `read_committed`.
 pub(super) fn fetch(cluster: &Cluster, partition: i32, offset: i64) -> PartitionData {
+    fetch_with(cluster, partition, offset, |response| {
+        response.responses[0].partitions[0].error_code
+    })
+}
+
+/// Like [`fetch`], but also returns a retriable error.
+pub(super) fn fetch_once(cluster: &Cluster, partition: i32, offset: i64) -> PartitionData {
+    fetch_with(cluster, partition, offset, |_| 0)
+}
+
+fn fetch_with(
+    cluster: &Cluster,
+    partition: i32,
+    offset: i64,
+    error: fn(&FetchResponse) -> i16,
+) -> PartitionData {
     let wanted = FetchPartition::default()
         .with_partition(partition)
         .with_fetch_offset(offset)
@@ -135,10 +152,23 @@ pub(super) fn fetch(cluster: &Cluster, partition: i32, offset: i64) -> Partition
         .with_isolation_level(1)
         .with_max_bytes(8 << 20)
         .with_topics(vec![topic]);
-    let mut response = call(cluster, Target::Leader(partition), 12, &request, |response| {
-        response.responses[0].partitions[0].error_code
-    });
+    let mut response = call(cluster, Target::Leader(partition), 12, &request, error);
     response.responses.remove(0).partitions.remove(0)
+}
+
+/// The offset of partition 0 for a timestamp, or for one of the negative values with a special meaning.
+pub(super) fn list_offset(cluster: &Cluster, timestamp: i64) -> i64 {
+    let topic = ListOffsetsTopic::default()
+        .with_name(topic_name(TOPIC))
+        .with_partitions(vec![ListOffsetsPartition::default().with_timestamp(timestamp)]);
+    let request = ListOffsetsRequest::default()
+        .with_replica_id((-1).into())
+        .with_topics(vec![topic]);
+    let response = call(cluster, Target::Leader(0), 10, &request, |response| {
+        response.topics[0].partitions[0].error_code
+    });
+    result(response.topics[0].partitions[0].error_code).unwrap();
+    response.topics[0].partitions[0].offset
 }
 
 pub(super) fn delete_records(cluster: &Cluster, partition: i32, offset: i64) -> Result<(), ErrorCode> {

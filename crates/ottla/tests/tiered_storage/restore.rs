@@ -1,0 +1,97 @@
+//! Topics and clusters are restored from the store alone.
+
+use super::*;
+use crate::kafka_requests::{commit, committed, delete_records};
+
+/// Waits until a backup contains `text`.
+fn wait_for_backup(store: &FolderStore, text: &str) {
+    let contains = |bytes: Vec<u8>| bytes.windows(text.len()).any(|window| window == text.as_bytes());
+    wait_until(&format!("a backup has {text}"), || {
+        store
+            .objects("backup")
+            .iter()
+            .any(|path| fs::read(path).is_ok_and(contains))
+    });
+}
+
+#[test]
+fn a_group_resumes_on_the_same_bytes_after_every_disk_is_deleted() {
+    let (store, nodes) = (FolderStore::new(), [1, 2, 101]);
+    let mut cluster = store.cluster(&nodes);
+    create_topic(&cluster, 2, TIERED);
+    produce_remote(&cluster, "consumed");
+    produce_transactions(&cluster);
+    let old_producer = Producer::new(&cluster, false).0.producer_id;
+    cluster.run("topics create untiered --partitions 3 --replication-factor 1");
+    cluster.run("acls add --principal User:auditor --operation read --topic untiered");
+    commit(&cluster, "billing", 1);
+    let end = wait_until_only_remote(&cluster);
+    commit(&cluster, "ahead", end + 10);
+    let batches = batches_from(&cluster, 0);
+    for text in ["User:auditor", "ahead"] {
+        wait_for_backup(&store, text);
+    }
+
+    cluster.kill(&nodes);
+    cluster.wipe(&nodes);
+    let cluster = cluster.started();
+    wait_for_store(&cluster);
+    let old_objects = store.objects("segment");
+    assert!(
+        cluster
+            .run("tier restore --dry-run")
+            .contains("would be restored")
+    );
+    assert!(!cluster.run("topics list").contains(TOPIC));
+    let restored = cluster.run("tier restore");
+    assert!(
+        restored.contains("restored") && restored.contains("created empty"),
+        "{restored}"
+    );
+    assert!(cluster.run("tier restore").contains("exists"));
+
+    assert_eq!(batches_from(&cluster, 0), batches);
+    assert_eq!(
+        [committed(&cluster, "billing"), committed(&cluster, "ahead")],
+        [Some(1), Some(end)]
+    );
+    assert_eq!(
+        cluster.run(&format!("consume {TOPIC} --group billing --exit")),
+        VISIBLE
+    );
+    assert!(cluster.run("acls list").contains("User:auditor"));
+    assert!(Producer::new(&cluster, false).0.producer_id > old_producer);
+    produce_remote(&cluster, "new");
+    assert_eq!(consume(&cluster, TOPIC), format!("consumed\n{VISIBLE}new\n"));
+
+    // The old cluster's objects are deleted only if they expire after the operator has adopted them.
+    delete_records(&cluster, 0, 1).unwrap();
+    let remote = || status(&cluster)["remote"].as_u64().unwrap();
+    let remaining: usize = batches_from(&cluster, 1).iter().map(Bytes::len).sum();
+    wait_until("the first segment is released", || remote() == remaining as u64);
+    assert!(old_objects.iter().all(|path| path.exists()));
+
+    // A deleted topic can be restored until its objects are deleted.
+    cluster.run("configs alter --cluster --set ottla.tier.delete.delay.ms=3600000");
+    cluster.run(&format!("topics delete {TOPIC}"));
+    wait_until("the backup lists the deleted topic", || {
+        cluster
+            .rows("tier backups --topics")
+            .iter()
+            .any(|row| row["deleted"] == true)
+    });
+    let ambiguous = fails(&cluster, &format!("tier restore --topic {TOPIC}"));
+    assert!(ambiguous.contains("several backups fit"), "{ambiguous}");
+    let backups = cluster.rows("tier backups");
+    let own = backups.iter().find(|row| row["this_cluster"] == true).unwrap();
+    cluster.run(&format!(
+        "tier restore --from {} --topic {TOPIC} --as undeleted",
+        own["backup"].as_str().unwrap()
+    ));
+    assert_eq!(consume(&cluster, "undeleted"), format!("{VISIBLE}new\n"));
+
+    cluster.run("configs alter --cluster --delete ottla.tier.delete.delay.ms");
+    cluster.run("tier adopt --all --yes");
+    cluster.run("topics delete undeleted");
+    wait_until("all segments are deleted", || store.objects("segment").is_empty());
+}
