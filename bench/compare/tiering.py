@@ -1,0 +1,140 @@
+"""Measures tiered storage on four brokers and a local S3 server whose requests are delayed.
+
+Each size gets a new cluster, in which one topic with three replicas is filled and then left only in the store. The smallest size
+also serves the measurements other than the rebuild. A GB is 10^9 bytes of record values.
+"""
+
+import argparse
+import json
+import os
+import tempfile
+import time
+import uuid
+from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack
+from pathlib import Path
+from typing import Any
+
+from .__main__ import refuse_used_ports
+from .client import Client
+from .clusters import Ottla, run
+from .measure import machine, produced
+from .slow_store import SlowStore
+
+BROKERS, REPLICAS, PARTITIONS = 4, 3, 12
+RECORD_BYTES = 1024
+COLD = "cold"
+TIERED = ["--config", "remote.storage.enable=true"]
+TIMEOUT_SECONDS = 3600
+
+
+class Benchmark:
+    """One cluster, with its own prefix in the store."""
+
+    def __init__(self, arguments: argparse.Namespace, store: SlowStore, folder: Path) -> None:
+        self.arguments, self.store, self.prefix = arguments, store, uuid.uuid4().hex
+        settings = store.broker_settings(self.prefix) | {
+            "ottla.tier.cache.bytes": arguments.cache_mib << 20,
+            "remote.log.manager.task.interval.ms": 1000,
+            "log.retention.check.interval.ms": 1000,
+            "ottla.replica.recovery.delay.ms": 1000,
+        }
+        self.cluster = Ottla(folder, arguments.base_port, settings, arguments.ottla, brokers=BROKERS, controllers=1)
+
+    def load(self, command: str, *arguments: object) -> Any:
+        return Client(self.arguments.load).call(command, "--bootstrap", self.cluster.bootstrap, *arguments, timeout=TIMEOUT_SECONDS)
+
+    def rows(self, *command: str) -> Any:
+        line = [self.arguments.ottla, *command, "--bootstrap-server", self.cluster.bootstrap, "--output", "json"]
+        return json.loads(run(line, timeout=60))
+
+    def wait_for(self, what: str, condition: Callable[[], bool]) -> None:
+        deadline = time.monotonic() + TIMEOUT_SECONDS
+        while not condition():
+            if time.monotonic() > deadline:
+                raise TimeoutError(what)
+            time.sleep(0.2)
+
+    def create(self, topic: str, configs: list[str]) -> None:
+        self.load("create-topic", "--topic", topic, "--partitions", PARTITIONS, "--replication-factor", REPLICAS, *configs)
+
+    def start(self, gigabytes: float) -> None:
+        refuse_used_ports(self.cluster)
+        self.load("ready", "--brokers", BROKERS, "--since", self.cluster.start())
+        self.wait_for("the store", lambda: not any(row["problem"] for row in self.rows("tier", "brokers")))
+        self.create(COLD, [*TIERED, "--config", "local.retention.ms=5000", "--config", "local.retention.bytes=0"])
+        records = int(gigabytes * 1e9 / RECORD_BYTES)
+        self.load("fill", "--topic", COLD, "--records", records, "--keys", records, "--record-bytes", RECORD_BYTES)
+        self.wait_for("the upload", lambda: all(row["local_start"] == row["end"] for row in self.rows("tier", "status", COLD)))
+
+    def read_cold(self, seconds: float, newest: int = 2**62, *properties: str) -> float:
+        """Reads the topic's newest records over and over, and returns the MB per second."""
+        options = [part for setting in properties for part in ("--property", setting)]
+        figures = self.load("consume", "--topic", COLD, "--seconds", seconds, "--newest", newest, *options)
+        return float(figures["payload_bytes"] / 1e6 / figures["seconds"])
+
+    def produce_p99_ms(self, topic: str, configs: list[str]) -> float:
+        self.create(topic, configs)
+        pace = ["--rate", self.arguments.rate, "--record-bytes", RECORD_BYTES]
+        figures = produced(self.load("produce", "--topic", topic, "--seconds", self.arguments.seconds, *pace))
+        self.load("delete-topic", "--topic", topic)
+        return float(figures["acknowledgement_ms"]["p99"])
+
+    def measure_reads(self, gigabytes: float) -> Iterator[tuple[str, str]]:
+        seconds, readers = self.arguments.seconds, self.arguments.readers
+        yield "Produce p99 without tiering", f"{self.produce_p99_ms('plain', []):.1f} ms"
+        with ThreadPoolExecutor() as pool:
+            reader = pool.submit(self.read_cold, seconds + 5)
+            p99 = self.produce_p99_ms("tiered", [*TIERED, "--config", "segment.bytes=8388608"])
+            yield "Produce p99 with tiering and a cold reader", f"{p99:.1f} ms, while {reader.result():.0f} MB/s are read"
+        yield "Sequential cold read", f"{self.read_cold(seconds):.0f} MB/s"
+        yield "Plain parallel download", f"{self.store.download_megabytes_per_second(self.prefix):.0f} MB/s"
+
+        # The readers start at different offsets, so that they do not share downloads.
+        step = int(gigabytes * 1e9 / RECORD_BYTES / readers)
+        with ThreadPoolExecutor(readers) as pool:
+            list(pool.map(lambda n: self.read_cold(seconds, n * step, "queued.max.messages.kbytes=4096"), range(1, readers + 1)))
+        peak = self.cluster.peak_memory_mib()["brokers"]
+        yield f"Peak memory of a broker with {readers} cold readers and a cache of {self.arguments.cache_mib} MiB", f"{peak:.0f} MiB"
+
+    def rebuild_seconds(self) -> float:
+        """Kills a broker, and returns the time until the others hold all replicas. It includes the failure's detection."""
+        began = time.monotonic()
+        self.cluster.broker(BROKERS).kill()
+
+        def is_rebuilt() -> bool:
+            partitions = self.rows("topics", "describe", COLD)
+            return all(BROKERS not in row["replicas"] and len(row["isr"]) == REPLICAS for row in partitions)
+
+        self.wait_for("the rebuild", is_rebuilt)
+        return time.monotonic() - began
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(prog="bench/tiering.sh", description=__doc__)
+    for supplied in ("--ottla", "--load"):
+        parser.add_argument(supplied, required=True, help=argparse.SUPPRESS)
+    parser.add_argument("--gigabytes", type=float, nargs="+", default=[2, 20], help="the retained sizes; the store keeps all of them")
+    parser.add_argument("--seconds", type=float, default=30, help="the length of each measurement")
+    parser.add_argument("--latency-ms", type=float, default=30, help="the delay of each request to the store")
+    parser.add_argument("--rate", type=int, default=10_000, help="the producer's records per second")
+    parser.add_argument("--readers", type=int, default=100)
+    parser.add_argument("--cache-mib", type=int, default=256, help="the smallest size must exceed four caches, or reads are not cold")
+    parser.add_argument("--base-port", type=int, default=21000)
+    arguments = parser.parse_args()
+    store = SlowStore(int(os.environ["OTTLA_TEST_S3_PORT"]), arguments.latency_ms / 1000)
+    print(f"A store with {arguments.latency_ms:g} ms of added latency, on {machine()}\n\n| Measure | Value |\n|---|---|")
+    for gigabytes in sorted(arguments.gigabytes):
+        with tempfile.TemporaryDirectory(prefix="ottla-tiering-bench-") as folder, ExitStack() as cleanup:
+            benchmark = Benchmark(arguments, store, Path(folder))
+            cleanup.callback(benchmark.cluster.kill)
+            benchmark.start(gigabytes)
+            if gigabytes == min(arguments.gigabytes):
+                for measure, value in benchmark.measure_reads(gigabytes):
+                    print(f"| {measure} | {value} |", flush=True)
+            print(f"| A lost broker's replicas rebuilt, with {gigabytes:g} GB | {benchmark.rebuild_seconds():.1f} s |", flush=True)
+
+
+if __name__ == "__main__":
+    main()

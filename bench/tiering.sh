@@ -1,0 +1,11 @@
+#!/usr/bin/env bash
+# Tiered storage on a local S3 server: produce latency, the time to rebuild a broker, cold reads and memory.
+#
+#   bench/tiering.sh [--gigabytes 2 20] [--seconds 30]        --help lists the other options
+#
+# OTTLA_BIN and LOAD_BIN name ready-made binaries; without them the release builds are used.
+set -euo pipefail
+cd "$(dirname "${BASH_SOURCE[0]}")/.."
+# shellcheck source=bench/release-build.sh
+. bench/release-build.sh
+exec scripts/with-s3.sh python3 -m compare.tiering --ottla "$ottla" --load "$load" "$@"
