@@ -267,9 +267,11 @@ pub struct ClusterImage {
     pub client_quotas: QuotaSet,
     /// First producer id that no broker has been given.
     pub next_producer_id: ProducerId,
-    /// The start of the cluster's own range of producer ids, or 0 if it has never had a mirror link. Brokers issue no
+    /// The start of the cluster's own range of producer ids, or 0 if it has none yet. Brokers issue no
     /// lower id, because the sources' producers use those.
     pub producer_id_range_start: ProducerId,
+    /// The cluster may have issued the ids below this one before it had its own range. A source may have issued them too.
+    pub shared_producer_ids_end: ProducerId,
     /// Mirror links and the state of their topics.
     pub mirrors: crate::mirrors::MirrorImage,
     /// Finalized feature levels.

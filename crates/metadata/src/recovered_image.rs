@@ -78,6 +78,7 @@ pub fn recovered_image(
 pub fn with_epochs_of(mut base: ClusterImage, other: &ClusterImage) -> ClusterImage {
     base.next_producer_id = base.next_producer_id.max(other.next_producer_id);
     base.producer_id_range_start = base.producer_id_range_start.max(other.producer_id_range_start);
+    base.shared_producer_ids_end = base.shared_producer_ids_end.max(other.shared_producer_ids_end);
     for theirs in other.topics.values() {
         let Some(topic) = base.topics.get_mut(&theirs.id) else {
             continue;

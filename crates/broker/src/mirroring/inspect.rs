@@ -88,7 +88,7 @@ impl MirrorManager {
         topics: &BTreeSet<TopicId>,
     ) -> MirrorProducerReport {
         let mut report = MirrorProducerReport::default();
-        let (mut all, mut transactional, mut others) = (BTreeSet::new(), BTreeSet::new(), BTreeSet::new());
+        let [mut all, mut transactional, mut others]: [BTreeSet<i64>; 3] = Default::default();
         let own_range = image.producer_id_range_start..image.next_producer_id;
         for replica in self.broker.replicas.partitions() {
             let tp = replica.tp();
@@ -134,6 +134,8 @@ impl MirrorManager {
                     first_offset: open.first_offset.get(),
                 }));
         }
+        // A producer gets its id when it starts, so it can hold one of these without having written anything.
+        others.extend(all.range(..image.shared_producer_ids_end.get()));
         MirrorProducerReport {
             producer_ids: all.into_iter().collect(),
             transactional_producer_ids: transactional.into_iter().collect(),

@@ -32,6 +32,12 @@ pub(super) fn random_range_start(seed: u64) -> ProducerId {
     ProducerId((start + seed % (end - start)) as i64)
 }
 
+/// The end of the ids that a cluster without its own range may have issued, counting from 0 as Kafka does. An imported
+/// cluster continues at a multiple of 2^40, and has taken over Kafka's producers below that.
+pub(super) fn shared_ids_end(image: &metadata::ClusterImage) -> ProducerId {
+    image.next_producer_id.min(ProducerId(1 << 40))
+}
+
 /// Allocates the next block of producer ids to the requesting broker.
 ///
 /// A cluster's very first block begins a range of its own, which the random `seed` selects, if its `metadata.version`
@@ -45,7 +51,7 @@ pub fn allocate_producer_ids(
     let (mut first, mut records) = (view.image.next_producer_id, Vec::new());
     if first.get() == 0 && view.image.metadata_version() >= MIRROR_LINKS {
         first = random_range_start(seed);
-        records.push(mirrors::producer_id_range_record(first));
+        records.push(mirrors::producer_id_range_record(first, ProducerId(0)));
     }
     let Some(next_producer_id) = first.get().checked_add(PRODUCER_ID_BLOCK.into()) else {
         return Ok(ControllerResult::unchanged(ProducerIdBlock { first, count: 0 }));

@@ -424,6 +424,21 @@ fn a_link_removes_only_the_acls_and_quotas_that_it_created() {
 }
 
 #[test]
+fn an_upgraded_cluster_remembers_the_ids_that_it_issued_before_its_first_link() {
+    let mut cluster = Cluster::with_brokers(&[1], |_| "");
+    cluster.finalize(MIRROR_LINKS - 1);
+    let request = AllocateProducerIdsRequest {
+        broker_id: 1,
+        broker_epoch: cluster.epoch(1).get(),
+    };
+    let outcome = decisions::allocate_producer_ids(cluster.view(), &request, 7).unwrap();
+    assert_eq!(cluster.commit(outcome).first.get(), 0);
+    cluster.finalize(MIRROR_LINKS);
+    change(&mut cluster, create_link("source", "", false));
+    assert_eq!(cluster.image.shared_producer_ids_end.get(), 1_000);
+}
+
+#[test]
 fn a_new_cluster_issues_producer_ids_only_from_its_own_range() {
     let mut cluster = Cluster::with_brokers(&[1], |_| "");
     cluster.finalize(MIRROR_LINKS);
@@ -437,6 +452,7 @@ fn a_new_cluster_issues_producer_ids_only_from_its_own_range() {
     }
     change(&mut cluster, create_link("source", "", false));
     assert_eq!(cluster.image.next_producer_id.get(), (1 << 41) + 2_007);
+    assert_eq!(cluster.image.shared_producer_ids_end.get(), 0);
 }
 
 #[test]

@@ -40,6 +40,7 @@ impl ClusterImage {
             ));
         }
         self.producer_id_range_start = new;
+        self.shared_producer_ids_end = ProducerId(record.shared_ids_end);
         self.next_producer_id = self.next_producer_id.max(new);
         Ok(())
     }

@@ -23,9 +23,10 @@ pub fn leader_epoch_record(tp: TopicPartition, epoch: LeaderEpoch) -> MetadataRe
 }
 
 /// The record that moves the cluster to its own range of producer ids.
-pub fn producer_id_range_record(start: ProducerId) -> MetadataRecord {
+pub fn producer_id_range_record(start: ProducerId, shared_ids_end: ProducerId) -> MetadataRecord {
     record(Record::ProducerIdRange(ProducerIdRangeRecord {
         start: start.get(),
+        shared_ids_end: shared_ids_end.get(),
     }))
 }
 
@@ -115,7 +116,7 @@ pub fn read_only_record(id: TopicId, read_only: bool) -> MetadataRecord {
 pub(crate) fn snapshot_records(image: &ClusterImage) -> impl Iterator<Item = MetadataRecord> + use<> {
     let mirrors = image.mirrors.clone();
     let start = image.producer_id_range_start;
-    let range = (start.get() != 0).then(|| producer_id_range_record(start));
+    let range = (start.get() != 0).then(|| producer_id_range_record(start, image.shared_producer_ids_end));
     let links = mirrors.links.into_iter().flat_map(|(name, link)| {
         let mut records = vec![link_record(
             &name,

@@ -214,7 +214,7 @@ fn describe_open_transaction(open: &MirrorOpenTransaction) -> String {
     )
 }
 
-/// Describes the producer ids that occur both in the topics to promote and in this cluster's own. They may belong to
+/// Describes the producer ids in the topics to promote that this cluster may have issued too. They may belong to
 /// two different producers, and a partition would take one's batches for duplicates of the other's.
 pub fn producer_id_conflict(reports: &LinkReports) -> Option<String> {
     let mut both = reports.producer_ids.intersection(&reports.other_producer_ids);
@@ -227,8 +227,8 @@ pub fn producer_id_conflict(reports: &LinkReports) -> Option<String> {
 }
 
 /// The end of the blocker for a producer id conflict, which waiting does not resolve.
-pub const PRODUCER_ID_CONFLICT: &str = "both in these topics and in this cluster's own; restart this cluster's producers that \
-     began before the link was created, give the transactional ones a new transactional.id, and then pass \
+pub const PRODUCER_ID_CONFLICT: &str = "in these topics, and this cluster may have issued the same; restart this cluster's \
+     producers that began before the link was created, give the transactional ones a new transactional.id, and then pass \
      --ignore-producer-id-conflicts";
 
 /// The transactional ids whose details a promotion needs. The last promotion of a link takes all of them, because a

@@ -9,7 +9,7 @@ use protocol::{ClusterId, LeaderEpoch};
 
 use super::{ChangeResult, LinkDecision, MirrorError, new_epochs};
 use crate::decisions::delete_topics;
-use crate::decisions::producer_ids::random_range_start;
+use crate::decisions::producer_ids::{random_range_start, shared_ids_end};
 
 /// The maximum number of links. Each needs its own connections and fetch buffers on every broker.
 const MAX_LINKS: usize = 16;
@@ -82,7 +82,7 @@ impl LinkDecision<'_> {
         )];
         if image.producer_id_range_start.get() == 0 {
             let start = random_range_start(self.inputs.seed).max(image.next_producer_id);
-            records.push(mirrors::producer_id_range_record(start));
+            records.push(mirrors::producer_id_range_record(start, shared_ids_end(image)));
         }
         if old.is_some_and(|old| old.settings.own_retention != settings.own_retention) {
             // A new epoch makes the replicas resolve their retention again.

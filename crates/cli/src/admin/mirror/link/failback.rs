@@ -66,7 +66,7 @@ pub(in crate::admin::mirror) struct ReverseArgs {
     /// Undo a reversal that was interrupted before the promotion: make the source's topics writable again.
     #[arg(long, conflicts_with = "dry_run")]
     cancel: bool,
-    /// Go ahead although a producer id occurs both in the link's topics and in this cluster's own.
+    /// Go ahead although this cluster may have issued a producer id that occurs in the link's topics.
     #[arg(long)]
     ignore_producer_id_conflicts: bool,
     #[command(flatten)]

@@ -38,7 +38,7 @@ pub(in crate::admin::mirror) struct PromoteArgs {
     /// writes to together. [default: all of the link's topics]
     #[arg(long, value_name = "REGEX")]
     topics: Option<String>,
-    /// Go ahead although a producer id occurs both in these topics and in this cluster's own.
+    /// Go ahead although this cluster may have issued a producer id that occurs in these topics.
     #[arg(long)]
     ignore_producer_id_conflicts: bool,
     #[command(flatten)]
