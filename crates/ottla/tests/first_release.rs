@@ -148,11 +148,11 @@ fn data_of_the_first_release_is_fully_readable() {
     assert!(!replaced && output.contains("kraft.version"), "{output}");
     cluster.kill(&[102]);
     cluster.run("features upgrade");
-    assert_eq!(finalized(&cluster), 5);
+    assert_eq!(finalized(&cluster), protocol::features::NEWEST_METADATA_VERSION);
     cluster.stop(1);
 
     start(&mut cluster);
-    assert_eq!(finalized(&cluster), 5);
+    assert_eq!(finalized(&cluster), protocol::features::NEWEST_METADATA_VERSION);
     check_records(&cluster);
     check_settings_and_groups(&cluster);
     let (replaced, output) = replace_controller(&mut cluster);
