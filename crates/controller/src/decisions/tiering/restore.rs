@@ -9,6 +9,7 @@ use protocol::grpc::v1::{InheritedTierDirectory, RestoreTieredTopic, TierPurgeSt
 use protocol::{LeaderEpoch, Offset, PartitionIndex, ProducerId, TopicId, TopicName, TopicPartition};
 
 use super::{ChangeResult, TieringError};
+use crate::decisions::producer_ids::shared_ids_end;
 use crate::decisions::topics::new_topic_records;
 use crate::decisions::{DecisionContext, TopicError};
 
@@ -98,8 +99,13 @@ pub(super) fn restore_topic(
     let is_this_cluster = inherited[0].owned;
     if !is_this_cluster && image.producer_id_range_start <= issued {
         let start = ProducerId(issued.get() + PRODUCER_IDS_AHEAD);
+        let shared_end = match image.producer_id_range_start {
+            ProducerId(0) => shared_ids_end(image),
+            _ => image.shared_producer_ids_end,
+        };
         records.push(mirrors::producer_id_range_record(
             start.max(image.next_producer_id),
+            shared_end,
         ));
     }
     Ok(records)
