@@ -35,10 +35,7 @@ step() {
 step formatting
 cargo fmt --all --check
 step lints
-cargo clippy --workspace --all-targets --locked -- -D warnings
 scripts/lint.sh
-step documentation
-RUSTDOCFLAGS="-D warnings" cargo doc "${as_tested[@]}" --no-deps --locked --quiet
 step "the console's pages: types, lints, tests, and that dist/ is what they make"
 (cd console && again npm ci --silent && npm run --silent check)
 (cd tests/console && ../../console/node_modules/.bin/biome lint --error-on-warnings .)
@@ -65,14 +62,31 @@ rm -f "$later"
 cargo test --workspace --locked --doc
 step "tiered storage on an S3 server"
 scripts/with-s3.sh cargo test --workspace --locked --test replicas_move -- --ignored tiered_storage
+# The next suites mostly wait, so clippy and rustdoc use the idle CPU time. Cargo locks its directory meanwhile, which is why the
+# suites are given the binary that the tests have built.
+built=${OTTLA_BIN:-${CARGO_TARGET_DIR:-$PWD/target}/debug/ottla}
+lint_output=$(mktemp)
+(
+  nice -n 19 cargo clippy --workspace --all-targets --locked -- -D warnings
+  RUSTDOCFLAGS="-D warnings" nice -n 19 cargo doc "${as_tested[@]}" --no-deps --locked --quiet
+) >"$lint_output" 2>&1 &
+lints=$!
+trap 'pkill -P "$lints" || true; rm -f "$lint_output"' EXIT
+trap 'exit 1' INT TERM
 step "stock clients: confluent-kafka, kafka-python, aiokafka, kcat, Apache Kafka's Java tools"
-tests/clients/run.sh
+OTTLA_BIN=$built tests/clients/run.sh
 step "the console in a browser"
-tests/console/run.sh --short
+OTTLA_BIN=$built tests/console/run.sh --short
 step "a running cluster, restarted node by node"
-tests/upgrade/run.sh
+OTTLA_BIN=$built tests/upgrade/run.sh
 step "the main job, small"
-scripts/demo.sh --test
+OTTLA_BIN=$built scripts/demo.sh --test
+step "clippy and documentation"
+wait "$lints" || status=$?
+trap - EXIT INT TERM
+cat "$lint_output"
+rm -f "$lint_output"
+[ "$status" -eq 0 ] || exit "$status"
 step "faults, a short run"
 scripts/chaos.sh --debug --seconds 30 --seed 1
 step "faults: a loss that the checker must notice"

@@ -1,7 +1,7 @@
 //! The traits through which the replicas of tiered partitions reach the object store and their leaders.
 
 use std::collections::HashSet;
-use std::sync::atomic::AtomicBool;
+use std::sync::atomic::{AtomicBool, AtomicU32};
 use std::sync::{Arc, OnceLock};
 
 use futures::future::BoxFuture;
@@ -90,4 +90,6 @@ pub(crate) struct SharedTierContext {
     pub(crate) downloads: Mutex<HashSet<(TopicPartition, Offset)>>,
     /// `follower.fetch.last.tiered.offset.enable`.
     pub(crate) followers_skip: AtomicBool,
+    /// `remote.fetch.max.wait.ms`.
+    pub(crate) fetch_wait_ms: AtomicU32,
 }

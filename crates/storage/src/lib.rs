@@ -67,7 +67,10 @@ mod scan;
 mod segment;
 mod space;
 
-pub use compaction::{CompactionProgress, DirtyStats, FilterError, IoThrottler, TombstoneRemovalBounds};
+pub use compaction::{
+    BatchCircumstances, BatchCompactor, CompactionProgress, DirtyKeyScanner, DirtyStats, FilterError,
+    IoThrottler, NewestOffsets, TombstoneRemovalBounds,
+};
 pub use error::{CorruptionKind, StorageError};
 pub use flush::{FlushFailed, FlushListener, FlushRequest, Flusher};
 pub use format::clean_shutdown::boot_id;

@@ -1,6 +1,7 @@
 //! The components that all of a broker's tiering tasks share.
 
 use std::sync::Arc;
+use std::sync::atomic::AtomicUsize;
 
 use futures::future::BoxFuture;
 use metadata::ClusterImage;
@@ -11,11 +12,12 @@ use protocol::grpc::v1::tiering_change::Change;
 use replication::TIERED_SEGMENT_BYTES;
 use storage::RetentionClock;
 use tokio::runtime::Handle;
-use tokio::sync::Semaphore;
+use tokio::sync::{Semaphore, SemaphorePermit};
 
+use crate::leader_log::READ_BYTES;
 use crate::rate::RateLimiter;
 use crate::reader::RemoteReader;
-use crate::store::{Bucket, StoreError};
+use crate::store::{Bucket, PARTS_IN_MEMORY, StoreError};
 
 /// The memory for the buffers of all uploads together.
 const UPLOAD_MEMORY_BYTES: usize = 96 << 20;
@@ -87,7 +89,11 @@ pub(crate) struct RemoteStore {
     pub(crate) reader: RemoteReader,
     pub(crate) upload_rate: RateLimiter,
     /// One permit for each byte of upload buffers.
-    pub(crate) upload_memory: Semaphore,
+    upload_memory: Semaphore,
+    /// `log.cleaner.io.max.bytes.per.second`.
+    pub(crate) compaction_rate: RateLimiter,
+    /// The number of compaction passes in progress.
+    pub(crate) compactions: Arc<AtomicUsize>,
     /// The id whose marker the last check found in the store, or why it found none.
     pub(crate) verified_id: Mutex<Result<String, String>>,
 }
@@ -99,8 +105,20 @@ impl RemoteStore {
             bucket,
             upload_rate: RateLimiter::unlimited(),
             upload_memory: Semaphore::new(UPLOAD_MEMORY_BYTES),
+            compaction_rate: RateLimiter::unlimited(),
+            compactions: Arc::default(),
             verified_id: Mutex::new(Err(UNCHECKED.to_owned())),
         }
+    }
+
+    /// Waits for the buffers of an upload of at most `max_bytes`.
+    pub(crate) async fn reserve_upload_memory(
+        &self,
+        sizes: ObjectSizes,
+        max_bytes: u64,
+    ) -> Option<SemaphorePermit<'_>> {
+        let memory = (2 * max_bytes).min((PARTS_IN_MEMORY * sizes.part_bytes + READ_BYTES) as u64);
+        self.upload_memory.acquire_many(memory as u32).await.ok()
     }
 }
 
@@ -121,7 +139,8 @@ impl TierContext {
 
     /// Returns the store for reading.
     pub(crate) fn configured_store(&self) -> Result<&RemoteStore, TaskError> {
-        let why = "the broker has no object store. Set ottla.tier.url in its configuration, and restart it";
+        let why = "the broker has no object store. Set ottla.tier.url in its configuration, remove \
+                   remote.log.storage.system.enable=false, and restart it";
         self.store
             .as_ref()
             .ok_or_else(|| TaskError::NoStore(why.to_owned()))

@@ -1,7 +1,7 @@
 //! Tiered storage: partitions' older records in an object store (`docs/internals/tiering.md`).
 //!
-//! **Owns** the objects in the store: remote segments, manifests and backups. It uploads them for the partitions that
-//! this broker leads, reads them through a cache of fixed size, and deletes them.
+//! **Owns** the objects in the store: remote segments, manifests and backups. It uploads and compacts them for the
+//! partitions that this broker leads, reads them through a cache of fixed size, and deletes them.
 //!
 //! **Never** decides what is published. A manifest counts only once the controller has committed its name, and an object
 //! is deleted only if committed metadata shows that no manifest can name it again. Objects whose names it does not
@@ -10,6 +10,7 @@
 mod archiver;
 pub mod backup;
 mod cache;
+mod compaction;
 mod context;
 pub mod format;
 mod housekeeping;

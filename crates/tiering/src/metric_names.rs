@@ -22,6 +22,8 @@ pub const DOWNLOADED_BYTES: &str = "ottla_tier_downloaded_bytes_total";
 pub const STORE_ERRORS: &str = "ottla_tier_store_errors_total";
 /// Attempts to use an object that a committed manifest names, and that is missing or damaged.
 pub const DAMAGED_OBJECTS: &str = "ottla_tier_damaged_objects_total";
+/// Completed compaction passes over remote segments.
+pub const COMPACTIONS: &str = "ottla_tier_compactions_total";
 /// The part of `ottla.tier.cache.bytes` that is in use or reserved.
 pub const CACHE_BYTES: &str = "ottla_tier_cache_bytes";
 
@@ -63,6 +65,7 @@ pub(crate) fn describe() {
         "Operations on the object store that failed after their retries."
     );
     describe_counter!(DAMAGED_OBJECTS, "Attempts to use a missing or damaged object.");
+    describe_counter!(COMPACTIONS, "Completed compaction passes over remote segments.");
     describe_gauge!(
         CACHE_BYTES,
         Unit::Bytes,

@@ -25,6 +25,8 @@ pub(crate) struct PlannedUpload {
     pub(crate) range: Range<Offset>,
     /// The size of the local segments that hold the range.
     pub(crate) max_bytes: u64,
+    /// The last stable offset, up to which the upload may go if the range has no batch.
+    pub(crate) stable: Offset,
 }
 
 /// A snapshot of everything that the decisions depend on.
@@ -163,6 +165,7 @@ impl PartitionPlanner<'_> {
         let mut upload = PlannedUpload {
             range: from..from,
             max_bytes: 0,
+            stable,
         };
         for (span, _) in pending.iter().take_while(|(span, _)| span.base < upper) {
             if upload.max_bytes > 0 && upload.max_bytes + span.bytes > limit {
@@ -245,6 +248,7 @@ mod tests {
                 total: RetentionLimits::default(),
                 local: RetentionLimits::default(),
                 uploads: UploadPolicy::Prompt,
+                compaction: None,
             },
             now_ms: Some(5000),
             urgency: Urgency::default(),

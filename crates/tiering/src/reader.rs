@@ -212,26 +212,38 @@ impl RemoteReader {
         );
     }
 
-    /// Starts downloading a block, unless it is cached.
-    pub(crate) fn block(&self, segment: &RemoteSegment, listed: &RemoteBlock) -> StoreFuture<Arc<Block>> {
+    /// Downloads and verifies a block without the cache.
+    pub(crate) fn download_block(
+        &self,
+        segment: &RemoteSegment,
+        listed: &RemoteBlock,
+    ) -> StoreFuture<Arc<Block>> {
         let (bucket, rate, key, listed) = (
             Arc::clone(&self.bucket),
             Arc::clone(&self.rate),
             segment.key.clone(),
             *listed,
         );
-        let bytes = listed.bytes as usize;
-        let load = async move {
-            rate.acquire(bytes).await;
+        Box::pin(async move {
+            rate.acquire(listed.bytes as usize).await;
             let bytes = bucket
                 .get(&key, listed.position..listed.position + u64::from(listed.bytes))
                 .await?;
             Block::new(bytes, &listed)
                 .map(Arc::new)
                 .map_err(|why| StoreError::damaged(&key, why))
-        };
+        })
+    }
+
+    /// Starts downloading a block, unless it is cached.
+    pub(crate) fn block(&self, segment: &RemoteSegment, listed: &RemoteBlock) -> StoreFuture<Arc<Block>> {
+        let bytes = listed.bytes as usize;
         let weight = (bytes + bytes / 256).max(MIN_BLOCK_WEIGHT);
-        self.blocks.get(block_key(segment, &listed), weight, load)
+        self.blocks.get(
+            block_key(segment, listed),
+            weight,
+            self.download_block(segment, listed),
+        )
     }
 
     /// Lets the cache evict a block, because its reader is done with it.

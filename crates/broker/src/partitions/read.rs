@@ -162,7 +162,13 @@ pub(super) async fn read_watched(
     let mut gathering = FetchAccumulator::new(max_bytes, limits.isolation, memory);
     gathering.read_new(partitions.wanted()).await;
     if let Some(until) = limits.wait_until {
+        let remote_until = gathering
+            .download_wait(partitions.wanted())
+            .map(|wait| Instant::now() + wait);
         while !gathering.urgent && gathering.ready < min_bytes {
+            let until = remote_until
+                .filter(|_| gathering.total == 0)
+                .map_or(until, |remote| remote.max(until));
             let next_check = gathering.next_check(until);
             let changed = tokio::time::timeout_at(next_check, changes.next()).await;
             let Ok(Some(slots)) = changed else {
@@ -232,6 +238,8 @@ struct PartitionFetchResult {
     next: Offset,
     /// Whether the partition has more records than its size limit allows.
     full: bool,
+    /// Whether the records are being downloaded from tiered storage.
+    is_downloading: bool,
 }
 
 impl PartitionFetchResult {
@@ -258,6 +266,16 @@ impl<'a> FetchAccumulator<'a> {
             urgent: false,
             stale: false,
         }
+    }
+
+    /// `remote.fetch.max.wait.ms`, if the fetch has found nothing and one of its partitions is read from tiered storage.
+    fn download_wait(&self, wanted: &[PartitionFetchParams]) -> Option<Duration> {
+        let (_, wanted) = self
+            .parts
+            .iter()
+            .zip(wanted)
+            .find(|(part, _)| self.total == 0 && part.is_downloading)?;
+        Some(wanted.replica.as_ref().ok()?.remote_fetch_wait())
     }
 
     /// When a waiting fetch next checks for memory pressure, at `until` at the latest.
@@ -380,6 +398,7 @@ async fn read_part(
         bytes: 0,
         next: from,
         full: false,
+        is_downloading: false,
     };
     let replica = match &wanted.replica {
         Ok(replica) => replica,
@@ -409,6 +428,7 @@ async fn read_part(
         bytes: read.records.len(),
         next,
         // The end of the download wakes the fetch.
+        is_downloading,
         full: !is_downloading && read.diverging_epoch.is_none() && end.is_some_and(|end| next < end),
         found: Ok(read.map(|records| match records {
             Records::Memory(bytes) => Records::Memory(held.count(bytes)),

@@ -251,8 +251,8 @@ impl Controller for Services {
 
     async fn alter_tiering(
         &self,
-        _: Request<protocol::grpc::v1::AlterTieringRequest>,
-    ) -> Result<Response<protocol::grpc::v1::AlterTieringReply>, Status> {
+        _: Request<AlterTieringRequest>,
+    ) -> Result<Response<AlterTieringReply>, Status> {
         Err(Status::unimplemented("not in these tests"))
     }
 

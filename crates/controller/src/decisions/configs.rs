@@ -155,7 +155,6 @@ fn alter(
         ConfigResource::Broker(id) => {
             let broker = NodeDefaults::of_broker(*id, view.defaults.values().clone());
             internal_topics::check_cleanup_policy(view.image, &changed.0, &broker)?;
-            tiering::check_inherited_policy(view.image, &changed.0, &broker)?;
         }
         _ => internal_topics::check_cleanup_policy(view.image, &changed.0, view.defaults)?,
     }
@@ -169,10 +168,7 @@ fn alter(
             changed.0 = changed.0.speculate(&tiered)?;
             changed.1.extend(tiered);
         }
-        ConfigResource::ClusterDefault => {
-            tiering::check_inherited_policy(view.image, &changed.0, view.defaults)?;
-        }
-        ConfigResource::Broker(_) => {}
+        ConfigResource::ClusterDefault | ConfigResource::Broker(_) => {}
     }
     Ok(changed)
 }

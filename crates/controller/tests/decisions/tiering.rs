@@ -1,5 +1,7 @@
 //! Tests for the decisions about tiered storage.
 
+#![allow(clippy::unwrap_used, reason = "a test that cannot go on fails here")]
+
 use controller::decisions;
 use protocol::features::{MIRROR_LINKS, TIERED_STORAGE};
 use protocol::grpc::v1::tiering_change::Change;
@@ -136,18 +138,21 @@ fn tiering_needs_the_feature_level_a_store_and_consistent_keys() {
         "must not exceed",
     );
     assert_eq!(set(&mut cluster, ConfigResourceType::Topic, &[ENABLE]), "");
-    rejects(&mut cluster, &[("cleanup.policy", "compact,delete")], "compacted");
+    rejects(
+        &mut cluster,
+        &[
+            ("cleanup.policy", "compact,delete"),
+            ("remote.log.copy.disable", "true"),
+        ],
+        "compacted only in the object store",
+    );
     rejects(
         &mut cluster,
         &[("remote.log.copy.disable", "true"), ("local.retention.ms", "5")],
         "must equal",
     );
-    let inherited = set(
-        &mut cluster,
-        ConfigResourceType::Broker,
-        &[("log.cleanup.policy", "compact")],
-    );
-    assert!(inherited.contains("would inherit"), "{inherited}");
+    let compacted = [("cleanup.policy", "compact")];
+    assert_eq!(set(&mut cluster, ConfigResourceType::Topic, &compacted), "");
 
     let first = cluster.image.tiering.topics[&tp.topic_id].directory.clone();
     let off = [(ENABLE.0, "false"), ("remote.log.delete.on.disable", "true")];

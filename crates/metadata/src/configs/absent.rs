@@ -155,7 +155,6 @@ pub static KNOWN_BUT_ABSENT: &[&str] = &[
     "remote.log.storage.manager.class.name",
     "remote.log.storage.manager.class.path",
     "remote.log.storage.manager.impl.prefix",
-    "remote.log.storage.system.enable",
     "replica.fetch.backoff.ms",
     "replica.fetch.max.bytes",
     "replica.fetch.min.bytes",

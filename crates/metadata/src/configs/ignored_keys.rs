@@ -96,12 +96,6 @@ pub static IGNORED_CONFIGS: &[ConfigDef] = &[
         ValidValues::Only(&["86400000"], "Ottla expires idle producer ids after one day"),
     ),
     ignored(
-        "remote.fetch.max.wait.ms",
-        ConfigType::Int,
-        "500",
-        ValidValues::AtLeast(1),
-    ),
-    ignored(
         "remote.log.index.file.cache.total.size.bytes",
         ConfigType::Long,
         "1073741824",

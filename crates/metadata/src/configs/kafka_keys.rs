@@ -6,7 +6,7 @@ use super::{
 
 /// The Kafka keys whose default differs in Ottla. `docs/coming-from-kafka.md` and the key descriptions give the
 /// reasons.
-const OUR_DEFAULTS: [&str; 13] = [
+const OUR_DEFAULTS: [&str; 14] = [
     "broker.heartbeat.interval.ms",
     "broker.session.timeout.ms",
     "controller.listener.names",
@@ -20,6 +20,7 @@ const OUR_DEFAULTS: [&str; 13] = [
     "min.insync.replicas",
     "process.roles",
     "node.id",
+    "remote.log.storage.system.enable",
 ];
 
 /// A key that only Kafka's own tests set.

@@ -61,8 +61,8 @@ pub use partition_verification::verifies_partitions;
 pub use replication_rates::{ReplicationThrottleRates, ThrottleSide, is_throttled};
 pub use resolve::{ConfigSource, NodeDefaults};
 pub use tier_settings::{
-    BrokerTierSettings, RetentionLimits, TIERING_KEY, TopicTierSettings, UploadPolicy,
-    followers_skip_tiered_records, is_tiering_key,
+    BrokerTierSettings, RetentionLimits, TIERING_KEY, TopicCompaction, TopicTierSettings, UploadPolicy,
+    followers_skip_tiered_records, is_tiering_key, remote_fetch_wait_ms, tier_url,
 };
 pub use topic_settings::{
     CleanupPolicy, TopicCompression, TopicSettings, flush_messages, min_insync_replicas,

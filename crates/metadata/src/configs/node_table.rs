@@ -1058,6 +1058,14 @@ pub static NODE_CONFIGS: &[ConfigDef] = &[
          mode, where the default is a cluster of one node.",
     ),
     live(
+        "remote.fetch.max.wait.ms",
+        ConfigType::Int,
+        "500",
+        ValidValues::AtLeast(1),
+        "How long a fetch that has found no records waits for a download from the object store, if its own \
+         `fetch.max.wait.ms` is shorter but not 0.",
+    ),
+    live(
         "remote.list.offsets.request.timeout.ms",
         ConfigType::Long,
         "30000",
@@ -1085,6 +1093,14 @@ pub static NODE_CONFIGS: &[ConfigDef] = &[
         ValidValues::AtLeast(1),
         "How often the broker applies retention to its tiered partitions, checks its access to the object store, and \
          backs up changed metadata and group offsets.",
+    ),
+    fixed(
+        "remote.log.storage.system.enable",
+        ConfigType::Boolean,
+        None,
+        ValidValues::Any,
+        "With `false`, the broker does not use the object store in `ottla.tier.url`. That key alone turns tiered \
+         storage on (Kafka's default: false).",
     ),
     live(
         "replica.alter.log.dirs.io.max.bytes.per.second",

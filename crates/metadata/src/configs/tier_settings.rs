@@ -7,7 +7,7 @@ use protocol::features::{METADATA_VERSION, TIERED_STORAGE};
 
 use super::def::{ConfigError, list_items};
 use super::resolve::{NodeDefaults, node_setting};
-use super::topic_settings::TopicConfigLookup;
+use super::topic_settings::{TopicConfigLookup, TopicSettings};
 use crate::ClusterImage;
 
 /// The topic key that turns tiered storage on.
@@ -50,8 +50,33 @@ pub enum UploadPolicy {
     Disabled,
 }
 
+/// The settings of a tiered topic whose `cleanup.policy` has `compact`.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub struct TopicCompaction {
+    /// `min.cleanable.dirty.ratio`.
+    pub min_dirty_ratio: f64,
+    /// `min.compaction.lag.ms`.
+    pub min_lag_ms: i64,
+    /// `max.compaction.lag.ms`, if it is limited.
+    pub max_lag_ms: Option<i64>,
+    /// `delete.retention.ms`.
+    pub delete_retention_ms: i64,
+}
+
+impl TopicCompaction {
+    fn of(settings: &TopicSettings) -> Self {
+        let millis = |duration: Duration| i64::try_from(duration.as_millis()).unwrap_or(i64::MAX);
+        Self {
+            min_dirty_ratio: settings.min_cleanable_dirty_ratio,
+            min_lag_ms: millis(settings.min_compaction_lag),
+            max_lag_ms: settings.max_compaction_lag.map(millis),
+            delete_retention_ms: millis(settings.delete_retention),
+        }
+    }
+}
+
 /// A topic's effective settings for tiered storage on one node.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq)]
 pub struct TopicTierSettings {
     /// The retention of local and remote records together. It has no limits unless `cleanup.policy` has `delete`.
     pub total: RetentionLimits,
@@ -59,6 +84,8 @@ pub struct TopicTierSettings {
     pub local: RetentionLimits,
     /// When records are uploaded.
     pub uploads: UploadPolicy,
+    /// How the remote records are compacted, if they are.
+    pub compaction: Option<TopicCompaction>,
 }
 
 /// The local and the total value of a retention key, such as `retention.ms`, with -2 resolved.
@@ -88,16 +115,27 @@ impl TopicTierSettings {
         } else {
             UploadPolicy::Delayed(lag)
         };
-        let deletes = list_items(&lookup.text("cleanup.policy")).contains(&"delete");
+        let policy = lookup.text("cleanup.policy");
+        let policy = list_items(&policy);
         Self {
-            total: if deletes {
+            total: if policy.contains(&"delete") {
                 RetentionLimits::new(total_ms, total_bytes)
             } else {
                 RetentionLimits::default()
             },
             local: RetentionLimits::new(local_ms, local_bytes),
             uploads,
+            compaction: policy
+                .contains(&"compact")
+                .then(|| TopicCompaction::of(&TopicSettings::resolve(image, topic, node))),
         }
+    }
+
+    /// How long records may wait for their upload. Only uploaded records are compacted.
+    pub fn upload_interval(&self, broker: BrokerTierSettings) -> Duration {
+        let max_lag = self.compaction.and_then(|compaction| compaction.max_lag_ms);
+        let max_lag = max_lag.map_or(Duration::MAX, |ms| Duration::from_millis(ms.unsigned_abs()));
+        broker.upload_interval.min(max_lag)
     }
 
     /// Whether the topic's configuration asks for tiered storage.
@@ -120,10 +158,12 @@ impl TopicTierSettings {
             return conflict(format!("the internal topic {topic} cannot be tiered"));
         }
         let lookup = TopicConfigLookup { image, topic, node };
-        if list_items(&lookup.text("cleanup.policy")).contains(&"compact") {
+        if lookup.actual("remote.log.copy.disable")
+            && list_items(&lookup.text("cleanup.policy")).contains(&"compact")
+        {
             return conflict(format!(
-                "Remote log storage is unsupported for the compacted topics: topic {topic} cannot have both \
-                 {TIERING_KEY}=true and a cleanup.policy with compact"
+                "topic {topic} cannot have both remote.log.copy.disable=true and a cleanup.policy with compact, \
+                 because a tiered topic is compacted only in the object store"
             ));
         }
         for (local_key, total_key) in [
@@ -204,6 +244,19 @@ impl BrokerTierSettings {
     pub fn sweep_interval(&self) -> Duration {
         (self.delete_delay * 24).max(Duration::from_secs(1))
     }
+}
+
+/// The node's `ottla.tier.url`, unless it has none or `remote.log.storage.system.enable` is `false`.
+pub fn tier_url(node: &NodeDefaults) -> Option<&str> {
+    let enabled = node.value("remote.log.storage.system.enable");
+    let is_off = enabled.is_some_and(|enabled| enabled.trim().eq_ignore_ascii_case("false"));
+    let url = node.value("ottla.tier.url").map(str::trim);
+    url.filter(|url| !is_off && !url.is_empty())
+}
+
+/// The node's `remote.fetch.max.wait.ms` at `image`.
+pub fn remote_fetch_wait_ms(image: &ClusterImage, node: &NodeDefaults) -> u32 {
+    node_setting(image, node, "remote.fetch.max.wait.ms")
 }
 
 /// The node's `follower.fetch.last.tiered.offset.enable` at `image`.

@@ -1,5 +1,6 @@
 //! Tiered storage on clusters of real processes. The store is a folder, except in `s3`.
 
+mod compaction;
 mod deletion;
 mod faults;
 mod reading;

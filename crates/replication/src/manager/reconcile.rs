@@ -17,7 +17,7 @@ use metadata::{
     configs::{
         CleanerSettings, ReplicationThrottleRates, ThrottleSide, TopicSettings, disk_reserve,
         follower_cache_bytes, followers_skip_tiered_records, is_throttled, journal_bytes,
-        min_insync_replicas, move_bytes_per_second,
+        min_insync_replicas, move_bytes_per_second, remote_fetch_wait_ms,
     },
     delta::ImageDelta,
 };
@@ -96,6 +96,8 @@ impl ReplicaManager {
         self.shared.follower_cache_bytes.store(cached, Ordering::Relaxed);
         let skip = followers_skip_tiered_records(&newer, &self.node_defaults);
         self.shared.tier.followers_skip.store(skip, Ordering::Relaxed);
+        let wait_ms = remote_fetch_wait_ms(&newer, &self.node_defaults);
+        self.shared.tier.fetch_wait_ms.store(wait_ms, Ordering::Relaxed);
         self.shared
             .throttles
             .set(ReplicationThrottleRates::resolve(&newer, &self.node_defaults));
@@ -150,8 +152,12 @@ impl ReplicaManager {
                     let mut config = log_config(&settings);
                     if image.tiering.topics.contains_key(&topic.id) {
                         config.segment_bytes = config.segment_bytes.min(crate::TIERED_SEGMENT_BYTES);
-                        // The controller cannot see a `log.cleanup.policy` in this broker's file.
-                        config.compact = false;
+                        // Only the remote records are compacted. Their local copies go with whole segments.
+                        if std::mem::take(&mut config.compact)
+                            && let Some(lag) = config.max_compaction_lag
+                        {
+                            config.segment_ms = config.segment_ms.min(lag);
+                        }
                     }
                     config
                 };

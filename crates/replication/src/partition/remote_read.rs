@@ -1,6 +1,7 @@
 //! Client reads and offset lookups that reach into tiered storage.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use metadata::tiering::TierPointer;
@@ -25,6 +26,11 @@ impl Partition {
             .reader
             .get()
             .ok_or(PartitionReadError::RemoteStorage)
+    }
+
+    /// `remote.fetch.max.wait.ms`.
+    pub fn remote_fetch_wait(&self) -> Duration {
+        Duration::from_millis(self.shared.tier.fetch_wait_ms.load(Ordering::Relaxed).into())
     }
 
     /// Reads remote records from memory. If they are not there, it starts their download and returns `None`.

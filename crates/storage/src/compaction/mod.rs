@@ -14,6 +14,7 @@
 //! There are two differences. The last batch of every output segment is also kept, so that a segment's offset range is
 //! known from its batches alone. The removal of markers and tombstones waits for all replicas ([`removal`]).
 
+mod detached;
 pub(crate) mod filter;
 pub(crate) mod offset_map;
 pub(crate) mod plan;
@@ -22,6 +23,7 @@ pub(crate) mod retained_offsets;
 mod throttle;
 pub(crate) mod transactions;
 
+pub use detached::{BatchCircumstances, BatchCompactor, DirtyKeyScanner, NewestOffsets};
 pub use filter::FilterError;
 pub use plan::DirtyStats;
 pub use removal::{CompactionProgress, TombstoneRemovalBounds};

@@ -5,6 +5,7 @@
 //! it, or has made it impossible to publish (`cleanup`).
 
 mod cleanup;
+mod compact;
 mod publish;
 
 use std::collections::HashSet;
@@ -18,8 +19,9 @@ use protocol::grpc::v1::{ManifestSummary, TierCommit};
 use protocol::{LeaderEpoch, Offset, TopicPartition};
 use tokio::time::Instant;
 
+use crate::compaction::RemoteCompactor;
 use crate::context::{CommitError, TaskError, TierContext};
-use crate::format::partition_directory;
+use crate::format::{ObjectKind, ObjectName, partition_directory};
 use crate::leader_log::LeaderLog;
 use crate::plan::{PartitionPlanner, Urgency};
 
@@ -59,6 +61,15 @@ impl StepContext<'_> {
         partition_directory(&self.topic.directory, self.tp.partition)
     }
 
+    /// A new key for an object of the manifest with the number `sequence`.
+    fn new_key(&self, kind: ObjectKind, sequence: u64) -> String {
+        format!(
+            "{}/{}",
+            self.directory(),
+            ObjectName::new(kind, sequence, self.epoch)
+        )
+    }
+
     fn manifest_commit(&self, manifest: ManifestSummary) -> TierCommit {
         let start = Offset(manifest.log_start_offset);
         TierCommit {
@@ -92,6 +103,7 @@ pub(crate) struct PartitionArchiver {
     next_sweep: Option<Instant>,
     /// Whether the store has been searched for the manifests of commits that a quorum recovery has lost.
     has_searched: bool,
+    pub(crate) compactor: RemoteCompactor,
     /// Some of the objects in the partition's directory that the last sweep did not recognise.
     pub(crate) unknown_objects: Vec<String>,
 }
@@ -105,11 +117,12 @@ impl PartitionArchiver {
             deleted: HashSet::new(),
             next_sweep: None,
             has_searched: false,
+            compactor: RemoteCompactor::default(),
             unknown_objects: Vec::new(),
         }
     }
 
-    /// Does the work that is due, with at most one upload. Returns whether more is due.
+    /// Does the work that is due, with at most one upload and one step of compaction. Returns whether more is due.
     pub(crate) async fn run(
         &mut self,
         tier: &TierContext,
@@ -174,10 +187,6 @@ impl PartitionArchiver {
                     .await?;
                 continue;
             }
-            if has_published {
-                // Deletions get their turn even while uploads never catch up.
-                self.clean_up(&step).await?;
-            }
             let upload = planner.upload(tier.sizes.segment_bytes);
             // The source of a restore may delete its manifest at any time.
             let is_inherited = step
@@ -186,12 +195,10 @@ impl PartitionArchiver {
                 .as_ref()
                 .is_some_and(|known| !is_inside(&known.key, &step.topic.directory));
             let is_due = upload.is_some() || is_inherited || planner.manifest_is_outdated();
-            if has_published {
-                return Ok(is_due);
-            }
-            if !is_due {
+            if has_published || !is_due {
+                // Deletions get their turn even while uploads never catch up.
                 self.clean_up(&step).await?;
-                return Ok(false);
+                return Ok(is_due || self.compact(&step, log, (position, settings)).await?);
             }
             let commit = self.publish(&step, log, &planner, upload).await?;
             self.commit(tier, commit).await?;

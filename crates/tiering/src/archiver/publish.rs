@@ -8,11 +8,12 @@ use protocol::grpc::v1::{RemoteSegment, TierCommit, TierManifest, TierPage, Tier
 
 use super::{PartitionArchiver, PendingDeletions, StepContext};
 use crate::backup::find_manifest;
+use crate::compaction::CompactionChange;
 use crate::context::{RemoteStore, TaskError};
-use crate::format::{self, Expiry, Manifest, ObjectKind, ObjectName, Page, SegmentBuilder};
-use crate::leader_log::{LeaderLog, LeaderPosition, READ_BYTES};
+use crate::format::{self, Expiry, Manifest, ObjectKind, Page, SegmentBuilder};
+use crate::leader_log::{LeaderLog, LeaderPosition};
 use crate::plan::{PartitionPlanner, PlannedUpload};
-use crate::store::{ObjectWriter, PARTS_IN_MEMORY};
+use crate::store::ObjectWriter;
 
 /// How long a replaced manifest is kept at most. It holds no records, and each is listed until it is deleted.
 const MANIFEST_DELETE_DELAY: Duration = Duration::from_secs(300);
@@ -37,6 +38,32 @@ impl PartitionArchiver {
         planner: &PartitionPlanner<'_>,
         upload: Option<PlannedUpload>,
     ) -> Result<TierCommit, TaskError> {
+        let mut draft = self.begin_draft(step).await?;
+        let mut expiry = planner.remote_expiry(draft.manifest.segment_bytes());
+        let prepared = draft.prepare(log, &mut expiry, upload).await;
+        self.finish_draft(draft, prepared, expiry.log_start).await
+    }
+
+    /// Writes a manifest with the result of a step of compaction. Returns the commit that publishes it.
+    pub(super) async fn publish_compaction(
+        &mut self,
+        step: &StepContext<'_>,
+        change: &CompactionChange,
+    ) -> Result<TierCommit, TaskError> {
+        let mut draft = self.begin_draft(step).await?;
+        if let Some((offset, removal_due_ms)) = change.completion {
+            (draft.manifest.0.compacted_offset, draft.manifest.0.removal_due_ms) =
+                (offset.get(), removal_due_ms);
+        }
+        let prepared = match &change.replacement {
+            Some(segment) => draft.replace(segment).await,
+            None => Ok(()),
+        };
+        self.finish_draft(draft, prepared, step.pointer.log_start).await
+    }
+
+    /// Copies the committed manifest, and releases it.
+    async fn begin_draft<'a>(&mut self, step: &'a StepContext<'a>) -> Result<ManifestDraft<'a>, TaskError> {
         let store = step.tier.verified_store(&step.image)?;
         let mut manifest = match &step.pointer.manifest {
             Some(summary) => match store.reader.manifest(summary).await {
@@ -65,12 +92,26 @@ impl PartitionArchiver {
             });
         // The commit may fail, and the current manifest then still lists them.
         self.deleted = still_deleted;
-        let mut expiry = planner.remote_expiry(manifest.segment_bytes());
         let mut draft = ManifestDraft::new(step, store, manifest, step.pointer.sequence() + 1);
-        if let Err(error) = draft.prepare(log, &mut expiry, upload).await {
+        if let Some(previous) = &step.pointer.manifest {
+            let early = step.settings.delete_delay.saturating_sub(MANIFEST_DELETE_DELAY);
+            let released_ms = draft.now_ms.saturating_sub(early.as_millis() as i64);
+            draft.manifest.release(previous.key.clone(), released_ms);
+        }
+        Ok(draft)
+    }
+
+    /// Writes the manifest if its objects have been `prepared`, and otherwise deletes them.
+    async fn finish_draft(
+        &mut self,
+        draft: ManifestDraft<'_>,
+        prepared: Result<(), TaskError>,
+        log_start: Offset,
+    ) -> Result<TierCommit, TaskError> {
+        if let Err(error) = prepared {
             // No manifest names these objects. If this fails too, a sweep removes them.
             if !draft.written.is_empty() {
-                let _ = store.bucket.delete(draft.written).await;
+                let _ = draft.store.bucket.delete(draft.written).await;
             }
             return Err(error);
         }
@@ -84,7 +125,7 @@ impl PartitionArchiver {
         if let Some(earliest) = earliest {
             self.pending_deletions = PendingDeletions::Since(earliest);
         }
-        draft.finish(expiry.log_start).await
+        draft.finish(log_start).await
     }
 }
 
@@ -138,11 +179,7 @@ impl<'a> ManifestDraft<'a> {
     }
 
     fn new_key(&mut self, kind: ObjectKind) -> String {
-        let key = format!(
-            "{}/{}",
-            self.step.directory(),
-            ObjectName::new(kind, self.sequence, self.step.epoch)
-        );
+        let key = self.step.new_key(kind, self.sequence);
         self.written.push(key.clone());
         key
     }
@@ -154,23 +191,48 @@ impl<'a> ManifestDraft<'a> {
         expiry: &mut Expiry,
         upload: Option<PlannedUpload>,
     ) -> Result<(), TaskError> {
-        if let Some(previous) = &self.step.pointer.manifest {
-            let early = self
-                .step
-                .settings
-                .delete_delay
-                .saturating_sub(MANIFEST_DELETE_DELAY);
-            self.manifest.release(
-                previous.key.clone(),
-                self.now_ms.saturating_sub(early.as_millis() as i64),
-            );
-        }
         self.expire(expiry).await?;
         if let Some(upload) = upload {
             self.upload(log, upload).await?;
         }
+        self.fill_pages().await
+    }
+
+    /// Puts a compacted segment in the place of those with its offsets, and releases them.
+    async fn replace(&mut self, segment: &RemoteSegment) -> Result<(), TaskError> {
+        self.written.push(segment.key.clone());
+        let (base, end, pages) = (segment.base_offset, segment.end_offset, &self.manifest.0.pages);
+        let affected = pages.partition_point(|page| page.end_offset <= base)
+            ..pages.partition_point(|page| page.base_offset < end);
+        let (at, reaches_root) = (affected.start, affected.end == pages.len());
+        let mut segments = Vec::new();
+        for page in self.manifest.0.pages.drain(affected).collect::<Vec<_>>() {
+            segments.extend_from_slice(&self.store.reader.page(&page).await?.0.segments);
+            self.manifest.release(page.key, self.now_ms);
+        }
+        if reaches_root {
+            segments.append(&mut self.manifest.0.segments);
+        }
+        let replaced = segments.partition_point(|old| old.end_offset <= base)
+            ..segments.partition_point(|old| old.base_offset < end);
+        for old in segments.splice(replaced, [segment.clone()]) {
+            self.manifest.release(old.key, self.now_ms);
+        }
+        if reaches_root {
+            self.manifest.0.segments = segments;
+            return self.fill_pages().await;
+        }
+        for (index, chunk) in segments.chunks(self.step.tier.sizes.page_segments).enumerate() {
+            let page = self.write_page(chunk.to_vec()).await?;
+            self.manifest.0.pages.insert(at + index, page);
+        }
+        Ok(())
+    }
+
+    /// Moves the oldest segments of a long manifest to pages.
+    async fn fill_pages(&mut self) -> Result<(), TaskError> {
         let page_segments = self.step.tier.sizes.page_segments;
-        if self.manifest.0.segments.len() > page_segments {
+        while self.manifest.0.segments.len() > page_segments {
             let segments = self.manifest.0.segments.drain(..page_segments).collect();
             let page = self.write_page(segments).await?;
             self.manifest.0.pages.push(page);
@@ -209,14 +271,17 @@ impl<'a> ManifestDraft<'a> {
 
     async fn upload(&mut self, log: &impl LeaderLog, upload: PlannedUpload) -> Result<(), TaskError> {
         let (store, sizes, base) = (self.store, self.step.tier.sizes, upload.range.start);
-        let memory = (2 * upload.max_bytes).min((PARTS_IN_MEMORY * sizes.part_bytes + READ_BYTES) as u64);
-        let _memory = store.upload_memory.acquire_many(memory as u32).await;
+        let _memory = store.reserve_upload_memory(sizes, upload.max_bytes).await;
         let key = self.new_key(ObjectKind::Segment);
         let mut writer = ObjectWriter::new(&*store.bucket, &key, sizes.part_bytes);
         let mut builder = SegmentBuilder::new(base, sizes.block_bytes);
         let copy = async {
             while builder.end < upload.range.end && builder.bytes < sizes.segment_bytes {
-                let batches = log.read(builder.end..upload.range.end).await?;
+                let mut batches = log.read(builder.end..upload.range.end).await?;
+                if batches.is_empty() && builder.bytes == 0 {
+                    // The log was compacted before it was tiered, and the range is a gap.
+                    batches = log.read(builder.end..upload.stable).await?;
+                }
                 if batches.is_empty() {
                     break;
                 }
@@ -250,15 +315,7 @@ impl<'a> ManifestDraft<'a> {
                 "neither the leader nor tiered storage has these offsets; consumers will skip them"
             );
         }
-        let segment = RemoteSegment {
-            key,
-            base_offset: base.get(),
-            end_offset: builder.end.get(),
-            batch_bytes: builder.bytes,
-            footer_bytes,
-            max_timestamp: builder.max_timestamp(),
-            uploaded_ms: self.now_ms,
-        };
+        let segment = builder.describe(key, footer_bytes, self.now_ms);
         self.manifest.append(segment, &builder.epochs);
         Ok(())
     }

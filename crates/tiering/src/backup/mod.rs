@@ -11,7 +11,7 @@ mod restore;
 
 use std::collections::BTreeSet;
 
-use metadata::configs::{NodeDefaults, TopicTierSettings};
+use metadata::configs::{NodeDefaults, RetentionLimits, TopicTierSettings};
 use metadata::{ClusterImage, ConfigResource, access};
 use prost::Message;
 use protocol::grpc::v1::{ClientQuotaRecord, ClusterBackup, TopicBackup};
@@ -140,15 +140,27 @@ pub(crate) fn cluster_backup(
         if let Some(tiered) = image.tiering.topics.get(&topic.id) {
             backup.directories = tiered.directories().map(str::to_owned).collect();
             // The defaults of the cluster that restores the topic must not delete its records.
-            let total = TopicTierSettings::resolve(image, &topic.name, node).total;
-            let pinned = [
+            let TopicTierSettings {
+                total, compaction, ..
+            } = TopicTierSettings::resolve(image, &topic.name, node);
+            let deletes = total != RetentionLimits::default();
+            let policy = match (compaction.is_some(), deletes) {
+                (true, true) => "compact,delete",
+                (true, false) => "compact",
+                (false, _) => "delete",
+            };
+            let mut pinned = vec![
                 ("retention.ms", total.ms.unwrap_or(-1).to_string()),
                 (
                     "retention.bytes",
                     total.bytes.map_or(-1, |bytes| bytes as i64).to_string(),
                 ),
-                ("cleanup.policy", "delete".to_owned()),
+                ("cleanup.policy", policy.to_owned()),
             ];
+            if let Some(compaction) = compaction {
+                pinned.push(("min.compaction.lag.ms", compaction.min_lag_ms.to_string()));
+                pinned.push(("delete.retention.ms", compaction.delete_retention_ms.to_string()));
+            }
             for (key, value) in pinned {
                 backup.configs.entry(key.to_owned()).or_insert(value);
             }

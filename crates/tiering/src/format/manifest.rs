@@ -9,7 +9,7 @@ use replication::EpochEndOffset;
 use super::{ObjectKind, ObjectName};
 
 /// The time from which a segment's retention counts.
-fn retention_timestamp(segment: &RemoteSegment) -> i64 {
+pub(crate) fn retention_timestamp(segment: &RemoteSegment) -> i64 {
     if segment.max_timestamp >= 0 {
         segment.max_timestamp
     } else {
@@ -139,7 +139,7 @@ impl Manifest {
         let is_ordered =
             |a: &TierEpochStart, b: &TierEpochStart| a.epoch < b.epoch && a.start_offset <= b.start_offset;
         if manifest.log_start_offset < 0
-            || manifest.end_offset < 0
+            || !(0..=manifest.end_offset).contains(&manifest.compacted_offset)
             || !manifest.epochs.is_sorted_by(is_ordered)
         {
             return Err("its offsets or leader epochs are invalid".to_owned());

@@ -7,7 +7,7 @@ mod segment;
 use bytes::Bytes;
 use prost::Message;
 
-pub(crate) use manifest::{Expiry, Manifest, Page};
+pub(crate) use manifest::{Expiry, Manifest, Page, retention_timestamp};
 pub(crate) use names::{ObjectKind, ObjectName, partition_directory};
 pub(crate) use segment::{Block, Footer, SegmentBuilder};
 

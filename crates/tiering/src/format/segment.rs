@@ -5,7 +5,9 @@
 
 use bytes::Bytes;
 use protocol::batch::BatchHeader;
-use protocol::grpc::v1::{RemoteAbortedTransaction, RemoteBlock, RemoteSegmentFooter, TierEpochStart};
+use protocol::grpc::v1::{
+    RemoteAbortedTransaction, RemoteBlock, RemoteSegment, RemoteSegmentFooter, TierEpochStart,
+};
 use protocol::{Offset, ProducerId};
 use replication::TieredOutcomes;
 use storage::format::TransactionIndexEntry;
@@ -19,6 +21,8 @@ const INDEX_INTERVAL: usize = 8 << 10;
 pub(crate) struct SegmentBuilder {
     block_bytes: usize,
     blocks: Vec<RemoteBlock>,
+    base: Offset,
+    first_timestamp: Option<i64>,
     /// The offset after the last batch.
     pub(crate) end: Offset,
     /// The size of the batches.
@@ -33,6 +37,8 @@ impl SegmentBuilder {
         Self {
             block_bytes,
             blocks: Vec::new(),
+            base,
+            first_timestamp: None,
             end: base,
             bytes: 0,
             epochs: Vec::new(),
@@ -66,6 +72,7 @@ impl SegmentBuilder {
             block.bytes += batch.len() as u32;
             block.crc = crc32c::crc32c_append(block.crc, batch);
             if header.record_count > 0 {
+                self.first_timestamp.get_or_insert(header.max_timestamp);
                 block.max_timestamp = block.max_timestamp.max(header.max_timestamp);
             }
             if self
@@ -85,13 +92,32 @@ impl SegmentBuilder {
         Ok(())
     }
 
-    /// The largest timestamp of the records, or −1.
-    pub(crate) fn max_timestamp(&self) -> i64 {
-        self.blocks
-            .iter()
-            .map(|block| block.max_timestamp)
-            .max()
-            .unwrap_or(-1)
+    /// The segment's entry in a manifest.
+    pub(crate) fn describe(&self, key: String, footer_bytes: u64, uploaded_ms: i64) -> RemoteSegment {
+        let timestamps = self.blocks.iter().map(|block| block.max_timestamp);
+        RemoteSegment {
+            key,
+            base_offset: self.base.get(),
+            end_offset: self.end.get(),
+            batch_bytes: self.bytes,
+            footer_bytes,
+            max_timestamp: timestamps.max().unwrap_or(-1),
+            uploaded_ms,
+            first_timestamp: self.first_timestamp.unwrap_or(-1),
+        }
+    }
+
+    /// Encodes the footer of a compacted segment that ends where the one with the footer `last` did. It has no aborted
+    /// records, so only the transactions that span its end are listed.
+    pub(crate) fn footer_replacing(&self, last: &Footer) -> Bytes {
+        let aborted = last.0.aborted.iter().copied();
+        super::encode(&RemoteSegmentFooter {
+            blocks: self.blocks.clone(),
+            aborted: aborted
+                .filter(|aborted| aborted.marker_offset >= self.end.get())
+                .collect(),
+            open_transactions: last.0.open_transactions.clone(),
+        })
     }
 
     /// Encodes the footer. `aborted` are the transactions that overlap the segment, and `producers` is the state at its

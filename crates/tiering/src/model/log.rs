@@ -10,6 +10,7 @@ use protocol::{CoordinatorEpoch, LeaderEpoch, Offset, ProducerEpoch, ProducerId}
 use storage::format::TransactionIndexEntry;
 use storage::{ProducerState, ReadCommittedResult, SegmentSpan};
 
+use super::compacted::{keyed_records, split_batches};
 use super::world::World;
 use crate::context::TaskError;
 use crate::leader_log::{LeaderLog, LeaderPosition};
@@ -46,8 +47,9 @@ impl ProducedRecords {
         self.batches.push((header, batch.into()));
     }
 
-    /// Appends `count` records, in a transaction if they have a producer.
-    pub(super) fn append(&mut self, producer: Option<i64>, count: usize, timestamp: i64, epoch: LeaderEpoch) {
+    /// Appends a record for each key, in a transaction if they have a producer. Keys from 128 on are tombstones of the
+    /// keys below.
+    pub(super) fn append(&mut self, producer: Option<i64>, keys: &[u8], timestamp: i64, epoch: LeaderEpoch) {
         let mut builder = BatchBuilder {
             base_timestamp: timestamp,
             max_timestamp: timestamp,
@@ -61,10 +63,12 @@ impl ProducedRecords {
                 builder.base_sequence,
             ) = (TRANSACTIONAL, id, 0, 0);
         }
-        self.push(
-            builder.build_records(&vec![(None, Some(&b"value"[..])); count]),
-            epoch,
-        );
+        let keys: Vec<_> = keys.iter().map(|key| ([key % 128], *key < 128)).collect();
+        let records: Vec<_> = keys
+            .iter()
+            .map(|(key, has_value)| (Some(&key[..]), has_value.then_some(&b"value"[..])))
+            .collect();
+        self.push(builder.build_records(&records), epoch);
     }
 
     pub(super) fn end_transaction(
@@ -88,7 +92,14 @@ impl ProducedRecords {
         );
     }
 
-    fn within(&self, range: Range<Offset>) -> &[(BatchHeader, Bytes)] {
+    pub(super) fn is_aborted(&self, header: &BatchHeader) -> bool {
+        self.aborted.iter().any(|aborted| {
+            header.producer_id == Some(aborted.producer_id)
+                && (aborted.first_offset..aborted.last_offset).contains(&header.base_offset)
+        })
+    }
+
+    pub(super) fn within(&self, range: Range<Offset>) -> &[(BatchHeader, Bytes)] {
         let first = self
             .batches
             .partition_point(|(header, _)| header.next_offset() <= range.start);
@@ -99,29 +110,35 @@ impl ProducedRecords {
                 .max(first)]
     }
 
-    /// Checks that a read has the produced bytes, and that a consumer hides exactly the aborted batches in it.
-    pub(super) fn check_read(&self, range: Range<Offset>, found: &ReadCommittedResult) {
-        let batches = self.within(range);
-        assert_eq!(
-            found.read.bytes,
-            batches
-                .iter()
-                .flat_map(|(_, bytes)| bytes.to_vec())
-                .collect::<Vec<_>>()
-        );
+    /// Checks that a read has the produced bytes, or some of the produced records if the topic is compacted, and that a
+    /// consumer hides exactly the aborted batches in it.
+    pub(super) fn check_read(&self, range: Range<Offset>, found: &ReadCommittedResult, is_compacted: bool) {
+        let batches = split_batches(&found.read.bytes);
+        let produced = self
+            .within(range)
+            .iter()
+            .map(|(header, bytes)| (*header, &bytes[..]));
+        if is_compacted {
+            let produced = keyed_records(produced);
+            for (offset, record) in keyed_records(batches.iter().copied()) {
+                assert_eq!(produced.get(&offset), Some(&record));
+            }
+        } else {
+            assert_eq!(batches, produced.collect::<Vec<_>>());
+        }
         let (mut listed, mut hidden) = (found.aborted.iter().peekable(), BTreeSet::new());
-        for (header, _) in batches {
+        for (header, _) in batches.iter().filter(|(header, _)| header.record_count > 0) {
             while let Some(begun) = listed.next_if(|aborted| aborted.first_offset <= header.last_offset()) {
                 hidden.insert(Some(begun.producer_id));
             }
-            let is_aborted = self.aborted.iter().any(|aborted| {
-                header.producer_id == Some(aborted.producer_id)
-                    && (aborted.first_offset..aborted.last_offset).contains(&header.base_offset)
-            });
             if header.is_control() {
                 hidden.remove(&header.producer_id);
             }
-            assert_eq!(hidden.contains(&header.producer_id), is_aborted, "{header:?}");
+            assert_eq!(
+                hidden.contains(&header.producer_id),
+                self.is_aborted(header),
+                "{header:?}"
+            );
         }
     }
 

@@ -1,4 +1,4 @@
-//! A seeded model test of uploads, commits and deletions.
+//! A seeded model test of uploads, compactions, commits and deletions.
 //!
 //! The real archiver, reader and purger run in simulated time against a store and a controller that fail, stall, lose
 //! responses and apply requests late. A deposed leader never learns of it, and keeps working. After every change to the
@@ -6,6 +6,7 @@
 //!
 //! `OTTLA_MODEL_SEEDS=5000 cargo test -p tiering model` runs more seeds.
 
+mod compacted;
 mod faulty;
 mod log;
 mod world;
@@ -88,11 +89,15 @@ async fn check_read(
     let found = reader.read_cached(pointer, request)?.ok()?;
     let next = found.read.next_offset;
     assert!(next > from);
-    world.lock().records.check_read(from..next, &found);
+    let state = world.lock();
+    state.records.check_read(from..next, &found, state.is_compacted);
     Some(next)
 }
 
 async fn check_searches(world: &World, reader: &RemoteReader, pointer: &TierPointer) {
+    if world.lock().is_compacted {
+        return;
+    }
     let (range, timestamp) = (
         pointer.log_start..pointer.end(),
         world.now() - world.below(100_000) as i64,
@@ -187,6 +192,7 @@ async fn run_seed(seed: u64) -> World {
             .await
             .expect("the store works");
     }
+    world.lock().check_compaction(true);
     world.lock().check_no_leftovers(&foreign);
     let found = find_manifest(&FaultyBucket(world.clone()), &directory)
         .await
@@ -230,6 +236,7 @@ fn committed_manifests_name_existing_objects_whatever_fails() {
     }
     let cases = [
         "a commit of a deposed leader",
+        "a compaction",
         "a page",
         "a released page",
         "an expiry",

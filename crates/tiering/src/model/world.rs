@@ -19,6 +19,7 @@ use rand::{RngExt, SeedableRng};
 use storage::RetentionClock;
 use tokio::time::Instant;
 
+use super::compacted::{DELETE_RETENTION_MS, MIN_LAG_MS, check_compacted};
 use super::log::ProducedRecords;
 use crate::format::{Manifest, ObjectKind, ObjectName, Page};
 
@@ -44,6 +45,7 @@ pub(super) struct WorldState {
     /// The highest offset of any DeleteRecords request.
     pub(super) deleted_below: Offset,
     retention: (i64, i64),
+    pub(super) is_compacted: bool,
     /// The keys that a committed manifest has named.
     published: BTreeSet<String>,
     pub(super) violations: Vec<String>,
@@ -59,7 +61,14 @@ impl World {
     pub(super) fn new(seed: u64) -> Self {
         let mut random = StdRng::seed_from_u64(seed);
         let mut pick = |values: &[i64]| values[random.random_range(0..values.len())];
-        let retention = (pick(&[-1, -1, 20_000, 90_000]), pick(&[-1, -1, 1_000, 6_000]));
+        let is_compacted = seed % 3 == 2;
+        // The model cannot tell when a compacted segment expires, because that depends on the records that remain.
+        let retention_ms = if is_compacted {
+            -1
+        } else {
+            pick(&[-1, -1, 20_000, 90_000])
+        };
+        let retention = (retention_ms, pick(&[-1, -1, 1_000, 6_000]));
         let name = TopicName::new("orders").unwrap();
         let partition = PartitionRegistration {
             replicas: vec![LEADER],
@@ -87,6 +96,20 @@ impl World {
                 "ottla.tier.delete.delay.ms",
                 DELETE_DELAY.as_millis() as i64,
             ),
+            records::config_record(
+                &topic,
+                "cleanup.policy",
+                Some(if is_compacted { "compact,delete" } else { "delete" }),
+            ),
+            config(&topic, "delete.retention.ms", DELETE_RETENTION_MS),
+            config(&topic, "min.compaction.lag.ms", MIN_LAG_MS),
+            config(&topic, "max.compaction.lag.ms", 4 * MIN_LAG_MS),
+            // The smaller map has room for 14 keys.
+            config(
+                &ConfigResource::ClusterDefault,
+                "log.cleaner.dedupe.buffer.size",
+                pick(&[1, 1 << 20]),
+            ),
             tiering::store_record(STORE_ID),
             tiering::topic_record(
                 PARTITION.topic_id,
@@ -104,6 +127,7 @@ impl World {
             local_start: Offset::ZERO,
             deleted_below: Offset::ZERO,
             retention,
+            is_compacted,
             published: BTreeSet::new(),
             violations: Vec::new(),
             seen: BTreeSet::new(),
@@ -177,10 +201,13 @@ impl WorldState {
     /// Appends a plain batch, a transactional one or a marker. Timestamps are not in order.
     pub(super) fn produce(&mut self) {
         let (timestamp, epoch) = (self.now() - self.below(5_000) as i64, self.epoch());
-        let (choice, producer, count) = (self.below(10), self.below(2) as i64, 1 + self.below(3) as usize);
+        let (choice, producer, count) = (self.below(10), self.below(2) as i64, 1 + self.below(3));
+        let keys: Vec<_> = (0..count)
+            .map(|_| (self.below(24) + 128 * (self.below(4) / 3)) as u8)
+            .collect();
         match choice {
-            0..5 => self.records.append(None, count, timestamp, epoch),
-            5..7 => self.records.append(Some(producer), count, timestamp, epoch),
+            0..5 => self.records.append(None, &keys, timestamp, epoch),
+            5..7 => self.records.append(Some(producer), &keys, timestamp, epoch),
             _ => self
                 .records
                 .end_transaction(producer, choice == 9, timestamp, epoch),
@@ -210,6 +237,23 @@ impl WorldState {
             }
         }
         self.check_manifest();
+        self.check_compaction(false);
+    }
+
+    /// Checks the records of a compacted topic's committed manifest.
+    pub(super) fn check_compaction(&mut self, is_settled: bool) {
+        let (true, Ok((_, segments))) = (self.is_compacted, self.needed_objects()) else {
+            return;
+        };
+        let (pointer, mut stored) = (self.pointer(), Vec::new());
+        for segment in segments {
+            stored.extend_from_slice(&self.objects[&segment.key].0[..segment.batch_bytes as usize]);
+        }
+        if pointer.has_remote_records() {
+            let range = pointer.log_start..pointer.end();
+            self.violations
+                .extend(check_compacted(&self.records, &stored, range, self.now(), is_settled).err());
+        }
     }
 
     pub(super) fn write(&mut self, key: &str, bytes: Bytes) {
@@ -238,11 +282,11 @@ impl WorldState {
         )
     }
 
-    /// The keys that the committed manifest needs, after checking that they exist and cover the offsets without gaps.
-    fn needed_keys(&mut self) -> Result<Vec<String>, String> {
+    /// The keys that the committed manifest needs and its segments, after checking that they exist and cover the offsets without gaps.
+    fn needed_objects(&mut self) -> Result<(Vec<String>, Vec<RemoteSegment>), String> {
         let pointer = self.pointer();
         let Some(summary) = &pointer.manifest else {
-            return Ok(Vec::new());
+            return Ok(Default::default());
         };
         let manifest = self.read(&summary.key, Manifest::decode)?.0;
         let (mut keys, mut segments) = (vec![summary.key.clone()], Vec::<RemoteSegment>::new());
@@ -253,6 +297,9 @@ impl WorldState {
         }
         if manifest.released.iter().any(|released| released.with_segments) {
             self.seen.insert("a released page");
+        }
+        if manifest.compacted_offset > 0 {
+            self.seen.insert("a compaction");
         }
         segments.extend(manifest.segments);
         let mut covered = pointer.log_start.get();
@@ -269,20 +316,20 @@ impl WorldState {
                 "the segments end at {covered} and do not match {summary:?}"
             ));
         }
-        keys.extend(segments.into_iter().map(|segment| segment.key));
-        Ok(keys)
+        keys.extend(segments.iter().map(|segment| segment.key.clone()));
+        Ok((keys, segments))
     }
 
     fn check_manifest(&mut self) {
-        match self.needed_keys() {
-            Ok(keys) => self.published.extend(keys),
+        match self.needed_objects() {
+            Ok((keys, _)) => self.published.extend(keys),
             Err(violation) => self.violations.push(violation),
         }
     }
 
     /// Checks that the store has only the committed manifest's objects, `foreign`, and objects of the next commit.
     pub(super) fn check_no_leftovers(&mut self, foreign: &str) {
-        let (needed, sequence) = (self.needed_keys().unwrap(), self.pointer().sequence());
+        let (needed, sequence) = (self.needed_objects().unwrap().0, self.pointer().sequence());
         let is_leftover = |key: &&String| {
             !needed.contains(key)
                 && *key != foreign

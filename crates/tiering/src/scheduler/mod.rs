@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::FutureExt;
-use metadata::configs::{BrokerTierSettings, TopicTierSettings, UploadPolicy};
+use metadata::configs::{BrokerTierSettings, CleanerSettings, TopicTierSettings, UploadPolicy};
 use metadata::tiering::TierPointer;
 use metadata::{ClusterImage, Topic};
 use protocol::{LeaderEpoch, Offset, TopicId, TopicPartition};
@@ -49,6 +49,8 @@ pub(crate) struct TrackedPartition {
     next_check: Instant,
     lag: UploadLag,
     failure: Option<TaskFailure>,
+    /// Why the last compaction failed.
+    compaction_error: Option<String>,
     unknown_objects: Vec<String>,
     /// The last tick that found the partition.
     tick: u64,
@@ -126,6 +128,13 @@ impl Scheduler {
         if let Some(store) = &storage.context.store {
             store.upload_rate.set_rate(settings.upload_bytes_per_second);
             store.reader.rate.set_rate(settings.download_bytes_per_second);
+            let cleaner = CleanerSettings::resolve(image, &storage.context.node);
+            let is_limited = cleaner.max_bytes_per_second >= 1.0;
+            store.compaction_rate.set_rate(if is_limited {
+                cleaner.max_bytes_per_second as u64
+            } else {
+                u64::MAX
+            });
         }
         let (mut total, mut tails) = (protocol::grpc::v1::TierUsage::default(), Vec::new());
         let low_disks = if image.tiering.topics.is_empty() {
@@ -146,7 +155,8 @@ impl Scheduler {
                 let Ok(partition) = storage.replicas.partition(tp) else {
                     continue;
                 };
-                let (uploads, view) = (self.settings_of(image, topic).uploads, partition.leader_log());
+                let (of_topic, view) = (self.settings_of(image, topic), partition.leader_log());
+                let uploads = of_topic.uploads;
                 let mut partitions = storage.partitions.lock();
                 let is_known = |known: &TrackedPartition| {
                     known.term.0 == registration.leader_epoch && known.term.1 == tiered.directory
@@ -167,7 +177,8 @@ impl Scheduler {
                     tracked.lag.observe(from, view.high_watermark, now);
                     let is_prompt = uploads == UploadPolicy::Prompt && view.stable > from;
                     let sealed = view.log.active_base_offset();
-                    tracked.urgency.flush = is_prompt && tracked.lag.age(now) >= settings.upload_interval;
+                    tracked.urgency.flush =
+                        is_prompt && tracked.lag.age(now) >= of_topic.upload_interval(settings);
                     tracked.urgency.low_space = is_due
                         && registration
                             .directory_of(storage.node_id)
@@ -272,6 +283,7 @@ impl Scheduler {
         };
         let archiver = archiver.unwrap_or_else(|| PartitionArchiver::new(tp));
         tracked.unknown_objects.clone_from(&archiver.unknown_objects);
+        tracked.compaction_error = archiver.compactor.failure().map(ToString::to_string);
         tracked.archiver = Some(archiver);
         tracked.urgency = Urgency::default();
         tracked.next_check = now + settings.task_interval;
@@ -312,6 +324,7 @@ impl TrackedPartition {
             next_check,
             lag: UploadLag::default(),
             failure: None,
+            compaction_error: None,
             unknown_objects: Vec::new(),
             tick: 0,
         }

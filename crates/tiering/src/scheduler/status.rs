@@ -64,7 +64,10 @@ impl TrackedPartition {
                     view.stable
                 )
             }
-            (None, _) => String::new(),
+            (None, _) => self
+                .compaction_error
+                .as_ref()
+                .map_or_else(String::new, |error| format!("compaction has stopped: {error}")),
         };
         let manifest = pointer.manifest.as_ref().filter(|_| pointer.has_remote_records());
         TierUsage {

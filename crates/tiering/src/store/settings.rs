@@ -3,7 +3,7 @@
 use std::fmt;
 use std::path::PathBuf;
 
-use metadata::configs::NodeDefaults;
+use metadata::configs::{NodeDefaults, tier_url};
 
 const URL: &str = "ottla.tier.url";
 const KEY_ID: &str = "ottla.tier.access.key.id";
@@ -75,14 +75,14 @@ fn invalid<T>(why: impl Into<String>) -> Result<T, StoreSettingsError> {
 }
 
 impl StoreSettings {
-    /// Reads a node's settings. Returns `None` if it has no `ottla.tier.url`.
+    /// Reads a node's settings. Returns `None` if it uses no store.
     pub fn of(node: &NodeDefaults) -> Result<Option<Self>, StoreSettingsError> {
         let value = |key| {
             node.value_or_default(key)
                 .map(str::trim)
                 .filter(|value| !value.is_empty())
         };
-        let Some(url) = value(URL) else {
+        let Some(url) = tier_url(node) else {
             return Ok(None);
         };
         let location = match url.split_once("://") {

@@ -12,7 +12,7 @@ use protocol::grpc::v1::{
 };
 use protocol::{BrokerEpoch, BrokerId, ErrorCode, TopicId};
 
-pub(super) use self::topics::{check_inherited_policy, records_for_config};
+pub(super) use self::topics::records_for_config;
 use super::errors::ToKafkaErrorCode;
 use super::{ControllerResult, DecisionContext, TopicError, kafka_error, success};
 

@@ -1,6 +1,6 @@
 //! Turns tiered storage on and off as a topic's configuration changes.
 
-use metadata::configs::{ConfigError, NodeDefaults, TIERING_KEY, TopicSettings, TopicTierSettings};
+use metadata::configs::{ConfigError, NodeDefaults, TIERING_KEY, TopicTierSettings, tier_url};
 use metadata::{ClusterImage, tiering};
 use protocol::TopicName;
 use protocol::grpc::v1::MetadataRecord;
@@ -33,10 +33,7 @@ pub(in crate::decisions) fn records_for_config(
         )));
     }
     // A node with both roles may not have registered its store yet.
-    let has_own_store = defaults
-        .value("ottla.tier.url")
-        .is_some_and(|url| !url.trim().is_empty());
-    if image.tiering.store.is_none() && !has_own_store {
+    if image.tiering.store.is_none() && tier_url(defaults).is_none() {
         return Err(ConfigError::Conflict(format!(
             "Tiered Storage functionality is disabled: {TIERING_KEY} needs an object store, and no broker has reached \
              one. Set ottla.tier.url on every broker; `ottla tier brokers` shows their errors"
@@ -47,21 +44,4 @@ pub(in crate::decisions) fn records_for_config(
         &image.new_tier_directory(id),
         &[],
     )])
-}
-
-/// Rejects a broker default that would make a tiered topic compacted.
-pub(in crate::decisions) fn check_inherited_policy(
-    before: &ClusterImage,
-    after: &ClusterImage,
-    node: &NodeDefaults,
-) -> Result<(), ConfigError> {
-    let is_compacted = |image, name| TopicSettings::resolve(image, name, node).cleanup_policy.compact;
-    let mut topics = after.tiering.topics.keys().filter_map(|id| after.topics.get(id));
-    match topics.find(|topic| is_compacted(after, &topic.name) && !is_compacted(before, &topic.name)) {
-        None => Ok(()),
-        Some(topic) => Err(ConfigError::Conflict(format!(
-            "the tiered topic {} would inherit a cleanup.policy with compact: set cleanup.policy=delete on it first",
-            topic.name
-        ))),
-    }
 }

@@ -61,6 +61,8 @@ struct CompactionRun<'a> {
     log: &'a Log,
     resources: &'a CompactionRunOptions<'a>,
     generation: u64,
+    /// The log's `compact` setting when the run began. The run ends if it changes, as it does when the log is tiered.
+    compact: bool,
     last_batches: LastProducerBatches,
     removal: TombstoneRemovalBounds,
     done: CompactionStats,
@@ -106,6 +108,7 @@ pub(super) fn run(
         log,
         resources,
         generation: dirtiness.generation,
+        compact: log.config().compact,
         last_batches: LastProducerBatches::of(log, dirtiness.first_uncleanable)?,
         removal: dirtiness.removal,
         done: CompactionStats::default(),
@@ -162,7 +165,8 @@ impl CompactionRun<'_> {
             let interrupted = self.resources.stopping.load(Ordering::Acquire)
                 || log.is_closed()
                 || log.has_failed()
-                || log.generation() != self.generation;
+                || log.generation() != self.generation
+                || log.config().compact != self.compact;
             if interrupted {
                 return Err(CompactError::Interrupted);
             }
