@@ -1,16 +1,16 @@
 // Written by console/build.mjs: the pages' files, each with its path below the broker's address.
 &[
     ConsoleFile {
-        path: "console/app-UUBKE2P4.js",
+        path: "console/app-C4QUKOVT.js",
         media_type: "text/javascript; charset=utf-8",
         caching: CachePolicy::Forever,
-        content: include_bytes!("app-UUBKE2P4.js"),
+        content: include_bytes!("app-C4QUKOVT.js"),
     },
     ConsoleFile {
-        path: "console/chunk-OK3SY36I.js",
+        path: "console/chunk-INX62LK3.js",
         media_type: "text/javascript; charset=utf-8",
         caching: CachePolicy::Forever,
-        content: include_bytes!("chunk-OK3SY36I.js"),
+        content: include_bytes!("chunk-INX62LK3.js"),
     },
     ConsoleFile {
         path: "console/icon.svg",
@@ -25,10 +25,10 @@
         content: include_bytes!("index.html"),
     },
     ConsoleFile {
-        path: "console/lag_chart-FP56SMZO.js",
+        path: "console/lag_chart-LAQIDISC.js",
         media_type: "text/javascript; charset=utf-8",
         caching: CachePolicy::Forever,
-        content: include_bytes!("lag_chart-FP56SMZO.js"),
+        content: include_bytes!("lag_chart-LAQIDISC.js"),
     },
     ConsoleFile {
         path: "console/licences.txt",
@@ -43,9 +43,9 @@
         content: include_bytes!("start.js"),
     },
     ConsoleFile {
-        path: "console/style-HJXC7S52.css",
+        path: "console/style-K3Z3LQQL.css",
         media_type: "text/css; charset=utf-8",
         caching: CachePolicy::Forever,
-        content: include_bytes!("style-HJXC7S52.css"),
+        content: include_bytes!("style-K3Z3LQQL.css"),
     },
 ]

@@ -6,7 +6,9 @@ import { Groups } from "./pages/groups.tsx";
 import { Node } from "./pages/node.tsx";
 import { Nodes } from "./pages/nodes.tsx";
 import { Overview } from "./pages/overview.tsx";
+import { Schemas } from "./pages/schemas.tsx";
 import { Settings } from "./pages/settings.tsx";
+import { Subject } from "./pages/subject.tsx";
 import { Topic } from "./pages/topic.tsx";
 import { Topics } from "./pages/topics.tsx";
 import { Frame, Title } from "./parts/frame.tsx";
@@ -23,6 +25,8 @@ function Page() {
       return name ? <Topic key={name} path={rest} query={query} /> : <Topics query={query} />;
     case "groups":
       return name ? <Group key={name} path={rest} query={query} /> : <Groups query={query} />;
+    case "schemas":
+      return name ? <Subject key={name} subject={name} query={query} /> : <Schemas query={query} />;
     case "nodes":
       return name ? <Node key={name} path={rest} query={query} /> : <Nodes />;
     case "settings":

@@ -44,7 +44,7 @@ test("an address keeps names of every kind", () => {
 test("an address asks for records, or says what is wrong in it", () => {
   assert.deepEqual(wanted("t", [0, 1], {}), {
     from: "newest",
-    request: { topic: "t", order: "NEWEST_FIRST", limit: 50 },
+    request: { topic: "t", order: "NEWEST_FIRST", limit: 50, decode: true },
   });
   assert.deepEqual(wanted("t", [0, 1], { from: "offset", at: "9007199254740993", p: "1" }), {
     from: "offset",
@@ -52,6 +52,7 @@ test("an address asks for records, or says what is wrong in it", () => {
       topic: "t",
       order: "OLDEST_FIRST",
       limit: 50,
+      decode: true,
       ranges: [{ partition: 1, fromOffset: "9007199254740993" }],
     },
   });

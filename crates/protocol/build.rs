@@ -30,6 +30,9 @@ fn main() -> Result<(), Box<dyn Error>> {
     // `bytes` fields that carry batches or payloads slice the received buffer instead of copying it.
     tonic_prost_build::configure()
         .bytes(".")
+        // Most records have neither, and a response holds thousands of records.
+        .boxed(".ottla.v1.FetchedRecord.decoded_key")
+        .boxed(".ottla.v1.FetchedRecord.decoded_value")
         .codec_path("crate::grpc::codec::BoundedCodec")
         .compile_fds(descriptors)?;
     Ok(())

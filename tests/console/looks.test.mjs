@@ -4,7 +4,7 @@ import { readFileSync } from "node:fs";
 import { createRequire } from "node:module";
 import { before, test } from "node:test";
 import { picture, visit } from "./browser.mjs";
-import { base64, call, createTopic } from "./cluster.mjs";
+import { address, base64, call, createTopic } from "./cluster.mjs";
 
 const axe = readFileSync(createRequire(import.meta.url).resolve("axe-core/axe.min.js"), "utf8");
 
@@ -18,13 +18,16 @@ before(async () => {
   await call("Produce", { topic: "orders", records });
   const offsets = [0, 1, 2].map((partition) => ({ topic: "orders", partition, offset: "1" }));
   await call("Commit", { groupId: "billing", offsets });
+  const body = JSON.stringify({ schema: '{"type":"array","items":"string"}' });
+  const headers = { "Content-Type": "application/json" };
+  assert.ok((await fetch(`${address()}subjects/notes-value/versions`, { method: "POST", headers, body })).ok);
 });
 
-/** Bytes that came over the network for the page's own files. */
+/** Bytes that came over the network for the page's own files, without the charts, which load after the first paint. */
 const weight = (page) =>
   page.evaluate(() =>
     [...performance.getEntriesByType("navigation"), ...performance.getEntriesByType("resource")]
-      .filter(({ name }) => !name.includes("/api/"))
+      .filter(({ name }) => !name.includes("/api/") && !name.includes("lag_chart"))
       .reduce((sum, entry) => sum + entry.encodedBodySize, 0),
   );
 
@@ -68,6 +71,9 @@ const PAGES = {
   group: ["/groups/billing", "orders 0"],
   reset: ["/groups/billing/reset", "Preview"],
   nodes: ["/nodes", "Is it safe to restart"],
+  activity: ["/topics/orders/activity", "Last hour"],
+  schemas: ["/schemas", "notes-value"],
+  subject: ["/schemas/notes-value", "schema id"],
   access: ["/access", "ACLs"],
   nowhere: ["/nowhere", "Page not found"],
 };

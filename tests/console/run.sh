@@ -20,7 +20,7 @@ fi
 export CHROMIUM=$browser
 export CONSOLE_RECORDS=100000
 # The part that kills brokers is last.
-parts=(looks keyboard records groups smoke other_site faults)
+parts=(looks keyboard records groups schemas smoke other_site faults)
 case ${1:-} in
   --full) CONSOLE_RECORDS=1000000 ;;
   --short) parts=(smoke other_site) ;;

@@ -226,6 +226,8 @@ export interface AdminMethods {
   DescribeTopics: { request: DescribeTopicsRequest; response: DescribeTopicsResponse; kind: "single" };
   AdminDeleteTopics: { request: AdminDeleteTopicsRequest; response: AdminDeleteTopicsResponse; kind: "single" };
   AddPartitions: { request: AddPartitionsRequest; response: AddPartitionsResponse; kind: "single" };
+  EmptyTopic: { request: EmptyTopicRequest; response: EmptyTopicResponse; kind: "single" };
+  DescribeActivity: { request: DescribeActivityRequest; response: DescribeActivityResponse; kind: "single" };
   DescribeConfigs: { request: DescribeConfigsRequest; response: DescribeConfigsResponse; kind: "single" };
   AdminAlterConfigs: { request: AdminAlterConfigsRequest; response: AdminAlterConfigsResponse; kind: "single" };
   AdminElectLeaders: { request: AdminElectLeadersRequest; response: AdminElectLeadersResponse; kind: "single" };
@@ -807,6 +809,45 @@ export interface GroupOffset {
   memberId: string;
 }
 
+export interface EmptyTopicRequest {
+  topic: string;
+}
+
+export interface EmptyTopicResponse {
+  partitions: EmptiedPartition[];
+}
+
+export interface EmptiedPartition {
+  partition: number;
+  startOffset: string;
+  error?: KafkaError;
+}
+
+export interface DescribeActivityRequest {
+  topic: string;
+}
+
+export interface DescribeActivityResponse {
+  samples: ActivitySample[];
+  groups: TopicConsumerGroup[];
+  unavailable: string[];
+}
+
+export interface ActivitySample {
+  timestampMs: string;
+  recordsInPerSecond: number;
+  bytesInPerSecond: number;
+  bytesOutPerSecond: number;
+  lagRecords: string;
+}
+
+export interface TopicConsumerGroup {
+  groupId: string;
+  partitions: number;
+  lagRecords: string;
+  lagSeconds: number;
+}
+
 export interface DescribeGroupLagRequest {
   groupId: string;
 }
@@ -1365,6 +1406,8 @@ export interface FetchRequest {
   isolation: IsolationLevel;
   maxBytes?: number;
   cutToBytes?: number;
+  filter: string;
+  decode: boolean;
 }
 
 export interface FetchPartition {
@@ -1392,6 +1435,19 @@ export interface FetchedRecord {
   keyBytes?: number;
   valueBytes?: number;
   headersLeftOut: number;
+  decodedKey?: DecodedPayload;
+  decodedValue?: DecodedPayload;
+}
+
+export interface DecodedPayload {
+  schemaId: number;
+  schemaType: string;
+  subject: string;
+  version: number;
+  json: string;
+  jsonBytes?: number;
+  error: string;
+  messageName: string;
 }
 
 export interface SearchRequest {
@@ -1404,6 +1460,7 @@ export interface SearchRequest {
   limit?: number;
   cutToBytes?: number;
   isolation: IsolationLevel;
+  decode: boolean;
 }
 
 export type SearchOrder = "NEWEST_FIRST" | "OLDEST_FIRST";

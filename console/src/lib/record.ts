@@ -1,4 +1,4 @@
-import type { FetchedRecord } from "../api/proto.ts";
+import type { DecodedPayload, FetchedRecord } from "../api/proto.ts";
 import { fromBase64 } from "./bytes.ts";
 import { type Decoded, decode } from "./decode.ts";
 import { coordinatorRecord } from "./internal_topics.ts";
@@ -19,6 +19,10 @@ export interface DecodedRecord {
 export const bytesOf = (base64: string | undefined): Uint8Array | null =>
   base64 === undefined ? null : fromBase64(base64);
 
+/** The JSON that the broker has decoded with the schema registry, if any. */
+const withSchema = (decoded: DecodedPayload | undefined): Decoded | undefined =>
+  decoded?.json ? { reading: "json", text: decoded.json } : undefined;
+
 const shown = new WeakMap<FetchedRecord, DecodedRecord>();
 
 /** A record's decoded key and value. They are computed once, when the row first becomes visible. */
@@ -27,8 +31,8 @@ export function shownRecord(topic: string, record: FetchedRecord): DecodedRecord
   if (known) return known;
   const [key, value] = [bytesOf(record.key), bytesOf(record.value)];
   const result: DecodedRecord = {
-    key: decode(key, record.keyBytes !== undefined),
-    value: decode(value, record.valueBytes !== undefined),
+    key: withSchema(record.decodedKey) ?? decode(key, record.keyBytes !== undefined),
+    value: withSchema(record.decodedValue) ?? decode(value, record.valueBytes !== undefined),
   };
   const words = topic.startsWith("__") ? coordinatorRecord(topic, key, value) : null;
   if (words) {

@@ -22,6 +22,11 @@ const NOTHING: SearchResults = { rows: [], isRunning: false };
 /** The last search is cached for users who navigate away and come back. */
 let last: { key: string; found: SearchResults } | undefined;
 
+/** Drops the cached search, whose records may have been deleted. */
+export function forgetLastSearch(): void {
+  last = undefined;
+}
+
 /** Appends the results of one response to the earlier ones. */
 export function joined(before: SearchResults, progress: SearchProgress, rows: Row[]): SearchResults {
   const start = before.progress;

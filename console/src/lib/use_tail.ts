@@ -1,6 +1,6 @@
 // Follows new records live. Records that arrive too fast to display are counted and skipped.
 import { useEffect, useState } from "preact/hooks";
-import { asFailure, type Failure, isAbort, stream } from "../api/client.ts";
+import { type ApiRequest, asFailure, type Failure, isAbort, stream } from "../api/client.ts";
 import type { FetchResponse } from "../api/proto.ts";
 import type { Row } from "./record.ts";
 
@@ -14,6 +14,7 @@ export interface Tail {
 
 const MAX_ROWS = 1_000;
 const MAX_LAG = 5_000n;
+const FLOOD_MATCHES = 200;
 const REDRAWN_MS = 200;
 
 export function behind(response: Pick<FetchResponse, "highWatermark" | "nextOffset">): bigint {
@@ -22,17 +23,19 @@ export function behind(response: Pick<FetchResponse, "highWatermark" | "nextOffs
 
 /** Keeps the newest records first, up to the display limit. */
 export function withNewest(rows: Row[], response: FetchResponse): Row[] {
+  if (response.records.length === 0) return rows;
   const news = response.records.map((record) => ({ partition: response.partition, record })).reverse();
   return [...news, ...rows].slice(0, MAX_ROWS);
 }
 
-async function follow(topic: string, partitions: number[], signal: AbortSignal, tail: Tail): Promise<void> {
-  const request = { topic, latest: {}, partitions: partitions.map((partition) => ({ partition })), cutToBytes: 4_096 };
+async function follow(request: ApiRequest<"Fetch">, signal: AbortSignal, tail: Tail): Promise<void> {
   while (!signal.aborted) {
     for await (const response of stream("Fetch", request, signal)) {
       tail.rows = withNewest(tail.rows, response);
       tail.seen += response.records.length;
-      if (behind(response) > MAX_LAG) {
+      // With a filter, only a flood of matches is a reason to skip. A rare match must not be lost in a burst.
+      const isFlood = !request.filter || response.records.length > FLOOD_MATCHES;
+      if (isFlood && behind(response) > MAX_LAG) {
         // Restart from the latest offset, so that the view stays current.
         tail.passed += behind(response);
         break;
@@ -42,7 +45,7 @@ async function follow(topic: string, partitions: number[], signal: AbortSignal, 
 }
 
 /** Follows partitions (all, if none is given) while the tab is visible. A new `key` restarts it; null stops it. */
-export function useTail(key: string | null, topic: string, partitions: number[]): Tail {
+export function useTail(key: string | null, topic: string, partitions: number[], filter: string): Tail {
   const [shown, show] = useState<Tail>({ rows: [], seen: 0, passed: 0n });
   useEffect(() => {
     if (key === null) return;
@@ -51,7 +54,9 @@ export function useTail(key: string | null, topic: string, partitions: number[])
     const begin = (): void => {
       const mine = new AbortController();
       running = mine;
-      follow(topic, partitions, mine.signal, tail).catch((error) => {
+      const chosen = partitions.map((partition) => ({ partition }));
+      const request = { topic, latest: {}, partitions: chosen, cutToBytes: 4_096, filter, decode: true };
+      follow(request, mine.signal, tail).catch((error) => {
         if (!isAbort(error) && running === mine) tail.error = asFailure(error);
       });
     };

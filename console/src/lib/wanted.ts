@@ -30,6 +30,7 @@ export function wanted(topic: string, partitions: number[], query: Query): Recor
     topic,
     order: from === "newest" || from === "live" ? "NEWEST_FIRST" : "OLDEST_FIRST",
     limit: PAGE,
+    decode: true,
     ...(query.q && { filter: query.q }),
     ...(query.p && { ranges: chosen.map((partition) => ({ partition })) }),
   };

@@ -1,15 +1,19 @@
-// Read-only lists of users, ACLs and quotas. `ottla` and Kafka's tools change them.
+// The lists of ACLs, users and quotas.
+import { useState } from "preact/hooks";
 import { call, rejection } from "../api/client.ts";
 import { usePoll } from "../api/poll.ts";
 import type { AdminAcl, AdminQuotas, QuotaEntity, ScramUser } from "../api/proto.ts";
 import { count, counted } from "../lib/format.ts";
 import { type Query, refine } from "../lib/route.ts";
+import { plain } from "../lib/text.ts";
 import { Title } from "../parts/frame.tsx";
+import { ChangeButton } from "../parts/inputs.tsx";
 import { Command, DecodedRecord, Empty } from "../parts/notice.tsx";
 import { State } from "../parts/state.tsx";
 import { type Column, Table } from "../parts/table.tsx";
 import { Tabs } from "../parts/tabs.tsx";
 import { Text } from "../parts/text.tsx";
+import { AddAcl, describeAcl, EditQuotas, RemoveAcl, RemoveUser, SetPassword } from "./access_changes.tsx";
 
 const TABS = { acls: "ACLs", users: "Users", quotas: "Quotas" };
 
@@ -55,6 +59,16 @@ function Unjudged() {
 function Acls({ query }: { query: Query }) {
   const known = usePoll("acls", (signal) => call("ListAcls", {}, { signal }), 15_000);
   const wanted = (query.q ?? "").toLowerCase();
+  const [changed, change] = useState<AdminAcl | "new">();
+  const close = (): void => change(undefined);
+  const removal: Column<AdminAcl> = {
+    name: "Change",
+    cell: (acl) => (
+      <ChangeButton label={`Remove: ${describeAcl(acl)}`} run={() => change(acl)}>
+        Remove
+      </ChangeButton>
+    ),
+  };
   return (
     <DecodedRecord of={known} what="ACLs">
       {(data) => {
@@ -72,11 +86,13 @@ function Acls({ query }: { query: Query }) {
                 value={query.q ?? ""}
                 onInput={(event) => refine({ q: event.currentTarget.value })}
               />
+              <ChangeButton run={() => change("new")}>Add an ACL…</ChangeButton>
             </div>
+            {changed === "new" ? <AddAcl close={close} /> : changed && <RemoveAcl acl={changed} close={close} />}
             {rows.length > 0 ? (
               <Table
                 caption={counted(rows.length, "ACL")}
-                columns={ACLS}
+                columns={[...ACLS, removal]}
                 rows={rows}
                 id={(acl) => Object.values(acl).join(" ")}
                 sort={query.sort}
@@ -98,24 +114,53 @@ const USERS: Column<ScramUser>[] = [
   {
     name: "logins",
     title: "SASL mechanisms",
+    from: "middle",
     cell: (user) => user.logins.map(({ mechanism }) => mechanism).join(", "),
   },
 ];
 
 function Users() {
   const known = usePoll("users", (signal) => call("ListUsers", {}, { signal }), 15_000);
+  const [changed, change] = useState<{ user: string; isRemoval?: boolean }>();
+  const close = (): void => change(undefined);
+  const changes: Column<ScramUser> = {
+    name: "Change",
+    cell: ({ name: user }) => (
+      <>
+        <ChangeButton label={`Set password of ${user}`} run={() => change({ user })}>
+          Set password
+        </ChangeButton>{" "}
+        <ChangeButton label={`Remove ${user}`} run={() => change({ user, isRemoval: true })}>
+          Remove
+        </ChangeButton>
+      </>
+    ),
+  };
+  const names = known.data?.users.map(({ name }) => name) ?? [];
   return (
-    <DecodedRecord of={known} what="Users">
-      {({ users }) =>
-        users.length > 0 ? (
-          <Table caption={counted(users.length, "user")} columns={USERS} rows={users} id={(user) => user.name} />
-        ) : (
-          <Empty title="No user has SCRAM credentials">
-            <Command>ottla users --help</Command>
-          </Empty>
-        )
-      }
-    </DecodedRecord>
+    <>
+      <div class="tools">
+        <ChangeButton run={() => change({ user: "" })}>Add a user…</ChangeButton>
+      </div>
+      {changed?.isRemoval && <RemoveUser user={changed.user} close={close} />}
+      {changed && !changed.isRemoval && <SetPassword user={changed.user} known={names} close={close} />}
+      <DecodedRecord of={known} what="Users">
+        {({ users }) =>
+          users.length > 0 ? (
+            <Table
+              caption={counted(users.length, "user")}
+              columns={[...USERS, changes]}
+              rows={users}
+              id={(user) => user.name}
+            />
+          ) : (
+            <Empty title="No user has SCRAM credentials">
+              <Command>ottla users --help</Command>
+            </Empty>
+          )
+        }
+      </DecodedRecord>
+    </>
   );
 }
 
@@ -148,23 +193,42 @@ const QUOTAS: Column<AdminQuotas>[] = [
 
 function Quotas() {
   const known = usePoll("quotas", (signal) => call("ListQuotas", {}, { signal }), 15_000);
+  const [changed, change] = useState<AdminQuotas | "new">();
+  const close = (): void => change(undefined);
+  const edit: Column<AdminQuotas> = {
+    name: "Change",
+    cell: (quotas) => (
+      <ChangeButton label={`Edit the quotas of ${entity(quotas.entity ?? {})}`} run={() => change(quotas)}>
+        Edit
+      </ChangeButton>
+    ),
+  };
   return (
-    <DecodedRecord of={known} what="Quotas">
-      {({ quotas }) =>
-        quotas.length > 0 ? (
-          <Table
-            caption={counted(quotas.length, "quota")}
-            columns={QUOTAS}
-            rows={quotas}
-            id={(quota) => JSON.stringify(quota.entity)}
-          />
-        ) : (
-          <Empty title="No quotas are set">
-            <Command>ottla quotas --help</Command>
-          </Empty>
-        )
-      }
-    </DecodedRecord>
+    <>
+      <div class="tools">
+        <ChangeButton run={() => change("new")}>Set a quota…</ChangeButton>
+      </div>
+      {changed === "new" && <EditQuotas title="Set a quota" close={close} />}
+      {typeof changed === "object" && (
+        <EditQuotas title={`Quotas of ${plain(entity(changed.entity ?? {}))}`} quotas={changed} close={close} />
+      )}
+      <DecodedRecord of={known} what="Quotas">
+        {({ quotas }) =>
+          quotas.length > 0 ? (
+            <Table
+              caption={counted(quotas.length, "quota")}
+              columns={[...QUOTAS, edit]}
+              rows={quotas}
+              id={(quota) => JSON.stringify(quota.entity)}
+            />
+          ) : (
+            <Empty title="No quotas are set">
+              <Command>ottla quotas --help</Command>
+            </Empty>
+          )
+        }
+      </DecodedRecord>
+    </>
   );
 }
 

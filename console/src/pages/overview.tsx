@@ -8,6 +8,7 @@ import { Command, DecodedRecord, Empty, Missing } from "../parts/notice.tsx";
 import { PartitionMap } from "../parts/partition_map.tsx";
 import { Icon, toneOf } from "../parts/state.tsx";
 import { Prose } from "../parts/text.tsx";
+import { Activity } from "./activity.tsx";
 
 export function Overview() {
   const health = useHealth();
@@ -53,6 +54,7 @@ function TopicsAtWork({ all, own }: { all: TopicSummary[]; own: TopicSummary[] }
   return (
     <>
       <PartitionMap topics={all} />
+      <Activity topic="" />
       <div class="columns">
         <Ranking
           title="Busiest topics"

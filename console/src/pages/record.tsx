@@ -30,6 +30,15 @@ async function first(request: ApiRequest<"Search">, signal: AbortSignal): Promis
   return undefined;
 }
 
+/** The record at an offset, decoded, with up to a megabyte of its key and of its value. */
+export function wholeRecord(
+  { topic, partition, offset }: PartitionRef,
+  signal: AbortSignal,
+): Promise<FetchedRecord | undefined> {
+  const ranges = [{ partition, fromOffset: offset, untilOffset: String(BigInt(offset) + 1n) }];
+  return first({ topic, ranges, cutToBytes: WHOLE, decode: true }, signal);
+}
+
 /** The nearest record before or after an offset. Offsets may have gaps. */
 async function neighbour(
   { topic, partition, offset }: PartitionRef,
@@ -46,10 +55,7 @@ export function OneRecord({ topic, partition, offset, query }: PartitionRef & { 
   const place = { topic, partition, offset };
   const known = usePoll(
     `record/${topic}/${partition}/${offset}`,
-    async (signal) => {
-      const ranges = [{ partition, fromOffset: offset, untilOffset: String(BigInt(offset) + 1n) }];
-      return { record: await first({ topic, ranges, cutToBytes: WHOLE }, signal) };
-    },
+    async (signal) => ({ record: await wholeRecord(place, signal) }),
     Number.POSITIVE_INFINITY,
   );
   const move = async (step: "before" | "after"): Promise<void> => {
@@ -126,6 +132,7 @@ function Opened({ place, record }: { place: PartitionRef; record: FetchedRecord 
         name="Key"
         base64={record.key}
         whole={record.keyBytes}
+        decoded={record.decodedKey}
         download={downloadOf(place, "key")}
         words={words?.key}
       />
@@ -133,6 +140,7 @@ function Opened({ place, record }: { place: PartitionRef; record: FetchedRecord 
         name="Value"
         base64={record.value}
         whole={record.valueBytes}
+        decoded={record.decodedValue}
         download={downloadOf(place, "value")}
         words={words?.value}
       />

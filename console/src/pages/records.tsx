@@ -11,6 +11,7 @@ import { Command, Empty, Trouble } from "../parts/notice.tsx";
 import { State } from "../parts/state.tsx";
 import { type Column, Table } from "../parts/table.tsx";
 import { Brief } from "../parts/value.tsx";
+import { Export } from "./export.tsx";
 import { OneRecord } from "./record.tsx";
 
 interface RecordsProps {
@@ -67,7 +68,7 @@ export function Records({ topic, path, query }: RecordsProps) {
   const key = JSON.stringify([topic.topicId, isFault ? asked : asked.request, round]);
   const search = useSearch(isLive ? "" : key, isFault || isLive ? null : asked.request);
   const chosen = isFault ? [] : (asked.request.ranges ?? []).map(({ partition }) => partition ?? 0);
-  const tail = useTail(isLive ? key : null, topic.name, chosen);
+  const tail = useTail(isLive ? key : null, topic.name, chosen, query.q ?? "");
   const [partition, offset] = path;
   const isOpen = partition !== undefined && offset !== undefined;
   const rows = isLive ? tail.rows : search.rows;
@@ -76,8 +77,11 @@ export function Records({ topic, path, query }: RecordsProps) {
       <div class="list">
         <Wish query={query} partitions={numbers.length} again={() => again(round + 1)} />
         {isFault && <p class="fault">{asked.fault}</p>}
-        {isLive && <Live tail={tail} again={() => again(round + 1)} />}
-        {!isFault && !isLive && <Progress of={search} isFiltered={Boolean(query.q)} />}
+        <div class="results">
+          {isLive && <Live tail={tail} isFiltered={Boolean(query.q)} again={() => again(round + 1)} />}
+          {!isFault && !isLive && <Progress of={search} isFiltered={Boolean(query.q)} />}
+          {rows.length > 0 && <Export topic={topic.name} rows={rows} />}
+        </div>
         {rows.length > 0 && (
           <Table
             caption={`Records of ${topic.name}`}
@@ -174,14 +178,13 @@ function Wish({ query, partitions, again }: { query: Query; partitions: number; 
       <input
         type="search"
         aria-label="Filter"
-        placeholder={from === "live" ? "Live mode has no filter" : "Text, or key = k1 and json.total > 5"}
-        disabled={from === "live"}
-        value={from === "live" ? "" : filter}
+        placeholder="Text, or key = k1 and json.total > 5"
+        value={filter}
         spellcheck={false}
         onInput={(event) => setFilter(event.currentTarget.value)}
       />
       <button type="submit" class="primary">
-        {filter && from !== "live" ? "Search" : "Reload"}
+        {filter ? "Search" : "Reload"}
       </button>
       <details class="help">
         <summary>Filter syntax</summary>
@@ -196,7 +199,7 @@ const EXAMPLES: [string, string][] = [
   ["key = k1   key != k1   key = null", "the whole key; also works for value"],
   ["value : error   value ~ err.*r", "substring; regular expression"],
   ["header.trace-id = abc", "a header"],
-  ["json.customer.id >= 17   json.items.0.name = tea", "a field of a JSON value"],
+  ["json.customer.id >= 17   json.items.0.name = tea", "a field of a JSON, Avro or Protobuf value"],
   ["offset >= 1000   partition = 3   time < 2026-12-24T10:00:00Z", "offset, partition or timestamp"],
   ["a and (b or not c)", "combined conditions"],
 ];
@@ -216,12 +219,13 @@ function Language() {
   );
 }
 
-function Live({ tail, again }: { tail: Tail; again: () => void }) {
+function Live({ tail, isFiltered, again }: { tail: Tail; isFiltered: boolean; again: () => void }) {
+  const noun = isFiltered ? "matching record" : "record";
   if (tail.error) return <Trouble what="The live stream failed" error={tail.error} again={again} />;
   return (
     <p class="progress" role="status">
       <span class="pulse" aria-hidden="true" />
-      {tail.seen === 0 ? "Waiting for the next record" : `${counted(tail.seen, "record")} since this page opened`}
+      {tail.seen === 0 ? `Waiting for the next ${noun}` : `${counted(tail.seen, noun)} since this page opened`}
       {tail.seen > tail.rows.length && `, the newest ${count(tail.rows.length)} are shown`}
       {tail.passed > 0n && `; ${count(tail.passed)} skipped because records arrived too fast to display`}
     </p>

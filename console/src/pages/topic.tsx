@@ -4,26 +4,52 @@ import { useSession, useTopic } from "../api/asked.ts";
 import { call, Failure, rejection } from "../api/client.ts";
 import { refresh } from "../api/poll.ts";
 import type { TopicDescription } from "../api/proto.ts";
-import { counted } from "../lib/format.ts";
+import { counted, ranges } from "../lib/format.ts";
 import { go, type Query, to } from "../lib/route.ts";
+import { forgetLastSearch } from "../lib/use_search.ts";
 import { Configs } from "../parts/configs.tsx";
 import { Dialog, Field, Form } from "../parts/dialog.tsx";
 import { Title } from "../parts/frame.tsx";
+import { ChangeButton, Confirm } from "../parts/inputs.tsx";
 import { DecodedRecord, Empty } from "../parts/notice.tsx";
 import { say } from "../parts/said.tsx";
 import { Tabs } from "../parts/tabs.tsx";
+import { Activity, TopicGroups } from "./activity.tsx";
 import { Produce } from "./produce.tsx";
 import { Records } from "./records.tsx";
 import { TieredPartitions } from "./tiered_topics.tsx";
 import { Partitions } from "./topic_partitions.tsx";
 
-const TABS = { records: "Records", partitions: "Partitions", settings: "Settings", produce: "Produce" };
+const TABS = {
+  records: "Records",
+  activity: "Activity",
+  groups: "Groups",
+  partitions: "Partitions",
+  settings: "Settings",
+  produce: "Produce",
+};
 
 export function Topic({ path, query }: { path: string[]; query: Query }) {
   const [name = "", tab = "records"] = path;
   const known = useTopic(name);
   const isReadOnly = useSession().data?.access === "read";
   const [isDeleting, startDeleting] = useState(false);
+  const [isEmptying, startEmptying] = useState(false);
+  // Counts the attempts to empty the topic, after each of which the records are loaded again.
+  const [emptied, setEmptied] = useState(0);
+  const empty = async (): Promise<void> => {
+    const { partitions } = await call("EmptyTopic", { topic: name }, { timeoutMs: 65_000 }).finally(() => {
+      forgetLastSearch();
+      refresh();
+      setEmptied((times) => times + 1);
+    });
+    const failed = partitions.filter(({ error }) => rejection(error));
+    if (failed.length > 0) {
+      const numbers = ranges(failed.map(({ partition }) => partition));
+      throw new Failure("KAFKA", `Partitions not emptied: ${numbers}. Reason: ${rejection(failed[0]?.error)?.message}`);
+    }
+    say(`Deleted all records of ${name}`);
+  };
   const page = (topic: TopicDescription): ComponentChildren => {
     if (tab === "partitions") {
       const isTiered = topic.configs["remote.storage.enable"]?.trim().toLowerCase() === "true";
@@ -34,13 +60,16 @@ export function Topic({ path, query }: { path: string[]; query: Query }) {
         </>
       );
     }
+    if (tab === "activity") return <Activity topic={name} />;
+    if (tab === "groups") return <TopicGroups topic={name} query={query} />;
     if (tab === "settings") return <Configs scope="ADMIN_CONFIG_SCOPE_TOPIC" name={name} query={query} />;
     if (tab === "produce") return <Produce topic={topic} />;
-    return <Records key={name} topic={topic} path={path.slice(2)} query={query} />;
+    return <Records key={emptied} topic={topic} path={path.slice(2)} query={query} />;
   };
   return (
     <>
       <Title of={name} up={{ name: "Topics", path: ["topics"] }}>
+        <ChangeButton run={() => startEmptying(true)}>Empty…</ChangeButton>
         <button type="button" disabled={isReadOnly} onClick={() => startDeleting(true)}>
           Delete…
         </button>
@@ -53,6 +82,17 @@ export function Topic({ path, query }: { path: string[]; query: Query }) {
           return error ? <Empty title={error.message} /> : page(topic);
         }}
       </DecodedRecord>
+      {isEmptying && (
+        <Confirm
+          title={`Empty ${name}`}
+          does="Delete all records"
+          name={name}
+          run={empty}
+          close={() => startEmptying(false)}
+        >
+          All records will be deleted permanently. The topic, its settings and the groups' offsets stay.
+        </Confirm>
+      )}
       {isDeleting && (
         <Delete topic={name} partitions={known.data?.partitions.length} close={() => startDeleting(false)} />
       )}

@@ -1,8 +1,8 @@
-// A chart of a group's lag over the last hour, in seconds and in records.
+// Charts of lag and throughput over the last hour.
 import { useEffect, useRef } from "preact/hooks";
 import uPlot from "uplot";
-import type { LagSample } from "../api/proto.ts";
-import { clock, count, duration } from "../lib/format.ts";
+import type { ActivitySample, LagSample } from "../api/proto.ts";
+import { clock, count, duration, perSecond } from "../lib/format.ts";
 import { usePreferences } from "../lib/settings.ts";
 
 const HEIGHT = 140;
@@ -27,7 +27,7 @@ function draw(place: HTMLElement, times: number[], line: Line): uPlot {
     scales: { y: { range: (_, __, most) => [0, Math.max(1, most * 1.1)] } },
     axes: [
       { ...axis, values: (_, splits) => splits.map((at) => clock(new Date(at * 1_000))), space: 90, size: 30 },
-      { ...axis, size: 64, space: 30, values: (_, splits) => splits.map(line.written) },
+      { ...axis, size: 80, space: 30, values: (_, splits) => splits.map(line.written) },
     ],
     series: [{}, { stroke: colour("--accent"), fill: colour("--accent-soft"), width: 1.5, points: { show: false } }],
   };
@@ -77,6 +77,32 @@ export function LagChart({ samples }: { samples: LagSample[] }) {
         times={times}
         line={{ title: "Lag in records", values: records, written: (value) => count(Math.round(value)) }}
       />
+    </>
+  );
+}
+
+export function ActivityCharts({ samples }: { samples: ActivitySample[] }) {
+  const times = samples.map(({ timestampMs }) => Number(timestampMs) / 1_000);
+  const byteRate = (value: number): string => perSecond(value, "bytes");
+  const lines: Line[] = [
+    { title: "Bytes produced", values: samples.map((sample) => sample.bytesInPerSecond), written: byteRate },
+    { title: "Bytes consumed", values: samples.map((sample) => sample.bytesOutPerSecond), written: byteRate },
+    {
+      title: "Records produced",
+      values: samples.map((sample) => sample.recordsInPerSecond),
+      written: (value) => perSecond(value, "records"),
+    },
+    {
+      title: "Lag of all groups, in records",
+      values: samples.map((sample) => Number(sample.lagRecords)),
+      written: (value) => (Number.isInteger(value) ? count(value) : ""),
+    },
+  ];
+  return (
+    <>
+      {lines.map((line) => (
+        <Chart key={line.title} times={times} line={line} />
+      ))}
     </>
   );
 }

@@ -1,9 +1,12 @@
 // Renders keys and values: a preview in lists, and the full content in an open record.
 import { useState } from "preact/hooks";
+import type { DecodedPayload } from "../api/proto.ts";
+import { type SchemaType, TYPE_NAMES } from "../api/registry.ts";
 import { fromBase64, fromUtf8, hexDump } from "../lib/bytes.ts";
 import { type Decoded, decode, numbers, schemaId } from "../lib/decode.ts";
 import { bytes as inBytes } from "../lib/format.ts";
 import { layOut } from "../lib/json.ts";
+import { to } from "../lib/route.ts";
 import { copy } from "./notice.tsx";
 import { say } from "./said.tsx";
 import { Text } from "./text.tsx";
@@ -92,11 +95,32 @@ interface ValueProps {
   download: string;
   /** The decoded form, for a coordinator record. */
   words?: string | null | undefined;
+  /** The result of decoding it with the schema registry. */
+  decoded: DecodedPayload | undefined;
 }
 
-export function Value({ name, base64, whole, download, words }: ValueProps) {
+/** Names the schema of a key or value, and the reason if it could not be decoded. */
+function SchemaNote({ of }: { of: DecodedPayload }) {
+  return (
+    <p class="words">
+      {of.subject && (
+        <>
+          {TYPE_NAMES[of.schemaType as SchemaType]}, schema id {of.schemaId}:{" "}
+          <a href={to(["schemas", of.subject], { version: String(of.version) })}>
+            <Text of={`${of.subject} version ${of.version}`} />
+          </a>
+          .{" "}
+        </>
+      )}
+      {of.error && <Text of={`It is not decoded, because ${of.error}.`} />}
+      {of.jsonBytes !== undefined && `The beginning of ${inBytes(of.jsonBytes)} of JSON is shown.`}
+    </p>
+  );
+}
+
+export function Value({ name, base64, whole, download, words, decoded }: ValueProps) {
   const [chosen, choose] = useState<View>();
-  if (base64 === undefined || base64 === "") {
+  if (base64 === undefined || (base64 === "" && !decoded?.json)) {
     const what = base64 === undefined ? "null" : "empty";
     return (
       <section class="value">
@@ -110,10 +134,11 @@ export function Value({ name, base64, whole, download, words }: ValueProps) {
   const bytes = fromBase64(base64);
   const isCut = whole !== undefined;
   const { reading } = decode(bytes, isCut);
-  const text = fromUtf8(bytes, isCut);
-  const views = viewsOf(bytes, reading, text);
+  const text = decoded?.json || fromUtf8(bytes, isCut);
+  const isTextCut = decoded?.json ? decoded.jsonBytes !== undefined : isCut;
+  const views: View[] = decoded?.json ? [isTextCut ? "text" : "json", "hex"] : viewsOf(bytes, reading, text);
   const view = chosen ?? views[0] ?? "hex";
-  const schema = schemaId(bytes);
+  const schema = decoded ? null : schemaId(bytes);
   return (
     <section class="value">
       <h3>{name}</h3>
@@ -127,7 +152,7 @@ export function Value({ name, base64, whole, download, words }: ValueProps) {
         ))}
       </div>
       <span class="ends">
-        {text !== null && !isCut && (
+        {text !== null && !isTextCut && (
           <button
             type="button"
             onClick={() => copy(text).then((done) => say(done ? `${name} copied` : "Could not copy to the clipboard"))}
@@ -145,6 +170,7 @@ export function Value({ name, base64, whole, download, words }: ValueProps) {
         </p>
       )}
       {isCut && <p class="words">The first {inBytes(bytes.length)} are shown. Download it to get all of the data.</p>}
+      {decoded && <SchemaNote of={decoded} />}
       {schema !== null && (
         <p class="words">The first bytes look like a Schema Registry header with schema id {schema}.</p>
       )}

@@ -15,8 +15,10 @@ use crate::control_plane::clock::ClusterClock;
 use crate::control_plane::controller_client::ControllerClient;
 use crate::control_plane::producer_ids::ProducerIdAllocator;
 use crate::control_plane::session::MetadataImageStore;
+use crate::coordinators::schema_writer::SchemaWriter;
 use crate::coordinators::{GroupCoordinator, TransactionCoordinator};
 use crate::mirroring::MirrorManager;
+use crate::monitoring::activity::ActivityHistory;
 use crate::monitoring::diagnosis::BrokerDiagnostics;
 use crate::monitoring::group_lag::LagHistory;
 use crate::monitoring::stats::BrokerStatsCache;
@@ -24,6 +26,7 @@ use crate::partitions::append::ProduceAppender;
 use crate::partitions::fetch_session::FetchSessionCache;
 use crate::peers::PeerConnections;
 use crate::peers::shutdown::BrokerShutdownRequester;
+use crate::schema_cache::SchemaCache;
 
 /// The broker components that request handlers use.
 #[derive(Debug)]
@@ -48,6 +51,10 @@ pub struct BrokerContext {
     pub groups: GroupCoordinator,
     /// The transaction coordinator, which also locates transactional ids on other brokers.
     pub transactions: TransactionCoordinator,
+    /// This broker's copy of the schema registry.
+    pub(crate) schemas: Arc<SchemaCache>,
+    /// Changes the schema registry while this broker leads `_schemas`.
+    pub(crate) schema_writer: Arc<SchemaWriter>,
     /// The mirror links.
     pub(crate) mirrors: Arc<MirrorManager>,
     /// Tiered storage.
@@ -70,6 +77,8 @@ pub struct BrokerContext {
     pub(crate) diagnostics: BrokerDiagnostics,
     /// The lag history of the groups that this broker coordinates.
     pub(crate) lag_history: LagHistory,
+    /// This broker's share of the cluster's throughput and lag over the last hour.
+    pub(crate) activity: ActivityHistory,
     /// The local wall clock, checked against the time that a majority of the cluster's nodes report.
     pub clock: ClusterClock,
     /// When the broker started.

@@ -15,7 +15,7 @@
 //! 5. `context`
 //! 6. `monitoring`, `mirroring`, `tiered_storage`
 //! 7. `coordinators`, `partitions`
-//! 8. `clients`
+//! 8. `clients`, `schema_cache`
 //! 9. `peers`
 //! 10. `control_plane`
 //! 11. `config`, `metric_names`
@@ -33,5 +33,6 @@ mod monitoring;
 pub mod partitions;
 pub mod peers;
 mod relay;
+mod schema_cache;
 mod service;
 mod tiered_storage;

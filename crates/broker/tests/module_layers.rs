@@ -12,7 +12,7 @@ const LAYERS: [&[&str]; 11] = [
     &["config", "metric_names"],
     &["control_plane"],
     &["peers"],
-    &["clients"],
+    &["clients", "schema_cache"],
     &["coordinators", "partitions"],
     &["monitoring", "mirroring", "tiered_storage"],
     &["context"],

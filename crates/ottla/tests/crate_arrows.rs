@@ -7,6 +7,7 @@ use std::{collections::BTreeMap, process::Command};
 const ALLOWED: &[(&str, &[&str])] = &[
     ("protocol", &[]),
     ("security", &[]),
+    ("schemas", &[]),
     ("transport", &["protocol", "security"]),
     ("metadata", &["protocol", "security"]),
     ("properties", &["security", "transport"]),
@@ -37,6 +38,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "properties",
             "mirror",
             "controller",
+            "schemas",
         ],
     ),
     (
@@ -63,6 +65,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "coordinator",
             "mirror",
             "tiering",
+            "schemas",
         ],
     ),
     (

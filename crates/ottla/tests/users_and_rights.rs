@@ -156,3 +156,61 @@ fn the_initial_user_exists_from_bootstrap_and_others_get_only_granted_rights() {
         assert_eq!(secret, None, "{node}");
     }
 }
+
+#[test]
+fn subjects_have_the_acls_of_their_topics() {
+    let cluster = start_cluster();
+    admin(
+        &cluster,
+        &format!(
+            "users set-password alice --password-file {}",
+            password_file(&cluster, ALICES)
+        ),
+    );
+    let (text, number) = (
+        cluster.write("text.avsc", "\"string\""),
+        cluster.write("number.avsc", "\"long\""),
+    );
+    admin(&cluster, &format!("schemas register salaries-value {number}"));
+    admin(
+        &cluster,
+        "acls add --principal User:alice --operation write --topic orders",
+    );
+    let alice = |line: &str| run_as(&cluster, "alice", ALICES, line);
+    for line in [
+        &format!("schemas register orders-value {text}"),
+        "schemas get --id 2",
+        "schemas list",
+    ] {
+        let result = alice(line);
+        assert!(
+            result.is_success && !result.text.contains("salaries"),
+            "{line}: {result:?}"
+        );
+    }
+    for line in [
+        "schemas get --id 1",
+        "schemas get salaries-value",
+        &format!("schemas register salaries-value {number}"),
+        &format!("schemas register orders-key {text} --reference x=salaries-value"),
+        "schemas delete orders-value",
+        "schemas compatibility orders-value --set NONE",
+        "schemas mode --set READONLY",
+    ] {
+        let result = alice(line);
+        assert!(
+            !result.is_success && result.text.contains("permission on the"),
+            "{line}: {result:?}"
+        );
+    }
+    let (is_success, anonymous) = attempt(&mut cluster.command("schemas list"));
+    assert!(
+        !is_success && anonymous.contains("authentication is required"),
+        "{anonymous}"
+    );
+    let wrong = run_as(&cluster, "alice", "wrong", "schemas list");
+    assert!(
+        !wrong.is_success && wrong.text.contains("authentication"),
+        "{wrong:?}"
+    );
+}

@@ -16,7 +16,7 @@ use crate::grpc::v1::SupportedFeature;
 /// | 4 | recovery of a partition with an empty log on another broker (`PartitionRecord.log_reset_epoch`) |
 /// | 5 | brokers' write-ahead journals |
 /// | 6 | mirror links, read-only topics, raised leader epochs and the cluster's own range of producer ids |
-/// | 7 | tiered storage |
+/// | 7 | tiered storage and the schema registry |
 pub const METADATA_VERSION: &str = "metadata.version";
 
 /// The level of `metadata.version` from which the active controller's log entries have sequence numbers, and the
@@ -45,6 +45,10 @@ pub const MIRROR_LINKS: i16 = 6;
 /// The level of `metadata.version` that adds tiered storage. An older node cannot read its records, and would take a
 /// partition's local log for all of it.
 pub const TIERED_STORAGE: i16 = 7;
+
+/// The level of `metadata.version` from which the schema registry accepts changes, and topics can validate schema ids. An
+/// older broker would let clients write to `_schemas`, and would not validate.
+pub const SCHEMA_REGISTRY: i16 = 7;
 
 /// The level of `metadata.version` that new clusters start with.
 pub const NEWEST_METADATA_VERSION: i16 = TIERED_STORAGE;

@@ -6,3 +6,4 @@ pub(crate) mod console;
 pub mod kafka;
 pub mod records;
 pub(crate) mod relay;
+pub(crate) mod schema_registry;

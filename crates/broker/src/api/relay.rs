@@ -7,11 +7,12 @@ use std::time::Duration;
 use futures::stream::BoxStream;
 use protocol::grpc::v1::relay_server::{Relay, RelayServer};
 use protocol::grpc::v1::{
-    InternalHello, RelayAppendReply, RelayAppendRequest, RelayCommitReply, RelayCommitRequest,
-    RelayCommittedReply, RelayCommittedRequest, RelayFetchOffsetsReply, RelayFetchOffsetsRequest,
-    RelayImportReply, RelayImportRequest, RelayInspectMirrorReply, RelayInspectMirrorRequest,
-    RelayJoinTransactionReply, RelayJoinTransactionRequest, RelayReadReply, RelayReadRequest,
-    RelayTieredEndReply, RelayTieredEndRequest, RelayWriteMarkersReply, RelayWriteMarkersRequest,
+    InternalHello, RelayAppendReply, RelayAppendRequest, RelayChangeSchemasReply, RelayChangeSchemasRequest,
+    RelayCommitReply, RelayCommitRequest, RelayCommittedReply, RelayCommittedRequest, RelayFetchOffsetsReply,
+    RelayFetchOffsetsRequest, RelayImportReply, RelayImportRequest, RelayInspectMirrorReply,
+    RelayInspectMirrorRequest, RelayJoinTransactionReply, RelayJoinTransactionRequest, RelayReadReply,
+    RelayReadRequest, RelayTieredEndReply, RelayTieredEndRequest, RelayWriteMarkersReply,
+    RelayWriteMarkersRequest,
 };
 use protocol::{BrokerId, LeaderEpoch, Offset, TopicId};
 use tokio::time::Instant;
@@ -25,6 +26,7 @@ use crate::partitions::read::FetchLimits;
 use crate::relay::wire::topic_partition;
 use crate::relay::{PartitionReadRequest, local, transactions, wire};
 use crate::service::CallerScopedBrokerService;
+use crate::service::schemas::RawSchemaRequest;
 
 /// The maximum request size. It holds one batch from a client request, whose limit is lower.
 const REQUEST_BYTES: usize = 8 << 20;
@@ -132,6 +134,33 @@ impl Relay for InterBrokerForwardingService {
             Err(error) => RelayCommitReply {
                 error: Some(error),
                 response: None,
+            },
+        }))
+    }
+
+    async fn change_schemas(
+        &self,
+        request: Request<RelayChangeSchemasRequest>,
+    ) -> Result<Response<RelayChangeSchemasReply>, Status> {
+        let service = self.service(&request, request.get_ref().hello.as_ref())?;
+        let RelayChangeSchemasRequest {
+            method,
+            target,
+            body,
+            timeout_ms,
+            ..
+        } = request.into_inner();
+        let changed =
+            service.change_schemas_here(RawSchemaRequest { method, target, body }, after(timeout_ms));
+        Ok(Response::new(match changed.await {
+            Ok(body) => RelayChangeSchemasReply {
+                body: body.into(),
+                ..RelayChangeSchemasReply::default()
+            },
+            Err(error) => RelayChangeSchemasReply {
+                error_code: error.error_code,
+                error_message: error.message,
+                ..RelayChangeSchemasReply::default()
             },
         }))
     }

@@ -10,7 +10,9 @@ use tonic::service::Routes;
 use crate::api::console::{
     AuthorizationMode, Console, ConsoleBrokerInfo, ConsoleLoginMethod, ConsoleRights, JsonApiState,
 };
+use crate::api::schema_registry::SchemaRegistryApi;
 use crate::config::{BrokerConfig, ListenerConfig, SecurityProtocol};
+use crate::context::BrokerContext;
 use crate::control_plane::identity::NodeIdentity;
 use server::http::origin::AllowedHostNames;
 
@@ -38,6 +40,11 @@ impl SharedConsoleState {
             identity,
             calls: JsonApiState::new(),
         }
+    }
+
+    /// The schema registry's API on one listener, with the console's rules for browsers.
+    pub(super) fn schema_registry(&self, broker: Arc<BrokerContext>, listener: &str) -> SchemaRegistryApi {
+        SchemaRegistryApi::new(broker, listener, self.rights, self.names.clone())
     }
 
     /// The console of one listener, backed by the services in `grpc`.

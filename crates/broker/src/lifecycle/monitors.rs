@@ -28,3 +28,11 @@ pub(super) async fn measure_lag(
 pub(super) async fn sample_disks(broker: Arc<BrokerContext>, stop: CancellationToken) {
     broker.diagnostics.sample_disks(stop).await;
 }
+
+/// Samples this broker's throughput and its groups' lag.
+pub(super) async fn sample_activity(broker: Arc<BrokerContext>) {
+    broker
+        .activity
+        .sample(&broker.replicas, &broker.lag_history, &broker.clock)
+        .await;
+}

@@ -90,6 +90,7 @@ impl BoundPorts {
         // A shared listener is the last one.
         for ((_, port), listener) in self.clients.iter().zip(&config.listeners).rev() {
             let console = consoles.router(listener, consoles::unavailable_routes());
+            let console = console.merge(crate::api::schema_registry::unavailable_routes());
             early.serve(port, Some(early.client_services(console, listener)), nodes.take())?;
         }
         Ok(())

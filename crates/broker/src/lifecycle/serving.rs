@@ -185,7 +185,8 @@ impl ListenerContext {
                 stop.clone(),
             )?;
             let verifier = self.verifier(&name)?;
-            let console = consoles.router(listener, public.clone());
+            let registry = consoles.schema_registry(Arc::clone(context), &name);
+            let console = registry.beside(consoles.router(listener, public.clone()));
             let web = self.web(&name, public).merge(console);
             let web = StaleMetadataGuard::new(context, verifier.as_deref()).protect(web);
             let kafka = KafkaConnectionHandler {

@@ -15,7 +15,7 @@ use transport::TlsError;
 
 use super::Broker;
 use super::disks::{OpenedLogDirs, known_cluster, record_registration};
-use super::monitors::{measure_lag, sample_disks};
+use super::monitors::{measure_lag, sample_activity, sample_disks};
 use super::ports::BoundPorts;
 use super::readiness::{StartupReplicaCatchUpState, follow_initial_sync};
 use super::reconciler::ReplicaReconciler;
@@ -37,12 +37,14 @@ use crate::control_plane::session::{
     BrokerRegistrationInfo, MetadataImageStore, MetadataStore, SessionDependencies, SessionHandle,
     SessionStatus, SessionTimings,
 };
+use crate::coordinators::schema_writer::SchemaWriter;
 use crate::coordinators::{
     GroupCoordinator, GroupCoordinatorDependencies, TransactionCoordinator,
     TransactionCoordinatorDependencies, measure_transactions,
 };
 use crate::metric_names;
 use crate::mirroring::{MirrorDependencies, MirrorManager};
+use crate::monitoring::activity::ActivityHistory;
 use crate::monitoring::diagnosis::BrokerDiagnostics;
 use crate::monitoring::group_lag::LagHistory;
 use crate::monitoring::stats::BrokerStatsCache;
@@ -53,7 +55,9 @@ use crate::partitions::fetch_session::FetchSessionCache;
 use crate::peers::PeerConnections;
 use crate::peers::shutdown::BrokerShutdownRequester;
 use crate::relay::write_markers;
+use crate::schema_cache::SchemaCache;
 use crate::service::hanging_monitor;
+use crate::service::schemas::follower;
 use crate::tiered_storage::back_up_groups;
 use server::http;
 use server::http::{MetricsPage, RemovableMetricSeries};
@@ -282,6 +286,8 @@ impl CoreBrokerComponents {
             clock: self.clock.clone(),
             started: self.started,
         };
+        let schemas = Arc::new(SchemaCache::new());
+        let schema_writer = Arc::new(SchemaWriter::new(Arc::clone(&schemas), &groups));
         let transactions = TransactionCoordinatorDependencies {
             images: self.images.clone(),
             replicas: Arc::clone(&replicas.manager),
@@ -336,6 +342,9 @@ impl CoreBrokerComponents {
                 ports.client_tls(),
             ),
             lag_history: LagHistory::default(),
+            activity: ActivityHistory::default(),
+            schemas: Arc::clone(&schemas),
+            schema_writer,
             images: self.images.clone(),
             logs: Arc::clone(&disks.logs),
             replicas: Arc::clone(&replicas.manager),
@@ -344,6 +353,7 @@ impl CoreBrokerComponents {
                 Arc::clone(&self.config),
                 Arc::clone(&replicas.manager),
                 self.clock.clone(),
+                schemas,
             ),
             controller: self.controller.clone(),
             broker_epoch: self.broker_epoch.clone(),
@@ -352,6 +362,8 @@ impl CoreBrokerComponents {
         });
         let markers = write_markers(Arc::clone(&context), marker_orders, self.stop.child_token());
         tokio::spawn(markers);
+        let following = follower::follow(Arc::clone(&context));
+        tokio::spawn(self.stop.child_token().run_until_cancelled_owned(following));
         context
     }
 
@@ -367,6 +379,7 @@ impl CoreBrokerComponents {
         tokio::spawn(hanging_monitor::watch(broker(), stop()));
         tokio::spawn(measure_lag(broker(), lags.clone(), stop()));
         tokio::spawn(sample_disks(broker(), stop()));
+        tokio::spawn(stop().run_until_cancelled_owned(sample_activity(broker())));
         let logs = Arc::clone(&context.logs);
         tokio::spawn(stray_logs::show(logs, stray_series.clone(), stop()));
         let traffic = TopicTraffic::new(Arc::clone(&context.replicas));

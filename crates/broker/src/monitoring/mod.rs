@@ -1,5 +1,6 @@
 //! Statistics, consumer lag and diagnostics for `/metrics`, the console and `ottla doctor`.
 
+pub(crate) mod activity;
 pub(crate) mod diagnosis;
 pub(crate) mod group_lag;
 pub(crate) mod stats;

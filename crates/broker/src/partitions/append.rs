@@ -5,7 +5,10 @@ use std::{
     time::Duration,
 };
 
-use ::metadata::{ClusterImage, Topic, configs::TopicSettings};
+use ::metadata::{
+    ClusterImage, Topic,
+    configs::{TopicSettings, is_registry_topic},
+};
 use bytes::Bytes;
 use protocol::{
     ErrorCode, PartitionIndex, ProducerEpoch, ProducerId, TopicPartition,
@@ -20,9 +23,11 @@ use replication::{
 use crate::config::BrokerConfig;
 use crate::control_plane::clock::ClusterClock;
 use crate::metric_names;
+use crate::partitions::schema_validation::SchemaIdValidator;
 use crate::partitions::settings_cache::TopicSettingsCache;
 use crate::partitions::validation::BatchValidator;
 use crate::partitions::validation::{RecordError, RecordValidationRules};
+use crate::schema_cache::SchemaCache;
 
 static BYTES_IN: LazyLock<metrics::Counter> =
     LazyLock::new(|| metrics::counter!(metric_names::TOPIC_BYTES_IN));
@@ -126,12 +131,19 @@ pub(crate) struct ProduceAppender {
     replicas: Arc<ReplicaManager>,
     clock: ClusterClock,
     topic_settings: TopicSettingsCache,
+    schemas: Arc<SchemaCache>,
     pub(crate) validator: BatchValidator,
 }
 
 impl ProduceAppender {
-    pub(crate) fn new(config: Arc<BrokerConfig>, replicas: Arc<ReplicaManager>, clock: ClusterClock) -> Self {
+    pub(crate) fn new(
+        config: Arc<BrokerConfig>,
+        replicas: Arc<ReplicaManager>,
+        clock: ClusterClock,
+        schemas: Arc<SchemaCache>,
+    ) -> Self {
         Self {
+            schemas,
             config,
             replicas,
             clock,
@@ -167,6 +179,13 @@ impl ProduceAppender {
             let why = format!("Cannot append to internal topic {}", topic.name);
             return Err(AppendError::new(ErrorCode::InvalidTopicException, why));
         }
+        if is_registry_topic(image, &topic.name) {
+            let why = format!(
+                "only Ottla's schema registry writes to {}; use its REST API on this port",
+                topic.name
+            );
+            return Err(AppendError::new(ErrorCode::InvalidTopicException, why));
+        }
         // During a promotion, the replica returns a retriable error instead.
         if let Some(mirror) = image.mirrors.topics.get(&topic.id)
             && mirror.state == MirrorTopicState::Mirroring
@@ -196,6 +215,14 @@ impl ProduceAppender {
         };
         let bytes = batches.len() as u64;
         let valid = self.validator.validate(batches, rules).await?;
+        if settings.schema_validation != [None; 2] {
+            let schemas = SchemaIdValidator {
+                cache: Arc::clone(&self.schemas),
+                topic: topic.name.clone(),
+                strategies: settings.schema_validation,
+            };
+            Box::pin(schemas.validate(&self.validator, &valid.batches)).await?;
+        }
         Ok(ValidatedBatch {
             replica,
             append: ProduceAppendRequest {

@@ -5,5 +5,6 @@ mod change_queue;
 pub(crate) mod fetch_request;
 pub(crate) mod fetch_session;
 pub(crate) mod read;
+mod schema_validation;
 pub(crate) mod settings_cache;
 pub mod validation;

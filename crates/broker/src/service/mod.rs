@@ -9,6 +9,7 @@ mod cluster;
 mod forwarding;
 mod groups;
 mod records;
+pub(crate) mod schemas;
 mod topics;
 mod transaction_admin;
 mod transactions;

@@ -23,6 +23,7 @@ mod output;
 mod partitions;
 mod quorum;
 mod quotas;
+mod schemas;
 mod tier;
 pub mod timestamp;
 mod top;
@@ -63,6 +64,12 @@ pub use leaders::LeadersArgs;
 use login::AuthenticatedChannel;
 pub use mirror::MirrorArgs;
 
+pub use self::schemas::SchemasArgs;
+#[cfg(feature = "librdkafka")]
+pub(crate) use self::schemas::{
+    client::{RegisteredSchema, RegistryClient, encoded},
+    submission::subject_and_version,
+};
 use crate::printable::eprint_line;
 pub(crate) use output::{OutputFormat, OutputTable};
 pub use partitions::PartitionsArgs;
@@ -99,6 +106,10 @@ pub(crate) type AuthenticatedAdminClient = AdminClient<AuthenticatedChannel>;
 impl ConnectionArgs {
     /// Connects to the first broker that has current metadata, or else to the first reachable one.
     pub(crate) async fn connect(&self) -> anyhow::Result<AuthenticatedAdminClient> {
+        Ok(admin_client(self.channel().await?))
+    }
+
+    async fn channel(&self) -> anyhow::Result<AuthenticatedChannel> {
         let config = self.command_config.as_deref().map(ClientConfig::read);
         let config = config.transpose()?.unwrap_or_default();
         let servers = bootstrap_servers(
@@ -117,12 +128,12 @@ impl ConnectionArgs {
                 .timeout(Duration::from_secs(90));
             match dialer.connect(&endpoint).await {
                 Ok(channel) => {
-                    let client = AdminClient::new(AuthenticatedChannel::new(channel, login.clone()));
-                    let mut client = client.max_decoding_message_size(64 << 20);
+                    let channel = AuthenticatedChannel::new(channel, login.clone());
+                    let mut client = admin_client(channel.clone());
                     if addresses.len() == 1 || !bootstrap::should_try_another(&mut client).await {
-                        return Ok(client);
+                        return Ok(channel);
                     }
-                    fallback.get_or_insert(client);
+                    fallback.get_or_insert(channel);
                 }
                 Err(error) => {
                     // Several timeouts in a row would otherwise be a long silence.
@@ -135,8 +146,8 @@ impl ConnectionArgs {
                 }
             }
         }
-        if let Some(client) = fallback {
-            return Ok(client);
+        if let Some(channel) = fallback {
+            return Ok(channel);
         }
         match last {
             Some((address, error)) => Err(error).with_context(|| {
@@ -167,6 +178,10 @@ impl ConnectionArgs {
         let settings = settings.context("--bootstrap-server or --command-config is not valid")?;
         Ok(KafkaClient::new(settings))
     }
+}
+
+fn admin_client(channel: AuthenticatedChannel) -> AuthenticatedAdminClient {
+    AdminClient::new(channel).max_decoding_message_size(64 << 20)
 }
 
 /// Unwraps a response, or turns its error status into a readable message.

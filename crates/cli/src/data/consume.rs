@@ -19,11 +19,13 @@ use rdkafka::{
 use tokio_util::sync::CancellationToken;
 
 use super::client_errors::ErrorRateLimiter;
+use super::decoding::ConsumedRecordDecoder;
 use super::lines::{LineFormat, RecordEncoding};
 use super::printing::{
     OffsetCommitPolicy, PrintingConsumerContext, RecordFormat, is_broken_pipe, is_retriable_commit_error,
 };
 use super::record_template::RecordTemplate;
+use super::schema_codec::SchemaCodec;
 use super::{ConsoleFormat, KafkaClientArgs, StartPosition, configured_servers, unreachable};
 use crate::admin::timestamp;
 use crate::printable::eprint_line;
@@ -81,6 +83,9 @@ pub struct ConsumeArgs {
     /// %h headers, %s value, %S value size. A null is printed as NULL, with size -1.
     #[arg(long = "format", short = 'f', value_name = "FORMAT", conflicts_with_all = ["key_separator", "headers"])]
     pub(crate) template: Option<RecordTemplate>,
+    /// Print Avro, Protobuf and JSON Schema keys and values as JSON, with the schemas in the cluster's registry.
+    #[arg(long, short)]
+    pub(crate) decode: bool,
     /// The output format of Kafka's console consumer, which replaces the other options.
     #[arg(skip)]
     pub(crate) console: Option<ConsoleFormat>,
@@ -292,6 +297,9 @@ impl ConsumeArgs {
     ) -> anyhow::Result<u64> {
         let printing = consumer.context();
         let mut log_limiter = ErrorRateLimiter::default();
+        let mut decoder = self
+            .decode
+            .then(|| ConsumedRecordDecoder::new(SchemaCodec::new(self.client.target())));
         let mut committed = Instant::now();
         let mut printed = 0_u64;
         let mut last_record = Instant::now();
@@ -328,7 +336,11 @@ impl ConsumeArgs {
                     }
                 }
                 Some(Ok(message)) => {
-                    printing.print(&message)?;
+                    let decoded = decoder
+                        .as_mut()
+                        .map(|decoder| decoder.decode(&message))
+                        .transpose()?;
+                    printing.print(&message, &decoded.unwrap_or_default())?;
                     printed += 1;
                     last_record = Instant::now();
                 }

@@ -1,7 +1,8 @@
 //! The JSON form of a record, which `ottla consume --output json` prints and `ottla produce --input json` reads.
 //!
 //! A key or a value is a string if it is UTF-8. Otherwise it is Base64 in a field whose name ends in `_base64`. `null` is a
-//! missing key, a tombstone or a header without a value.
+//! missing key, a tombstone or a header without a value. A part that is decoded with a schema is that JSON itself, next to a
+//! field whose name ends in `_schema_id`.
 
 use anyhow::{Context, bail, ensure};
 use base64::{Engine, engine::general_purpose::STANDARD};
@@ -9,11 +10,14 @@ use rdkafka::{Message, message::Headers};
 use serde::{Deserialize, Deserializer, de::IgnoredAny};
 use serde_json::{Value, value::RawValue};
 
+use super::decoding::DecodedRecord;
+use super::encoding::InputSchemaFields;
 use super::lines::InputRecord;
+use super::schema_codec::DecodedPart;
 use crate::printable::escape_json;
 
 /// Writes a record as one line of JSON, without the line's end.
-pub(super) fn write(out: &mut Vec<u8>, record: &impl Message) {
+pub(super) fn write(out: &mut Vec<u8>, record: &impl Message, decoded: &DecodedRecord) {
     let headers: Vec<String> = record
         .headers()
         .into_iter()
@@ -29,11 +33,29 @@ pub(super) fn write(out: &mut Vec<u8>, record: &impl Message) {
         record.partition(),
         record.offset(),
         Value::from(record.timestamp().to_millis()),
-        field("key", record.key()),
+        part("key", record.key(), decoded.key.as_ref()),
         headers.join(","),
-        field("value", record.payload()),
+        part("value", record.payload(), decoded.value.as_ref()),
     );
     out.extend_from_slice(escape_json(&line).as_bytes());
+}
+
+fn part(name: &str, bytes: Option<&[u8]>, decoded: Option<&DecodedPart>) -> String {
+    let Some(DecodedPart {
+        schema_id,
+        message,
+        json,
+    }) = decoded
+    else {
+        return field(name, bytes);
+    };
+    let message = message
+        .as_deref()
+        .map(|message| format!(r#""{name}_message":{},"#, Value::from(message)));
+    format!(
+        r#""{name}_schema_id":{schema_id},{}"{name}":{json}"#,
+        message.unwrap_or_default()
+    )
 }
 
 fn field(name: &str, bytes: Option<&[u8]>) -> String {
@@ -59,6 +81,10 @@ struct JsonRecord<'a> {
     #[serde(borrow, default, deserialize_with = "present")]
     key: Option<&'a RawValue>,
     key_base64: Option<String>,
+    key_schema_id: Option<i32>,
+    key_message: Option<String>,
+    value_schema_id: Option<i32>,
+    value_message: Option<String>,
     #[serde(borrow, default)]
     headers: Vec<JsonHeader<'a>>,
     #[serde(borrow, default, deserialize_with = "present")]
@@ -80,8 +106,8 @@ fn present<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<&'de Raw
     <&RawValue>::deserialize(deserializer).map(Some)
 }
 
-/// Parses a line of JSON.
-pub(super) fn parse(line: &str) -> anyhow::Result<InputRecord> {
+/// Parses a line of JSON into the record, and the fields with which its key and its value can be encoded.
+pub(super) fn parse_with_schemas(line: &str) -> anyhow::Result<(InputRecord, [InputSchemaFields; 2])> {
     // serde would also accept the fields as an array.
     ensure!(
         line.trim_start().starts_with('{'),
@@ -109,13 +135,23 @@ pub(super) fn parse(line: &str) -> anyhow::Result<InputRecord> {
         anyhow::Ok((header.key, value))
     };
     let headers = record.headers.into_iter().map(header);
-    Ok(InputRecord {
+    let fields = |schema_id, message, json: Option<&RawValue>| InputSchemaFields {
+        schema_id,
+        message,
+        json: json.map(|json| json.get().to_owned()),
+    };
+    let schemas = [
+        fields(record.key_schema_id, record.key_message, record.key),
+        fields(record.value_schema_id, record.value_message, record.value),
+    ];
+    let record = InputRecord {
         partition: record.partition,
         timestamp: record.timestamp,
         key: bytes("key", record.key, record.key_base64)?,
         headers: headers.collect::<anyhow::Result<_>>()?,
         value: bytes("value", record.value, record.value_base64)?,
-    })
+    };
+    Ok((record, schemas))
 }
 
 /// The bytes of a key or a value. JSON other than a string or `null` stands for its own text.
@@ -144,9 +180,13 @@ mod tests {
 
     use super::*;
 
+    fn parse(line: &str) -> anyhow::Result<InputRecord> {
+        parse_with_schemas(line).map(|(record, _)| record)
+    }
+
     fn line_of(record: &InputRecord) -> String {
         let mut out = Vec::new();
-        write(&mut out, &record.to_message());
+        write(&mut out, &record.to_message(), &DecodedRecord::default());
         String::from_utf8(out).expect("JSON is UTF-8")
     }
 

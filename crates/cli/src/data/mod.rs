@@ -3,12 +3,15 @@
 pub mod client_errors;
 mod console_format;
 mod consume;
+mod decoding;
+mod encoding;
 mod input_lines;
 mod json_record;
 mod lines;
 mod printing;
 mod produce;
 mod record_template;
+mod schema_codec;
 mod secured;
 mod stall;
 mod start_position;
@@ -25,6 +28,7 @@ use super::admin::{ConnectionArgs, OutputFormat};
 
 pub(crate) use console_format::ConsoleFormat;
 pub use consume::ConsumeArgs;
+pub(crate) use encoding::SchemaOptions;
 pub(crate) use lines::{LineFormat, RecordEncoding};
 pub use produce::ProduceArgs;
 pub(crate) use start_position::StartPosition;

@@ -24,6 +24,7 @@ use rdkafka::{
     message::BorrowedMessage,
 };
 
+use super::decoding::DecodedRecord;
 use super::{ConsoleFormat, json_record, lines::LineFormat, record_template::RecordTemplate, token};
 use crate::printable::{eprint_line, printable_record};
 
@@ -34,6 +35,17 @@ pub(super) enum RecordFormat {
     Console(ConsoleFormat),
     Template(RecordTemplate),
     Json,
+}
+
+impl RecordFormat {
+    fn write(&self, line: &mut Vec<u8>, message: &impl Message, decoded: &DecodedRecord) {
+        match self {
+            Self::Line(format) => format.write(line, message),
+            Self::Console(format) => format.write(line, message),
+            Self::Template(template) => template.write(line, message),
+            Self::Json => json_record::write(line, message, decoded),
+        }
+    }
 }
 
 /// Whether and when offsets are committed.
@@ -103,15 +115,15 @@ impl PrintingConsumerContext {
         self.joined.load(Ordering::Relaxed)
     }
 
-    pub(super) fn print(&self, message: &BorrowedMessage<'_>) -> anyhow::Result<()> {
+    pub(super) fn print(&self, message: &BorrowedMessage<'_>, decoded: &DecodedRecord) -> anyhow::Result<()> {
         let mut printed = self.printed();
         let mut line = mem::take(&mut printed.line);
         line.clear();
-        match &self.format {
-            RecordFormat::Line(format) => format.write(&mut line, message),
-            RecordFormat::Console(format) => format.write(&mut line, message),
-            RecordFormat::Template(template) => template.write(&mut line, message),
-            RecordFormat::Json => json_record::write(&mut line, message),
+        if decoded.key.is_some() || decoded.value.is_some() {
+            self.format
+                .write(&mut line, &decoded.applied_to(message), decoded);
+        } else {
+            self.format.write(&mut line, message, decoded);
         }
         if printed.to_terminal {
             line = printable_record(&line).into_bytes();

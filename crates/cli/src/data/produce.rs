@@ -20,8 +20,10 @@ use rdkafka::{
     producer::{BaseRecord, DeliveryResult, Producer as _, ProducerContext, ThreadedProducer},
 };
 
+use super::encoding::{InputRecordEncoder, SchemaOptions};
 use super::input_lines::InputLines;
 use super::lines::{InputRecord, LineFormat, RecordEncoding};
+use super::schema_codec::SchemaCodec;
 use super::{KafkaClientArgs, configured_servers, json_record, stall, token, unreachable};
 use crate::admin::{OutputFormat, OutputTable};
 use crate::printable::eprint_line;
@@ -51,6 +53,8 @@ pub struct ProduceArgs {
     pub(crate) output: RecordEncoding,
     #[command(flatten)]
     pub(crate) format: LineFormat,
+    #[command(flatten)]
+    pub(crate) schemas: SchemaOptions,
     #[command(flatten)]
     pub(crate) client: KafkaClientArgs,
 }
@@ -124,6 +128,8 @@ impl ProduceArgs {
             ),
         }
         let mut config = self.client.config()?;
+        let mut encoder =
+            InputRecordEncoder::new(SchemaCodec::new(self.client.target()), &self.topic, &self.schemas)?;
         // These are defaults. Properties from the command line take precedence.
         for (key, value) in [
             ("acks", "all"),
@@ -149,7 +155,7 @@ impl ProduceArgs {
         let progress = progress();
         let mut send_all = || {
             while let Some(line) = lines.read()? {
-                if let Some(record) = self.parse(&line)? {
+                if let Some(record) = self.parse(&line, &mut encoder)? {
                     self.send(&producer, &record)?;
                     counts.sent.fetch_add(1, Ordering::Relaxed);
                     progress.set_position(counts.acknowledged());
@@ -186,15 +192,19 @@ impl ProduceArgs {
     }
 
     /// Parses a line. A blank line is skipped if the format has no record that it could stand for.
-    fn parse(&self, line: &str) -> anyhow::Result<Option<InputRecord>> {
+    fn parse(&self, line: &str, encoder: &mut InputRecordEncoder) -> anyhow::Result<Option<InputRecord>> {
         let parsed = match self.input {
-            RecordEncoding::Text => self.format.parse(line),
-            RecordEncoding::Json => json_record::parse(line),
+            RecordEncoding::Text => self.format.parse(line).map(|record| (record, None)),
+            RecordEncoding::Json => {
+                json_record::parse_with_schemas(line).map(|(record, fields)| (record, Some(fields)))
+            }
         };
-        match parsed {
-            Err(_) if line.trim().is_empty() => Ok(None),
-            parsed => parsed.map(Some),
+        if line.trim().is_empty() && (parsed.is_err() || encoder.encodes_values()) {
+            return Ok(None);
         }
+        let (mut record, fields) = parsed?;
+        encoder.encode(&mut record, fields)?;
+        Ok(Some(record))
     }
 
     fn send(

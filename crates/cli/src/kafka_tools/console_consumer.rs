@@ -103,6 +103,7 @@ impl ConsoleConsumer {
                 format!("console-consumer-{}", rand::random::<u32>())
             });
         let consume = ConsumeArgs {
+            decode: false,
             topics: self
                 .topic
                 .into_iter()

@@ -81,6 +81,7 @@ impl ConsoleProducer {
             partition: None,
             input: RecordEncoding::Text,
             repartition: false,
+            schemas: crate::data::SchemaOptions::default(),
             output: RecordEncoding::Text,
             format,
             client: client.connect()?,

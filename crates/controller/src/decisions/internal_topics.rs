@@ -1,8 +1,9 @@
 //! Protects `__consumer_offsets` and `__transaction_state`. Each is created on first use, so one that exists is in use.
+//! `_schemas` is protected from deletion too, once it belongs to Ottla's schema registry.
 
 use metadata::{
     ClusterImage,
-    configs::{ConfigError, NodeDefaults, TopicSettings, may_delete_internal_topics},
+    configs::{ConfigError, NodeDefaults, TopicSettings, is_registry_topic, may_delete_internal_topics},
 };
 use protocol::{CONSUMER_OFFSETS, TRANSACTION_STATE, TopicName};
 
@@ -10,12 +11,15 @@ use super::{DecisionContext, TopicError};
 
 /// Rejects the deletion of an internal topic, unless the operator has enabled it.
 pub(super) fn check_deletion(view: DecisionContext<'_>, topic: &TopicName) -> Result<(), TopicError> {
-    if !topic.is_internal() || may_delete_internal_topics(view.image, view.defaults) {
+    let is_registry = is_registry_topic(view.image, topic);
+    if !(topic.is_internal() || is_registry) || may_delete_internal_topics(view.image, view.defaults) {
         return Ok(());
     }
     Err(TopicError::Internal {
         topic: topic.clone(),
-        consequence: if topic.as_str() == CONSUMER_OFFSETS {
+        consequence: if is_registry {
+            "loses every schema, without which records cannot be decoded, and lets their ids be reused"
+        } else if topic.as_str() == CONSUMER_OFFSETS {
             "loses the committed offsets of every consumer group"
         } else {
             "leaves the open transactions of producers unfinished, which blocks read_committed consumers"

@@ -170,6 +170,11 @@ pub fn create_partitions(
             Err(TopicError::NamedTwice)
         } else if is_written_elsewhere(view.image, &requested_change.name) {
             Err(TopicError::Mirrored(requested_change.name.clone()))
+        } else if is_schema_registry(&working.image, &requested_change.name) {
+            Err(TopicError::Partitions(format!(
+                "{} must keep its one partition, in which the schema registry orders its changes",
+                requested_change.name
+            )))
         } else {
             add_partitions(&mut working, requested_change)
         };
@@ -184,6 +189,11 @@ pub fn create_partitions(
     });
     let reply = results.collect();
     working.outcome(request.validate_only, reply)
+}
+
+fn is_schema_registry(image: &ClusterImage, name: &str) -> bool {
+    let topic = image.topic(name);
+    topic.is_some_and(|topic| metadata::configs::is_registry_topic(image, &topic.name))
 }
 
 /// Whether the topic is a mirror, or is read-only because it is about to become one.

@@ -33,6 +33,7 @@ mod node_table;
 mod partition_verification;
 mod replication_rates;
 mod resolve;
+mod schema_settings;
 mod tier_settings;
 mod topic_settings;
 mod topic_table;
@@ -60,6 +61,9 @@ pub use node_table::{NODE_CONFIGS, node_default};
 pub use partition_verification::verifies_partitions;
 pub use replication_rates::{ReplicationThrottleRates, ThrottleSide, is_throttled};
 pub use resolve::{ConfigSource, NodeDefaults};
+pub use schema_settings::{
+    SCHEMA_REGISTRY_KEY, SCHEMA_VALIDATION_KEYS, SCHEMAS_TOPIC, SubjectNameStrategy, is_registry_topic,
+};
 pub use tier_settings::{
     BrokerTierSettings, RetentionLimits, TIERING_KEY, TopicCompaction, TopicTierSettings, UploadPolicy,
     followers_skip_tiered_records, is_tiering_key, remote_fetch_wait_ms, tier_url,

@@ -11,6 +11,7 @@ use protocol::{
 use super::{
     def::{ConfigError, list_items},
     resolve::{NodeDefaults, topic_values},
+    schema_settings::{self, SubjectNameStrategy},
     topic_table::topic_def,
 };
 use crate::{ClusterImage, ConfigResource, PartitionRegistration};
@@ -80,6 +81,8 @@ pub struct TopicSettings {
     pub retention_bytes: Option<u64>,
     /// `retention.ms`; `None`: no limit.
     pub retention: Option<Duration>,
+    /// How the schema ids of keys and of values are validated, if they are.
+    pub schema_validation: [Option<SubjectNameStrategy>; 2],
     /// `segment.bytes`.
     pub segment_bytes: u32,
     /// `segment.index.bytes`.
@@ -131,6 +134,7 @@ impl TopicSettings {
             preallocate: lookup.actual("preallocate"),
             retention_bytes: u64::try_from(lookup.number("retention.bytes")).ok(),
             retention: lookup.limit("retention.ms"),
+            schema_validation: schema_settings::schema_validation(&lookup),
             segment_bytes: lookup.size("segment.bytes"),
             segment_index_bytes: lookup.size("segment.index.bytes"),
             segment_age: lookup.duration("segment.ms"),
@@ -144,6 +148,7 @@ impl TopicSettings {
     ///
     /// An empty `cleanup.policy` is rejected while a broker may still run a version that would treat it as `delete`.
     pub fn check(image: &ClusterImage, topic: &TopicName, node: &NodeDefaults) -> Result<(), ConfigError> {
+        schema_settings::check(image, topic, node)?;
         let resource = ConfigResource::Topic(topic.clone());
         let keeps_all = image
             .config(&resource, CLEANUP_POLICY)

@@ -2,6 +2,7 @@
 //! says otherwise.
 
 use super::def::{BrokerSynonym, ConfigDef, ConfigType, UpdateMode, ValidValues};
+use super::schema_settings::{DEFAULT_STRATEGY, STRATEGIES};
 
 /// Defines a topic configuration key.
 const fn topic(
@@ -81,6 +82,42 @@ pub static TOPIC_CONFIGS: &[ConfigDef] = &[
         ValidValues::Between(-131_072, 22),
         &[BrokerSynonym::of("compression.zstd.level")],
         "The compression level that the broker uses if `compression.type` is zstd.",
+    ),
+    topic(
+        "confluent.key.schema.validation",
+        ConfigType::Boolean,
+        "false",
+        ValidValues::Any,
+        &[],
+        "Whether the broker rejects a record whose key does not name a schema of the expected subject. Null keys are \
+         accepted.",
+    ),
+    topic(
+        "confluent.key.subject.name.strategy",
+        ConfigType::String,
+        DEFAULT_STRATEGY,
+        ValidValues::OneOf(STRATEGIES),
+        &[],
+        "The subject that `confluent.key.schema.validation` expects: the topic's name and `-key`, the name of the \
+         key's type, or both names.",
+    ),
+    topic(
+        "confluent.value.schema.validation",
+        ConfigType::Boolean,
+        "false",
+        ValidValues::Any,
+        &[],
+        "Whether the broker rejects a record whose value does not name a schema of the expected subject. Tombstones \
+         are accepted.",
+    ),
+    topic(
+        "confluent.value.subject.name.strategy",
+        ConfigType::String,
+        DEFAULT_STRATEGY,
+        ValidValues::OneOf(STRATEGIES),
+        &[],
+        "The subject that `confluent.value.schema.validation` expects: the topic's name and `-value`, the name of the \
+         value's type, or both names.",
     ),
     topic(
         "delete.retention.ms",
@@ -245,6 +282,15 @@ pub static TOPIC_CONFIGS: &[ConfigDef] = &[
         doc: "The number of in-sync replicas that an `acks=all` write requires, capped at the replication factor. \
               Defaults to 2 for a replication factor of 3 or more, and otherwise to 1 (Kafka's default: always 1).",
     },
+    topic(
+        "ottla.schema.registry",
+        ConfigType::Boolean,
+        "false",
+        ValidValues::Any,
+        &[],
+        "Whether Ottla's schema registry is the only writer of this topic, which must be `_schemas`. Otherwise the \
+         registry only reads the topic, and clients may write to it.",
+    ),
     topic(
         "preallocate",
         ConfigType::Boolean,

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use metadata::configs::{ConfigScope, TIERING_KEY, validate};
+use metadata::configs::{ConfigScope, SCHEMA_REGISTRY_KEY, SCHEMA_VALIDATION_KEYS, TIERING_KEY, validate};
 use metadata::{ClusterImage, ConfigResource};
 use protocol::TopicName;
 use protocol::grpc::v1::{ConfigEntry as ConfigChange, SyncTopicChange};
@@ -224,6 +224,16 @@ impl<'a> TopicPlanner<'a> {
                 Err(error) => error.to_string(),
                 Ok(()) if key == TIERING_KEY && value.trim().eq_ignore_ascii_case("true") => {
                     format!("a mirror cannot be tiered; set {TIERING_KEY}=true after its promotion")
+                }
+                // This cluster's registry may lack the source's schemas, and its operator decides when it takes over.
+                Ok(()) if key == SCHEMA_REGISTRY_KEY && value.trim().eq_ignore_ascii_case("true") => {
+                    "run `ottla schemas adopt` after the promotion, to let this cluster's registry write"
+                        .to_owned()
+                }
+                Ok(())
+                    if SCHEMA_VALIDATION_KEYS.contains(&key) && value.trim().eq_ignore_ascii_case("true") =>
+                {
+                    format!("set {key}=true once this cluster's registry has the schemas")
                 }
                 // Operators use it to stop writes at the source before a promotion.
                 Ok(()) if key == "max.message.bytes" && value.trim() == "0" => {

@@ -140,6 +140,9 @@ pub(crate) enum Command {
     )]
     #[cfg(feature = "librdkafka")]
     Consume(data::ConsumeArgs),
+    /// Register, list, check and delete Avro, Protobuf and JSON schemas.
+    #[command(after_help = "Example:\n  ottla schemas register orders-value order.avsc")]
+    Schemas(admin::SchemasArgs),
     /// Save the connection options of clusters under names, for --profile.
     #[command(after_help = "Example:\n  ottla profiles set prod -b broker-1:9092\n  ottla profiles list")]
     Profiles(cli::profiles::ProfilesArgs),
@@ -194,6 +197,7 @@ impl Command {
             Self::Produce(command) => command.run(),
             #[cfg(feature = "librdkafka")]
             Self::Consume(command) => command.run(),
+            Self::Schemas(command) => command.run(),
             Self::Profiles(command) => command.run(),
             Self::DumpLog(command) => command.run(),
             Self::Healthcheck(command) => command.run(),

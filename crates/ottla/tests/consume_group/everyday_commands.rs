@@ -191,3 +191,69 @@ fn an_unreachable_bootstrap_server_is_named() {
     let expected = format!("cannot reach {address} (the connection is refused)");
     consumer.expect_log(TIMEOUT, "the warning", |output| output.contains(&expected));
 }
+
+#[test]
+fn records_of_all_three_formats_round_trip_through_the_registry() {
+    let node = DevNode::start(&[]);
+    let ottla = |words: &str, input: &str| succeed(command(&node, words), input);
+    ottla(
+        "schemas register money.proto - --type protobuf",
+        "syntax = 'proto3'; message Money { sint64 cents = 1; }",
+    );
+    for (format, schema, register, produce) in [
+        (
+            "avro",
+            r#"{"type":"record","name":"O","fields":[{"name":"total","type":{"type":"map","values":"long"}}]}"#,
+            "",
+            "",
+        ),
+        (
+            "protobuf",
+            "syntax = 'proto3'; import 'money.proto'; message A {} message O { Money total = 1; }",
+            " --reference money.proto=money.proto",
+            " --value-message O",
+        ),
+        ("json", r#"{"type":"object","required":["total"]}"#, "", ""),
+    ] {
+        ottla(
+            &format!("schemas register {format}-value - --type {format}{register}"),
+            schema,
+        );
+        ottla(&format!("topics create {format} -p 1"), "");
+        ottla(&format!("topics create {format}-copy -p 1"), "");
+        let produce = format!("produce {format} --value-schema latest{produce}");
+        let order = r#"{"total":{"cents":-9007199254740993}}"#;
+        ottla(&produce, &format!("{order}\n\n"));
+        let error = fail(command(&node, &produce), r#"{"totl":1}"#);
+        assert!(
+            error.contains("line 1") && error.contains("does not fit schema"),
+            "{error}"
+        );
+        assert_eq!(
+            consume(&node, &format!("{format} -o beginning --decode")),
+            [order]
+        );
+
+        let lines = consume(&node, &format!("{format} -o beginning --decode --output json"));
+        ottla(&format!("produce {format}-copy --input json"), &lines[0]);
+        let stored = |topic: &str| {
+            run(
+                command(&node, &format!("consume {topic} -o beginning --exit")),
+                "",
+            )
+            .stdout
+        };
+        assert_eq!(stored(&format!("{format}-copy")), stored(format), "{lines:?}");
+    }
+    let error = fail(command(&node, "schemas check avro-value -"), "\"string\"");
+    assert!(error.contains("TYPE_MISMATCH"), "{error}");
+    assert!(ottla("schemas compatibility avro-value --set none", "").contains("NONE"));
+    ottla("schemas register avro-value -", "\"string\"");
+    ottla("schemas delete avro-value --version 1", "");
+    let listed: Value = serde_json::from_str(&ottla("schemas list avro-value --output json", "")).unwrap();
+    assert_eq!(
+        listed,
+        json!([{"subject": "avro-value", "version": 2, "id": 5, "type": "AVRO", "deleted": false}])
+    );
+    assert_eq!(ottla("schemas get --id 5", ""), "\"string\"\n");
+}

@@ -18,18 +18,18 @@ const OWN: [(&str, &str); 3] = [
     ("Content-Type", "application/json"),
 ];
 
-struct Response {
-    status: u16,
+pub(crate) struct Response {
+    pub(crate) status: u16,
     head: String,
     body: Vec<u8>,
 }
 
 impl Response {
-    fn json(&self) -> Value {
+    pub(crate) fn json(&self) -> Value {
         serde_json::from_slice(&self.body).unwrap_or_else(|error| panic!("{error}: {}", self.text()))
     }
 
-    fn lines(&self) -> Vec<Value> {
+    pub(crate) fn lines(&self) -> Vec<Value> {
         let lines = self
             .body
             .split(|byte| *byte == b'\n')
@@ -37,13 +37,19 @@ impl Response {
         lines.map(|line| serde_json::from_slice(line).unwrap()).collect()
     }
 
-    fn text(&self) -> String {
+    pub(crate) fn text(&self) -> String {
         String::from_utf8_lossy(&self.body).into_owned()
     }
 }
 
 /// Sends an HTTP/1.0 request, whose response ends when the connection closes.
-fn ask(cluster: &Cluster, broker: usize, line: &str, headers: &[(&str, &str)], body: &str) -> Response {
+pub(crate) fn ask(
+    cluster: &Cluster,
+    broker: usize,
+    line: &str,
+    headers: &[(&str, &str)],
+    body: &str,
+) -> Response {
     let mut request = format!("{line} HTTP/1.0\r\nContent-Length: {}\r\n", body.len());
     for (name, value) in headers {
         write!(request, "{name}: {value}\r\n").unwrap();
@@ -71,7 +77,7 @@ fn ask(cluster: &Cluster, broker: usize, line: &str, headers: &[(&str, &str)], b
     }
 }
 
-fn call(cluster: &Cluster, broker: usize, method: &str, request: &Value) -> Response {
+pub(crate) fn call(cluster: &Cluster, broker: usize, method: &str, request: &Value) -> Response {
     ask(
         cluster,
         broker,

@@ -11,5 +11,6 @@ mod failover;
 mod kafka_offsets;
 mod quotas;
 mod refusals;
+mod schemas;
 mod streams;
 mod transactions;

@@ -64,7 +64,8 @@ pub(super) async fn guard_page(request: Request, next: Next) -> Response {
     response
 }
 
-fn is_from_other_site<B>(request: &http::Request<B>) -> bool {
+/// Whether a browser sent the request for a page of another site, or under a host name that this node does not know.
+pub fn is_from_other_site<B>(request: &http::Request<B>) -> bool {
     let authority = request.uri().authority().map(http::uri::Authority::as_str);
     let host = authority.or_else(|| text(request, "host")).unwrap_or_default();
     let has_header = |name: &str| request.headers().contains_key(name);

@@ -13,6 +13,7 @@ use axum::http::{HeaderMap, StatusCode, header};
 use axum::middleware::from_fn;
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
+pub use cross_site::is_from_other_site;
 pub use prometheus::label_value;
 pub use prometheus::{MetricsCollector, MetricsPage, RemovableMetricSeries, recorder, run_maintenance};
 

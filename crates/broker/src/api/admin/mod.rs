@@ -37,27 +37,29 @@ use protocol::{
         AlterQuotasResponse, ConfigDescription, ConfigOp, ConfigResourceType, CreateMirrorLinkRequest,
         CreateMirrorLinkResponse, CreatePartitionsRequest, CreateTopicsRequest, DeleteMirrorLinkRequest,
         DeleteMirrorLinkResponse, DeleteTopicsRequest, DemoteTopicsRequest, DemoteTopicsResponse,
-        DescribeBrokerRequest, DescribeBrokerResponse, DescribeClusterRequest, DescribeClusterResponse,
-        DescribeConfigsRequest, DescribeConfigsResponse, DescribeFeaturesRequest, DescribeFeaturesResponse,
-        DescribeGroupLagRequest, DescribeGroupLagResponse, DescribeGroupRequest, DescribeGroupResponse,
-        DescribeHealthRequest, DescribeHealthResponse, DescribeListenerRequest, DescribeListenerResponse,
-        DescribeMirrorLinksRequest, DescribeMirrorLinksResponse, DescribeTieringRequest,
-        DescribeTieringResponse, DescribeTopicsRequest, DescribeTopicsResponse, DescribeTransactionRequest,
-        DescribeTransactionResponse, DiagnoseBrokerRequest, DiagnoseBrokerResponse, DrainBrokerRequest,
-        ElectLeadersRequest, ExplainAccessRequest, ExplainAccessResponse, FindHangingTransactionsRequest,
-        FindHangingTransactionsResponse, KafkaError, ListAclsRequest, ListAclsResponse, ListBrokersRequest,
-        ListBrokersResponse, ListGroupsRequest, ListGroupsResponse, ListQuotasRequest, ListQuotasResponse,
-        ListReassignmentsRequest, ListReassignmentsResponse, ListTierBackupsRequest, ListTierBackupsResponse,
-        ListTopicsRequest, ListTopicsResponse, ListTransactionsRequest, ListTransactionsResponse,
-        ListUsersRequest, ListUsersResponse, NewPartitions, PartitionRef, PromoteMirrorRequest,
-        PromoteMirrorResponse, RecoverPartitionsRequest, RemoveAclsRequest, RemoveAclsResponse,
-        RemoveAsideReplicaRequest, RemoveAsideReplicaResponse, RemoveControllerRequest,
-        RemoveControllerResponse, RemoveUserRequest, RemoveUserResponse, ResetGroupOffsetsRequest,
-        ResetGroupOffsetsResponse, RestoreAccessRulesRequest, RestoreAccessRulesResponse,
-        RestoreGroupOffsetsRequest, RestoreGroupOffsetsResponse, RestoreTopicRequest, RestoreTopicResponse,
-        ResyncMirrorRequest, ResyncMirrorResponse, SetPasswordRequest, SetPasswordResponse,
-        SetTopicsReadOnlyRequest, SetTopicsReadOnlyResponse, ShutdownBrokerRequest, ShutdownBrokerResponse,
-        TopicRef, UnregisterBrokerRequest, admin_server::Admin,
+        DescribeActivityRequest, DescribeActivityResponse, DescribeBrokerRequest, DescribeBrokerResponse,
+        DescribeClusterRequest, DescribeClusterResponse, DescribeConfigsRequest, DescribeConfigsResponse,
+        DescribeFeaturesRequest, DescribeFeaturesResponse, DescribeGroupLagRequest, DescribeGroupLagResponse,
+        DescribeGroupRequest, DescribeGroupResponse, DescribeHealthRequest, DescribeHealthResponse,
+        DescribeListenerRequest, DescribeListenerResponse, DescribeMirrorLinksRequest,
+        DescribeMirrorLinksResponse, DescribeTieringRequest, DescribeTieringResponse, DescribeTopicsRequest,
+        DescribeTopicsResponse, DescribeTransactionRequest, DescribeTransactionResponse,
+        DiagnoseBrokerRequest, DiagnoseBrokerResponse, DrainBrokerRequest, ElectLeadersRequest,
+        EmptyTopicRequest, EmptyTopicResponse, ExplainAccessRequest, ExplainAccessResponse,
+        FindHangingTransactionsRequest, FindHangingTransactionsResponse, KafkaError, ListAclsRequest,
+        ListAclsResponse, ListBrokersRequest, ListBrokersResponse, ListGroupsRequest, ListGroupsResponse,
+        ListQuotasRequest, ListQuotasResponse, ListReassignmentsRequest, ListReassignmentsResponse,
+        ListTierBackupsRequest, ListTierBackupsResponse, ListTopicsRequest, ListTopicsResponse,
+        ListTransactionsRequest, ListTransactionsResponse, ListUsersRequest, ListUsersResponse,
+        NewPartitions, PartitionRef, PromoteMirrorRequest, PromoteMirrorResponse, RecoverPartitionsRequest,
+        RemoveAclsRequest, RemoveAclsResponse, RemoveAsideReplicaRequest, RemoveAsideReplicaResponse,
+        RemoveControllerRequest, RemoveControllerResponse, RemoveUserRequest, RemoveUserResponse,
+        ResetGroupOffsetsRequest, ResetGroupOffsetsResponse, RestoreAccessRulesRequest,
+        RestoreAccessRulesResponse, RestoreGroupOffsetsRequest, RestoreGroupOffsetsResponse,
+        RestoreTopicRequest, RestoreTopicResponse, ResyncMirrorRequest, ResyncMirrorResponse,
+        SetPasswordRequest, SetPasswordResponse, SetTopicsReadOnlyRequest, SetTopicsReadOnlyResponse,
+        ShutdownBrokerRequest, ShutdownBrokerResponse, TopicRef, UnregisterBrokerRequest,
+        admin_server::Admin,
     },
 };
 use security::acl::Operation;
@@ -247,6 +249,29 @@ impl Admin for AdminService {
             .map_err(|error| status(&error))?;
         let topics = reply.topics.into_iter().map(convert::created_topic).collect();
         Ok(Response::new(AdminCreateTopicsResponse { topics }))
+    }
+
+    async fn empty_topic(
+        &self,
+        request: Request<EmptyTopicRequest>,
+    ) -> Result<Response<EmptyTopicResponse>, Status> {
+        let (service, reach) = (self.service(&request), self.reach(&request));
+        service.known_view()?;
+        let emptied = service.empty_topic(request.into_inner().topic, reach).await;
+        emptied.map(Response::new).map_err(|code| match code {
+            ErrorCode::TopicAuthorizationFailed => denied(code),
+            _ => Status::not_found(format!("{code}: the topic does not exist")),
+        })
+    }
+
+    async fn describe_activity(
+        &self,
+        request: Request<DescribeActivityRequest>,
+    ) -> Result<Response<DescribeActivityResponse>, Status> {
+        let (service, reach) = (self.service(&request), self.reach(&request));
+        service.known_view()?;
+        let activity = service.describe_activity(request.into_inner().topic, reach).await;
+        activity.map(Response::new).map_err(denied)
     }
 
     async fn list_topics(

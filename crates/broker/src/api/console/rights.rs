@@ -47,6 +47,11 @@ impl ConsoleRights {
         self.access == ConsoleAccess::Off
     }
 
+    /// Whether a browser with this address and these request headers may make changes.
+    pub(crate) fn allows_changes(self, address: IpAddr, headers: &HeaderMap) -> bool {
+        self.of(address, headers) == GrantedConsoleAccess::Full
+    }
+
     /// The console access level granted to a client with this address and these request headers.
     pub(super) fn of(self, address: IpAddr, headers: &HeaderMap) -> GrantedConsoleAccess {
         let here = address.to_canonical().is_loopback();

@@ -15,6 +15,7 @@ mod produce_many;
 mod producers;
 mod resend;
 mod search;
+mod selection;
 pub(crate) mod status;
 mod write;
 

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use protocol::grpc::v1::{DescribeGroupLagResponse, LagSample, LagTrend, PartitionLag};
+use protocol::grpc::v1::{DescribeGroupLagResponse, LagSample, LagTrend, PartitionLag, TopicConsumerGroup};
 use tokio::time::Instant;
 
 use super::{ConsumerLag, INTERVAL, TopicNameAndPartition};
@@ -83,6 +83,36 @@ impl LagHistory {
             course.take(now, now_ms, places);
             (group, course)
         }));
+    }
+
+    /// The total lag of all groups in each topic that has any.
+    pub(crate) fn by_topic(&self) -> BTreeMap<Arc<str>, u64> {
+        let mut totals = BTreeMap::new();
+        for ((topic, _), place) in self.0.lock().values().flat_map(|history| &history.places) {
+            if place.lag.records > 0 {
+                *totals.entry(Arc::clone(topic)).or_default() += place.lag.records.unsigned_abs();
+            }
+        }
+        totals
+    }
+
+    /// The groups that have partitions of a topic, with their lag in it.
+    pub(crate) fn groups_of(&self, topic: &str) -> Vec<TopicConsumerGroup> {
+        let partitions = (Arc::from(topic), i32::MIN)..=(Arc::from(topic), i32::MAX);
+        let histories = self.0.lock();
+        let groups = histories.iter().filter_map(|(group, history)| {
+            let lags = history
+                .places
+                .range(partitions.clone())
+                .map(|(_, place)| place.lag);
+            Some(TopicConsumerGroup {
+                lag_seconds: lags.clone().map(|lag| lag.behind).max()?.as_secs_f64(),
+                lag_records: lags.clone().map(|lag| lag.records.unsigned_abs()).sum(),
+                partitions: lags.count() as u32,
+                group_id: group.clone(),
+            })
+        });
+        groups.collect()
     }
 
     /// The lag history of a group, or `None` if it has not been measured yet.

@@ -1,8 +1,10 @@
 //! Topic lookup, automatic creation, configuration and statistics.
 
+mod activity;
 pub(crate) mod auto_create;
 pub(crate) mod catch_up;
 pub(crate) mod configs;
+mod empty;
 pub(crate) mod stats;
 pub(crate) mod topic_ref;
 

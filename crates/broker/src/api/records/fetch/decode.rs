@@ -1,6 +1,7 @@
 //! Decodes stored record batches into records for gRPC clients.
 
 use std::io::{BufReader, Read};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use prost::Message;
@@ -10,7 +11,9 @@ use protocol::records::{
     DecompressionLimits, RecordByteRange, RecordIterator, RecordIteratorError, RecordView,
     RequiredOffsetDeltaOrder, open,
 };
-use protocol::{LeaderEpoch, Offset};
+use protocol::{LeaderEpoch, Offset, PartitionIndex};
+
+use crate::api::records::selection::RecordSelection;
 
 /// The overhead in bytes assumed for each message, record and header.
 const FRAMING: usize = 32;
@@ -93,6 +96,8 @@ pub(super) struct PartiallyReadBatch {
     failed: Option<BatchDecodeError>,
     /// The maximum number of bytes returned for each key and value, if the client asked for truncation.
     cut_to: Option<usize>,
+    /// The client's filter and decoder, if it has either, and the batch's partition.
+    selection: Option<(Arc<RecordSelection>, PartitionIndex)>,
 }
 
 impl PartiallyReadBatch {
@@ -106,7 +111,18 @@ impl PartiallyReadBatch {
             waiting: None,
             failed: None,
             cut_to,
+            selection: None,
         })
+    }
+
+    /// Applies a filter and a decoder to the records of this batch of `partition`.
+    pub(super) fn selecting(
+        mut self,
+        selection: Option<Arc<RecordSelection>>,
+        partition: PartitionIndex,
+    ) -> Self {
+        self.selection = selection.map(|selection| (selection, partition));
+        self
     }
 
     /// Returns the next records that fit in `room` bytes. If `is_first_in_message` is set, the first record is returned even if it is
@@ -172,7 +188,13 @@ impl PartiallyReadBatch {
             if bytes.len() + view.header_count() * HEADER_BYTES > RECORD_BYTES {
                 return Err(BatchDecodeError::TooLarge);
             }
-            let record = fetched(&self.header, &view, bytes, self.cut_to);
+            let record = match &self.selection {
+                Some((selection, partition)) => {
+                    selection.select(*partition, &self.header, &view, bytes, self.cut_to)
+                }
+                None => Some(fetched(&self.header, &view, bytes, self.cut_to)),
+            };
+            let Some(record) = record else { continue };
             // Use the encoded length, because strings grow when invalid UTF-8 is replaced.
             let taken = record.encoded_len() + FRAMING * (1 + record.headers.len());
             return Ok(Some((record, taken)));
@@ -234,6 +256,8 @@ pub(in crate::api::records) fn fetched(
         key_bytes,
         value_bytes,
         headers_left_out,
+        decoded_key: None,
+        decoded_value: None,
     }
 }
 

@@ -6,6 +6,7 @@ mod prefetch;
 mod reader;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::Duration;
 
 use metadata::Topic;
@@ -22,6 +23,7 @@ use tokio::time::{Instant, sleep, timeout_at};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Status};
 
+use super::selection::RecordSelection;
 use super::{RecordsService, deadline, isolation, status};
 use crate::relay::code_of;
 use crate::service::{AuthorizedMetadataView, AuthorizedTopic, CallerScopedBrokerService, ForwardingPolicy};
@@ -57,6 +59,12 @@ impl RecordsService {
         let view = confirmed_view(&service, &request.topic, last).await?;
         let topic = topic_to_read(&view, &request.topic)?;
         let starts = starts(&request, &topic)?;
+        let decoder = request
+            .decode
+            .then(|| service.record_decoder(topic.grant, &request.topic));
+        let selection = (request.decode || !request.filter.is_empty())
+            .then(|| RecordSelection::new(&request.filter, decoder));
+        let selection = selection.transpose()?.map(Arc::new);
         let deadline = deadline::of_attempt(None, of_client);
         let isolation = isolation(request.isolation)?;
         let offsets = resolve(&service, &request.topic, starts, isolation, deadline).await?;
@@ -70,6 +78,7 @@ impl RecordsService {
             isolation,
             max_bytes: max_bytes as usize,
             cut_to: request.cut_to_bytes.map(|bytes| bytes as usize),
+            selection,
             ahead: self.ahead.clone(),
             deadline: of_client,
         };

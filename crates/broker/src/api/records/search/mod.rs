@@ -32,7 +32,7 @@ use tokio_util::sync::CancellationToken;
 use tonic::{Request, Status};
 
 use super::{RecordsService, deadline, fetch, isolation, known, leaders, status};
-use crate::api::records::filter::RecordFilter;
+use crate::api::records::selection::RecordSelection;
 use crate::service::{CallerScopedBrokerService, TopicRef};
 use merge::{PartitionMatches, merge};
 use ranges::{AdaptiveOffsetsPerScan, OffsetRange, ResultOrder};
@@ -103,13 +103,16 @@ impl RecordsService {
         let last = request.ranges.iter().map(|range| range.partition).max();
         let view = fetch::confirmed_view(&service, &request.topic, last).await?;
         let topic = fetch::topic_to_read(&view, &request.topic)?;
-        let filter = RecordFilter::parse(&request.filter);
-        let filter = filter.map_err(|error| status::refused(ErrorCode::InvalidRequest, error.to_string()))?;
+        let decoder = request
+            .decode
+            .then(|| service.record_decoder(topic.grant, &request.topic));
+        let selection = RecordSelection::new(&request.filter, decoder)?;
         let order = match known(SearchOrder::try_from(request.order), "order")? {
             SearchOrder::NewestFirst => ResultOrder::NewestFirst,
             SearchOrder::OldestFirst => ResultOrder::OldestFirst,
         };
         let left = find_ranges(&service, &request, &topic, deadline).await?;
+        selection.refresh().await;
         let limit = request.limit.unwrap_or(RECORDS.0).clamp(1, RECORDS.1) as usize;
         let first = if request.filter.trim().is_empty() {
             limit as i64
@@ -121,7 +124,7 @@ impl RecordsService {
             .unwrap_or(MAX_RETURNED_FIELD_BYTES.0)
             .min(MAX_RETURNED_FIELD_BYTES.1) as usize;
         let wanted = SearchCriteria {
-            filter,
+            selection,
             order,
             from_ms: request.from_timestamp_ms.unwrap_or(i64::MIN),
             until_ms: request.until_timestamp_ms.unwrap_or(i64::MAX),

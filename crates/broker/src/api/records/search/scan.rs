@@ -7,14 +7,14 @@ use protocol::batch::{BatchHeader, BatchIterator};
 use protocol::grpc::v1::FetchedRecord;
 use replication::FetchedRecords;
 
-use super::super::fetch::{AbortedTransactionFilter, BatchDecodeError, fetched, open_walk};
+use super::super::fetch::{AbortedTransactionFilter, BatchDecodeError, open_walk};
 use super::ranges::{OffsetRange, ResultOrder};
-use crate::api::records::filter::{FilterInput, RecordFilter};
+use crate::api::records::selection::RecordSelection;
 
 /// The filter, time range and truncation length of a record search.
 #[derive(Debug)]
 pub(super) struct SearchCriteria {
-    pub(super) filter: RecordFilter,
+    pub(super) selection: RecordSelection,
     pub(super) order: ResultOrder,
     /// Milliseconds since the Unix epoch.
     pub(super) from_ms: i64,
@@ -80,7 +80,13 @@ impl RangeMatches {
             let headers: usize = headers
                 .map(|header| 64 + header.key.len() + of(header.value.as_ref()))
                 .sum();
-            128 + of(record.key.as_ref()) + of(record.value.as_ref()) + headers
+            let decoded = [&record.decoded_key, &record.decoded_value].into_iter().flatten();
+            let decoded: usize = decoded.map(prost::Message::encoded_len).sum();
+            size_of::<FetchedRecord>()
+                + of(record.key.as_ref())
+                + of(record.value.as_ref())
+                + headers
+                + decoded
         };
         self.bytes += size(&record);
         let offset = record.offset;
@@ -142,17 +148,12 @@ impl RangeMatches {
             if offset < self.part.from || !(wanted.from_ms..wanted.until_ms).contains(&timestamp_ms) {
                 continue;
             }
-            let bytes = walk.record();
-            let candidate = FilterInput {
-                partition: self.part.partition.get(),
-                offset,
-                timestamp_ms,
-                key: view.key.map(|key| key.of(bytes)),
-                value: view.value.map(|value| value.of(bytes)),
-                headers: &view.headers(bytes),
-            };
-            if wanted.filter.matches(&candidate) {
-                self.keep(fetched(header, &view, bytes, Some(wanted.cut_to)));
+            let (partition, cut_to) = (self.part.partition, Some(wanted.cut_to));
+            if let Some(record) = wanted
+                .selection
+                .select(partition, header, &view, walk.record(), cut_to)
+            {
+                self.keep(record);
             }
         }
         Ok(())
@@ -215,7 +216,7 @@ mod tests {
         limit: usize,
     ) -> (OffsetRange, Vec<i64>, SearchScanCounters) {
         let wanted = SearchCriteria {
-            filter: RecordFilter::parse(filter).expect("a filter"),
+            selection: RecordSelection::new(filter, None).expect("a filter"),
             order,
             from_ms: i64::MIN,
             until_ms: i64::MAX,

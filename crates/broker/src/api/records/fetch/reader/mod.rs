@@ -33,6 +33,7 @@ use tonic::Status;
 
 use super::prefetch::{PrefetchBudget, PrefetchReservation};
 use super::status;
+use crate::api::records::selection::RecordSelection;
 use crate::partitions::read::FetchLimits;
 use crate::relay::PartitionReadRequest;
 use crate::service::{AuthorizationGrant, CallerScopedBrokerService};
@@ -64,6 +65,8 @@ pub(super) struct FetchStreamOptions {
     pub(super) max_bytes: usize,
     /// The maximum number of bytes returned for each key and value, if the client asked for truncation.
     pub(super) cut_to: Option<usize>,
+    /// The client's filter and decoder, if it has either.
+    pub(super) selection: Option<Arc<RecordSelection>>,
     pub(super) ahead: PrefetchBudget,
     /// The client's deadline.
     pub(super) deadline: Option<Instant>,

@@ -44,6 +44,14 @@ impl FetchStreamReader {
         if self.reading.stop_at_end && cursor.end.is_none() {
             cursor.end = end;
         }
+        if let Some(selection) = self
+            .reading
+            .selection
+            .as_ref()
+            .filter(|_| !found.records.is_empty())
+        {
+            selection.refresh().await;
+        }
         let (mut message, mut bytes) = (FetchResponse::default(), 0);
         let mut last_sent = (cursor.next, cursor.epoch);
         let mut fault = None;
@@ -69,7 +77,7 @@ impl FetchStreamReader {
                 let room = MESSAGE_BYTES.saturating_sub(bytes);
                 let is_first_in_message = message.records.is_empty();
                 let decoded = self
-                    .decode(&batch, open, cursor.next, room, is_first_in_message)
+                    .decode(partition, &batch, open, cursor.next, room, is_first_in_message)
                     .await;
                 let (opened, part) = match decoded {
                     Ok(decoded) => decoded,
@@ -111,18 +119,20 @@ impl FetchStreamReader {
     /// previous message, if the batch spans several.
     async fn decode(
         &self,
+        partition: PartitionIndex,
         batch: &Bytes,
         open: Option<PartiallyReadBatch>,
         from: Offset,
         room: usize,
         is_first_in_message: bool,
     ) -> Result<(PartiallyReadBatch, RecordChunk), BatchDecodeError> {
-        let (is_small, cut_to) = (decode::is_brief(batch), self.reading.cut_to);
+        let (selection, cut_to) = (self.reading.selection.clone(), self.reading.cut_to);
+        let is_small = selection.is_none() && decode::is_brief(batch);
         let batch = batch.clone();
         let work = move || {
             let mut open = match open {
                 Some(open) => open,
-                None => PartiallyReadBatch::new(&batch, from, cut_to)?,
+                None => PartiallyReadBatch::new(&batch, from, cut_to)?.selecting(selection, partition),
             };
             let part = open.part(room, is_first_in_message)?;
             Ok((open, part))

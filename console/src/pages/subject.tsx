@@ -1,0 +1,179 @@
+// One subject: its versions, the differences between them, and its compatibility level.
+import { useMemo, useState } from "preact/hooks";
+import { refresh } from "../api/poll.ts";
+import { registry, type SchemaVersion, subjectPath, TYPE_NAMES, useRegistry } from "../api/registry.ts";
+import { diff } from "../lib/diff.ts";
+import { counted } from "../lib/format.ts";
+import { go, type Query, refine, to } from "../lib/route.ts";
+import { Dialog, Form } from "../parts/dialog.tsx";
+import { Title } from "../parts/frame.tsx";
+import { ChangeButton, Confirm, SelectField } from "../parts/inputs.tsx";
+import { DecodedRecord } from "../parts/notice.tsx";
+import { say } from "../parts/said.tsx";
+import { Text } from "../parts/text.tsx";
+import { Register, readable } from "./schemas.tsx";
+
+const LEVELS = ["BACKWARD", "BACKWARD_TRANSITIVE", "FORWARD", "FORWARD_TRANSITIVE", "FULL", "FULL_TRANSITIVE", "NONE"];
+const SIGNS = { same: "  ", added: "+ ", removed: "- " };
+
+const useVersion = (subject: string, version: number | string) =>
+  useRegistry<SchemaVersion>(`${subjectPath(subject)}/versions/${version}`);
+
+/** The text of a version, with its references, so that a change in those counts as a difference. */
+function comparable(version: SchemaVersion): string {
+  const references = (version.references ?? []).map((each) => `reference ${each.name}=${each.subject}@${each.version}`);
+  return [...references, readable(version)].join("\n");
+}
+
+function Differences({ before, after }: { before: SchemaVersion; after: SchemaVersion }) {
+  const runs = useMemo(() => {
+    const found: { change: keyof typeof SIGNS; lines: string[] }[] = [];
+    for (const { change, text } of diff(comparable(before), comparable(after))) {
+      if (found.at(-1)?.change !== change) found.push({ change, lines: [] });
+      found.at(-1)?.lines.push(`${SIGNS[change]}${text}\n`);
+    }
+    return found;
+  }, [before.id, after.id]);
+  return (
+    <>
+      {runs.map(({ change, lines }, at) => {
+        const Run = change === "added" ? "ins" : change === "removed" ? "del" : "span";
+        return (
+          <Run key={at}>
+            <Text of={lines.join("")} />
+          </Run>
+        );
+      })}
+    </>
+  );
+}
+
+function Compared({ base, after }: { base: number; after: SchemaVersion }) {
+  return (
+    <DecodedRecord of={useVersion(after.subject, base)} what={`Version ${base}`}>
+      {(before) => (
+        <pre>
+          <Differences before={before} after={after} />
+        </pre>
+      )}
+    </DecodedRecord>
+  );
+}
+
+function Version({ subject, number, base }: { subject: string; number: number; base: number | undefined }) {
+  return (
+    <DecodedRecord of={useVersion(subject, number)} what={`Version ${number}`}>
+      {(version) => (
+        <>
+          <p class="soft">
+            {TYPE_NAMES[version.schemaType ?? "AVRO"]}, schema id {version.id}
+            {version.references?.map((each, at) => (
+              <>
+                {at === 0 ? ". It refers to " : ", "}
+                <a href={to(["schemas", referenced(subject, each.subject)], { version: String(each.version) })}>
+                  <Text of={`${each.subject} version ${each.version}`} />
+                </a>
+              </>
+            ))}
+          </p>
+          {/* biome-ignore lint/a11y/noNoninteractiveTabindex: what scrolls has to be reached by keys */}
+          <section class="schema" aria-label={base === undefined ? "Schema text" : "Differences"} tabIndex={0}>
+            {base === undefined ? (
+              <pre>
+                <Text of={readable(version)} />
+              </pre>
+            ) : (
+              <Compared base={base} after={version} />
+            )}
+          </section>
+        </>
+      )}
+    </DecodedRecord>
+  );
+}
+
+/** A reference that names no context is in the context of its schema. */
+const referenced = (subject: string, reference: string): string =>
+  reference.startsWith(":.") ? reference : `${/^:\.[^:]*:/.exec(subject)?.[0] ?? ""}${reference}`;
+
+function Level({ subject, current, close }: { subject: string; current: string; close: () => void }) {
+  const [compatibility, set] = useState(current);
+  const run = async (): Promise<void> => {
+    await registry("PUT", `config/${encodeURIComponent(subject)}`, { body: { compatibility } });
+    refresh("schemas");
+    say(`The compatibility level of ${subject} is ${compatibility}`);
+    close();
+  };
+  const hint =
+    "BACKWARD: a new schema must read the latest version's data. FORWARD is the reverse, and FULL is both. TRANSITIVE checks all versions.";
+  return (
+    <Dialog title="Change the compatibility level" close={close}>
+      <Form does="Save" run={run} close={close}>
+        <SelectField name="Level" hint={hint} options={LEVELS} value={compatibility} set={set} />
+      </Form>
+    </Dialog>
+  );
+}
+
+export function Subject({ subject, query }: { subject: string; query: Query }) {
+  const versions = useRegistry<number[]>(`${subjectPath(subject)}/versions`);
+  const latest = useVersion(subject, "latest").data;
+  const config = useRegistry<{ compatibilityLevel: string }>(
+    `config/${encodeURIComponent(subject)}?defaultToGlobal=true`,
+  );
+  const level = config.data?.compatibilityLevel;
+  const [dialog, open] = useState<"register" | "level" | "delete">();
+  const close = (): void => open(undefined);
+  const remove = async (): Promise<void> => {
+    await registry("DELETE", subjectPath(subject));
+    refresh("schemas/subjects");
+    say(`Deleted subject ${subject}`);
+    go(to(["schemas"]));
+  };
+  const page = (numbers: number[]) => {
+    const shown = Number(query.version) || (numbers.at(-1) ?? 1);
+    const base = Number(query.base) || undefined;
+    const newestFirst = [...numbers].reverse().map(String);
+    return (
+      <>
+        <div class="tools versions">
+          <SelectField name="Version" options={newestFirst} value={`${shown}`} set={(version) => refine({ version })} />
+          <SelectField
+            name="Differences from"
+            options={["none", ...newestFirst.filter((number) => number !== `${shown}`)]}
+            value={base && base !== shown ? `${base}` : "none"}
+            set={(chosen) => refine({ base: chosen === "none" ? "" : chosen })}
+          />
+          <span class="soft">
+            {counted(numbers.length, "version")}
+            {level && `, compatibility level ${level}`}
+          </span>
+        </div>
+        <Version subject={subject} number={shown} base={base === shown ? undefined : base} />
+      </>
+    );
+  };
+  return (
+    <>
+      <Title of={subject} up={{ name: "Schemas", path: ["schemas"] }}>
+        {latest && (
+          <>
+            <ChangeButton run={() => open("register")}>New version…</ChangeButton>
+            <ChangeButton run={() => open("level")}>Compatibility…</ChangeButton>
+            <ChangeButton run={() => open("delete")}>Delete…</ChangeButton>
+          </>
+        )}
+      </Title>
+      <DecodedRecord of={versions} what="The subject">
+        {page}
+      </DecodedRecord>
+      {dialog === "register" && latest && <Register latest={latest} close={close} />}
+      {dialog === "level" && level && <Level subject={subject} current={level} close={close} />}
+      {dialog === "delete" && (
+        <Confirm title="Delete this subject" does="Delete" run={remove} close={close}>
+          All versions of <Text of={subject} /> will be soft-deleted. Records that use them remain readable.
+        </Confirm>
+      )}
+    </>
+  );
+}

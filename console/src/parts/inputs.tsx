@@ -1,0 +1,80 @@
+// Labelled form controls, and a dialog that confirms a change.
+import type { ComponentChildren } from "preact";
+import { useState } from "preact/hooks";
+import { useSession } from "../api/asked.ts";
+import { Dialog, Field, Form } from "./dialog.tsx";
+
+interface InputProps {
+  name: string;
+  hint?: string;
+  value: string;
+  set: (value: string) => void;
+}
+
+export function TextField({ name, hint, value, set, isSecret }: InputProps & { isSecret?: boolean }) {
+  const onInput = (event: { currentTarget: HTMLInputElement }): void => set(event.currentTarget.value);
+  return (
+    <Field name={name} hint={hint ?? ""}>
+      {isSecret ? (
+        <input type="password" value={value} autocomplete="new-password" onInput={onInput} />
+      ) : (
+        <input type="text" value={value} autocomplete="off" spellcheck={false} onInput={onInput} />
+      )}
+    </Field>
+  );
+}
+
+/** A choice among `options`, which are values or their labels by value. */
+export function SelectField({
+  name,
+  hint,
+  value,
+  set,
+  options,
+}: InputProps & { options: string[] | Record<string, string> }) {
+  const labels = Array.isArray(options) ? options.map((option) => [option, option]) : Object.entries(options);
+  return (
+    <Field name={name} hint={hint ?? ""}>
+      <select value={value} onChange={(event) => set(event.currentTarget.value)}>
+        {labels.map(([option, label]) => (
+          <option key={option} value={option}>
+            {label}
+          </option>
+        ))}
+      </select>
+    </Field>
+  );
+}
+
+/** A button that starts a change. It is disabled while the console is read-only. */
+export function ChangeButton({ run, label, children }: { run: () => void; label?: string; children: string }) {
+  const isReadOnly = useSession().data?.access === "read";
+  return (
+    <button type="button" disabled={isReadOnly} aria-label={label} onClick={run}>
+      {children}
+    </button>
+  );
+}
+
+interface ConfirmProps {
+  title: string;
+  does: string;
+  /** The name that the user must type, for a change that loses data. */
+  name?: string;
+  run: () => Promise<void>;
+  close: () => void;
+  children: ComponentChildren;
+}
+
+export function Confirm({ title, does, name, run, close, children }: ConfirmProps) {
+  const [typed, type] = useState("");
+  const waits = name === undefined || typed === name ? "" : "The name does not match yet";
+  return (
+    <Dialog title={title} close={close}>
+      <Form does={does} kind="danger" waits={waits} run={() => run().then(close)} close={close}>
+        <p>{children}</p>
+        {name !== undefined && <TextField name={`Type ${name} to confirm`} value={typed} set={type} />}
+      </Form>
+    </Dialog>
+  );
+}

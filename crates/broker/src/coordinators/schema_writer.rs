@@ -1,0 +1,205 @@
+//! The schema registry's writer: creates `_schemas`, and appends one change at a time on the partition's leader.
+//!
+//! A change is decided on a snapshot that ends exactly at the log end offset, and is appended in the leader epoch in which
+//! that offset was read. It therefore follows every record that an earlier leader may have acknowledged, so no id is
+//! assigned twice.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use metadata::configs::{SCHEMA_REGISTRY_KEY, SCHEMAS_TOPIC, is_registry_topic};
+use metadata::{ClusterImage, Topic};
+use protocol::batch::{BatchBuilder, KeyValue};
+use protocol::features::{METADATA_VERSION, SCHEMA_REGISTRY};
+use protocol::{LeaderEpoch, PartitionIndex, TopicPartition};
+use replication::{Acks, Partition, PartitionAppendError, ProduceAppendRequest, ReplicaManager};
+use schemas::limits::RECORD_BYTES;
+use schemas::rest::{self, RestRequest};
+use schemas::{RegistryError, RegistryErrorCode, RegistryRecord};
+use tokio::sync::Mutex;
+use tokio::time::{Instant, sleep, timeout_at};
+
+use super::GroupCoordinatorDependencies;
+use super::internal_topic::{InternalTopic, InternalTopicSpec};
+use crate::control_plane::clock::ClusterClock;
+use crate::control_plane::session::MetadataImageStore;
+use crate::schema_cache::{RegistrySnapshot, SchemaCache, internal_error};
+
+/// The delay before checking again whether the end of the log is committed.
+const COMMIT_POLL: Duration = Duration::from_millis(20);
+/// An upper bound on a record's framing within a batch, in bytes.
+const RECORD_OVERHEAD: usize = 32;
+
+/// Changes the schema registry while this broker leads `_schemas`.
+#[derive(Debug)]
+pub(crate) struct SchemaWriter {
+    cache: Arc<SchemaCache>,
+    images: MetadataImageStore,
+    replicas: Arc<ReplicaManager>,
+    clock: ClusterClock,
+    topic: InternalTopic,
+    /// Held from reading the log end offset until the change is committed or has failed.
+    turn: Mutex<()>,
+}
+
+fn unchanged(why: impl std::fmt::Display) -> RegistryError {
+    RegistryErrorCode::NoLeader.error(format!(
+        "Nothing was changed, because {SCHEMAS_TOPIC} cannot be written now: {why}"
+    ))
+}
+
+/// `_schemas`, if the registry may write to it.
+fn writable_topic(image: &ClusterImage) -> Result<&Arc<Topic>, RegistryError> {
+    let topic = image
+        .topic(SCHEMAS_TOPIC)
+        .ok_or_else(|| unchanged("this broker does not know the topic yet"))?;
+    let why = if image.mirrors.unpromoted(topic.id).is_some()
+        || image.mirrors.read_only_topics.contains(&topic.id)
+    {
+        "is mirrored, or read-only for a promotion. Use the other cluster's registry, or promote the link"
+    } else if !is_registry_topic(image, &topic.name) {
+        "may belong to another registry. Use that registry, or stop it and run `ottla schemas adopt`"
+    } else {
+        return Ok(topic);
+    };
+    Err(RegistryErrorCode::NotPermitted.error(format!(
+        "This registry is read-only, because the topic {SCHEMAS_TOPIC} {why}."
+    )))
+}
+
+impl SchemaWriter {
+    /// Creates the writer. `_schemas` gets the replication factor of the groups' offsets topic.
+    pub(crate) fn new(cache: Arc<SchemaCache>, parts: &GroupCoordinatorDependencies) -> Self {
+        let configs = [
+            ("cleanup.policy", "compact"),
+            ("unclean.leader.election.enable", "false"),
+            (SCHEMA_REGISTRY_KEY, "true"),
+        ];
+        let spec = InternalTopicSpec {
+            name: SCHEMAS_TOPIC,
+            partitions: 1,
+            replication_factor: parts.settings.topic_replication_factor,
+            replication_factor_key: "offsets.topic.replication.factor",
+            configs: configs.map(|(key, value)| (key, value.to_owned())).into(),
+        };
+        Self {
+            cache,
+            images: parts.images.clone(),
+            replicas: Arc::clone(&parts.replicas),
+            clock: parts.clock.clone(),
+            topic: InternalTopic::new(
+                parts.images.clone(),
+                parts.controller.clone(),
+                spec,
+                parts.started,
+            ),
+            turn: Mutex::default(),
+        }
+    }
+
+    /// The leader of `_schemas`. The topic is created if it does not exist.
+    pub(crate) async fn locate(&self) -> Result<protocol::BrokerId, RegistryError> {
+        let level = self.images.current().metadata_version();
+        if level < SCHEMA_REGISTRY {
+            return Err(RegistryErrorCode::NotPermitted.error(format!(
+                "The schema registry needs {METADATA_VERSION} {SCHEMA_REGISTRY}, and the cluster is at {level}. Run `ottla \
+                 features upgrade` once every node runs this version."
+            )));
+        }
+        let image = self.topic.ensure().await.map_err(|(_, why)| unchanged(why))?;
+        let partition = writable_topic(&image)?.partitions.get(&PartitionIndex(0));
+        partition
+            .and_then(|partition| partition.leader)
+            .ok_or_else(|| unchanged("it has no leader"))
+    }
+
+    /// Decides and commits an authorized change, and returns the body of its response.
+    pub(crate) async fn change(
+        self: Arc<Self>,
+        request: Arc<RestRequest>,
+        deadline: Instant,
+    ) -> Result<Vec<u8>, RegistryError> {
+        // A caller that goes away must not release the turn while an append is still queued.
+        let changed = tokio::spawn(async move {
+            let turn = timeout_at(deadline, self.turn.lock()).await;
+            let _turn = turn.map_err(|_| unchanged("earlier changes are still waiting"))?;
+            let (partition, epoch, snapshot) = self.at_log_end(deadline).await?;
+            let planning =
+                tokio::task::spawn_blocking(move || rest::plan(&snapshot.registry, &request, &|_| true));
+            let planned = planning.await.map_err(internal_error)??;
+            self.append(&partition, epoch, &planned.records, deadline).await?;
+            Ok(planned.into_bytes())
+        });
+        changed.await.map_err(internal_error)?
+    }
+
+    /// Waits until the whole log is committed and applied.
+    async fn at_log_end(
+        &self,
+        deadline: Instant,
+    ) -> Result<(Arc<Partition>, LeaderEpoch, Arc<RegistrySnapshot>), RegistryError> {
+        loop {
+            let topic_id = writable_topic(&self.images.current())?.id;
+            let partition = self
+                .replicas
+                .partition(TopicPartition::new(topic_id, PartitionIndex(0)))
+                .map_err(unchanged)?;
+            partition.check_produce(Acks::All).map_err(unchanged)?;
+            partition.check_room().map_err(unchanged)?;
+            let leading = partition.leading().map_err(unchanged)?;
+            let snapshot = self.cache.current(deadline).await?;
+            if snapshot.position == Some((topic_id, leading.log_end)) {
+                return Ok((partition, leading.leader_epoch, snapshot));
+            }
+            if Instant::now() + COMMIT_POLL >= deadline {
+                return Err(unchanged("its last records are not committed yet"));
+            }
+            sleep(COMMIT_POLL).await;
+        }
+    }
+
+    /// Appends the records. Only the tombstones of a large subject need several batches, and any prefix of those is a
+    /// valid state.
+    async fn append(
+        &self,
+        partition: &Partition,
+        epoch: LeaderEpoch,
+        records: &[RegistryRecord],
+        deadline: Instant,
+    ) -> Result<(), RegistryError> {
+        let uncertain = |error: PartitionAppendError| {
+            RegistryErrorCode::Timeout.error(format!("The change may or may not take effect: {error}"))
+        };
+        let mut bytes = 0;
+        let size = |record: &RegistryRecord| {
+            RECORD_OVERHEAD + record.key.len() + record.value.as_ref().map_or(0, Vec::len)
+        };
+        let batches = records.chunk_by(|record, next| {
+            bytes += size(record);
+            let fits = bytes + size(next) <= RECORD_BYTES;
+            bytes *= usize::from(fits);
+            fits
+        });
+        for batch in batches.collect::<Vec<_>>() {
+            let pairs: Vec<KeyValue<'_>> = batch
+                .iter()
+                .map(|record| (Some(&record.key[..]), record.value.as_deref()))
+                .collect();
+            let now_ms = self.clock.stamp_ms();
+            let builder = BatchBuilder {
+                base_timestamp: now_ms,
+                max_timestamp: now_ms,
+                ..BatchBuilder::default()
+            };
+            let mut pending = partition.append(ProduceAppendRequest {
+                batches: builder.build_records(&pairs).into(),
+                acks: Acks::All,
+                leader_epoch: Some(epoch),
+                log_append_time: None,
+            });
+            pending.appended().await.map_err(uncertain)?;
+            pending.committed(deadline).await.map_err(uncertain)?;
+        }
+        Ok(())
+    }
+}

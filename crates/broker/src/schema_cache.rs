@@ -1,0 +1,103 @@
+//! This broker's copy of the schema registry.
+//!
+//! One task (`service::schemas::follower`) replays `_schemas` and publishes snapshots here. It starts with the first request for a
+//! current snapshot, so a cluster that does not use the registry pays nothing for it.
+
+use std::sync::Arc;
+use std::thread::available_parallelism;
+
+use parking_lot::Mutex;
+use protocol::{Offset, TopicId};
+use schemas::{ParsedSchemaCache, Registry, RegistryError, RegistryErrorCode};
+use tokio::sync::{Notify, Semaphore, watch};
+use tokio::time::{Instant, timeout_at};
+
+/// The registry at one offset of `_schemas`.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct RegistrySnapshot {
+    pub(crate) registry: Registry,
+    /// The id of `_schemas` and the offset after the last applied record, or `None` if there is no such topic.
+    pub(crate) position: Option<(TopicId, Offset)>,
+    /// The snapshot contains every change that was committed before this time.
+    pub(crate) current_at: Option<Instant>,
+}
+
+/// The latest snapshot of the registry, and the means to get a current one.
+#[derive(Debug)]
+pub(crate) struct SchemaCache {
+    latest: watch::Sender<Arc<RegistrySnapshot>>,
+    refresh_requested: Notify,
+    /// The reason why the last attempt to read `_schemas` failed, if it did.
+    failure: Mutex<Option<String>>,
+    pub(crate) parsed: ParsedSchemaCache,
+    /// Limits the blocking threads that parse and compare schemas to one per core.
+    workers: Arc<Semaphore>,
+}
+
+impl SchemaCache {
+    pub(crate) fn new() -> Self {
+        Self {
+            latest: watch::Sender::default(),
+            refresh_requested: Notify::new(),
+            failure: Mutex::default(),
+            parsed: ParsedSchemaCache::default(),
+            workers: Arc::new(Semaphore::new(available_parallelism().map_or(1, usize::from))),
+        }
+    }
+
+    /// The latest snapshot. It is empty before the first refresh, and afterwards normally at most a second old.
+    pub(crate) fn latest(&self) -> Arc<RegistrySnapshot> {
+        Arc::clone(&self.latest.borrow())
+    }
+
+    /// A snapshot with every change that was committed before this call. Concurrent callers share one read.
+    pub(crate) async fn current(&self, deadline: Instant) -> Result<Arc<RegistrySnapshot>, RegistryError> {
+        let (called, mut snapshots) = (Instant::now(), self.latest.subscribe());
+        self.refresh_requested.notify_one();
+        let current = snapshots.wait_for(|snapshot| snapshot.current_at >= Some(called));
+        if let Ok(Ok(snapshot)) = timeout_at(deadline, current).await {
+            return Ok(Arc::clone(&snapshot));
+        }
+        let failure = self.failure.lock().clone();
+        let why = failure
+            .as_deref()
+            .unwrap_or("this broker is still reading _schemas");
+        Err(RegistryErrorCode::StoreFailure.error(format!(
+            "The schema registry is not available: {why}. Retry later."
+        )))
+    }
+
+    /// Waits until someone needs a current snapshot.
+    pub(crate) async fn refresh_requested(&self) {
+        self.refresh_requested.notified().await;
+    }
+
+    pub(crate) fn publish(&self, snapshot: RegistrySnapshot) {
+        *self.failure.lock() = None;
+        self.latest.send_replace(Arc::new(snapshot));
+    }
+
+    /// Records why `_schemas` cannot be read, and returns whether the reason is new.
+    pub(crate) fn report_failure(&self, why: &str) -> bool {
+        self.failure.lock().replace(why.to_owned()).as_deref() != Some(why)
+    }
+
+    /// Runs work on schemas on a blocking thread.
+    pub(crate) async fn run<T: Send + 'static>(
+        &self,
+        work: impl FnOnce() -> Result<T, RegistryError> + Send + 'static,
+    ) -> Result<T, RegistryError> {
+        // The semaphore is never closed.
+        let permit = Arc::clone(&self.workers).acquire_owned().await;
+        let done = tokio::task::spawn_blocking(move || {
+            let _permit = permit;
+            work()
+        });
+        done.await.map_err(internal_error)?
+    }
+}
+
+/// The error for a task that panicked or was cancelled.
+pub(crate) fn internal_error(error: tokio::task::JoinError) -> RegistryError {
+    RegistryErrorCode::StoreFailure.error(format!("The request failed inside the broker: {error}"))
+}

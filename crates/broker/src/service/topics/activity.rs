@@ -1,0 +1,78 @@
+//! Collects the throughput and lag of the last hour from all brokers.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use futures::future::join_all;
+use protocol::ErrorCode;
+use protocol::grpc::v1::{DescribeActivityRequest, DescribeActivityResponse};
+use security::acl::Operation;
+use tonic::{Code, Status};
+
+use crate::monitoring::activity::add_sample;
+use crate::service::{CallerScopedBrokerService, ForwardingPolicy};
+
+/// The timeout for another broker's share.
+const TIMEOUT: Duration = Duration::from_secs(3);
+
+impl CallerScopedBrokerService {
+    /// The activity of a topic, or of the cluster if the name is empty.
+    pub(crate) async fn describe_activity(
+        &self,
+        topic: String,
+        forwarding: ForwardingPolicy,
+    ) -> Result<DescribeActivityResponse, ErrorCode> {
+        let view = self.view();
+        let grant = match topic.as_str() {
+            "" => self.authorize_cluster(Operation::Describe)?,
+            topic => view.authorize_topic(topic, Operation::Describe)?,
+        };
+        let broker = self.broker(grant);
+        let (mut samples, mut groups) = (broker.activity.of(&topic), broker.lag_history.groups_of(&topic));
+        let request = &DescribeActivityRequest { topic };
+        let others = view.nodes().all().map(|other| other.id);
+        let others =
+            others.filter(|id| forwarding == ForwardingPolicy::Cluster && *id != broker.config.node_id);
+        let shares = others.map(|id| async move {
+            let share = async {
+                self.peer(id, TIMEOUT)
+                    .await?
+                    .describe_activity(request.clone())
+                    .await
+            };
+            let share = tokio::time::timeout(TIMEOUT, share).await;
+            (
+                id,
+                share.unwrap_or_else(|_| Err(Status::deadline_exceeded("the broker does not respond"))),
+            )
+        });
+        let mut unavailable = Vec::new();
+        for (id, share) in join_all(shares.collect::<Vec<_>>()).await {
+            match share.map(tonic::Response::into_inner) {
+                Ok(share) => {
+                    samples.extend(share.samples);
+                    groups.extend(share.groups);
+                }
+                Err(status) if status.code() == Code::Unimplemented => {
+                    unavailable.push(format!("broker {id}: it runs an older release"))
+                }
+                Err(status) => unavailable.push(format!("broker {id}: {}", status.message())),
+            }
+        }
+        let mut sums = BTreeMap::new();
+        for sample in samples {
+            sums.entry(sample.timestamp_ms)
+                .and_modify(|sum| add_sample(sum, &sample))
+                .or_insert(sample);
+        }
+        groups.retain(|group| view.may_with_group(&group.group_id, Operation::Describe));
+        groups.sort_by(|one, other| one.group_id.cmp(&other.group_id));
+        // Two brokers report a group for a moment after its coordinator has moved.
+        groups.dedup_by(|one, other| one.group_id == other.group_id);
+        Ok(DescribeActivityResponse {
+            samples: sums.into_values().collect(),
+            groups,
+            unavailable,
+        })
+    }
+}

@@ -1,0 +1,125 @@
+//! Deletes all records of a topic, at each partition's leader.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use futures::future::join_all;
+use futures::{StreamExt, stream};
+use protocol::grpc::v1::{EmptiedPartition, EmptyTopicRequest, EmptyTopicResponse};
+use protocol::{BrokerId, ErrorCode, PartitionIndex};
+use security::acl::Operation;
+use tokio::time::Instant;
+
+use crate::relay::kafka_error;
+use crate::service::{CallerScopedBrokerService, ForwardingPolicy, TopicRef};
+
+/// How long a leader waits for its followers to delete the records.
+const TIMEOUT: Duration = Duration::from_secs(30);
+/// The most partitions that a leader empties at a time.
+const CONCURRENT_PARTITIONS: usize = 64;
+
+fn failed(partition: PartitionIndex, code: ErrorCode, why: impl Into<String>) -> EmptiedPartition {
+    EmptiedPartition {
+        partition: partition.get(),
+        start_offset: -1,
+        error: Some(kafka_error(code, why.into())),
+    }
+}
+
+impl CallerScopedBrokerService {
+    /// Deletes the committed records of every partition, or only of those that this broker leads.
+    pub(crate) async fn empty_topic(
+        &self,
+        name: String,
+        forwarding: ForwardingPolicy,
+    ) -> Result<EmptyTopicResponse, ErrorCode> {
+        let view = self.view();
+        let topic = view.topic_named(&name, Operation::Delete)?;
+        self.audit_change("empty topic", [name.as_str()]);
+        let me = self.broker_id();
+        let led_here = topic
+            .partitions
+            .iter()
+            .filter(|(_, partition)| partition.leader == Some(me));
+        let led_here: Vec<PartitionIndex> = led_here.map(|(index, _)| *index).collect();
+        let here = self.empty_partitions(TopicRef::Id(topic.id), led_here);
+        if forwarding == ForwardingPolicy::LocalOnly {
+            return Ok(EmptyTopicResponse {
+                partitions: here.await,
+            });
+        }
+        let leaders: BTreeSet<BrokerId> = topic
+            .partitions
+            .values()
+            .filter_map(|partition| partition.leader)
+            .collect();
+        let request = &EmptyTopicRequest { topic: name };
+        let calls = leaders
+            .into_iter()
+            .filter(|leader| *leader != me)
+            .map(|leader| async move {
+                let call = async {
+                    self.peer(leader, 2 * TIMEOUT)
+                        .await?
+                        .empty_topic(request.clone())
+                        .await
+                };
+                (leader, call.await.map(tonic::Response::into_inner))
+            });
+        let (mut results, elsewhere) = tokio::join!(here, join_all(calls.collect::<Vec<_>>()));
+        let mut failures = BTreeMap::new();
+        for (leader, response) in elsewhere {
+            match response {
+                Ok(response) => results.extend(response.partitions),
+                Err(status) => drop(failures.insert(
+                    leader,
+                    format!("broker {leader} failed ({}): {}", status.code(), status.message()),
+                )),
+            }
+        }
+        let mut results: BTreeMap<i32, _> = results
+            .into_iter()
+            .map(|result| (result.partition, result))
+            .collect();
+        let partitions = topic.partitions.iter().map(|(&index, partition)| {
+            results.remove(&index.get()).unwrap_or_else(|| {
+                match partition.leader.and_then(|leader| failures.get(&leader)) {
+                    Some(why) => failed(index, ErrorCode::NetworkException, why),
+                    None => failed(
+                        index,
+                        ErrorCode::LeaderNotAvailable,
+                        "the partition has no leader, or its leader has just changed",
+                    ),
+                }
+            })
+        });
+        Ok(EmptyTopicResponse {
+            partitions: partitions.collect(),
+        })
+    }
+
+    async fn empty_partitions(
+        &self,
+        topic: TopicRef,
+        partitions: Vec<PartitionIndex>,
+    ) -> Vec<EmptiedPartition> {
+        let (topic, deadline) = (&topic, Instant::now() + TIMEOUT);
+        let emptied = stream::iter(partitions).map(|index| async move {
+            match self.delete_records(topic, index, None, deadline).await {
+                Ok(start) => EmptiedPartition {
+                    partition: index.get(),
+                    start_offset: start.get(),
+                    error: None,
+                },
+                Err(code @ ErrorCode::PolicyViolation) => failed(
+                    index,
+                    code,
+                    "the topic is a mirror, or its cleanup.policy does not include delete",
+                ),
+                Err(code @ ErrorCode::InvalidTopicException) => failed(index, code, "the topic is internal"),
+                Err(code) => failed(index, code, code.to_string()),
+            }
+        });
+        emptied.buffered(CONCURRENT_PARTITIONS).collect().await
+    }
+}

@@ -1,0 +1,85 @@
+//! `ottla consume --decode`: replaces keys and values that name a schema with their JSON.
+
+use rdkafka::Message;
+use rdkafka::message::{BorrowedHeaders, BorrowedMessage, Headers, OwnedMessage};
+use schemas::payload::RecordPart;
+
+use super::schema_codec::{DecodedPart, SchemaCodec};
+use crate::printable::eprint_line;
+
+/// The most records whose failure to decode is reported.
+const MAX_WARNINGS: usize = 5;
+
+/// A record's decoded key and value. A part that is `None` keeps its bytes.
+#[derive(Debug, Default)]
+pub(super) struct DecodedRecord {
+    pub(super) key: Option<DecodedPart>,
+    pub(super) value: Option<DecodedPart>,
+}
+
+impl DecodedRecord {
+    /// The record with JSON in place of the decoded parts.
+    pub(super) fn applied_to(&self, record: &BorrowedMessage<'_>) -> OwnedMessage {
+        let bytes = |decoded: Option<&DecodedPart>, raw: Option<&[u8]>| {
+            decoded
+                .map(|decoded| decoded.json.as_bytes())
+                .or(raw)
+                .map(<[u8]>::to_vec)
+        };
+        OwnedMessage::new(
+            bytes(self.value.as_ref(), record.payload()),
+            bytes(self.key.as_ref(), record.key()),
+            record.topic().to_owned(),
+            record.timestamp(),
+            record.partition(),
+            record.offset(),
+            record.headers().map(BorrowedHeaders::detach),
+        )
+    }
+}
+
+/// Decodes consumed records.
+#[derive(Debug)]
+pub(super) struct ConsumedRecordDecoder {
+    codec: SchemaCodec,
+    warnings: usize,
+}
+
+impl ConsumedRecordDecoder {
+    pub(super) fn new(codec: SchemaCodec) -> Self {
+        Self { codec, warnings: 0 }
+    }
+
+    /// Decodes a record. Fails only if the registry cannot be used.
+    pub(super) fn decode(&mut self, record: &BorrowedMessage<'_>) -> anyhow::Result<DecodedRecord> {
+        let headers = record.headers().into_iter().flat_map(Headers::iter);
+        let headers: Vec<_> = headers
+            .map(|header| (header.key.as_bytes(), header.value))
+            .collect();
+        let mut decode = |part, payload: Option<&[u8]>| {
+            let Some(payload) = payload else {
+                return anyhow::Ok(None);
+            };
+            let decoded = self.codec.decode(record.topic(), part, payload, &headers)?;
+            if let Some(Err(error)) = &decoded {
+                self.warnings += 1;
+                if self.warnings <= MAX_WARNINGS {
+                    let (topic, partition, offset) = (record.topic(), record.partition(), record.offset());
+                    let more = if self.warnings == MAX_WARNINGS {
+                        "; further cases are not reported"
+                    } else {
+                        ""
+                    };
+                    eprint_line!(
+                        "ottla: the {part} of {topic}-{partition} at offset {offset} is printed undecoded: {error}{more}"
+                    );
+                }
+            }
+            Ok(decoded.and_then(Result::ok))
+        };
+        Ok(DecodedRecord {
+            key: decode(RecordPart::Key, record.key())?,
+            value: decode(RecordPart::Value, record.payload())?,
+        })
+    }
+}

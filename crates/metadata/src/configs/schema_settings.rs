@@ -1,0 +1,104 @@
+//! The topic keys of the schema registry: its ownership of `_schemas`, and the validation of schema ids.
+
+use protocol::TopicName;
+use protocol::features::{METADATA_VERSION, SCHEMA_REGISTRY};
+
+use super::def::ConfigError;
+use super::resolve::NodeDefaults;
+use super::topic_settings::{TopicConfigLookup, TopicSettings};
+use crate::{ClusterImage, ConfigResource};
+
+/// The topic that stores the schema registry.
+pub const SCHEMAS_TOPIC: &str = "_schemas";
+/// The key of `_schemas` that makes Ottla's registry its only writer.
+pub const SCHEMA_REGISTRY_KEY: &str = "ottla.schema.registry";
+/// The keys that turn on the validation of schema ids in keys and in values.
+pub const SCHEMA_VALIDATION_KEYS: [&str; 2] = [
+    "confluent.key.schema.validation",
+    "confluent.value.schema.validation",
+];
+const STRATEGY_KEYS: [&str; 2] = [
+    "confluent.key.subject.name.strategy",
+    "confluent.value.subject.name.strategy",
+];
+
+pub(super) const DEFAULT_STRATEGY: &str = "io.confluent.kafka.serializers.subject.TopicNameStrategy";
+pub(super) const STRATEGIES: &[&str] = &[
+    DEFAULT_STRATEGY,
+    "io.confluent.kafka.serializers.subject.RecordNameStrategy",
+    "io.confluent.kafka.serializers.subject.TopicRecordNameStrategy",
+    "TopicNameStrategy",
+    "RecordNameStrategy",
+    "TopicRecordNameStrategy",
+];
+
+/// The subject under which the schema of a record's key or value must be registered.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SubjectNameStrategy {
+    /// The topic's name, followed by `-key` or `-value`.
+    Topic,
+    /// The full name of the record's type.
+    Record,
+    /// The topic's name, a hyphen and the full name of the record's type.
+    TopicRecord,
+}
+
+/// The strategies for keys and for values. `None` means that the part is not validated.
+pub(super) fn schema_validation(lookup: &TopicConfigLookup<'_>) -> [Option<SubjectNameStrategy>; 2] {
+    [0, 1].map(|part| {
+        let is_on = is_true(lookup.image, lookup.topic, SCHEMA_VALIDATION_KEYS[part]);
+        is_on.then(|| match lookup.text(STRATEGY_KEYS[part]).rsplit('.').next() {
+            Some("RecordNameStrategy") => SubjectNameStrategy::Record,
+            Some("TopicRecordNameStrategy") => SubjectNameStrategy::TopicRecord,
+            _ => SubjectNameStrategy::Topic,
+        })
+    })
+}
+
+fn is_true(image: &ClusterImage, topic: &TopicName, key: &str) -> bool {
+    let value = image.config(&ConfigResource::Topic(topic.clone()), key);
+    value.is_some_and(|value| value.trim().eq_ignore_ascii_case("true"))
+}
+
+/// Whether `topic` is `_schemas` and belongs to Ottla's registry, which has created or adopted it.
+pub fn is_registry_topic(image: &ClusterImage, topic: &TopicName) -> bool {
+    topic.as_str() == SCHEMAS_TOPIC && is_true(image, topic, SCHEMA_REGISTRY_KEY)
+}
+
+/// Checks a topic's schema keys against the cluster's feature level, and that the registry's topic keeps its records.
+pub(super) fn check(image: &ClusterImage, topic: &TopicName, node: &NodeDefaults) -> Result<(), ConfigError> {
+    let mut keys = SCHEMA_VALIDATION_KEYS.into_iter().chain([SCHEMA_REGISTRY_KEY]);
+    if let Some(key) = keys.find(|key| is_true(image, topic, key))
+        && image.metadata_version() < SCHEMA_REGISTRY
+    {
+        return Err(ConfigError::Conflict(format!(
+            "{key} needs {METADATA_VERSION} {SCHEMA_REGISTRY}, and the cluster is at {}: run `ottla features upgrade` once \
+             every node runs this version",
+            image.metadata_version()
+        )));
+    }
+    if !is_true(image, topic, SCHEMA_REGISTRY_KEY) {
+        return Ok(());
+    }
+    let policy = TopicSettings::resolve(image, topic, node).cleanup_policy;
+    let has_own_policy = image
+        .config(&ConfigResource::Topic(topic.clone()), "cleanup.policy")
+        .is_some();
+    let problem = if topic.as_str() != SCHEMAS_TOPIC {
+        format!("applies only to the topic {SCHEMAS_TOPIC}")
+    } else if image
+        .topic(SCHEMAS_TOPIC)
+        .is_some_and(|topic| topic.partitions.len() > 1)
+    {
+        format!("needs {SCHEMAS_TOPIC} to have one partition")
+    } else if policy.delete || !policy.compact || !has_own_policy {
+        format!(
+            "needs cleanup.policy=compact on {SCHEMAS_TOPIC}, because retention would delete schemas that are in use"
+        )
+    } else {
+        return Ok(());
+    };
+    Err(ConfigError::Conflict(format!(
+        "{SCHEMA_REGISTRY_KEY}=true {problem}"
+    )))
+}

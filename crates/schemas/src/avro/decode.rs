@@ -1,0 +1,201 @@
+//! Converts Avro's binary encoding to JSON.
+//!
+//! Every value adds to the output, so the limit on the output also bounds the time. That matters because an array can
+//! declare billions of nulls in ten bytes.
+
+use serde::Serialize;
+
+use super::{AvroSchema, AvroType, EXACT_DIGITS, TypeIndex};
+use crate::limits::{JSON_DEPTH, decoded_bytes};
+use crate::payload::read_zigzag;
+
+const TRUNCATED: &str = "the data ends in the middle of a value";
+
+struct AvroDecoder<'a> {
+    schema: &'a AvroSchema,
+    input: &'a [u8],
+    json: Vec<u8>,
+    /// The most bytes of JSON.
+    limit: usize,
+}
+
+impl AvroSchema {
+    pub(crate) fn decode(&self, body: &[u8]) -> Result<String, String> {
+        let mut decoder = AvroDecoder {
+            schema: self,
+            input: body,
+            json: Vec::new(),
+            limit: decoded_bytes(body.len()),
+        };
+        if matches!(self.types[self.root], AvroType::Bytes { decimal_scale: None }) {
+            // Confluent's serializers write a plain `bytes` schema without a length.
+            let bytes = decoder.take(body.len())?;
+            decoder.write_bytes(bytes, None);
+        } else {
+            decoder.value(self.root, 0)?;
+        }
+        if !decoder.input.is_empty() {
+            return Err(format!("{} bytes follow the value", decoder.input.len()));
+        }
+        Ok(String::from_utf8(decoder.json).expect("JSON is UTF-8"))
+    }
+}
+
+impl<'a> AvroDecoder<'a> {
+    fn long(&mut self) -> Result<i64, &'static str> {
+        read_zigzag(&mut self.input).ok_or(TRUNCATED)
+    }
+
+    fn take(&mut self, length: usize) -> Result<&'a [u8], &'static str> {
+        self.input.split_off(..length).ok_or(TRUNCATED)
+    }
+
+    fn array<const N: usize>(&mut self) -> Result<[u8; N], &'static str> {
+        self.take(N)?.try_into().map_err(|_| TRUNCATED)
+    }
+
+    fn bytes(&mut self) -> Result<&'a [u8], &'static str> {
+        let length = usize::try_from(self.long()?).map_err(|_| "a length is negative")?;
+        self.take(length)
+    }
+
+    fn string(&mut self) -> Result<(), &'static str> {
+        let text = str::from_utf8(self.bytes()?).map_err(|_| "a string is not UTF-8")?;
+        self.write(text);
+        Ok(())
+    }
+
+    fn choice<T>(&mut self, choices: &'a [T]) -> Result<&'a T, String> {
+        let index = self.long()?;
+        let choice = usize::try_from(index).ok().and_then(|index| choices.get(index));
+        choice.ok_or_else(|| format!("a union or an enum has no member {index}"))
+    }
+
+    fn write(&mut self, value: impl Serialize) {
+        serde_json::to_writer(&mut self.json, &value).expect("writing to memory does not fail");
+    }
+
+    fn write_float<F: Serialize + Copy + Into<f64>>(&mut self, number: F) {
+        match number.into() {
+            f64::INFINITY => self.write("Infinity"),
+            f64::NEG_INFINITY => self.write("-Infinity"),
+            wide if wide.is_nan() => self.write("NaN"),
+            _ => self.write(number),
+        }
+    }
+
+    fn write_bytes(&mut self, bytes: &[u8], decimal_scale: Option<usize>) {
+        let text = || bytes.iter().copied().map(char::from).collect::<String>();
+        let Some(scale) = decimal_scale else {
+            return self.write(text());
+        };
+        let Some(first) = bytes.first().filter(|_| bytes.len() <= size_of::<i128>()) else {
+            return self.write(serde_json::json!({ "bytes": text() }));
+        };
+        let sign_extension = i128::from(*first as i8 >> 7);
+        let unscaled = bytes
+            .iter()
+            .fold(sign_extension, |number, &byte| number << 8 | i128::from(byte));
+        let digits = format!("{:01$}", unscaled.unsigned_abs(), scale + 1);
+        let (whole, fraction) = digits.split_at(digits.len() - scale);
+        let (sign, point) = (
+            if unscaled < 0 { "-" } else { "" },
+            if scale > 0 { "." } else { "" },
+        );
+        let number = format!("{sign}{whole}{point}{fraction}");
+        if digits.trim_matches('0').len() > EXACT_DIGITS {
+            self.write(number);
+        } else {
+            self.json.extend(number.as_bytes());
+        }
+    }
+
+    /// Replaces the comma after the last member, if any, with the closing bracket.
+    fn close(&mut self, bracket: u8) {
+        self.json.pop_if(|last| *last == b',');
+        self.json.push(bracket);
+    }
+
+    fn blocks(&mut self, element: TypeIndex, has_keys: bool, depth: usize) -> Result<(), String> {
+        self.json.push(if has_keys { b'{' } else { b'[' });
+        loop {
+            let count = self.long()?;
+            if count == 0 {
+                self.close(if has_keys { b'}' } else { b']' });
+                return Ok(());
+            }
+            if count < 0 {
+                // The block's size in bytes, for readers that skip it.
+                self.long()?;
+            }
+            for _ in 0..count.unsigned_abs() {
+                if has_keys {
+                    self.string()?;
+                    self.json.push(b':');
+                }
+                self.value(element, depth + 1)?;
+                self.json.push(b',');
+            }
+        }
+    }
+
+    fn value(&mut self, index: TypeIndex, depth: usize) -> Result<(), String> {
+        if depth >= JSON_DEPTH {
+            return Err(format!("it is nested more than {JSON_DEPTH} levels deep"));
+        }
+        let schema = self.schema;
+        match &schema.types[index] {
+            AvroType::Null => self.write(()),
+            AvroType::Boolean => match self.array()? {
+                [byte @ (0 | 1)] => self.write(byte == 1),
+                [other] => return Err(format!("{other} is not a boolean")),
+            },
+            AvroType::Int | AvroType::Long => self.long().map(|number| self.write(number))?,
+            AvroType::Float => self
+                .array()
+                .map(|bytes| self.write_float(f32::from_le_bytes(bytes)))?,
+            AvroType::Double => self
+                .array()
+                .map(|bytes| self.write_float(f64::from_le_bytes(bytes)))?,
+            AvroType::String => self.string()?,
+            AvroType::Bytes { decimal_scale } => self
+                .bytes()
+                .map(|bytes| self.write_bytes(bytes, *decimal_scale))?,
+            AvroType::Fixed {
+                size, decimal_scale, ..
+            } => {
+                self.take(*size)
+                    .map(|bytes| self.write_bytes(bytes, *decimal_scale))?;
+            }
+            AvroType::Enum { symbols, .. } => self.choice(symbols).map(|symbol| self.write(symbol))?,
+            AvroType::Array(element) => self.blocks(*element, false, depth)?,
+            AvroType::Map(element) => self.blocks(*element, true, depth)?,
+            AvroType::Record { fields, .. } => {
+                self.json.push(b'{');
+                for field in fields {
+                    self.write(&field.name);
+                    self.json.push(b':');
+                    self.value(field.type_index, depth + 1)?;
+                    self.json.push(b',');
+                }
+                self.close(b'}');
+            }
+            AvroType::Union(branches) => {
+                let branch = *self.choice(branches)?;
+                if schema.is_wrapped(branches) && !matches!(schema.types[branch], AvroType::Null) {
+                    self.json.push(b'{');
+                    self.write(schema.types[branch].name());
+                    self.json.push(b':');
+                    self.value(branch, depth + 1)?;
+                    self.json.push(b'}');
+                } else {
+                    self.value(branch, depth)?;
+                }
+            }
+        }
+        if self.json.len() > self.limit {
+            return Err(format!("its JSON exceeds {} bytes", self.limit));
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,120 @@
+//! Avro schemas, their resolution rules and their binary encoding.
+//!
+//! A schema is a graph, because a record may contain itself. Its types are stored in one vector and refer to each other by
+//! index.
+//!
+//! The JSON form of a value is Avro's own, with two changes that make it easier to filter and to type. A union is wrapped as
+//! `{"type": value}` only if it has several branches other than null. A decimal is a number, or a string if it has more
+//! than 15 digits.
+
+mod compatibility;
+mod decode;
+mod encode;
+mod parse;
+#[cfg(test)]
+mod tests;
+
+use serde_json::Value;
+
+/// The most digits that a JSON reader is sure to keep in a number.
+const EXACT_DIGITS: usize = 15;
+
+/// The position of a type in [`AvroSchema::types`].
+type TypeIndex = usize;
+
+/// A parsed Avro schema.
+#[derive(Debug)]
+pub(crate) struct AvroSchema {
+    types: Vec<AvroType>,
+    root: TypeIndex,
+    /// The text with sorted attributes, full names, and primitive types in their short form.
+    normalized: String,
+}
+
+#[derive(Debug)]
+enum AvroType {
+    Null,
+    Boolean,
+    Int,
+    Long,
+    Float,
+    Double,
+    String,
+    Bytes {
+        decimal_scale: Option<usize>,
+    },
+    Fixed {
+        name: AvroName,
+        size: usize,
+        decimal_scale: Option<usize>,
+    },
+    Enum {
+        name: AvroName,
+        symbols: Vec<String>,
+        has_default: bool,
+    },
+    Record {
+        name: AvroName,
+        fields: Vec<AvroField>,
+    },
+    Array(TypeIndex),
+    Map(TypeIndex),
+    Union(Vec<TypeIndex>),
+}
+
+#[derive(Clone, Debug)]
+struct AvroName {
+    full: String,
+    /// Full names.
+    aliases: Vec<String>,
+}
+
+#[derive(Debug)]
+struct AvroField {
+    name: String,
+    aliases: Vec<String>,
+    type_index: TypeIndex,
+    default: Option<Value>,
+}
+
+impl AvroName {
+    fn unqualified(&self) -> &str {
+        self.full.rsplit_once('.').map_or(&self.full, |(_, name)| name)
+    }
+}
+
+impl AvroType {
+    /// The full name of a named type, or else the name of its kind. It is unique within a union.
+    fn name(&self) -> &str {
+        match self {
+            Self::Null => "null",
+            Self::Boolean => "boolean",
+            Self::Int => "int",
+            Self::Long => "long",
+            Self::Float => "float",
+            Self::Double => "double",
+            Self::String => "string",
+            Self::Bytes { .. } => "bytes",
+            Self::Array(_) => "array",
+            Self::Map(_) => "map",
+            Self::Union(_) => "union",
+            Self::Fixed { name, .. } | Self::Enum { name, .. } | Self::Record { name, .. } => &name.full,
+        }
+    }
+}
+
+impl AvroSchema {
+    pub(crate) fn normalized(&self) -> &str {
+        &self.normalized
+    }
+
+    pub(crate) fn root_name(&self) -> &str {
+        self.types[self.root].name()
+    }
+
+    /// Whether the JSON form of a union names the branch.
+    fn is_wrapped(&self, branches: &[TypeIndex]) -> bool {
+        let is_null = |branch: &TypeIndex| matches!(self.types[*branch], AvroType::Null);
+        branches.len() > 2 || (branches.len() == 2 && !branches.iter().any(is_null))
+    }
+}

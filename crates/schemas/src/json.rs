@@ -1,0 +1,134 @@
+//! JSON helpers for schemas and payloads.
+
+use std::collections::BTreeMap;
+
+use serde_json::value::RawValue;
+use serde_json::{Number, Value};
+
+use crate::limits::JSON_DEPTH;
+
+/// Calls `visit` with each character, and with whether it belongs to a string.
+fn scan(text: &str, mut visit: impl FnMut(char, bool)) {
+    let (mut in_string, mut is_escaped) = (false, false);
+    for character in text.chars() {
+        visit(character, in_string || character == '"');
+        in_string ^= character == '"' && !is_escaped;
+        is_escaped = in_string && character == '\\' && !is_escaped;
+    }
+}
+
+/// Fails if objects and arrays are nested too deeply.
+pub(crate) fn check_depth(text: &str) -> Result<(), String> {
+    let (mut depth, mut deepest) = (0_usize, 0);
+    scan(text, |character, in_string| match character {
+        '{' | '[' if !in_string => {
+            depth += 1;
+            deepest = deepest.max(depth);
+        }
+        '}' | ']' if !in_string => depth = depth.saturating_sub(1),
+        _ => {}
+    });
+    if deepest > JSON_DEPTH {
+        return Err(format!(
+            "it is nested {deepest} levels deep, and the limit is {JSON_DEPTH}"
+        ));
+    }
+    Ok(())
+}
+
+/// The number of objects, arrays and further members in a document, which determines its size in memory.
+pub(crate) fn count_parts(text: &str) -> usize {
+    let mut parts = 0;
+    scan(text, |character, in_string| {
+        parts += usize::from(!in_string && matches!(character, '{' | '[' | ','));
+    });
+    parts
+}
+
+/// Parses a document of limited depth.
+pub(crate) fn parse(text: &str) -> Result<Value, String> {
+    check_depth(text)?;
+    serde_json::from_str(text).map_err(not_json)
+}
+
+pub(crate) fn not_json(error: serde_json::Error) -> String {
+    format!("it is not JSON: {error}")
+}
+
+/// Like [`parse`], but rounds fractions correctly. serde_json's own conversion can change the last bit of a double.
+pub(crate) fn parse_exact(text: &str) -> Result<Value, String> {
+    fn convert(raw: &RawValue) -> serde_json::Result<Value> {
+        let text = raw.get();
+        Ok(match text.as_bytes()[0] {
+            b'{' => {
+                let members: BTreeMap<String, &RawValue> = serde_json::from_str(text)?;
+                let members = members.into_iter().map(|(name, raw)| Ok((name, convert(raw)?)));
+                Value::Object(members.collect::<serde_json::Result<_>>()?)
+            }
+            b'[' => {
+                let items: Vec<&RawValue> = serde_json::from_str(text)?;
+                Value::Array(
+                    items
+                        .into_iter()
+                        .map(convert)
+                        .collect::<serde_json::Result<_>>()?,
+                )
+            }
+            _ => match serde_json::from_str::<Value>(text)? {
+                Value::Number(number) if number.is_f64() => {
+                    Value::Number(text.parse().ok().and_then(Number::from_f64).unwrap_or(number))
+                }
+                other => other,
+            },
+        })
+    }
+    check_depth(text)?;
+    serde_json::from_str(text).and_then(convert).map_err(not_json)
+}
+
+/// Removes the whitespace between the tokens of valid JSON, and keeps the order of its members.
+pub(crate) fn minify(text: &str) -> String {
+    let mut minified = String::with_capacity(text.len());
+    scan(text, |character, in_string| {
+        if in_string || !character.is_ascii_whitespace() {
+            minified.push(character);
+        }
+    });
+    minified
+}
+
+/// The beginning of a value, for a message.
+pub(crate) fn excerpt(value: &Value) -> String {
+    match value {
+        Value::Object(_) => "an object".to_owned(),
+        Value::Array(_) => "an array".to_owned(),
+        Value::String(text) => format!("{:?}", format!("{text:.60}")),
+        other => other.to_string(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    #[test]
+    fn strings_are_left_alone() {
+        assert_eq!(
+            minify(r#"{ "b \" [" : "\\" ,  "a": [ 1 ] }"#),
+            r#"{"b \" [":"\\","a":[1]}"#
+        );
+        assert!(parse(&format!("{:?}", "[".repeat(500))).is_ok());
+        assert!(parse(&"[".repeat(101)).unwrap_err().contains("the limit is 100"));
+    }
+
+    proptest! {
+        #![proptest_config(ProptestConfig { rng_seed: proptest::test_runner::RngSeed::Fixed(1), ..ProptestConfig::default() })]
+        #[test]
+        fn doubles_keep_every_bit(number in proptest::num::f64::NORMAL) {
+            let parsed = parse_exact(&format!(" [{number:?}]")).unwrap();
+            prop_assert_eq!(parsed[0].as_f64().map(f64::to_bits), Some(number.to_bits()));
+        }
+    }
+}

@@ -1,0 +1,184 @@
+use std::sync::Arc;
+
+use proptest::prelude::*;
+use serde_json::{Value, json};
+
+use super::JsonSchema;
+use crate::compatibility::StepBudget;
+use crate::parsed::ReferencedSchema;
+use crate::{SchemaDefinition, SchemaOrigin, SchemaType};
+
+fn parse(schema: &Value) -> Result<JsonSchema, String> {
+    JsonSchema::parse(&schema.to_string(), &[], SchemaOrigin::Submitted)
+}
+
+fn compare(reader: &Value, writer: &Value) -> String {
+    let found = parse(reader)
+        .unwrap()
+        .check_reads(&parse(writer).unwrap(), &mut StepBudget::default());
+    found.unwrap().summary()
+}
+
+#[test]
+fn invalid_schemas_are_rejected_with_the_place() {
+    for (schema, expected) in [
+        (
+            json!({"properties": {"a": {"type": "text"}}}),
+            "#/properties/a: \"type\" must be",
+        ),
+        (json!({"items": [3]}), "#/items/0: a schema is an object"),
+        (json!({"minLength": -1}), "a count"),
+        (json!({"$ref": "#/missing"}), "neither in the schema"),
+        (json!({"$ref": "file:///etc/hostname"}), "never read"),
+        (json!({"$ref": "http://127.0.0.1:1/a.json"}), "never read"),
+        (json!({"$ref": "#/x", "x": {"$ref": "Cargo.toml"}}), "never read"),
+    ] {
+        let reason = parse(&schema).unwrap_err();
+        assert!(reason.contains(expected), "{reason}");
+    }
+}
+
+#[test]
+fn a_ref_reaches_into_a_referenced_schema() {
+    let money = json!({"$defs": {"a/b": {"$ref": "#cents"}, "c": {"$anchor": "cents", "type": "integer"}}});
+    for name in ["money.json", "https://shop.example/v1/money.json"] {
+        let references = [ReferencedSchema {
+            name: name.to_owned(),
+            definition: Arc::new(SchemaDefinition::new(SchemaType::Json, money.to_string())),
+        }];
+        let order =
+            json!({"$id": "https://shop.example/v1/order.json", "items": {"$ref": "money.json#/$defs/a~1b"}});
+        let order = JsonSchema::parse(&order.to_string(), &references, SchemaOrigin::Submitted).unwrap();
+        assert_eq!(order.validate(&json!([1])), Ok(()));
+        assert_eq!(
+            order.validate(&json!([1, "x"])).unwrap_err(),
+            "item 1: expected integer, found \"x\""
+        );
+    }
+}
+
+#[test]
+fn compatibility_rules_name_the_property() {
+    let text = json!({"type": "string"});
+    let open = |properties: Value| json!({"type": "object", "properties": properties});
+    let closed = |properties: Value| json!({"type": "object", "properties": properties, "additionalProperties": false});
+    let list =
+        |leaf: &str| open(json!({"next": {"oneOf": [{"type": "null"}, {"$ref": "#"}]}, "a": {"type": leaf}}));
+    for (reader, writer, expected) in [
+        (
+            json!({"type": "number"}),
+            json!({"type": "integer", "maximum": 3}),
+            "",
+        ),
+        (
+            json!({"type": "integer"}),
+            json!({"type": "number"}),
+            "TYPE_NARROWED #",
+        ),
+        (
+            json!({"maximum": 3, "exclusiveMaximum": true}),
+            json!({"maximum": 3}),
+            "MAXIMUM_DECREASED #",
+        ),
+        (json!({"maxLength": 3}), text.clone(), "MAX_LENGTH_DECREASED #"),
+        (json!({"enum": [1, 2]}), json!({"const": 2}), ""),
+        (
+            json!({"enum": [1]}),
+            json!({"enum": [1, 2]}),
+            "ENUM_ARRAY_NARROWED #",
+        ),
+        (closed(json!({"a": text})), closed(json!({})), ""),
+        (open(json!({})), open(json!({"a": text})), ""),
+        (
+            open(json!({"a": text})),
+            open(json!({})),
+            "PROPERTY_ADDED_TO_OPEN_CONTENT_MODEL #/properties/a",
+        ),
+        (
+            closed(json!({})),
+            closed(json!({"a": text})),
+            "PROPERTY_REMOVED_FROM_CLOSED_CONTENT_MODEL #/properties/a",
+        ),
+        (
+            closed(json!({})),
+            open(json!({})),
+            "ADDITIONAL_PROPERTIES_REMOVED #/additionalProperties",
+        ),
+        (
+            json!({"required": ["a"]}),
+            json!({}),
+            "REQUIRED_ATTRIBUTE_ADDED #/properties/a",
+        ),
+        (
+            json!({"required": ["a"], "properties": {"a": {"default": 1}}}),
+            json!({}),
+            "",
+        ),
+        (
+            json!({"anyOf": [text, {"type": "null"}]}),
+            json!({"type": ["null", "string"]}),
+            "",
+        ),
+        (
+            json!({"oneOf": [text]}),
+            json!({"oneOf": [text, {"type": "null"}]}),
+            "SUM_TYPE_NARROWED #",
+        ),
+        (
+            json!({"items": text}),
+            json!({"prefixItems": [text], "items": false}),
+            "",
+        ),
+        (list("number"), list("integer"), ""),
+        (list("string"), list("integer"), "TYPE_CHANGED #/properties/a"),
+    ] {
+        assert_eq!(compare(&reader, &writer), expected, "{reader} reads {writer}");
+    }
+}
+
+#[test]
+fn endless_schemas_end_the_check() {
+    let cycle = json!({"$ref": "#"});
+    assert_eq!(compare(&cycle, &cycle), "");
+    assert!(
+        parse(&cycle)
+            .unwrap()
+            .validate(&json!(1))
+            .unwrap_err()
+            .contains("too complex")
+    );
+    let choice = parse(&json!({"anyOf": [{"$ref": "#"}, {"$ref": "#"}]})).unwrap();
+    assert!(choice.check_reads(&choice, &mut StepBudget::default()).is_err());
+}
+
+fn any_schema() -> impl Strategy<Value = Value> {
+    let leaves = json!([
+        true, false, {"type": "integer"}, {"type": "number", "minimum": 1}, {"exclusiveMinimum": 1}, {"multipleOf": 2},
+        {"type": ["string", "null"]}, {"maxLength": 1}, {"enum": [1, "ab"]}, {"required": ["a"]}, {"minItems": 1},
+    ]);
+    proptest::sample::select(leaves.as_array().unwrap().clone()).prop_recursive(2, 6, 2, |inner| {
+        (0..6, inner.clone(), inner).prop_map(|(form, one, other)| match form {
+            0 => json!({"anyOf": [one, other]}),
+            1 => json!({"allOf": [one, other]}),
+            2 => json!({"not": one}),
+            3 => json!({"properties": {"a": one}, "additionalProperties": other}),
+            4 => json!({"items": [one], "additionalItems": other}),
+            _ => json!({"if": one, "then": other}),
+        })
+    })
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig { cases: 2000, rng_seed: proptest::test_runner::RngSeed::Fixed(1), ..ProptestConfig::default() })]
+    #[test]
+    fn a_compatible_reader_accepts_the_writers_values(reader in any_schema(), writer in any_schema()) {
+        prop_assert_eq!(compare(&writer, &writer), "");
+        if compare(&reader, &writer).is_empty() {
+            let values = json!([null, 0, 1, 2, 1.5, "a", "ab", [], [1], ["a", 0], {}, {"a": 1}, {"a": "ab", "b": 0}]);
+            let (reader, writer) = (parse(&reader).unwrap(), parse(&writer).unwrap());
+            for value in values.as_array().unwrap().iter().filter(|value| writer.validate(value).is_ok()) {
+                prop_assert_eq!(reader.validate(value), Ok(()), "{}", value);
+            }
+        }
+    }
+}

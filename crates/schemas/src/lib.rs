@@ -1,0 +1,27 @@
+//! The schema registry's logic: Avro, Protobuf and JSON Schema, their compatibility rules, the records of `_schemas`,
+//! Confluent's REST API, and the payloads that serializers write.
+//!
+//! **Owns** every decision of the registry. A [`Registry`] is the result of replaying `_schemas`. A request either reads
+//! it, or [plans](rest::plan) the records that the leader of that topic then appends.
+//!
+//! **Never** does I/O. Imports and `$ref` resolve only to registered schemas and to built-in files. The work for any input
+//! is bounded by [`limits`].
+
+mod avro;
+mod compatibility;
+mod definition;
+mod error;
+mod json;
+mod json_schema;
+pub mod limits;
+mod parsed;
+pub mod payload;
+mod protobuf;
+mod registry;
+pub mod rest;
+pub mod subject;
+
+pub use definition::{SchemaDefinition, SchemaReference, SchemaType};
+pub use error::{RegistryError, RegistryErrorCode};
+pub use parsed::{ParsedSchema, ParsedSchemaCache, SchemaOrigin};
+pub use registry::{Registry, RegistryRecord, SchemaVersion, UnreadableRecordError};

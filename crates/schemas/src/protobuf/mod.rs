@@ -1,0 +1,167 @@
+//! Protobuf schemas, which Java clients send as `.proto` text and others as a `FileDescriptorProto` in Base64.
+//!
+//! Both forms are compiled to descriptors and stored as printed text, so they get the same id.
+
+mod compatibility;
+mod imports;
+mod payload;
+mod print;
+#[cfg(test)]
+mod tests;
+
+use std::panic::{AssertUnwindSafe, catch_unwind};
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD as BASE64;
+use prost::Message;
+use prost_reflect::prost_types::FileDescriptorProto;
+use prost_reflect::{DynamicMessage, FileDescriptor, ReflectMessage, Value};
+use protox::Compiler;
+use protox::file::File;
+
+use crate::limits::PROTOBUF_DEPTH;
+use crate::parsed::ReferencedSchema;
+use imports::ImportResolver;
+
+/// The file name of the schema itself, as in Confluent's registry.
+const ROOT_FILE: &str = "default";
+
+/// A compiled Protobuf file.
+#[derive(Debug)]
+pub(crate) struct ProtobufSchema {
+    file: FileDescriptor,
+    /// Whether the client knows the entry messages of maps, and so counts them in its message indexes.
+    counts_map_entries: bool,
+}
+
+impl ProtobufSchema {
+    pub(crate) fn parse(text: &str, references: &[ReferencedSchema]) -> Result<Self, String> {
+        let mut resolver = ImportResolver::default();
+        for reference in references {
+            let file = open(&reference.name, &reference.definition.schema);
+            resolver.add(file.map_err(|reason| format!("reference {:?}: {reason}", reference.name))?);
+        }
+        resolver.add(open(ROOT_FILE, text)?);
+        let mut compiler = Compiler::with_file_resolver(resolver);
+        // prost-reflect indexes into descriptors that protoc would never produce without checking them.
+        let compiled = catch_unwind(AssertUnwindSafe(|| compiler.open_file(ROOT_FILE).map(drop)));
+        compiled
+            .map_err(|_| "the descriptor is inconsistent")?
+            .map_err(describe)?;
+        let file = compiler.descriptor_pool().get_file_by_name(ROOT_FILE);
+        let file = file.expect("the file has been compiled");
+        for entry in file
+            .parent_pool()
+            .all_messages()
+            .filter(prost_reflect::MessageDescriptor::is_map_entry)
+        {
+            if entry.get_field(1).is_none() || entry.get_field(2).is_none() {
+                return Err(format!(
+                    "the map entry {} needs the fields 1 and 2",
+                    entry.full_name()
+                ));
+            }
+        }
+        Ok(Self {
+            file,
+            counts_map_entries: text.contains("map_entry") || serialized_descriptor(text).is_some(),
+        })
+    }
+
+    /// The `FileDescriptorProto` in Base64, with custom options and without source positions.
+    pub(crate) fn serialized(&self) -> String {
+        let mut descriptor =
+            dynamic_descriptor(&self.file.encode_to_vec()).expect("it has just been encoded");
+        descriptor.clear_field_by_name("source_code_info");
+        BASE64.encode(descriptor.encode_to_vec())
+    }
+}
+
+fn describe(error: protox::Error) -> String {
+    // Only the debug form has the line and column.
+    let text = format!("{error:?}");
+    let text = match text
+        .strip_prefix(ROOT_FILE)
+        .and_then(|rest| rest.strip_prefix(':'))
+    {
+        Some(rest) if rest.starts_with(|first: char| first.is_ascii_digit()) => format!("line {rest}"),
+        Some(rest) => rest.trim().to_owned(),
+        None => text,
+    };
+    if error.is_file_not_found() {
+        return format!("{text}; register that file, and add a reference with its path as the name");
+    }
+    text
+}
+
+/// The bytes of a schema in Base64. No `.proto` text is valid Base64, because its statements end in `;` or `}`.
+fn serialized_descriptor(text: &str) -> Option<Vec<u8>> {
+    BASE64.decode(text.trim()).ok()
+}
+
+fn dynamic_descriptor(bytes: &[u8]) -> Result<DynamicMessage, prost::DecodeError> {
+    DynamicMessage::decode(FileDescriptorProto::default().descriptor(), bytes)
+}
+
+/// Parses either form of a schema as the file `name`.
+fn open(name: &str, text: &str) -> Result<File, String> {
+    let Some(bytes) = serialized_descriptor(text) else {
+        check_depth(text)?;
+        return File::from_source(name, text).map_err(describe);
+    };
+    let not_a_descriptor =
+        |error| format!("it is neither .proto text nor a FileDescriptorProto in Base64: {error}");
+    let mut descriptor = dynamic_descriptor(&bytes).map_err(not_a_descriptor)?;
+    if has_uninterpreted_option(&descriptor) {
+        return Err("the descriptor has an uninterpreted option".to_owned());
+    }
+    descriptor.set_field_by_name("name", Value::String(name.to_owned()));
+    File::decode_file_descriptor_proto(descriptor.encode_to_vec().as_slice()).map_err(not_a_descriptor)
+}
+
+/// Whether a descriptor holds option text, which would bypass [`check_depth`]. Compilers never leave any.
+fn has_uninterpreted_option(message: &DynamicMessage) -> bool {
+    message.fields().any(|(field, value)| {
+        let items = value.as_list().unwrap_or_else(|| std::slice::from_ref(value));
+        field.name() == "uninterpreted_option"
+            || items
+                .iter()
+                .filter_map(Value::as_message)
+                .any(has_uninterpreted_option)
+    })
+}
+
+/// Limits the nesting of brackets and the parts of a name, because the compiler recurses on both in options.
+fn check_depth(text: &str) -> Result<(), String> {
+    let (mut depth, mut dots) = (0_usize, 0);
+    let mut rest = text;
+    while let Some(character) = rest.chars().next() {
+        rest = &rest[character.len_utf8()..];
+        match character {
+            '/' if rest.starts_with('*') => rest = rest[1..].split_once("*/").map_or("", |(_, after)| after),
+            '/' if rest.starts_with('/') => rest = rest.split_once('\n').map_or("", |(_, after)| after),
+            '#' => rest = rest.split_once('\n').map_or("", |(_, after)| after),
+            '"' | '\'' => {
+                let mut is_escaped = false;
+                let end = rest.split_once(|next: char| {
+                    let is_end = next == '\n' || (next == character && !is_escaped);
+                    is_escaped = next == '\\' && !is_escaped;
+                    is_end
+                });
+                rest = end.map_or("", |(_, after)| after);
+            }
+            '{' | '[' | '<' => depth += 1,
+            '}' | ']' | '>' => depth = depth.saturating_sub(1),
+            '.' => dots += 1,
+            ';' | ',' | '=' | ':' => dots = 0,
+            _ => {}
+        }
+        if depth > PROTOBUF_DEPTH || dots > PROTOBUF_DEPTH {
+            let line = text[..text.len() - rest.len()].lines().count();
+            return Err(format!(
+                "line {line}: brackets and names may be nested at most {PROTOBUF_DEPTH} levels deep"
+            ));
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,135 @@
+//! Converts between Protobuf payloads and the standard JSON mapping.
+//!
+//! A payload starts with the path of its message within the file: a count and that many indexes. A count of zero means the
+//! first message. The JSON keeps the schema's field names, and has 64-bit integers as numbers so that filters can compare them.
+
+use std::io::{self, Write};
+
+use prost::Message;
+use prost_reflect::{DynamicMessage, MessageDescriptor, SerializeOptions};
+use serde_json::Value;
+use serde_json::ser::{Formatter, Serializer};
+
+use super::ProtobufSchema;
+use crate::limits::{JSON_DEPTH, PROTOBUF_DEPTH, decoded_bytes};
+use crate::payload::{read_zigzag, write_zigzag};
+
+const JSON_OPTIONS: SerializeOptions = SerializeOptions::new()
+    .use_proto_field_name(true)
+    .skip_default_fields(false)
+    .stringify_64_bit_integers(false);
+
+/// A buffer of limited size.
+struct LimitedJson {
+    json: Vec<u8>,
+    limit: usize,
+}
+
+impl Write for LimitedJson {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        if self.json.len() + bytes.len() > self.limit {
+            return Err(io::Error::other(format!("its JSON exceeds {} bytes", self.limit)));
+        }
+        self.json.write(bytes)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+/// A compact formatter of limited depth. Each `Any` is decoded separately, so prost's own limit does not cover them.
+struct DepthLimitedFormatter(usize);
+
+impl Formatter for DepthLimitedFormatter {
+    fn begin_object<W: ?Sized + Write>(&mut self, writer: &mut W) -> io::Result<()> {
+        self.0 += 1;
+        if self.0 > JSON_DEPTH / 2 {
+            return Err(io::Error::other(format!(
+                "its messages are nested more than {} levels deep",
+                JSON_DEPTH / 2
+            )));
+        }
+        writer.write_all(b"{")
+    }
+
+    fn end_object<W: ?Sized + Write>(&mut self, writer: &mut W) -> io::Result<()> {
+        self.0 -= 1;
+        writer.write_all(b"}")
+    }
+}
+
+impl ProtobufSchema {
+    /// Reads the message indexes from the start of `body`.
+    fn message_of(&self, body: &mut &[u8]) -> Option<MessageDescriptor> {
+        let count = usize::try_from(read_zigzag(body)?)
+            .ok()
+            .filter(|&count| count <= PROTOBUF_DEPTH)?;
+        let mut index = || usize::try_from(read_zigzag(body)?).ok();
+        let mut message = self.file.messages().nth(if count == 0 { 0 } else { index()? })?;
+        for _ in 1..count {
+            let index = index()?;
+            // Java leaves out the entries of maps that the text does not spell out.
+            let counted = message
+                .child_messages()
+                .nth(index)
+                .filter(|nested| !nested.is_map_entry());
+            let nested = counted.or_else(|| {
+                message
+                    .child_messages()
+                    .filter(|nested| !nested.is_map_entry())
+                    .nth(index)
+            });
+            message = nested?;
+        }
+        Some(message)
+    }
+
+    pub(crate) fn message_name(&self, mut body: &[u8]) -> Option<String> {
+        Some(self.message_of(&mut body)?.full_name().to_owned())
+    }
+
+    pub(crate) fn decode(&self, mut body: &[u8]) -> Result<String, String> {
+        let descriptor = self
+            .message_of(&mut body)
+            .ok_or("its message indexes name no message of the schema")?;
+        let message = DynamicMessage::decode(descriptor, body).map_err(|error| error.to_string())?;
+        let mut serializer = Serializer::with_formatter(
+            LimitedJson {
+                json: Vec::new(),
+                limit: decoded_bytes(body.len()),
+            },
+            DepthLimitedFormatter(0),
+        );
+        message
+            .serialize_with_options(&mut serializer, &JSON_OPTIONS)
+            .map_err(|error| error.to_string())?;
+        Ok(String::from_utf8(serializer.into_inner().json).expect("JSON is UTF-8"))
+    }
+
+    pub(crate) fn encode(&self, name: Option<&str>, value: Value, out: &mut Vec<u8>) -> Result<(), String> {
+        let descriptor = match name {
+            None => self.file.messages().next().ok_or("the schema has no message")?,
+            Some(name) => {
+                let names = [format!("{}.{name}", self.file.package_name()), name.to_owned()];
+                let found = names
+                    .iter()
+                    .find_map(|name| self.file.parent_pool().get_message_by_name(name));
+                let found = found.filter(|message| message.parent_file() == self.file);
+                found.ok_or_else(|| format!("the schema has no message {name:?}"))?
+            }
+        };
+        // A descriptor's path alternates between field numbers and indexes.
+        let indexes: Vec<i32> = descriptor.path().iter().copied().skip(1).step_by(2).collect();
+        let indexes = if indexes == [0] { &[] } else { &indexes[..] };
+        write_zigzag(out, indexes.len() as i64);
+        for &index in indexes {
+            write_zigzag(out, index.into());
+        }
+        let name = descriptor.full_name().to_owned();
+        let message =
+            DynamicMessage::deserialize(descriptor, value).map_err(|error| format!("{name}: {error}"))?;
+        out.extend(message.encode_to_vec());
+        Ok(())
+    }
+}

@@ -1,0 +1,202 @@
+use serde_json::json;
+
+use super::ProtobufSchema;
+use crate::compatibility::StepBudget;
+
+fn parse(text: &str) -> ProtobufSchema {
+    ProtobufSchema::parse(text, &[]).unwrap_or_else(|reason| panic!("{reason}\n{text}"))
+}
+
+const PROTO3: &str = r#"syntax = "proto3";
+package shop.v1;
+
+import "confluent/meta.proto";
+import "google/protobuf/timestamp.proto";
+
+option java_package = "com.shop";
+
+message Order {
+  reserved 20 to 29;
+  reserved "old";
+  int64 id = 1 [json_name = "ID", (confluent.field_meta) = { params: { key: "a", value: "\"" }, tags: "PII" }];
+  optional string note = 2;
+
+  message Line {
+    .shop.v1.Order Order = 1;
+  }
+
+  map<string, Line> lines = 3;
+  oneof payment {
+    State state = 4;
+    google.protobuf.Timestamp paid_at = 5;
+  }
+}
+
+enum State {
+  NEW = 0;
+  PAID = 1 [deprecated = true];
+}
+
+service Shop {
+  rpc Watch(.shop.v1.Order) returns (stream .shop.v1.Order);
+}
+"#;
+
+const PROTO2: &str = r#"syntax = "proto2";
+
+message A {
+  required string name = 1 [default = "a\"b"];
+  optional bytes raw = 2 [default = "\001"];
+  repeated group Item = 3 {
+    optional double weight = 1 [default = -inf];
+  }
+  extensions 100 to max;
+}
+
+extend A {
+  repeated int32 more = 100 [packed = true];
+}
+"#;
+
+#[test]
+fn text_and_descriptor_print_the_same() {
+    for text in [PROTO3, PROTO2] {
+        let schema = parse(&format!("// A comment.\n{}", text.replace("\n  ", "\n\t")));
+        assert_eq!(schema.print(false), text);
+        assert_eq!(parse(&schema.serialized()).print(false), text);
+    }
+}
+
+#[test]
+fn normalization_sorts_fields() {
+    let [one, other] = ["int32 a = 1; int32 b = 2;", "int32 b = 2; int32 a = 1;"]
+        .map(|fields| parse(&format!("syntax = 'proto3'; message M {{ {fields} }}")));
+    assert_ne!(one.print(false), other.print(false));
+    assert_eq!(one.print(true), other.print(true));
+}
+
+#[test]
+fn message_indexes_survive_printing() {
+    let text =
+        "syntax = 'proto3'; message A {} message B { map<int32, int32> m = 1; message C { sint64 n = 1; } }";
+    for schema in [parse(text), parse(&parse(text).serialized())] {
+        let stored = parse(&schema.print(false));
+        let mut payload = Vec::new();
+        stored
+            .encode(Some("B.C"), json!({"n": -1}), &mut payload)
+            .unwrap();
+        assert_eq!(payload, [4, 2, 2, 8, 1]);
+        assert_eq!(stored.decode(&payload).unwrap(), r#"{"n":-1}"#);
+        assert_eq!(
+            stored.message_name(&[4, 2, 0]).as_deref(),
+            Some("B.C"),
+            "without the map's entry"
+        );
+        assert_eq!(stored.message_name(&[0]).as_deref(), Some("A"));
+        assert!(stored.decode(&[2, 40]).is_err());
+    }
+}
+
+#[test]
+fn bad_schemas_are_rejected_with_the_line() {
+    let deep_option = format!("option (a) = {}{};", "{ a ".repeat(10_000), "}".repeat(10_000));
+    for (text, expected) in [
+        ("syntax = 'proto3';\nmessage M { Missing a = 1; }", "line 2:13"),
+        ("import '/etc/hostname';", "hostname"),
+        ("import 'Cargo.toml';", "add a reference"),
+        ("abcd", "neither"),
+        (&deep_option, "at most 32 levels"),
+        (
+            &format!("option (a){} = 1;", ".a".repeat(10_000)),
+            "at most 32 levels",
+        ),
+    ] {
+        let reason = ProtobufSchema::parse(text, &[]).unwrap_err();
+        assert!(reason.contains(expected), "{reason}");
+    }
+}
+
+#[test]
+fn nested_any_values_are_bounded() {
+    let schema = parse(
+        "syntax = 'proto3'; import 'google/protobuf/any.proto'; message M { google.protobuf.Any a = 1; }",
+    );
+    let field = |tag: u8, bytes: &[u8]| {
+        let mut out = vec![tag];
+        prost::encoding::encode_varint(bytes.len() as u64, &mut out);
+        [&out, bytes].concat()
+    };
+    let nested = (0..2000).fold(Vec::new(), |inner, _| {
+        field(10, &[field(10, b"x/M"), field(18, &inner)].concat())
+    });
+    let reason = schema.decode(&[&[0], &nested[..]].concat()).unwrap_err();
+    assert!(reason.contains("nested"), "{reason}");
+}
+
+#[test]
+fn compatibility_rules_name_the_field() {
+    let file = |body: &str| parse(&format!("message N {{}} message M {{ {body} }}"));
+    for (reader, writer, expected) in [
+        (
+            "optional int64 b = 1; optional bool c = 2;",
+            "optional int32 a = 1; optional N d = 3;",
+            "",
+        ),
+        (
+            "optional string a = 1;",
+            "optional int32 a = 1;",
+            "FIELD_SCALAR_KIND_CHANGED M.a",
+        ),
+        (
+            "optional N a = 1;",
+            "optional int32 a = 1;",
+            "FIELD_KIND_CHANGED M.a",
+        ),
+        (
+            "optional N a = 1;",
+            "optional M a = 1;",
+            "FIELD_NAMED_TYPE_CHANGED M.a",
+        ),
+        (
+            "optional int32 a = 1;",
+            "repeated int32 a = 1;",
+            "FIELD_NUMERIC_LABEL_CHANGED M.a",
+        ),
+        ("required int32 a = 1;", "", "REQUIRED_FIELD_ADDED M.a"),
+        ("", "required int32 a = 1;", "REQUIRED_FIELD_REMOVED M.a"),
+        ("", "message Inner {}", "MESSAGE_REMOVED M.Inner"),
+        ("map<int32, N> b = 1;", "map<int32, N> a = 1;", ""),
+        (
+            "map<string, N> a = 1;",
+            "map<int32, N> a = 1;",
+            "FIELD_SCALAR_KIND_CHANGED M.AEntry.key",
+        ),
+        (
+            "oneof o { N a = 1; }",
+            "oneof o { N a = 1; N b = 2; }",
+            "ONEOF_FIELD_REMOVED M.b",
+        ),
+        ("oneof o { N a = 1; N b = 2; }", "optional N a = 1;", ""),
+        (
+            "oneof p { N a = 1; N b = 2; }",
+            "oneof o { N a = 1; N b = 2; }",
+            "",
+        ),
+        (
+            "oneof o { N a = 1; N b = 2; }",
+            "optional N a = 1; optional N b = 2;",
+            "MULTIPLE_FIELDS_MOVED_TO_ONEOF M.b",
+        ),
+        (
+            "oneof o { N a = 1; N b = 2; }",
+            "oneof o { N a = 1; } optional N b = 2;",
+            "FIELD_MOVED_TO_EXISTING_ONEOF M.b",
+        ),
+    ] {
+        let found = file(reader).check_reads(&file(writer), &mut StepBudget::default());
+        assert_eq!(found.unwrap().summary(), expected, "{reader} reads {writer}");
+    }
+    let found =
+        parse("package a; message M {}").check_reads(&parse("message M {}"), &mut StepBudget::default());
+    assert_eq!(found.unwrap().summary(), "PACKAGE_CHANGED the package");
+}

@@ -1,0 +1,423 @@
+//! Looks up, checks and registers the schema in a request.
+
+use std::collections::HashSet;
+use std::sync::Arc;
+
+use serde::Deserialize;
+use serde_json::Value;
+use uuid::Uuid;
+
+use super::{Registry, RegistryMode, RegistryRecord, SchemaVersion, VersionSelector, missing_reference};
+use crate::compatibility::{CompatibilityLevel, MAX_INCOMPATIBILITIES, StepBudget, TooComplexError};
+use crate::limits::{CONTEXTS, RECORD_BYTES, REFERENCES, REGISTRY_BYTES, SUBJECT_VERSIONS, VERSIONS};
+use crate::parsed::check_size;
+use crate::{
+    ParsedSchema, RegistryError, RegistryErrorCode, SchemaDefinition, SchemaOrigin, SchemaType, subject,
+};
+
+/// The bytes of a schema that count as one step when it is parsed for a comparison.
+const PARSED_BYTES_PER_STEP: usize = 8;
+
+/// The body of a request that registers, looks up or checks a schema.
+#[derive(Clone, Debug, Deserialize)]
+pub(crate) struct SubmittedSchema {
+    #[serde(flatten)]
+    pub(crate) definition: SchemaDefinition,
+    /// The id to import. Clients send 0 or -1 for none.
+    id: Option<i32>,
+    /// The version to import, or the version that the schema is expected to become.
+    version: Option<i32>,
+}
+
+/// A valid submitted schema, in the form in which it would be stored.
+struct CandidateSchema {
+    definition: SchemaDefinition,
+    parsed: ParsedSchema,
+    normalize: bool,
+    fingerprint: Uuid,
+}
+
+fn not_permitted(message: String) -> RegistryError {
+    RegistryErrorCode::NotPermitted.error(message)
+}
+
+impl Registry {
+    fn candidate(
+        &self,
+        subject: &str,
+        submitted: &SubmittedSchema,
+        normalize: bool,
+    ) -> Result<CandidateSchema, RegistryError> {
+        let context = subject::split(subject).0;
+        let is_import = self.mode(subject) == RegistryMode::Import;
+        let normalize = normalize || self.config(subject).normalize == Some(true);
+        let mut definition = submitted.definition.clone();
+        check_size(&definition.schema)?;
+        if definition.references.len() > REFERENCES {
+            let count = definition.references.len();
+            return Err(RegistryError::invalid_schema(format!(
+                "it has {count} references, and the limit is {REFERENCES}"
+            )));
+        }
+        let mut names = HashSet::new();
+        for reference in &mut definition.references {
+            if !names.insert(reference.name.clone()) {
+                return Err(RegistryError::invalid_schema(format!(
+                    "two references are named {:?}",
+                    reference.name
+                )));
+            }
+            let referenced = subject::of_reference(context, &reference.subject);
+            let selector = match reference.version {
+                -1 => VersionSelector::Latest,
+                number => VersionSelector::Number(number),
+            };
+            let found = self.select(&referenced, selector, is_import);
+            reference.version = found
+                .map_err(|_| missing_reference(&referenced, reference.version))?
+                .version;
+        }
+        if normalize && !is_import {
+            definition.references.sort();
+        }
+        for (name, part) in [
+            ("metadata", &mut definition.metadata),
+            ("ruleSet", &mut definition.rule_set),
+        ] {
+            match part {
+                None | Some(Value::Object(_)) => {}
+                Some(_) => {
+                    return Err(RegistryError::invalid_schema(format!(
+                        "{name:?} must be an object"
+                    )));
+                }
+            }
+        }
+        let origin = if is_import {
+            SchemaOrigin::Stored
+        } else {
+            SchemaOrigin::Submitted
+        };
+        let parsed = self.parse_definition(&definition, context, origin)?;
+        let fingerprint = parsed.fingerprint(&definition.schema, normalize);
+        // An import keeps its text, and with it its GUID. A descriptor is not text.
+        if !is_import
+            || (definition.schema_type == SchemaType::Protobuf && !definition.schema.contains([';', '{']))
+        {
+            definition.schema = parsed.stored_text(&definition.schema, normalize);
+        }
+        Ok(CandidateSchema {
+            definition,
+            parsed,
+            normalize,
+            fingerprint,
+        })
+    }
+
+    /// Whether a version has the candidate's schema. A candidate without metadata or rules matches any, because
+    /// serializers know only the text.
+    fn is_same(&self, version: &SchemaVersion, candidate: &CandidateSchema) -> bool {
+        let (known, wanted) = (&*version.definition, &candidate.definition);
+        let fingerprint = || {
+            Some(
+                self.parse(version)
+                    .ok()?
+                    .fingerprint(&known.schema, candidate.normalize),
+            )
+        };
+        known.schema_type == wanted.schema_type
+            && (wanted.metadata.is_none() || wanted.metadata == known.metadata)
+            && (wanted.rule_set.is_none() || wanted.rule_set == known.rule_set)
+            && known.references.len() == wanted.references.len()
+            && wanted
+                .references
+                .iter()
+                .all(|reference| known.references.contains(reference))
+            && (known.schema == wanted.schema
+                || *version.fingerprints[usize::from(candidate.normalize)].get_or_init(fingerprint)
+                    == Some(candidate.fingerprint))
+    }
+
+    /// The latest version of a subject that has the candidate's schema.
+    fn latest_same(
+        &self,
+        subject: &str,
+        candidate: &CandidateSchema,
+        deleted: bool,
+    ) -> Option<&Arc<SchemaVersion>> {
+        let find = |deleted| {
+            self.versions_of(subject, deleted)
+                .rfind(|version| self.is_same(version, candidate))
+        };
+        find(false).or_else(|| deleted.then(|| find(true))?)
+    }
+
+    /// The version of a subject that has the submitted schema.
+    pub(crate) fn look_up(
+        &self,
+        subject: &str,
+        submitted: &SubmittedSchema,
+        normalize: bool,
+        deleted: bool,
+    ) -> Result<&Arc<SchemaVersion>, RegistryError> {
+        self.select(subject, VersionSelector::Latest, deleted)?;
+        let found = self.latest_same(subject, &self.candidate(subject, submitted, normalize)?, deleted);
+        found.ok_or_else(|| RegistryErrorCode::SchemaNotFound.error("Schema not found"))
+    }
+
+    /// The reasons why the submitted schema is incompatible with one version, or with those that the subject's level names.
+    pub(crate) fn test_compatibility(
+        &self,
+        subject: &str,
+        selector: Option<VersionSelector>,
+        submitted: &SubmittedSchema,
+        normalize: bool,
+    ) -> Result<Vec<String>, RegistryError> {
+        let selected = match selector {
+            Some(VersionSelector::Number(number)) => {
+                let found = self.version(subject, number).filter(|found| !found.deleted);
+                Some(found.ok_or_else(|| RegistryError::version_not_found(number))?)
+            }
+            Some(VersionSelector::Latest) => self.versions_of(subject, false).next_back(),
+            None => None,
+        };
+        let candidate = self.candidate(subject, submitted, normalize)?;
+        if selected.is_none() && self.latest_same(subject, &candidate, false).is_some() {
+            // Registering it would succeed.
+            return Ok(Vec::new());
+        }
+        self.incompatibilities(subject, &candidate, selected)
+    }
+
+    fn incompatibilities(
+        &self,
+        subject: &str,
+        candidate: &CandidateSchema,
+        only: Option<&Arc<SchemaVersion>>,
+    ) -> Result<Vec<String>, RegistryError> {
+        let config = self.config(subject);
+        let level = config.compatibility_level.unwrap_or_default();
+        let group = config.compatibility_group.as_deref();
+        let is_in_group = |version: &&Arc<SchemaVersion>| {
+            let own = group.and_then(|group| Some((group, candidate.definition.property(group)?)));
+            own.is_none_or(|(group, own)| version.definition.property(group) == Some(own))
+        };
+        let earlier = self.versions_of(subject, false).rev().filter(is_in_group);
+        let earlier = earlier.filter(|version| only.is_none_or(|only| only.version == version.version));
+        let too_complex = |error: TooComplexError| {
+            RegistryError::invalid_schema(format!(
+                "the {level} check gave up, because {error}; choose a less strict level"
+            ))
+        };
+        let (mut budget, mut messages) = (StepBudget::default(), Vec::new());
+        for version in earlier.take(level.versions()) {
+            let number = version.version;
+            let old = self.parse(version).map_err(|error| {
+                let none = CompatibilityLevel::None;
+                RegistryError::invalid_schema(format!(
+                    "version {number} cannot be compared; delete it, or set the level to {none}. {error}"
+                ))
+            })?;
+            budget
+                .spend(old.source_bytes() / PARSED_BYTES_PER_STEP)
+                .map_err(too_complex)?;
+            if level.is_backward() {
+                let found = candidate
+                    .parsed
+                    .check_reads(&old, &mut budget)
+                    .map_err(too_complex)?
+                    .0;
+                messages.extend(
+                    found
+                        .iter()
+                        .map(|found| format!("{found} (reader: the new schema, writer: version {number})")),
+                );
+            }
+            if level.is_forward() {
+                let found = old
+                    .check_reads(&candidate.parsed, &mut budget)
+                    .map_err(too_complex)?
+                    .0;
+                messages.extend(
+                    found
+                        .iter()
+                        .map(|found| format!("{found} (reader: version {number}, writer: the new schema)")),
+                );
+            }
+            if !messages.is_empty() {
+                break;
+            }
+        }
+        messages.truncate(MAX_INCOMPATIBILITIES);
+        Ok(messages)
+    }
+
+    /// Registers a schema. There is no record if the subject already has it.
+    pub(crate) fn register(
+        &self,
+        subject: &str,
+        submitted: &SubmittedSchema,
+        normalize: bool,
+    ) -> Result<(Arc<SchemaVersion>, Option<RegistryRecord>), RegistryError> {
+        subject::validate(subject)?;
+        let (context, name) = subject::split(subject);
+        if name.is_empty() {
+            let message = format!("The specified subject {subject:?} is not valid: its name is empty.");
+            return Err(RegistryErrorCode::InvalidSubject.error(message));
+        }
+        let mut candidate = self.candidate(subject, submitted, normalize)?;
+        let [wanted_id, wanted_version] =
+            [submitted.id, submitted.version].map(|number| number.filter(|&number| number > 0));
+        let mut existing = self.versions_of(subject, false).rev().filter(|version| {
+            wanted_id.is_none_or(|id| id == version.id)
+                && wanted_version.is_none_or(|number| number == version.version)
+        });
+        if let Some(existing) = existing.find(|version| self.is_same(version, &candidate)) {
+            return Ok((Arc::clone(existing), None));
+        }
+        self.check_writable(subject)?;
+        let last = self
+            .versions_of(subject, true)
+            .next_back()
+            .map_or(0, |last| last.version);
+        let next = last
+            .checked_add(1)
+            .ok_or_else(|| not_permitted(format!("Subject {subject} has no version number left.")));
+        let (id, version) = match (self.mode(subject) == RegistryMode::Import, wanted_id) {
+            (true, Some(id)) => {
+                let version = wanted_version.map_or(next, Ok)?;
+                self.check_import(subject, id, version, &mut candidate)?;
+                (id, version)
+            }
+            (true, None) => {
+                return Err(not_permitted(format!(
+                    "Subject {subject} is in import mode, so the request needs an id."
+                )));
+            }
+            (false, Some(_)) => {
+                return Err(not_permitted(format!(
+                    "Subject {subject} is not in import mode, so it takes no id."
+                )));
+            }
+            (false, None) => {
+                let next = next?;
+                if wanted_version.is_some_and(|wanted| wanted != next) {
+                    return Err(RegistryError::invalid_schema(format!(
+                        "the subject's next version is {next}"
+                    )));
+                }
+                (self.accept(subject, &mut candidate)?, next)
+            }
+        };
+        let guid = self.versions_with_id(context, id).next().map(|known| known.guid);
+        let version = SchemaVersion {
+            subject: subject.into(),
+            version,
+            id,
+            guid: guid.unwrap_or_else(|| candidate.definition.guid()),
+            definition: Arc::new(candidate.definition),
+            deleted: false,
+            fingerprints: Default::default(),
+        };
+        let record = RegistryRecord::of_version(&version, false);
+        self.check_room(&version, &record)?;
+        Ok((Arc::new(version), Some(record)))
+    }
+
+    /// Checks that an imported schema replaces no other one.
+    fn check_import(
+        &self,
+        subject: &str,
+        id: i32,
+        version: i32,
+        candidate: &mut CandidateSchema,
+    ) -> Result<(), RegistryError> {
+        if let Some(known) = self.versions_with_id(subject::split(subject).0, id).next() {
+            if !self.is_same(known, candidate) {
+                return Err(not_permitted(format!(
+                    "Overwrite new schema with id {id} is not permitted."
+                )));
+            }
+            candidate.definition = SchemaDefinition::clone(&known.definition);
+        }
+        match self.version(subject, version).filter(|known| known.id != id) {
+            Some(known) => Err(RegistryErrorCode::IdMismatch.error(format!(
+                "Version {version} of subject '{subject}' has the id {}, not {id}.",
+                known.id
+            ))),
+            None => Ok(()),
+        }
+    }
+
+    /// Checks a new version's compatibility, and returns its id. It inherits the latest version's metadata and rules
+    /// unless it has its own.
+    fn accept(&self, subject: &str, candidate: &mut CandidateSchema) -> Result<i32, RegistryError> {
+        if let Some(latest) = self.versions_of(subject, false).next_back() {
+            let (new, old) = (&mut candidate.definition, &latest.definition);
+            new.metadata = new.metadata.take().or_else(|| old.metadata.clone());
+            new.rule_set = new.rule_set.take().or_else(|| old.rule_set.clone());
+        }
+        let messages = self.incompatibilities(subject, candidate, None)?;
+        if !messages.is_empty() {
+            let level = self.config(subject).compatibility_level.unwrap_or_default();
+            return Err(RegistryErrorCode::Incompatible.error(format!(
+                "Schema being registered is incompatible with an earlier schema for subject \"{subject}\" at the level {level}: {}",
+                messages.join("; ")
+            )));
+        }
+        let definition = &candidate.definition;
+        if definition.schema_type == SchemaType::Protobuf {
+            // Clients get the printed text, and a hand-made descriptor may have no valid one.
+            self.parse_definition(definition, subject::split(subject).0, SchemaOrigin::Stored)?;
+        }
+        let context = subject::split(subject).0;
+        let mut same = self
+            .versions_with_guid(definition.guid())
+            .filter(|known| known.context() == context);
+        let has_same_contract = |known: &&Arc<SchemaVersion>| {
+            (&known.definition.metadata, &known.definition.rule_set)
+                == (&definition.metadata, &definition.rule_set)
+        };
+        let known = same.find(|known| *known.definition == *definition);
+        match known.or_else(|| {
+            self.latest_same(subject, candidate, true)
+                .filter(has_same_contract)
+        }) {
+            Some(known) => {
+                candidate.definition = SchemaDefinition::clone(&known.definition);
+                Ok(known.id)
+            }
+            None => {
+                let next = self.highest_id(context).checked_add(1);
+                next.ok_or_else(|| {
+                    not_permitted(format!(
+                        "The context {context} has no id left; use another context."
+                    ))
+                })
+            }
+        }
+    }
+
+    fn check_room(&self, version: &SchemaVersion, record: &RegistryRecord) -> Result<(), RegistryError> {
+        let record_bytes = record.key.len() + record.value.as_ref().map_or(0, Vec::len);
+        if record_bytes > RECORD_BYTES {
+            return Err(RegistryError::invalid_schema(format!(
+                "with its references, metadata and rules it takes {record_bytes} bytes, and the limit is {RECORD_BYTES}"
+            )));
+        }
+        let full = if self.versions_of(&version.subject, true).count() >= SUBJECT_VERSIONS {
+            format!("The subject has reached its limit of {SUBJECT_VERSIONS} versions")
+        } else if self.versions.len() >= VERSIONS || self.bytes + version.size() > REGISTRY_BYTES {
+            format!("The registry has reached its limit of {VERSIONS} versions or {REGISTRY_BYTES} bytes")
+        } else if self.highest_ids.len() >= CONTEXTS
+            && self.contexts().all(|context| context != version.context())
+        {
+            return Err(not_permitted(format!(
+                "The registry has reached its limit of {CONTEXTS} contexts; use an existing one."
+            )));
+        } else {
+            return Ok(());
+        };
+        Err(not_permitted(format!("{full}; delete old versions permanently.")))
+    }
+}

@@ -1,0 +1,414 @@
+use std::collections::HashSet;
+
+use proptest::prelude::*;
+use serde_json::{Value, json};
+
+use super::{RequiredPermission, RestRequest, plan};
+use crate::limits::{REFERENCE_DEPTH, SCHEMA_BYTES};
+use crate::{Registry, RegistryError, RegistryRecord};
+
+/// A registry with its log. Subjects that start with `secret` are hidden from listings.
+#[derive(Default)]
+struct TestRegistry {
+    registry: Registry,
+    log: Vec<RegistryRecord>,
+}
+
+impl TestRegistry {
+    fn append(&mut self, record: RegistryRecord) {
+        self.registry
+            .apply(self.log.len() as i64, &record.key, record.value.as_deref())
+            .unwrap();
+        self.log.push(record);
+    }
+
+    fn call(&mut self, line: &str, body: Value) -> Result<Value, RegistryError> {
+        let (method, target) = line.split_once(' ').unwrap();
+        let request = RestRequest::parse(method, target, body.to_string().as_bytes())?;
+        let planned = plan(&self.registry, &request, &|subject| {
+            !subject.starts_with("secret")
+        })?;
+        assert!(planned.records.is_empty() || request.change().is_some());
+        planned.records.into_iter().for_each(|record| self.append(record));
+        Ok(planned.body)
+    }
+
+    fn ok(&mut self, line: &str) -> Value {
+        self.call(line, Value::Null)
+            .unwrap_or_else(|error| panic!("{line}: {error}"))
+    }
+
+    fn code(&mut self, line: &str, body: Value) -> u32 {
+        self.call(line, body).expect_err(line).error_code
+    }
+
+    fn register(&mut self, subject: &str, body: Value) -> Result<i64, RegistryError> {
+        Ok(
+            self.call(&format!("POST /subjects/{subject}/versions"), body)?["id"]
+                .as_i64()
+                .unwrap(),
+        )
+    }
+
+    fn set(&mut self, target: &str, body: Value) {
+        self.call(&format!("PUT {target}"), body).unwrap();
+    }
+
+    /// The registry that a broker loads after compaction has removed old records and tombstones.
+    fn compacted(&self) -> Self {
+        let mut seen = HashSet::new();
+        let kept: Vec<_> = self
+            .log
+            .iter()
+            .rev()
+            .filter(|record| seen.insert(&record.key) && record.value.is_some())
+            .collect();
+        let mut loaded = Self::default();
+        kept.into_iter()
+            .rev()
+            .for_each(|record| loaded.append(record.clone()));
+        loaded
+    }
+}
+
+fn avro(fields: Value) -> Value {
+    json!({"schema": json!({"type": "record", "name": "R", "fields": fields}).to_string()})
+}
+
+/// Schemas that differ only in a default, and so are compatible with each other.
+fn numbered(number: usize) -> Value {
+    avro(json!([{"name": "a", "type": "int", "default": number}]))
+}
+
+#[test]
+fn a_schema_has_one_id_in_each_context() {
+    let mut test = TestRegistry::default();
+    assert_eq!(test.register("a", numbered(1)), Ok(1));
+    assert_eq!(test.register("a", numbered(2)), Ok(2));
+    assert_eq!(test.register("b", numbered(2)), Ok(2));
+    let reordered = r#"{ "type": "record", "name": "R", "fields": [{"type": {"type": "int"}, "name": "a", "default": 1}] }"#;
+    assert_eq!(test.register("a", json!({"schema": reordered})), Ok(1));
+    assert_eq!(test.log.len(), 3);
+    assert_eq!(test.register(":.eu:c", numbered(2)), Ok(1));
+    assert_eq!(test.ok("GET /schemas/ids/1")["schema"], numbered(1)["schema"]);
+    for target in [
+        "/schemas/ids/1?subject=:.eu:",
+        "/schemas/ids/1?subject=c",
+        "/contexts/.eu/schemas/ids/1",
+    ] {
+        assert_eq!(
+            test.ok(&format!("GET {target}"))["schema"],
+            numbered(2)["schema"],
+            "{target}"
+        );
+    }
+    let guid = test.ok("GET /contexts/eu/subjects/c/versions/latest")["guid"].take();
+    assert_eq!(
+        test.ok(&format!("GET /schemas/guids/{}/subjects", guid.as_str().unwrap())),
+        json!([":.eu:c", "a", "b"])
+    );
+    assert_eq!(test.ok("GET /contexts"), json!([".", ".eu"]));
+    assert_eq!(
+        test.ok("GET /subjects?subjectPrefix=&offset=1&limit=5"),
+        json!(["b"])
+    );
+    assert_eq!(
+        test.ok("GET /schemas/ids/2/versions"),
+        json!([{"subject": "a", "version": 2}, {"subject": "b", "version": 1}])
+    );
+    assert_eq!(
+        test.ok("GET /schemas?latestOnly=true").as_array().unwrap().len(),
+        2
+    );
+    assert_eq!(test.call("POST /subjects/a", numbered(1)).unwrap()["version"], 1);
+    assert_eq!(test.code("POST /subjects/a", numbered(3)), 40403);
+    for (line, code) in [
+        ("GET /subjects/c/versions", 40401),
+        ("GET /subjects/a/versions/3", 40402),
+        ("GET /subjects/a/versions/0", 42202),
+        ("GET /schemas/ids/3", 40403),
+        ("GET /associations/resources/-/orders", 404),
+        ("PUT /subjects/a", 405),
+        ("DELETE /config//", 0),
+    ] {
+        assert_eq!(
+            test.call(line, Value::Null)
+                .map_or_else(|error| error.error_code, |_| 0),
+            code,
+            "{line}"
+        );
+    }
+}
+
+#[test]
+fn levels_choose_the_versions_and_the_direction() {
+    let (none, optional) = (avro(json!([])), numbered(0));
+    let required = avro(json!([{"name": "a", "type": "int"}]));
+    for (level, accepts_required, accepts_removal) in [
+        ("BACKWARD", true, true),
+        ("BACKWARD_TRANSITIVE", false, true),
+        ("FORWARD", true, true),
+        ("FORWARD_TRANSITIVE", true, false),
+        ("FULL", true, true),
+        ("FULL_TRANSITIVE", false, false),
+        ("NONE", true, true),
+    ] {
+        let mut test = TestRegistry::default();
+        test.set("/config", json!({"compatibility": level}));
+        for (subject, first, last, expected) in [
+            ("a", &none, &required, accepts_required),
+            ("b", &required, &none, accepts_removal),
+        ] {
+            test.register(subject, first.clone()).unwrap();
+            test.register(subject, optional.clone()).unwrap();
+            let tested = test.call(
+                &format!("POST /compatibility/subjects/{subject}/versions"),
+                last.clone(),
+            );
+            assert_eq!(tested.unwrap()["is_compatible"], expected, "{level} {subject}");
+            assert_eq!(
+                test.register(subject, last.clone()).is_ok(),
+                expected,
+                "{level} {subject}"
+            );
+        }
+    }
+    let mut test = TestRegistry::default();
+    test.register("a", none).unwrap();
+    let error = test.register("a", required.clone()).unwrap_err();
+    assert!(
+        error.status() == 409
+            && error
+                .message
+                .contains("READER_FIELD_MISSING_DEFAULT_VALUE at R.a"),
+        "{error}"
+    );
+    assert_eq!(test.code("GET /config/a", Value::Null), 40408);
+    assert_eq!(test.code("PUT /config/a", json!({"alias": "b"})), 422);
+    test.set("/config/a", json!({"compatibility": "forward"}));
+    test.set("/config/a", json!({"normalize": true}));
+    assert_eq!(
+        test.ok("GET /config/a"),
+        json!({"compatibilityLevel": "FORWARD", "normalize": true})
+    );
+    assert_eq!(test.register("a", required), Ok(2));
+}
+
+#[test]
+fn deletion_is_soft_first_and_respects_references() {
+    let mut test = TestRegistry::default();
+    test.register("base", numbered(1)).unwrap();
+    let user =
+        json!({"schema": r#"["null","R"]"#, "references": [{"name": "R", "subject": "base", "version": -1}]});
+    assert_eq!(test.register("user", user.clone()), Ok(2));
+    assert_eq!(test.ok("GET /subjects/base/versions/1/referencedby"), json!([2]));
+    assert_eq!(test.code("DELETE /subjects/base", Value::Null), 42206);
+    assert_eq!(
+        test.code("DELETE /subjects/user?permanent=true", Value::Null),
+        40405
+    );
+    assert_eq!(test.ok("DELETE /subjects/user"), json!([1]));
+    assert_eq!(test.code("DELETE /subjects/user", Value::Null), 40404);
+    assert_eq!(test.ok("DELETE /subjects/base/versions/latest"), 1);
+    assert_eq!(test.register("other", user).unwrap_err().error_code, 42201);
+    assert_eq!(
+        (test.ok("GET /subjects"), test.ok("GET /subjects?deleted=true")),
+        (json!([]), json!(["base", "user"]))
+    );
+    assert_eq!(test.ok("GET /schemas/ids/2")["references"][0]["version"], 1);
+    assert_eq!(
+        test.code("DELETE /subjects/base?permanent=true", Value::Null),
+        42206
+    );
+    test.ok("DELETE /subjects/user?permanent=true");
+    assert_eq!(test.code("GET /schemas/ids/2", Value::Null), 40403);
+    let again = test.call("POST /subjects/base/versions", numbered(1)).unwrap();
+    assert_eq!((&again["id"], &again["version"]), (&json!(1), &json!(2)));
+    assert_eq!(test.compacted().register("new", numbered(9)), Ok(3));
+}
+
+#[test]
+fn an_import_keeps_ids_versions_and_text() {
+    let mut test = TestRegistry::default();
+    let imported = |id: i32, version: i32, text: &str| json!({"schema": text, "id": id, "version": version});
+    test.register("a", numbered(1)).unwrap();
+    assert_eq!(
+        test.register("b", imported(70, 3, "\"int\""))
+            .unwrap_err()
+            .error_code,
+        42205
+    );
+    assert_eq!(test.code("PUT /mode", json!({"mode": "IMPORT"})), 42205);
+    test.set("/mode/b", json!({"mode": "IMPORT"}));
+    assert_eq!(test.register("b", imported(70, 3, " \"int\" ")), Ok(70));
+    assert_eq!(test.register("b", imported(60, 2, "\"string\"")), Ok(60));
+    assert_eq!(
+        test.register("b", imported(1, 4, "\"long\""))
+            .unwrap_err()
+            .error_code,
+        42205
+    );
+    assert_eq!(
+        test.register("b", imported(71, 3, "\"long\""))
+            .unwrap_err()
+            .error_code,
+        42207
+    );
+    assert_eq!(test.ok("GET /subjects/b/versions/latest/schema"), " \"int\" ");
+    assert_eq!(test.register("a", numbered(2)), Ok(71));
+    test.set("/mode", json!({"mode": "READONLY"}));
+    assert_eq!(test.register("a", numbered(2)), Ok(71));
+    assert_eq!(test.register("a", numbered(3)).unwrap_err().error_code, 42205);
+    assert_eq!(test.code("DELETE /subjects/a", Value::Null), 42205);
+}
+
+#[test]
+fn another_registrys_records_keep_their_ids_and_can_be_deleted() {
+    let mut test = TestRegistry::default();
+    let schema = |subject: &str, id: i32, text: &str| json!({"subject": subject, "version": 1, "id": id, "schema": text, "ts": 1});
+    for (key, value) in [
+        (json!({"keytype": "NOOP", "magic": 0}), Value::Null),
+        (
+            json!({"keytype": "CONTEXT", "tenant": "default", "context": ".x"}),
+            json!({"context": ".x"}),
+        ),
+        (
+            json!({"keytype": "SCHEMA", "subject": "a", "version": 1, "magic": 1, "seq": 2, "node": 0}),
+            schema("a", 41, "{\"type\": \"int\"}"),
+        ),
+        (
+            json!({"keytype": "SCHEMA", "subject": "b", "version": 1, "magic": 1, "seq": 2, "node": 1}),
+            schema("b", 41, "\"long\""),
+        ),
+        (
+            json!({"keytype": "CONFIG", "subject": "a", "magic": 0}),
+            json!({"compatibilityLevel": "FULL", "validateFields": true}),
+        ),
+    ] {
+        let value = (!value.is_null()).then(|| value.to_string().into_bytes());
+        test.append(RegistryRecord {
+            key: key.to_string().into_bytes(),
+            value,
+        });
+    }
+    assert!(test.registry.apply(9, b"junk", None).is_err());
+    assert!(
+        test.registry
+            .apply(9, br#"{"keytype":"SCHEMA"}"#, Some(br#"{"id":50}"#))
+            .is_err()
+    );
+    assert_eq!(
+        test.ok("GET /subjects"),
+        json!(["a"]),
+        "b lost the race for its id"
+    );
+    assert_eq!(test.ok("GET /config/a"), json!({"compatibilityLevel": "FULL"}));
+    assert_eq!(test.register("a", json!({"schema": "\"int\""})), Ok(41));
+    assert_eq!(test.register("c", numbered(1)), Ok(51));
+    assert_eq!(
+        test.log.last().unwrap().key,
+        br#"{"keytype":"SCHEMA","subject":"c","version":1,"magic":1}"#
+    );
+    test.ok("DELETE /subjects/a");
+    test.ok("DELETE /subjects/a?permanent=true");
+    let mut loaded = test.compacted();
+    assert_eq!(
+        loaded.code("GET /subjects/a/versions?deleted=true", Value::Null),
+        40401
+    );
+    assert_eq!(loaded.code("GET /config/a", Value::Null), 40408);
+}
+
+#[test]
+fn limits_are_named_in_their_errors() {
+    let mut test = TestRegistry::default();
+    let error = test
+        .register("a", json!({"schema": " ".repeat(SCHEMA_BYTES + 1)}))
+        .unwrap_err();
+    assert!(error.message.contains("the limit is 524288"), "{error}");
+    let link = |number: usize| {
+        let references = number
+            .checked_sub(1)
+            .map(|before| json!([{"name": "x", "subject": format!("s{before}"), "version": 1}]));
+        json!({"schema": "\"int\"", "references": references})
+    };
+    let failed =
+        (0..100).find_map(|number| Some((number, test.register(&format!("s{number}"), link(number)).err()?)));
+    let (number, error) = failed.unwrap();
+    assert!(
+        number == REFERENCE_DEPTH + 1 && error.message.contains("chain"),
+        "{number} {error}"
+    );
+}
+
+#[test]
+fn hidden_subjects_stay_hidden() {
+    let mut test = TestRegistry::default();
+    test.register("secret", numbered(1)).unwrap();
+    assert_eq!(
+        (test.ok("GET /subjects"), test.ok("GET /schemas")),
+        (json!([]), json!([]))
+    );
+    assert_eq!(test.code("GET /schemas/ids/1?subject=open", Value::Null), 40301);
+    test.register("open", numbered(1)).unwrap();
+    assert_eq!(
+        test.ok("GET /schemas/ids/1/subjects?subject=secret"),
+        json!(["open"])
+    );
+    let permissions = |method, target, body: Value| {
+        RestRequest::parse(method, target, body.to_string().as_bytes())
+            .unwrap()
+            .permissions()
+    };
+    let referring = json!({"schema": "", "references": [{"name": "R", "subject": "secret", "version": 1}]});
+    assert_eq!(
+        permissions("POST", "/subjects/:.:a%2Fb/versions", referring),
+        [
+            RequiredPermission::Register("a/b".to_owned()),
+            RequiredPermission::Read("secret".to_owned())
+        ]
+    );
+    for (target, mode) in [
+        ("/mode/a", "IMPORT"),
+        ("/mode/:.:", "READONLY"),
+        ("/contexts/.eu/mode", "READONLY"),
+    ] {
+        assert_eq!(
+            permissions("PUT", target, json!({"mode": mode})),
+            [RequiredPermission::ConfigureRegistry]
+        );
+    }
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig { rng_seed: proptest::test_runner::RngSeed::Fixed(1), ..ProptestConfig::default() })]
+    #[test]
+    fn compaction_changes_nothing_and_no_id_gets_a_second_schema(
+        steps in proptest::collection::vec((0..8, 0..2_usize, 1..4_usize), 1..40),
+    ) {
+        let mut test = TestRegistry::default();
+        let mut meanings = std::collections::HashMap::new();
+        for (action, subject, number) in steps {
+            let target = match action {
+                0 => format!("s{subject}"),
+                1 => format!("s{subject}?permanent=true"),
+                2 => format!("s{subject}/versions/{number}"),
+                3 => format!("s{subject}/versions/{number}?permanent=true"),
+                4 => {
+                    let (mut loaded, all) = (test.compacted(), "GET /schemas?deleted=true");
+                    prop_assert_eq!(loaded.ok(all), test.ok(all));
+                    test = loaded;
+                    continue;
+                }
+                _ => {
+                    let id = test.register(&format!("s{subject}"), numbered(number)).unwrap();
+                    prop_assert_eq!(*meanings.entry(id).or_insert(number), number);
+                    continue;
+                }
+            };
+            if let Err(error) = test.call(&format!("DELETE /subjects/{target}"), Value::Null) {
+                prop_assert_eq!(error.status(), 404);
+            }
+        }
+    }
+}

@@ -1,0 +1,114 @@
+"""Confluent's serializers write Avro, Protobuf and JSON Schema records, and evolve each schema after the leader of
+`_schemas` has been killed. New deserializers and `ottla consume --decode` then read everything."""
+
+import json
+import time
+from collections.abc import Callable
+from typing import Any
+
+from confluent_kafka import Consumer, Producer, TopicPartition
+from confluent_kafka.schema_registry import SchemaRegistryClient
+from confluent_kafka.schema_registry.avro import AvroDeserializer, AvroSerializer
+from confluent_kafka.schema_registry.error import SchemaRegistryError
+from confluent_kafka.schema_registry.json_schema import JSONDeserializer, JSONSerializer
+from confluent_kafka.schema_registry.protobuf import ProtobufDeserializer, ProtobufSerializer
+from confluent_kafka.serialization import MessageField, SerializationContext
+from google.protobuf import descriptor_pb2, descriptor_pool, json_format, message_factory
+
+from schemas import cluster
+
+RECORDS = 100
+FORMATS = ("avro", "protobuf", "json")
+# Version 2 adds an optional field. Version 3 changes the type of `id`, which no format allows.
+FIELDS = {1: {"id": "int"}, 2: {"id": "int", "note": "text"}, 3: {"id": "text"}}
+
+
+def new_client() -> SchemaRegistryClient:
+    return SchemaRegistryClient({"url": ",".join(f"http://127.0.0.1:{port}" for port in cluster.PORTS.values())})
+
+
+def avro_schema(version: int) -> str:
+    types = {"int": {"type": "int"}, "text": {"type": "string", "default": ""}}
+    fields = [{"name": name, **types[kind]} for name, kind in FIELDS[version].items()]
+    return json.dumps({"type": "record", "name": "Order", "fields": fields})
+
+
+def json_schema(version: int) -> str:
+    properties = {name: {"type": "integer" if kind == "int" else "string"} for name, kind in FIELDS[version].items()}
+    return json.dumps({"title": "Order", "type": "object", "properties": properties, "additionalProperties": False})
+
+
+def message_class(version: int) -> Any:
+    field = descriptor_pb2.FieldDescriptorProto
+    file = descriptor_pb2.FileDescriptorProto(name="order.proto", package="shop", syntax="proto3")
+    file.message_type.add(name="Unused")
+    order = file.message_type.add(name="Order")
+    for number, (name, kind) in enumerate(FIELDS[version].items(), 1):
+        order.field.add(name=name, number=number, label=field.LABEL_OPTIONAL, type=field.TYPE_INT32 if kind == "int" else field.TYPE_STRING)
+    added = descriptor_pool.DescriptorPool().AddSerializedFile(file.SerializeToString())
+    return message_factory.GetMessageClass(added.message_types_by_name["Order"])
+
+
+def serializer(topic: str, version: int) -> Callable[[dict[str, Any]], bytes]:
+    context, client = SerializationContext(topic, MessageField.VALUE), new_client()
+    if topic == "protobuf":
+        order = message_class(version)
+        protobuf = ProtobufSerializer(order, client)
+        return lambda value: protobuf(order(**value), context)
+    other = AvroSerializer(client, avro_schema(version)) if topic == "avro" else JSONSerializer(json_schema(version), client)
+    return lambda value: other(value, context)
+
+
+def deserializer(topic: str) -> Callable[[bytes], dict[str, Any]]:
+    context, client = SerializationContext(topic, MessageField.VALUE), new_client()
+    if topic == "protobuf":
+        protobuf = ProtobufDeserializer(message_class(2), schema_registry_client=client)
+        return lambda payload: json_format.MessageToDict(protobuf(payload, context))
+    other = AvroDeserializer(client) if topic == "avro" else JSONDeserializer(None, schema_registry_client=client)
+    return lambda payload: other(payload, context)
+
+
+def orders(version: int) -> list[dict[str, Any]]:
+    note = {"note": "gift"} if version == 2 else {}
+    return [{"id": version * 1000 + number, **note} for number in range(RECORDS)]
+
+
+def write(producer: Producer, version: int) -> None:
+    failures = []
+    for topic in FORMATS:
+        started, serialize = time.monotonic(), serializer(topic, version)
+        payloads = [serialize(order) for order in orders(version)]
+        print(f"{topic} version {version}: id {int.from_bytes(payloads[0][1:5])} after {time.monotonic() - started:.2f} s")
+        for payload in payloads:
+            producer.produce(topic, payload, on_delivery=lambda error, _: failures.append(error))
+    assert producer.flush(60) == 0 and not any(failures), failures
+
+
+def main() -> None:
+    for topic in FORMATS:
+        cluster.ottla("topics", "create", topic, "-p", "1", "-r", "3", "--config", "confluent.value.schema.validation=true")
+    producer = Producer({"bootstrap.servers": cluster.BOOTSTRAP, "enable.idempotence": True, "log_level": 0})
+    write(producer, 1)
+    leader = producer.list_topics("_schemas").topics["_schemas"].partitions[0].leader
+    cluster.kill(leader)
+    print(f"killed broker {leader}, the leader of _schemas")
+    write(producer, 2)
+    consumer = Consumer({"bootstrap.servers": cluster.BOOTSTRAP, "group.id": "check", "log_level": 0})
+    for topic in FORMATS:
+        try:
+            serializer(topic, 3)({"id": "x"})
+            raise AssertionError(f"{topic} accepted an incompatible schema")
+        except SchemaRegistryError as error:
+            assert error.http_status_code == 409, error
+            print(f"{topic} version 3: {error.error_message}")
+        consumer.assign([TopicPartition(topic, 0, 0)])
+        deserialize, expected = deserializer(topic), orders(1) + orders(2)
+        assert [deserialize(record.value()) for record in consumer.consume(2 * RECORDS, 60)] == expected
+        lines = cluster.ottla("consume", topic, "-o", "beginning", "--exit", "--decode").splitlines()
+        assert [json.loads(line) for line in lines] == expected
+        print(f"{topic}: the deserializer and ottla consume read all {len(expected)} records")
+    consumer.close()
+
+
+if __name__ == "__main__":
+    main()
