@@ -20,6 +20,8 @@ const PAGES = [
   "/api/session",
   `/api/record?topic=${TOPIC}&partition=0&offset=0`,
   "/console/start.js",
+  "/subjects",
+  "/config",
 ];
 
 /** The path of every gRPC method, and its JSON form. */

@@ -7,7 +7,7 @@
 #   tests/schemas/run.sh karapace CHECKOUT    the registry tests of Karapace
 #
 # OTTLA_BIN names the binary. PYTHON names an interpreter that has pytest and the check's packages:
-# `confluent-kafka[avro,json,protobuf]`, grpcio-tools and trivup, or Karapace's own dependencies on Python 3.12.
+# `confluent-kafka[avro,json,protobuf]` and trivup, or Karapace's own dependencies on Python 3.12.
 set -euo pipefail
 root=$(cd "$(dirname "${BASH_SOURCE[0]}")/../.." && pwd)
 check=${1:?name a check: serializers, lookup, confluent or karapace}

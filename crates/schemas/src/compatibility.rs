@@ -102,8 +102,11 @@ impl Incompatibilities {
     }
 
     pub(crate) fn extend(&mut self, more: Self) {
-        let room = MAX_INCOMPATIBILITIES - self.0.len();
-        self.0.extend(more.0.into_iter().take(room));
+        for found in more.0 {
+            if self.0.len() < MAX_INCOMPATIBILITIES && !self.0.contains(&found) {
+                self.0.push(found);
+            }
+        }
     }
 
     pub(crate) fn is_empty(&self) -> bool {

@@ -12,6 +12,8 @@ pub const SUBJECT_BYTES: usize = 1000;
 pub const JSON_DEPTH: usize = 100;
 /// The deepest nesting of brackets in a Protobuf schema, and the most parts in one of its names.
 pub const PROTOBUF_DEPTH: usize = 32;
+/// The longest full name of a Protobuf message or service, in bytes. Each of its members holds a copy.
+pub const PROTOBUF_NAME_BYTES: usize = 500;
 /// The most schemas that a schema may refer to, directly and indirectly.
 pub const REFERENCES: usize = 200;
 /// The longest chain of references.

@@ -165,13 +165,19 @@ impl<'a> JsonSchemaComparison<'a, '_> {
             (_, Constraint::Choice(written, keyword)) => {
                 for branch in items(&written.value[keyword]) {
                     let given = self.constraints(written.with(branch))?;
+                    // A branch with several constraints may need all of them to fit one of the reader's branches.
+                    if let (Constraint::Choice(read, keyword), [_, _, ..]) = (reader, &given[..])
+                        && self.some_branch(read, keyword, &given, "value", path)?.is_empty()
+                    {
+                        continue;
+                    }
                     found.extend(self.all_follow(&[reader], &given, path)?);
                 }
             }
             (Constraint::Choice(read, keyword), Constraint::Keywords(written, types)) => {
                 for (name, one_type) in types.split() {
                     let given = Constraint::Keywords(written, one_type);
-                    found.extend(self.some_branch(read, keyword, given, name, path)?);
+                    found.extend(self.some_branch(read, keyword, &[given], name, path)?);
                 }
             }
             (Constraint::Keywords(read, _), Constraint::Keywords(written, types)) => {
@@ -186,14 +192,14 @@ impl<'a> JsonSchemaComparison<'a, '_> {
         &mut self,
         reader: Subschema<'a>,
         keyword: &str,
-        given: Constraint<'a>,
+        given: &[Constraint<'a>],
         name: &str,
         path: &str,
     ) -> CheckResult {
         let mut closest: Option<Incompatibilities> = None;
         for branch in items(&reader.value[keyword]) {
             let required = self.constraints(reader.with(branch))?;
-            let errors = self.all_follow(&required, &[given], path)?;
+            let errors = self.all_follow(&required, given, path)?;
             if errors.is_empty() {
                 return Ok(errors);
             }

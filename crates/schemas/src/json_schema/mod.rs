@@ -109,6 +109,9 @@ impl<'a> RefResolver<'a> {
                 .or_insert_with(|| (document, pointer.clone()));
         }
         if let Some(reference) = schema.get("$ref") {
+            if reference.as_str().is_some_and(|url| url.len() > MAX_URL_BYTES) {
+                return Err(format!("a $ref is longer than {MAX_URL_BYTES} bytes"));
+            }
             self.unresolved.push((reference, document, base.to_owned()));
         }
         if self.named.len().max(self.unresolved.len()) > MAX_LINKS {

@@ -14,12 +14,12 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use prost::Message;
-use prost_reflect::prost_types::FileDescriptorProto;
+use prost_reflect::prost_types::{DescriptorProto, FileDescriptorProto};
 use prost_reflect::{DynamicMessage, FileDescriptor, ReflectMessage, Value};
 use protox::Compiler;
 use protox::file::File;
 
-use crate::limits::PROTOBUF_DEPTH;
+use crate::limits::{PROTOBUF_DEPTH, PROTOBUF_NAME_BYTES};
 use crate::parsed::ReferencedSchema;
 use imports::ImportResolver;
 
@@ -105,6 +105,26 @@ fn dynamic_descriptor(bytes: &[u8]) -> Result<DynamicMessage, prost::DecodeError
 
 /// Parses either form of a schema as the file `name`.
 fn open(name: &str, text: &str) -> Result<File, String> {
+    fn longest_name(messages: &[DescriptorProto]) -> usize {
+        let lengths = messages
+            .iter()
+            .map(|message| 1 + message.name().len() + longest_name(&message.nested_type));
+        lengths.max().unwrap_or(0)
+    }
+    let file = read(name, text)?;
+    let descriptor = file.file_descriptor_proto();
+    let services = descriptor.service.iter().map(|service| 1 + service.name().len());
+    let longest =
+        descriptor.package().len() + services.fold(longest_name(&descriptor.message_type), usize::max);
+    if longest > PROTOBUF_NAME_BYTES {
+        return Err(format!(
+            "a full name has {longest} bytes, and the limit is {PROTOBUF_NAME_BYTES}"
+        ));
+    }
+    Ok(file)
+}
+
+fn read(name: &str, text: &str) -> Result<File, String> {
     let Some(bytes) = serialized_descriptor(text) else {
         check_depth(text)?;
         return File::from_source(name, text).map_err(describe);

@@ -22,7 +22,7 @@ message Order {
   optional string note = 2;
 
   message Line {
-    .shop.v1.Order Order = 1;
+    shop.v1.Order Order = 1;
   }
 
   map<string, Line> lines = 3;
@@ -102,9 +102,10 @@ fn bad_schemas_are_rejected_with_the_line() {
     let deep_option = format!("option (a) = {}{};", "{ a ".repeat(10_000), "}".repeat(10_000));
     for (text, expected) in [
         ("syntax = 'proto3';\nmessage M { Missing a = 1; }", "line 2:13"),
-        ("import '/etc/hostname';", "hostname"),
+        ("import '/etc/hostname';", "line 1:8"),
         ("import 'Cargo.toml';", "add a reference"),
         ("abcd", "neither"),
+        (&format!("package {};", "a".repeat(501)), "the limit is 500"),
         (&deep_option, "at most 32 levels"),
         (
             &format!("option (a){} = 1;", ".a".repeat(10_000)),

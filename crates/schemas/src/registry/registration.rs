@@ -105,6 +105,11 @@ impl Registry {
             || (definition.schema_type == SchemaType::Protobuf && !definition.schema.contains([';', '{']))
         {
             definition.schema = parsed.stored_text(&definition.schema, normalize);
+            if definition.schema.len() > RECORD_BYTES {
+                return Err(RegistryError::invalid_schema(format!(
+                    "its stored text would exceed {RECORD_BYTES} bytes"
+                )));
+            }
         }
         Ok(CandidateSchema {
             definition,
