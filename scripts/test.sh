@@ -63,8 +63,10 @@ cargo test --workspace --locked --doc
 step "tiered storage on an S3 server"
 scripts/with-s3.sh cargo test --workspace --locked --test replicas_move -- --ignored tiered_storage
 # The next suites mostly wait, so clippy and rustdoc use the idle CPU time. Cargo locks its directory meanwhile, which is why the
-# suites are given the binary that the tests have built.
+# suites are given the binaries that the tests have built.
 built=${OTTLA_BIN:-${CARGO_TARGET_DIR:-$PWD/target}/debug/ottla}
+STORAGE_TESTS_BIN=$(cargo test --workspace --locked --lib --no-run --color never 2>&1 | sed -n 's/.*(\(.*\/storage-[0-9a-f]*\))$/\1/p')
+export STORAGE_TESTS_BIN
 lint_output=$(mktemp)
 (
   nice -n 19 cargo clippy --workspace --all-targets --locked -- -D warnings

@@ -25,6 +25,10 @@ impl From<RemoteReadFailed> for PartitionReadError {
 /// Read access to the records that a [`TierPointer`] names. Records below the pointer's log start offset are ignored.
 /// Every future ends within the store's timeouts, plus any wait for cache memory.
 pub trait RemoteLogReader: Send + Sync {
+    /// Whether the broker has checked its store, and has not found it to be another one than the cluster's. A store that
+    /// does not respond may be the right one.
+    fn may_be_cluster_store(&self) -> bool;
+
     /// Reads from memory, and returns `None` if a download is needed first. It never waits.
     fn read_cached(
         &self,

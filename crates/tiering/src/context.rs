@@ -13,6 +13,7 @@ use replication::TIERED_SEGMENT_BYTES;
 use storage::RetentionClock;
 use tokio::runtime::Handle;
 use tokio::sync::{Semaphore, SemaphorePermit};
+use tokio::time::Instant;
 
 use crate::leader_log::READ_BYTES;
 use crate::rate::RateLimiter;
@@ -59,6 +60,14 @@ pub(crate) enum TaskError {
     Commit(#[from] CommitError),
     #[error("cannot use the local log: {0}")]
     Log(String),
+}
+
+/// A series of failures of a partition's work.
+#[derive(Clone, Debug)]
+pub(crate) struct TaskFailure {
+    pub(crate) since: Instant,
+    pub(crate) retry_at: Instant,
+    pub(crate) error: TaskError,
 }
 
 /// The sizes of objects and their parts. Readers do not depend on them.

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use metadata::ClusterImage;
+use protocol::BrokerId;
 use protocol::features::TIERED_STORAGE;
 use protocol::grpc::v1::tiering_change::Change;
 use protocol::grpc::v1::{ClusterBackup, RegisterTierStore, TierPurgeRecord, TierPurgeState};
@@ -19,8 +20,12 @@ use crate::store::{StoreError, StoreErrorKind};
 /// The maximum number of unknown objects and directories that a broker reports.
 pub(crate) const MAX_UNKNOWN: usize = 20;
 
-fn marker_key(image: &ClusterImage, id: &str) -> String {
-    format!("{}/store/{id}", cluster_directory(image))
+fn marker_directory(image: &ClusterImage) -> String {
+    format!("{}/store", cluster_directory(image))
+}
+
+pub(crate) fn marker_key(image: &ClusterImage, id: &str) -> String {
+    format!("{}/{id}", marker_directory(image))
 }
 
 /// Checks that a broker's store is the one that the other brokers use. Records that were uploaded to another bucket, or
@@ -29,16 +34,59 @@ fn marker_key(image: &ClusterImage, id: &str) -> String {
 pub(crate) struct StoreCheck {
     /// Whether this process has registered its store. Doing so only once keeps two brokers from taking turns.
     has_registered: bool,
+    /// The id of the store in which this broker has left its confirmation.
+    confirmed: Option<String>,
+    /// The id of the store in which this broker has found another broker's confirmation.
+    shared: Option<String>,
 }
 
 impl StoreCheck {
-    /// Returns the id of the cluster's store, if this broker reaches that store. It registers its own if the cluster has
-    /// none or has stored nothing yet.
+    /// Returns the id of the cluster's store, if this broker may write to it. In a cluster of several brokers, another one
+    /// must have reached the store too. Otherwise it may be on this broker's own disk, and would replace three replicas
+    /// by one copy.
     pub(crate) async fn run(
         &mut self,
         tier: &TierContext,
         store: &RemoteStore,
+        (broker, url): (BrokerId, &str),
+    ) -> Result<String, String> {
+        let mut is_wrong = false;
+        let found = self.find_or_register(tier, store, url, &mut is_wrong).await;
+        store.reader.set_usable(!is_wrong);
+        let (id, image) = (found?, tier.controller.image());
+        let prefix = format!("{}.broker-", marker_key(&image, &id));
+        let own = format!("{prefix}{broker}");
+        if self.confirmed.as_ref() != Some(&id) {
+            let confirmation = Bytes::from_static(b"This broker has reached the store.\n");
+            let written = store.bucket.put(&own, confirmation).await;
+            written.map_err(|error| error.to_string())?;
+            self.confirmed = Some(id.clone());
+        }
+        if image.brokers.len() > 1 && self.shared.as_ref() != Some(&id) {
+            let listed = store.bucket.list(&marker_directory(&image), usize::MAX).await;
+            let listed = listed.map_err(|error| error.to_string())?;
+            if !listed
+                .iter()
+                .any(|object| object.key.starts_with(&prefix) && object.key != own)
+            {
+                return Err(format!(
+                    "no other broker has reached {url}, so it may be only on this broker's machine. Give every broker the \
+                     same ottla.tier.url; a folder must be shared by all of them"
+                ));
+            }
+            self.shared = Some(id.clone());
+        }
+        Ok(id)
+    }
+
+    /// Returns the id of the cluster's store, if this broker reaches that store. It registers its own if the cluster has
+    /// none or has stored nothing yet. It sets `is_wrong` if the configured store responds and is another one.
+    async fn find_or_register(
+        &mut self,
+        tier: &TierContext,
+        store: &RemoteStore,
         url: &str,
+        is_wrong: &mut bool,
     ) -> Result<String, String> {
         let image = tier.controller.image();
         if image.metadata_version() < TIERED_STORAGE {
@@ -53,6 +101,7 @@ impl StoreCheck {
                 Ok(_) => return Ok(id.clone()),
                 Err(error) if error.kind != StoreErrorKind::Missing => return Err(error.to_string()),
                 Err(_) if self.has_registered || image.tiering.is_store_in_use() => {
+                    *is_wrong = true;
                     return Err(format!(
                         "{url} is not the cluster's object store, because it lacks the object {key}. Give every broker \
                          the same ottla.tier.url; a folder must be shared by all of them"

@@ -35,6 +35,8 @@ pub struct TieredStorageDependencies {
     pub node_id: BrokerId,
     /// The broker's static configuration.
     pub node: NodeDefaults,
+    /// The object store, if the broker has one.
+    pub store: Option<StoreSettings>,
     /// The broker's replicas.
     pub replicas: Arc<ReplicaManager>,
     /// The broker's logs.
@@ -126,7 +128,7 @@ impl TieredStorage {
         parts: TieredStorageDependencies,
         stop: CancellationToken,
     ) -> Result<Arc<Self>, StartError> {
-        let (foreground, settings) = (Handle::current(), StoreSettings::of(&parts.node)?);
+        let (foreground, settings) = (Handle::current(), parts.store);
         let url = settings
             .as_ref()
             .map(|settings| settings.url.clone())
@@ -297,7 +299,7 @@ impl TieredStorage {
             {
                 continue;
             }
-            let result = check.run(&self.context, store, &self.url).await;
+            let result = check.run(&self.context, store, (self.node_id, &self.url)).await;
             match &result {
                 Ok(_) if std::mem::take(&mut has_logged) => {
                     tracing::info!(url = self.url, "the object store is available again");

@@ -142,24 +142,16 @@ impl PartitionPlanner<'_> {
             ..
         } = self.position;
         let from = self.pointer.evictable_below().max(start);
-        let (&(active, active_timestamp), pending) = (self.segments.last()?, self.segments_from(from));
+        let (&(active, _), pending) = (self.segments.last()?, self.segments_from(from));
         let sealed = stable.min(active.base);
         let upper = match self.settings.uploads {
             UploadPolicy::Disabled => return None,
             _ if lacks_room || self.has_gap() => stable,
             UploadPolicy::Delayed(lag) => self.expired_end(pending, from, lag, sealed),
+            UploadPolicy::Prompt if self.urgency.flush => stable,
             UploadPolicy::Prompt => {
-                // Local retention cannot delete the active segment before it is uploaded.
-                let local = RetentionLimits {
-                    bytes: None,
-                    ..self.settings.local
-                };
-                if self.urgency.flush || self.expiry(from, local, 0).is_expired(0, active_timestamp) {
-                    stable
-                } else {
-                    let ends = pending.iter().map(|(span, _)| span.end);
-                    ends.take_while(|&end| end <= sealed).last()?
-                }
+                let ends = pending.iter().map(|(span, _)| span.end);
+                ends.take_while(|&end| end <= sealed).last()?
             }
         };
         let mut upload = PlannedUpload {
@@ -270,6 +262,12 @@ mod tests {
         assert_eq!(range(&planner, 1), Some(5..10));
         planner.position.stable = Offset(27);
         assert_eq!(range(&planner, 1000), Some(5..20));
+        planner.settings.local.ms = Some(1);
+        assert_eq!(
+            range(&planner, 1000),
+            Some(5..20),
+            "old timestamps cause no upload"
+        );
         planner.urgency.flush = true;
         assert_eq!(range(&planner, 1000), Some(5..27));
         planner.position.stable = Offset(5);

@@ -2,6 +2,7 @@
 
 use std::any::Any;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -80,6 +81,7 @@ pub(crate) struct RemoteReader {
     blocks: Arc<Cache<Arc<Block>>>,
     pub(crate) rate: Arc<RateLimiter>,
     failures: Arc<Mutex<ReadFailures>>,
+    is_usable: Arc<AtomicBool>,
     runtime: Handle,
 }
 
@@ -96,8 +98,14 @@ impl RemoteReader {
             blocks: Cache::new(cache_bytes - cache_bytes / 8, BLOCK_PROTECTION, runtime.clone()),
             rate: Arc::new(RateLimiter::unlimited()),
             failures: Arc::default(),
+            is_usable: Arc::default(),
             runtime,
         }
+    }
+
+    /// Sets the result of [`RemoteLogReader::may_be_cluster_store`].
+    pub(crate) fn set_usable(&self, is_usable: bool) {
+        self.is_usable.store(is_usable, Ordering::Relaxed);
     }
 
     pub(crate) fn cached_bytes(&self) -> usize {
@@ -200,6 +208,33 @@ impl RemoteReader {
         self.footer_with(segment, Access::Download)
             .await
             .map_err(LookupError::into_store_error)
+    }
+
+    /// Lists up to `limit` of the manifest's segments that end after `from`.
+    pub(crate) async fn segments_after(
+        &self,
+        manifest: &Manifest,
+        from: Offset,
+        limit: usize,
+    ) -> Result<Vec<RemoteSegment>, StoreError> {
+        let is_wanted = |segment: &&RemoteSegment| segment.end_offset > from.get();
+        let mut found = Vec::new();
+        for page in &manifest.0.pages {
+            if page.end_offset > from.get() && found.len() < limit {
+                found.extend(
+                    self.page(page)
+                        .await?
+                        .0
+                        .segments
+                        .iter()
+                        .filter(is_wanted)
+                        .cloned(),
+                );
+            }
+        }
+        found.extend(manifest.0.segments.iter().filter(is_wanted).cloned());
+        found.truncate(limit);
+        Ok(found)
     }
 
     /// Caches a manifest that this broker has just written, so that its next upload need not read it.
@@ -420,6 +455,10 @@ fn block_key(segment: &RemoteSegment, listed: &RemoteBlock) -> CacheKey {
 }
 
 impl RemoteLogReader for RemoteReader {
+    fn may_be_cluster_store(&self) -> bool {
+        self.is_usable.load(Ordering::Relaxed)
+    }
+
     fn read_cached(
         &self,
         pointer: &TierPointer,

@@ -91,20 +91,19 @@ pub(crate) fn run(
         .settings
         .extend(store.iter().flat_map(FaultyStore::broker_settings));
     let mut cluster = Cluster::start(&config)?;
-    let further = if slow {
+    let mut further = if slow {
         settings::for_wrong_clocks().to_vec()
     } else {
         Vec::new()
     };
-    let mut uncompacted = further.clone();
-    uncompacted.extend(store.iter().flat_map(|_| FaultyStore::topic_settings()));
+    further.extend(store.iter().flat_map(|_| FaultyStore::topic_settings()));
     let target = Target {
         bootstrap: cluster.bootstrap().to_owned(),
-        topic: cluster.create_topic("chaos", shape.partitions, &uncompacted)?,
+        topic: cluster.create_topic("chaos", shape.partitions, &further)?,
         partitions: shape.partitions,
     };
     let compacted = compacted::create(&cluster, &further)?;
-    let transactional = transactions::create(&cluster, &uncompacted)?;
+    let transactional = transactions::create(&cluster, &further)?;
     recorder.log_message(&format!(
         "topics {}, {} and {} at {}, data in {}",
         target.topic,
@@ -205,7 +204,7 @@ pub(crate) fn run(
         happened.failures.push(format!("after the last write: {error:#}"));
     }
     if store.is_some() {
-        match evict_everything(&mut cluster, [&target, &transactional]) {
+        match evict_everything(&mut cluster, [&target, &transactional, &compacted]) {
             Ok(bytes) => happened.remote_bytes = bytes,
             Err(error) => happened.failures.push(format!("after the last write: {error:#}")),
         }
@@ -229,12 +228,14 @@ pub(crate) fn run(
             Err(error) => happened.failures.push(format!("comparing replicas: {error:#}")),
         }
     }
-    happened.failures.extend(compacted::record_replicas(
-        &brokers,
-        &compacted.topic,
-        &key_ends,
-        recorder,
-    ));
+    if store.is_none() {
+        happened.failures.extend(compacted::record_replicas(
+            &brokers,
+            &compacted.topic,
+            &key_ends,
+            recorder,
+        ));
+    }
     happened.failures.extend(cluster.fallen()?);
     // Checks that the controllers can read back what they have written.
     if let Err(error) = cluster.restart_controllers() {
@@ -245,7 +246,7 @@ pub(crate) fn run(
 
 /// Waits until the topics' records are only in the store, and restarts the brokers to empty their caches. The final read
 /// then needs every object that the committed manifests name. Returns the topics' remote size.
-fn evict_everything(cluster: &mut Cluster, targets: [&Target; 2]) -> anyhow::Result<u64> {
+fn evict_everything(cluster: &mut Cluster, targets: [&Target; 3]) -> anyhow::Result<u64> {
     let (deadline, mut bytes) = (Instant::now() + IN_SYNC_AGAIN, 0);
     for target in targets {
         loop {

@@ -88,12 +88,13 @@ impl Cleanings {
     }
 }
 
-/// Reads the counter of cleaner runs, which may be absent while it is zero.
+/// Adds the counters of local cleaner runs and of compactions in tiered storage. Each may be absent while it is zero.
 fn counted(page: &str) -> u64 {
-    let count = page
-        .lines()
-        .find_map(|line| line.strip_prefix(CLEANER_RUNS_TOTAL));
-    count.and_then(|count| count.trim().parse().ok()).unwrap_or(0)
+    let read = |name| {
+        let count = page.lines().find_map(|line| line.strip_prefix(name));
+        count.and_then(|count| count.trim().parse().ok()).unwrap_or(0)
+    };
+    read(CLEANER_RUNS_TOTAL) + read("ottla_tier_compactions_total")
 }
 
 /// Fetches a node's metrics page. Returns `None` if the node does not respond.

@@ -247,6 +247,8 @@ impl Default for TransactionSettings {
 /// The complete configuration of a broker.
 #[derive(Clone, Debug)]
 pub struct BrokerConfig {
+    /// The object store for tiered topics (`ottla.tier.url` and its credentials).
+    pub object_store: Option<tiering::StoreSettings>,
     /// `node.id`.
     pub node_id: BrokerId,
     /// The cluster that this broker must belong to. If `None`, the id comes from its log directories or the quorum.

@@ -71,6 +71,7 @@ async fn start_tiering(
     let parts = TieredStorageDependencies {
         node_id: base.config.node_id,
         node: base.config.node_defaults.clone(),
+        store: base.config.object_store.clone(),
         replicas: Arc::clone(replicas),
         logs: Arc::clone(logs),
         controller: Arc::new(channel),

@@ -29,6 +29,7 @@ pub(crate) const CLAIM: [u8; 16] = [7; 16];
 pub(crate) fn config(controller: &FakeController, dir: &Path) -> BrokerConfig {
     let node_id = BrokerId(1);
     BrokerConfig {
+        object_store: None,
         node_id,
         cluster_id: None,
         listeners: vec![ListenerConfig {

@@ -131,11 +131,12 @@ impl TopicTierSettings {
         }
     }
 
-    /// How long records may wait for their upload. Only uploaded records are compacted.
+    /// How long records may wait for their upload. Local retention and compaction can apply only afterwards.
     pub fn upload_interval(&self, broker: BrokerTierSettings) -> Duration {
         let max_lag = self.compaction.and_then(|compaction| compaction.max_lag_ms);
-        let max_lag = max_lag.map_or(Duration::MAX, |ms| Duration::from_millis(ms.unsigned_abs()));
-        broker.upload_interval.min(max_lag)
+        let limit = max_lag.into_iter().chain(self.local.ms).min();
+        let limit = limit.map_or(Duration::MAX, |ms| Duration::from_millis(ms.unsigned_abs()));
+        broker.upload_interval.min(limit.max(broker.task_interval))
     }
 
     /// Whether the topic's configuration asks for tiered storage.
@@ -193,8 +194,8 @@ impl TopicTierSettings {
         }
         Err(ConfigError::Conflict(format!(
             "turning {TIERING_KEY} off deletes the remote records of topic {topic}: set \
-             remote.log.delete.on.disable=true to accept that, or remote.log.copy.disable=true to stop uploads and \
-             keep the records"
+             remote.log.delete.on.disable=true to accept that. Unless the topic is compacted, \
+             remote.log.copy.disable=true stops uploads and keeps the records"
         )))
     }
 }

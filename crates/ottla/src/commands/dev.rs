@@ -54,7 +54,10 @@ impl DevArgs {
                     "metadata.log.dir",
                     self.data.join("metadata").display().to_string(),
                 ),
-                ("ottla.tier.url", self.data.join("tier").display().to_string()),
+                (
+                    "ottla.tier.url",
+                    std::path::absolute(self.data.join("tier"))?.display().to_string(),
+                ),
                 ("default.replication.factor", "1".to_owned()),
                 ("offsets.topic.replication.factor", "1".to_owned()),
                 // As in Kafka's sample configuration, a new group does not wait for more members.

@@ -327,7 +327,8 @@ fn broker(
     let endpoints: Vec<Endpoint> = endpoints.collect();
     let values = reader.values();
     let node_defaults = NodeDefaults::new(values.clone());
-    tiering::StoreSettings::of(&node_defaults)?;
+    let secret = reader.secret("ottla.tier.secret.access.key");
+    let object_store = tiering::StoreSettings::of(&node_defaults, secret.map(|secret| secret.expose()))?;
     Ok(BrokerConfig {
         node_id,
         cluster_id: None,
@@ -367,6 +368,7 @@ fn broker(
         flush_threads: reader.number("ottla.flush.threads")?,
         retention_check: reader.millis("log.retention.check.interval.ms")?,
         recovery_threads_per_dir: reader.number("num.recovery.threads.per.data.dir")?,
+        object_store,
         node_defaults,
         static_values: values.clone(),
     })

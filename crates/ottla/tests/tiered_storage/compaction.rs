@@ -31,26 +31,26 @@ fn expect_records(cluster: &Cluster, expected: &str) {
 
 #[test]
 fn a_compacted_topic_is_compacted_in_the_store_and_restored_from_it() {
-    let (store, nodes) = (FolderStore::new(), [1, 101]);
+    let (store, nodes) = (FolderStore::new(), [1, 2, 101]);
     let mut cluster = store.cluster(&nodes);
     let configs = "--config cleanup.policy=compact --config min.cleanable.dirty.ratio=0";
     create_topic(
         &cluster,
-        1,
+        2,
         &format!("--config remote.storage.enable=true {configs}"),
     );
     put(&cluster, &[("a", Some("1")), ("b", Some("1")), ("c", Some("1"))]);
     put(&cluster, &[("a", Some("2"))]);
     put(&cluster, &[("b", None)]);
-    expect_records(&cluster, "2:c=1,3:a=2,4:b=,");
+    expect_records(&cluster, "2:c=1,3:a=2,4:b=NULL,");
     wait_until("the objects are merged, and the local copies deleted", || {
-        store.objects("segment").len() == 1 && local_bytes(&cluster, 1) == 0
+        store.objects("segment").len() == 1 && local_bytes(&cluster, 1) + local_bytes(&cluster, 2) == 0
     });
 
     set(&cluster, &["delete.retention.ms=0"]);
     put(&cluster, &[("c", None)]);
     // The first tombstone keeps the delete horizon that it has got.
-    expect_records(&cluster, "3:a=2,4:b=,");
+    expect_records(&cluster, "3:a=2,4:b=NULL,");
 
     cluster.kill(&nodes);
     cluster.wipe(&nodes);

@@ -64,6 +64,43 @@ fn only_cold_reads_fail_during_an_outage_and_a_damaged_object_is_named() {
 }
 
 #[test]
+fn nothing_is_committed_to_a_folder_that_has_been_unmounted() {
+    let store = FolderStore::new();
+    let cluster = store.cluster(&[1, 101]);
+    create_topic(&cluster, 1, TIERED);
+    produce_remote(&cluster, "first");
+    cluster.run("configs alter --cluster --set remote.log.manager.task.interval.ms=3600000");
+    fs::create_dir(store.0.path().join("other")).unwrap();
+    store.toggle_outage();
+    produce(&cluster, 0, &batch(&[b"second"])).unwrap();
+    wait_until("the upload fails", || status(&cluster)["problem"].is_string());
+    assert_eq!(list_offset(&cluster, LATEST_TIERED), 0);
+}
+
+#[test]
+fn brokers_that_each_have_their_own_folder_keep_their_replicas() {
+    let stores = [FolderStore::new(), FolderStore::new()];
+    let mut cluster = configure(&[1, 2, 101]);
+    for (id, store) in (1..).zip(&stores) {
+        cluster.set_on(id, "ottla.tier.url", store.root().to_str());
+    }
+    let cluster = cluster.started();
+    wait_until("both brokers report the problem", || {
+        let problems = store_problems(&cluster);
+        problems.contains("no other broker has reached")
+            && problems.contains("is not the cluster's object store")
+    });
+    cluster.run(&format!(
+        "topics create {TOPIC} --partitions 1 --replication-factor 2 {TIERED}"
+    ));
+    produce(&cluster, 0, &batch(&[b"kept"])).unwrap();
+    wait_until("the upload is refused", || {
+        status(&cluster)["problem"].to_string().contains("must be shared")
+    });
+    assert_eq!(list_offset(&cluster, EARLIEST_LOCAL), 0);
+}
+
+#[test]
 fn a_stale_leader_resumes_at_the_tiered_end_and_a_broker_with_another_folder_uploads_nothing() {
     let (store, unshared) = (FolderStore::new(), FolderStore::new());
     let mut cluster = store.cluster(&[1, 2, 101]);
@@ -85,6 +122,10 @@ fn a_stale_leader_resumes_at_the_tiered_end_and_a_broker_with_another_folder_upl
     assert_eq!(consume(&cluster, TOPIC), "on both\non one\nafter the election\n");
     let end = wait_until_only_remote(&cluster);
 
+    cluster.start(&[lost]);
+    cluster.wait_until_ready(&[lost]);
+    move_to(&cluster, &[stale, lost]);
+    cluster.stop(lost);
     cluster.set_on(lost, "ottla.tier.url", unshared.root().to_str());
     cluster.start(&[lost]);
     cluster.wait_until_ready(&[lost]);

@@ -97,6 +97,11 @@ fn configure(ids: &[i32]) -> Cluster {
         ("transaction.state.log.replication.factor", "1"),
         ("transaction.state.log.min.isr", "1"),
         ("min.insync.replicas", "1"),
+        (
+            "authorizer.class.name",
+            "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+        ),
+        ("super.users", "User:ANONYMOUS"),
     ])
 }
 

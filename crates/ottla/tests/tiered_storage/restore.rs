@@ -15,6 +15,36 @@ fn wait_for_backup(store: &FolderStore, text: &str) {
 }
 
 #[test]
+fn a_restore_copes_with_a_missing_last_object_and_with_a_default_that_conflicts_with_the_topic() {
+    let (store, nodes) = (FolderStore::new(), [1, 101]);
+    let mut cluster = store.cluster(&nodes);
+    create_topic(
+        &cluster,
+        1,
+        "--config remote.storage.enable=true --config local.retention.ms=1",
+    );
+    for value in ["first", "lost"] {
+        produce_remote(&cluster, value);
+    }
+    set(&cluster, &["local.retention.bytes=2000000"]);
+    cluster.run("configs alter --cluster --set log.retention.bytes=1234567");
+    wait_for_backup(&store, "1234567");
+    cluster.kill(&nodes);
+    cluster.wipe(&nodes);
+    fs::remove_file(store.objects("segment").pop().unwrap()).unwrap();
+
+    let cluster = cluster.started();
+    wait_for_store(&cluster);
+    let report = fails(&cluster, "tier restore");
+    assert!(report.contains("is incomplete"), "{report}");
+    assert_eq!(produce(&cluster, 0, &batch(&[b"new"])), Ok(2));
+    assert_eq!(
+        cluster.run(&format!("consume {TOPIC} --from-beginning -c 1")),
+        "first\n"
+    );
+}
+
+#[test]
 fn a_group_resumes_on_the_same_bytes_after_every_disk_is_deleted() {
     let (store, nodes) = (FolderStore::new(), [1, 2, 101]);
     let mut cluster = store.cluster(&nodes);

@@ -19,13 +19,17 @@ fn an_s3_server_stores_large_segments_and_its_errors_name_the_remedy() {
     ]);
     cluster.set_on(2, "ottla.tier.secret.access.key", Some("wrongsecret"));
     cluster.set_on(3, "ottla.tier.url", Some("s3://missing"));
-    let cluster = cluster.started();
+    let mut cluster = cluster.started();
     wait_until("each broker reports its state", || {
         let rows = cluster.rows("tier brokers");
         let has = |broker: usize, text| rows[broker - 1]["problem"].to_string().contains(text);
-        rows[0]["problem"].is_null() && has(2, "Check the credentials") && has(3, "Create the bucket")
+        has(1, "no other broker") && has(2, "Check the credentials") && has(3, "Create the bucket")
     });
     assert!(!store_problems(&cluster).contains("wrongsecret"));
+    cluster.kill(&[2]);
+    cluster.set_on(2, "ottla.tier.secret.access.key", Some("testsecret"));
+    cluster.start(&[2]);
+    cluster.wait_until_ready(&[2]);
 
     // The records become one object of three parts.
     cluster.run(&format!(

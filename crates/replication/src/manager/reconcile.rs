@@ -152,6 +152,10 @@ impl ReplicaManager {
                     let mut config = log_config(&settings);
                     if image.tiering.topics.contains_key(&topic.id) {
                         config.segment_bytes = config.segment_bytes.min(crate::TIERED_SEGMENT_BYTES);
+                        // The retention check also frees an active segment whose records are all evicted.
+                        if !std::mem::replace(&mut config.delete, true) {
+                            (config.retention_ms, config.retention_bytes) = (None, None);
+                        }
                         // Only the remote records are compacted. Their local copies go with whole segments.
                         if std::mem::take(&mut config.compact)
                             && let Some(lag) = config.max_compaction_lag

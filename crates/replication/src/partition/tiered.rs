@@ -80,7 +80,15 @@ fn mismatch(log: &Log, pointer: &TierPointer) -> Result<Option<TierMismatch>, St
             min_one_batch: true,
         })?;
         let header = BatchHeader::parse(&read.bytes).ok();
-        if header.is_none_or(|header| (header.leader_epoch, header.next_offset()) != (epoch, end)) {
+        let differs = |header: BatchHeader| {
+            if header.base_offset <= last {
+                (header.leader_epoch, header.next_offset()) != (epoch, end)
+            } else {
+                // Compaction removed the batch from this replica before the log was tiered.
+                header.leader_epoch < epoch
+            }
+        };
+        if header.is_some_and(differs) {
             return Ok(Some(TierMismatch::Records(end)));
         }
     }
@@ -158,6 +166,16 @@ impl Partition {
     pub async fn skip_tiered(&self, epoch: LeaderEpoch) -> Result<LogPosition, ReplicationError> {
         let following = self.core.lock().state.following();
         let (leader, _) = following.ok_or(RoleError::NotLeader)?;
+        // Such a replica would count as a copy of records that it cannot read. The broker reports why.
+        if !self
+            .shared
+            .tier
+            .reader
+            .get()
+            .is_some_and(|reader| reader.may_be_cluster_store())
+        {
+            return Err(ReplicationError::UnknownTieredEnd);
+        }
         let leaders = self
             .shared
             .tier

@@ -9,7 +9,7 @@ use protocol::grpc::v1::{ManifestSummary, ReleasedObject};
 use tokio::time::Instant;
 
 use super::{PartitionArchiver, PendingDeletions, StepContext};
-use crate::context::{RemoteStore, TaskError};
+use crate::context::{RemoteStore, TaskError, TaskFailure};
 use crate::format::{MAX_MESSAGE_BYTES, ObjectName, Page};
 use crate::store::{StoreError, StoreErrorKind};
 
@@ -38,8 +38,38 @@ async fn released_segments(
 }
 
 impl PartitionArchiver {
-    /// Runs the deletions and the sweep that are due. Both need the cluster's time.
-    pub(super) async fn clean_up(&mut self, step: &StepContext<'_>) -> Result<(), TaskError> {
+    /// Runs the deletions and the sweep that are due. Their failure must not hold back uploads, so it is only recorded.
+    pub(super) async fn clean_up(&mut self, step: &StepContext<'_>) {
+        let now = Instant::now();
+        if self
+            .cleanup_failure
+            .as_ref()
+            .is_some_and(|failure| now < failure.retry_at)
+        {
+            return;
+        }
+        let since = self.cleanup_failure.take().map(|failure| failure.since);
+        let Err(error) = self.try_clean_up(step).await else {
+            return;
+        };
+        match (&error, &step.tier.store) {
+            (TaskError::Store(error), Some(store)) if error.concerns_object() => {
+                store.reader.report(error);
+            }
+            (TaskError::Store(_), _) if since.is_none() => {
+                tracing::warn!(partition = %step.tp, %error, "cannot delete objects; will retry");
+            }
+            _ => {}
+        }
+        self.cleanup_failure = Some(TaskFailure {
+            since: since.unwrap_or(now),
+            retry_at: now + step.settings.task_interval,
+            error,
+        });
+    }
+
+    /// Both the deletions and the sweep need the cluster's time.
+    async fn try_clean_up(&mut self, step: &StepContext<'_>) -> Result<(), TaskError> {
         let (Some(summary), Some(now_ms)) = (&step.pointer.manifest, step.tier.clock.now_ms()) else {
             return Ok(());
         };

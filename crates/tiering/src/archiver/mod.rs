@@ -20,7 +20,7 @@ use protocol::{LeaderEpoch, Offset, TopicPartition};
 use tokio::time::Instant;
 
 use crate::compaction::RemoteCompactor;
-use crate::context::{CommitError, TaskError, TierContext};
+use crate::context::{CommitError, TaskError, TaskFailure, TierContext};
 use crate::format::{ObjectKind, ObjectName, partition_directory};
 use crate::leader_log::LeaderLog;
 use crate::plan::{PartitionPlanner, Urgency};
@@ -101,8 +101,11 @@ pub(crate) struct PartitionArchiver {
     /// The released objects that are deleted, and that the next manifest need not list.
     deleted: HashSet<String>,
     next_sweep: Option<Instant>,
-    /// Whether the store has been searched for the manifests of commits that a quorum recovery has lost.
-    has_searched: bool,
+    pub(crate) cleanup_failure: Option<TaskFailure>,
+    /// The sequence number of the last manifest for which the store was searched for a newer one.
+    searched: Option<u64>,
+    /// Whether a manifest has been read since the task began.
+    has_read_manifest: bool,
     pub(crate) compactor: RemoteCompactor,
     /// Some of the objects in the partition's directory that the last sweep did not recognise.
     pub(crate) unknown_objects: Vec<String>,
@@ -116,7 +119,9 @@ impl PartitionArchiver {
             pending_deletions: PendingDeletions::Unknown,
             deleted: HashSet::new(),
             next_sweep: None,
-            has_searched: false,
+            cleanup_failure: None,
+            searched: None,
+            has_read_manifest: false,
             compactor: RemoteCompactor::default(),
             unknown_objects: Vec::new(),
         }
@@ -161,7 +166,7 @@ impl PartitionArchiver {
                 image: Arc::clone(&image),
             };
             let segments = log.segments().await?;
-            let planner = PartitionPlanner {
+            let mut planner = PartitionPlanner {
                 pointer: &step.pointer,
                 position,
                 segments: &segments,
@@ -169,9 +174,9 @@ impl PartitionArchiver {
                 now_ms: tier.clock.now_ms(),
                 urgency,
             };
-            if planner.has_gap() && !image.recoveries.is_empty() && !self.has_searched {
+            if self.may_have_lost_commits(&step, planner.has_gap()).await {
                 let commit = publish::recover_lost_commits(&step, log, position).await?;
-                self.has_searched = true;
+                self.searched = Some(step.pointer.sequence());
                 if let Some(commit) = commit {
                     self.commit(tier, commit).await?;
                 }
@@ -187,6 +192,8 @@ impl PartitionArchiver {
                     .await?;
                 continue;
             }
+            // A full disk must not turn every new batch into an object. The next tick starts another run.
+            planner.position.lacks_room &= !has_published;
             let upload = planner.upload(tier.sizes.segment_bytes);
             // The source of a restore may delete its manifest at any time.
             let is_inherited = step
@@ -194,11 +201,11 @@ impl PartitionArchiver {
                 .manifest
                 .as_ref()
                 .is_some_and(|known| !is_inside(&known.key, &step.topic.directory));
-            let is_due = upload.is_some() || is_inherited || planner.manifest_is_outdated();
+            let is_due = upload.is_some() || is_inherited || !has_published && planner.manifest_is_outdated();
             if has_published || !is_due {
-                // Deletions get their turn even while uploads never catch up.
-                self.clean_up(&step).await?;
-                return Ok(is_due || self.compact(&step, log, (position, settings)).await?);
+                // Deletions and compaction get their turn even while uploads never catch up.
+                self.clean_up(&step).await;
+                return Ok(self.compact(&step, log, (position, settings)).await? || is_due);
             }
             let commit = self.publish(&step, log, &planner, upload).await?;
             self.commit(tier, commit).await?;
@@ -206,6 +213,29 @@ impl PartitionArchiver {
             urgency.flush = false;
         }
         Ok(true)
+    }
+
+    /// Whether the metadata may be older than the store, as after a quorum recovery. Then either the local log begins
+    /// after the tiered end (`has_gap`), or the committed manifest has been replaced and deleted.
+    async fn may_have_lost_commits(&mut self, step: &StepContext<'_>, has_gap: bool) -> bool {
+        let was_recovered = !step.image.recoveries.is_empty();
+        if self.searched == Some(step.pointer.sequence()) {
+            return false;
+        }
+        if has_gap && was_recovered {
+            return true;
+        }
+        let (Some(summary), Ok(store)) = (&step.pointer.manifest, step.tier.verified_store(&step.image))
+        else {
+            return false;
+        };
+        let is_suspect = was_recovered && !self.has_read_manifest || store.reader.recent_damage().is_some();
+        if !is_suspect {
+            return false;
+        }
+        let read = store.reader.manifest(summary).await;
+        self.has_read_manifest |= read.is_ok();
+        read.is_err_and(|error| error.concerns_object())
     }
 
     /// Sends a commit. Its objects are never deleted here, because even a rejection may follow an attempt that succeeded.

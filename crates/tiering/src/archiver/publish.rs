@@ -11,9 +11,10 @@ use crate::backup::find_manifest;
 use crate::compaction::CompactionChange;
 use crate::context::{RemoteStore, TaskError};
 use crate::format::{self, Expiry, Manifest, ObjectKind, Page, SegmentBuilder};
+use crate::housekeeping::marker_key;
 use crate::leader_log::{LeaderLog, LeaderPosition};
 use crate::plan::{PartitionPlanner, PlannedUpload};
-use crate::store::ObjectWriter;
+use crate::store::{ObjectWriter, StoreError, StoreErrorKind};
 
 /// How long a replaced manifest is kept at most. It holds no records, and each is listed until it is deleted.
 const MANIFEST_DELETE_DELAY: Duration = Duration::from_secs(300);
@@ -129,8 +130,8 @@ impl PartitionArchiver {
     }
 }
 
-/// Searches the store for a manifest that reaches the local log, and returns the commit that publishes a copy of it. A
-/// quorum recovery can lose commits after which the replicas have already evicted the records.
+/// Searches the store for a newer manifest that agrees with the local log, and returns the commit that publishes a copy of
+/// it. A quorum recovery can lose commits after which records were evicted, and objects were replaced.
 pub(super) async fn recover_lost_commits(
     step: &StepContext<'_>,
     log: &impl LeaderLog,
@@ -141,7 +142,8 @@ pub(super) async fn recover_lost_commits(
         return Ok(None);
     };
     let end = Offset(found.summary.end_offset);
-    if end <= step.pointer.end() || end > position.end {
+    let is_newer = (end, found.summary.sequence) > (step.pointer.end(), step.pointer.sequence());
+    if !is_newer || end > position.end {
         return Ok(None);
     }
     if end > position.start {
@@ -152,7 +154,7 @@ pub(super) async fn recover_lost_commits(
     }
     tracing::warn!(
         partition = %step.tp, manifest = found.summary.key, committed_end = %step.pointer.end(), %end,
-        "the metadata has lost uploads in a quorum recovery; publishing them again"
+        "the object store has a newer manifest than the metadata; publishing it again"
     );
     let sequence = found
         .summary
@@ -244,7 +246,14 @@ impl<'a> ManifestDraft<'a> {
     async fn expire(&mut self, expiry: &mut Expiry) -> Result<(), TaskError> {
         while self.manifest.expire_whole(expiry, self.now_ms) {
             let first = self.manifest.0.pages[0].clone();
-            let mut segments = self.store.reader.page(&first).await?.0.segments.clone();
+            let mut segments = match self.store.reader.page(&first).await {
+                // Uploads must continue. The page is released once all of its segments have expired.
+                Err(error) if error.concerns_object() => {
+                    self.store.reader.report(&error);
+                    break;
+                }
+                page => page?.0.segments.clone(),
+            };
             let expired = expiry.take_segments(&mut segments);
             if expired.is_empty() {
                 break;
@@ -320,6 +329,21 @@ impl<'a> ManifestDraft<'a> {
         Ok(())
     }
 
+    /// Checks that the objects went to the cluster's store. A folder that has been unmounted accepts writes too.
+    async fn confirm_store(&self) -> Result<(), StoreError> {
+        let image = &self.step.image;
+        let key = marker_key(image, image.tiering.store.as_deref().unwrap_or_default());
+        match self.store.bucket.get(&key, 0..1).await {
+            Err(error) if error.concerns_object() => Err(StoreError::new(
+                StoreErrorKind::Unavailable,
+                "find",
+                &key,
+                "the store has been unmounted, emptied or replaced",
+            )),
+            read => read.map(drop),
+        }
+    }
+
     /// Writes the manifest. After a failure it may exist anyway, and a restore may use it, so nothing is deleted.
     async fn finish(mut self, log_start: Offset) -> Result<TierCommit, TaskError> {
         self.manifest.set_log_start(log_start);
@@ -329,6 +353,7 @@ impl<'a> ManifestDraft<'a> {
         );
         let summary = self.manifest.summary(key, bytes.len() as u64, self.sequence);
         self.store.bucket.put(&summary.key, bytes).await?;
+        self.confirm_store().await?;
         self.store.reader.remember(&summary, self.manifest);
         Ok(self.step.manifest_commit(summary))
     }

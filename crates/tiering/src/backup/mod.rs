@@ -11,7 +11,7 @@ mod restore;
 
 use std::collections::BTreeSet;
 
-use metadata::configs::{NodeDefaults, RetentionLimits, TopicTierSettings};
+use metadata::configs::{NodeDefaults, RetentionLimits, TopicTierSettings, UploadPolicy};
 use metadata::{ClusterImage, ConfigResource, access};
 use prost::Message;
 use protocol::grpc::v1::{ClientQuotaRecord, ClusterBackup, TopicBackup};
@@ -141,7 +141,10 @@ pub(crate) fn cluster_backup(
             backup.directories = tiered.directories().map(str::to_owned).collect();
             // The defaults of the cluster that restores the topic must not delete its records.
             let TopicTierSettings {
-                total, compaction, ..
+                local,
+                uploads,
+                total,
+                compaction,
             } = TopicTierSettings::resolve(image, &topic.name, node);
             let deletes = total != RetentionLimits::default();
             let policy = match (compaction.is_some(), deletes) {
@@ -163,6 +166,31 @@ pub(crate) fn cluster_backup(
             }
             for (key, value) in pinned {
                 backup.configs.entry(key.to_owned()).or_insert(value);
+            }
+            // A changed default may conflict with the topic's own keys, and a restore would reject that. The resolution
+            // keeps the most records.
+            let is_disabled = uploads == UploadPolicy::Disabled;
+            let ms_exceeds = total
+                .ms
+                .is_some_and(|total| local.ms.is_none_or(|local| local > total));
+            let bytes_exceed = total
+                .bytes
+                .is_some_and(|total| local.bytes.is_none_or(|local| local > total));
+            let lags_conflict =
+                compaction.is_some_and(|lags| lags.max_lag_ms.is_some_and(|max| max < lags.min_lag_ms));
+            for (key, value, conflicts) in [
+                ("local.retention.ms", "-2", ms_exceeds || is_disabled),
+                ("local.retention.bytes", "-2", bytes_exceed || is_disabled),
+                ("max.compaction.lag.ms", "9223372036854775807", lags_conflict),
+                (
+                    "remote.log.copy.disable",
+                    "false",
+                    is_disabled && compaction.is_some(),
+                ),
+            ] {
+                backup
+                    .configs
+                    .extend(conflicts.then(|| (key.to_owned(), value.to_owned())));
             }
         }
         backup

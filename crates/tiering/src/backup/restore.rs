@@ -4,6 +4,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use futures::{StreamExt, TryStreamExt};
+use metadata::tiering::{TieredTopic, is_inside};
 use protocol::grpc::v1::{
     ClusterBackup, ConfigEntry, GroupBackup, GroupOffsetsBackup, NewTopic, RestoreTieredTopic,
     RestoreTopicRequest, RestoreTopicResponse, TierBackup, TierBackupTopic,
@@ -155,6 +156,23 @@ impl TieredStorage {
         Ok(groups)
     }
 
+    /// The offset up to which a restored partition is known to have its source's records.
+    async fn inherited_end(&self, topic: &TieredTopic, partition: PartitionIndex) -> Result<i64, StoreError> {
+        let pointer = topic.pointer(partition);
+        let (Some(summary), Some(store)) = (&pointer.manifest, &self.context.store) else {
+            return Ok(0);
+        };
+        let manifest = store.reader.manifest(summary).await?;
+        let segments = store
+            .reader
+            .segments_after(&manifest, pointer.log_start, usize::MAX)
+            .await?;
+        let last = segments
+            .iter()
+            .rfind(|segment| !is_inside(&segment.key, &topic.directory));
+        Ok(last.map_or(pointer.log_start.get(), |last| last.end_offset))
+    }
+
     /// Finds each partition's newest manifest, and builds the change that restores the topic.
     pub async fn prepare_restore(&self, request: &RestoreTopicRequest) -> Result<TopicRestore, RestoreError> {
         let (bucket, backup) = (self.bucket()?, self.cluster_backup(&request.source).await?);
@@ -190,14 +208,27 @@ impl TieredStorage {
         });
         let found: Vec<_> = searches.buffered(CONCURRENCY).try_collect().await?;
         let (mut manifests, mut response) = (HashMap::new(), RestoreTopicResponse::default());
+        let new_name = if request.new_name.is_empty() {
+            name
+        } else {
+            &request.new_name
+        };
+        let image = self.context.controller.image();
+        let existing = image
+            .topic_ids
+            .get(new_name.as_str())
+            .and_then(|id| image.tiering.topics.get(id));
         for (index, found) in (0..).zip(found) {
             let Some((summary, problems)) = found else {
                 response.end_offsets.push(0);
                 continue;
             };
-            response
-                .end_offsets
-                .push(summary.end_offset.max(summary.log_start_offset));
+            let end = summary.end_offset.max(summary.log_start_offset);
+            response.end_offsets.push(match existing {
+                // The source may have grown since the first restore.
+                Some(existing) => end.min(self.inherited_end(existing, PartitionIndex(index)).await?),
+                None => end,
+            });
             response.remote_bytes = response.remote_bytes.saturating_add(summary.segment_bytes);
             let room = MAX_WARNINGS - response.warnings.len();
             response.warnings.extend(
@@ -218,12 +249,7 @@ impl TieredStorage {
             value: Some(value.clone()),
         });
         let new_topic = NewTopic {
-            name: if request.new_name.is_empty() {
-                name
-            } else {
-                &request.new_name
-            }
-            .clone(),
+            name: new_name.clone(),
             partitions: topic.partitions,
             replication_factor: match request.replication_factor {
                 0 => topic.replication_factor,

@@ -18,7 +18,6 @@ use storage::{BatchCompactor, DirtyKeyScanner, NewestOffsets};
 use self::plan::Assessment;
 use self::segments::{GroupRewrite, scan_keys};
 use crate::context::{ObjectSizes, RemoteStore, TaskError};
-use crate::format::Manifest;
 use crate::metric_names;
 use crate::store::StoreError;
 
@@ -108,41 +107,6 @@ pub(crate) struct RemoteCompactor {
     failure: Option<(StoreError, i64)>,
 }
 
-/// Lists up to `limit` of the manifest's segments that end after `from`.
-async fn segments_after(
-    store: &RemoteStore,
-    manifest: &Manifest,
-    from: Offset,
-    limit: usize,
-) -> Result<Vec<RemoteSegment>, StoreError> {
-    let is_wanted = |segment: &&RemoteSegment| segment.end_offset > from.get();
-    let mut found = Vec::new();
-    for page in manifest
-        .0
-        .pages
-        .iter()
-        .filter(|page| page.end_offset > from.get())
-    {
-        if found.len() >= limit {
-            break;
-        }
-        found.extend(
-            store
-                .reader
-                .page(page)
-                .await?
-                .0
-                .segments
-                .iter()
-                .filter(is_wanted)
-                .cloned(),
-        );
-    }
-    found.extend(manifest.0.segments.iter().filter(is_wanted).cloned());
-    found.truncate(limit);
-    Ok(found)
-}
-
 impl RemoteCompactor {
     /// Why the last pass failed, unless a later one has begun.
     pub(crate) fn failure(&self) -> Option<&StoreError> {
@@ -182,7 +146,10 @@ impl RemoteCompactor {
             Phase::Scanning { scanner, until } => (scanner.next_offset(), *until),
             Phase::Rewriting { newest, next, .. } => (*next, newest.end()),
         };
-        let mut segments = segments_after(store, &manifest, from, sizes.page_segments).await?;
+        let mut segments = store
+            .reader
+            .segments_after(&manifest, from, sizes.page_segments)
+            .await?;
         segments.retain(|segment| from < until && segment.base_offset < until.get());
         segments.truncate(plan::group_length(
             &segments,
@@ -246,7 +213,10 @@ impl RemoteCompactor {
         self.failure = None;
         let manifest = store.reader.manifest(inputs.summary).await?;
         let first_dirty = Offset(manifest.0.compacted_offset);
-        let dirty = segments_after(store, &manifest, first_dirty, usize::MAX).await?;
+        let dirty = store
+            .reader
+            .segments_after(&manifest, first_dirty, usize::MAX)
+            .await?;
         let until = match plan::assess(&manifest, &dirty, inputs.policy, now_ms) {
             Assessment::Due(until) => until,
             Assessment::NotBefore(time) => {

@@ -14,7 +14,7 @@ use protocol::grpc::v1::tiering_change::Change;
 use protocol::{ErrorCode, LeaderEpoch};
 use tokio::time::sleep;
 
-use super::world::{LEADER, World, WorldState};
+use super::world::{LEADER, STORE_ID, World, WorldState};
 use crate::store::{Bucket, ListedObject, PartUpload, StoreError, StoreErrorKind, StoreFuture};
 use crate::{CommitError, TierController};
 
@@ -90,6 +90,7 @@ impl Bucket for FaultyBucket {
         let key = key.to_owned();
         self.request(move |world| match world.objects.get(&key) {
             Some((bytes, _)) => Ok(bytes.slice(range.start as usize..bytes.len().min(range.end as usize))),
+            None if key.ends_with(STORE_ID) => Ok(Bytes::new()),
             None => Err(StoreError::new(
                 StoreErrorKind::Missing,
                 "read",

@@ -23,7 +23,7 @@ use self::lag::UploadLag;
 pub use self::status::add_usage;
 use crate::TieredStorage;
 use crate::archiver::PartitionArchiver;
-use crate::context::TaskError;
+use crate::context::{TaskError, TaskFailure};
 use crate::leader_log::ReplicaLog;
 use crate::plan::Urgency;
 
@@ -49,19 +49,12 @@ pub(crate) struct TrackedPartition {
     next_check: Instant,
     lag: UploadLag,
     failure: Option<TaskFailure>,
+    cleanup_failure: Option<TaskFailure>,
     /// Why the last compaction failed.
     compaction_error: Option<String>,
     unknown_objects: Vec<String>,
     /// The last tick that found the partition.
     tick: u64,
-}
-
-/// A series of failures of a partition's task.
-#[derive(Debug)]
-struct TaskFailure {
-    since: Instant,
-    retry_at: Instant,
-    error: TaskError,
 }
 
 type TaskResult = (TopicPartition, Option<PartitionArchiver>, Result<bool, TaskError>);
@@ -284,6 +277,7 @@ impl Scheduler {
         let archiver = archiver.unwrap_or_else(|| PartitionArchiver::new(tp));
         tracked.unknown_objects.clone_from(&archiver.unknown_objects);
         tracked.compaction_error = archiver.compactor.failure().map(ToString::to_string);
+        tracked.cleanup_failure.clone_from(&archiver.cleanup_failure);
         tracked.archiver = Some(archiver);
         tracked.urgency = Urgency::default();
         tracked.next_check = now + settings.task_interval;
@@ -324,6 +318,7 @@ impl TrackedPartition {
             next_check,
             lag: UploadLag::default(),
             failure: None,
+            cleanup_failure: None,
             compaction_error: None,
             unknown_objects: Vec::new(),
             tick: 0,
@@ -353,12 +348,16 @@ async fn run_task(
 ) -> Result<bool, TaskError> {
     if let Some(pointer) = partition.tier_pointer().filter(|_| partition.awaits_tier()) {
         let outcomes = if pointer.has_remote_records() {
-            storage
-                .context
-                .configured_store()?
-                .reader
-                .outcomes_at_end(&pointer)
-                .await?
+            let (context, reader) = (&storage.context, &storage.context.configured_store()?.reader);
+            match reader.outcomes_at_end(&pointer).await {
+                // Every remedy needs a leader. Reads do not depend on the markers that are then left out.
+                Err(error) if error.concerns_object() => {
+                    context.verified_store(&context.controller.image())?;
+                    reader.report(&error);
+                    TieredOutcomes::default()
+                }
+                outcomes => outcomes?,
+            }
         } else {
             TieredOutcomes::default()
         };

@@ -44,10 +44,11 @@ impl TrackedPartition {
             UploadPolicy::Prompt => lag.saturating_sub(settings.upload_interval),
             UploadPolicy::Delayed(_) | UploadPolicy::Disabled => Duration::ZERO,
         };
-        let failing = self.failure.as_ref().map_or(Duration::ZERO, |failure| {
+        let failure = self.failure.as_ref().or(self.cleanup_failure.as_ref());
+        let failing = failure.map_or(Duration::ZERO, |failure| {
             now.saturating_duration_since(failure.since)
         });
-        let error = match (&self.failure, view) {
+        let error = match (failure, view) {
             (Some(failure), Some(_)) => failure.error.to_string(),
             (Some(failure), None) => format!(
                 "the new leader lacks records and must read the store first: {}",

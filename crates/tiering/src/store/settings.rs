@@ -6,6 +6,7 @@ use std::path::PathBuf;
 use metadata::configs::{NodeDefaults, tier_url};
 
 const URL: &str = "ottla.tier.url";
+const ENDPOINT: &str = "ottla.tier.endpoint";
 const KEY_ID: &str = "ottla.tier.access.key.id";
 const SECRET: &str = "ottla.tier.secret.access.key";
 const ACCOUNT_FILE: &str = "ottla.tier.service.account.file";
@@ -75,29 +76,42 @@ fn invalid<T>(why: impl Into<String>) -> Result<T, StoreSettingsError> {
 }
 
 impl StoreSettings {
-    /// Reads a node's settings. Returns `None` if it uses no store.
-    pub fn of(node: &NodeDefaults) -> Result<Option<Self>, StoreSettingsError> {
+    /// Reads a node's settings. Returns `None` if it uses no store. `secret` is `ottla.tier.secret.access.key`, which is
+    /// redacted in `node`.
+    pub fn of(node: &NodeDefaults, secret: Option<&str>) -> Result<Option<Self>, StoreSettingsError> {
         let value = |key| {
-            node.value_or_default(key)
-                .map(str::trim)
-                .filter(|value| !value.is_empty())
+            if key == SECRET {
+                secret
+            } else {
+                node.value_or_default(key)
+            }
+            .map(str::trim)
+            .filter(|value| !value.is_empty())
         };
         let Some(url) = tier_url(node) else {
             return Ok(None);
         };
         let location = match url.split_once("://") {
-            None => StoreLocation::Folder(url.into()),
+            None if url.starts_with('/') => StoreLocation::Folder(url.into()),
             Some(("file", path)) if path.starts_with('/') => StoreLocation::Folder(path.into()),
             Some(("s3", rest)) => StoreLocation::Cloud(cloud_bucket(Provider::S3, rest, value)?),
             Some(("gs", rest)) => StoreLocation::Cloud(cloud_bucket(Provider::Gcs, rest, value)?),
             Some(("az", rest)) => StoreLocation::Cloud(cloud_bucket(Provider::Azure, rest, value)?),
-            Some(_) => {
+            _ => {
                 return invalid(format!(
-                    "{URL} must be s3://BUCKET/PREFIX, gs://BUCKET/PREFIX, az://CONTAINER/PREFIX, file:///FOLDER or a \
-                     path. A server's address belongs in ottla.tier.endpoint"
+                    "{URL} must be s3://BUCKET/PREFIX, gs://BUCKET/PREFIX, az://CONTAINER/PREFIX, file:///FOLDER or \
+                     an absolute path. A server's address belongs in ottla.tier.endpoint"
                 ));
             }
         };
+        let mut cloud_keys = [ENDPOINT, KEY_ID, SECRET, ACCOUNT_FILE].into_iter();
+        if let (StoreLocation::Folder(_), Some(key)) =
+            (&location, cloud_keys.find(|key| value(key).is_some()))
+        {
+            return invalid(format!(
+                "{URL}={url} is a folder, which does not use {key}. Remove that key, or name a bucket as s3://BUCKET/PREFIX"
+            ));
+        }
         Ok(Some(Self {
             url: url.trim_end_matches('/').to_owned(),
             location,
@@ -122,7 +136,7 @@ fn cloud_bucket<'a>(
              their own"
         ));
     }
-    let endpoint = value("ottla.tier.endpoint");
+    let endpoint = value(ENDPOINT);
     if let Some(endpoint) = endpoint {
         let address = endpoint
             .strip_prefix("https://")
@@ -186,10 +200,15 @@ mod tests {
     use super::*;
 
     fn parse(values: &[(&str, &str)]) -> Result<Option<StoreSettings>, String> {
+        let secret = values
+            .iter()
+            .find(|(key, _)| *key == SECRET)
+            .map(|&(_, secret)| secret);
         let values = values
             .iter()
+            .filter(|(key, _)| *key != SECRET)
             .map(|&(key, value)| (key.to_owned(), value.to_owned()));
-        StoreSettings::of(&NodeDefaults::new(values.collect())).map_err(|error| error.0)
+        StoreSettings::of(&NodeDefaults::new(values.collect()), secret).map_err(|error| error.0)
     }
 
     #[test]
@@ -240,5 +259,19 @@ mod tests {
             assert_eq!(location, StoreLocation::Folder("/mnt/tier".into()));
         }
         assert_eq!(parse(&[(URL, " ")]), Ok(None));
+        let off = ("remote.log.storage.system.enable", "FALSE");
+        assert_eq!(parse(&[(URL, "/mnt/tier"), off]), Ok(None));
+    }
+
+    #[test]
+    fn a_mistyped_bucket_is_not_taken_for_a_folder() {
+        for url in ["bucket/prefix", "s3:/bucket"] {
+            assert!(parse(&[(URL, url)]).unwrap_err().contains("an absolute path"));
+        }
+        assert!(
+            parse(&[(URL, "/bucket"), (KEY_ID, "id")])
+                .unwrap_err()
+                .contains("is a folder")
+        );
     }
 }
