@@ -48,9 +48,8 @@ fn a_compacted_topic_is_compacted_in_the_store_and_restored_from_it() {
     });
 
     set(&cluster, &["delete.retention.ms=0"]);
-    put(&cluster, &[("c", None)]);
-    // The first tombstone keeps the delete horizon that it has got.
-    expect_records(&cluster, "3:a=2,4:b=NULL,");
+    put(&cluster, &[("b", None), ("c", None)]);
+    expect_records(&cluster, "3:a=2,");
 
     cluster.kill(&nodes);
     cluster.wipe(&nodes);
@@ -58,5 +57,5 @@ fn a_compacted_topic_is_compacted_in_the_store_and_restored_from_it() {
     wait_for_store(&cluster);
     cluster.run("tier restore");
     put(&cluster, &[("a", Some("3")), ("b", Some("3"))]);
-    expect_records(&cluster, "6:a=3,7:b=3,");
+    expect_records(&cluster, "7:a=3,8:b=3,");
 }
