@@ -189,7 +189,19 @@ fn chaos(ottla: &Path, dir: &Path, game: Game) -> anyhow::Result<bool> {
     // Completes the history file even if the run failed.
     let history = recorder.finish()?;
     let mut happened = happened?;
-    let report = check(&history, Rules::IDEMPOTENT);
+    let mut report = check(&history, Rules::IDEMPOTENT);
+    if game.deck == Deck::Tiered {
+        // The replicas are empty at the end.
+        report.anomalies.retain(|anomaly| {
+            !matches!(
+                anomaly,
+                chaos_checker::Anomaly::KeyNoFinalRead {
+                    missing: "replicas",
+                    ..
+                }
+            )
+        });
+    }
     if report.counts.refused == 0 {
         let text = "no record from the future was refused: aborted reads were not looked for";
         happened.failures.push(text.to_owned());

@@ -143,7 +143,10 @@ pub(super) async fn recover_lost_commits(
     };
     let end = Offset(found.summary.end_offset);
     let is_newer = (end, found.summary.sequence) > (step.pointer.end(), step.pointer.sequence());
-    if !is_newer || end > position.end {
+    // Without a recovery, the node has been restored from an old copy. It reuses leader epochs, so equal epochs do not
+    // show that the records beyond the tiered end are the same.
+    let is_comparable = end == step.pointer.end() || !step.image.recoveries.is_empty();
+    if !is_newer || !is_comparable || end > position.end {
         return Ok(None);
     }
     if end > position.start {

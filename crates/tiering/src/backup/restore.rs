@@ -6,10 +6,10 @@ use std::sync::Arc;
 use futures::{StreamExt, TryStreamExt};
 use metadata::tiering::{TieredTopic, is_inside};
 use protocol::grpc::v1::{
-    ClusterBackup, ConfigEntry, GroupBackup, GroupOffsetsBackup, NewTopic, RestoreTieredTopic,
-    RestoreTopicRequest, RestoreTopicResponse, TierBackup, TierBackupTopic,
+    ClusterBackup, ConfigEntry, GroupBackup, GroupOffsetsBackup, ManifestSummary, NewTopic,
+    RestoreTieredTopic, RestoreTopicRequest, RestoreTopicResponse, TierBackup, TierBackupTopic,
 };
-use protocol::{LineageId, PartitionIndex};
+use protocol::{LeaderEpoch, LineageId, PartitionIndex};
 
 use super::manifests::FoundManifest;
 use super::{
@@ -157,12 +157,25 @@ impl TieredStorage {
     }
 
     /// The offset up to which a restored partition is known to have its source's records.
-    async fn inherited_end(&self, topic: &TieredTopic, partition: PartitionIndex) -> Result<i64, StoreError> {
+    async fn inherited_end(
+        &self,
+        topic: &TieredTopic,
+        partition: PartitionIndex,
+        source: &ManifestSummary,
+    ) -> Result<i64, StoreError> {
         let pointer = topic.pointer(partition);
         let (Some(summary), Some(store)) = (&pointer.manifest, &self.context.store) else {
             return Ok(0);
         };
         let manifest = store.reader.manifest(summary).await?;
+        // This also holds after compaction has replaced the inherited segments.
+        let of_epoch = manifest.end_of_epoch(LeaderEpoch(source.end_epoch));
+        let of_epoch = of_epoch.map_or((summary.end_epoch, summary.end_offset), |end| {
+            (end.epoch.get(), end.end_offset.get())
+        });
+        if of_epoch == (source.end_epoch, source.end_offset) {
+            return Ok(source.end_offset);
+        }
         let segments = store
             .reader
             .segments_after(&manifest, pointer.log_start, usize::MAX)
@@ -226,7 +239,10 @@ impl TieredStorage {
             let end = summary.end_offset.max(summary.log_start_offset);
             response.end_offsets.push(match existing {
                 // The source may have grown since the first restore.
-                Some(existing) => end.min(self.inherited_end(existing, PartitionIndex(index)).await?),
+                Some(existing) => end.min(
+                    self.inherited_end(existing, PartitionIndex(index), &summary)
+                        .await?,
+                ),
                 None => end,
             });
             response.remote_bytes = response.remote_bytes.saturating_add(summary.segment_bytes);

@@ -189,6 +189,33 @@ impl<'a> ClusterPair<'a> {
             .source_cluster_id)
     }
 
+    /// Fails if the peer could not make one of the link's topics a mirror, because it is tiered there.
+    async fn check_not_tiered(&mut self) -> anyhow::Result<()> {
+        // An older peer has no tiered topics. After any other error, the demotion still rejects them.
+        let (Some(link), Ok(described)) = (
+            &self.link,
+            self.peer
+                .describe_tiering(protocol::grpc::v1::DescribeTieringRequest::default())
+                .await,
+        ) else {
+            return Ok(());
+        };
+        let tiered: HashSet<_> = described
+            .get_ref()
+            .topics
+            .iter()
+            .map(|topic| &topic.name)
+            .collect();
+        match link.topics.iter().find(|topic| tiered.contains(&topic.name)) {
+            None => Ok(()),
+            Some(topic) => bail!(
+                "nothing was changed, because topic {} is tiered on the peer, and a tiered topic cannot become a mirror. \
+                 Promote the link instead, delete the peer's topic, and create a new link in the other direction",
+                topic.name
+            ),
+        }
+    }
+
     /// Returns a topic to which clients can write in both clusters.
     async fn writable_in_both(&mut self) -> anyhow::Result<Option<String>> {
         for topics in self.unfenced.chunks(TOPICS_PER_CALL) {
@@ -347,6 +374,7 @@ impl FailbackArgs {
         format: OutputFormat,
     ) -> anyhow::Result<ExitCode> {
         let mut pair = ClusterPair::connect(client, &self.link.name, self.peer).await?;
+        pair.check_not_tiered().await?;
         if let Some(link) = &pair.link {
             if let Some(topic) = link.topics.iter().find(|topic| topic.promotion.is_none()) {
                 bail!(
@@ -405,6 +433,7 @@ impl ReverseArgs {
             );
         }
         let is_promoted = link.state == "promoted";
+        pair.check_not_tiered().await?;
         if let Some(topic) = pair.writable_in_both().await? {
             bail!(
                 "topic {topic} is writable in both clusters, so the source may have records that this cluster lacks; \
