@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Tiered storage on a local S3 server: produce latency, the time to rebuild a broker, cold reads and memory.
 #
-#   bench/tiering.sh [--gigabytes 2 20] [--seconds 30]        --help lists the other options
+#   bench/tiering.sh [--gigabytes 2 20] [--seconds 20]        --help lists the other options
 #
 # OTTLA_BIN and LOAD_BIN name ready-made binaries; without them the release builds are used.
 set -euo pipefail

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Runs a command while an S3 server (SeaweedFS) listens on loopback. Installs the server from conda-forge if `weed` is not on
 # the PATH. The command finds the port in OTTLA_TEST_S3_PORT. The bucket is `ottla`, and the credentials are `test` and
-# `testsecret`.
+# `testsecret`. The objects are kept in a temporary folder below S3_TMPDIR, if that is set.
 #
 #   scripts/with-s3.sh cargo test -p ottla --test replicas_move -- --ignored tiered_storage
 #
@@ -29,7 +29,7 @@ are_free() {
 # The tests' nodes use ports from 12000 on.
 until port=$((10000 + RANDOM % 240 * 8)) && are_free "$port"; do :; done
 
-work=$(mktemp -d)
+work=$(TMPDIR=${S3_TMPDIR:-${TMPDIR:-/tmp}} mktemp -d)
 server=
 trap '[ -z "$server" ] || { kill -9 "$server"; wait "$server"; } 2>/dev/null || true; rm -rf "$work"' EXIT
 trap 'exit 1' INT TERM
@@ -40,7 +40,8 @@ cat >"$work/s3.json" <<'EOF'
   {"name": "test", "credentials": [{"accessKey": "test", "secretKey": "testsecret"}], "actions": ["Read", "Write", "List"]}
 ]}
 EOF
-(cd "$work" && exec weed server -dir=. -ip=127.0.0.1 -ip.bind=127.0.0.1 -master.telemetry=false \
+# A real store does not take CPU time from the brokers.
+(cd "$work" && exec nice -n 10 weed server -dir=. -ip=127.0.0.1 -ip.bind=127.0.0.1 -master.telemetry=false \
   -master.volumeSizeLimitMB=1024 -volume.max=64 -volume.minFreeSpace=0 \
   -master.port=$((port + 1)) -volume.port=$((port + 2)) -filer.port=$((port + 3)) \
   -master.port.grpc=$((port + 4)) -volume.port.grpc=$((port + 5)) -filer.port.grpc=$((port + 6)) \

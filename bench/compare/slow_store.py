@@ -1,6 +1,7 @@
 """The S3 server of scripts/with-s3.sh, behind a proxy on loopback that delays every request."""
 
 import contextlib
+import os
 import re
 import socket
 import threading
@@ -11,6 +12,11 @@ from .clusters import run
 LOOPBACK = "127.0.0.1"
 KEY_ID, SECRET = "test", "testsecret"
 PARALLEL_DOWNLOADS = 8
+
+
+def yield_to_brokers() -> None:
+    """Lowers the priority of the calling thread and its children, whose work would be done on another machine."""
+    os.setpriority(os.PRIO_PROCESS, threading.get_native_id(), 10)
 
 
 class SlowStore:
@@ -31,6 +37,7 @@ class SlowStore:
         }
 
     def accept(self) -> None:
+        yield_to_brokers()
         while True:
             client, _ = self.listener.accept()
             server = socket.create_connection((LOOPBACK, self.server_port))

@@ -7,6 +7,7 @@ also serves the measurements other than the rebuild. A GB is 10^9 bytes of recor
 import argparse
 import json
 import os
+import statistics
 import tempfile
 import time
 import uuid
@@ -20,13 +21,17 @@ from .__main__ import refuse_used_ports
 from .client import Client
 from .clusters import Ottla, run
 from .measure import machine, produced
-from .slow_store import SlowStore
+from .slow_store import SlowStore, yield_to_brokers
 
 BROKERS, REPLICAS, PARTITIONS = 4, 3, 12
 RECORD_BYTES = 1024
 COLD = "cold"
 TIERED = ["--config", "remote.storage.enable=true"]
 TIMEOUT_SECONDS = 3600
+
+
+def spread(values: list[float], unit: str) -> str:
+    return f"{statistics.median(values):.1f} {unit} ({min(values):.1f} to {max(values):.1f})"
 
 
 class Benchmark:
@@ -64,9 +69,12 @@ class Benchmark:
         self.load("ready", "--brokers", BROKERS, "--since", self.cluster.start())
         self.wait_for("the store", lambda: not any(row["problem"] for row in self.rows("tier", "brokers")))
         self.create(COLD, [*TIERED, "--config", "local.retention.ms=5000", "--config", "local.retention.bytes=0"])
+        self.fill(gigabytes)
+        self.wait_for("the upload", lambda: all(row["local_start"] == row["end"] for row in self.rows("tier", "status", COLD)))
+
+    def fill(self, gigabytes: float) -> None:
         records = int(gigabytes * 1e9 / RECORD_BYTES)
         self.load("fill", "--topic", COLD, "--records", records, "--keys", records, "--record-bytes", RECORD_BYTES)
-        self.wait_for("the upload", lambda: all(row["local_start"] == row["end"] for row in self.rows("tier", "status", COLD)))
 
     def read_cold(self, seconds: float, newest: int = 2**62, *properties: str) -> float:
         """Reads the topic's newest records over and over, and returns the MB per second."""
@@ -83,11 +91,15 @@ class Benchmark:
 
     def measure_reads(self, gigabytes: float) -> Iterator[tuple[str, str]]:
         seconds, readers = self.arguments.seconds, self.arguments.readers
-        yield "Produce p99 without tiering", f"{self.produce_p99_ms('plain', []):.1f} ms"
-        with ThreadPoolExecutor() as pool:
-            reader = pool.submit(self.read_cold, seconds + 5)
-            p99 = self.produce_p99_ms("tiered", [*TIERED, "--config", "segment.bytes=8388608"])
-            yield "Produce p99 with tiering and a cold reader", f"{p99:.1f} ms, while {reader.result():.0f} MB/s are read"
+        plain, tiered, rates = [], [], []
+        for round_number in range(self.arguments.rounds):
+            plain.append(self.produce_p99_ms(f"plain-{round_number}", []))
+            with ThreadPoolExecutor(initializer=yield_to_brokers) as pool:
+                reader = pool.submit(self.read_cold, seconds + 3)
+                tiered.append(self.produce_p99_ms(f"tiered-{round_number}", [*TIERED, "--config", "segment.bytes=8388608"]))
+                rates.append(reader.result())
+        yield "Produce p99 without tiering", spread(plain, "ms")
+        yield "Produce p99 with tiering and a cold reader", f"{spread(tiered, 'ms')}, while reading {spread(rates, 'MB/s')}"
         yield "Sequential cold read", f"{self.read_cold(seconds):.0f} MB/s"
         yield "Plain parallel download", f"{self.store.download_megabytes_per_second(self.prefix):.0f} MB/s"
 
@@ -100,6 +112,8 @@ class Benchmark:
 
     def rebuild_seconds(self) -> float:
         """Kills a broker, and returns the time until the others hold all replicas. It includes the failure's detection."""
+        self.rows("configs", "alter", "--topic", COLD, "--set", "local.retention.ms=-2")
+        self.fill(self.arguments.tail_gigabytes)
         began = time.monotonic()
         self.cluster.broker(BROKERS).kill()
 
@@ -116,7 +130,9 @@ def main() -> None:
     for supplied in ("--ottla", "--load"):
         parser.add_argument(supplied, required=True, help=argparse.SUPPRESS)
     parser.add_argument("--gigabytes", type=float, nargs="+", default=[2, 20], help="the retained sizes; the store keeps all of them")
-    parser.add_argument("--seconds", type=float, default=30, help="the length of each measurement")
+    parser.add_argument("--seconds", type=float, default=20, help="the length of each measurement")
+    parser.add_argument("--rounds", type=int, default=3, help="how often the produce latency is measured; 0 measures only the rebuild")
+    parser.add_argument("--tail-gigabytes", type=float, default=0.5, help="the records that are not uploaded when a broker is lost")
     parser.add_argument("--latency-ms", type=float, default=30, help="the delay of each request to the store")
     parser.add_argument("--rate", type=int, default=10_000, help="the producer's records per second")
     parser.add_argument("--readers", type=int, default=100)
@@ -130,7 +146,7 @@ def main() -> None:
             benchmark = Benchmark(arguments, store, Path(folder))
             cleanup.callback(benchmark.cluster.kill)
             benchmark.start(gigabytes)
-            if gigabytes == min(arguments.gigabytes):
+            if arguments.rounds > 0 and gigabytes == min(arguments.gigabytes):
                 for measure, value in benchmark.measure_reads(gigabytes):
                     print(f"| {measure} | {value} |", flush=True)
             print(f"| A lost broker's replicas rebuilt, with {gigabytes:g} GB | {benchmark.rebuild_seconds():.1f} s |", flush=True)

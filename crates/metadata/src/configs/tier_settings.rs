@@ -193,7 +193,8 @@ impl TopicTierSettings {
             return Ok(());
         }
         Err(ConfigError::Conflict(format!(
-            "turning {TIERING_KEY} off deletes the remote records of topic {topic}: set \
+            "turning {TIERING_KEY} off deletes the remote records of topic {topic}, and every uploaded record may be lost, \
+             because not all replicas have a local copy: set \
              remote.log.delete.on.disable=true to accept that. Unless the topic is compacted, \
              remote.log.copy.disable=true stops uploads and keeps the records"
         )))

@@ -210,7 +210,8 @@ impl<'a> ClusterPair<'a> {
             None => Ok(()),
             Some(topic) => bail!(
                 "nothing was changed, because topic {} is tiered on the peer, and a tiered topic cannot become a mirror. \
-                 Promote the link instead, delete the peer's topic, and create a new link in the other direction",
+                 Promote the link instead. Then save any records that only the peer's topic has, delete that topic, and \
+                 create a new link in the other direction",
                 topic.name
             ),
         }
