@@ -66,10 +66,23 @@ class SlowStore:
         options = ["--silent", "--show-error", "--fail", "--noproxy", "*", "--header", "x-amz-content-sha256: UNSIGNED-PAYLOAD"]
         return str(run(["curl", *options, *signed, *arguments], timeout=3600))
 
+    def segment_keys(self, prefix: str) -> list[str]:
+        """The segments among the first 1,000 objects below `prefix`."""
+        return re.findall(r"<Key>([^<]*\.segment)</Key>", self.curl(f"{self.endpoint}/ottla?list-type=2&prefix={prefix}"))
+
+    def download_slowly(self, prefix: str, bytes_per_second: float, seconds: float) -> None:
+        """Downloads ranges of 2 MiB at a limited rate, without a broker."""
+        url, size = f"{self.endpoint}/ottla/{self.segment_keys(prefix)[0]}", 2 << 20
+        per_second = max(1, round(bytes_per_second / size))
+        downloads = ["--output", "/dev/null", url] * per_second
+        end = time.monotonic() + seconds
+        while (began := time.monotonic()) < end:
+            self.curl("--range", f"0-{size - 1}", "--parallel", "--parallel-max", PARALLEL_DOWNLOADS, *downloads)
+            time.sleep(max(0.0, began + 1 - time.monotonic()))
+
     def download_megabytes_per_second(self, prefix: str) -> float:
-        """Downloads the segments among the first 1,000 objects below `prefix` in parallel, without a broker."""
-        listing = self.curl(f"{self.endpoint}/ottla?list-type=2&prefix={prefix}")
-        keys = re.findall(r"<Key>([^<]*\.segment)</Key>", listing)
+        """Downloads segments in parallel, without a broker."""
+        keys = self.segment_keys(prefix)
         downloads = [part for key in keys for part in ("--output", "/dev/null", f"{self.endpoint}/ottla/{key}")]
         parallel = ["--parallel", "--parallel-immediate", "--parallel-max", PARALLEL_DOWNLOADS]
         began = time.monotonic()

@@ -30,6 +30,11 @@ TIERED = ["--config", "remote.storage.enable=true"]
 TIMEOUT_SECONDS = 3600
 
 
+def idle_seconds() -> float:
+    idle, waiting = Path("/proc/stat").read_text().split()[4:6]
+    return (int(idle) + int(waiting)) / os.sysconf("SC_CLK_TCK")
+
+
 def spread(values: list[float], unit: str) -> str:
     return f"{statistics.median(values):.1f} {unit} ({min(values):.1f} to {max(values):.1f})"
 
@@ -53,6 +58,9 @@ class Benchmark:
     def rows(self, *command: str) -> Any:
         line = [self.arguments.ottla, *command, "--bootstrap-server", self.cluster.bootstrap, "--output", "json"]
         return json.loads(run(line, timeout=60))
+
+    def alter_configs(self, *options: str) -> None:
+        run([self.arguments.ottla, "configs", "alter", *options, "--bootstrap-server", self.cluster.bootstrap], timeout=60)
 
     def wait_for(self, what: str, condition: Callable[[], bool]) -> None:
         deadline = time.monotonic() + TIMEOUT_SECONDS
@@ -82,37 +90,66 @@ class Benchmark:
         figures = self.load("consume", "--topic", COLD, "--seconds", seconds, "--newest", newest, *options)
         return float(figures["payload_bytes"] / 1e6 / figures["seconds"])
 
-    def produce_p99_ms(self, topic: str, configs: list[str]) -> float:
-        self.create(topic, configs)
+    def produce_p99_ms(self, configs: list[str]) -> float:
+        # Small segments are sealed and uploaded within the measurement.
+        topic = uuid.uuid4().hex
+        self.create(topic, [*configs, "--config", "segment.bytes=8388608"])
         pace = ["--rate", self.arguments.rate, "--record-bytes", RECORD_BYTES]
         figures = produced(self.load("produce", "--topic", topic, "--seconds", self.arguments.seconds, *pace))
         self.load("delete-topic", "--topic", topic)
         return float(figures["acknowledgement_ms"]["p99"])
 
+    def produce_p99_beside_cold_reader(self, bytes_per_broker: int) -> tuple[float, float]:
+        """Returns the p99 of a tiered topic, and the reader's MB per second."""
+        self.alter_configs("--cluster", "--set", f"remote.log.manager.fetch.max.bytes.per.second={bytes_per_broker}")
+        with ThreadPoolExecutor(initializer=yield_to_brokers) as pool:
+            reader = pool.submit(self.read_cold, self.arguments.seconds + 2)
+            return self.produce_p99_ms(TIERED), reader.result()
+
+    def broker_cpu_seconds(self) -> float:
+        stats = [Path(f"/proc/{node.pid}/stat").read_text().rpartition(")")[2].split() for node in self.cluster.nodes["brokers"]]
+        return sum(int(fields[11]) + int(fields[12]) for fields in stats) / os.sysconf("SC_CLK_TCK")
+
+    def with_cpu_use(self, transfer: Callable[[], float]) -> str:
+        """Describes a transfer's MB per second, and the cores that were busy meanwhile."""
+        began, idle, brokers = time.monotonic(), idle_seconds(), self.broker_cpu_seconds()
+        rate = transfer()
+        elapsed = time.monotonic() - began
+        busy = (os.cpu_count() or 0) - (idle_seconds() - idle) / elapsed
+        in_brokers = (self.broker_cpu_seconds() - brokers) / elapsed
+        return f"{rate:.0f} MB/s with {busy:.2f} busy cores, {in_brokers:.2f} of them in brokers"
+
     def measure_reads(self, gigabytes: float) -> Iterator[tuple[str, str]]:
         seconds, readers = self.arguments.seconds, self.arguments.readers
-        plain, tiered, rates = [], [], []
-        for round_number in range(self.arguments.rounds):
-            plain.append(self.produce_p99_ms(f"plain-{round_number}", []))
+        plain, control, uploading, limited, unlimited = [], [], [], [], []
+        for _ in range(self.arguments.rounds):
+            plain.append(self.produce_p99_ms([]))
             with ThreadPoolExecutor(initializer=yield_to_brokers) as pool:
-                reader = pool.submit(self.read_cold, seconds + 3)
-                tiered.append(self.produce_p99_ms(f"tiered-{round_number}", [*TIERED, "--config", "segment.bytes=8388608"]))
-                rates.append(reader.result())
+                download = pool.submit(self.store.download_slowly, self.prefix, self.arguments.cold_rate * 1e6, seconds + 1)
+                control.append(self.produce_p99_ms([]))
+                download.result()
+            uploading.append(self.produce_p99_ms(TIERED))
+            limited.append(self.produce_p99_beside_cold_reader(int(self.arguments.cold_rate * 1e6 / BROKERS)))
+            unlimited.append(self.produce_p99_beside_cold_reader(2**62))
         yield "Produce p99 without tiering", spread(plain, "ms")
-        yield "Produce p99 with tiering and a cold reader", f"{spread(tiered, 'ms')}, while reading {spread(rates, 'MB/s')}"
-        yield "Sequential cold read", f"{self.read_cold(seconds):.0f} MB/s"
-        yield "Plain parallel download", f"{self.store.download_megabytes_per_second(self.prefix):.0f} MB/s"
+        yield "Produce p99 without tiering, beside a limited download by another program", spread(control, "ms")
+        yield "Produce p99 with tiering", spread(uploading, "ms")
+        for results, reader in ((limited, "a limited"), (unlimited, "an unlimited")):
+            latency, rate = spread([p99 for p99, _ in results], "ms"), spread([rate for _, rate in results], "MB/s")
+            yield f"Produce p99 with tiering and {reader} cold reader", f"{latency}, while reading {rate}"
+        yield "Sequential cold read", self.with_cpu_use(lambda: self.read_cold(seconds))
+        yield "Plain parallel download", self.with_cpu_use(lambda: self.store.download_megabytes_per_second(self.prefix))
 
         # The readers start at different offsets, so that they do not share downloads.
         step = int(gigabytes * 1e9 / RECORD_BYTES / readers)
-        with ThreadPoolExecutor(readers) as pool:
+        with ThreadPoolExecutor(readers, initializer=yield_to_brokers) as pool:
             list(pool.map(lambda n: self.read_cold(seconds, n * step, "queued.max.messages.kbytes=4096"), range(1, readers + 1)))
         peak = self.cluster.peak_memory_mib()["brokers"]
         yield f"Peak memory of a broker with {readers} cold readers and a cache of {self.arguments.cache_mib} MiB", f"{peak:.0f} MiB"
 
     def rebuild_seconds(self) -> float:
         """Kills a broker, and returns the time until the others hold all replicas. It includes the failure's detection."""
-        self.rows("configs", "alter", "--topic", COLD, "--set", "local.retention.ms=-2")
+        self.alter_configs("--topic", COLD, "--set", "local.retention.ms=-2")
         self.fill(self.arguments.tail_gigabytes)
         began = time.monotonic()
         self.cluster.broker(BROKERS).kill()
@@ -135,6 +172,7 @@ def main() -> None:
     parser.add_argument("--tail-gigabytes", type=float, default=0.5, help="the records that are not uploaded when a broker is lost")
     parser.add_argument("--latency-ms", type=float, default=30, help="the delay of each request to the store")
     parser.add_argument("--rate", type=int, default=10_000, help="the producer's records per second")
+    parser.add_argument("--cold-rate", type=float, default=40, help="the MB per second that the limited cold reader may download")
     parser.add_argument("--readers", type=int, default=100)
     parser.add_argument("--cache-mib", type=int, default=256, help="the smallest size must exceed four caches, or reads are not cold")
     parser.add_argument("--base-port", type=int, default=21000)
