@@ -6,6 +6,6 @@
 # OTTLA_BIN and LOAD_BIN name ready-made binaries; without them the release builds are used.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
-# shellcheck source=bench/release-build.sh
+# shellcheck source=/dev/null
 . bench/release-build.sh
-exec scripts/with-s3.sh python3 -m compare.tiering --ottla "$ottla" --load "$load" "$@"
+exec scripts/with-s3.sh python3 -m compare.tiering --ottla "${ottla:?}" --load "${load:?}" "$@"
