@@ -1,6 +1,7 @@
 """The S3 server of scripts/with-s3.sh, behind a proxy on loopback that delays every request."""
 
 import contextlib
+import os
 import re
 import socket
 import threading
@@ -11,6 +12,11 @@ from .clusters import run
 LOOPBACK = "127.0.0.1"
 KEY_ID, SECRET = "test", "testsecret"
 PARALLEL_DOWNLOADS = 8
+
+
+def yield_to_brokers() -> None:
+    """Lowers the priority of the calling thread and its children, whose work would be done on another machine."""
+    os.setpriority(os.PRIO_PROCESS, threading.get_native_id(), 10)
 
 
 class SlowStore:
@@ -31,6 +37,7 @@ class SlowStore:
         }
 
     def accept(self) -> None:
+        yield_to_brokers()
         while True:
             client, _ = self.listener.accept()
             server = socket.create_connection((LOOPBACK, self.server_port))
@@ -59,10 +66,23 @@ class SlowStore:
         options = ["--silent", "--show-error", "--fail", "--noproxy", "*", "--header", "x-amz-content-sha256: UNSIGNED-PAYLOAD"]
         return str(run(["curl", *options, *signed, *arguments], timeout=3600))
 
+    def segment_keys(self, prefix: str) -> list[str]:
+        """The segments among the first 1,000 objects below `prefix`."""
+        return re.findall(r"<Key>([^<]*\.segment)</Key>", self.curl(f"{self.endpoint}/ottla?list-type=2&prefix={prefix}"))
+
+    def download_slowly(self, prefix: str, bytes_per_second: float, seconds: float) -> None:
+        """Downloads ranges of 2 MiB at a limited rate, without a broker."""
+        url, size = f"{self.endpoint}/ottla/{self.segment_keys(prefix)[0]}", 2 << 20
+        per_second = max(1, round(bytes_per_second / size))
+        downloads = ["--output", "/dev/null", url] * per_second
+        end = time.monotonic() + seconds
+        while (began := time.monotonic()) < end:
+            self.curl("--range", f"0-{size - 1}", "--parallel", "--parallel-max", PARALLEL_DOWNLOADS, *downloads)
+            time.sleep(max(0.0, began + 1 - time.monotonic()))
+
     def download_megabytes_per_second(self, prefix: str) -> float:
-        """Downloads the segments among the first 1,000 objects below `prefix` in parallel, without a broker."""
-        listing = self.curl(f"{self.endpoint}/ottla?list-type=2&prefix={prefix}")
-        keys = re.findall(r"<Key>([^<]*\.segment)</Key>", listing)
+        """Downloads segments in parallel, without a broker."""
+        keys = self.segment_keys(prefix)
         downloads = [part for key in keys for part in ("--output", "/dev/null", f"{self.endpoint}/ottla/{key}")]
         parallel = ["--parallel", "--parallel-immediate", "--parallel-max", PARALLEL_DOWNLOADS]
         began = time.monotonic()
