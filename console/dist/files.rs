@@ -1,10 +1,10 @@
 // Written by console/build.mjs: the pages' files, each with its path below the broker's address.
 &[
     ConsoleFile {
-        path: "console/app-C4QUKOVT.js",
+        path: "console/app-WDIO7IJC.js",
         media_type: "text/javascript; charset=utf-8",
         caching: CachePolicy::Forever,
-        content: include_bytes!("app-C4QUKOVT.js"),
+        content: include_bytes!("app-WDIO7IJC.js"),
     },
     ConsoleFile {
         path: "console/chunk-INX62LK3.js",

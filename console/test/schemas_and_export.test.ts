@@ -37,11 +37,26 @@ test("JSON Lines keep numbers, bytes, tombstones and byte order marks", () => {
 });
 
 test("CSV cells stay text in a spreadsheet", () => {
-  for (const text of ["=1+1", " =1", "\u200B+1", "-1", "@a", "\ta", "007", "1e5", "2026-01-02", "TRUE", "'a"]) {
+  for (const text of [
+    "=1+1",
+    " =1",
+    "\u200B+1",
+    "-1",
+    "@a",
+    "\ta",
+    "007",
+    "1e5",
+    "2026-01-02",
+    "TRUE",
+    "'a",
+    "Jan 5",
+    "€5",
+  ]) {
     assert.equal(textCell(text), `"'${text}"`);
   }
   assert.equal(textCell('say "a",\nb'), '"say ""a"",\nb"');
-  assert.equal(csvLine(row({ key: "" })), '1,7,"1970-01-01T00:00:00.000Z","",text,,null,"",no\r\n');
+  assert.equal(textCell("x;=1+1"), `"x;'=1+1"`);
+  assert.equal(csvLine(row({ key: "" })), '1,7,"\'1970-01-01T00:00:00.000Z","",text,,null,"",no\r\n');
 });
 
 test("SCRAM keys follow RFC 5802", async () => {

@@ -10,6 +10,7 @@ import sys
 from collections.abc import AsyncIterator, Iterator
 from typing import Any
 from unittest.mock import MagicMock
+from urllib.parse import quote
 
 import pytest
 
@@ -25,12 +26,17 @@ for module in (
 
 
 @pytest.fixture(name="registry_async_client")
-async def fixture_client(loop: asyncio.AbstractEventLoop) -> AsyncIterator[Any]:
-    """A client of the registry. Karapace's tests expect a new registry, so the global level is reset."""
+async def fixture_client(loop: asyncio.AbstractEventLoop, registry_cluster: Any) -> AsyncIterator[Any]:
+    """A client of the registry. Karapace's tests expect a new registry, so it is emptied first. Only its ids go on."""
     from karapace.core.client import Client
 
     client = Client(server_uri=os.environ["SR_URL"])
     await client.delete("config")
+    # A subject that another one refers to can only be deleted in a later round.
+    for _ in range(10):
+        for subject in (await client.get("subjects?deleted=true")).json():
+            for query in ("", "?permanent=true"):
+                await client.delete(f"subjects/{quote(subject, safe='')}{query}")
     yield client
     await client.close()
 

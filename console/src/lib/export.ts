@@ -38,6 +38,19 @@ function members(name: string, base64: string | undefined, decoded?: DecodedPayl
 const headersOf = (record: FetchedRecord): string =>
   `[${record.headers.map(({ key, value }) => `{"key":${JSON.stringify(key)},${members("value", value)}}`).join(",")}]`;
 
+/** The rows by partition and offset, so that producing them again keeps each key's history. */
+export const inLogOrder = (rows: Row[]): Row[] =>
+  [...rows].sort((a, b) => a.partition - b.partition || Number(BigInt(a.record.offset) - BigInt(b.record.offset)));
+
+/** Escapes invisible characters in JSON, so that printing the file cannot control a terminal. */
+const escaped = (json: string): string =>
+  json.replace(/[\p{Cc}\p{Cf}\p{Zl}\p{Zp}]/gu, (found) =>
+    found
+      .split("")
+      .map((unit) => `\\u${unit.charCodeAt(0).toString(16).padStart(4, "0")}`)
+      .join(""),
+  );
+
 export function jsonLine(topic: string, { partition, record }: Row): string {
   const parts = [
     `"topic":${JSON.stringify(topic)}`,
@@ -50,14 +63,19 @@ export function jsonLine(topic: string, { partition, record }: Row): string {
     // `ottla produce` rejects this member, so a part of a record is never copied by accident.
     ...(isTruncated(record) ? ['"truncated":true'] : []),
   ];
-  return `{${parts.join(",")}}\n`;
+  return `{${escaped(parts.join(","))}}\n`;
 }
 
 /** Text that a spreadsheet would run as a formula, or convert to a number, a date or a boolean. */
-const CONVERTED = /^[\s\p{Cc}\p{Cf}]*([=+\-@＝＋－＠']|[\d.($][\d\s.,:/%eE()+-]*$|(true|false)\s*$)|^[\t\r\n]/iu;
+const CONVERTED =
+  /^[\s\p{Cc}\p{Cf}]*([=+\-@＝＋－＠'#\d.(\p{Sc}]|(true|false)\s*$|(jan|feb|mar|apr|may|jun|jul|aug|sep|oct|nov|dec)[a-z]*[\s./-]*\d)|^[\t\r\n]/iu;
+/** The start of a formula after a separator. Excel ignores our quotes in locales that separate cells with a semicolon. */
+const INNER_FORMULA = /([;\t\r\n][ "]{0,20})(?=[=+\-@])/g;
 
 /** Quotes a cell, and marks it as text with an apostrophe if a spreadsheet would otherwise change it. */
-export const textCell = (text: string): string => `"${CONVERTED.test(text) ? "'" : ""}${text.replaceAll('"', '""')}"`;
+export function textCell(text: string): string {
+  return `"${CONVERTED.test(text) ? "'" : ""}${text.replace(INNER_FORMULA, "$1'").replaceAll('"', '""')}"`;
+}
 
 /** The cells for a key or a value, and for its format. */
 function cells(base64: string | undefined, decoded: DecodedPayload | undefined): string[] {

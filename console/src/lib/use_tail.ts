@@ -44,7 +44,7 @@ async function follow(request: ApiRequest<"Fetch">, signal: AbortSignal, tail: T
   }
 }
 
-/** Follows partitions (all, if none is given) while the tab is visible. A new `key` restarts it; null stops it. */
+/** Follows partitions (all, if none is given) while the tab is visible, or always with a filter. A new `key` restarts it; null stops it. */
 export function useTail(key: string | null, topic: string, partitions: number[], filter: string): Tail {
   const [shown, show] = useState<Tail>({ rows: [], seen: 0, passed: 0n });
   useEffect(() => {
@@ -61,11 +61,13 @@ export function useTail(key: string | null, topic: string, partitions: number[],
       });
     };
     const seen = (): void => {
+      // Someone who waits for a match is often in another tab when it arrives.
+      if (filter) return;
       if (document.hidden) running?.abort();
       else begin();
     };
     show({ ...tail });
-    if (!document.hidden) begin();
+    if (filter || !document.hidden) begin();
     const redraw = setInterval(() => {
       show((before) => (before.rows === tail.rows && before.error === tail.error ? before : { ...tail }));
     }, REDRAWN_MS);

@@ -58,7 +58,14 @@ export function AddAcl({ close }: { close: () => void }) {
   });
   const field = (key: keyof AdminAcl) => ({ value: acl[key], set: (value: string) => set({ ...acl, [key]: value }) });
   const isCluster = acl.resourceType === "CLUSTER";
-  const added = isCluster ? { ...acl, patternType: "LITERAL", resourceName: "kafka-cluster" } : acl;
+  // A pasted space would be invisible in the list, and the ACL would match nobody.
+  const trimmed = {
+    ...acl,
+    principal: acl.principal.trim(),
+    host: acl.host.trim(),
+    resourceName: acl.resourceName.trim(),
+  };
+  const added = isCluster ? { ...trimmed, patternType: "LITERAL", resourceName: "kafka-cluster" } : trimmed;
   const run = async (): Promise<void> => {
     const { error, results } = await call("AddAcls", { acls: [added] }, TIMEOUT);
     finish([error, ...results], "acls", `Added an ACL for ${acl.principal}`);
@@ -116,7 +123,8 @@ export function RemoveAcl({ acl, close }: { acl: AdminAcl; close: () => void }) 
 
 /** Sets the password of an existing user, or of a new one if `user` is empty. */
 export function SetPassword({ user, known, close }: { user: string; known: string[]; close: () => void }) {
-  const [name, setName] = useState(user);
+  const [typed, setName] = useState("");
+  const name = user || typed.trim();
   const [password, setPassword] = useState("");
   const [repeated, repeat] = useState("");
   const run = async (): Promise<void> => {
@@ -135,7 +143,7 @@ export function SetPassword({ user, known, close }: { user: string; known: strin
     <Dialog title={user ? "Set a new password" : "Add a user"} close={close}>
       {canDeriveKeys() ? (
         <Form does="Save" waits={problem()} run={run} close={close}>
-          {user ? <Text of={user} /> : <TextField name="Name" value={name} set={setName} />}
+          {user ? <Text of={user} /> : <TextField name="Name" value={typed} set={setName} />}
           <TextField name="Password" isSecret value={password} set={setPassword} />
           <TextField name="Repeat the password" isSecret value={repeated} set={repeat} />
         </Form>
@@ -173,7 +181,7 @@ export function EditQuotas({ quotas, title, close }: { quotas?: AdminQuotas; tit
   const old = quotas?.values ?? {};
   const [texts, setTexts] = useState(Object.fromEntries(Object.entries(old).map(([key, value]) => [key, `${value}`])));
   const parts = (kind === "both" ? ["user", "clientId"] : [kind]) as (keyof typeof names)[];
-  const entity: QuotaEntity = quotas?.entity ?? Object.fromEntries(parts.map((part) => [part, names[part]]));
+  const entity: QuotaEntity = quotas?.entity ?? Object.fromEntries(parts.map((part) => [part, names[part].trim()]));
   const keys = entity.ip === undefined ? CLIENT_QUOTAS : ["connection_creation_rate"];
   const given = keys.filter((key) => texts[key]?.trim());
   const invalid = given.find((key) => !(Number(texts[key]) > 0 && Number.isFinite(Number(texts[key]))));

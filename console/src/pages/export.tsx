@@ -1,7 +1,7 @@
 // Saves the listed records as a file.
 import { useState } from "preact/hooks";
 import { asFailure, type Failure } from "../api/client.ts";
-import { CSV_HEAD, csvLine, isTruncated, jsonLine } from "../lib/export.ts";
+import { CSV_HEAD, csvLine, inLogOrder, isTruncated, jsonLine } from "../lib/export.ts";
 import { counted } from "../lib/format.ts";
 import type { Row } from "../lib/record.ts";
 import { Trouble } from "../parts/notice.tsx";
@@ -24,7 +24,7 @@ export function Export({ topic, rows }: { topic: string; rows: Row[] }) {
   const run = async (format: string): Promise<void> => {
     const lines: BlobPart[] = format === "csv" ? [CSV_HEAD] : [];
     let truncated = 0;
-    for (const { partition, record: listed } of rows) {
+    for (const { partition, record: listed } of format === "csv" ? rows : inLogOrder(rows)) {
       // A list holds only the beginning of a large record. Retention may have deleted it since.
       const place = { topic, partition, offset: listed.offset };
       const record = (isTruncated(listed) && (await wholeRecord(place, AbortSignal.timeout(30_000)))) || listed;

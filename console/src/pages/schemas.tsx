@@ -41,7 +41,8 @@ export function parseReferences(text: string): SchemaReference[] | null {
 
 /** Registers a schema. `latest` is the version that it follows, if the subject exists. */
 export function Register({ latest, close }: { latest?: SchemaVersion; close: () => void }) {
-  const [subject, setSubject] = useState(latest?.subject ?? "");
+  const [typed, setSubject] = useState("");
+  const subject = latest?.subject ?? typed.trim();
   const [schemaType, setType] = useState<string>(latest?.schemaType ?? "AVRO");
   const [schema, setSchema] = useState(latest ? readable(latest) : "");
   const [lines, setLines] = useState(
@@ -67,7 +68,7 @@ export function Register({ latest, close }: { latest?: SchemaVersion; close: () 
       >
         {!latest && (
           <div class="fields">
-            <TextField name="Subject" hint="TOPIC-value or TOPIC-key" value={subject} set={setSubject} />
+            <TextField name="Subject" hint="TOPIC-value or TOPIC-key" value={typed} set={setSubject} />
             <SelectField name="Type" options={TYPE_NAMES} value={schemaType} set={setType} />
           </div>
         )}

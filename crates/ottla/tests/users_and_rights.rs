@@ -203,6 +203,19 @@ fn subjects_have_the_acls_of_their_topics() {
             "{line}: {result:?}"
         );
     }
+    admin(
+        &cluster,
+        "topics create readable --partitions 1 --replication-factor 1",
+    );
+    admin(
+        &cluster,
+        "acls add --principal User:alice --operation read --topic readable",
+    );
+    let consumed = alice("consume readable -o beginning --exit --decode");
+    assert!(
+        consumed.is_success,
+        "no permission on a group is needed: {consumed:?}"
+    );
     let (is_success, anonymous) = attempt(&mut cluster.command("schemas list"));
     assert!(
         !is_success && anonymous.contains("authentication is required"),

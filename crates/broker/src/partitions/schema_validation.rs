@@ -22,6 +22,9 @@ const REFRESH_TIMEOUT: Duration = Duration::from_secs(3);
 /// The most invalid records that a rejection lists.
 const MAX_FAULTS: usize = 100;
 
+/// The most headers of a validated record. Listing them takes many times their size in memory.
+const MAX_HEADERS: usize = 10_000;
+
 /// The schema rules of one topic.
 #[derive(Clone, Debug)]
 pub(super) struct SchemaIdValidator {
@@ -75,6 +78,10 @@ impl SchemaIdValidator {
             let (bytes, parts) = (
                 records.record(),
                 [(RecordPart::Key, view.key), (RecordPart::Value, view.value)],
+            );
+            anyhow::ensure!(
+                view.header_count() <= MAX_HEADERS,
+                "a topic with schema validation takes at most {MAX_HEADERS} headers per record"
             );
             let headers = view.headers(bytes);
             let fault = parts

@@ -12,7 +12,7 @@ use super::login::{AuthenticatedChannel, is_unsupported};
 use super::{AuthenticatedAdminClient, ClientConfig};
 
 /// The timeout for DNS resolution, the TCP connection and the TLS handshake together.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(4);
 /// The timeout for a gRPC call to a broker. It is longer than the broker's own timeout for the requests that it sends
 /// to other nodes.
 const CALL_TIMEOUT: Duration = Duration::from_secs(10);

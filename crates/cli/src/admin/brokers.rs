@@ -13,7 +13,7 @@ use serde_json::Value;
 use super::{
     AuthenticatedAdminClient, ConnectionArgs, OutputFormat, check, output::OutputTable, response_of,
 };
-use crate::printable::{eprint_line, print_line};
+use crate::printable::eprint_line;
 
 /// Arguments of `ottla brokers`.
 #[derive(Debug, clap::Args)]
@@ -117,15 +117,17 @@ impl BrokersArgs {
                 };
                 let reply = response_of(client.remove_aside_replica(request).await)?;
                 let bytes = reply.removed.map_or(0, |removed| removed.size_bytes);
-                print_line!("removed stray replica {name} from broker {id}: {bytes} bytes");
+                format.print_result(format_args!(
+                    "removed stray replica {name} from broker {id}: {bytes} bytes"
+                ));
                 Ok(ExitCode::SUCCESS)
             }),
             BrokersCommand::Drain { id } => self.target.run(async |mut client| {
                 decommission::drain(&mut client, id).await?;
-                print_line!(
+                format.print_result(format_args!(
                     "broker {id} is being drained (its replicas move to other brokers): `ottla balance \
                     status` shows the progress"
-                );
+                ));
                 Ok(ExitCode::SUCCESS)
             }),
             BrokersCommand::Resume { id } => self.target.run(async |mut client| {
@@ -138,19 +140,21 @@ impl BrokersArgs {
                         .error
                         .as_ref(),
                 )?;
-                print_line!("broker {id} is no longer drained and can take replicas again");
+                format.print_result(format_args!(
+                    "broker {id} is no longer drained and can take replicas again"
+                ));
                 Ok(ExitCode::SUCCESS)
             }),
             BrokersCommand::Decommission { id } => self
                 .target
-                .run(async |client| decommission::decommission(client, id).await),
+                .run(async |client| decommission::decommission(client, id, format).await),
             BrokersCommand::Shutdown { id } => self.target.run(async |mut client| {
                 response_of(
                     client
                         .shutdown_broker(ShutdownBrokerRequest { broker_id: id })
                         .await,
                 )?;
-                print_line!("broker {id} is shutting down");
+                format.print_result(format_args!("broker {id} is shutting down"));
                 Ok(ExitCode::SUCCESS)
             }),
             BrokersCommand::Unregister { id } => self.target.run(async |mut client| {
@@ -160,7 +164,7 @@ impl BrokersArgs {
                         .error
                         .as_ref(),
                 )?;
-                print_line!("broker {id} is now unregistered");
+                format.print_result(format_args!("broker {id} is now unregistered"));
                 Ok(ExitCode::SUCCESS)
             }),
         }

@@ -6,7 +6,6 @@ use anyhow::{bail, ensure};
 use protocol::grpc::v1::{AdminAlterConfigsRequest, AdminConfigScope, DescribeConfigsRequest};
 
 use super::{ConnectionArgs, check, output::OutputTable, pairs, response_of};
-use crate::printable::print_line;
 
 /// Describe and alter configurations.
 #[derive(Debug, clap::Args)]
@@ -130,7 +129,7 @@ impl ConfigsArgs {
                             .error
                             .as_ref(),
                     )?;
-                    print_line!("{}", if dry_run { "would be accepted" } else { "altered" });
+                    format.print_result(if dry_run { "would be accepted" } else { "altered" });
                     Ok(ExitCode::SUCCESS)
                 })
             }

@@ -56,7 +56,15 @@ struct BoundaryArgs {
 impl BoundaryArgs {
     fn time(&self) -> anyhow::Result<Option<i64>> {
         match (&self.before_time, &self.older_than) {
-            (Some(time), _) => timestamp::time(time).map(Some),
+            (Some(text), _) => {
+                let time = timestamp::time(text)?;
+                ensure!(
+                    time <= timestamp::now(),
+                    "--before-time {text} is in the future ({}): use --all to delete every record",
+                    timestamp::format(time)
+                );
+                Ok(Some(time))
+            }
             (_, Some(age)) => Ok(Some(
                 timestamp::now().saturating_sub(timestamp::duration(age)?).max(0),
             )),
@@ -93,8 +101,11 @@ impl DeleteRecordsArgs {
         if !self.dry_run && !offsets.is_empty() {
             let client = target.kafka_client()?;
             if !self.yes {
+                let before = time
+                    .map(|time| format!(" before {}", timestamp::format(time)))
+                    .unwrap_or_default();
                 eprint_line!(
-                    "Up to {count} records in {} partitions of {topic} will be deleted permanently.",
+                    "Up to {count} records{before} in {} partitions of {topic} will be deleted permanently.",
                     offsets.len()
                 );
             }

@@ -6,7 +6,6 @@ use anyhow::{Context, bail};
 use protocol::grpc::v1::{AdminUpdateFeaturesRequest, DescribeFeaturesRequest, WantedLevel};
 
 use super::{ConnectionArgs, check, failure, output::OutputTable, pairs, response_of};
-use crate::printable::print_line;
 
 /// Show and change the feature levels that the cluster has agreed on.
 #[derive(Debug, clap::Args)]
@@ -111,7 +110,7 @@ fn finalize(target: &ConnectionArgs, request: AdminUpdateFeaturesRequest) -> any
         if let Some(why) = rejected {
             bail!("nothing was changed: {why}");
         }
-        print_line!("{done}");
+        target.output.print_result(done);
         Ok(ExitCode::SUCCESS)
     })
 }

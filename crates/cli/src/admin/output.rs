@@ -5,7 +5,7 @@ use std::io::Write;
 use comfy_table::{Table, presets};
 use serde_json::{Map, Value};
 
-use crate::printable::{printable, printable_json};
+use crate::printable::{eprint_line, print_line, printable, printable_json};
 
 /// The output format.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
@@ -14,6 +14,28 @@ pub(crate) enum OutputFormat {
     Table,
     /// A JSON array with one object per row.
     Json,
+}
+
+impl OutputFormat {
+    /// Prints the sentence with which a command confirms its change.
+    pub(crate) fn print_result(self, text: impl std::fmt::Display) {
+        match self {
+            Self::Table => print_line!("{text}"),
+            Self::Json => {
+                let mut rows = OutputTable::new(["result"]);
+                rows.push([text.to_string().into()]);
+                rows.print(self);
+            }
+        }
+    }
+
+    /// Prints a line that is not the command's result. It goes to standard error if standard output is JSON.
+    pub(crate) fn print_progress(self, text: impl std::fmt::Display) {
+        match self {
+            Self::Table => print_line!("{text}"),
+            Self::Json => eprint_line!("{text}"),
+        }
+    }
 }
 
 /// A table of rows under headings. In JSON output, each key is the heading in lower case with spaces replaced by `_`.

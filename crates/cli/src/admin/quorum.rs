@@ -10,7 +10,6 @@ use protocol::grpc::v1::{
 };
 
 use super::{AuthenticatedAdminClient, ConnectionArgs, check, or_none, output::OutputTable, response_of};
-use crate::printable::print_line;
 
 /// The subcommands that send a request to a running broker.
 #[derive(Debug, clap::Subcommand)]
@@ -70,14 +69,16 @@ impl QuorumCommand {
                 Self::Add { address, catch_up } => {
                     let added = add(&mut client, &address, &catch_up).await?;
                     check(added.error.as_ref())?;
-                    print_added(&added);
+                    format.print_result(describe_added(&added));
                 }
-                Self::Remove { node, directory_id } => remove(&mut client, node, directory_id).await?,
+                Self::Remove { node, directory_id } => {
+                    format.print_result(remove(&mut client, node, directory_id).await?)
+                }
                 Self::Replace {
                     node,
                     address,
                     catch_up,
-                } => replace(&mut client, node, &address, &catch_up).await?,
+                } => replace(&mut client, node, &address, &catch_up, format).await?,
             }
             Ok(ExitCode::SUCCESS)
         })
@@ -91,6 +92,7 @@ async fn replace(
     node: i32,
     address: &str,
     catch_up: &CatchUpTimeout,
+    format: super::OutputFormat,
 ) -> anyhow::Result<()> {
     let mut added = add(client, address, catch_up).await?;
     let is_taken = |added: &AddControllerResponse| {
@@ -102,18 +104,20 @@ async fn replace(
         if added.node_id != Some(node) {
             check(added.error.as_ref())?;
         }
-        remove(client, node, None).await?;
+        format.print_progress(remove(client, node, None).await?);
         added = add(client, address, catch_up).await?;
     }
     check(added.error.as_ref())?;
     if !same_node && added.node_id == Some(node) {
         bail!("controller {node} at {address} is already in the quorum: give the address of its replacement");
     }
-    print_added(&added);
     if same_node {
-        return Ok(());
+        format.print_result(describe_added(&added));
+    } else {
+        format.print_progress(describe_added(&added));
+        format.print_result(remove(client, node, None).await?);
     }
-    remove(client, node, None).await
+    Ok(())
 }
 
 async fn add(
@@ -128,27 +132,28 @@ async fn add(
     response_of(client.add_controller(request).await)
 }
 
-fn print_added(added: &AddControllerResponse) {
+fn describe_added(added: &AddControllerResponse) -> String {
     let node = added.node_id.unwrap_or(-1);
-    print_line!(
+    format!(
         "controller {node} is now a voter, with directory id {}",
         added.directory_id
-    );
+    )
 }
 
 async fn remove(
     client: &mut AuthenticatedAdminClient,
     node: i32,
     directory_id: Option<String>,
-) -> anyhow::Result<()> {
+) -> anyhow::Result<String> {
     let request = RemoveControllerRequest {
         node_id: node,
         directory_id: directory_id.unwrap_or_default(),
     };
     let removed = response_of(client.remove_controller(request).await)?;
     check(removed.error.as_ref())?;
-    print_line!("controller {node} was removed from the quorum: stop it if it is still running");
-    Ok(())
+    Ok(format!(
+        "controller {node} was removed from the quorum: stop it if it is still running"
+    ))
 }
 
 fn rows(quorum: &AdminDescribeQuorumResponse) -> OutputTable {

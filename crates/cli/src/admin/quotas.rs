@@ -8,7 +8,6 @@ use security::quota::QuotaKey;
 use serde_json::Value;
 
 use super::{ConnectionArgs, check, output::OutputTable, pairs, response_of};
-use crate::printable::print_line;
 
 /// Arguments of `ottla quotas`.
 #[derive(Debug, clap::Args)]
@@ -134,7 +133,7 @@ impl QuotasArgs {
 fn alter(target: &ConnectionArgs, request: AlterQuotasRequest, done: &str) -> anyhow::Result<ExitCode> {
     target.run(async |mut client| {
         check(response_of(client.alter_quotas(request).await)?.error.as_ref())?;
-        print_line!("{done}");
+        target.output.print_result(done);
         Ok(ExitCode::SUCCESS)
     })
 }

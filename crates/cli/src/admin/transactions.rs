@@ -11,7 +11,7 @@ use serde_json::Value;
 
 use super::output::OutputTable;
 use super::{ConnectionArgs, assigned, check, failure, incomplete, or_none, response_of, timestamp};
-use crate::printable::{eprint_line, print_line};
+use crate::printable::eprint_line;
 
 /// List and describe transactions, find those that hang, and abort one.
 #[derive(Debug, clap::Args)]
@@ -218,7 +218,7 @@ impl AbortTransactionArgs {
             };
             let reply = response_of(client.abort_transaction(request).await)?;
             check(reply.error.as_ref())?;
-            print_line!("aborted");
+            target.output.print_result("aborted");
             Ok(ExitCode::SUCCESS)
         })
     }

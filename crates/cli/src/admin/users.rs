@@ -12,7 +12,6 @@ use security::scram::{ITERATIONS, ScramCredential, ScramMechanism};
 
 use super::{ConnectionArgs, check, output::OutputTable, response_of};
 use crate::passwords;
-use crate::printable::print_line;
 
 /// The subcommands of `ottla users` that only send requests.
 #[derive(Debug, clap::Subcommand)]
@@ -71,7 +70,7 @@ impl UsersCommand {
                 };
                 target.run(async |mut client| {
                     check(response_of(client.set_password(request).await)?.error.as_ref())?;
-                    print_line!("the password is set");
+                    target.output.print_result("the password is set");
                     Ok(ExitCode::SUCCESS)
                 })
             }
@@ -81,7 +80,9 @@ impl UsersCommand {
                     mechanisms: Vec::new(),
                 };
                 check(response_of(client.remove_user(request).await)?.error.as_ref())?;
-                print_line!("{user} no longer has a password");
+                target
+                    .output
+                    .print_result(format_args!("{user} no longer has a password"));
                 Ok(ExitCode::SUCCESS)
             }),
         }

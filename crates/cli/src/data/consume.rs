@@ -12,7 +12,7 @@ use std::{
 
 use anyhow::{Context, bail, ensure};
 use rdkafka::{
-    ClientConfig, TopicPartitionList,
+    ClientConfig, Offset, TopicPartitionList,
     consumer::{BaseConsumer, Consumer},
     error::{KafkaError, RDKafkaErrorCode},
 };
@@ -132,13 +132,13 @@ impl ConsumeArgs {
             .enable_all()
             .build()
             .context("cannot start the tokio runtime")?;
-        let stop = {
+        let watch_signals = || {
             let _inside = signals.enter();
-            signals::watch()?
+            signals::watch()
         };
         let consumed = match &self.group {
-            Some(group) => self.as_member(config, format, group, &has_contact, &stop),
-            None => self.assigned(config, format, &has_contact, &stop),
+            Some(group) => self.as_member(config, format, group, &has_contact, &watch_signals()?),
+            None => self.assigned(config, format, &has_contact, watch_signals),
         };
         signals.shutdown_background();
         match consumed {
@@ -148,14 +148,26 @@ impl ConsumeArgs {
         }
     }
 
-    /// Consumes manually assigned partitions.
+    /// Consumes manually assigned partitions. The lookups before that block, so a signal still ends the process during them.
     fn assigned(
         &self,
         mut config: ClientConfig,
         format: RecordFormat,
         has_contact: &AtomicBool,
-        stop: &CancellationToken,
+        watch_signals: impl FnOnce() -> anyhow::Result<CancellationToken>,
     ) -> anyhow::Result<u64> {
+        let default_start = if self.from_beginning {
+            StartPosition::Beginning
+        } else {
+            StartPosition::End
+        };
+        let start = self.offset.unwrap_or(default_start);
+        // A position that retention has deleted would otherwise skip to the end.
+        if config.get("auto.offset.reset").is_none()
+            && !matches!(start, StartPosition::End | StartPosition::Offset(_))
+        {
+            config.set("auto.offset.reset", "earliest");
+        }
         // No group is joined, but librdkafka requires a group id.
         config
             .set("group.id", "ottla-consume")
@@ -166,12 +178,6 @@ impl ConsumeArgs {
             .context("cannot create a consumer")?;
         // The library asks for its first token by an event, and connects once it has one. Nothing is assigned yet.
         drop(consumer.poll(Duration::ZERO));
-        let default_start = if self.from_beginning {
-            StartPosition::Beginning
-        } else {
-            StartPosition::End
-        };
-        let start = self.offset.unwrap_or(default_start);
         let mut assignment = TopicPartitionList::new();
         for topic in &self.topics {
             for partition in self.partitions(&consumer, topic, configured_servers(&config))? {
@@ -182,10 +188,19 @@ impl ConsumeArgs {
         if let StartPosition::Time(_) = start {
             assignment = offsets_at_times(&consumer, assignment)?;
         }
+        if let StartPosition::Offset(wanted) = start {
+            // As a time, `Beginning` asks for the log start offset.
+            assignment.set_all_offsets(Offset::Beginning)?;
+            assignment = offsets_at_times(&consumer, assignment)?;
+            for mut partition in assignment.elements() {
+                let first = partition.offset().to_raw().unwrap_or(0);
+                partition.set_offset(Offset::Offset(wanted.max(first)))?;
+            }
+        }
         consumer
             .assign(&assignment)
             .context("cannot assign the partitions")?;
-        self.print(&consumer, has_contact, stop)
+        self.print(&consumer, has_contact, &watch_signals()?)
     }
 
     /// Consumes as a group member, and leaves the group at the end.
@@ -335,6 +350,9 @@ impl ConsumeArgs {
                         break;
                     }
                 }
+                // librdkafka looks up the coordinator of the placeholder group, which assigned partitions do not need.
+                Some(Err(KafkaError::MessageConsumption(RDKafkaErrorCode::GroupAuthorizationFailed)))
+                    if self.group.is_none() => {}
                 Some(Ok(message)) => {
                     let decoded = decoder
                         .as_mut()

@@ -93,8 +93,18 @@ impl KafkaClientArgs {
 
     /// Converts these connection options to those for gRPC admin requests to the same cluster.
     fn target(&self) -> ConnectionArgs {
+        let overridden = self
+            .properties
+            .iter()
+            .rev()
+            .filter_map(|pair| pair.split_once('='))
+            .find_map(|(key, servers)| {
+                ["bootstrap.servers", "metadata.broker.list"]
+                    .contains(&key.trim())
+                    .then(|| servers.to_owned())
+            });
         ConnectionArgs {
-            bootstrap_server: self.bootstrap_server.clone(),
+            bootstrap_server: overridden.or_else(|| self.bootstrap_server.clone()),
             output: OutputFormat::Table,
             command_config: self.command_config.clone(),
         }

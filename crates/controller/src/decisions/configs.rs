@@ -164,6 +164,7 @@ fn alter(
         }
         ConfigResource::Topic(name) => {
             TopicSettings::check(&changed.0, name, view.defaults)?;
+            internal_topics::check_registry_stays_compacted(view.image, &changed.0, name, view.defaults)?;
             let tiered = tiering::records_for_config(&changed.0, name, view.defaults)?;
             changed.0 = changed.0.speculate(&tiered)?;
             changed.1.extend(tiered);

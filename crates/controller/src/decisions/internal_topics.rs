@@ -27,6 +27,22 @@ pub(super) fn check_deletion(view: DecisionContext<'_>, topic: &TopicName) -> Re
     })
 }
 
+/// Rejects a change that takes `_schemas` from the registry and lets retention delete it at the same time. An AlterConfigs
+/// request that is not incremental would do both just by leaving the keys out.
+pub(super) fn check_registry_stays_compacted(
+    before: &ClusterImage,
+    after: &ClusterImage,
+    topic: &TopicName,
+    node: &NodeDefaults,
+) -> Result<(), ConfigError> {
+    if is_registry_topic(before, topic) && TopicSettings::resolve(after, topic, node).cleanup_policy.delete {
+        return Err(ConfigError::Conflict(format!(
+            "{topic} needs cleanup.policy=compact, because retention would delete schemas that are in use"
+        )));
+    }
+    Ok(())
+}
+
 /// Rejects a change that stops the compaction of an internal topic or lets retention delete its records, whichever resource
 /// the policy comes from. A topic that already has such a policy does not block other changes.
 pub(super) fn check_cleanup_policy(

@@ -245,6 +245,27 @@ fn records_of_all_three_formats_round_trip_through_the_registry() {
         };
         assert_eq!(stored(&format!("{format}-copy")), stored(format), "{lines:?}");
     }
+    ottla("produce json", "second\n");
+    ottla("topics delete-records json --before-offset 1 --yes", "");
+    for deleted in ["0", "-2"] {
+        assert_eq!(consume(&node, &format!("json -o {deleted} --decode")), ["second"]);
+    }
+    let error = fail(
+        command(
+            &node,
+            "topics delete-records json --before-time 2262-01-01T00:00:00Z --yes",
+        ),
+        "",
+    );
+    assert!(error.contains("in the future"), "{error}");
+    let altered = ottla(
+        "configs alter --topic json --set retention.ms=-1 --output json",
+        "",
+    );
+    assert_eq!(
+        serde_json::from_str::<Value>(&altered).unwrap(),
+        json!([{"result": "altered"}])
+    );
     let error = fail(command(&node, "schemas check avro-value -"), "\"string\"");
     assert!(error.contains("TYPE_MISMATCH"), "{error}");
     assert!(ottla("schemas compatibility avro-value --set none", "").contains("NONE"));

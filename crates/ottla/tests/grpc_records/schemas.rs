@@ -111,6 +111,10 @@ fn an_adopted_registry_keeps_its_ids_through_a_failover() {
     for (words, expected) in [
         ("topics delete _schemas", "loses every schema"),
         (
+            "configs alter --topic _schemas --delete cleanup.policy --delete ottla.schema.registry",
+            "retention would delete schemas",
+        ),
+        (
             "configs alter --topic _schemas --set cleanup.policy=delete",
             "retention would delete schemas",
         ),

@@ -125,9 +125,11 @@ impl AvroEncoder<'_> {
                 write_zigzag(self.out, number.ok_or_else(mismatch)?);
             }
             AvroType::Long => write_zigzag(self.out, value.as_i64().ok_or_else(mismatch)?),
-            AvroType::Float => self
-                .out
-                .extend((float(value).ok_or_else(mismatch)? as f32).to_le_bytes()),
+            AvroType::Float => {
+                let number = float(value).filter(|&wide| (wide as f32).is_finite() == wide.is_finite());
+                self.out
+                    .extend((number.ok_or_else(mismatch)? as f32).to_le_bytes());
+            }
             AvroType::Double => self.out.extend(float(value).ok_or_else(mismatch)?.to_le_bytes()),
             AvroType::String => self.with_length(value.as_str().ok_or_else(mismatch)?.as_bytes()),
             AvroType::Bytes { decimal_scale } => self.with_length(&bytes(value, *decimal_scale, None)?),

@@ -10,6 +10,8 @@ use crate::parsed::{ReferencedSchema, SchemaOrigin};
 
 /// The longest name or namespace. Every type in a namespace holds a copy of it.
 const MAX_NAME_BYTES: usize = 500;
+/// The total size of the full names of all aliases in a schema and its references.
+const MAX_ALIAS_BYTES: usize = 1 << 20;
 /// The largest scale with which a decimal is shown as one. A 128-bit integer has 38 digits.
 const MAX_DECIMAL_SCALE: u64 = 38;
 
@@ -23,6 +25,7 @@ struct AvroParser {
     /// The first type of the current text. Referenced schemas may repeat each other's types.
     first_own_type: TypeIndex,
     origin: SchemaOrigin,
+    alias_bytes: usize,
 }
 
 impl AvroSchema {
@@ -35,6 +38,7 @@ impl AvroSchema {
             types: Vec::new(),
             names: HashMap::new(),
             first_own_type: 0,
+            alias_bytes: 0,
             origin: SchemaOrigin::Stored,
         };
         for reference in references {
@@ -169,6 +173,10 @@ impl AvroParser {
         let kind = text(&attributes, "type")?
             .ok_or("\"type\" is missing")?
             .to_owned();
+        if primitive(&kind).is_some() {
+            // Avro libraries drop these attributes of a primitive type.
+            attributes.retain(|key, _| !["aliases", "doc", "name", "namespace"].contains(&key.as_str()));
+        }
         let index = match kind.as_str() {
             "record" | "error" | "enum" | "fixed" => {
                 let name = self
@@ -213,10 +221,16 @@ impl AvroParser {
     }
 
     /// Reads the name of a named type, and normalizes it in `attributes`.
-    fn name(&self, attributes: &mut Attributes, enclosing: &str) -> Result<AvroName, String> {
+    fn name(&mut self, attributes: &mut Attributes, enclosing: &str) -> Result<AvroName, String> {
         let namespace = text(attributes, "namespace")?.unwrap_or(enclosing);
         let full = qualify(namespace, text(attributes, "name")?.ok_or("\"name\" is missing")?);
         let aliases = texts(attributes, "aliases")?.unwrap_or_default();
+        self.alias_bytes += aliases.len() * full.len();
+        if self.alias_bytes > MAX_ALIAS_BYTES {
+            return Err(format!(
+                "the full names of the aliases exceed {MAX_ALIAS_BYTES} bytes in total"
+            ));
+        }
         let aliases = aliases
             .iter()
             .map(|alias| qualify(namespace_of(&full), alias))

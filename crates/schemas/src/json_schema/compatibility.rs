@@ -13,7 +13,7 @@ use super::keywords::{self, ANYTHING, JsonTypes, NumberBound, items, members, su
 use super::{JsonSchema, PatternCache, address};
 use crate::compatibility::{Incompatibilities, StepBudget, TooComplexError};
 use crate::json::excerpt;
-use crate::limits::JSON_DEPTH;
+use crate::limits::COMPARISON_DEPTH;
 
 type CheckResult = Result<Incompatibilities, TooComplexError>;
 
@@ -27,6 +27,25 @@ struct Subschema<'a> {
 impl<'a> Subschema<'a> {
     fn with(self, value: &'a Value) -> Self {
         Self { value, ..self }
+    }
+
+    /// The schema of the properties that are neither listed nor matched by a pattern.
+    fn additional_properties(self) -> Self {
+        let evaluating = [
+            "additionalProperties",
+            "allOf",
+            "anyOf",
+            "oneOf",
+            "$ref",
+            "if",
+            "dependentSchemas",
+        ];
+        let is_plain = evaluating.iter().all(|keyword| self.value.get(keyword).is_none());
+        self.child(if is_plain {
+            "unevaluatedProperties"
+        } else {
+            "additionalProperties"
+        })
     }
 
     fn child(self, keyword: &str) -> Self {
@@ -48,6 +67,8 @@ struct JsonSchemaComparison<'a, 'b> {
     /// The results by the addresses of a reader's and a writer's subschema. A pair that is still being compared counts as
     /// compatible, which ends the recursion of recursive schemas.
     results: HashMap<(usize, usize), Incompatibilities>,
+    /// The same for the keywords of a pair, which many `$ref`s can lead to.
+    keyword_results: HashMap<(usize, usize, JsonTypes), Incompatibilities>,
     depth: usize,
 }
 
@@ -57,6 +78,7 @@ impl JsonSchema {
             budget,
             patterns: PatternCache::default(),
             results: HashMap::new(),
+            keyword_results: HashMap::new(),
             depth: 0,
         };
         let [reader, writer] = [self, writer].map(|owner| Subschema {
@@ -81,8 +103,9 @@ impl<'a> JsonSchemaComparison<'a, '_> {
     fn constraints(&mut self, schema: Subschema<'a>) -> Result<Vec<Constraint<'a>>, TooComplexError> {
         let (mut found, mut seen, mut pending) = (Vec::new(), HashSet::new(), vec![schema.value]);
         while let Some(value) = pending.pop() {
-            self.budget
-                .spend(4 + members(value).count() + items(&value["enum"]).len())?;
+            self.budget.spend(
+                4 + members(value).count() + items(&value["enum"]).len() + items(&value["type"]).len(),
+            )?;
             if !seen.insert(address(value)) {
                 continue;
             }
@@ -125,7 +148,7 @@ impl<'a> JsonSchemaComparison<'a, '_> {
         path: &str,
     ) -> CheckResult {
         self.depth += 1;
-        if self.depth > JSON_DEPTH {
+        if self.depth > COMPARISON_DEPTH {
             return Err(TooComplexError);
         }
         let mut found = Incompatibilities::default();
@@ -181,7 +204,15 @@ impl<'a> JsonSchemaComparison<'a, '_> {
                 }
             }
             (Constraint::Keywords(read, _), Constraint::Keywords(written, types)) => {
-                return self.keywords(read, written, types, path);
+                let key = (address(read.value), address(written.value), types);
+                if let Some(known) = self.keyword_results.get(&key) {
+                    return Ok(known.clone());
+                }
+                self.budget
+                    .spend(keywords::weight(read.value) + keywords::weight(written.value))?;
+                self.keyword_results.insert(key, Incompatibilities::default());
+                found = self.keywords(read, written, types, path)?;
+                self.keyword_results.insert(key, found.clone());
             }
         }
         Ok(found)
@@ -355,12 +386,14 @@ impl<'a> JsonSchemaComparison<'a, '_> {
     fn unlisted(&mut self, schema: Subschema<'a>, name: &str) -> Result<Vec<Subschema<'a>>, TooComplexError> {
         let mut applying = Vec::new();
         for (pattern, value) in members(&schema.value["patternProperties"]) {
+            // A short pattern can have thousands of states, all of which each byte may visit.
+            self.budget.spend(32 * name.len())?;
             if self.patterns.is_match(pattern, name, self.budget)? == Some(true) {
                 applying.push(schema.with(value));
             }
         }
         if applying.is_empty() {
-            applying.push(schema.child("additionalProperties"));
+            applying.push(schema.additional_properties());
         }
         Ok(applying)
     }
@@ -397,10 +430,7 @@ impl<'a> JsonSchemaComparison<'a, '_> {
             &reader.value["patternProperties"],
             &writer.value["patternProperties"],
         );
-        let (read_rest, written_rest) = (
-            reader.child("additionalProperties"),
-            writer.child("additionalProperties"),
-        );
+        let (read_rest, written_rest) = (reader.additional_properties(), writer.additional_properties());
         for (pattern, _) in
             members(read).chain(members(written).filter(|(pattern, _)| read.get(pattern).is_none()))
         {

@@ -69,6 +69,20 @@ pub(super) fn has_own_constraints(schema: &Value) -> bool {
     *schema == false || members(schema).any(|(keyword, _)| is_constraint(keyword))
 }
 
+/// The steps that reading a schema's own keywords takes, with the names and texts in them.
+pub(super) fn weight(schema: &Value) -> usize {
+    let text = |value: &Value| 1 + value.as_str().map_or(0, str::len) / 16;
+    let list = |value: &Value| text(value) + items(value).iter().map(text).sum::<usize>();
+    let object = |value: &Value| {
+        list(value)
+            + members(value)
+                .map(|(name, member)| name.len() / 16 + list(member))
+                .sum::<usize>()
+    };
+    let own = members(schema).filter(|(keyword, _)| !["$defs", "definitions"].contains(keyword));
+    own.map(|(_, value)| object(value)).sum()
+}
+
 /// The members of an object. Any other value has none.
 pub(super) fn members(value: &Value) -> impl Iterator<Item = (&str, &Value)> {
     value
@@ -237,7 +251,7 @@ pub(super) fn is_multiple(number: f64, factor: f64) -> bool {
 }
 
 /// A set of JSON types.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(super) struct JsonTypes(u8);
 
 impl JsonTypes {

@@ -151,6 +151,36 @@ fn endless_schemas_end_the_check() {
     assert!(choice.check_reads(&choice, &mut StepBudget::default()).is_err());
 }
 
+#[test]
+fn types_may_refer_to_each_other_freely() {
+    let linked = |types: usize, links: usize| {
+        let link =
+            |to: usize| json!({"anyOf": [{"type": "null"}, {"$ref": format!("#/$defs/{}", to % types)}]});
+        let properties = |from: usize| {
+            (1..=links)
+                .map(|step| (step.to_string(), link(from + step)))
+                .collect::<Value>()
+        };
+        let definitions: Value = (0..types)
+            .map(|at| {
+                (
+                    at.to_string(),
+                    json!({"type": "object", "properties": properties(at)}),
+                )
+            })
+            .collect();
+        parse(&json!({"$ref": "#/$defs/0", "$defs": definitions})).unwrap()
+    };
+    let check =
+        |types, links| linked(types, links).check_reads(&linked(types, links), &mut StepBudget::default());
+    assert!(check(1, 60).unwrap().is_empty() && check(80, 5).unwrap().is_empty());
+    assert!(check(1000, 1).is_err(), "the stack is bounded");
+    let closed = |properties: Value| json!({"properties": properties, "unevaluatedProperties": false});
+    let (small, large) = (closed(json!({})), closed(json!({"a": {"type": "string"}})));
+    assert_eq!(compare(&large, &small), "");
+    assert!(compare(&small, &large).starts_with("PROPERTY_REMOVED"));
+}
+
 fn any_schema() -> impl Strategy<Value = Value> {
     let leaves = json!([
         true, false, {"type": "integer"}, {"type": "number", "minimum": 1}, {"exclusiveMinimum": 1}, {"multipleOf": 2},

@@ -14,8 +14,8 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use prost::Message;
-use prost_reflect::prost_types::{DescriptorProto, FileDescriptorProto};
-use prost_reflect::{DynamicMessage, FileDescriptor, ReflectMessage, Value};
+use prost_reflect::prost_types::{DescriptorProto, EnumDescriptorProto, FileDescriptorProto};
+use prost_reflect::{Cardinality, DynamicMessage, FileDescriptor, Kind, ReflectMessage, Value};
 use protox::Compiler;
 use protox::file::File;
 
@@ -25,6 +25,9 @@ use imports::ImportResolver;
 
 /// The file name of the schema itself, as in Confluent's registry.
 const ROOT_FILE: &str = "default";
+
+/// The largest text in which an error other than a syntax error is reported with its line.
+const LOCATED_ERRORS_BYTES: usize = 8 << 10;
 
 /// A compiled Protobuf file.
 #[derive(Debug)]
@@ -55,9 +58,20 @@ impl ProtobufSchema {
             .all_messages()
             .filter(prost_reflect::MessageDescriptor::is_map_entry)
         {
-            if entry.get_field(1).is_none() || entry.get_field(2).is_none() {
+            let [key, value] = [1, 2].map(|number| {
+                entry
+                    .get_field(number)
+                    .filter(|field| field.cardinality() != Cardinality::Repeated)
+            });
+            let is_key = |kind| {
+                !matches!(
+                    kind,
+                    Kind::Double | Kind::Float | Kind::Bytes | Kind::Message(_) | Kind::Enum(_)
+                )
+            };
+            if value.is_none() || !key.is_some_and(|key| is_key(key.kind())) {
                 return Err(format!(
-                    "the map entry {} needs the fields 1 and 2",
+                    "the map entry {} needs an integer or a string as field 1, and a field 2",
                     entry.full_name()
                 ));
             }
@@ -121,7 +135,44 @@ fn open(name: &str, text: &str) -> Result<File, String> {
             "a full name has {longest} bytes, and the limit is {PROTOBUF_NAME_BYTES}"
         ));
     }
+    check_reserved(&descriptor.message_type, &descriptor.enum_type)?;
+    // The compiler searches the whole text for the position of each error, and a large file can have thousands.
+    if file.source().is_some() && text.len() > LOCATED_ERRORS_BYTES {
+        let mut descriptor = descriptor.clone();
+        descriptor.source_code_info = None;
+        return Ok(File::from_file_descriptor_proto(descriptor));
+    }
     Ok(file)
+}
+
+/// Rejects overlapping reserved ranges, as protoc does. The compiler would report each field once for every range.
+fn check_reserved(messages: &[DescriptorProto], enums: &[EnumDescriptorProto]) -> Result<(), String> {
+    let check = |name: &str, mut ranges: Vec<(i64, i64)>| {
+        ranges.sort_unstable();
+        match ranges.windows(2).find(|pair| pair[1].0 <= pair[0].1) {
+            Some(pair) => Err(format!("{name} reserves the number {} twice", pair[1].0)),
+            None => Ok(()),
+        }
+    };
+    for values in enums {
+        check(
+            values.name(),
+            values
+                .reserved_range
+                .iter()
+                .map(|range| (range.start().into(), range.end().into()))
+                .collect(),
+        )?;
+    }
+    for message in messages {
+        let ranges = message
+            .reserved_range
+            .iter()
+            .map(|range| (range.start().into(), i64::from(range.end()) - 1));
+        check(message.name(), ranges.collect())?;
+        check_reserved(&message.nested_type, &message.enum_type)?;
+    }
+    Ok(())
 }
 
 fn read(name: &str, text: &str) -> Result<File, String> {

@@ -8,7 +8,7 @@ use std::io::{self, Write};
 use prost::Message;
 use prost_reflect::{DynamicMessage, MessageDescriptor, SerializeOptions};
 use serde_json::Value;
-use serde_json::ser::{Formatter, Serializer};
+use serde_json::ser::{CompactFormatter, Formatter, Serializer};
 
 use super::ProtobufSchema;
 use crate::limits::{JSON_DEPTH, PROTOBUF_DEPTH, decoded_bytes};
@@ -42,6 +42,14 @@ impl Write for LimitedJson {
 struct DepthLimitedFormatter(usize);
 
 impl Formatter for DepthLimitedFormatter {
+    fn write_f32<W: ?Sized + Write>(&mut self, writer: &mut W, value: f32) -> io::Result<()> {
+        // The shortest text of the largest float is a larger number, which the JSON mapping would not read back.
+        if value.abs() >= f32::MAX {
+            return CompactFormatter.write_f64(writer, value.into());
+        }
+        CompactFormatter.write_f32(writer, value)
+    }
+
     fn begin_object<W: ?Sized + Write>(&mut self, writer: &mut W) -> io::Result<()> {
         self.0 += 1;
         if self.0 > JSON_DEPTH / 2 {

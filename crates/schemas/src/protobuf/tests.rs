@@ -105,6 +105,18 @@ fn bad_schemas_are_rejected_with_the_line() {
         ("import '/etc/hostname';", "line 1:8"),
         ("import 'Cargo.toml';", "add a reference"),
         ("abcd", "neither"),
+        (
+            "message M { reserved 1 to max; reserved 5; }",
+            "reserves the number 5 twice",
+        ),
+        (
+            &format!("message M {{ {} }}", "optional X a = 1;".repeat(2000)),
+            "'M.a'",
+        ),
+        (
+            "message E { option map_entry = true; optional double key = 1; optional E value = 2; }",
+            "map entry",
+        ),
         (&format!("package {};", "a".repeat(501)), "the limit is 500"),
         (&deep_option, "at most 32 levels"),
         (

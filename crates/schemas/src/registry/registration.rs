@@ -52,7 +52,15 @@ impl Registry {
         let is_import = self.mode(subject) == RegistryMode::Import;
         let normalize = normalize || self.config(subject).normalize == Some(true);
         let mut definition = submitted.definition.clone();
-        check_size(&definition.schema)?;
+        // Another registry may have accepted a text that breaks this one's rules. Its producers must keep working.
+        let minified = crate::json::minify(&definition.schema);
+        let is_stored = self.versions_of(subject, false).any(|known| {
+            known.definition.schema_type == definition.schema_type
+                && [&definition.schema, &minified].contains(&&known.definition.schema)
+        });
+        if !is_stored {
+            check_size(&definition.schema)?;
+        }
         if definition.references.len() > REFERENCES {
             let count = definition.references.len();
             return Err(RegistryError::invalid_schema(format!(
@@ -93,7 +101,7 @@ impl Registry {
                 }
             }
         }
-        let origin = if is_import {
+        let origin = if is_import || is_stored {
             SchemaOrigin::Stored
         } else {
             SchemaOrigin::Submitted

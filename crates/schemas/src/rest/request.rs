@@ -332,6 +332,12 @@ impl RestRequest {
             }
         }
         let subject = subject::of_reference(context.as_deref().unwrap_or(subject::DEFAULT_CONTEXT), subject);
+        // Otherwise the request would be authorized and checked for one subject, and stored under another.
+        if subject::canonical(&subject) != subject {
+            let message =
+                format!("The specified subject {subject:?} is not valid: contexts cannot be nested.");
+            return Err(RegistryErrorCode::InvalidSubject.error(message));
+        }
         Ok(Self {
             operation,
             subject,

@@ -129,6 +129,8 @@ fn a_schema_has_one_id_in_each_context() {
         ("GET /schemas/ids/3", 40403),
         ("GET /associations/resources/-/orders", 404),
         ("PUT /subjects/a", 405),
+        ("GET /config/:.::.:a", 42208),
+        ("DELETE /subjects/:.::.eu:c", 0),
         ("DELETE /config//", 0),
     ] {
         assert_eq!(
@@ -256,6 +258,10 @@ fn an_import_keeps_ids_versions_and_text() {
     );
     assert_eq!(test.ok("GET /subjects/b/versions/latest/schema"), " \"int\" ");
     assert_eq!(test.register("a", numbered(2)), Ok(71));
+    let lenient = r#"{"type":"fixed","name":"a-b","size":1}"#;
+    assert_eq!(test.register("b", imported(5, 1, lenient)), Ok(5));
+    test.ok("DELETE /mode/b");
+    assert_eq!(test.register("b", json!({"schema": lenient})), Ok(5));
     test.set("/mode", json!({"mode": "READONLY"}));
     assert_eq!(test.register("a", numbered(2)), Ok(71));
     assert_eq!(test.register("a", numbered(3)).unwrap_err().error_code, 42205);

@@ -137,6 +137,8 @@ pub(crate) fn cluster_backup(
             configs: overrides.cloned().unwrap_or_default().into_iter().collect(),
             ..TopicBackup::default()
         };
+        // A restored `_schemas` may lack the newest ids, so the registry stays read-only until the operator adopts it.
+        backup.configs.remove(metadata::configs::SCHEMA_REGISTRY_KEY);
         if let Some(tiered) = image.tiering.topics.get(&topic.id) {
             backup.directories = tiered.directories().map(str::to_owned).collect();
             // The defaults of the cluster that restores the topic must not delete its records.

@@ -183,7 +183,7 @@ impl TieredStorage {
         let last = segments
             .iter()
             .rfind(|segment| !is_inside(&segment.key, &topic.directory));
-        Ok(last.map_or(pointer.log_start.get(), |last| last.end_offset))
+        Ok(last.map_or_else(|| pointer.log_start.get(), |last| last.end_offset))
     }
 
     /// Finds each partition's newest manifest, and builds the change that restores the topic.

@@ -9,9 +9,8 @@ use protocol::grpc::v1::{
     DescribeBrokerRequest, ListBrokersRequest, ShutdownBrokerRequest,
 };
 
-use super::{AuthenticatedAdminClient, check, response_of};
+use super::{AuthenticatedAdminClient, OutputFormat, check, response_of};
 use crate::admin::balance::{stuck_lines, stuck_replicas};
-use crate::printable::print_line;
 
 /// The interval between progress checks.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -59,7 +58,11 @@ async fn check_free_space(client: &mut AuthenticatedAdminClient, id: i32) -> any
     Ok(())
 }
 
-pub(super) async fn decommission(mut client: AuthenticatedAdminClient, id: i32) -> anyhow::Result<ExitCode> {
+pub(super) async fn decommission(
+    mut client: AuthenticatedAdminClient,
+    id: i32,
+    format: OutputFormat,
+) -> anyhow::Result<ExitCode> {
     let broker = find(&mut client, id).await?;
     let broker = broker.with_context(|| format!("no broker {id} is registered in this cluster"))?;
     let quorum = response_of(client.admin_describe_quorum(AdminDescribeQuorumRequest {}).await)?;
@@ -79,13 +82,16 @@ pub(super) async fn decommission(mut client: AuthenticatedAdminClient, id: i32) 
             break;
         }
         if last_printed != Some(broker.replicas) {
-            print_line!("broker {id} still holds {} replicas", broker.replicas);
+            format.print_progress(format_args!(
+                "broker {id} still holds {} replicas",
+                broker.replicas
+            ));
             last_printed = Some(broker.replicas);
         }
         let stuck = stuck_replicas(&mut client).await;
         let lines = stuck_lines(stuck.iter().filter(|stuck| stuck.broker_id == id));
         for line in lines.iter().filter(|line| !explained.contains(*line)) {
-            print_line!("{line}");
+            format.print_progress(line);
         }
         explained = lines;
         tokio::time::sleep(POLL_INTERVAL).await;
@@ -96,7 +102,9 @@ pub(super) async fn decommission(mut client: AuthenticatedAdminClient, id: i32) 
                 .shutdown_broker(ShutdownBrokerRequest { broker_id: id })
                 .await,
         )?;
-        print_line!("broker {id} holds no more replicas, and is shutting down");
+        format.print_progress(format_args!(
+            "broker {id} holds no more replicas, and is shutting down"
+        ));
     }
     while find(&mut client, id).await?.is_some_and(|broker| !broker.fenced) {
         tokio::time::sleep(POLL_INTERVAL).await;
@@ -107,11 +115,11 @@ pub(super) async fn decommission(mut client: AuthenticatedAdminClient, id: i32) 
             .error
             .as_ref(),
     )?;
-    print_line!("broker {id} is now unregistered");
+    format.print_result(format_args!("broker {id} is now unregistered"));
     if is_voter {
-        print_line!(
+        format.print_progress(format_args!(
             "node {id} is still a voter of the controller quorum: `ottla quorum remove {id}` removes it"
-        );
+        ));
     }
     Ok(ExitCode::SUCCESS)
 }

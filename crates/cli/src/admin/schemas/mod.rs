@@ -3,7 +3,7 @@
 pub(super) mod client;
 pub(crate) mod submission;
 
-use std::io::Write;
+use std::io::{IsTerminal, Write};
 use std::process::ExitCode;
 
 use anyhow::{Context, ensure};
@@ -129,7 +129,14 @@ impl SettingScope {
                 .call::<Value>("PUT", &format!("{path}{query}"), Some(body))
                 .await?;
         } else if self.reset {
-            client.call::<Value>("DELETE", &path, None).await?;
+            // Status 404 means that there is no setting to remove.
+            if let Err(error) = client.call::<Value>("DELETE", &path, None).await
+                && error
+                    .downcast_ref::<schemas::RegistryError>()
+                    .is_none_or(|error| error.status() != 404)
+            {
+                return Err(error);
+            }
         }
         client.get(&format!("{path}?defaultToGlobal=true")).await
     }
@@ -150,7 +157,7 @@ impl SchemasCommand {
     async fn run(&self, client: &RegistryClient, format: OutputFormat) -> anyhow::Result<ExitCode> {
         match self {
             Self::List { subject, deleted } => {
-                list(client, subject.as_deref(), *deleted).await?.print(format)
+                list(client, subject.as_deref(), *deleted).await?.print(format);
             }
             Self::Get { subject, version, id } => {
                 let target = match (subject, id) {
@@ -160,10 +167,10 @@ impl SchemasCommand {
                     (None, id) => format!("/schemas/ids/{}", id.unwrap_or_default()),
                 };
                 let found: Value = client.get(&target).await?;
+                let schema = found["schema"].as_str().unwrap_or_default().trim_end();
                 let text = match format {
-                    OutputFormat::Table => {
-                        printable_record(found["schema"].as_str().unwrap_or_default().trim_end().as_bytes())
-                    }
+                    OutputFormat::Table if !std::io::stdout().is_terminal() => schema.to_owned(),
+                    OutputFormat::Table => printable_record(schema.as_bytes()),
                     OutputFormat::Json => printable_json(&found),
                 };
                 // A broken pipe, as with `| head`, is not a failure.

@@ -8,7 +8,7 @@ use std::process::ExitCode;
 use protocol::grpc::v1::{AdoptTieredObjectsRequest, DescribeTieringRequest};
 
 use super::{AuthenticatedAdminClient, ConnectionArgs, response_of};
-use crate::printable::{eprint_line, print_line};
+use crate::printable::eprint_line;
 
 /// Arguments of `ottla tier`.
 #[derive(Debug, clap::Args)]
@@ -67,7 +67,7 @@ impl TierArgs {
             TierCommand::Brokers => status::brokers(&mut client, format).await,
             TierCommand::Backups { topics } => restore::list_backups(&mut client, topics, format).await,
             TierCommand::Restore(arguments) => arguments.run(&mut client, format).await,
-            TierCommand::Adopt { topics, all, yes } => adopt(&mut client, topics, all, yes).await,
+            TierCommand::Adopt { topics, all, yes } => adopt(&mut client, topics, all, yes, format).await,
         })
     }
 }
@@ -77,6 +77,7 @@ async fn adopt(
     mut topics: Vec<String>,
     all: bool,
     yes: bool,
+    format: super::OutputFormat,
 ) -> anyhow::Result<ExitCode> {
     if all {
         let described = response_of(client.describe_tiering(DescribeTieringRequest::default()).await)?;
@@ -98,7 +99,10 @@ async fn adopt(
     for topic in topics {
         let request = AdoptTieredObjectsRequest { topic: topic.clone() };
         response_of(client.adopt_tiered_objects(request).await)?;
-        print_line!("topic {topic} owns its objects");
+        format.print_progress(format_args!("topic {topic} owns its objects"));
+    }
+    if format == super::OutputFormat::Json {
+        format.print_result("the topics own their objects");
     }
     Ok(ExitCode::SUCCESS)
 }
