@@ -25,6 +25,15 @@ function comparable(version: SchemaVersion): string {
   return [...references, readable(version)].join("\n");
 }
 
+/** Unchanged lines that are shown on each side of a change. */
+const CONTEXT = 4;
+
+function folded(lines: string[]): string[] {
+  const hidden = lines.length - 2 * CONTEXT;
+  if (hidden < 2) return lines;
+  return [...lines.slice(0, CONTEXT), `  ⋯ ${hidden} unchanged lines\n`, ...lines.slice(-CONTEXT)];
+}
+
 function Differences({ before, after }: { before: SchemaVersion; after: SchemaVersion }) {
   const runs = useMemo(() => {
     const found: { change: keyof typeof SIGNS; lines: string[] }[] = [];
@@ -40,7 +49,7 @@ function Differences({ before, after }: { before: SchemaVersion; after: SchemaVe
         const Run = change === "added" ? "ins" : change === "removed" ? "del" : "span";
         return (
           <Run key={at}>
-            <Text of={lines.join("")} />
+            <Text of={(change === "same" ? folded(lines) : lines).join("")} />
           </Run>
         );
       })}

@@ -72,7 +72,7 @@ impl QuorumCommand {
                     format.print_result(describe_added(&added));
                 }
                 Self::Remove { node, directory_id } => {
-                    format.print_result(remove(&mut client, node, directory_id).await?)
+                    format.print_result(remove(&mut client, node, directory_id).await?);
                 }
                 Self::Replace {
                     node,

@@ -328,7 +328,7 @@ fn broker(
     let values = reader.values();
     let node_defaults = NodeDefaults::new(values.clone());
     let secret = reader.secret("ottla.tier.secret.access.key");
-    let object_store = tiering::StoreSettings::of(&node_defaults, secret.map(|secret| secret.expose()))?;
+    let object_store = tiering::StoreSettings::of(&node_defaults, secret.map(security::Secret::expose))?;
     Ok(BrokerConfig {
         node_id,
         cluster_id: None,

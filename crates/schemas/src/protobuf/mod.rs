@@ -125,6 +125,11 @@ fn open(name: &str, text: &str) -> Result<File, String> {
             .map(|message| 1 + message.name().len() + longest_name(&message.nested_type));
         lengths.max().unwrap_or(0)
     }
+    if name.len() > PROTOBUF_NAME_BYTES {
+        return Err(format!(
+            "the name of a reference has more than {PROTOBUF_NAME_BYTES} bytes"
+        ));
+    }
     let file = read(name, text)?;
     let descriptor = file.file_descriptor_proto();
     let services = descriptor.service.iter().map(|service| 1 + service.name().len());

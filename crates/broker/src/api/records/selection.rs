@@ -40,7 +40,8 @@ fn truncated(mut decoded: DecodedPayload, limit: usize) -> Box<DecodedPayload> {
     if decoded.json.len() > limit {
         decoded.json_bytes = Some(decoded.json.len() as u32);
         let end = (0..=limit).rfind(|&end| decoded.json.is_char_boundary(end));
-        decoded.json = decoded.json[..end.unwrap_or(0)].to_owned();
+        decoded.json.truncate(end.unwrap_or(0));
+        decoded.json.shrink_to_fit();
     }
     Box::new(decoded)
 }

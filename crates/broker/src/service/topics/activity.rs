@@ -54,7 +54,7 @@ impl CallerScopedBrokerService {
                     groups.extend(share.groups);
                 }
                 Err(status) if status.code() == Code::Unimplemented => {
-                    unavailable.push(format!("broker {id}: it runs an older release"))
+                    unavailable.push(format!("broker {id}: it runs an older release"));
                 }
                 Err(status) => unavailable.push(format!("broker {id}: {}", status.message())),
             }
