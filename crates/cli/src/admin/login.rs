@@ -174,8 +174,9 @@ impl AuthenticatedChannel {
         let response = self
             .send(request, Some(header(sid, proof.message().to_vec())?))
             .await?;
-        let is_error =
-            Status::from_header_map(response.headers()).is_some_and(|status| status.code() != Code::Ok);
+        // The schema registry reports errors, such as a wrong password, with an HTTP status.
+        let is_error = !response.status().is_success()
+            || Status::from_header_map(response.headers()).is_some_and(|status| status.code() != Code::Ok);
         if !is_error {
             let info = text(response.headers(), AUTHENTICATION_INFO).and_then(AuthHeaderParameters::parse);
             proof

@@ -83,7 +83,10 @@ impl RegistryClient {
         match serde_json::from_slice::<RegistryError>(&body) {
             Ok(error) => Err(error.into()),
             Err(_) if status == StatusCode::UNAUTHORIZED => {
-                bail!("authentication is required: pass a file with your credentials to --command-config")
+                bail!(
+                    "authentication is required, and your credentials are missing or wrong: pass a file with them to \
+                     --command-config"
+                )
             }
             Err(_) if status == StatusCode::NOT_FOUND => {
                 bail!("the server has no schema registry; use a broker's client port, or upgrade the broker")
