@@ -15,6 +15,8 @@ use crate::{
 };
 use harness::DevNode;
 
+const ABORTED: &str = "[\n  {\n    \"result\": \"aborted\"\n  }\n]\n";
+
 fn ottla_transactions(node: &DevNode, arguments: &[&str]) -> Output {
     let mut command = Command::new(env!("CARGO_BIN_EXE_ottla"));
     command.arg("transactions").args(arguments);
@@ -93,7 +95,7 @@ fn a_hanging_transaction_is_found_and_aborted() {
     };
     let why = refused(&node, &abort("1"));
     assert!(why.contains("transactional id alive"), "{why}");
-    assert_eq!(output(&node, &abort("0")), "aborted\n");
+    assert_eq!(output(&node, &abort("0")), ABORTED);
     assert!(refused(&node, &abort("0")).contains("no open transaction"));
     assert!(rows(&node, &hanging).is_empty());
 
@@ -106,10 +108,7 @@ fn a_hanging_transaction_is_found_and_aborted() {
     assert_eq!(described[0]["partitions"], "hangs:0");
     assert!(offsets(&node, "hangs", IsolationLevel::ReadCommitted).is_empty());
 
-    assert_eq!(
-        output(&node, &["abort", "--transactional-id", "alive"]),
-        "aborted\n"
-    );
+    assert_eq!(output(&node, &["abort", "--transactional-id", "alive"]), ABORTED);
     assert!(refused(&node, &["abort", "--transactional-id", "alive"]).contains("CompleteAbort"));
     let fenced = ErrorCode::InvalidProducerEpoch.code();
     assert_eq!(alive.write(13, &topic).0, fenced, "its place is taken");

@@ -74,7 +74,7 @@ pub(super) fn check_compacted(
         let is_newest = !has_newer.contains_key(&record.key);
         let is_shadowed = *has_newer
             .entry(&record.key)
-            .or_insert(present.contains_key(offset));
+            .or_insert_with(|| present.contains_key(offset));
         match present.get(offset) {
             Some(stored) if stored != record => return Err(format!("offset {offset} has changed")),
             Some(_) if !is_shadowed => return Err(format!("offset {offset} has outlived its tombstone")),
