@@ -68,7 +68,7 @@ impl fmt::Display for Incompatibility {
 
 /// An operation needed more steps or more recursion than it is allowed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("it is too complex: the limits are {STEPS} steps, and a chain of about 100 types")]
+#[error("it is too complex: the limits are {STEPS} steps, and a chain of about 40 types")]
 pub(crate) struct TooComplexError;
 
 /// The steps that an operation has used.

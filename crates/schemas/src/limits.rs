@@ -35,7 +35,8 @@ pub const LISTING_BYTES: usize = 32 << 20;
 /// The most steps of one compatibility check, or of encoding one record. A step takes about a microsecond or less.
 pub const STEPS: usize = 3_000_000;
 /// The deepest recursion of a JSON Schema comparison. Following one `$ref` takes up to three levels.
-pub const COMPARISON_DEPTH: usize = 300;
+/// In a debug build, a level takes about 10 KB of a thread's 2 MiB stack.
+pub const COMPARISON_DEPTH: usize = 128;
 /// The largest key or value that is decoded, in bytes.
 pub const PAYLOAD_BYTES: usize = 4 << 20;
 /// The longest JSON text of a decoded key or value, in bytes.

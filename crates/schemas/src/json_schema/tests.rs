@@ -173,8 +173,13 @@ fn types_may_refer_to_each_other_freely() {
     };
     let check =
         |types, links| linked(types, links).check_reads(&linked(types, links), &mut StepBudget::default());
-    assert!(check(1, 60).unwrap().is_empty() && check(80, 5).unwrap().is_empty());
+    assert!(check(1, 60).unwrap().is_empty() && check(30, 5).unwrap().is_empty());
     assert!(check(1000, 1).is_err(), "the stack is bounded");
+    // A plain chain has the largest stack frames.
+    let link = |at: usize| json!({"properties": {"p": {"$ref": format!("#/$defs/{}", (at + 1) % 400)}}});
+    let definitions: Value = (0..400).map(|at| (at.to_string(), link(at))).collect();
+    let chain = || parse(&json!({"$ref": "#/$defs/0", "$defs": definitions})).unwrap();
+    assert!(chain().check_reads(&chain(), &mut StepBudget::default()).is_err());
     let closed = |properties: Value| json!({"properties": properties, "unevaluatedProperties": false});
     let (small, large) = (closed(json!({})), closed(json!({"a": {"type": "string"}})));
     assert_eq!(compare(&large, &small), "");
