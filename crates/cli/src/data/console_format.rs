@@ -1,7 +1,9 @@
 //! The line format of Kafka's console consumer, which its `print.*` properties select.
 
 use anyhow::{Context, bail};
-use rdkafka::{Message, Timestamp, message::Headers};
+use rdkafka::{Message, Timestamp};
+
+use super::record_headers::readable_headers;
 
 /// The record fields that `kafka-console-consumer` prints, in the same order as Kafka's tool.
 #[derive(Clone, Debug)]
@@ -63,7 +65,7 @@ impl ConsoleFormat {
             Timestamp::NotAvailable => b"NO_TIMESTAMP".to_vec(),
         };
         let headers = || {
-            let headers = record.headers().into_iter().flat_map(Headers::iter);
+            let headers = readable_headers(record.headers());
             let headers: Vec<_> = headers
                 .map(|header| [header.key.as_bytes(), b":", &or_null(header.value)].concat())
                 .collect();

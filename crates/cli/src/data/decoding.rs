@@ -1,9 +1,10 @@
 //! `ottla consume --decode`: replaces keys and values that name a schema with their JSON.
 
 use rdkafka::Message;
-use rdkafka::message::{BorrowedHeaders, BorrowedMessage, Headers, OwnedMessage};
+use rdkafka::message::{BorrowedHeaders, BorrowedMessage, OwnedMessage};
 use schemas::payload::RecordPart;
 
+use super::record_headers::readable_headers;
 use super::schema_codec::{DecodedPart, SchemaCodec};
 use crate::printable::eprint_line;
 
@@ -52,7 +53,7 @@ impl ConsumedRecordDecoder {
 
     /// Decodes a record. Fails only if the registry cannot be used.
     pub(super) fn decode(&mut self, record: &BorrowedMessage<'_>) -> anyhow::Result<DecodedRecord> {
-        let headers = record.headers().into_iter().flat_map(Headers::iter);
+        let headers = readable_headers(record.headers());
         let headers: Vec<_> = headers
             .map(|header| (header.key.as_bytes(), header.value))
             .collect();

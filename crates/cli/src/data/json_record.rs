@@ -6,22 +6,20 @@
 
 use anyhow::{Context, bail, ensure};
 use base64::{Engine, engine::general_purpose::STANDARD};
-use rdkafka::{Message, message::Headers};
+use rdkafka::Message;
 use serde::{Deserialize, Deserializer, de::IgnoredAny};
 use serde_json::{Value, value::RawValue};
 
 use super::decoding::DecodedRecord;
 use super::encoding::InputSchemaFields;
 use super::lines::InputRecord;
+use super::record_headers::readable_headers;
 use super::schema_codec::DecodedPart;
 use crate::printable::escape_json;
 
 /// Writes a record as one line of JSON, without the line's end.
 pub(super) fn write(out: &mut Vec<u8>, record: &impl Message, decoded: &DecodedRecord) {
-    let headers: Vec<String> = record
-        .headers()
-        .into_iter()
-        .flat_map(Headers::iter)
+    let headers: Vec<String> = readable_headers(record.headers())
         .map(|header| {
             let (key, value) = (Value::from(header.key), field("value", header.value));
             format!(r#"{{"key":{key},{value}}}"#)

@@ -2,7 +2,9 @@
 
 use anyhow::{Context, bail};
 use rdkafka::Message;
-use rdkafka::message::{Header, Headers, OwnedHeaders};
+use rdkafka::message::{Header, OwnedHeaders};
+
+use super::record_headers::readable_headers;
 
 /// Whether lines are text or JSON.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::ValueEnum)]
@@ -115,7 +117,7 @@ impl LineFormat {
     /// Writes a record as a line, without the line's end.
     pub(super) fn write(&self, out: &mut Vec<u8>, record: &impl Message) {
         if self.headers {
-            for (at, header) in record.headers().into_iter().flat_map(Headers::iter).enumerate() {
+            for (at, header) in readable_headers(record.headers()).enumerate() {
                 if at > 0 {
                     out.push(b',');
                 }

@@ -10,6 +10,7 @@ mod json_record;
 mod lines;
 mod printing;
 mod produce;
+mod record_headers;
 mod record_template;
 mod schema_codec;
 mod secured;

@@ -2,7 +2,9 @@
 
 use std::str::FromStr;
 
-use rdkafka::{Message, message::Headers};
+use rdkafka::Message;
+
+use super::record_headers::readable_headers;
 
 const PLACEHOLDERS: &str = "%t topic, %p partition, %o offset, %T timestamp, %k key, %K key size, %h headers, %s value, \
                             %S value size, %% percent sign";
@@ -112,7 +114,7 @@ fn write_nullable(out: &mut Vec<u8>, bytes: Option<&[u8]>) {
 }
 
 fn write_headers(out: &mut Vec<u8>, record: &impl Message) {
-    for (index, header) in record.headers().into_iter().flat_map(Headers::iter).enumerate() {
+    for (index, header) in readable_headers(record.headers()).enumerate() {
         if index > 0 {
             out.push(b',');
         }
