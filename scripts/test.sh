@@ -59,7 +59,6 @@ trap - EXIT INT TERM
 cat "$later"
 rm -f "$later"
 [ "$status" -eq 0 ] || exit "$status"
-cargo test --workspace --locked --doc
 step "tiered storage on an S3 server"
 scripts/with-s3.sh cargo test --workspace --locked --test replicas_move -- --ignored tiered_storage
 # The next suites mostly wait, so clippy and rustdoc use the idle CPU time. Cargo locks its directory meanwhile, which is why the
@@ -71,6 +70,7 @@ lint_output=$(mktemp)
 (
   nice -n 19 cargo clippy --workspace --all-targets --locked -- -D warnings
   RUSTDOCFLAGS="-D warnings" nice -n 19 cargo doc "${as_tested[@]}" --no-deps --locked --quiet
+  nice -n 19 cargo test --workspace --locked --doc
 ) >"$lint_output" 2>&1 &
 lints=$!
 trap 'pkill -P "$lints" || true; rm -f "$lint_output"' EXIT

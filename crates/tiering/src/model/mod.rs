@@ -65,8 +65,9 @@ fn elect(world: &World) -> JoinHandle<()> {
                 low_space: world.chance(10),
             };
             // Failures are expected, and the next run must cope with whatever they left.
-            let _ = archiver.run(&tier, &log, urgency).await;
-            sleep(Duration::from_millis(world.below(2000))).await;
+            let has_more = archiver.run(&tier, &log, urgency).await == Ok(true);
+            let pause_ms = world.below(if has_more { 20 } else { 2000 });
+            sleep(Duration::from_millis(pause_ms)).await;
         }
     })
 }
