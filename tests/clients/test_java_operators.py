@@ -33,7 +33,8 @@ class JavaOperatorsTest(WaitingTest):
             said = dict(re.findall(r"(\w+): (?:UNKNOWN )?(\S+)", feature))
             levels[said["Feature"]] = said["SupportedMaxVersion"]
             self.assertEqual(said["FinalizedVersionLevel"], said["SupportedMaxVersion"], feature)
-        highest = levels["metadata.version"]
+        # From level 7 on, the tool prints the name that Kafka gives to that number.
+        highest = {"3.3-IV3": "7"}.get(levels["metadata.version"], levels["metadata.version"])
         self.tool("kafka-features", "upgrade", "--feature", f"metadata.version={highest}")
         self.assertIn("upgrade it first", self.refusal("kafka-features", "upgrade", "--feature", "metadata.version=99"))
         self.assertIn("not known", self.refusal("kafka-features", "upgrade", "--feature", "nope=1"))
