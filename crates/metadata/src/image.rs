@@ -199,6 +199,8 @@ pub enum ConfigResource {
     ClusterDefault,
     /// One consumer group, by its `group.id`. It need not exist (yet).
     Group(String),
+    /// One client metrics subscription (KIP-714), by its name. It exists while it has a key.
+    ClientMetrics(String),
 }
 
 /// The identity (lineage) of one metadata log. It distinguishes two logs that were bootstrapped separately with the
@@ -263,6 +265,8 @@ pub struct ClusterImage {
     pub acls: AclSet,
     /// The SCRAM credentials, by user name and mechanism.
     pub scram_credentials: OrdMap<(String, ScramMechanism), ScramCredential>,
+    /// The delegation tokens by id, including expired ones that the controller has not removed yet.
+    pub delegation_tokens: OrdMap<String, Arc<crate::DelegationToken>>,
     /// The client quotas.
     pub client_quotas: QuotaSet,
     /// First producer id that no broker has been given.

@@ -316,6 +316,8 @@ impl ClusterImage {
             Record::TieredTopic(record) => self.set_tiered_topic(record),
             Record::TierPointer(record) => self.set_tier_pointer(record),
             Record::TierPurge(record) => self.set_tier_purge(record),
+            Record::DelegationToken(record) => self.set_delegation_token(record),
+            Record::RemoveDelegationToken(record) => self.remove_delegation_token(record),
             Record::BeginTransaction(_) | Record::EndTransaction(_) | Record::AbortTransaction(_) => {
                 contradiction("a metadata transaction marker is nested in another transaction".to_owned())
             }

@@ -13,6 +13,7 @@ pub mod access;
 mod assignment_origin;
 mod claim_history;
 pub mod configs;
+mod delegation_tokens;
 mod deleted_topics;
 pub mod delta;
 mod history;
@@ -27,6 +28,7 @@ mod snapshot;
 pub mod tiering;
 
 pub use assignment_origin::AssignmentOrigin;
+pub use delegation_tokens::DelegationToken;
 pub use deleted_topics::DeletedTopics;
 pub use history::{MetadataLogPosition, QuorumRecoveryHistoryEntry};
 pub use image::{

@@ -89,6 +89,7 @@ pub fn resource_to_record(resource: &ConfigResource) -> (ConfigResourceType, Str
         ConfigResource::Broker(id) => (ConfigResourceType::Broker, id.to_string()),
         ConfigResource::ClusterDefault => (ConfigResourceType::Broker, String::new()),
         ConfigResource::Group(id) => (ConfigResourceType::Group, id.clone()),
+        ConfigResource::ClientMetrics(name) => (ConfigResourceType::ClientMetrics, name.clone()),
     }
 }
 
@@ -105,6 +106,10 @@ pub fn resource_from_record(resource_type: i32, name: &str) -> Result<ConfigReso
         },
         Ok(ConfigResourceType::Group) if name.is_empty() => Err("the group id is empty".to_owned()),
         Ok(ConfigResourceType::Group) => Ok(ConfigResource::Group(name.to_owned())),
+        Ok(ConfigResourceType::ClientMetrics) if name.is_empty() => {
+            Err("the name of the client metrics subscription is empty".to_owned())
+        }
+        Ok(ConfigResourceType::ClientMetrics) => Ok(ConfigResource::ClientMetrics(name.to_owned())),
         Ok(ConfigResourceType::Unspecified) | Err(_) => {
             Err(format!("config resource type {resource_type} is not known"))
         }

@@ -162,6 +162,10 @@ fn image_records(image: ClusterImage) -> impl Iterator<Item = MetadataRecord> {
             .map(move |(key, value)| records::config_record(&resource, &key, Some(&value)))
     });
     let access = access::access_records(&image.acls, image.scram_credentials, image.client_quotas);
+    let tokens = image
+        .delegation_tokens
+        .into_iter()
+        .map(|(_, token)| token.record());
     let pending = image.pending.into_iter().flat_map(|pending| {
         let begin = Record::BeginTransaction(BeginTransactionRecord::default());
         std::iter::once(records::record(begin)).chain(pending)
@@ -174,6 +178,7 @@ fn image_records(image: ClusterImage) -> impl Iterator<Item = MetadataRecord> {
         .chain(topics)
         .chain(configs)
         .chain(access)
+        .chain(tokens)
         .chain(mirrors)
         .chain(tiering)
         .chain(pending)

@@ -1,7 +1,7 @@
 //! Translates the parts of Java's regular expression syntax that the `regex` crate lacks and real rules use.
 
 /// Replaces each quotation `\Q…\E` with its escaped text. A quotation without `\E` extends to the end.
-pub(crate) fn expand_quotations(pattern: &str) -> String {
+pub fn expand_quotations(pattern: &str) -> String {
     let (mut expanded, mut rest) = (String::new(), pattern);
     while let Some((before, escaped)) = rest.split_once('\\') {
         expanded.push_str(before);

@@ -8,7 +8,7 @@
 
 pub mod acl;
 pub mod jaas;
-mod java_regex;
+pub mod java_regex;
 pub mod kerberos;
 pub mod node;
 mod principal;

@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use metadata::Endpoint;
-use metadata::configs::NodeDefaults;
+use metadata::configs::{NodeDefaults, ShareBrokerSettings, StreamsBrokerSettings};
 use protocol::{BrokerId, ClusterId};
 use security::acl::Authorizer;
 use security::sasl::SaslSettings;
@@ -141,6 +141,10 @@ pub struct GroupSettings {
     pub initial_rebalance_delay: Duration,
     /// The settings for groups that use the KIP-848 consumer protocol.
     pub consumer: ConsumerGroupSettings,
+    /// The settings for share groups.
+    pub share: ShareBrokerSettings,
+    /// The settings for streams groups.
+    pub streams: StreamsBrokerSettings,
 }
 
 /// The settings for KIP-848 consumer groups. All of them are Kafka's. The session timeout and heartbeat interval can
@@ -188,6 +192,8 @@ impl Default for GroupSettings {
             max_size: i32::MAX as usize,
             initial_rebalance_delay: Duration::from_secs(3),
             consumer: ConsumerGroupSettings::default(),
+            share: ShareBrokerSettings::default(),
+            streams: StreamsBrokerSettings::default(),
         }
     }
 }

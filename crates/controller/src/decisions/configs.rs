@@ -5,13 +5,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use metadata::{
     ClusterImage, ConfigResource,
     configs::{
-        CleanerSettings, ConfigError, ConfigScope, ConfigType, NodeDefaults, SessionAndHeartbeatOverrides,
-        TopicSettings, config_kind, effective_value, is_own_mark, list_items, validate,
+        CleanerSettings, ConfigError, ConfigScope, ConfigType, DEAD_LETTER_COPY_KEY, DEAD_LETTER_TOPIC_KEY,
+        MAX_SUBSCRIPTIONS, NodeDefaults, TopicSettings, check_group_overrides, config_kind, effective_value,
+        is_own_mark, list_items, subscription_names, validate,
     },
     records,
 };
 use protocol::{
-    TopicPartition,
+    TopicPartition, features,
     grpc::v1::{
         AlterConfig, AlterConfigsRequest, AlterConfigsResource, AlterConfigsResult, ConfigOp, MetadataRecord,
     },
@@ -159,9 +160,8 @@ fn alter(
         _ => internal_topics::check_cleanup_policy(view.image, &changed.0, view.defaults)?,
     }
     match &resource {
-        ConfigResource::Group(group) => {
-            SessionAndHeartbeatOverrides::set_for(&changed.0, group).check(&changed.0, view.defaults)?;
-        }
+        ConfigResource::Group(group) => check_group_overrides(&changed.0, group, view.defaults)?,
+        ConfigResource::ClientMetrics(name) => check_new_subscription(view.image, &changed.0, name)?,
         ConfigResource::Topic(name) => {
             TopicSettings::check(&changed.0, name, view.defaults)?;
             internal_topics::check_registry_stays_compacted(view.image, &changed.0, name, view.defaults)?;
@@ -182,7 +182,9 @@ fn check_cleaner(
     resource: &ConfigResource,
 ) -> Result<(), ConfigError> {
     let node = match resource {
-        ConfigResource::Topic(_) | ConfigResource::Group(_) => return Ok(()),
+        ConfigResource::Topic(_) | ConfigResource::Group(_) | ConfigResource::ClientMetrics(_) => {
+            return Ok(());
+        }
         ConfigResource::Broker(id) => NodeDefaults::of_broker(*id, BTreeMap::new()),
         ConfigResource::ClusterDefault => NodeDefaults::default(),
     };
@@ -203,6 +205,7 @@ fn changed_value(
     let scope = match resource {
         ConfigResource::Topic(_) => ConfigScope::Topic,
         ConfigResource::Group(_) => ConfigScope::Group,
+        ConfigResource::ClientMetrics(_) => ConfigScope::ClientMetrics,
         ConfigResource::Broker(_) => ConfigScope::Broker,
         ConfigResource::ClusterDefault => ConfigScope::ClusterDefault,
     };
@@ -235,7 +238,51 @@ fn changed_value(
     };
     validate(scope, &change.key, &value)?;
     check_batch_limit(resource, &change.key, &value)?;
+    check_feature(view.image, resource, &change.key)?;
     Ok(Some(value))
+}
+
+/// Rejects a key that is unsafe while older nodes may be running. They cannot apply the record of a subscription, and
+/// they forward dead-letter keys without checking the caller's permission on the topic. They ignore all other group and
+/// topic keys that they do not know.
+fn check_feature(image: &ClusterImage, resource: &ConfigResource, key: &str) -> Result<(), ConfigError> {
+    let (feature, needed) = match resource {
+        ConfigResource::ClientMetrics(_) => (features::METADATA_VERSION, features::CLIENT_METRICS),
+        ConfigResource::Group(_) if [DEAD_LETTER_TOPIC_KEY, DEAD_LETTER_COPY_KEY].contains(&key) => {
+            (features::SHARE_VERSION, features::DEAD_LETTER_QUEUES)
+        }
+        _ => return Ok(()),
+    };
+    if image.features.get(feature).is_some_and(|&level| level >= needed) {
+        return Ok(());
+    }
+    Err(ConfigError::Conflict(format!(
+        "configuration {key} requires {feature} {needed}; upgrade all nodes, then run `ottla features upgrade`"
+    )))
+}
+
+/// Enforces the limits on the number of client metrics subscriptions and on their names when one is created.
+fn check_new_subscription(
+    before: &ClusterImage,
+    after: &ClusterImage,
+    name: &str,
+) -> Result<(), ConfigError> {
+    const MAX_NAME_BYTES: usize = 249;
+    let count = subscription_names(after).count();
+    if count <= subscription_names(before).count() {
+        Ok(())
+    } else if name.len() > MAX_NAME_BYTES {
+        Err(ConfigError::Conflict(format!(
+            "the subscription's name has {} bytes; use at most {MAX_NAME_BYTES}",
+            name.len()
+        )))
+    } else if count > MAX_SUBSCRIPTIONS {
+        Err(ConfigError::Conflict(format!(
+            "the cluster already has the maximum of {MAX_SUBSCRIPTIONS} client metrics subscriptions; delete one first"
+        )))
+    } else {
+        Ok(())
+    }
 }
 
 /// Rejects a maximum message size that is too small for any record batch, if it would also apply to the coordinators'
@@ -246,7 +293,9 @@ fn check_batch_limit(resource: &ConfigResource, key: &str, value: &str) -> Resul
     let limit = match resource {
         ConfigResource::Broker(_) | ConfigResource::ClusterDefault => "message.max.bytes",
         ConfigResource::Topic(name) if name.is_internal() => "max.message.bytes",
-        ConfigResource::Topic(_) | ConfigResource::Group(_) => return Ok(()),
+        ConfigResource::Topic(_) | ConfigResource::Group(_) | ConfigResource::ClientMetrics(_) => {
+            return Ok(());
+        }
     };
     if key == limit
         && value
@@ -303,6 +352,6 @@ fn affected(image: &ClusterImage, resource: &ConfigResource) -> Vec<TopicPartiti
             None => Vec::new(),
         },
         ConfigResource::ClusterDefault => all_partitions(image).collect(),
-        ConfigResource::Broker(_) | ConfigResource::Group(_) => Vec::new(),
+        ConfigResource::Broker(_) | ConfigResource::Group(_) | ConfigResource::ClientMetrics(_) => Vec::new(),
     }
 }

@@ -8,28 +8,49 @@ use metadata::configs::SessionAndHeartbeatOverrides;
 use metadata::delta::ImageDelta;
 use metadata::{ClusterImage, ConfigResource};
 
-use crate::group::{ConsumerGroupOverrides, GroupConfig, GroupId};
+use protocol::features::{SHARE_VERSION, STREAMS_VERSION};
+
+use crate::group::{ConsumerGroupOverrides, GroupConfig, GroupId, PerGroupSettings};
 
 /// Updates the group configuration from a newer metadata image. `delta` is the difference from the previous image.
 /// Returns whether the configuration changed.
 pub(super) fn follow(config: &mut GroupConfig, newer: &ClusterImage, delta: &ImageDelta) -> bool {
+    let level = |feature| newer.features.get(feature).copied().unwrap_or(0);
+    let levels = (level(SHARE_VERSION), level(STREAMS_VERSION));
     let mut changed = delta.changed_configs.iter();
-    if !changed.any(|resource| matches!(resource, ConfigResource::Group(_))) {
+    if levels == (config.share_version, config.streams_version)
+        && !changed.any(|resource| matches!(resource, ConfigResource::Group(_)))
+    {
         return false;
     }
-    let overrides = Arc::new(overrides(newer));
-    let differs = config.consumer_overrides != overrides;
-    config.consumer_overrides = overrides;
-    differs
+    let before = config.clone();
+    (config.share_version, config.streams_version) = levels;
+    config.consumer_overrides = Arc::new(overrides(newer));
+    config.share_groups = per_group(newer, |image, group| before.share.for_group(image, group));
+    config.streams_groups = per_group(newer, |image, group| before.streams.for_group(image, group));
+    *config != before
+}
+
+/// Returns the groups that have a dynamic configuration.
+fn configured_groups(image: &ClusterImage) -> impl Iterator<Item = &String> {
+    image.configs.iter().filter_map(|(resource, _)| match resource {
+        ConfigResource::Group(group) => Some(group),
+        _ => None,
+    })
+}
+
+/// Resolves the settings of one group type for every group.
+fn per_group<T>(image: &ClusterImage, resolve: impl Fn(&ClusterImage, &str) -> T) -> PerGroupSettings<T> {
+    let overrides = configured_groups(image).map(|group| (group.as_str().into(), resolve(image, group)));
+    PerGroupSettings {
+        default: resolve(&ClusterImage::default(), ""),
+        overrides: Arc::new(overrides.collect()),
+    }
 }
 
 /// Collects the per-group overrides.
 fn overrides(image: &ClusterImage) -> BTreeMap<GroupId, ConsumerGroupOverrides> {
-    let groups = image.configs.iter().filter_map(|(resource, _)| match resource {
-        ConfigResource::Group(group) => Some(group),
-        ConfigResource::Topic(_) | ConfigResource::Broker(_) | ConfigResource::ClusterDefault => None,
-    });
-    groups
+    configured_groups(image)
         .map(|group| {
             (
                 GroupId::from(group.as_str()),

@@ -187,7 +187,7 @@ impl TranslatedMetadata {
         for ((kind, name), values) in kafka.configs.iter().filter(|(_, values)| !values.is_empty()) {
             let Ok(resource) = records::resource_from_record((*kind).into(), name) else {
                 self.warnings.push(format!(
-                    "the configuration of {name:?} is not imported: Ottla has no resources of type {kind}, such as client metrics"
+                    "the configuration of {name:?} is not imported: Ottla has no resources of type {kind}"
                 ));
                 continue;
             };
@@ -199,6 +199,10 @@ impl TranslatedMetadata {
                     (ConfigScope::ClusterDefault, "the cluster-wide default".to_owned())
                 }
                 ConfigResource::Group(group) => (ConfigScope::Group, format!("group {group:?}")),
+                ConfigResource::ClientMetrics(name) => (
+                    ConfigScope::ClientMetrics,
+                    format!("client metrics subscription {name:?}"),
+                ),
             };
             for (key, value) in values {
                 match validate(scope, key, value) {

@@ -48,6 +48,14 @@ pub enum ValidValues {
     Replicas,
     /// One of these strings, case-insensitive.
     OneOfAnyCase(&'static [&'static str]),
+    /// A [`ShareOffsetReset`](super::ShareOffsetReset).
+    OffsetReset,
+    /// The name of a topic that is not internal, or the empty string.
+    DeadLetterTopic,
+    /// A list of metric name prefixes, or `*`.
+    MetricPrefixes,
+    /// A list of `selector=pattern`, as [`ClientMatcher`](super::ClientMatcher) parses it.
+    ClientPatterns,
 }
 
 /// When a changed value takes effect, in Kafka's terms.
@@ -247,6 +255,13 @@ impl ConfigDef {
             {
                 Err(format!("must be one of {}", allowed.join(", ")))
             }
+            ValidValues::OffsetReset => text.parse::<super::ShareOffsetReset>().map(drop),
+            ValidValues::DeadLetterTopic if text.starts_with("__") => {
+                Err("must not start with __, which marks internal topics".to_owned())
+            }
+            ValidValues::DeadLetterTopic if !text.is_empty() => protocol::TopicName::new(text)
+                .map(drop)
+                .map_err(|error| error.to_string()),
             ValidValues::NonEmpty if text.is_empty() => Err("must not be empty".to_owned()),
             _ => Ok(()),
         }
@@ -256,6 +271,8 @@ impl ConfigDef {
         let items = list_items(text);
         match self.valid {
             ValidValues::NonEmpty if items.is_empty() => Err("must not be empty".to_owned()),
+            ValidValues::MetricPrefixes => super::client_metrics::check_length(text),
+            ValidValues::ClientPatterns => text.parse::<super::ClientMatcher>().map(drop),
             ValidValues::Replicas if !are_replicas(&items) => {
                 Err("must be *, or a list of partition:broker".to_owned())
             }

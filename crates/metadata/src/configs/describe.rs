@@ -1,7 +1,7 @@
 //! A resource's effective configuration and the source of each value, as DescribeConfigs returns them.
 
 use super::{
-    GROUP_CONFIGS, IGNORED_CONFIGS, NODE_CONFIGS, TOPIC_CONFIGS,
+    CLIENT_METRICS_CONFIGS, GROUP_CONFIGS, IGNORED_CONFIGS, NODE_CONFIGS, TOPIC_CONFIGS,
     def::{BrokerSynonym, ConfigDef, ConfigType, UpdateMode},
     resolve::{ConfigSource, NodeDefaults, SourcedValue, node_values, resource_values, topic_values},
     topic_settings::default_min_insync_replicas,
@@ -74,6 +74,13 @@ pub fn describe(
             .iter()
             .map(|def| {
                 let found = resource_values(image, resource, ConfigSource::Group, def, node);
+                described(def, found.collect())
+            })
+            .collect(),
+        ConfigResource::ClientMetrics(_) => CLIENT_METRICS_CONFIGS
+            .iter()
+            .map(|def| {
+                let found = resource_values(image, resource, ConfigSource::ClientMetrics, def, node);
                 described(def, found.collect())
             })
             .collect(),

@@ -1,11 +1,12 @@
 //! A consumer group's overrides of the heartbeat interval and the session timeout.
 
 use super::{
-    def::{BrokerSynonym, ConfigError},
-    group_table::{HEARTBEAT, SESSION, group_def},
-    resolve::{NodeDefaults, node_values},
+    def::ConfigError,
+    group_overrides::{check_bounds, check_heartbeat, group_value, node_value},
+    group_table::{HEARTBEAT, SESSION},
+    resolve::NodeDefaults,
 };
-use crate::{ClusterImage, ConfigResource};
+use crate::ClusterImage;
 
 /// The session timeout and heartbeat interval that are configured for one KIP-848 group, in milliseconds. `None` means
 /// that the coordinator's default applies.
@@ -20,15 +21,7 @@ pub struct SessionAndHeartbeatOverrides {
 impl SessionAndHeartbeatOverrides {
     /// Reads the group's overrides from `image`.
     pub fn set_for(image: &ClusterImage, group: &str) -> Self {
-        let resource = ConfigResource::Group(group.to_owned());
-        let value = |key| {
-            let def = group_def(key).expect("a key that is looked up is in the table");
-            // Ignore a value that another version wrote and this version rejects.
-            let value = image
-                .config(&resource, key)
-                .filter(|value| def.check(value).is_ok());
-            value.and_then(|value| value.trim().parse().ok())
-        };
+        let value = |key| group_value(image, group, key);
         Self {
             session_timeout_ms: value(SESSION),
             heartbeat_interval_ms: value(HEARTBEAT),
@@ -43,58 +36,26 @@ impl SessionAndHeartbeatOverrides {
         if self == Self::default() {
             return Ok(());
         }
-        let session = self.session_timeout_ms.or_else(|| of_node(SESSION, image, node));
-        let heartbeat = self
-            .heartbeat_interval_ms
-            .or_else(|| of_node(HEARTBEAT, image, node));
-        match session.zip(heartbeat) {
-            Some((session, heartbeat)) if session <= heartbeat => Err(ConfigError::Conflict(format!(
-                "{SESSION} ({session}) must be greater than {HEARTBEAT} ({heartbeat})"
-            ))),
-            _ => Ok(()),
-        }
+        let of_node = |key: &str| node_value(image, key, node);
+        check_heartbeat(
+            (SESSION, self.session_timeout_ms.or_else(|| of_node(SESSION))),
+            (
+                HEARTBEAT,
+                self.heartbeat_interval_ms.or_else(|| of_node(HEARTBEAT)),
+            ),
+        )
     }
 }
 
-/// The node's default for a group without an override.
-fn of_node(key: &str, image: &ClusterImage, node: &NodeDefaults) -> Option<i32> {
-    let def = group_def(key)?;
-    let mut set = def
-        .synonyms
-        .iter()
-        .flat_map(|&synonym: &BrokerSynonym| node_values(image, synonym, node));
-    set.find_map(|found| found.value.trim().parse().ok())
-        .or_else(|| def.default?.parse().ok())
-}
-
-/// Whether a value lies between the node's `group.consumer.min.…` and `group.consumer.max.…`.
+/// Checks an override, if there is one, against the node's bounds.
 fn within(key: &str, value: Option<i32>, node: &NodeDefaults) -> Result<(), ConfigError> {
-    let (Some(value), Some(kind)) = (value, key.strip_prefix("consumer.")) else {
-        return Ok(());
-    };
-    let limit = |which: &str| -> Option<(String, i32)> {
-        let name = format!("group.consumer.{which}.{kind}");
-        let limit = node.value_or_default(&name)?.trim().parse().ok()?;
-        Some((name, limit))
-    };
-    let below = limit("min").filter(|&(_, least)| value < least);
-    let above = limit("max").filter(|&(_, most)| value > most);
-    let why = match (below, above) {
-        (Some((name, least)), _) => format!("must be at least {name}, which is {least}"),
-        (None, Some((name, most))) => format!("must be at most {name}, which is {most}"),
-        (None, None) => return Ok(()),
-    };
-    Err(ConfigError::InvalidValue {
-        key: key.to_owned(),
-        value: value.to_string(),
-        why,
-    })
+    value.map_or(Ok(()), |value| check_bounds(key, key, value.into(), node))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::records;
+    use crate::{ConfigResource, records};
 
     fn image(set: &[(&str, &str)]) -> ClusterImage {
         let group = ConfigResource::Group("g".to_owned());

@@ -3,7 +3,8 @@
 use std::fmt::Write;
 
 use super::{
-    GROUP_CONFIGS, IGNORED_CONFIGS, KNOWN_BUT_ABSENT, NODE_CONFIGS, PREFIXES, TOPIC_CONFIGS,
+    CLIENT_METRICS_CONFIGS, GROUP_CONFIGS, IGNORED_CONFIGS, KNOWN_BUT_ABSENT, NODE_CONFIGS, PREFIXES,
+    TOPIC_CONFIGS,
     def::{ConfigDef, ConfigType, UpdateMode, ValidValues},
 };
 
@@ -13,6 +14,7 @@ pub fn to_markdown() -> String {
     for (title, table) in [
         ("## Topic configuration\n\n", TOPIC_CONFIGS),
         ("\n## Group configuration\n\n", GROUP_CONFIGS),
+        ("\n## Client metrics subscriptions\n\n", CLIENT_METRICS_CONFIGS),
     ] {
         page.push_str(title);
         page.push_str(
@@ -51,7 +53,11 @@ pub fn to_markdown() -> String {
     for def in IGNORED_CONFIGS {
         let _ = writeln!(page, "| `{}` | {} |", def.name, takes(def.valid));
     }
-    page.push('\n');
+    page.push_str(
+        "\nShare groups keep their state in `__consumer_offsets`, so the `share.coordinator.…` keys have no effect. Share \
+         and streams groups have one assignor each, and are enabled by the features `share.version` and \
+         `streams.version` instead of `group.coordinator.rebalance.protocols`.\n\n",
+    );
     for key in KNOWN_BUT_ABSENT {
         let _ = writeln!(page, "- `{key}`");
     }
@@ -95,6 +101,10 @@ fn takes(valid: ValidValues) -> String {
         ValidValues::OneOf(allowed) | ValidValues::OneOfAnyCase(allowed) => allowed.join(", "),
         ValidValues::AnyOf(allowed) => format!("{}, or empty", allowed.join(", ")),
         ValidValues::Only(neutral, _) => format!("only {}", neutral.join(", ")),
+        ValidValues::OffsetReset => "latest, earliest, `by_duration:PnDTnHnMn.nS`".to_owned(),
+        ValidValues::DeadLetterTopic => "a topic name that does not start with `__`, or empty".to_owned(),
+        ValidValues::MetricPrefixes => "`*`, or prefixes".to_owned(),
+        ValidValues::ClientPatterns => "`selector=pattern,…`".to_owned(),
         ValidValues::Replicas => "`*`, or `partition:broker,…`".to_owned(),
     }
 }

@@ -13,12 +13,14 @@
 mod absent;
 mod balancer_settings;
 mod cleaner_settings;
+mod client_metrics;
 mod connection_limits;
 mod def;
 mod describe;
 mod different_defaults;
 mod disk_reserve;
 mod follower_cache;
+mod group_overrides;
 mod group_table;
 mod group_times;
 mod ignored_keys;
@@ -34,6 +36,8 @@ mod partition_verification;
 mod replication_rates;
 mod resolve;
 mod schema_settings;
+mod share_settings;
+mod streams_settings;
 mod tier_settings;
 mod topic_settings;
 mod topic_table;
@@ -42,6 +46,10 @@ mod validate;
 pub use absent::{KNOWN_BUT_ABSENT, PREFIXES, is_known_but_absent};
 pub use balancer_settings::{BalancerSettings, drained_record, is_drained, is_own_mark};
 pub use cleaner_settings::CleanerSettings;
+pub use client_metrics::{
+    CLIENT_METRICS_CONFIGS, ClientMatcher, ClientSelector, DEFAULT_PUSH_INTERVAL_MS, MAX_SUBSCRIPTIONS,
+    MetricsSubscription, subscription_names,
+};
 pub use connection_limits::{BrokerConnectionLimits, ListenerConnectionLimits, address_connection_rate};
 pub use def::list_items;
 pub use def::{BrokerSynonym, ConfigDef, ConfigError, ConfigType, HIDDEN, UpdateMode, ValidValues};
@@ -49,7 +57,8 @@ pub use describe::{ConfigSynonym, DescribedConfig, describe, effective_value};
 pub use different_defaults::{DIFFERENT_DEFAULTS, KafkaDefaultDifference};
 pub use disk_reserve::disk_reserve;
 pub use follower_cache::follower_cache_bytes;
-pub use group_table::GROUP_CONFIGS;
+pub use group_overrides::check_group_overrides;
+pub use group_table::{DEAD_LETTER_COPY_KEY, DEAD_LETTER_TOPIC_KEY, GROUP_CONFIGS};
 pub use group_times::SessionAndHeartbeatOverrides;
 pub use ignored_keys::IGNORED_CONFIGS;
 pub use internal_topics::may_delete_internal_topics;
@@ -60,10 +69,12 @@ pub use move_rate::move_bytes_per_second;
 pub use node_table::{NODE_CONFIGS, node_default};
 pub use partition_verification::verifies_partitions;
 pub use replication_rates::{ReplicationThrottleRates, ThrottleSide, is_throttled};
-pub use resolve::{ConfigSource, NodeDefaults};
+pub use resolve::{ConfigSource, NodeDefaults, node_setting};
 pub use schema_settings::{
     SCHEMA_REGISTRY_KEY, SCHEMA_VALIDATION_KEYS, SCHEMAS_TOPIC, SubjectNameStrategy, is_registry_topic,
 };
+pub use share_settings::{ShareBrokerSettings, ShareGroupSettings, ShareOffsetReset, accepts_dead_letters};
+pub use streams_settings::{StreamsBrokerSettings, StreamsGroupSettings};
 pub use tier_settings::{
     BrokerTierSettings, RetentionLimits, TIERING_KEY, TopicCompaction, TopicTierSettings, UploadPolicy,
     followers_skip_tiered_records, is_tiering_key, remote_fetch_wait_ms, tier_url,

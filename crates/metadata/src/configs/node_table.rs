@@ -256,11 +256,54 @@ pub static NODE_CONFIGS: &[ConfigDef] = &[
         "The replication factor of topics that are created without one. Read by controllers.",
     ),
     fixed(
+        "delegation.token.expiry.check.interval.ms",
+        ConfigType::Long,
+        Some("3600000"),
+        ValidValues::AtLeast(1),
+        "How often expired delegation tokens are removed from the metadata. Read by controllers.",
+    ),
+    fixed(
+        "delegation.token.expiry.time.ms",
+        ConfigType::Long,
+        Some("86400000"),
+        ValidValues::AtLeast(1),
+        "How long a delegation token is valid after its creation or renewal. Read by controllers.",
+    ),
+    fixed(
+        "delegation.token.max.lifetime.ms",
+        ConfigType::Long,
+        Some("604800000"),
+        ValidValues::AtLeast(1),
+        "The age beyond which a delegation token cannot be renewed. Read by controllers.",
+    ),
+    fixed(
+        "delegation.token.secret.key",
+        ConfigType::Password,
+        None,
+        ValidValues::Any,
+        "The secret from which the passwords of delegation tokens are derived. It must be identical on all brokers. \
+         Delegation tokens are disabled if it is unset or empty.",
+    ),
+    fixed(
         "delete.topic.enable",
         ConfigType::Boolean,
         Some("true"),
         ValidValues::Any,
         "Whether topics can be deleted. Read by controllers.",
+    ),
+    fixed(
+        "errors.deadletterqueue.auto.create.topics.enable",
+        ConfigType::Boolean,
+        Some("false"),
+        ValidValues::Any,
+        "Whether a share group's dead-letter topic is created if it does not exist.",
+    ),
+    fixed(
+        "errors.deadletterqueue.topic.name.prefix",
+        ConfigType::String,
+        Some("dlq."),
+        ValidValues::Any,
+        "The prefix that the names of dead-letter topics must have. Empty allows any name.",
     ),
     live(
         "follower.fetch.last.tiered.offset.enable",
@@ -371,6 +414,290 @@ pub static NODE_CONFIGS: &[ConfigDef] = &[
         Some("6000"),
         ValidValues::AtLeast(1),
         "The minimum session timeout that a member of a classic group may request.",
+    ),
+    fixed(
+        "group.share.assignment.interval.ms",
+        ConfigType::Int,
+        Some("1000"),
+        ValidValues::AtLeast(0),
+        "The minimum time between two computations of a share group's assignment. Default of the group key \
+         `share.assignment.interval.ms`.",
+    ),
+    fixed(
+        "group.share.delivery.count.limit",
+        ConfigType::Int,
+        Some("5"),
+        ValidValues::Between(2, 10),
+        "How often a share group delivers a record before it archives or dead-letters the record. Default of the \
+         group key `share.delivery.count.limit`.",
+    ),
+    fixed(
+        "group.share.heartbeat.interval.ms",
+        ConfigType::Int,
+        Some("5000"),
+        ValidValues::AtLeast(1),
+        "The heartbeat interval for a share group's members. Default of the group key `share.heartbeat.interval.ms`.",
+    ),
+    fixed(
+        "group.share.max.assignment.interval.ms",
+        ConfigType::Int,
+        Some("15000"),
+        ValidValues::AtLeast(0),
+        "The maximum for `group.share.assignment.interval.ms` and the group key `share.assignment.interval.ms`. Also \
+         read by controllers.",
+    ),
+    fixed(
+        "group.share.max.delivery.count.limit",
+        ConfigType::Int,
+        Some("10"),
+        ValidValues::Between(5, 25),
+        "The maximum for `group.share.delivery.count.limit` and the group key `share.delivery.count.limit`. Also read \
+         by controllers.",
+    ),
+    fixed(
+        "group.share.max.heartbeat.interval.ms",
+        ConfigType::Int,
+        Some("15000"),
+        ValidValues::AtLeast(1),
+        "The maximum for `group.share.heartbeat.interval.ms` and the group key `share.heartbeat.interval.ms`. Also \
+         read by controllers.",
+    ),
+    fixed(
+        "group.share.max.partition.max.record.locks",
+        ConfigType::Int,
+        Some("4000"),
+        ValidValues::Between(2000, 10_000),
+        "The maximum for `group.share.partition.max.record.locks` and the group key \
+         `share.partition.max.record.locks`. Also read by controllers.",
+    ),
+    fixed(
+        "group.share.max.record.lock.duration.ms",
+        ConfigType::Int,
+        Some("60000"),
+        ValidValues::Between(30_000, 3_600_000),
+        "The maximum for `group.share.record.lock.duration.ms` and the group key `share.record.lock.duration.ms`. \
+         Also read by controllers.",
+    ),
+    fixed(
+        "group.share.max.session.timeout.ms",
+        ConfigType::Int,
+        Some("60000"),
+        ValidValues::AtLeast(1),
+        "The maximum for `group.share.session.timeout.ms` and the group key `share.session.timeout.ms`. Also read by \
+         controllers.",
+    ),
+    fixed(
+        "group.share.max.share.sessions",
+        ConfigType::Int,
+        Some("2000"),
+        ValidValues::AtLeast(1),
+        "The maximum number of share sessions on this broker.",
+    ),
+    fixed(
+        "group.share.max.size",
+        ConfigType::Int,
+        Some("200"),
+        ValidValues::Between(1, 1000),
+        "The maximum number of members in a share group.",
+    ),
+    fixed(
+        "group.share.min.assignment.interval.ms",
+        ConfigType::Int,
+        Some("0"),
+        ValidValues::AtLeast(0),
+        "The minimum for `group.share.assignment.interval.ms` and the group key `share.assignment.interval.ms`. Also \
+         read by controllers.",
+    ),
+    fixed(
+        "group.share.min.delivery.count.limit",
+        ConfigType::Int,
+        Some("2"),
+        ValidValues::Between(2, 5),
+        "The minimum for `group.share.delivery.count.limit` and the group key `share.delivery.count.limit`. Also read \
+         by controllers.",
+    ),
+    fixed(
+        "group.share.min.heartbeat.interval.ms",
+        ConfigType::Int,
+        Some("5000"),
+        ValidValues::AtLeast(1),
+        "The minimum for `group.share.heartbeat.interval.ms` and the group key `share.heartbeat.interval.ms`. Also \
+         read by controllers.",
+    ),
+    fixed(
+        "group.share.min.partition.max.record.locks",
+        ConfigType::Int,
+        Some("100"),
+        ValidValues::Between(100, 2000),
+        "The minimum for `group.share.partition.max.record.locks` and the group key \
+         `share.partition.max.record.locks`. Also read by controllers.",
+    ),
+    fixed(
+        "group.share.min.record.lock.duration.ms",
+        ConfigType::Int,
+        Some("15000"),
+        ValidValues::Between(1000, 30_000),
+        "The minimum for `group.share.record.lock.duration.ms` and the group key `share.record.lock.duration.ms`. \
+         Also read by controllers.",
+    ),
+    fixed(
+        "group.share.min.session.timeout.ms",
+        ConfigType::Int,
+        Some("45000"),
+        ValidValues::AtLeast(1),
+        "The minimum for `group.share.session.timeout.ms` and the group key `share.session.timeout.ms`. Also read by \
+         controllers.",
+    ),
+    fixed(
+        "group.share.partition.max.record.locks",
+        ConfigType::Int,
+        Some("2000"),
+        ValidValues::Between(100, 10_000),
+        "The maximum number of offsets per partition between a share group's first unfinished record and its last \
+         delivered record. Default of the group key `share.partition.max.record.locks`.",
+    ),
+    fixed(
+        "group.share.record.lock.duration.ms",
+        ConfigType::Int,
+        Some("30000"),
+        ValidValues::Between(1000, 3_600_000),
+        "How long a share consumer holds a record before the record can be delivered again. Default of the group key \
+         `share.record.lock.duration.ms`.",
+    ),
+    fixed(
+        "group.share.session.timeout.ms",
+        ConfigType::Int,
+        Some("45000"),
+        ValidValues::AtLeast(1),
+        "How long a share group's member may go without a heartbeat before it is removed. Default of the group key \
+         `share.session.timeout.ms`.",
+    ),
+    fixed(
+        "group.streams.acceptable.recovery.lag",
+        ConfigType::Long,
+        Some("10000"),
+        ValidValues::AtLeast(0),
+        "The changelog lag up to which a streams group's members consider a task's state caught up. Default of the \
+         group key `streams.acceptable.recovery.lag`.",
+    ),
+    fixed(
+        "group.streams.assignment.interval.ms",
+        ConfigType::Int,
+        Some("1000"),
+        ValidValues::AtLeast(0),
+        "The minimum time between two computations of a streams group's assignment. Default of the group key \
+         `streams.assignment.interval.ms`.",
+    ),
+    fixed(
+        "group.streams.heartbeat.interval.ms",
+        ConfigType::Int,
+        Some("5000"),
+        ValidValues::AtLeast(1),
+        "The heartbeat interval for a streams group's members. Default of the group key \
+         `streams.heartbeat.interval.ms`.",
+    ),
+    fixed(
+        "group.streams.initial.rebalance.delay.ms",
+        ConfigType::Int,
+        Some("3000"),
+        ValidValues::AtLeast(0),
+        "How long an empty streams group waits for more members before its first assignment. Default of the group key \
+         `streams.initial.rebalance.delay.ms`.",
+    ),
+    fixed(
+        "group.streams.max.assignment.interval.ms",
+        ConfigType::Int,
+        Some("15000"),
+        ValidValues::AtLeast(0),
+        "The maximum for `group.streams.assignment.interval.ms` and the group key `streams.assignment.interval.ms`. \
+         Also read by controllers.",
+    ),
+    fixed(
+        "group.streams.max.heartbeat.interval.ms",
+        ConfigType::Int,
+        Some("15000"),
+        ValidValues::AtLeast(1),
+        "The maximum for `group.streams.heartbeat.interval.ms` and the group key `streams.heartbeat.interval.ms`. \
+         Also read by controllers.",
+    ),
+    fixed(
+        "group.streams.max.session.timeout.ms",
+        ConfigType::Int,
+        Some("60000"),
+        ValidValues::AtLeast(1),
+        "The maximum for `group.streams.session.timeout.ms` and the group key `streams.session.timeout.ms`. Also read \
+         by controllers.",
+    ),
+    fixed(
+        "group.streams.max.size",
+        ConfigType::Int,
+        Some("2147483647"),
+        ValidValues::AtLeast(1),
+        "The maximum number of members in a streams group.",
+    ),
+    fixed(
+        "group.streams.max.standby.replicas",
+        ConfigType::Int,
+        Some("2"),
+        ValidValues::AtLeast(0),
+        "The maximum for `group.streams.num.standby.replicas` and the group key `streams.num.standby.replicas`. Also \
+         read by controllers.",
+    ),
+    fixed(
+        "group.streams.min.assignment.interval.ms",
+        ConfigType::Int,
+        Some("0"),
+        ValidValues::AtLeast(0),
+        "The minimum for `group.streams.assignment.interval.ms` and the group key `streams.assignment.interval.ms`. \
+         Also read by controllers.",
+    ),
+    fixed(
+        "group.streams.min.heartbeat.interval.ms",
+        ConfigType::Int,
+        Some("5000"),
+        ValidValues::AtLeast(1),
+        "The minimum for `group.streams.heartbeat.interval.ms` and the group key `streams.heartbeat.interval.ms`. \
+         Also read by controllers.",
+    ),
+    fixed(
+        "group.streams.min.session.timeout.ms",
+        ConfigType::Int,
+        Some("45000"),
+        ValidValues::AtLeast(1),
+        "The minimum for `group.streams.session.timeout.ms` and the group key `streams.session.timeout.ms`. Also read \
+         by controllers.",
+    ),
+    fixed(
+        "group.streams.min.task.offset.interval.ms",
+        ConfigType::Int,
+        Some("15000"),
+        ValidValues::AtLeast(1),
+        "The minimum for `group.streams.task.offset.interval.ms` and the group key `streams.task.offset.interval.ms`. \
+         Also read by controllers.",
+    ),
+    fixed(
+        "group.streams.num.standby.replicas",
+        ConfigType::Int,
+        Some("0"),
+        ValidValues::AtLeast(0),
+        "The number of standby copies of each stateful task in a streams group. Default of the group key \
+         `streams.num.standby.replicas`.",
+    ),
+    fixed(
+        "group.streams.session.timeout.ms",
+        ConfigType::Int,
+        Some("45000"),
+        ValidValues::AtLeast(1),
+        "How long a streams group's member may go without a heartbeat before it is removed. Default of the group key \
+         `streams.session.timeout.ms`.",
+    ),
+    fixed(
+        "group.streams.task.offset.interval.ms",
+        ConfigType::Int,
+        Some("60000"),
+        ValidValues::AtLeast(1),
+        "How often a streams group's members report their tasks' changelog offsets. Default of the group key \
+         `streams.task.offset.interval.ms`.",
     ),
     fixed(
         "inter.broker.listener.name",
@@ -1387,6 +1714,13 @@ pub static NODE_CONFIGS: &[ConfigDef] = &[
         Some(""),
         ValidValues::Any,
         "The principals that may perform every operation regardless of ACLs, as `User:alice;User:bob`.",
+    ),
+    fixed(
+        "telemetry.max.bytes",
+        ConfigType::Int,
+        Some("1048576"),
+        ValidValues::AtLeast(1),
+        "The maximum size of the metrics in one PushTelemetry request, as sent.",
     ),
     fixed(
         "transaction.abort.timed.out.transaction.cleanup.interval.ms",

@@ -71,6 +71,8 @@ pub enum ConfigSource {
     StaticBroker = 4,
     /// Built in.
     Default = 5,
+    /// Set for the client metrics subscription.
+    ClientMetrics = 7,
     /// Set for the group.
     Group = 8,
 }
@@ -158,7 +160,7 @@ pub(crate) fn node_values<'a>(
 
 /// The effective value of a broker or controller configuration key: the valid value with the highest precedence, or its
 /// built-in default. The key must be defined and have a default of type `T`.
-pub(super) fn node_setting<T: FromStr>(image: &ClusterImage, node: &NodeDefaults, key: &'static str) -> T {
+pub fn node_setting<T: FromStr>(image: &ClusterImage, node: &NodeDefaults, key: &'static str) -> T {
     let def = node_def(key).expect("a key that is looked up is in the table");
     let set = node_values(image, BrokerSynonym::of(key), node)
         .map(|found| found.value)

@@ -127,12 +127,13 @@ pub static TOPIC_CONFIGS: &[ConfigDef] = &[
         &[BrokerSynonym::of("log.cleaner.delete.retention.ms")],
         "How long tombstones of compacted topics are kept.",
     ),
-    neutral(
+    topic(
         "errors.deadletterqueue.group.enable",
         ConfigType::Boolean,
         "false",
-        ValidValues::Only(&["false"], "Ottla has no dead letter queues"),
-        "Enables dead letter queues for share groups in Kafka. Ottla does not support them.",
+        ValidValues::Any,
+        &[],
+        "Whether share groups may use this topic as their dead-letter topic.",
     ),
     topic(
         "file.delete.delay.ms",

@@ -1,7 +1,7 @@
 //! Validates a key and value for a scope.
 
 use super::{
-    GROUP_CONFIGS, NODE_CONFIGS, TOPIC_CONFIGS,
+    CLIENT_METRICS_CONFIGS, GROUP_CONFIGS, NODE_CONFIGS, TOPIC_CONFIGS,
     absent::is_known_but_absent,
     connection_limits::CONNECTION_LIMITS,
     def::{ConfigDef, ConfigError, ConfigType, UpdateMode, ValidValues, list_items},
@@ -17,8 +17,10 @@ use super::{
 pub enum ConfigScope {
     /// For one topic.
     Topic,
-    /// For one consumer group.
+    /// For one group.
     Group,
+    /// For one client metrics subscription.
+    ClientMetrics,
     /// At runtime for one broker.
     Broker,
     /// At runtime for all brokers.
@@ -32,6 +34,7 @@ impl ConfigScope {
         match self {
             Self::Topic => "a topic",
             Self::Group => "a group",
+            Self::ClientMetrics => "a client metrics subscription",
             Self::Broker | Self::ClusterDefault => "a broker",
             Self::Node => "a node",
         }
@@ -41,6 +44,7 @@ impl ConfigScope {
         match self {
             Self::Topic => TOPIC_CONFIGS,
             Self::Group => GROUP_CONFIGS,
+            Self::ClientMetrics => CLIENT_METRICS_CONFIGS,
             Self::Broker | Self::ClusterDefault | Self::Node => NODE_CONFIGS,
         }
     }
@@ -49,6 +53,7 @@ impl ConfigScope {
         let found = match self {
             Self::Topic => topic_def(key),
             Self::Group => group_def(key),
+            Self::ClientMetrics => CLIENT_METRICS_CONFIGS.iter().find(|def| def.name == key),
             Self::Broker | Self::ClusterDefault => node_def(key).or_else(|| ignored_def(key)),
             Self::Node => node_def(key).or_else(|| listener_keys::listener_def(key)),
         };
@@ -142,7 +147,13 @@ mod tests {
 
     #[test]
     fn every_default_is_valid_for_its_key() {
-        let tables = [TOPIC_CONFIGS, GROUP_CONFIGS, NODE_CONFIGS, IGNORED_CONFIGS];
+        let tables = [
+            TOPIC_CONFIGS,
+            GROUP_CONFIGS,
+            NODE_CONFIGS,
+            IGNORED_CONFIGS,
+            CLIENT_METRICS_CONFIGS,
+        ];
         for def in tables.into_iter().flatten() {
             assert_eq!(
                 def.default.map(|value| def.check(value)).transpose(),

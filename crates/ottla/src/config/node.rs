@@ -10,7 +10,7 @@ use broker::config::{
 use broker::config::{ConsoleAccess, ConsoleSettings};
 use coordinator::group::{AssignorKind, MigrationPolicy};
 use metadata::Endpoint;
-use metadata::configs::{NodeDefaults, list_items};
+use metadata::configs::{NodeDefaults, ShareBrokerSettings, StreamsBrokerSettings, list_items};
 use properties::address::parse_address;
 use protocol::BrokerId;
 use security::acl::Authorizer;
@@ -375,6 +375,7 @@ fn broker(
 }
 
 fn groups(reader: &ConfigReader<'_>) -> anyhow::Result<GroupSettings> {
+    let node = NodeDefaults::new(reader.values().clone());
     let settings = GroupSettings {
         topic_partitions: reader.number("offsets.topic.num.partitions")?,
         topic_replication_factor: reader.number("offsets.topic.replication.factor")?,
@@ -388,6 +389,8 @@ fn groups(reader: &ConfigReader<'_>) -> anyhow::Result<GroupSettings> {
         max_size: reader.number("group.max.size")?,
         initial_rebalance_delay: reader.millis("group.initial.rebalance.delay.ms")?,
         consumer: consumer_groups(reader)?,
+        share: ShareBrokerSettings::from_node(&node)?,
+        streams: StreamsBrokerSettings::from_node(&node)?,
     };
     ensure!(
         settings.session_timeout_min <= settings.session_timeout_max,

@@ -214,7 +214,7 @@ impl ReplicaManager {
         let settings_of_all = delta.changed_configs.iter().any(|resource| match resource {
             ConfigResource::ClusterDefault => true,
             ConfigResource::Broker(id) => *id == me,
-            ConfigResource::Topic(_) | ConfigResource::Group(_) => false,
+            ConfigResource::Topic(_) | ConfigResource::Group(_) | ConfigResource::ClientMetrics(_) => false,
         });
         let hosted = self.partitions.read();
         let mut affected: BTreeSet<TopicPartition> = hosted

@@ -65,6 +65,7 @@ pub(super) fn config_source(source: ConfigSource) -> &'static str {
         ConfigSource::DynamicDefaultBroker => "DYNAMIC_DEFAULT_BROKER_CONFIG",
         ConfigSource::StaticBroker => "STATIC_BROKER_CONFIG",
         ConfigSource::Default => "DEFAULT_CONFIG",
+        ConfigSource::ClientMetrics => "CLIENT_METRICS_CONFIG",
         ConfigSource::Group => "GROUP_CONFIG",
     }
 }

@@ -13,6 +13,7 @@ use super::{RequestContext, admin};
 
 const TOPIC: i8 = 2;
 const BROKER: i8 = 4;
+const CLIENT_METRICS: i8 = 16;
 const GROUP: i8 = 32;
 
 /// Reads Kafka's (type, name) pair; an empty broker name is the cluster-wide default.
@@ -31,10 +32,15 @@ pub(crate) fn parse(resource_type: i8, name: &str) -> Result<ConfigResource, (Er
             "the resource has no group id".to_owned(),
         )),
         (GROUP, id) => Ok(ConfigResource::Group(id.to_owned())),
+        (CLIENT_METRICS, "") => Err((
+            ErrorCode::InvalidRequest,
+            "the client metrics subscription has no name".to_owned(),
+        )),
+        (CLIENT_METRICS, name) => Ok(ConfigResource::ClientMetrics(name.to_owned())),
         (other, _) => Err((
             ErrorCode::InvalidRequest,
             format!(
-                "configuration resource type {other} is not supported; use 2 (topic), 4 (broker) or 32 (group)"
+                "configuration resource type {other} is not supported; use 2 (topic), 4 (broker), 16 (client metrics) or 32 (group)"
             ),
         )),
     }
@@ -94,6 +100,7 @@ pub(crate) async fn alter(
                     let kind = match alteration.resource_type {
                         TOPIC => ConfigResourceType::Topic,
                         GROUP => ConfigResourceType::Group,
+                        CLIENT_METRICS => ConfigResourceType::ClientMetrics,
                         _ => ConfigResourceType::Broker,
                     };
                     resources.push(AlterConfigsResource {

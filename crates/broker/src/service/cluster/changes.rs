@@ -4,8 +4,8 @@
 
 use std::collections::BTreeMap;
 
-use kafka_protocol::messages::ApiKey;
 use metadata::{ConfigResource, records};
+use protocol::ApiKey;
 use protocol::ErrorCode;
 use protocol::grpc::v1::{
     AlterConfigsReply, AlterConfigsRequest, AlterConfigsResource, AlterConfigsResult,
@@ -234,7 +234,11 @@ impl CallerScopedBrokerService {
 
     fn authorize_alteration(&self, resource: &AlterConfigsResource) -> Result<AuthorizationGrant, ErrorCode> {
         match records::resource_from_record(resource.resource_type, &resource.resource_name) {
-            Ok(resource) => self.authorize_configs(Operation::AlterConfigs, &resource),
+            Ok(parsed) => {
+                let grant = self.authorize_configs(Operation::AlterConfigs, &parsed)?;
+                self.authorize_dead_letters(&parsed, resource)?;
+                Ok(grant)
+            }
             // The resource is invalid. The controller reports why.
             Err(_) if resource.resource_type == ConfigResourceType::Topic as i32 => {
                 let view = self.view();
@@ -244,7 +248,46 @@ impl CallerScopedBrokerService {
         }
     }
 
-    /// Authorizes describing or altering a resource's configuration. Brokers use the cluster's ACLs.
+    /// Requires Write on the dead-letter topic from a caller who sets a group's dead-letter keys, because brokers write
+    /// to that topic on the group's behalf.
+    fn authorize_dead_letters(
+        &self,
+        parsed: &ConfigResource,
+        resource: &AlterConfigsResource,
+    ) -> Result<(), ErrorCode> {
+        use metadata::configs::{DEAD_LETTER_COPY_KEY, DEAD_LETTER_TOPIC_KEY};
+        use protocol::grpc::v1::ConfigOp;
+
+        if !matches!(parsed, ConfigResource::Group(_)) {
+            return Ok(());
+        }
+        let values = |key: &'static str| {
+            let set = resource
+                .configs
+                .iter()
+                .filter(move |change| change.key == key && change.op != ConfigOp::Delete as i32);
+            set.filter_map(|change| change.value.as_deref())
+        };
+        let view = self.view();
+        let mut topics: Vec<&str> = values(DEAD_LETTER_TOPIC_KEY).collect();
+        if topics.is_empty() && values(DEAD_LETTER_COPY_KEY).next().is_some() {
+            topics.extend(
+                view.whole(AuthorizationGrant::FREE)
+                    .config(parsed, DEAD_LETTER_TOPIC_KEY),
+            );
+        }
+        for topic in topics
+            .into_iter()
+            .map(str::trim)
+            .filter(|topic| !topic.is_empty())
+        {
+            view.authorize_topic(topic, Operation::Write)?;
+        }
+        Ok(())
+    }
+
+    /// Authorizes describing or altering a resource's configuration. Brokers and client metrics subscriptions
+    /// use the cluster's ACLs.
     pub(in crate::service) fn authorize_configs(
         &self,
         operation: Operation,
@@ -253,7 +296,9 @@ impl CallerScopedBrokerService {
         match resource {
             ConfigResource::Topic(topic) => self.view().authorize_topic(topic.as_str(), operation),
             ConfigResource::Group(group) => self.authorize_group(operation, group),
-            ConfigResource::Broker(_) | ConfigResource::ClusterDefault => self.authorize_cluster(operation),
+            ConfigResource::Broker(_) | ConfigResource::ClusterDefault | ConfigResource::ClientMetrics(_) => {
+                self.authorize_cluster(operation)
+            }
         }
     }
 

@@ -1,5 +1,5 @@
 //! ListConfigResources (key 74), versions 0–1: lists the resources that have a configuration. Version 0 lists only
-//! client metrics resources, of which there are none.
+//! client metrics subscriptions.
 
 use std::collections::BTreeSet;
 
@@ -69,11 +69,14 @@ fn is_visible(view: &AuthorizedMetadataView, kind: i8, name: &str) -> bool {
         }
 }
 
-/// The resource names of one type: all topics, all live brokers, or the groups that have overrides.
+/// The resource names of one type: all topics, all live brokers, all subscriptions, or the groups that have overrides.
 fn names(image: &ClusterImage, kind: i8) -> Vec<String> {
     match kind {
         TOPIC => image.topic_ids.keys().map(ToString::to_string).collect(),
         BROKER | BROKER_LOGGER => image.live_brokers().map(|broker| broker.id.to_string()).collect(),
+        CLIENT_METRICS => ::metadata::configs::subscription_names(image)
+            .map(str::to_owned)
+            .collect(),
         GROUP => image
             .configs
             .keys()

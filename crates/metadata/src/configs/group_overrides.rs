@@ -1,0 +1,136 @@
+//! Lookup and validation of the values that override a node's defaults for one group.
+//!
+//! The group key `TYPE.NAME` has its default in the node key `group.TYPE.NAME`, and its bounds in `group.TYPE.min.NAME`
+//! and `group.TYPE.max.NAME`, if those exist.
+
+use std::str::FromStr;
+
+use super::{
+    SessionAndHeartbeatOverrides,
+    def::{ConfigError, ConfigType},
+    group_table::{GROUP_CONFIGS, group_def},
+    resolve::{NodeDefaults, node_values},
+};
+use crate::{ClusterImage, ConfigResource};
+
+/// The group's own value for `key`. A value that another version wrote and this version rejects counts as unset.
+pub(super) fn group_value<T: FromStr>(image: &ClusterImage, group: &str, key: &str) -> Option<T> {
+    let value = image.config(&ConfigResource::Group(group.to_owned()), key)?;
+    let def = group_def(key).expect("a key that is looked up is in the table");
+    def.check(value).ok()?;
+    match def.kind {
+        ConfigType::Boolean => value.trim().to_ascii_lowercase().parse().ok(),
+        _ => value.trim().parse().ok(),
+    }
+}
+
+/// The node's default for the group key `key`.
+pub(super) fn node_value<T: FromStr>(image: &ClusterImage, key: &str, node: &NodeDefaults) -> Option<T> {
+    let def = group_def(key)?;
+    let mut set = def
+        .synonyms
+        .iter()
+        .flat_map(|&synonym| node_values(image, synonym, node));
+    set.find_map(|found| found.value.trim().parse().ok())
+        .or_else(|| def.default?.parse().ok())
+}
+
+/// Checks `value` against the node's bounds for the group key `key`. The error names the key `reported`.
+pub(super) fn check_bounds(
+    key: &str,
+    reported: &str,
+    value: i64,
+    node: &NodeDefaults,
+) -> Result<(), ConfigError> {
+    let Some((group_type, name)) = key.split_once('.') else {
+        return Ok(());
+    };
+    // The bound of `streams.num.standby.replicas` is `group.streams.max.standby.replicas`.
+    let name = name.strip_prefix("num.").unwrap_or(name);
+    let limit = |which: &str| -> Option<(String, i64)> {
+        let name = format!("group.{group_type}.{which}.{name}");
+        let limit = node.value_or_default(&name)?.trim().parse().ok()?;
+        Some((name, limit))
+    };
+    let below = limit("min").filter(|&(_, least)| value < least);
+    let above = limit("max").filter(|&(_, most)| value > most);
+    let why = match (below, above) {
+        (Some((name, least)), _) => format!("must be at least {name}, which is {least}"),
+        (None, Some((name, most))) => format!("must be at most {name}, which is {most}"),
+        (None, None) => return Ok(()),
+    };
+    Err(ConfigError::InvalidValue {
+        key: reported.to_owned(),
+        value: value.to_string(),
+        why,
+    })
+}
+
+/// Checks that a session timeout exceeds a heartbeat interval. Each is given with its key.
+pub(super) fn check_heartbeat(
+    (session_key, session): (&str, Option<i32>),
+    (heartbeat_key, heartbeat): (&str, Option<i32>),
+) -> Result<(), ConfigError> {
+    match session.zip(heartbeat) {
+        Some((session, heartbeat)) if session <= heartbeat => Err(ConfigError::Conflict(format!(
+            "{session_key} ({session}) must be greater than {heartbeat_key} ({heartbeat})"
+        ))),
+        _ => Ok(()),
+    }
+}
+
+/// The keys of one group type whose defaults come from the node.
+fn inherited_keys(group_type: &str) -> impl Iterator<Item = &'static str> {
+    let inherited = GROUP_CONFIGS.iter().filter(|def| !def.synonyms.is_empty());
+    inherited
+        .map(|def| def.name)
+        .filter(move |key| key.starts_with(group_type))
+}
+
+/// Checks that the node's defaults for one group type (`share` or `streams`) are within its own bounds.
+pub(super) fn check_node_defaults(group_type: &str, node: &NodeDefaults) -> Result<(), ConfigError> {
+    let image = ClusterImage::default();
+    for key in inherited_keys(group_type) {
+        if let Some(value) = node_value(&image, key, node) {
+            check_bounds(key, &format!("group.{key}"), value, node)?;
+        }
+    }
+    let [session, heartbeat] = timing_keys(group_type);
+    check_heartbeat(
+        (&format!("group.{session}"), node_value(&image, &session, node)),
+        (
+            &format!("group.{heartbeat}"),
+            node_value(&image, &heartbeat, node),
+        ),
+    )
+}
+
+fn timing_keys(group_type: &str) -> [String; 2] {
+    ["session.timeout.ms", "heartbeat.interval.ms"].map(|name| format!("{group_type}.{name}"))
+}
+
+/// Checks that all of a group's overrides are within the node's bounds and consistent with each other.
+pub fn check_group_overrides(
+    image: &ClusterImage,
+    group: &str,
+    node: &NodeDefaults,
+) -> Result<(), ConfigError> {
+    SessionAndHeartbeatOverrides::set_for(image, group).check(image, node)?;
+    for group_type in ["share", "streams"] {
+        for key in inherited_keys(group_type) {
+            if let Some(value) = group_value(image, group, key) {
+                check_bounds(key, key, value, node)?;
+            }
+        }
+        let [session, heartbeat] = timing_keys(group_type);
+        let own = |key: &str| group_value::<i32>(image, group, key);
+        if own(&session).is_some() || own(&heartbeat).is_some() {
+            let effective = |key: &str| own(key).or_else(|| node_value(image, key, node));
+            check_heartbeat(
+                (&session, effective(&session)),
+                (&heartbeat, effective(&heartbeat)),
+            )?;
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,209 @@
+//! The settings of share groups (KIP-932) and their dead-letter queues (KIP-1191).
+
+use std::{str::FromStr, time::Duration};
+
+use protocol::TopicName;
+
+use super::{
+    ConfigError, DEAD_LETTER_COPY_KEY, DEAD_LETTER_TOPIC_KEY, NodeDefaults,
+    group_overrides::{check_node_defaults, group_value},
+    resolve::node_setting,
+};
+use crate::{ClusterImage, ConfigResource};
+
+/// A broker's settings for all share groups.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ShareBrokerSettings {
+    /// `group.share.max.size`.
+    pub max_size: usize,
+    /// `group.share.max.share.sessions`.
+    pub max_share_sessions: usize,
+    /// `errors.deadletterqueue.topic.name.prefix`.
+    pub dead_letter_topic_prefix: String,
+    /// `errors.deadletterqueue.auto.create.topics.enable`.
+    pub dead_letter_auto_create: bool,
+    /// The settings of a group without overrides.
+    pub defaults: ShareGroupSettings,
+}
+
+/// The effective settings of one share group.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ShareGroupSettings {
+    /// `share.record.lock.duration.ms`.
+    pub record_lock_duration_ms: i32,
+    /// `share.delivery.count.limit`.
+    pub delivery_count_limit: i32,
+    /// `share.partition.max.record.locks`.
+    pub partition_max_record_locks: i32,
+    /// `share.session.timeout.ms`.
+    pub session_timeout_ms: i32,
+    /// `share.heartbeat.interval.ms`.
+    pub heartbeat_interval_ms: i32,
+    /// `share.assignment.interval.ms`.
+    pub assignment_interval_ms: i32,
+    /// `share.auto.offset.reset`.
+    pub auto_offset_reset: ShareOffsetReset,
+    /// Whether `share.isolation.level` is `read_committed`.
+    pub read_committed: bool,
+    /// `share.renew.acknowledge.enable`.
+    pub renew_acknowledge_enable: bool,
+    /// `errors.deadletterqueue.topic.name`: a valid topic name that does not start with `__`. It has not been checked
+    /// against the broker's prefix.
+    pub dead_letter_topic: Option<String>,
+    /// `errors.deadletterqueue.copy.record.enable`.
+    pub dead_letter_copy_record: bool,
+}
+
+/// Where a share group starts in a partition for which it has no state.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ShareOffsetReset {
+    /// At the end of the log.
+    Latest,
+    /// At the log start offset.
+    Earliest,
+    /// At the first record that is at most this old. The duration's milliseconds fit an `i64`.
+    ByDuration(Duration),
+}
+
+impl ShareBrokerSettings {
+    /// Reads a node's static configuration. Fails if a default is outside the node's own bounds.
+    pub fn from_node(node: &NodeDefaults) -> Result<Self, ConfigError> {
+        check_node_defaults("share", node)?;
+        let image = ClusterImage::default();
+        let prefix = node.value_or_default("errors.deadletterqueue.topic.name.prefix");
+        Ok(Self {
+            max_size: node_setting(&image, node, "group.share.max.size"),
+            max_share_sessions: node_setting(&image, node, "group.share.max.share.sessions"),
+            dead_letter_topic_prefix: prefix.unwrap_or_default().trim().to_owned(),
+            dead_letter_auto_create: node_setting(
+                &image,
+                node,
+                "errors.deadletterqueue.auto.create.topics.enable",
+            ),
+            defaults: ShareGroupSettings {
+                record_lock_duration_ms: node_setting(&image, node, "group.share.record.lock.duration.ms"),
+                delivery_count_limit: node_setting(&image, node, "group.share.delivery.count.limit"),
+                partition_max_record_locks: node_setting(
+                    &image,
+                    node,
+                    "group.share.partition.max.record.locks",
+                ),
+                session_timeout_ms: node_setting(&image, node, "group.share.session.timeout.ms"),
+                heartbeat_interval_ms: node_setting(&image, node, "group.share.heartbeat.interval.ms"),
+                assignment_interval_ms: node_setting(&image, node, "group.share.assignment.interval.ms"),
+                auto_offset_reset: ShareOffsetReset::Latest,
+                read_committed: false,
+                renew_acknowledge_enable: true,
+                dead_letter_topic: None,
+                dead_letter_copy_record: false,
+            },
+        })
+    }
+
+    /// The settings of `group`: its overrides in `image`, and otherwise the broker's defaults.
+    pub fn for_group(&self, image: &ClusterImage, group: &str) -> ShareGroupSettings {
+        let defaults = &self.defaults;
+        let text = |key| group_value::<String>(image, group, key);
+        ShareGroupSettings {
+            record_lock_duration_ms: group_value(image, group, "share.record.lock.duration.ms")
+                .unwrap_or(defaults.record_lock_duration_ms),
+            delivery_count_limit: group_value(image, group, "share.delivery.count.limit")
+                .unwrap_or(defaults.delivery_count_limit),
+            partition_max_record_locks: group_value(image, group, "share.partition.max.record.locks")
+                .unwrap_or(defaults.partition_max_record_locks),
+            session_timeout_ms: group_value(image, group, "share.session.timeout.ms")
+                .unwrap_or(defaults.session_timeout_ms),
+            heartbeat_interval_ms: group_value(image, group, "share.heartbeat.interval.ms")
+                .unwrap_or(defaults.heartbeat_interval_ms),
+            assignment_interval_ms: group_value(image, group, "share.assignment.interval.ms")
+                .unwrap_or(defaults.assignment_interval_ms),
+            auto_offset_reset: group_value(image, group, "share.auto.offset.reset")
+                .unwrap_or(defaults.auto_offset_reset),
+            renew_acknowledge_enable: group_value(image, group, "share.renew.acknowledge.enable")
+                .unwrap_or(defaults.renew_acknowledge_enable),
+            read_committed: text("share.isolation.level")
+                .map_or(defaults.read_committed, |level| level == "read_committed"),
+            dead_letter_topic: text(DEAD_LETTER_TOPIC_KEY)
+                .or_else(|| defaults.dead_letter_topic.clone())
+                .filter(|topic| !topic.is_empty()),
+            dead_letter_copy_record: group_value(image, group, DEAD_LETTER_COPY_KEY)
+                .unwrap_or(defaults.dead_letter_copy_record),
+        }
+    }
+}
+
+impl Default for ShareBrokerSettings {
+    /// Kafka's defaults.
+    fn default() -> Self {
+        Self::from_node(&NodeDefaults::default()).expect("the built-in defaults are within their bounds")
+    }
+}
+
+/// Whether the topic has `errors.deadletterqueue.group.enable=true`.
+pub fn accepts_dead_letters(image: &ClusterImage, topic: &str) -> bool {
+    TopicName::new(topic).is_ok_and(|topic| {
+        let value = image.config(
+            &ConfigResource::Topic(topic),
+            "errors.deadletterqueue.group.enable",
+        );
+        value.is_some_and(|value| value.trim().eq_ignore_ascii_case("true"))
+    })
+}
+
+impl FromStr for ShareOffsetReset {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        match text {
+            "latest" => Ok(Self::Latest),
+            "earliest" => Ok(Self::Earliest),
+            _ => text
+                .strip_prefix("by_duration:")
+                .and_then(parse_duration)
+                .map(Self::ByDuration)
+                .ok_or_else(|| {
+                    "must be latest, earliest, or by_duration: and a non-negative ISO 8601 duration such as PT1H30M"
+                        .to_owned()
+                }),
+        }
+    }
+}
+
+/// Parses `PnDTnHnMn.nS`, the subset of ISO 8601 that Java's `Duration` accepts, without negative parts.
+fn parse_duration(text: &str) -> Option<Duration> {
+    let text = text.to_ascii_uppercase();
+    let text = text.strip_prefix('+').unwrap_or(&text).strip_prefix('P')?;
+    let (date, mut time) = match text.split_once('T') {
+        Some((_, "")) => return None,
+        Some(parts) => parts,
+        None if text.is_empty() => return None,
+        None => (text, ""),
+    };
+    let whole = |number: &str, unit: u64| {
+        number
+            .parse::<u64>()
+            .ok()?
+            .checked_mul(unit)
+            .map(Duration::from_secs)
+    };
+    let mut total = Duration::ZERO;
+    if !date.is_empty() {
+        total = whole(date.strip_suffix('D')?, 86_400)?;
+    }
+    for (designator, unit) in [('H', 3600), ('M', 60)] {
+        if let Some((number, rest)) = time.split_once(designator) {
+            total = total.checked_add(whole(number, unit)?)?;
+            time = rest;
+        }
+    }
+    if !time.is_empty() {
+        let seconds = time.strip_suffix('S')?;
+        let (seconds, fraction) = seconds.split_once(['.', ',']).unwrap_or((seconds, ""));
+        if fraction.len() > 9 || !fraction.bytes().all(|byte| byte.is_ascii_digit()) {
+            return None;
+        }
+        let nanos = Duration::from_nanos(format!("{fraction:0<9}").parse().ok()?);
+        total = total.checked_add(whole(seconds, 1)?)?.checked_add(nanos)?;
+    }
+    i64::try_from(total.as_millis()).is_ok().then_some(total)
+}
