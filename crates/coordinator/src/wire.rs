@@ -91,6 +91,19 @@ impl<'a> WireReader<'a> {
         Err(WireError::Length)
     }
 
+    /// Reads a non-negative varint of at most 63 bits.
+    pub(crate) fn varlong(&mut self) -> Result<i64, WireError> {
+        let mut value = 0;
+        for shift in (0..63).step_by(7) {
+            let [byte] = self.array()?;
+            value |= i64::from(byte & 0x7f) << shift;
+            if byte & 0x80 == 0 {
+                return Ok(value);
+            }
+        }
+        Err(WireError::Length)
+    }
+
     /// Reads a compact length, which is stored as the length plus one, or 0 for null.
     fn compact_length(&mut self) -> Result<Option<usize>, WireError> {
         Ok((self.varint()? as usize).checked_sub(1))
@@ -217,7 +230,12 @@ impl WireWriter {
         self.written.extend(value.as_bytes());
     }
 
-    fn varint(&mut self, mut value: u32) {
+    fn varint(&mut self, value: u32) {
+        self.varlong(value.into());
+    }
+
+    /// Writes a non-negative number as a varint.
+    pub(crate) fn varlong(&mut self, mut value: i64) {
         while value >= 0x80 {
             self.written.push((value & 0x7f) as u8 | 0x80);
             value >>= 7;

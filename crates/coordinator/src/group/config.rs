@@ -2,6 +2,10 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
+use metadata::configs::{
+    ShareBrokerSettings, ShareGroupSettings, StreamsBrokerSettings, StreamsGroupSettings,
+};
+
 use super::{assignor::AssignorKind, ids::GroupId};
 
 /// The group coordinator's configuration. Field names are Kafka's keys, with underscores for dots.
@@ -28,6 +32,18 @@ pub struct GroupConfig {
     pub consumer_migration_policy: MigrationPolicy,
     /// The per-group overrides of the KIP-848 session timeout and heartbeat interval.
     pub consumer_overrides: Arc<BTreeMap<GroupId, ConsumerGroupOverrides>>,
+    /// The finalized level of the feature `share.version`.
+    pub share_version: i16,
+    /// The broker's `group.share.*` keys.
+    pub share: ShareBrokerSettings,
+    /// Each share group's settings.
+    pub share_groups: PerGroupSettings<ShareGroupSettings>,
+    /// The finalized level of the feature `streams.version`.
+    pub streams_version: i16,
+    /// The broker's `group.streams.*` keys.
+    pub streams: StreamsBrokerSettings,
+    /// Each streams group's settings.
+    pub streams_groups: PerGroupSettings<StreamsGroupSettings>,
     /// `offset.metadata.max.bytes`: the maximum length of a committed offset's metadata. Like Kafka, it counts UTF-16
     /// code units.
     pub offset_metadata_max_bytes: usize,
@@ -46,6 +62,7 @@ pub struct GroupConfig {
 impl Default for GroupConfig {
     /// Kafka's defaults.
     fn default() -> Self {
+        let (share, streams) = (ShareBrokerSettings::default(), StreamsBrokerSettings::default());
         Self {
             group_min_session_timeout_ms: 6_000,
             group_max_session_timeout_ms: 1_800_000,
@@ -57,6 +74,12 @@ impl Default for GroupConfig {
             consumer_assignors: AssignorKind::ALL.to_vec(),
             consumer_migration_policy: MigrationPolicy::default(),
             consumer_overrides: Arc::default(),
+            share_version: 0,
+            share_groups: PerGroupSettings::all(share.defaults.clone()),
+            share,
+            streams_version: 0,
+            streams_groups: PerGroupSettings::all(streams.defaults.clone()),
+            streams,
             offset_metadata_max_bytes: 4_096,
             offsets_retention_ms: 7 * 24 * 60 * 60 * 1_000,
             offsets_retention_check_interval_ms: 600_000,
@@ -79,6 +102,28 @@ impl GroupConfig {
         let own = self.consumer_overrides.get(group);
         own.and_then(|own| own.heartbeat_interval_ms)
             .unwrap_or(self.consumer_heartbeat_interval_ms)
+    }
+}
+
+/// The effective settings of every group of one type.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct PerGroupSettings<T> {
+    /// The settings of a group that has no dynamic configuration.
+    pub default: T,
+    /// The settings of the other groups.
+    pub overrides: Arc<BTreeMap<GroupId, T>>,
+}
+
+impl<T> PerGroupSettings<T> {
+    /// Gives all groups the same settings.
+    pub fn all(default: T) -> Self {
+        let overrides = Arc::default();
+        Self { default, overrides }
+    }
+
+    /// Returns one group's settings.
+    pub fn of(&self, group: &GroupId) -> &T {
+        self.overrides.get(group).unwrap_or(&self.default)
     }
 }
 

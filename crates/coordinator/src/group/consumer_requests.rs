@@ -83,7 +83,7 @@ impl GroupRequestHandler<'_> {
             Some(Group::Consumer(group)) => {
                 GroupReply::DescribeConsumer(group.describe(group_id, &shard.config, &shard.topics.view))
             }
-            Some(Group::Classic(_)) => rejected(not_a_consumer_group(group_id.as_str())),
+            Some(_) => rejected(not_a_consumer_group(group_id.as_str())),
             None => rejected(not_found(group_id.as_str())),
         };
         self.respond_after_commit(reply);
@@ -103,6 +103,7 @@ fn join(
             consumer::check_room(group.members(), fx.config)?;
             consumer::fresh(id, None, heartbeat_request, fx)?
         }
+        _ => return Err(not_a_consumer_group(id.as_str())),
     };
     entry.upgrade(id, fx)?.heartbeat(heartbeat_request, fresh, fx)
 }

@@ -16,6 +16,16 @@ impl GroupReply {
             Self::DescribeConsumer(reply) if reply.error_code == ErrorCode::GroupIdNotFound.code() => false,
             Self::DescribeConsumer(reply) => is_final(reply.error_code),
             Self::Delete(reply) => is_final(reply.error_code),
+            Self::ShareHeartbeat(reply) => is_final(reply.error_code),
+            Self::DescribeShare(reply) => is_final(reply.error_code),
+            Self::DescribeShareOffsets(reply) => reply.as_ref().is_err_and(|error| is_final(error.code())),
+            Self::AlterShareOffsets(reply) => is_final(reply.error_code),
+            Self::DeleteShareOffsets(reply) => is_final(reply.error_code),
+            // A fenced leader only loads its window again.
+            Self::SyncShareWindows(results) => {
+                let not_found = i32::from(ErrorCode::GroupIdNotFound.code());
+                results.iter().any(|result| result.error_code == not_found)
+            }
             // No client receives it.
             Self::Import(_) => false,
             Self::FetchOffsets(reply) => is_final(reply.error_code),

@@ -140,6 +140,7 @@ impl GroupRequestHandler<'_> {
                 Some((entry, mut fx)) => match &mut entry.group {
                     Group::Classic(group) => group.sync(caller, token, &body, &mut fx),
                     Group::Consumer(group) => group.sync_classic(token, &body, &mut fx),
+                    _ => fx.respond_now(token, replies::sync_error(ErrorCode::UnknownMemberId)),
                 },
                 None => self.respond_now(replies::sync_error(ErrorCode::UnknownMemberId)),
             },
@@ -148,6 +149,7 @@ impl GroupRequestHandler<'_> {
                     Some((entry, mut fx)) => match &mut entry.group {
                         Group::Classic(group) => group.heartbeat(&body, &mut fx),
                         Group::Consumer(group) => group.heartbeat_classic(&body, &mut fx),
+                        _ => ErrorCode::UnknownMemberId,
                     },
                     None => ErrorCode::UnknownMemberId,
                 };
@@ -176,6 +178,15 @@ impl GroupRequestHandler<'_> {
             GroupRequest::DescribeConsumer(group) => self.describe_consumer(&group),
             GroupRequest::List(filters) => self.list(&filters),
             GroupRequest::Delete(group) => self.delete(&group),
+            GroupRequest::ShareHeartbeat(body) => self.share_heartbeat(&body),
+            GroupRequest::DescribeShare(group) => self.describe_share(&group),
+            GroupRequest::DescribeShareOffsets(group) => self.describe_share_offsets(&group),
+            GroupRequest::AlterShareOffsets(body) => self.alter_share_offsets(&body),
+            GroupRequest::DeleteShareOffsets(body) => self.delete_share_offsets(&body),
+            GroupRequest::SyncShareWindows { group_id, operations } => {
+                self.sync_share_windows(&group_id, operations)
+            }
+            GroupRequest::Import(import) if import.share_group => self.import_share_group(&import),
             GroupRequest::Import(import) => self.import(&import),
         }
     }
@@ -216,11 +227,20 @@ impl GroupRequestHandler<'_> {
                 fx.respond_now(token, refused);
             }
             Group::Consumer(group) => group.join_classic(&join, &mut fx),
+            _ => {
+                let (member_id, error) = (body.member_id.clone(), ErrorCode::InconsistentGroupProtocol);
+                fx.respond_now(token, replies::join_error(caller.api_version, member_id, error));
+            }
         }
     }
 
     fn leave(&mut self, body: &LeaveGroupRequest) {
         let (version, token) = (self.caller.api_version, self.token);
+        let unknown = || {
+            let members = classic::leaving(version, body).into_iter();
+            let members = members.map(|member| (member, ErrorCode::UnknownMemberId));
+            classic::leave_response(version, members.collect())
+        };
         match self.group(&body.group_id) {
             Some((entry, mut fx)) => match &mut entry.group {
                 Group::Classic(group) => group.leave(version, token, body, &mut fx),
@@ -231,14 +251,9 @@ impl GroupRequestHandler<'_> {
                     }
                     fx.respond_after_commit(token, classic::leave_response(version, results));
                 }
+                _ => fx.respond_after_commit(token, unknown()),
             },
-            None => {
-                let unknown = classic::leaving(version, body)
-                    .into_iter()
-                    .map(|member| (member, ErrorCode::UnknownMemberId));
-                let reply = classic::leave_response(version, unknown.collect());
-                self.respond_after_commit(reply);
-            }
+            None => self.respond_after_commit(unknown()),
         }
     }
 
@@ -258,6 +273,7 @@ impl GroupRequestHandler<'_> {
         let allowed = match &entry.group {
             Group::Classic(group) => group.check_commit(body, &mut fx),
             Group::Consumer(group) => group.check_commit(version, body),
+            Group::Share(_) => Err(ErrorCode::GroupIdNotFound),
         };
         if let Err(error) = allowed {
             return fx.respond_now(token, replies::commit_error(body, error));
@@ -282,7 +298,7 @@ impl GroupRequestHandler<'_> {
             return self.respond_after_commit(GroupOffsets::default().fetch(group, pending_policy));
         };
         let allowed = match &entry.group {
-            Group::Classic(_) => Ok(()),
+            Group::Classic(_) | Group::Share(_) => Ok(()),
             Group::Consumer(consumers) => consumers.check_fetch(group),
         };
         match allowed {
@@ -301,6 +317,7 @@ impl GroupRequestHandler<'_> {
         let refused = match group {
             Group::Classic(group) => group.offset_delete_error(),
             Group::Consumer(_) => None,
+            Group::Share(_) => Some(ErrorCode::GroupIdNotFound),
         };
         let reply = match refused {
             Some(error) => replies::delete_offsets_error(error),
@@ -309,6 +326,7 @@ impl GroupRequestHandler<'_> {
                 let (changes, reply) = entry.offsets.delete(&group_id, body, |topic| match group {
                     Group::Classic(group) => group.is_subscribed_to(topic),
                     Group::Consumer(group) => group.is_subscribed_to(topic),
+                    Group::Share(_) => false,
                 });
                 entry.write(changes, &mut fx);
                 entry.retained_while_vacant = entry.offsets.is_empty();
@@ -323,7 +341,7 @@ impl GroupRequestHandler<'_> {
         let entry = self.shard.groups.get(group_id.as_str());
         let reply = match entry.map(|entry| &entry.group) {
             Some(Group::Classic(group)) => group.describe(group_id),
-            // DescribeGroups cannot describe a KIP-848 group, so it is reported like a missing group.
+            // DescribeGroups cannot describe other group types, so they are reported like missing groups.
             other => {
                 let dead = DescribedGroup::default()
                     .with_group_id(group_id.clone())
@@ -353,6 +371,7 @@ impl GroupRequestHandler<'_> {
             wanted.then(|| match group {
                 Group::Classic(group) => group.list(),
                 Group::Consumer(group) => group.list(),
+                Group::Share(group) => group.list(),
             })
         });
         let reply = GroupReply::List(Ok(groups.collect()));

@@ -17,6 +17,8 @@ pub struct ImportGroup {
     pub group_id: String,
     /// Whether the group uses the KIP-848 protocol. Its running members give up if they find no such group here.
     pub consumer_protocol: bool,
+    /// Whether it is a share group, whose offsets are start offsets.
+    pub share_group: bool,
     /// Its committed offsets.
     pub offsets: Vec<ImportOffset>,
 }
@@ -45,6 +47,9 @@ impl GroupRequestHandler<'_> {
         let (token, now) = (self.token, self.now);
         let id = GroupId::from(import.group_id.as_str());
         let (entry, mut fx) = self.group_or_new(id.as_str());
+        if matches!(entry.group, Group::Share(_)) {
+            return fx.respond_now(token, GroupReply::Import(ErrorCode::InconsistentGroupProtocol));
+        }
         if !entry.is_empty() {
             return fx.respond_now(token, GroupReply::Import(ErrorCode::NonEmptyGroup));
         }

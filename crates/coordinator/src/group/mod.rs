@@ -11,7 +11,7 @@
 //! append fails, the shard is dropped and reloaded (`docs/internals/design.md`, "Groups").
 //!
 //! A group uses either the classic protocol or the KIP-848 protocol, and can migrate between them online. Its records
-//! determine which protocol it uses.
+//! determine which protocol it uses. Share groups and streams groups are further types in the same namespace.
 
 mod assignor;
 mod classic;
@@ -32,6 +32,7 @@ pub mod records;
 mod replies;
 mod request;
 mod shard;
+mod share;
 mod subscription;
 #[cfg(test)]
 mod tests;
@@ -41,7 +42,7 @@ mod transactional_commit;
 mod views;
 
 pub use assignor::{Assignment, AssignorKind, GroupSpec, MemberSpec};
-pub use config::{ConsumerGroupOverrides, GroupConfig, MigrationPolicy};
+pub use config::{ConsumerGroupOverrides, GroupConfig, MigrationPolicy, PerGroupSettings};
 pub use consumer::{PersistedConsumerGroupState, PersistedMemberState};
 pub use hidden_topics::hide_topics;
 pub use ids::{GenerationId, GroupEpoch, GroupId, InstanceId, MemberId};
@@ -52,6 +53,7 @@ pub use request::{
     GroupRequest, RequestCorrelationToken, RequestingClientInfo, ResponseSendCondition,
 };
 pub use shard::GroupShard;
+pub use share::{PersistedShareGroupState, ShareOffset};
 pub use subscription::{PatternError, TopicPattern};
 pub use topics::{TopicView, TopicsView};
 pub use views::{

@@ -78,9 +78,14 @@ fn needs_group_id(request: &GroupRequest) -> bool {
         | GroupRequest::Leave(_)
         | GroupRequest::CommitInTransaction { .. }
         | GroupRequest::DeleteOffsets(_)
+        | GroupRequest::DescribeShare(_)
+        | GroupRequest::DescribeShareOffsets(_)
+        | GroupRequest::AlterShareOffsets(_)
+        | GroupRequest::DeleteShareOffsets(_)
+        | GroupRequest::SyncShareWindows { .. }
         | GroupRequest::DescribeConsumer(_) => true,
-        // This request is validated separately, with an error message.
-        GroupRequest::ConsumerHeartbeat { .. } => false,
+        // These requests are validated separately, with an error message.
+        GroupRequest::ConsumerHeartbeat { .. } | GroupRequest::ShareHeartbeat(_) => false,
         GroupRequest::CommitOffsets(_)
         | GroupRequest::FetchOffsets { .. }
         | GroupRequest::Describe(_)

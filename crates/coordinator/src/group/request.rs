@@ -4,21 +4,30 @@ use std::{fmt, sync::Arc};
 
 use kafka_protocol::{
     messages::{
-        self, ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse, HeartbeatRequest,
-        HeartbeatResponse, JoinGroupRequest, JoinGroupResponse, LeaveGroupRequest, LeaveGroupResponse,
-        ListGroupsRequest, OffsetCommitRequest, OffsetCommitResponse, OffsetDeleteRequest,
-        OffsetDeleteResponse, SyncGroupRequest, SyncGroupResponse, TxnOffsetCommitRequest,
-        TxnOffsetCommitResponse, consumer_group_describe_response::DescribedGroup as DescribedConsumerGroup,
+        self, AlterShareGroupOffsetsRequest, AlterShareGroupOffsetsResponse, ConsumerGroupHeartbeatRequest,
+        ConsumerGroupHeartbeatResponse, DeleteShareGroupOffsetsRequest, DeleteShareGroupOffsetsResponse,
+        HeartbeatRequest, HeartbeatResponse, JoinGroupRequest, JoinGroupResponse, LeaveGroupRequest,
+        LeaveGroupResponse, ListGroupsRequest, OffsetCommitRequest, OffsetCommitResponse,
+        OffsetDeleteRequest, OffsetDeleteResponse, ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse,
+        SyncGroupRequest, SyncGroupResponse, TxnOffsetCommitRequest, TxnOffsetCommitResponse,
+        consumer_group_describe_response::DescribedGroup as DescribedConsumerGroup,
         delete_groups_response::DeletableGroupResult, describe_groups_response::DescribedGroup,
         list_groups_response::ListedGroup, offset_fetch_request::OffsetFetchRequestGroup,
         offset_fetch_response::OffsetFetchResponseGroup,
+        share_group_describe_response::DescribedGroup as DescribedShareGroup,
     },
     protocol::StrBytes,
 };
-use protocol::ErrorCode;
+use protocol::{
+    ErrorCode,
+    grpc::v1::{ShareWindowOperation, ShareWindowResult},
+};
 use uuid::Uuid;
 
-use super::replies;
+use super::{
+    replies,
+    share::{ShareOffset, refusals},
+};
 use crate::runtime::{self, TransactionalProducerContext};
 pub use crate::runtime::{EventTime, RequestCorrelationToken, ResponseSendCondition};
 
@@ -124,6 +133,23 @@ pub enum GroupRequest {
     List(ListGroupsRequest),
     /// One group of a DeleteGroups 0–2.
     Delete(messages::GroupId),
+    /// ShareGroupHeartbeat 1.
+    ShareHeartbeat(ShareGroupHeartbeatRequest),
+    /// One group of a ShareGroupDescribe 1.
+    DescribeShare(messages::GroupId),
+    /// All start offsets of a share group.
+    DescribeShareOffsets(messages::GroupId),
+    /// AlterShareGroupOffsets 0.
+    AlterShareOffsets(AlterShareGroupOffsetsRequest),
+    /// DeleteShareGroupOffsets 0.
+    DeleteShareOffsets(DeleteShareGroupOffsetsRequest),
+    /// A partition leader's loads and writes of a share group's windows.
+    SyncShareWindows {
+        /// The share group.
+        group_id: StrBytes,
+        /// The operations, which are performed in order and succeed or fail independently.
+        operations: Vec<ShareWindowOperation>,
+    },
     /// A group that a mirror link copies from its source.
     Import(super::ImportGroup),
 }
@@ -157,6 +183,18 @@ pub enum GroupReply {
     List(Result<Vec<ListedGroup>, ErrorCode>),
     /// One group's part of DeleteGroups.
     Delete(DeletableGroupResult),
+    /// ShareGroupHeartbeat.
+    ShareHeartbeat(ShareGroupHeartbeatResponse),
+    /// One group's part of ShareGroupDescribe.
+    DescribeShare(DescribedShareGroup),
+    /// A share group's start offsets.
+    DescribeShareOffsets(Result<Vec<ShareOffset>, ErrorCode>),
+    /// AlterShareGroupOffsets.
+    AlterShareOffsets(AlterShareGroupOffsetsResponse),
+    /// DeleteShareGroupOffsets.
+    DeleteShareOffsets(DeleteShareGroupOffsetsResponse),
+    /// One result per operation, even if the whole request was rejected.
+    SyncShareWindows(Vec<ShareWindowResult>),
     /// The result of an import. A group that has members here gets NON_EMPTY_GROUP.
     Import(ErrorCode),
 }
@@ -180,7 +218,25 @@ impl GroupRequest {
             Self::DescribeConsumer(group) => replies::describe_consumer_error(group, error, None),
             Self::List(_) => GroupReply::List(Err(error)),
             Self::Delete(group) => replies::delete(group, error),
+            Self::ShareHeartbeat(_) => refusals::heartbeat(error.into()),
+            Self::DescribeShare(group) => refusals::describe(group, error.into()),
+            Self::DescribeShareOffsets(_) => GroupReply::DescribeShareOffsets(Err(error)),
+            Self::AlterShareOffsets(_) => refusals::alter_offsets(error.into()),
+            Self::DeleteShareOffsets(_) => refusals::delete_offsets(error.into()),
+            Self::SyncShareWindows { operations, .. } => refusals::windows(operations.len(), error),
             Self::Import(_) => GroupReply::Import(error),
+        }
+    }
+
+    /// Copies as much of the request as [`refused`](Self::refused) needs. Windows can be large, and are left out.
+    #[must_use]
+    pub fn copy_for_refusal(&self) -> Self {
+        match self {
+            Self::SyncShareWindows { group_id, operations } => Self::SyncShareWindows {
+                group_id: group_id.clone(),
+                operations: vec![ShareWindowOperation::default(); operations.len()],
+            },
+            other => other.clone(),
         }
     }
 
@@ -210,6 +266,11 @@ impl GroupRequest {
             Self::FetchOffsets { group, .. } => Some(&group.group_id),
             Self::DeleteOffsets(body) => Some(&body.group_id),
             Self::Describe(group) | Self::DescribeConsumer(group) | Self::Delete(group) => Some(group),
+            Self::ShareHeartbeat(body) => Some(&body.group_id),
+            Self::DescribeShare(group) | Self::DescribeShareOffsets(group) => Some(group),
+            Self::AlterShareOffsets(body) => Some(&body.group_id),
+            Self::DeleteShareOffsets(body) => Some(&body.group_id),
+            Self::SyncShareWindows { group_id, .. } => Some(group_id),
             Self::Import(import) => Some(&import.group_id),
             Self::List(_) => None,
         }
@@ -225,12 +286,18 @@ impl GroupRequest {
             | Self::CommitOffsets(_)
             | Self::CommitInTransaction { .. }
             | Self::DeleteOffsets(_)
+            | Self::ShareHeartbeat(_)
+            | Self::AlterShareOffsets(_)
+            | Self::DeleteShareOffsets(_)
+            | Self::SyncShareWindows { .. }
             | Self::Import(_)
             | Self::Delete(_) => true,
             Self::Heartbeat(_)
             | Self::FetchOffsets { .. }
             | Self::Describe(_)
             | Self::DescribeConsumer(_)
+            | Self::DescribeShare(_)
+            | Self::DescribeShareOffsets(_)
             | Self::List(_) => false,
         }
     }

@@ -5,7 +5,7 @@ use std::{
     sync::Arc,
 };
 
-use protocol::{ErrorCode, ProducerId};
+use protocol::{ErrorCode, Offset, ProducerId};
 
 use super::{
     classic::ClassicGroup,
@@ -16,19 +16,22 @@ use super::{
     offsets::GroupOffsets,
     records::{GroupStateChange, OffsetKey, RecordError},
     request::{DeferredGroupResponse, GroupCoordinatorResult},
+    share::{ShareGroup, StateEpochs},
     timers::{TimerKey, TimerQueue},
     topics::TopicsView,
     views::GroupKind,
 };
 use crate::runtime::EventTime;
 
-/// A group of either protocol.
+/// A group of any type.
 #[derive(Clone, Debug)]
 pub(super) enum Group {
     /// A group that uses JoinGroup and SyncGroup, or that only has offsets.
     Classic(ClassicGroup),
     /// A group that uses ConsumerGroupHeartbeat (KIP-848). It may also have classic members.
     Consumer(ConsumerGroup),
+    /// A group that uses ShareGroupHeartbeat (KIP-932). It has no committed offsets.
+    Share(ShareGroup),
 }
 
 impl Group {
@@ -36,6 +39,7 @@ impl Group {
         match self {
             Self::Classic(_) => GroupKind::Classic,
             Self::Consumer(_) => GroupKind::Consumer,
+            Self::Share(_) => GroupKind::Share,
         }
     }
 
@@ -44,6 +48,7 @@ impl Group {
         match self {
             Self::Classic(group) => group.state().name(),
             Self::Consumer(group) => group.state().name(),
+            Self::Share(group) => group.state_name(),
         }
     }
 
@@ -52,6 +57,16 @@ impl Group {
         match self {
             Self::Classic(group) => group.members(),
             Self::Consumer(group) => group.members(),
+            Self::Share(group) => group.members(),
+        }
+    }
+
+    /// Whether the group has no members or records.
+    fn is_vacant(&self) -> bool {
+        match self {
+            Self::Classic(group) => group.is_vacant(),
+            Self::Consumer(group) => group.is_vacant(),
+            Self::Share(group) => group.is_vacant(),
         }
     }
 }
@@ -78,21 +93,17 @@ impl GroupWithOffsets {
 
     /// Whether the group has no members, offsets or other state, so that it can be dropped from memory.
     pub(super) fn is_vacant(&self) -> bool {
-        self.offsets.is_empty()
-            && match &self.group {
-                Group::Classic(group) => group.is_vacant(),
-                Group::Consumer(group) => group.is_vacant(),
-            }
+        self.offsets.is_empty() && self.group.is_vacant()
     }
 
-    /// Applies a record, both while loading and while serving. A record of the other protocol converts the group to
-    /// that protocol. A tombstone of the other protocol has no effect.
+    /// Applies a record, both while loading and while serving. A record of another group type converts the group to
+    /// that type. A tombstone of another type has no effect.
     pub(super) fn apply(&mut self, change: GroupStateChange) {
         match (change, &mut self.group) {
             (GroupStateChange::Offset(key, value), _) => self.offsets.apply(&key, value),
             (GroupStateChange::Classic(_, record), Group::Classic(group)) => group.apply(record),
-            (GroupStateChange::Classic(_, None), Group::Consumer(_)) => {}
-            (GroupStateChange::Classic(id, record @ Some(_)), Group::Consumer(_)) => {
+            (GroupStateChange::Classic(_, None), _) => {}
+            (GroupStateChange::Classic(id, record @ Some(_)), _) => {
                 let mut group = ClassicGroup::new(id);
                 group.apply(record);
                 self.group = Group::Classic(group);
@@ -103,11 +114,24 @@ impl GroupWithOffsets {
                     self.group = Group::Classic(ClassicGroup::new(id));
                 }
             }
-            (GroupStateChange::Consumer(id, change), Group::Classic(_)) => {
+            (GroupStateChange::Consumer(id, change), _) => {
                 if !change.is_tombstone() {
                     let mut group = ConsumerGroup::new(id);
                     group.apply(change);
                     self.group = Group::Consumer(group);
+                }
+            }
+            (GroupStateChange::Share(id, change), Group::Share(group)) => {
+                group.apply(change);
+                if group.is_vacant() {
+                    self.group = Group::Classic(ClassicGroup::new(id));
+                }
+            }
+            (GroupStateChange::Share(id, change), _) => {
+                if !change.is_tombstone() {
+                    let mut group = ShareGroup::new(id);
+                    group.apply(change);
+                    self.group = Group::Share(group);
                 }
             }
         }
@@ -130,6 +154,7 @@ impl GroupWithOffsets {
             }
             Group::Classic(_) => {}
             Group::Consumer(group) => changes.extend(group.deletion()),
+            Group::Share(group) => changes.extend(group.deletion()),
         }
         changes
     }
@@ -138,6 +163,7 @@ impl GroupWithOffsets {
     pub(super) fn is_empty(&self) -> bool {
         match &self.group {
             Group::Classic(group) => group.is_empty(),
+            Group::Share(group) => group.is_empty(),
             Group::Consumer(group) => group.is_empty(),
         }
     }
@@ -146,6 +172,8 @@ impl GroupWithOffsets {
     fn is_abandoned(&self) -> bool {
         match &self.group {
             Group::Classic(group) => group.is_abandoned(),
+            // As in Kafka, a share group never expires.
+            Group::Share(_) => false,
             Group::Consumer(group) => group.is_empty(),
         }
     }
@@ -165,6 +193,7 @@ pub struct GroupShard {
     /// The keys of each producer's pending transactional offsets, including offsets that have since been deleted. It is
     /// derived from the log.
     pub(super) pending_offset_keys: HashMap<ProducerId, Vec<OffsetKey>>,
+    pub(super) share_state_epochs: StateEpochs,
 }
 
 impl GroupShard {
@@ -176,6 +205,7 @@ impl GroupShard {
             groups: BTreeMap::new(),
             timers: TimerQueue::default(),
             pending_offset_keys: HashMap::new(),
+            share_state_epochs: StateEpochs::default(),
         }
     }
 
@@ -217,6 +247,12 @@ impl GroupShard {
         groups.or_insert_with_key(|id| GroupWithOffsets::new(id.clone()))
     }
 
+    /// Sets the end offset of the replayed log. Call it before [`loaded`](Self::loaded), so that share groups' state
+    /// epochs do not repeat.
+    pub fn replayed_until(&mut self, end: Offset) {
+        self.share_state_epochs.start_at(end);
+    }
+
     /// Starts the timers, including the members' session timers, after the `__consumer_offsets` partition has been
     /// replayed.
     pub fn loaded(&mut self, now: EventTime) {
@@ -227,6 +263,7 @@ impl GroupShard {
             match &mut entry.group {
                 Group::Classic(group) => group.loaded(&mut fx),
                 Group::Consumer(group) => group.loaded(&mut fx),
+                Group::Share(group) => group.loaded(&mut fx),
             }
         }
         fx.schedule(
@@ -249,6 +286,7 @@ impl GroupShard {
                 TimerKey::Session(id, member) => {
                     self.on_group(now, &id, &mut outcome, |entry, fx| match &mut entry.group {
                         Group::Classic(group) => group.session_expired(&member, fx),
+                        Group::Share(group) => group.remove_member(&member, fx),
                         Group::Consumer(group) => {
                             if group.has_member(member.as_str()) {
                                 entry.remove_members(&[member], fx);
@@ -336,11 +374,19 @@ impl GroupShard {
         let retention_ms = self.config.offsets_retention_ms;
         let mut fx = GroupEventContext::new(now, &self.config, &self.topics, &mut self.timers, outcome);
         for (id, entry) in &mut self.groups {
+            if let Group::Share(group) = &mut entry.group {
+                // No coordinator may have seen a topic's deletion. Only a successor with the same name proves it.
+                let view = &self.topics.view;
+                let is_replaced =
+                    |id, name: &str| view.topic_by_name(name).is_some_and(|topic| topic.id != id);
+                group.delete_windows(is_replaced, &mut fx);
+            }
             let group = &entry.group;
             let expired = now.deletion_ms.map_or_else(Vec::new, |now_ms| {
                 entry.offsets.expiry(id, |topic, offset| match group {
                     Group::Classic(group) => group.has_expired(topic, offset, now_ms, retention_ms),
                     Group::Consumer(group) => group.has_expired(topic, offset, now_ms, retention_ms),
+                    Group::Share(_) => false,
                 })
             });
             let abandoned = entry.is_abandoned();
@@ -357,7 +403,7 @@ impl GroupShard {
         self.groups.retain(|_, entry| !entry.is_vacant());
     }
 
-    /// Deletes the offsets of deleted topics.
+    /// Deletes the offsets and share group windows of deleted topics.
     pub fn topics_deleted(&mut self, now: EventTime, topics: &[impl AsRef<str>]) -> GroupCoordinatorResult {
         let mut outcome = GroupCoordinatorResult::default();
         let mut fx = GroupEventContext::new(now, &self.config, &self.topics, &mut self.timers, &mut outcome);
@@ -365,6 +411,14 @@ impl GroupShard {
             let is_gone = |name: &str| topics.iter().any(|topic| topic.as_ref() == name);
             let deleted = entry.offsets.deletion(id, is_gone);
             entry.write(deleted, &mut fx);
+            if let Group::Share(group) = &mut entry.group {
+                // The topic may have been created again since.
+                let view = &self.topics.view;
+                group.delete_windows(
+                    |id, name| is_gone(name) && view.topic_by_id(id).is_none(),
+                    &mut fx,
+                );
+            }
         }
         self.groups.retain(|_, entry| !entry.is_vacant());
         outcome
@@ -376,8 +430,8 @@ impl GroupShard {
             .values()
             .map(|entry| match &entry.group {
                 Group::Classic(group) => group.waiting(),
-                // Consumer groups never park requests.
-                Group::Consumer(_) => 0,
+                // Other groups never park requests.
+                _ => 0,
             })
             .sum()
     }
@@ -407,9 +461,7 @@ impl GroupShard {
         };
         if entry.is_vacant() && !entry.retained_while_vacant {
             self.groups.remove(id);
-        } else if let Group::Consumer(group) = &entry.group
-            && group.is_vacant()
-        {
+        } else if !matches!(entry.group, Group::Classic(_)) && entry.group.is_vacant() {
             // Only offsets remain, and a group with only offsets is a classic group.
             entry.group = Group::Classic(ClassicGroup::new(id.clone()));
         }

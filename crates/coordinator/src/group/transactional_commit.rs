@@ -65,6 +65,7 @@ impl GroupRequestHandler<'_> {
         let allowed = match group {
             Some(Group::Classic(group)) => group.check_transactional_commit(body),
             Some(Group::Consumer(group)) => group.check_transactional_commit(body),
+            Some(Group::Share(_)) => Err(ErrorCode::GroupIdNotFound),
             None if body.generation_id >= 0 => Err(ErrorCode::IllegalGeneration),
             None => Ok(()),
         };

@@ -11,12 +11,14 @@ use super::{
     ids::GroupId,
     records::{GroupMetadata, OffsetValue},
     shard::{Group, GroupShard},
+    share::PersistedShareGroupState,
     topics::TopicsView,
 };
 
-/// Kafka's names for all group states of both protocols. `Dead` means that the group does not exist.
-pub const GROUP_STATES: [&str; 7] = [
+/// Kafka's names for all group states of all group types. `Dead` means that the group does not exist.
+pub const GROUP_STATES: [&str; 8] = [
     "Empty",
+    "NotReady",
     "PreparingRebalance",
     "CompletingRebalance",
     "Assigning",
@@ -25,21 +27,30 @@ pub const GROUP_STATES: [&str; 7] = [
     "Dead",
 ];
 
-/// The protocol of a group.
+/// The type of a group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum GroupKind {
     /// JoinGroup and SyncGroup.
     Classic,
     /// ConsumerGroupHeartbeat (KIP-848).
     Consumer,
+    /// ShareGroupHeartbeat (KIP-932).
+    Share,
+    /// StreamsGroupHeartbeat (KIP-1071).
+    Streams,
 }
 
 impl GroupKind {
+    /// All group types.
+    pub const ALL: [Self; 4] = [Self::Classic, Self::Consumer, Self::Share, Self::Streams];
+
     /// The group type's name in ListGroups.
     pub fn name(self) -> &'static str {
         match self {
             Self::Classic => "classic",
             Self::Consumer => "consumer",
+            Self::Share => "share",
+            Self::Streams => "streams",
         }
     }
 }
@@ -66,8 +77,10 @@ pub struct GroupLag {
     pub state: &'static str,
     /// How many members it has.
     pub members: usize,
-    /// Its committed offsets, by topic and partition.
+    /// Its committed offsets, or a share group's start offsets, by topic and partition.
     pub offsets: Vec<(Arc<str>, PartitionIndex, Offset)>,
+    /// For a share group, the number of finished offsets above each start offset. They do not count as lag.
+    pub finished: BTreeMap<(Arc<str>, PartitionIndex), i64>,
     /// Existing partitions that are assigned to a member and have no committed offset.
     pub uncommitted: Vec<(Arc<str>, PartitionIndex)>,
 }
@@ -83,6 +96,8 @@ pub struct GroupSnapshot {
     pub group: Option<Arc<GroupMetadata>>,
     /// All records of a consumer group.
     pub consumer: Option<PersistedConsumerGroupState>,
+    /// All records of a share group.
+    pub share: Option<PersistedShareGroupState>,
     /// The committed offsets.
     pub offsets: BTreeMap<(Arc<str>, PartitionIndex), OffsetValue>,
     /// The pending transactional offsets, ordered by partition.
@@ -122,6 +137,8 @@ impl Group {
                     }
                 }
             }
+            // A share group stores a start offset with its first fetch, and has no lag before that.
+            Self::Share(_) => {}
             Self::Consumer(group) => {
                 let held = group.held_partitions().into_iter();
                 assigned.extend(held.filter_map(|(id, partitions)| {
@@ -156,7 +173,8 @@ impl GroupShard {
                     .into_iter()
                     .map(move |partition| (Arc::clone(&topic), partition))
             });
-            GroupLag {
+            let mut lag = GroupLag {
+                finished: BTreeMap::new(),
                 uncommitted: uncommitted.collect(),
                 group: id.clone(),
                 kind: group.kind(),
@@ -165,7 +183,16 @@ impl GroupShard {
                 offsets: committed()
                     .map(|(topic, partition, value)| (Arc::clone(topic), partition, value.offset))
                     .collect(),
+            };
+            if let Group::Share(group) = group {
+                for offset in group.offsets(&self.topics.view) {
+                    let partition = offset.partition.partition;
+                    lag.finished
+                        .insert((Arc::clone(&offset.topic), partition), offset.finished);
+                    lag.offsets.push((offset.topic, partition, offset.start_offset));
+                }
             }
+            lag
         });
         GroupLagSnapshot {
             groups: groups.collect(),
@@ -175,20 +202,20 @@ impl GroupShard {
     /// Returns the state that replaying all records produced so far would rebuild.
     pub fn snapshot(&self) -> GroupShardSnapshot {
         let groups = self.groups.iter().filter_map(|(id, entry)| {
-            let (group, consumer) = match &entry.group {
-                Group::Classic(group) => (group.recorded().cloned(), None),
-                Group::Consumer(group) => (None, Some(group.records().clone())),
-            };
-            let snapshot = GroupSnapshot {
-                group,
-                consumer,
+            let mut snapshot = GroupSnapshot {
                 offsets: entry
                     .offsets
                     .iter()
                     .map(|(topic, partition, value)| ((topic.clone(), partition), value.clone()))
                     .collect(),
                 waiting: entry.offsets.waiting().snapshot(),
+                ..GroupSnapshot::default()
             };
+            match &entry.group {
+                Group::Classic(group) => snapshot.group = group.recorded().cloned(),
+                Group::Consumer(group) => snapshot.consumer = Some(group.records().clone()),
+                Group::Share(group) => snapshot.share = Some(group.records().clone()),
+            }
             (snapshot != GroupSnapshot::default()).then(|| (id.clone(), snapshot))
         });
         GroupShardSnapshot(groups.collect())

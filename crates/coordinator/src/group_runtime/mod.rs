@@ -9,7 +9,7 @@ use std::sync::Arc;
 use metadata::ClusterImage;
 use metadata::delta::ImageDelta;
 use protocol::batch::TransactionOutcome;
-use protocol::{CONSUMER_OFFSETS, ProducerId};
+use protocol::{CONSUMER_OFFSETS, Offset, ProducerId};
 use tokio::sync::watch;
 
 use crate::group::{
@@ -107,6 +107,10 @@ impl CoordinatorShard for GroupShard {
     fn follow(&mut self, context: &GroupConfigAndTopicMetadata) {
         self.configure(context.config.clone());
         self.topics_changed(Arc::clone(&context.topics));
+    }
+
+    fn replayed_until(&mut self, end: Offset) {
+        Self::replayed_until(self, end);
     }
 
     fn loaded(&mut self, now: EventTime) {

@@ -144,6 +144,7 @@ pub(super) async fn load<S: CoordinatorShard>(
     }
     loaded.shard.follow(context);
     loaded.shard.lead(epoch);
+    loaded.shard.replayed_until(loaded.end);
     loaded.shard.loaded(clock.now());
     Ok(loaded)
 }

@@ -90,6 +90,8 @@ pub trait CoordinatorShard: Debug + Send + Sized + 'static {
     /// Sets the leader epoch of the coordinator's partition, which is also the coordinator epoch that transaction
     /// markers carry.
     fn lead(&mut self, _epoch: LeaderEpoch) {}
+    /// Sets the end offset of the replayed log, which compaction never lowers.
+    fn replayed_until(&mut self, _end: Offset) {}
     /// Finishes loading and starts the timers.
     fn loaded(&mut self, now: EventTime);
 

@@ -126,7 +126,10 @@ impl GroupWithOffsets {
         }
         match &mut self.group {
             Group::Consumer(group) => Ok(group),
-            Group::Classic(_) => unreachable!("the group was just upgraded"),
+            _ => Err(ConsumerGroupError::new(
+                ErrorCode::GroupIdNotFound,
+                format!("Group {id} is not a consumer group."),
+            )),
         }
     }
 

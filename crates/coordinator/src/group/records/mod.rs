@@ -1,7 +1,8 @@
 //! The records of `__consumer_offsets`, in Kafka's own schemas.
 //!
 //! A key starts with a version that also identifies the record type: 0 and 1 are committed offsets, 2 is a classic
-//! group, 3 to 8 and 16 are KIP-848 groups, and the others are share and streams groups. A value starts with the
+//! group, 3 to 8 and 16 are KIP-848 groups, and the others are share and streams groups. Ottla skips Kafka's records of
+//! those two types, and has its own from 1000. A value starts with the
 //! version of its own schema. A null value is a tombstone.
 //!
 //! Ottla writes the same versions as Kafka 4: key 1 with value 3 (value 1 for an offset with its own expiry time), key
@@ -10,6 +11,7 @@
 mod consumer;
 mod group_metadata;
 mod offset_commit;
+mod share;
 #[cfg(test)]
 mod tests;
 
@@ -21,6 +23,7 @@ pub use consumer::{
 };
 pub use group_metadata::{GroupMetadata, MemberMetadata};
 pub use offset_commit::{OffsetKey, OffsetValue};
+pub use share::{ShareGroupChange, ShareGroupMetadata, ShareMember, ShareWindowRecord};
 
 use super::ids::GroupId;
 pub use crate::runtime::CoordinatorRecord;
@@ -52,6 +55,9 @@ pub enum RecordError {
     /// The partition index is negative.
     #[error("invalid partition {0} in the __consumer_offsets record")]
     Partition(i32),
+    /// A share group's window has an offset, state or delivery count that is out of range.
+    #[error("invalid share group window in the __consumer_offsets record")]
+    ShareWindow,
 }
 
 /// Counts the new target assignments of KIP-848 groups in these records.
@@ -72,6 +78,8 @@ pub enum GroupStateChange {
     Classic(GroupId, Option<Arc<GroupMetadata>>),
     /// A record of a KIP-848 group was changed.
     Consumer(GroupId, ConsumerGroupChange),
+    /// A record of a share group was changed.
+    Share(GroupId, ShareGroupChange),
 }
 
 impl GroupStateChange {
@@ -79,7 +87,7 @@ impl GroupStateChange {
     pub fn group(&self) -> &GroupId {
         match self {
             Self::Offset(key, _) => &key.group,
-            Self::Classic(group, _) | Self::Consumer(group, _) => group,
+            Self::Classic(group, _) | Self::Consumer(group, _) | Self::Share(group, _) => group,
         }
     }
 
@@ -104,6 +112,13 @@ impl GroupStateChange {
                 let group = GroupId::from(reader.string()?);
                 let change = ConsumerGroupChange::decode(version, reader, value)?;
                 Ok(Self::Consumer(group, change))
+            }
+            _ if ShareGroupChange::has_key(version) => {
+                let group = GroupId::from(reader.string()?);
+                Ok(Self::Share(
+                    group,
+                    ShareGroupChange::decode(version, reader, value)?,
+                ))
             }
             _ => Err(RecordError::UnsupportedKey(version)),
         }
@@ -132,6 +147,7 @@ impl GroupStateChange {
                 }
                 change.encode_value()
             }
+            Self::Share(group, change) => change.encode(group, &mut key),
         };
         CoordinatorRecord {
             key: key.finish(),

@@ -74,6 +74,12 @@ pub(super) fn error_of(reply: &GroupReply) -> ErrorCode {
         GroupReply::List(Ok(_)) => 0,
         GroupReply::List(Err(error)) | GroupReply::Import(error) => error.code(),
         GroupReply::Delete(reply) => reply.error_code,
+        GroupReply::ShareHeartbeat(reply) => reply.error_code,
+        GroupReply::DescribeShare(reply) => reply.error_code,
+        GroupReply::DescribeShareOffsets(reply) => reply.as_ref().map_or_else(|error| error.code(), |_| 0),
+        GroupReply::AlterShareOffsets(reply) => reply.error_code,
+        GroupReply::DeleteShareOffsets(reply) => reply.error_code,
+        GroupReply::SyncShareWindows(results) => results[0].error_code.try_into().expect("an error code"),
     };
     ErrorCode::from_code(code).expect("a code that there is")
 }
@@ -339,6 +345,7 @@ impl Bench {
     /// state.
     pub(super) fn fail_over(&mut self) {
         let mut next = self.replay(&self.log);
+        next.replayed_until(protocol::Offset(self.log.len().try_into().expect("a short log")));
         self.follower = self.replay(&self.log);
         self.followed = self.log.len();
         for clean in [self.log.len() / 2, self.log.len()] {
@@ -503,6 +510,9 @@ fn compare_at_rest(wrote: &GroupShard, replayed: &GroupShard) {
             (Group::Consumer(wrote), Group::Consumer(replayed)) => {
                 assert_eq!(wrote.store(), replayed.store(), "{id}");
             }
+            (Group::Share(wrote), Group::Share(replayed)) => {
+                assert_eq!(wrote.records(), replayed.records(), "{id}");
+            }
             (wrote, replayed) => panic!("{id} has another protocol: {wrote:#?}, {replayed:#?}"),
         }
     }
@@ -523,6 +533,12 @@ fn check_barrier(response: &DeferredGroupResponse) {
         | GroupReply::Describe(_)
         | GroupReply::DescribeConsumer(_)
         | GroupReply::List(_)
+        | GroupReply::ShareHeartbeat(_)
+        | GroupReply::DescribeShare(_)
+        | GroupReply::DescribeShareOffsets(_)
+        | GroupReply::AlterShareOffsets(_)
+        | GroupReply::DeleteShareOffsets(_)
+        | GroupReply::SyncShareWindows(_)
         | GroupReply::Import(_)
         | GroupReply::Delete(_) => error_of(&response.reply) == ErrorCode::None,
     };
@@ -555,7 +571,13 @@ fn encode(reply: &GroupReply, version: i16) {
         GroupReply::List(reply) => ListGroupsResponse::default()
             .with_groups(reply.unwrap_or_default())
             .encode(&mut bytes, version),
-        GroupReply::Import(_) => Ok(()),
+        GroupReply::Import(_) | GroupReply::DescribeShareOffsets(_) | GroupReply::SyncShareWindows(_) => {
+            Ok(())
+        }
+        GroupReply::ShareHeartbeat(reply) => reply.encode(&mut bytes, version),
+        GroupReply::DescribeShare(reply) => reply.encode(&mut bytes, version),
+        GroupReply::AlterShareOffsets(reply) => reply.encode(&mut bytes, version),
+        GroupReply::DeleteShareOffsets(reply) => reply.encode(&mut bytes, version),
         GroupReply::Delete(reply) => DeleteGroupsResponse::default()
             .with_results(vec![reply])
             .encode(&mut bytes, version),

@@ -18,6 +18,7 @@ fn import(bench: &mut Bench, consumer_protocol: bool, offset: i64, rewind_before
     let group = ImportGroup {
         group_id: "g".to_owned(),
         consumer_protocol,
+        share_group: false,
         offsets: vec![offset],
     };
     error_of(&bench.ask(0, GroupRequest::Import(group)))

@@ -1,0 +1,181 @@
+//! Reads, resets, imports and deletes a share group's start offsets.
+
+use std::sync::Arc;
+
+use kafka_protocol::{
+    messages::{
+        AlterShareGroupOffsetsRequest, AlterShareGroupOffsetsResponse, DeleteShareGroupOffsetsRequest,
+        DeleteShareGroupOffsetsResponse,
+        alter_share_group_offsets_response::{
+            AlterShareGroupOffsetsResponsePartition, AlterShareGroupOffsetsResponseTopic,
+        },
+        delete_share_group_offsets_response::DeleteShareGroupOffsetsResponseTopic,
+    },
+    protocol::StrBytes,
+};
+use protocol::{ErrorCode, LeaderEpoch, Offset, PartitionIndex, TopicPartition, grpc::v1::StoredShareWindow};
+
+use super::{ShareGroup, StateEpochs};
+use crate::group::{
+    effects::GroupEventContext,
+    import::ImportOffset,
+    records::{ShareGroupChange, ShareWindowRecord},
+    topics::{TopicView, TopicsView},
+};
+
+/// A share group's progress in one partition.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ShareOffset {
+    /// The topic's name.
+    pub topic: Arc<str>,
+    /// The topic's id and the partition.
+    pub partition: TopicPartition,
+    /// Every offset below this one is finished.
+    pub start_offset: Offset,
+    /// The number of finished offsets above the start offset.
+    pub finished: i64,
+    /// The epoch of the leader that last loaded the window, unless it was reset since.
+    pub leader_epoch: Option<LeaderEpoch>,
+}
+
+impl ShareOffset {
+    /// Returns the number of unfinished offsets below a partition's end offset (KIP-1226).
+    pub fn lag(&self, end_offset: i64) -> i64 {
+        let unfinished = end_offset.saturating_sub(self.start_offset.get());
+        unfinished.saturating_sub(self.finished).max(0)
+    }
+}
+
+impl ShareGroup {
+    /// Returns the start offsets in the topics that exist.
+    pub(in super::super) fn offsets(&self, view: &TopicsView) -> Vec<ShareOffset> {
+        let offsets = self.stored.windows.iter().filter_map(|(&partition, record)| {
+            view.topic_by_id(partition.topic_id)?;
+            Some(ShareOffset {
+                topic: Arc::clone(&record.topic),
+                partition,
+                start_offset: Offset(record.window.as_ref()?.start_offset),
+                finished: record.finished(),
+                leader_epoch: record.leader_epoch,
+            })
+        });
+        offsets.collect()
+    }
+
+    /// Replaces a window with an empty one and fences its holder. A negative offset leaves the start to
+    /// `share.auto.offset.reset`.
+    fn reset(
+        &mut self,
+        (topic, partition): (&TopicView, PartitionIndex),
+        start_offset: i64,
+        epochs: &mut StateEpochs,
+        fx: &mut GroupEventContext<'_>,
+    ) {
+        let record = ShareWindowRecord {
+            topic: topic.name.as_str().into(),
+            state_epoch: epochs.issue(),
+            leader_epoch: None,
+            sequence: 0,
+            window: (start_offset >= 0).then_some(StoredShareWindow {
+                start_offset,
+                ranges: Vec::new(),
+            }),
+        };
+        let at = TopicPartition::new(topic.id, partition);
+        self.create(fx);
+        self.write(ShareGroupChange::Window(at, Some(Arc::new(record))), fx);
+    }
+
+    /// Handles AlterShareGroupOffsets for an empty group. Each partition succeeds or fails independently.
+    pub(super) fn alter_offsets(
+        &mut self,
+        body: &AlterShareGroupOffsetsRequest,
+        epochs: &mut StateEpochs,
+        fx: &mut GroupEventContext<'_>,
+    ) -> AlterShareGroupOffsetsResponse {
+        let view = &fx.topics.view;
+        let topics = body.topics.iter().map(|requested| {
+            let topic = view.topic_by_name(&requested.topic_name);
+            let partitions = requested.partitions.iter().map(|requested| {
+                let partition = PartitionIndex(requested.partition_index);
+                let result =
+                    AlterShareGroupOffsetsResponsePartition::default().with_partition_index(partition.0);
+                let (error, why) = match topic.filter(|topic| topic.has(partition)) {
+                    None => (
+                        ErrorCode::UnknownTopicOrPartition,
+                        "The partition does not exist.",
+                    ),
+                    Some(_) if requested.start_offset < -1 => {
+                        (ErrorCode::InvalidRequest, "StartOffset must be at least -1.")
+                    }
+                    Some(topic) => {
+                        self.reset((topic, partition), requested.start_offset, epochs, fx);
+                        return result;
+                    }
+                };
+                result
+                    .with_error_code(error.code())
+                    .with_error_message(Some(StrBytes::from_static_str(why)))
+            });
+            AlterShareGroupOffsetsResponseTopic::default()
+                .with_topic_name(requested.topic_name.clone())
+                .with_topic_id(topic.map(|topic| topic.id.0).unwrap_or_default())
+                .with_partitions(partitions.collect())
+        });
+        AlterShareGroupOffsetsResponse::default().with_responses(topics.collect())
+    }
+
+    /// Handles DeleteShareGroupOffsets for an empty group.
+    pub(super) fn delete_offsets(
+        &mut self,
+        body: &DeleteShareGroupOffsetsRequest,
+        fx: &mut GroupEventContext<'_>,
+    ) -> DeleteShareGroupOffsetsResponse {
+        let view = &fx.topics.view;
+        let topics = body.topics.iter().map(|requested| {
+            let id = view.topic_by_name(&requested.topic_name).map(|topic| topic.id);
+            let result = DeleteShareGroupOffsetsResponseTopic::default()
+                .with_topic_name(requested.topic_name.clone())
+                .with_topic_id(id.map(|id| id.0).unwrap_or_default());
+            let why = match id {
+                Some(id) if self.delete_windows(|topic, _| topic == id, fx) => return result,
+                Some(_) => "There is no offset information to delete.",
+                None => "The topic does not exist.",
+            };
+            result
+                .with_error_code(ErrorCode::UnknownTopicOrPartition.code())
+                .with_error_message(Some(StrBytes::from_static_str(why)))
+        });
+        DeleteShareGroupOffsetsResponse::default().with_responses(topics.collect())
+    }
+
+    /// Raises the start offsets of an empty group to those from a backup or another cluster.
+    pub(super) fn import(
+        &mut self,
+        offsets: &[ImportOffset],
+        epochs: &mut StateEpochs,
+        fx: &mut GroupEventContext<'_>,
+    ) -> ErrorCode {
+        let view = &fx.topics.view;
+        let mut error = ErrorCode::None;
+        for new in offsets {
+            let Some(topic) = view
+                .topic_by_name(&new.topic)
+                .filter(|topic| topic.has(new.partition))
+            else {
+                // This broker may not have seen the new topic yet. The caller retries.
+                error = ErrorCode::UnknownTopicOrPartition;
+                continue;
+            };
+            let stored = self
+                .stored
+                .windows
+                .get(&TopicPartition::new(topic.id, new.partition));
+            let start = stored.and_then(|stored| stored.window.as_ref());
+            if start.map_or(-1, |window| window.start_offset) < new.offset.get() {
+                self.reset((topic, new.partition), new.offset.get(), epochs, fx);
+            }
+        }
+        error
+    }
+}
