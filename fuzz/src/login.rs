@@ -98,6 +98,17 @@ fn resolve_lookup(question: CredentialLookupRequest) -> CredentialLookupResult {
             credential: credential_for(&CREDENTIALS, &user, mechanism),
             nonce: NONCE.to_owned(),
         },
+        CredentialLookupRequest::DelegationToken { id, mechanism } if id == USER => {
+            CredentialLookupResult::DelegationToken(Ok(security::sasl::DelegationTokenLogin {
+                credential: credential_for(&CREDENTIALS, USER, mechanism),
+                nonce: NONCE.to_owned(),
+                owner: USER.to_owned(),
+                valid_for: Duration::from_secs(30),
+            }))
+        }
+        CredentialLookupRequest::DelegationToken { .. } => {
+            CredentialLookupResult::DelegationToken(Err("no such token"))
+        }
         CredentialLookupRequest::Password { user, password } => {
             CredentialLookupResult::Password(settings().check_password(&CREDENTIALS, &user, &password))
         }

@@ -10,6 +10,7 @@ use tokio::time::Instant;
 
 use crate::clients::memory::ClientMemoryPool;
 use crate::clients::quotas::ClientQuotas;
+use crate::clients::telemetry::ClientTelemetry;
 use crate::config::BrokerConfig;
 use crate::control_plane::clock::ClusterClock;
 use crate::control_plane::controller_client::ControllerClient;
@@ -27,6 +28,7 @@ use crate::partitions::fetch_session::FetchSessionCache;
 use crate::peers::PeerConnections;
 use crate::peers::shutdown::BrokerShutdownRequester;
 use crate::schema_cache::SchemaCache;
+use crate::share::SharePartitionManager;
 
 /// The broker components that request handlers use.
 #[derive(Debug)]
@@ -67,10 +69,14 @@ pub struct BrokerContext {
     pub broker_epoch: watch::Receiver<Option<BrokerEpoch>>,
     /// Client quotas.
     pub quotas: ClientQuotas,
+    /// The metrics that clients push to this broker.
+    pub(crate) telemetry: ClientTelemetry,
     /// The memory budget for client requests and responses.
     pub(crate) memory: ClientMemoryPool,
     /// Consumers' incremental fetch sessions.
     pub(crate) fetch_sessions: FetchSessionCache,
+    /// Share sessions, and share groups' windows in the partitions that this broker leads.
+    pub(crate) share: SharePartitionManager,
     /// Cached topic statistics and cluster health.
     pub(crate) figures: BrokerStatsCache,
     /// The data that this broker collects about itself for `ottla doctor`.

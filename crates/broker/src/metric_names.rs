@@ -30,6 +30,16 @@ pub const RECORDS_IN_BY_TOPIC: &str = "ottla_topic_messages_in_total";
 /// Logins at SASL listeners, by `outcome`: `succeeded`, `failed`, or `abandoned` by the client. HTTP and gRPC
 /// authenticate every request, so only their failures are counted.
 pub const LOGINS: &str = "ottla_logins_total";
+/// PushTelemetry requests, by `error`.
+pub const TELEMETRY_PUSHES: &str = "ottla_telemetry_pushes_total";
+/// Data points of accepted pushes that were not kept, because of a limit or an unsupported kind.
+pub const TELEMETRY_DROPPED: &str = "ottla_telemetry_dropped_points_total";
+/// 1 for each client that pushes metrics, with its principal, software and attributes as labels.
+pub const CLIENT_INFO: &str = "ottla_client_info";
+/// The gauges that clients pushed, by `client_id`, `client_instance_id`, `metric` and attributes.
+pub const CLIENT_METRIC_VALUE: &str = "ottla_client_metric_value";
+/// The counters that clients pushed, by `client_id`, `client_instance_id`, `metric` and attributes.
+pub const CLIENT_METRIC_TOTAL: &str = "ottla_client_metric_total";
 /// The bytes of `ottla.client.memory.bytes` that large requests and responses occupy.
 pub const CLIENT_MEMORY: &str = "ottla_client_memory_bytes";
 /// The number of incremental fetch sessions.
@@ -80,6 +90,16 @@ pub const HANGING_TRANSACTIONS: &str = "ottla_partition_hanging_transactions";
 pub const TRANSACTIONAL_IDS: &str = "ottla_transactional_ids";
 /// The age of the oldest transaction that this broker coordinates and that is not complete in every partition.
 pub const OLDEST_COORDINATED_TRANSACTION: &str = "ottla_transaction_oldest_open_seconds";
+/// The number of share sessions.
+pub const SHARE_SESSIONS: &str = "ottla_share_sessions";
+/// Records that share consumers have acknowledged, by `type`.
+pub const SHARE_ACKNOWLEDGEMENTS: &str = "ottla_share_acknowledgements_total";
+/// Records whose lock expired before a share consumer acknowledged them.
+pub const SHARE_EXPIRED_LOCKS: &str = "ottla_share_expired_locks_total";
+/// Records written to share groups' dead-letter topics.
+pub const SHARE_DEAD_LETTERS: &str = "ottla_share_dead_letters_total";
+/// Failed attempts to write to a dead-letter topic.
+pub const SHARE_DEAD_LETTER_FAILURES: &str = "ottla_share_dead_letter_failures_total";
 /// Bytes of record batches that this broker has fetched from the source of a mirror link, by `link`.
 pub const MIRROR_BYTES: &str = "ottla_mirror_bytes_total";
 /// The offsets by which the mirror partitions that this broker leads are behind their source, by `link`.
@@ -117,6 +137,11 @@ pub fn describe() {
     );
     describe_counter!(RECORDS_IN, "Records accepted from producers");
     describe_counter!(LOGINS, "Client logins by outcome");
+    describe_counter!(TELEMETRY_PUSHES, "PushTelemetry requests by error");
+    describe_counter!(
+        TELEMETRY_DROPPED,
+        "Data points of clients' metrics that were not kept"
+    );
     describe_gauge!(
         CLIENT_MEMORY,
         Unit::Bytes,
@@ -170,6 +195,23 @@ pub fn describe() {
     describe_gauge!(
         MIRROR_SYNC_PROBLEMS,
         "Problems in copying a link's metadata, and partitions written at its source after their promotion"
+    );
+    describe_gauge!(SHARE_SESSIONS, "Share sessions");
+    describe_counter!(
+        SHARE_ACKNOWLEDGEMENTS,
+        "Records that share consumers have acknowledged"
+    );
+    describe_counter!(
+        SHARE_EXPIRED_LOCKS,
+        "Records whose lock expired before a share consumer acknowledged them"
+    );
+    describe_counter!(
+        SHARE_DEAD_LETTERS,
+        "Records written to share groups' dead-letter topics"
+    );
+    describe_counter!(
+        SHARE_DEAD_LETTER_FAILURES,
+        "Failed attempts to write to a dead-letter topic; the records are kept"
     );
     describe_gauge!(GROUPS, "Groups that this broker coordinates");
     describe_gauge!(

@@ -12,11 +12,11 @@ use protocol::grpc::v1::controller_server::Controller;
 use protocol::grpc::v1::{
     AddVoterReply, AddVoterRequest, AllocateProducerIdsReply, AllocateProducerIdsRequest,
     AlterClientQuotasReply, AlterClientQuotasRequest, AlterConfigsReply, AlterConfigsRequest,
-    AlterMirrorReply, AlterMirrorRequest, AlterPartitionReassignmentsReply,
-    AlterPartitionReassignmentsRequest, AlterPartitionsReply, AlterPartitionsRequest,
-    AlterScramCredentialsReply, AlterScramCredentialsRequest, AlterTieringReply, AlterTieringRequest,
-    AssignDirectoriesReply, AssignDirectoriesRequest, ControllerReplyHeader, CreateAclsReply,
-    CreateAclsRequest, CreatePartitionsReply, CreatePartitionsRequest, CreateTopicsReply,
+    AlterDelegationTokenReply, AlterDelegationTokenRequest, AlterMirrorReply, AlterMirrorRequest,
+    AlterPartitionReassignmentsReply, AlterPartitionReassignmentsRequest, AlterPartitionsReply,
+    AlterPartitionsRequest, AlterScramCredentialsReply, AlterScramCredentialsRequest, AlterTieringReply,
+    AlterTieringRequest, AssignDirectoriesReply, AssignDirectoriesRequest, ControllerReplyHeader,
+    CreateAclsReply, CreateAclsRequest, CreatePartitionsReply, CreatePartitionsRequest, CreateTopicsReply,
     CreateTopicsRequest, DeleteAclsReply, DeleteAclsRequest, DeleteTopicsReply, DeleteTopicsRequest,
     DescribeBalanceReply, DescribeBalanceRequest, DescribeQuorumReply, DescribeQuorumRequest,
     DrainBrokerReply, DrainBrokerRequest, ElectLeadersReply, ElectLeadersRequest, KafkaError,
@@ -478,6 +478,21 @@ impl Controller for ControllerService {
         Ok(Response::new(AlterScramCredentialsReply {
             header: Some(header),
             users,
+        }))
+    }
+
+    async fn alter_delegation_token(
+        &self,
+        request: Request<AlterDelegationTokenRequest>,
+    ) -> Result<Response<AlterDelegationTokenReply>, Status> {
+        let request = request.into_inner();
+        let (timeout_ms, now_ms) = (request.timeout_ms, now_ms());
+        let decision =
+            move |view: DecisionContext<'_>| decisions::alter_delegation_token(view, &request, now_ms);
+        let (header, token) = self.decide_and_await_brokers(timeout_ms, decision).await?;
+        Ok(Response::new(AlterDelegationTokenReply {
+            header: Some(header),
+            token: Some(token),
         }))
     }
 

@@ -7,6 +7,7 @@
 //! responses. Secrets never appear in `Debug` output or errors.
 
 pub mod acl;
+pub mod delegation;
 pub mod jaas;
 pub mod java_regex;
 pub mod kerberos;

@@ -2,7 +2,7 @@
 
 use std::fmt;
 use std::net::SocketAddr;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use axum::extract::ConnectInfo;
 use kafka_protocol::protocol::StrBytes;
@@ -45,6 +45,36 @@ pub(crate) struct ClientConnection {
     pub(crate) address: SocketAddr,
     /// The authenticated identity.
     pub(crate) identity: CallerIdentity,
+    /// Whether the client logged in with a delegation token.
+    pub(crate) is_token_login: bool,
+    /// The client's software, once ApiVersions has named it.
+    pub(crate) software: Arc<OnceLock<ClientSoftware>>,
+}
+
+/// The name and version of a client library (KIP-511).
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct ClientSoftware {
+    pub(crate) name: String,
+    pub(crate) version: String,
+}
+
+impl ClientSoftware {
+    pub(crate) fn new(name: &str, version: &str) -> Self {
+        Self {
+            name: printable(name),
+            version: printable(version),
+        }
+    }
+}
+
+/// A client's text for storage and display: its first 256 bytes, with `?` for each control character.
+pub(crate) fn printable(text: &str) -> String {
+    const MAX_BYTES: usize = 256;
+    let kept = text
+        .char_indices()
+        .take_while(|(at, letter)| at + letter.len_utf8() <= MAX_BYTES);
+    kept.map(|(_, letter)| if letter.is_control() { '?' } else { letter })
+        .collect()
 }
 
 /// The authenticated identity of a caller.
@@ -67,6 +97,8 @@ impl Caller {
             connection: Arc::new(ClientConnection {
                 listener: Arc::clone(listener),
                 address: peer_address(request),
+                is_token_login: false,
+                software: Arc::default(),
                 identity: admin::peer_of(request).map_or_else(
                     || CallerIdentity::Client(principal(request)),
                     CallerIdentity::Broker,
@@ -84,6 +116,8 @@ impl Caller {
                 listener: Arc::from(INTERNAL_PORT),
                 address: peer_address(request),
                 identity: CallerIdentity::Broker(id),
+                is_token_login: false,
+                software: Arc::default(),
             }),
             client_id: StrBytes::default(),
             quota_policy: QuotaViolationPolicy::Reject,
@@ -112,6 +146,7 @@ impl fmt::Display for Caller {
             listener,
             address,
             identity,
+            ..
         } = &*self.connection;
         write!(f, "{identity} at {address} on listener {listener}")?;
         if self.client_id.is_empty() {
@@ -141,6 +176,8 @@ mod tests {
             listener: "PLAINTEXT".into(),
             address: "10.0.0.7:4321".parse().expect("an address"),
             identity: CallerIdentity::Client(Principal::anonymous()),
+            is_token_login: false,
+            software: Arc::default(),
         };
         let caller = |client_id: &'static str| Caller {
             connection: Arc::new(connection.clone()),

@@ -15,6 +15,7 @@ use metadata::Endpoint;
 use metadata::configs::{NodeDefaults, ShareBrokerSettings, StreamsBrokerSettings};
 use protocol::{BrokerId, ClusterId};
 use security::acl::Authorizer;
+use security::delegation::DelegationTokenKey;
 use security::sasl::SaslSettings;
 use security::tls::{ClientAuth, TlsSettings};
 use transport::NodeSecurity;
@@ -305,6 +306,10 @@ pub struct BrokerConfig {
     pub replica_selector: ReplicaSelector,
     /// The authorizer (`authorizer.class.name`). Without one, every operation is allowed.
     pub authorizer: Option<Arc<Authorizer>>,
+    /// `delegation.token.secret.key`. Without it, delegation tokens are disabled.
+    pub delegation_token_key: Option<DelegationTokenKey>,
+    /// `telemetry.max.bytes`.
+    pub telemetry_max_bytes: usize,
     /// `ottla.metrics.names.public`: whether metrics whose labels name topics and groups can be scraped without an ACL.
     pub metric_names_public: bool,
     /// `max.request.partition.size.limit`: the maximum number of partitions in a DescribeTopicPartitions response.

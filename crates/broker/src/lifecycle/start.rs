@@ -26,6 +26,7 @@ use super::startup_ports::StartupHealthServer;
 use crate::clients::memory;
 use crate::clients::memory::ClientMemoryPool;
 use crate::clients::quotas::ClientQuotas;
+use crate::clients::telemetry::ClientTelemetry;
 use crate::config::BrokerConfig;
 use crate::context::BrokerContext;
 use crate::control_plane::clock::ClusterClock;
@@ -58,6 +59,7 @@ use crate::relay::write_markers;
 use crate::schema_cache::SchemaCache;
 use crate::service::hanging_monitor;
 use crate::service::schemas::follower;
+use crate::share::SharePartitionManager;
 use crate::tiered_storage::back_up_groups;
 use server::http;
 use server::http::{MetricsPage, RemovableMetricSeries};
@@ -330,8 +332,14 @@ impl CoreBrokerComponents {
             producer_ids: ProducerIdAllocator::start(me, self.broker_epoch.clone(), self.controller.clone()),
             config: Arc::clone(&self.config),
             quotas: ClientQuotas::new(self.images.clone()),
+            telemetry: ClientTelemetry::new(self.images.clone(), self.config.telemetry_max_bytes),
             memory: ClientMemoryPool::new(client_memory),
             fetch_sessions: FetchSessionCache::new(self.config.fetch_session_slots, client_memory / 4),
+            share: SharePartitionManager::new(
+                Arc::clone(&self.config),
+                self.images.clone(),
+                self.stop.child_token(),
+            ),
             figures: BrokerStatsCache::default(),
             diagnostics: BrokerDiagnostics::new(
                 Arc::clone(&self.config),
@@ -387,6 +395,7 @@ impl CoreBrokerComponents {
             .with(lags)
             .with(stray_series)
             .with(traffic)
+            .with(context.telemetry.clone())
     }
 
     /// Starts tracking whether this broker's replicas have rejoined the ISR since startup, and subscribes to the

@@ -317,6 +317,12 @@ impl AuthorizedMetadataView {
         self.caller_authorizer.may(&self.image, operation, resource)
     }
 
+    /// Whether an operation is allowed on a resource of any type.
+    pub(crate) fn may(&self, operation: Operation, resource_type: ResourceType, name: &str) -> bool {
+        self.caller_authorizer
+            .may(&self.image, operation, of(resource_type, name))
+    }
+
     /// Whether an operation is allowed on a group.
     pub(crate) fn may_with_group(&self, group: &str, operation: Operation) -> bool {
         let resource = of(ResourceType::Group, group);
@@ -394,6 +400,8 @@ impl AuthorizedMetadataView {
             listener: Arc::from("PLAINTEXT"),
             address: ([127, 0, 0, 1], 1).into(),
             identity: CallerIdentity::Client(security::Principal::anonymous()),
+            is_token_login: false,
+            software: Arc::default(),
         };
         let caller = Caller {
             connection: Arc::new(connection),

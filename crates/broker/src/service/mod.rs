@@ -10,6 +10,8 @@ mod forwarding;
 mod groups;
 mod records;
 pub(crate) mod schemas;
+mod share_consumption;
+mod telemetry;
 mod topics;
 mod transaction_admin;
 mod transactions;
@@ -18,6 +20,7 @@ pub(crate) use access::{
     AuthorizationGrant, AuthorizedMetadataView, AuthorizedTopic, CallerScopedBrokerService, ClusterNodesView,
 };
 pub(crate) use authorization::credentials::ScramCredentialInfo;
+pub(crate) use authorization::delegation_tokens::TokenWithHmac;
 pub(crate) use authorization::missing_permission::MissingPermission;
 pub(crate) use authorization::quotas::{QuotaFilter, QuotaFilterComponent, QuotaFilterStrictness};
 pub(crate) use cluster::NoMetadataYet;
@@ -33,7 +36,9 @@ pub(crate) use records::partition_offsets::LeaderOffsetLookup;
 pub(crate) use records::produce::{
     CooperativeYieldBudget, PartitionRecordsToProduce, ProduceOptions, ProducerTransaction,
 };
+pub(crate) use share_consumption::{ShareFetchParams, SharePartitionResult, ShareRequest, ShareResponse};
 pub(crate) use topics::configs::DescribeConfigsError;
+pub(crate) use topics::topic_ids::TopicNames;
 pub(crate) use topics::topic_ref::TopicRef;
 pub(crate) use transaction_admin::{MetadataFreshnessCheckMethod, TransactionAdmin};
 pub(crate) use transactions::hanging_monitor;

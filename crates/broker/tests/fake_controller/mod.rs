@@ -394,6 +394,13 @@ impl Controller for Services {
         Err(Status::unimplemented("not in these tests"))
     }
 
+    async fn alter_delegation_token(
+        &self,
+        _: Request<protocol::grpc::v1::AlterDelegationTokenRequest>,
+    ) -> Result<Response<protocol::grpc::v1::AlterDelegationTokenReply>, Status> {
+        Err(Status::unimplemented("not in these tests"))
+    }
+
     async fn alter_client_quotas(
         &self,
         _: Request<AlterClientQuotasRequest>,

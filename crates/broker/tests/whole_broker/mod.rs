@@ -64,6 +64,8 @@ pub(crate) fn config(controller: &FakeController, dir: &Path) -> BrokerConfig {
         connections: ConnectionLimits::default(),
         auto_create_topics: true,
         authorizer: None,
+        delegation_token_key: None,
+        telemetry_max_bytes: 1 << 20,
         metric_names_public: false,
         replica_selector: broker::config::ReplicaSelector::Leader,
         shared_listener: None,

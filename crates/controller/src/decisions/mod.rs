@@ -21,6 +21,7 @@ mod balancer;
 mod brokers;
 mod cluster_clock;
 mod configs;
+mod delegation_tokens;
 mod directories;
 mod disk_usage;
 mod drain;
@@ -59,6 +60,7 @@ pub use brokers::{
 };
 pub use cluster_clock::ClusterClock;
 pub use configs::{alter_configs, publish_agreed_defaults};
+pub use delegation_tokens::{alter_delegation_token, remove_expired_tokens};
 pub use directories::{assign_directories, fail_directories};
 pub use disk_usage::DiskUsage;
 pub use drain::{drain, resume};

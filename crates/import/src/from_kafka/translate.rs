@@ -111,12 +111,7 @@ pub(crate) fn translate(kafka: &KafkaMetadata, lineage: LineageId) -> Translated
     result.add_configs(kafka);
     result.add_acls(kafka);
     result.add_quotas(kafka);
-    if !kafka.delegation_tokens.is_empty() {
-        let count = kafka.delegation_tokens.len();
-        result.warnings.push(format!(
-            "{count} delegation tokens are not imported. Give their clients SCRAM users"
-        ));
-    }
+    result.add_delegation_tokens(kafka);
     result
 }
 
@@ -248,6 +243,24 @@ impl TranslatedMetadata {
                     acl.principal, acl.resource_name
                 )),
             }
+        }
+    }
+
+    /// Kafka derives a token's HMAC as Ottla does, so a token stays valid under the same secret key.
+    fn add_delegation_tokens(&mut self, kafka: &KafkaMetadata) {
+        for (id, token) in &kafka.delegation_tokens {
+            match metadata::DelegationToken::from_wire(token) {
+                Ok(token) if token.owner.is_user() => self.records.push(token.record()),
+                _ => self.warnings.push(format!(
+                    "delegation token {id:?} is not imported, because its owner or another of its principals is not of \
+                     the form User:NAME. Create a new token"
+                )),
+            }
+        }
+        if !kafka.delegation_tokens.is_empty() {
+            self.warnings.push(
+                "imported delegation tokens work only if every broker keeps Kafka's delegation.token.secret.key".to_owned(),
+            );
         }
     }
 

@@ -3,7 +3,7 @@
 //! A record is three varints (frame version 1, record type, record version) and a message in the flexible encoding.
 //! An unknown type or version is an error, because it may change the meaning of what is imported.
 
-use protocol::grpc::v1::Acl;
+use protocol::grpc::v1::{Acl, DelegationTokenRecord};
 use protocol::{BrokerId, DirectoryId, TopicId};
 use security::scram::ScramCredential;
 use uuid::Uuid;
@@ -72,7 +72,8 @@ pub(super) enum MetadataChange {
     },
     DelegationToken {
         id: String,
-        exists: bool,
+        /// `None` removes the token.
+        token: Option<DelegationTokenRecord>,
     },
     Feature(String, i16),
     NextProducerId(i64),
@@ -144,7 +145,7 @@ impl KraftRecord {
             (25, 0) => MetadataChange::AbortTransaction,
             (26, 0) => MetadataChange::DelegationToken {
                 id: input.string()?,
-                exists: false,
+                token: None,
             },
             (27, 0) => MetadataChange::RegisterController(broker(input)?),
             (28, 0) => MetadataChange::ClearElr(input.string()?),
@@ -262,12 +263,18 @@ fn partition_change(input: &mut FlexibleReader<'_>) -> Result<MetadataChange> {
 }
 
 fn delegation_token(input: &mut FlexibleReader<'_>) -> Result<MetadataChange> {
-    let _owner_and_requester = (input.string()?, input.string()?);
-    let _renewers = input.array(FlexibleReader::string)?;
-    let _three_timestamps = input.fixed::<24>()?;
+    let token = DelegationTokenRecord {
+        owner: input.string()?,
+        requester: input.string()?,
+        renewers: input.array(FlexibleReader::string)?,
+        issue_ms: input.i64()?,
+        max_ms: input.i64()?,
+        expiry_ms: input.i64()?,
+        token_id: input.string()?,
+    };
     Ok(MetadataChange::DelegationToken {
-        id: input.string()?,
-        exists: true,
+        id: token.token_id.clone(),
+        token: Some(token),
     })
 }
 

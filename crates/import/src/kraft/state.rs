@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use protocol::grpc::v1::Acl;
+use protocol::grpc::v1::{Acl, DelegationTokenRecord};
 use protocol::{BrokerId, DirectoryId, TopicId, TopicName};
 use security::scram::{ScramCredential, ScramMechanism};
 use uuid::Uuid;
@@ -97,7 +97,7 @@ pub struct KafkaMetadata {
     pub(crate) configs: BTreeMap<(i8, String), BTreeMap<String, String>>,
     pub(crate) acls: BTreeMap<Uuid, Acl>,
     pub(crate) quotas: BTreeMap<(QuotaEntityParts, String), f64>,
-    pub(crate) delegation_tokens: BTreeSet<String>,
+    pub(crate) delegation_tokens: BTreeMap<String, DelegationTokenRecord>,
     pub(crate) features: BTreeMap<String, i16>,
     pub(crate) next_producer_id: i64,
     /// Whether a migration from ZooKeeper has begun and not finished.
@@ -204,8 +204,11 @@ impl KafkaMetadata {
                 set(&mut self.scram, (user, mechanism), credential);
             }
             MetadataChange::Quota { entity, key, value } => set(&mut self.quotas, (entity, key), value),
-            MetadataChange::DelegationToken { id, exists: true } => _ = self.delegation_tokens.insert(id),
-            MetadataChange::DelegationToken { id, exists: false } => _ = self.delegation_tokens.remove(&id),
+            MetadataChange::DelegationToken {
+                id,
+                token: Some(token),
+            } => _ = self.delegation_tokens.insert(id, token),
+            MetadataChange::DelegationToken { id, token: None } => _ = self.delegation_tokens.remove(&id),
             MetadataChange::Feature(name, level) => {
                 set(&mut self.features, name, (level != 0).then_some(level));
             }

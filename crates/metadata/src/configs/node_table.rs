@@ -1339,6 +1339,14 @@ pub static NODE_CONFIGS: &[ConfigDef] = &[
         "Whether the broker asks the cloud's metadata service for the object store's credentials. It never does \
          unless this is `true`.",
     ),
+    live(
+        "ottla.tier.min.free.disk.percent",
+        ConfigType::Int,
+        "10",
+        ValidValues::Between(0, 100),
+        "While less than this percentage of a disk is free above its reserve, the broker deletes local copies of uploaded \
+         records before `local.retention.ms` and `local.retention.bytes` are reached. 0 disables this.",
+    ),
     fixed(
         "ottla.tier.region",
         ConfigType::String,

@@ -210,6 +210,8 @@ pub struct BrokerTierSettings {
     pub upload_interval: Duration,
     /// `ottla.tier.delete.delay.ms`.
     pub delete_delay: Duration,
+    /// `ottla.tier.min.free.disk.percent`.
+    pub min_free_disk_percent: u64,
     /// `remote.list.offsets.request.timeout.ms`.
     pub search_timeout: Duration,
     /// `remote.log.manager.copy.max.bytes.per.second`.
@@ -228,6 +230,7 @@ impl BrokerTierSettings {
             task_interval: duration("remote.log.manager.task.interval.ms"),
             upload_interval: duration("ottla.tier.upload.interval.ms"),
             delete_delay: duration("ottla.tier.delete.delay.ms"),
+            min_free_disk_percent: node_setting(image, node, "ottla.tier.min.free.disk.percent"),
             search_timeout: duration("remote.list.offsets.request.timeout.ms"),
             upload_bytes_per_second: node_setting(
                 image,

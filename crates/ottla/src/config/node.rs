@@ -14,6 +14,7 @@ use metadata::configs::{NodeDefaults, ShareBrokerSettings, StreamsBrokerSettings
 use properties::address::parse_address;
 use protocol::BrokerId;
 use security::acl::Authorizer;
+use security::delegation::DelegationTokenKey;
 use security::node::NodeSecuritySettings;
 use transport::NodeSecurity;
 
@@ -357,6 +358,11 @@ fn broker(
         },
         auto_create_topics: reader.flag("auto.create.topics.enable")?,
         authorizer: authorizer(reader)?.map(Arc::new),
+        delegation_token_key: reader
+            .secret("delegation.token.secret.key")
+            .filter(|secret| !secret.expose().trim().is_empty())
+            .map(DelegationTokenKey::new),
+        telemetry_max_bytes: reader.number("telemetry.max.bytes")?,
         metric_names_public: reader.flag("ottla.metrics.names.public")?,
         node_security: NodeSecurity::default(),
         max_partitions_described: reader.number("max.request.partition.size.limit")?,

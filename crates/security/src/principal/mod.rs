@@ -49,6 +49,11 @@ impl Principal {
         &self.0
     }
 
+    /// Whether the principal's type is `User`.
+    pub fn is_user(&self) -> bool {
+        self.0.split_once(':').is_some_and(|(kind, _)| kind == Self::USER)
+    }
+
     /// The name without the principal type.
     pub fn name(&self) -> &str {
         self.0.split_once(':').map_or(&self.0, |(_, name)| name)

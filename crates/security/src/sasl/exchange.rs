@@ -22,6 +22,13 @@ pub enum CredentialLookupRequest {
         /// The SCRAM mechanism.
         mechanism: ScramMechanism,
     },
+    /// The exchange needs a delegation token's SCRAM credential and a new nonce.
+    DelegationToken {
+        /// The token's id.
+        id: String,
+        /// The SCRAM mechanism.
+        mechanism: ScramMechanism,
+    },
     /// Check whether this is the user's password.
     Password {
         /// The user name.
@@ -45,12 +52,27 @@ pub enum CredentialLookupResult {
         /// The server's nonce: printable ASCII without commas, never used before.
         nonce: String,
     },
+    /// The token, or why it cannot be used, in response to [`CredentialLookupRequest::DelegationToken`].
+    DelegationToken(Result<DelegationTokenLogin, &'static str>),
     /// Whether the password is correct, in response to [`CredentialLookupRequest::Password`].
     Password(PasswordCheckResult),
     /// The result of validating an OAuth bearer token, in response to [`CredentialLookupRequest::Token`].
     Token(Result<Token, TokenError>),
     /// The result of verifying a Kerberos ticket, in response to [`CredentialLookupRequest::Ticket`].
     Ticket(Result<Box<SecurityContext>, KerberosError>),
+}
+
+/// The data for a SCRAM login with a valid delegation token.
+#[derive(Clone, Debug)]
+pub struct DelegationTokenLogin {
+    /// The credential that matches the token's HMAC.
+    pub credential: ScramCredential,
+    /// The server's nonce: printable ASCII without commas, never used before.
+    pub nonce: String,
+    /// The user name of the token's owner.
+    pub owner: String,
+    /// The time until the token expires.
+    pub valid_for: Duration,
 }
 
 /// Whether a password is the user's.
@@ -69,8 +91,9 @@ pub(super) enum SaslExchange {
     Initial(SaslMechanism),
     /// The user's credential is being looked up.
     LookingUpCredential(ScramServer),
-    /// The SCRAM challenge was sent, and the client must respond with its proof.
-    Challenged(Box<ScramChallenge>),
+    /// The SCRAM challenge was sent, and the client must respond with its proof. A login with a delegation token also has
+    /// the token's owner and remaining lifetime.
+    Challenged(Box<ScramChallenge>, Option<(String, Duration)>),
     /// This user's password is being checked.
     CheckingPassword(String),
     /// A token is being validated. `acts_for` is the authorization id, which may be empty.
@@ -104,6 +127,8 @@ pub(super) struct AuthenticatedUser {
     pub(super) last: Vec<u8>,
     /// The remaining lifetime of the credential, if it expires.
     pub(super) valid_for: Option<Duration>,
+    /// Whether the credential is a delegation token.
+    pub(super) is_delegated: bool,
 }
 
 impl SaslExchange {
@@ -119,12 +144,14 @@ impl SaslExchange {
                 Ok(ExchangeStep::LookUp(Self::CheckingPassword(user), lookup))
             }
             Self::Initial(SaslMechanism::Scram(mechanism)) => {
-                let server = ScramServer::begin(mechanism, message)?;
+                let (server, is_token) = ScramServer::begin_user_or_token(mechanism, message)?;
                 let user = server.user().to_owned();
-                Ok(ExchangeStep::LookUp(
-                    Self::LookingUpCredential(server),
-                    CredentialLookupRequest::Credential { user, mechanism },
-                ))
+                let lookup = if is_token {
+                    CredentialLookupRequest::DelegationToken { id: user, mechanism }
+                } else {
+                    CredentialLookupRequest::Credential { user, mechanism }
+                };
+                Ok(ExchangeStep::LookUp(Self::LookingUpCredential(server), lookup))
             }
             Self::Initial(SaslMechanism::OAuthBearer) => {
                 let BearerMessage { acts_for, token } = BearerMessage::read(message)?;
@@ -146,18 +173,21 @@ impl SaslExchange {
                 last: Vec::new(),
                 // As in Kafka, a connection outlives its ticket.
                 valid_for: None,
+                is_delegated: false,
             })),
-            Self::Challenged(challenge) => {
+            Self::Challenged(challenge, token) => {
                 let last = challenge
                     .prove(message)
                     .map_err(|why| LoginFailureReason::Scram {
                         user: Some(challenge.user().to_owned()),
                         why,
                     })?;
+                let (owner, valid_for) = token.unzip();
                 Ok(ExchangeStep::Authenticated(AuthenticatedUser {
-                    user: challenge.user().to_owned(),
+                    is_delegated: owner.is_some(),
+                    user: owner.unwrap_or_else(|| challenge.user().to_owned()),
                     last,
-                    valid_for: None,
+                    valid_for,
                 }))
             }
             Self::AwaitingRejectionAck(error) if message == bearer::FAILURE_ACK => {
@@ -190,9 +220,17 @@ impl SaslExchange {
                 let challenge = server.challenge(credential, &nonce);
                 let message = challenge.message().to_vec();
                 Ok(ExchangeStep::SendChallenge(
-                    Self::Challenged(Box::new(challenge)),
+                    Self::Challenged(Box::new(challenge), None),
                     message,
                 ))
+            }
+            (Self::LookingUpCredential(server), CredentialLookupResult::DelegationToken(token)) => {
+                // Token ids are random, so an early rejection does not help to guess one.
+                let token = token.map_err(LoginFailureReason::DelegationToken)?;
+                let challenge = server.challenge(token.credential, &token.nonce);
+                let message = challenge.message().to_vec();
+                let next = Self::Challenged(Box::new(challenge), Some((token.owner, token.valid_for)));
+                Ok(ExchangeStep::SendChallenge(next, message))
             }
             (
                 Self::CheckingPassword(user),
@@ -201,6 +239,7 @@ impl SaslExchange {
                 user,
                 last: Vec::new(),
                 valid_for: None,
+                is_delegated: false,
             })),
             (Self::CheckingPassword(user), CredentialLookupResult::Password(PasswordCheckResult::Wrong)) => {
                 Err(LoginFailureReason::Password { user })
@@ -213,6 +252,7 @@ impl SaslExchange {
                     user: token.subject,
                     last: Vec::new(),
                     valid_for: Some(token.valid_for),
+                    is_delegated: false,
                 }))
             }
             (Self::ValidatingToken { .. }, CredentialLookupResult::Token(Err(error))) => Ok(

@@ -76,6 +76,8 @@ pub enum LoginAction {
 pub struct AuthenticatedSession {
     /// The authenticated principal.
     pub principal: Principal,
+    /// Whether the client has ever logged in with a delegation token on this connection.
+    pub is_delegated: bool,
     mechanism: SaslMechanism,
     expires: Option<Instant>,
     renewed: Option<Instant>,
@@ -272,6 +274,7 @@ impl LoginStateMachine {
         let lifetime = limits.into_iter().flatten().min();
         self.session = Some(AuthenticatedSession {
             principal: principal.clone(),
+            is_delegated: proved.is_delegated || before.is_some_and(|before| before.is_delegated),
             mechanism,
             // An expiry that overflows the clock is treated as no expiry.
             expires: lifetime.and_then(|lifetime| now.checked_add(lifetime)),

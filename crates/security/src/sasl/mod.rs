@@ -13,7 +13,9 @@ mod settings;
 mod tests;
 mod token;
 
-pub use exchange::{CredentialLookupRequest, CredentialLookupResult, PasswordCheckResult};
+pub use exchange::{
+    CredentialLookupRequest, CredentialLookupResult, DelegationTokenLogin, PasswordCheckResult,
+};
 pub use login::{
     ApiVersionsSupport, AuthenticatedSession, LoginAction, LoginRequest, LoginStateMachine, SaslFraming,
 };

@@ -37,6 +37,9 @@ pub enum LoginFailureReason {
     /// An OAUTHBEARER token was rejected.
     #[error("token refused: {0}")]
     Token(TokenError),
+    /// A SCRAM login named a delegation token that cannot be used.
+    #[error("delegation token refused: {0}")]
+    DelegationToken(&'static str),
     /// A GSSAPI (Kerberos) authentication failed.
     #[error("Kerberos: {0}")]
     Kerberos(#[from] KerberosError),

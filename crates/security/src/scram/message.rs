@@ -40,6 +40,8 @@ pub(super) struct ClientFirst<'a> {
     pub(super) bare: &'a str,
     pub(super) user: String,
     pub(super) nonce: &'a str,
+    /// Whether `user` is the id of a delegation token, as Kafka's extension `tokenauth=true` says.
+    pub(super) is_token: bool,
 }
 
 /// SCRAM's client-final message: `c=binding,r=nonce,p=proof`.
@@ -134,12 +136,8 @@ impl<'a> ClientFirst<'a> {
             return Err(ScramError::Malformed("the user name is empty"));
         }
         let (client_nonce, extensions) = attribute(rest, "r=")?;
-        if extensions
-            .split(',')
-            .any(|extension| extension == "tokenauth=true")
-        {
-            return Err(ScramError::Unsupported("login with a delegation token"));
-        }
+        let mut extensions = extensions.split(',');
+        let is_token = extensions.any(|extension| extension.eq_ignore_ascii_case("tokenauth=true"));
         // An authorization id must equal the user name.
         let acts_for = match authzid.strip_prefix("a=") {
             Some(name) => unescape(name)?,
@@ -158,6 +156,7 @@ impl<'a> ClientFirst<'a> {
             bare,
             user,
             nonce: nonce(client_nonce)?,
+            is_token,
         })
     }
 }

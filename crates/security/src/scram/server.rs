@@ -41,16 +41,28 @@ impl std::fmt::Debug for ScramChallenge {
 }
 
 impl ScramServer {
-    /// Reads the client's first message.
+    /// Reads the client's first message, and rejects a login with a delegation token.
     pub fn begin(mechanism: ScramMechanism, message: &[u8]) -> Result<Self, ScramError> {
+        match Self::begin_user_or_token(mechanism, message)? {
+            (server, false) => Ok(server),
+            (_, true) => Err(ScramError::Unsupported("login with a delegation token")),
+        }
+    }
+
+    /// Reads the client's first message. Also returns whether [`Self::user`] is the id of a delegation token.
+    pub(crate) fn begin_user_or_token(
+        mechanism: ScramMechanism,
+        message: &[u8],
+    ) -> Result<(Self, bool), ScramError> {
         let first = ClientFirst::read(message)?;
-        Ok(Self {
+        let server = Self {
             mechanism,
             gs2_header: first.gs2_header.to_owned(),
             client_first_bare: first.bare.to_owned(),
             client_nonce: first.nonce.to_owned(),
             user: first.user,
-        })
+        };
+        Ok((server, first.is_token))
     }
 
     /// The user name that the client sent, which is not authenticated yet.

@@ -208,13 +208,26 @@ impl Admin for AdminService {
         let (service, reach) = (self.service(&request), self.reach(&request));
         let grant = service.authorize_cluster(Operation::Describe).map_err(denied)?;
         let id = BrokerId(request.get_ref().broker_id);
-        let diagnosis = if log_directories::targets_this_broker(&service, id, reach)? {
+        let mut diagnosis = if log_directories::targets_this_broker(&service, id, reach)? {
             service.diagnose(grant).await?
         } else {
             let mut peer = service.peer(id, QUERY_TIMEOUT).await?;
             peer.diagnose_broker(request.into_inner()).await?.into_inner()
         };
+        service.hide_share_windows(&mut diagnosis.stalled_share_windows);
         Ok(Response::new(diagnosis))
+    }
+
+    async fn describe_client_metrics(
+        &self,
+        request: Request<protocol::grpc::v1::DescribeClientMetricsRequest>,
+    ) -> Result<Response<protocol::grpc::v1::DescribeClientMetricsResponse>, Status> {
+        let (service, reach) = (self.service(&request), self.reach(&request));
+        Ok(Response::new(
+            service
+                .describe_client_metrics(request.into_inner(), reach)
+                .await?,
+        ))
     }
 
     async fn describe_cluster(

@@ -7,10 +7,11 @@ use std::time::{Duration, Instant, SystemTime};
 
 use rand::RngExt;
 use rand::distr::Alphanumeric;
+use security::delegation::DelegationTokenKey;
 use security::kerberos::{KerberosError, SecurityContext};
 use security::sasl::{
-    CredentialLookupRequest, CredentialLookupResult, PasswordCheckResult, SaslSettings, Token, TokenError,
-    verify_token,
+    CredentialLookupRequest, CredentialLookupResult, DelegationTokenLogin, PasswordCheckResult, SaslSettings,
+    Token, TokenError, verify_token,
 };
 use security::{Secret, scram};
 use server::login_failures::LoginFailures;
@@ -40,6 +41,7 @@ pub(crate) struct CredentialVerifier {
     images: MetadataImageStore,
     keys: Option<JwksCache>,
     kerberos: Option<Arc<KerberosAcceptor>>,
+    delegation_token_key: Option<DelegationTokenKey>,
     failures: LoginFailures,
     /// Limits concurrent password hashing to half of the cores. A hash takes milliseconds, and a burst of logins must
     /// not starve other clients.
@@ -52,6 +54,7 @@ impl CredentialVerifier {
     pub(crate) fn new(
         settings: SaslSettings,
         images: MetadataImageStore,
+        delegation_token_key: Option<DelegationTokenKey>,
     ) -> Result<Self, VerifierSetupError> {
         let keys = settings.oauth.as_ref().map(JwksCache::new).transpose()?;
         let kerberos = settings.kerberos.as_ref().map(|kerberos| {
@@ -65,6 +68,7 @@ impl CredentialVerifier {
             images,
             keys,
             kerberos,
+            delegation_token_key,
             failures: LoginFailures::default(),
             hashing: Semaphore::new((cores / 2).max(1)),
         })
@@ -90,6 +94,9 @@ impl CredentialVerifier {
                 credential: scram::credential_for(&self.images.current().scram_credentials, &user, mechanism),
                 nonce: nonce(),
             },
+            CredentialLookupRequest::DelegationToken { id, mechanism } => {
+                CredentialLookupResult::DelegationToken(self.delegation_token(id, mechanism).await)
+            }
             CredentialLookupRequest::Password { user, password } => CredentialLookupResult::Password(
                 self.check_with(SaslSettings::check_password, user, password)
                     .await,
@@ -101,6 +108,41 @@ impl CredentialVerifier {
                 CredentialLookupResult::Ticket(self.check_ticket(token).await.map(Box::new))
             }
         }
+    }
+
+    async fn delegation_token(
+        &self,
+        id: String,
+        mechanism: scram::ScramMechanism,
+    ) -> Result<DelegationTokenLogin, &'static str> {
+        let key = self
+            .delegation_token_key
+            .clone()
+            .ok_or("delegation.token.secret.key is not set on this broker")?;
+        let token = self
+            .images
+            .current()
+            .delegation_tokens
+            .get(&id)
+            .cloned()
+            .ok_or("the token does not exist")?;
+        let now_ms = i64::try_from(since_epoch().as_millis()).unwrap_or(i64::MAX);
+        if token.is_expired(now_ms) {
+            return Err("the token has expired");
+        }
+        let _permit = self
+            .hashing
+            .acquire()
+            .await
+            .expect("the semaphore is never closed");
+        let derive = move || key.credential(&id, mechanism, nonce().into_bytes());
+        let credential = tokio::task::spawn_blocking(derive).await;
+        Ok(DelegationTokenLogin {
+            credential: credential.expect("deriving a credential does not panic"),
+            nonce: nonce(),
+            owner: token.owner.name().to_owned(),
+            valid_for: Duration::from_millis(token.expiry_ms.min(token.max_ms).abs_diff(now_ms)),
+        })
     }
 
     async fn check_ticket(&self, token: Vec<u8>) -> Result<SecurityContext, KerberosError> {

@@ -1,12 +1,10 @@
 //! The table of Kafka APIs that this broker serves. It is the single source for ApiVersions, request dispatch, metric
 //! labels and `docs/protocol-support.md`.
 
-use std::collections::BTreeMap;
-use std::sync::LazyLock;
-
 use bytes::Bytes;
-use kafka_protocol::messages::ApiKey;
-use protocol::ErrorCode;
+use kafka_protocol::messages::ApiKey as CodecKey;
+use protocol::messages::Declared;
+use protocol::{ApiKey, ErrorCode};
 
 use super::RequestContext;
 use super::dispatch::{FatalRequestError, RequestDispatchFuture};
@@ -32,17 +30,11 @@ pub struct KafkaApi {
 pub(crate) type RequestHandlerFn =
     fn(RequestContext, Bytes) -> Result<RequestDispatchFuture, FatalRequestError>;
 
-/// API names by key.
-static NAMES: LazyLock<BTreeMap<i16, String>> = LazyLock::new(|| {
-    let name = |api: &KafkaApi| (api.key as i16, format!("{:?}", api.key));
-    APIS.iter().map(name).collect()
-});
-
 impl KafkaApi {
     /// Creates a table entry for an API that advertises and serves the versions `from` to `to`.
-    pub(crate) const fn new(key: ApiKey, from: i16, to: i16, begin: RequestHandlerFn) -> Self {
+    pub(crate) const fn new(key: CodecKey, from: i16, to: i16, begin: RequestHandlerFn) -> Self {
         Self {
-            key,
+            key: ApiKey::of(key),
             advertised_from: from,
             served_from: from,
             to,
@@ -50,9 +42,20 @@ impl KafkaApi {
         }
     }
 
+    /// Creates a table entry for an API that advertises and serves every declared version of the request `M`.
+    pub(crate) const fn declared<M: Declared>(begin: RequestHandlerFn) -> Self {
+        Self {
+            key: M::DECLARATION.key,
+            advertised_from: M::DECLARATION.min,
+            served_from: M::DECLARATION.min,
+            to: M::DECLARATION.max,
+            begin,
+        }
+    }
+
     /// Its name in Kafka's protocol guide, which is also the `request` label of its metrics.
     pub fn name(&self) -> &'static str {
-        NAMES.get(&(self.key as i16)).map_or("other", String::as_str)
+        self.key.name()
     }
 
     /// Counts a per-partition error in the metrics. Does nothing for `NONE`.
@@ -105,6 +108,10 @@ pub const APIS: &[KafkaApi] = &[
     handlers::describe_log_dirs::API,
     handlers::sasl_authenticate::API,
     handlers::create_partitions::API,
+    handlers::delegation_tokens::CREATE,
+    handlers::delegation_tokens::RENEW,
+    handlers::delegation_tokens::EXPIRE,
+    handlers::delegation_tokens::DESCRIBE,
     handlers::delete_groups::API,
     handlers::elect_leaders::API,
     handlers::incremental_alter_configs::API,
@@ -124,10 +131,23 @@ pub const APIS: &[KafkaApi] = &[
     handlers::list_transactions::API,
     handlers::consumer_group_heartbeat::API,
     handlers::consumer_group_describe::API,
+    handlers::telemetry::GET_SUBSCRIPTIONS,
+    handlers::telemetry::PUSH,
     handlers::list_config_resources::API,
     handlers::describe_topic_partitions::API,
+    handlers::share_group_heartbeat::API,
+    handlers::share_group_describe::API,
+    handlers::share_fetch::API,
+    handlers::share_acknowledge::API,
     handlers::add_raft_voter::API,
     handlers::remove_raft_voter::API,
+    handlers::streams_group_heartbeat::API,
+    handlers::streams_group_describe::API,
+    handlers::describe_share_group_offsets::API,
+    handlers::alter_share_group_offsets::API,
+    handlers::delete_share_group_offsets::API,
+    handlers::streams_group_topology_description_update::API,
+    handlers::unregister_controller::API,
 ];
 
 /// The API with this key, if it is served.

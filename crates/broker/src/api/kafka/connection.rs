@@ -9,8 +9,8 @@ use futures::{
     StreamExt,
     future::{BoxFuture, OptionFuture},
 };
-use kafka_protocol::{messages::ApiKey, protocol::StrBytes};
-use parking_lot::Mutex;
+use kafka_protocol::protocol::StrBytes;
+use protocol::ApiKey;
 use security::Principal;
 use storage::TransferMode;
 use tokio::time::{Instant, sleep_until, timeout_at};
@@ -23,7 +23,7 @@ use super::frame::FrameError;
 use super::frames::{FrameReader, RequestFrame};
 use super::handlers::api_versions;
 use super::login::{SaslAuthenticator, SaslLoginError};
-use super::rejected_batches::RejectedProduceBatches;
+use super::request::ConnectionState;
 use super::response_writer::ResponseWriter;
 use super::throttle::ThrottledRequest;
 use super::{EncodedResponse, RequestContext, dispatch, throttle};
@@ -132,6 +132,8 @@ async fn run(
         listener: Arc::clone(&info.listener),
         address: info.peer,
         identity: CallerIdentity::Client(principal.clone()),
+        is_token_login: false,
+        software: Arc::default(),
     });
     let transfer = stream
         .plain_socket()
@@ -152,8 +154,9 @@ async fn run(
         };
         principal = logged_in;
         Arc::make_mut(&mut client).identity = CallerIdentity::Client(principal.clone());
+        Arc::make_mut(&mut client).is_token_login = authenticator.is_token_login();
     }
-    let rejected_batches = Arc::default();
+    let connection = Arc::default();
     // Only the oldest request is polled. Later appends proceed independently, and responses stay in order.
     let mut in_flight: VecDeque<InFlightRequest> = VecDeque::new();
     let mut bytes_in_flight = 0;
@@ -193,13 +196,14 @@ async fn run(
                     if stop.run_until_cancelled(login).await.transpose()?.is_none() {
                         return Ok(());
                     }
+                    Arc::make_mut(&mut client).is_token_login = authenticator.is_token_login();
                     deadline = Instant::now() + idle;
                 }
                 (RequestOrUnsupportedApiVersions::Request(checked), None) => {
                     only_produce = checked.api.key == ApiKey::Produce;
                     let memory = std::mem::take(&mut memory);
-                    let refused = Arc::clone(&rejected_batches);
-                    starting = Some(start(&broker, &client, checked, memory, transfer, refused)?);
+                    let connection = Arc::clone(&connection);
+                    starting = Some(start(&broker, &client, checked, memory, transfer, connection)?);
                 }
                 (RequestOrUnsupportedApiVersions::UnknownApiVersions { correlation_id }, _) => {
                     let response =
@@ -300,7 +304,7 @@ fn start(
     checked: ValidatedRequestFrame,
     memory: MemoryReservation,
     transfer: TransferMode,
-    rejected_batches: Arc<Mutex<RejectedProduceBatches>>,
+    connection: Arc<ConnectionState>,
 ) -> Result<InOrderRequestDispatchFuture, FatalRequestError> {
     let ValidatedRequestFrame {
         api,
@@ -318,7 +322,7 @@ fn start(
         service: CallerScopedBrokerService::new(Arc::clone(broker), caller.clone()),
         key: api.key,
         transfer,
-        rejected_batches,
+        connection,
         version,
         correlation_id,
     };
@@ -400,7 +404,7 @@ async fn response(
     client: &Arc<ClientConnection>,
     checked: ValidatedRequestFrame,
 ) -> Result<Option<EncodedResponse>, FatalRequestError> {
-    let (memory, refused) = (MemoryReservation::default(), Arc::default());
-    let (_, pending) = start(broker, client, checked, memory, TransferMode::Copy, refused)?.await?;
+    let (memory, connection) = (MemoryReservation::default(), Arc::default());
+    let (_, pending) = start(broker, client, checked, memory, TransferMode::Copy, connection)?.await?;
     Ok(pending.await.1?.response)
 }

@@ -10,9 +10,10 @@ use std::time::Duration;
 use bytes::{BufMut, Bytes, BytesMut};
 use futures::StreamExt;
 use kafka_protocol::messages::{
-    ApiKey, SaslAuthenticateRequest, SaslAuthenticateResponse, SaslHandshakeRequest, SaslHandshakeResponse,
+    SaslAuthenticateRequest, SaslAuthenticateResponse, SaslHandshakeRequest, SaslHandshakeResponse,
 };
 use kafka_protocol::protocol::{Decodable, HeaderVersion, StrBytes};
+use protocol::ApiKey;
 use protocol::ErrorCode;
 use security::Principal;
 use security::sasl::{
@@ -124,6 +125,11 @@ impl SaslAuthenticator {
         self.login
             .session()
             .is_some_and(|session| session.is_expired(now))
+    }
+
+    /// Whether the client has logged in with a delegation token.
+    pub(super) fn is_token_login(&self) -> bool {
+        self.login.session().is_some_and(|session| session.is_delegated)
     }
 
     /// Whether this request starts re-authentication. Otherwise it is handled as a normal request.

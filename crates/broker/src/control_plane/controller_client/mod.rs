@@ -17,11 +17,11 @@ use protocol::grpc::v1::controller_client::ControllerClient as ControllerRpc;
 use protocol::grpc::v1::{
     AddVoterReply, AddVoterRequest, AllocateProducerIdsReply, AllocateProducerIdsRequest,
     AlterClientQuotasReply, AlterClientQuotasRequest, AlterConfigsReply, AlterConfigsRequest,
-    AlterMirrorReply, AlterMirrorRequest, AlterPartitionReassignmentsReply,
-    AlterPartitionReassignmentsRequest, AlterPartitionsReply, AlterPartitionsRequest,
-    AlterScramCredentialsReply, AlterScramCredentialsRequest, AlterTieringReply, AlterTieringRequest,
-    AssignDirectoriesReply, AssignDirectoriesRequest, ControllerReplyHeader, CreateAclsReply,
-    CreateAclsRequest, CreatePartitionsReply, CreatePartitionsRequest, CreateTopicsReply,
+    AlterDelegationTokenReply, AlterDelegationTokenRequest, AlterMirrorReply, AlterMirrorRequest,
+    AlterPartitionReassignmentsReply, AlterPartitionReassignmentsRequest, AlterPartitionsReply,
+    AlterPartitionsRequest, AlterScramCredentialsReply, AlterScramCredentialsRequest, AlterTieringReply,
+    AlterTieringRequest, AssignDirectoriesReply, AssignDirectoriesRequest, ControllerReplyHeader,
+    CreateAclsReply, CreateAclsRequest, CreatePartitionsReply, CreatePartitionsRequest, CreateTopicsReply,
     CreateTopicsRequest, DeleteAclsReply, DeleteAclsRequest, DeleteTopicsReply, DeleteTopicsRequest,
     DescribeBalanceReply, DescribeBalanceRequest, DescribeQuorumReply, DescribeQuorumRequest,
     DrainBrokerReply, DrainBrokerRequest, ElectLeadersReply, ElectLeadersRequest, PrepareShutdownReply,
@@ -147,6 +147,8 @@ calls! {
     delete_acls(DeleteAclsRequest) -> DeleteAclsReply, Never, OwnImage;
     /// Sets and removes users' credentials.
     alter_scram_credentials(AlterScramCredentialsRequest) -> AlterScramCredentialsReply, Never, OwnImage;
+    /// Creates, renews or expires a delegation token.
+    alter_delegation_token(AlterDelegationTokenRequest) -> AlterDelegationTokenReply, Never, OwnImage;
     /// Sets and removes quotas. Idempotent.
     alter_client_quotas(AlterClientQuotasRequest) -> AlterClientQuotasReply, Idempotent, OwnImage;
     /// Changes a mirror link and its topics. A change that has been made already has no effect.

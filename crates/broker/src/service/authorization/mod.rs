@@ -1,7 +1,8 @@
-//! Administration of ACLs, SCRAM credentials and client quotas.
+//! Administration of ACLs, SCRAM credentials, delegation tokens and client quotas.
 
 pub(crate) mod access_policy;
 pub(crate) mod acls;
 pub(crate) mod credentials;
+pub(crate) mod delegation_tokens;
 pub(crate) mod missing_permission;
 pub(crate) mod quotas;

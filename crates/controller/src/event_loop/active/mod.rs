@@ -95,6 +95,8 @@ pub(super) struct ActiveControllerState {
     /// Log directories whose failure this process has already logged.
     offline_dirs_reported: BTreeSet<(BrokerId, DirectoryId)>,
     disks: DiskUsage,
+    /// When expired delegation tokens are removed next.
+    token_check_at: MonotonicTime,
 }
 
 impl ActiveControllerState {
@@ -128,6 +130,7 @@ impl ActiveControllerState {
             effects: Vec::new(),
             offline_dirs_reported: BTreeSet::new(),
             disks: DiskUsage::awaiting(image),
+            token_check_at: now,
         };
         active.begin();
         active
@@ -184,6 +187,28 @@ impl ActiveControllerState {
             tracing::info!(partitions = outcome.reply, "electing preferred leaders");
         }
         self.take(outcome.records, CommitWaiter::Nobody);
+    }
+
+    /// Removes expired delegation tokens every `delegation.token.expiry.check.interval.ms`. It goes by the cluster time,
+    /// so that one clock that is ahead removes no token.
+    pub(super) fn remove_expired_tokens(&mut self, now: MonotonicTime, wall_ms: i64) {
+        if self.speculative.delegation_tokens.is_empty() || now < self.token_check_at {
+            return;
+        }
+        let Some(cluster_ms) = self.clocks.agreed_ms(&self.speculative, wall_ms, now) else {
+            return;
+        };
+        let key = "delegation.token.expiry.check.interval.ms";
+        self.token_check_at = now.plus(metadata::configs::node_setting(
+            &self.speculative,
+            &self.defaults,
+            key,
+        ));
+        let records = decisions::remove_expired_tokens(self.view(), cluster_ms);
+        if !records.is_empty() {
+            tracing::info!(tokens = records.len(), "removing expired delegation tokens");
+        }
+        self.take(records, CommitWaiter::Nobody);
     }
 
     /// Moves replicas off brokers that are gone or drained, and balances the others. Returns the balancer's report.
