@@ -17,6 +17,8 @@ impl GroupReply {
             Self::DescribeConsumer(reply) => is_final(reply.error_code),
             Self::Delete(reply) => is_final(reply.error_code),
             Self::ShareHeartbeat(reply) => is_final(reply.error_code),
+            Self::StreamsHeartbeat(reply) => is_final(reply.response.error_code),
+            Self::DescribeStreams(reply) => is_final(reply.error_code),
             Self::DescribeShare(reply) => is_final(reply.error_code),
             Self::DescribeShareOffsets(reply) => reply.as_ref().is_err_and(|error| is_final(error.code())),
             Self::AlterShareOffsets(reply) => is_final(reply.error_code),

@@ -178,13 +178,15 @@ impl GroupRequestHandler<'_> {
             GroupRequest::DescribeConsumer(group) => self.describe_consumer(&group),
             GroupRequest::List(filters) => self.list(&filters),
             GroupRequest::Delete(group) => self.delete(&group),
+            GroupRequest::StreamsHeartbeat(body) => self.streams_heartbeat(&body),
+            GroupRequest::DescribeStreams(group) => self.describe_streams(&group),
             GroupRequest::ShareHeartbeat(body) => self.share_heartbeat(&body),
             GroupRequest::DescribeShare(group) => self.describe_share(&group),
             GroupRequest::DescribeShareOffsets(group) => self.describe_share_offsets(&group),
             GroupRequest::AlterShareOffsets(body) => self.alter_share_offsets(&body),
             GroupRequest::DeleteShareOffsets(body) => self.delete_share_offsets(&body),
             GroupRequest::SyncShareWindows { group_id, operations } => {
-                self.sync_share_windows(&group_id, operations)
+                self.sync_share_windows(&group_id, operations);
             }
             GroupRequest::Import(import) if import.share_group => self.import_share_group(&import),
             GroupRequest::Import(import) => self.import(&import),
@@ -218,6 +220,7 @@ impl GroupRequestHandler<'_> {
         };
         if bootstraps {
             entry.downgrade_for_join(&join, &mut fx);
+            entry.end_empty_streams_group(&mut fx);
         }
         match &mut entry.group {
             Group::Classic(group) => group.join(&join, &mut fx),
@@ -225,6 +228,10 @@ impl GroupRequestHandler<'_> {
                 let member_id = body.member_id.clone();
                 let refused = replies::join_error(caller.api_version, member_id, ErrorCode::UnknownMemberId);
                 fx.respond_now(token, refused);
+            }
+            Group::Streams(group) if group.is_empty() => {
+                let (member_id, error) = (body.member_id.clone(), ErrorCode::UnknownMemberId);
+                fx.respond_now(token, replies::join_error(caller.api_version, member_id, error));
             }
             Group::Consumer(group) => group.join_classic(&join, &mut fx),
             _ => {
@@ -272,7 +279,8 @@ impl GroupRequestHandler<'_> {
         let (entry, mut fx) = self.group_or_new(group_id);
         let allowed = match &entry.group {
             Group::Classic(group) => group.check_commit(body, &mut fx),
-            Group::Consumer(group) => group.check_commit(version, body),
+            Group::Consumer(group) => group.check_commit(version, body, &fx.topics.view),
+            Group::Streams(group) => group.check_commit(version, body),
             Group::Share(_) => Err(ErrorCode::GroupIdNotFound),
         };
         if let Err(error) = allowed {
@@ -300,6 +308,7 @@ impl GroupRequestHandler<'_> {
         let allowed = match &entry.group {
             Group::Classic(_) | Group::Share(_) => Ok(()),
             Group::Consumer(consumers) => consumers.check_fetch(group),
+            Group::Streams(streams) => streams.check_fetch(group),
         };
         match allowed {
             Ok(()) => fx.respond_after_commit(token, entry.offsets.fetch(group, pending_policy)),
@@ -316,7 +325,7 @@ impl GroupRequestHandler<'_> {
         let group = &entry.group;
         let refused = match group {
             Group::Classic(group) => group.offset_delete_error(),
-            Group::Consumer(_) => None,
+            Group::Consumer(_) | Group::Streams(_) => None,
             Group::Share(_) => Some(ErrorCode::GroupIdNotFound),
         };
         let reply = match refused {
@@ -326,6 +335,7 @@ impl GroupRequestHandler<'_> {
                 let (changes, reply) = entry.offsets.delete(&group_id, body, |topic| match group {
                     Group::Classic(group) => group.is_subscribed_to(topic),
                     Group::Consumer(group) => group.is_subscribed_to(topic),
+                    Group::Streams(group) => group.is_subscribed_to(topic),
                     Group::Share(_) => false,
                 });
                 entry.write(changes, &mut fx);
@@ -372,6 +382,7 @@ impl GroupRequestHandler<'_> {
                 Group::Classic(group) => group.list(),
                 Group::Consumer(group) => group.list(),
                 Group::Share(group) => group.list(),
+                Group::Streams(group) => group.list(),
             })
         });
         let reply = GroupReply::List(Ok(groups.collect()));

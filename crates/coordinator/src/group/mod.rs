@@ -33,6 +33,7 @@ mod replies;
 mod request;
 mod shard;
 mod share;
+mod streams;
 mod subscription;
 #[cfg(test)]
 mod tests;
@@ -54,6 +55,7 @@ pub use request::{
 };
 pub use shard::GroupShard;
 pub use share::{PersistedShareGroupState, ShareOffset};
+pub use streams::{PersistedStreamsGroupState, StreamsHeartbeatReply, StreamsStatusCode};
 pub use subscription::{PatternError, TopicPattern};
 pub use topics::{TopicView, TopicsView};
 pub use views::{

@@ -79,13 +79,16 @@ fn needs_group_id(request: &GroupRequest) -> bool {
         | GroupRequest::CommitInTransaction { .. }
         | GroupRequest::DeleteOffsets(_)
         | GroupRequest::DescribeShare(_)
+        | GroupRequest::DescribeStreams(_)
         | GroupRequest::DescribeShareOffsets(_)
         | GroupRequest::AlterShareOffsets(_)
         | GroupRequest::DeleteShareOffsets(_)
         | GroupRequest::SyncShareWindows { .. }
         | GroupRequest::DescribeConsumer(_) => true,
         // These requests are validated separately, with an error message.
-        GroupRequest::ConsumerHeartbeat { .. } | GroupRequest::ShareHeartbeat(_) => false,
+        GroupRequest::ConsumerHeartbeat { .. }
+        | GroupRequest::ShareHeartbeat(_)
+        | GroupRequest::StreamsHeartbeat(_) => false,
         GroupRequest::CommitOffsets(_)
         | GroupRequest::FetchOffsets { .. }
         | GroupRequest::Describe(_)

@@ -18,12 +18,15 @@ use kafka_protocol::{
     },
     protocol::StrBytes,
 };
+use protocol::messages::streams_group_describe_response::DescribedGroup as DescribedStreamsGroup;
+use protocol::messages::streams_group_heartbeat_request::StreamsGroupHeartbeatRequest;
 use protocol::{
     ErrorCode,
     grpc::v1::{ShareWindowOperation, ShareWindowResult},
 };
 use uuid::Uuid;
 
+use super::streams::{self, StreamsHeartbeatReply};
 use super::{
     replies,
     share::{ShareOffset, refusals},
@@ -104,9 +107,9 @@ pub enum GroupRequest {
         /// The new member id, if one is needed.
         fresh_member_id: Uuid,
     },
-    /// OffsetCommit 2–9, with topics by name. The caller has already filtered out unknown topics.
+    /// OffsetCommit 2–10, with topics by name. The caller has already filtered out unknown topics.
     CommitOffsets(OffsetCommitRequest),
-    /// TxnOffsetCommit 0–5: an offset commit in a producer's transaction. The caller has already filtered out unknown
+    /// TxnOffsetCommit 0–6: an offset commit in a producer's transaction. The caller has already filtered out unknown
     /// topics.
     CommitInTransaction {
         /// The request.
@@ -115,7 +118,7 @@ pub enum GroupRequest {
         /// its transaction.
         writer: TransactionalProducerContext,
     },
-    /// One group of an OffsetFetch 1–9. Versions below 8 have only one group.
+    /// One group of an OffsetFetch 1–10. Versions below 8 have only one group.
     FetchOffsets {
         /// The offsets to fetch. A null topic list selects all of the group's offsets.
         group: OffsetFetchRequestGroup,
@@ -131,7 +134,7 @@ pub enum GroupRequest {
     DescribeConsumer(messages::GroupId),
     /// ListGroups 0–5, for the groups stored in this `__consumer_offsets` partition.
     List(ListGroupsRequest),
-    /// One group of a DeleteGroups 0–2.
+    /// One group of a DeleteGroups 0–3.
     Delete(messages::GroupId),
     /// ShareGroupHeartbeat 1.
     ShareHeartbeat(ShareGroupHeartbeatRequest),
@@ -150,6 +153,10 @@ pub enum GroupRequest {
         /// The operations, which are performed in order and succeed or fail independently.
         operations: Vec<ShareWindowOperation>,
     },
+    /// StreamsGroupHeartbeat 0–1.
+    StreamsHeartbeat(Box<StreamsGroupHeartbeatRequest>),
+    /// One group of a StreamsGroupDescribe 0–1.
+    DescribeStreams(StrBytes),
     /// A group that a mirror link copies from its source.
     Import(super::ImportGroup),
 }
@@ -195,6 +202,10 @@ pub enum GroupReply {
     DeleteShareOffsets(DeleteShareGroupOffsetsResponse),
     /// One result per operation, even if the whole request was rejected.
     SyncShareWindows(Vec<ShareWindowResult>),
+    /// StreamsGroupHeartbeat.
+    StreamsHeartbeat(Box<StreamsHeartbeatReply>),
+    /// One group's part of StreamsGroupDescribe.
+    DescribeStreams(DescribedStreamsGroup),
     /// The result of an import. A group that has members here gets NON_EMPTY_GROUP.
     Import(ErrorCode),
 }
@@ -224,6 +235,8 @@ impl GroupRequest {
             Self::AlterShareOffsets(_) => refusals::alter_offsets(error.into()),
             Self::DeleteShareOffsets(_) => refusals::delete_offsets(error.into()),
             Self::SyncShareWindows { operations, .. } => refusals::windows(operations.len(), error),
+            Self::StreamsHeartbeat(_) => streams::heartbeat_error(error, None),
+            Self::DescribeStreams(group) => streams::describe_error(group, error, None),
             Self::Import(_) => GroupReply::Import(error),
         }
     }
@@ -271,6 +284,8 @@ impl GroupRequest {
             Self::AlterShareOffsets(body) => Some(&body.group_id),
             Self::DeleteShareOffsets(body) => Some(&body.group_id),
             Self::SyncShareWindows { group_id, .. } => Some(group_id),
+            Self::StreamsHeartbeat(body) => Some(&body.group_id),
+            Self::DescribeStreams(group) => Some(group),
             Self::Import(import) => Some(&import.group_id),
             Self::List(_) => None,
         }
@@ -287,6 +302,7 @@ impl GroupRequest {
             | Self::CommitInTransaction { .. }
             | Self::DeleteOffsets(_)
             | Self::ShareHeartbeat(_)
+            | Self::StreamsHeartbeat(_)
             | Self::AlterShareOffsets(_)
             | Self::DeleteShareOffsets(_)
             | Self::SyncShareWindows { .. }
@@ -297,6 +313,7 @@ impl GroupRequest {
             | Self::Describe(_)
             | Self::DescribeConsumer(_)
             | Self::DescribeShare(_)
+            | Self::DescribeStreams(_)
             | Self::DescribeShareOffsets(_)
             | Self::List(_) => false,
         }

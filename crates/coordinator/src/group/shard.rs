@@ -17,6 +17,7 @@ use super::{
     records::{GroupStateChange, OffsetKey, RecordError},
     request::{DeferredGroupResponse, GroupCoordinatorResult},
     share::{ShareGroup, StateEpochs},
+    streams::StreamsGroup,
     timers::{TimerKey, TimerQueue},
     topics::TopicsView,
     views::GroupKind,
@@ -32,6 +33,8 @@ pub(super) enum Group {
     Consumer(ConsumerGroup),
     /// A group that uses ShareGroupHeartbeat (KIP-932). It has no committed offsets.
     Share(ShareGroup),
+    /// A group that uses StreamsGroupHeartbeat (KIP-1071).
+    Streams(StreamsGroup),
 }
 
 impl Group {
@@ -40,6 +43,7 @@ impl Group {
             Self::Classic(_) => GroupKind::Classic,
             Self::Consumer(_) => GroupKind::Consumer,
             Self::Share(_) => GroupKind::Share,
+            Self::Streams(_) => GroupKind::Streams,
         }
     }
 
@@ -49,6 +53,7 @@ impl Group {
             Self::Classic(group) => group.state().name(),
             Self::Consumer(group) => group.state().name(),
             Self::Share(group) => group.state_name(),
+            Self::Streams(group) => group.state_name(),
         }
     }
 
@@ -58,6 +63,7 @@ impl Group {
             Self::Classic(group) => group.members(),
             Self::Consumer(group) => group.members(),
             Self::Share(group) => group.members(),
+            Self::Streams(group) => group.members(),
         }
     }
 
@@ -67,6 +73,7 @@ impl Group {
             Self::Classic(group) => group.is_vacant(),
             Self::Consumer(group) => group.is_vacant(),
             Self::Share(group) => group.is_vacant(),
+            Self::Streams(group) => group.is_vacant(),
         }
     }
 }
@@ -121,6 +128,19 @@ impl GroupWithOffsets {
                     self.group = Group::Consumer(group);
                 }
             }
+            (GroupStateChange::Streams(id, change), Group::Streams(group)) => {
+                group.apply(change);
+                if group.is_vacant() {
+                    self.group = Group::Classic(ClassicGroup::new(id));
+                }
+            }
+            (GroupStateChange::Streams(id, change), _) => {
+                if !change.is_tombstone() {
+                    let mut group = StreamsGroup::new(id);
+                    group.apply(change);
+                    self.group = Group::Streams(group);
+                }
+            }
             (GroupStateChange::Share(id, change), Group::Share(group)) => {
                 group.apply(change);
                 if group.is_vacant() {
@@ -155,6 +175,7 @@ impl GroupWithOffsets {
             Group::Classic(_) => {}
             Group::Consumer(group) => changes.extend(group.deletion()),
             Group::Share(group) => changes.extend(group.deletion()),
+            Group::Streams(group) => changes.extend(group.deletion()),
         }
         changes
     }
@@ -164,6 +185,7 @@ impl GroupWithOffsets {
         match &self.group {
             Group::Classic(group) => group.is_empty(),
             Group::Share(group) => group.is_empty(),
+            Group::Streams(group) => group.is_empty(),
             Group::Consumer(group) => group.is_empty(),
         }
     }
@@ -172,6 +194,7 @@ impl GroupWithOffsets {
     fn is_abandoned(&self) -> bool {
         match &self.group {
             Group::Classic(group) => group.is_abandoned(),
+            Group::Streams(group) => group.is_empty(),
             // As in Kafka, a share group never expires.
             Group::Share(_) => false,
             Group::Consumer(group) => group.is_empty(),
@@ -264,6 +287,7 @@ impl GroupShard {
                 Group::Classic(group) => group.loaded(&mut fx),
                 Group::Consumer(group) => group.loaded(&mut fx),
                 Group::Share(group) => group.loaded(&mut fx),
+                Group::Streams(group) => group.loaded(&mut fx),
             }
         }
         fx.schedule(
@@ -287,6 +311,7 @@ impl GroupShard {
                     self.on_group(now, &id, &mut outcome, |entry, fx| match &mut entry.group {
                         Group::Classic(group) => group.session_expired(&member, fx),
                         Group::Share(group) => group.remove_member(&member, fx),
+                        Group::Streams(group) => group.remove_member(&member, fx),
                         Group::Consumer(group) => {
                             if group.has_member(member.as_str()) {
                                 entry.remove_members(&[member], fx);
@@ -301,6 +326,11 @@ impl GroupShard {
                     self.on_classic(now, &id, &mut outcome, ClassicGroup::on_sync_timeout);
                 }
                 TimerKey::Revocation(id, member) => {
+                    self.on_group(now, &id, &mut outcome, |entry, fx| {
+                        if let Group::Streams(group) = &mut entry.group {
+                            group.remove_member(&member, fx);
+                        }
+                    });
                     self.on_member_timeout(now, &id, member, &mut outcome, ConsumerGroup::is_revoking);
                 }
                 TimerKey::MemberJoin(id, member) | TimerKey::MemberSync(id, member) => {
@@ -386,6 +416,7 @@ impl GroupShard {
                 entry.offsets.expiry(id, |topic, offset| match group {
                     Group::Classic(group) => group.has_expired(topic, offset, now_ms, retention_ms),
                     Group::Consumer(group) => group.has_expired(topic, offset, now_ms, retention_ms),
+                    Group::Streams(group) => group.has_expired(topic, offset, now_ms, retention_ms),
                     Group::Share(_) => false,
                 })
             });

@@ -13,7 +13,7 @@ pub(super) enum TimerKey {
     Join(GroupId),
     /// The deadline for the members of a new generation to sync.
     Sync(GroupId),
-    /// The deadline for a consumer group member to revoke partitions.
+    /// The deadline for a consumer group member to revoke partitions, or for a streams group member to revoke tasks.
     Revocation(GroupId, MemberId),
     /// The deadline for a classic member of a consumer group to rejoin.
     MemberJoin(GroupId, MemberId),

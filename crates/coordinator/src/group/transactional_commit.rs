@@ -16,6 +16,9 @@ use super::{
 };
 use crate::runtime::CoordinatorRecord;
 
+/// The first TxnOffsetCommit version that can return GROUP_ID_NOT_FOUND and STALE_MEMBER_EPOCH (KIP-1319).
+const NEWER_ERRORS_VERSION: i16 = 6;
+
 impl GroupShard {
     /// Applies one record from the log that is part of a producer's transaction.
     ///
@@ -62,12 +65,19 @@ impl GroupRequestHandler<'_> {
             .groups
             .get(body.group_id.as_str())
             .map(|entry| &entry.group);
+        let knows_newer_errors = self.caller.api_version >= NEWER_ERRORS_VERSION;
         let allowed = match group {
             Some(Group::Classic(group)) => group.check_transactional_commit(body),
-            Some(Group::Consumer(group)) => group.check_transactional_commit(body),
+            Some(Group::Consumer(group)) => group.check_transactional_commit(body, &self.shard.topics.view),
+            Some(Group::Streams(group)) => group.check_transactional_commit(body),
             Some(Group::Share(_)) => Err(ErrorCode::GroupIdNotFound),
+            None if body.generation_id >= 0 && knows_newer_errors => Err(ErrorCode::GroupIdNotFound),
             None if body.generation_id >= 0 => Err(ErrorCode::IllegalGeneration),
             None => Ok(()),
+        };
+        let allowed = match allowed {
+            Err(ErrorCode::StaleMemberEpoch) if !knows_newer_errors => Err(ErrorCode::IllegalGeneration),
+            allowed => allowed,
         };
         let mut fx = self.fx();
         if let Err(error) = allowed {

@@ -12,6 +12,7 @@ use super::{
     records::{GroupMetadata, OffsetValue},
     shard::{Group, GroupShard},
     share::PersistedShareGroupState,
+    streams::PersistedStreamsGroupState,
     topics::TopicsView,
 };
 
@@ -98,6 +99,8 @@ pub struct GroupSnapshot {
     pub consumer: Option<PersistedConsumerGroupState>,
     /// All records of a share group.
     pub share: Option<PersistedShareGroupState>,
+    /// All records of a streams group.
+    pub streams: Option<PersistedStreamsGroupState>,
     /// The committed offsets.
     pub offsets: BTreeMap<(Arc<str>, PartitionIndex), OffsetValue>,
     /// The pending transactional offsets, ordered by partition.
@@ -139,6 +142,7 @@ impl Group {
             }
             // A share group stores a start offset with its first fetch, and has no lag before that.
             Self::Share(_) => {}
+            Self::Streams(group) => assigned = group.consumed_partitions(topics),
             Self::Consumer(group) => {
                 let held = group.held_partitions().into_iter();
                 assigned.extend(held.filter_map(|(id, partitions)| {
@@ -215,6 +219,7 @@ impl GroupShard {
                 Group::Classic(group) => snapshot.group = group.recorded().cloned(),
                 Group::Consumer(group) => snapshot.consumer = Some(group.records().clone()),
                 Group::Share(group) => snapshot.share = Some(group.records().clone()),
+                Group::Streams(group) => snapshot.streams = Some(group.records().clone()),
             }
             (snapshot != GroupSnapshot::default()).then(|| (id.clone(), snapshot))
         });

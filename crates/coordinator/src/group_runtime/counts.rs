@@ -1,6 +1,6 @@
 //! The group coordinator's counters for rebalances, commits and records.
 
-use crate::group::records::new_targets;
+use crate::group::records::{new_targets, new_task_targets};
 use crate::group::{GroupKind, GroupReply};
 use crate::metric_names;
 use crate::runtime::CoordinatorRecord;
@@ -11,6 +11,10 @@ pub(super) fn appended(records: &[CoordinatorRecord]) {
     let targets = new_targets(records);
     if targets > 0 {
         rebalanced(GroupKind::Consumer, targets);
+    }
+    let task_targets = new_task_targets(records);
+    if task_targets > 0 {
+        rebalanced(GroupKind::Streams, task_targets);
     }
 }
 

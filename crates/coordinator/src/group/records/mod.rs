@@ -25,6 +25,8 @@ pub use group_metadata::{GroupMetadata, MemberMetadata};
 pub use offset_commit::{OffsetKey, OffsetValue};
 pub use share::{ShareGroupChange, ShareGroupMetadata, ShareMember, ShareWindowRecord};
 
+pub use super::streams::records::StreamsGroupChange;
+
 use super::ids::GroupId;
 pub use crate::runtime::CoordinatorRecord;
 use crate::wire::{WireError, WireReader, WireWriter};
@@ -60,6 +62,11 @@ pub enum RecordError {
     ShareWindow,
 }
 
+/// Whether a key has one of Ottla's own record types, which Kafka skips.
+pub fn is_own_key(key: &[u8]) -> bool {
+    WireReader::new(key).i16().is_ok_and(|version| version >= 1000)
+}
+
 /// Counts the new target assignments of KIP-848 groups in these records.
 pub fn new_targets(records: &[CoordinatorRecord]) -> u64 {
     /// The encoded key version of `ConsumerGroupTargetAssignmentMetadataKey`.
@@ -67,6 +74,13 @@ pub fn new_targets(records: &[CoordinatorRecord]) -> u64 {
     let begins =
         |record: &&CoordinatorRecord| record.key.starts_with(&TARGET_EPOCH) && record.value.is_some();
     records.iter().filter(begins).count() as u64
+}
+
+/// Counts the new target assignments of streams groups in these records.
+pub fn new_task_targets(records: &[CoordinatorRecord]) -> u64 {
+    let key = super::streams::records::TARGET_EPOCH.to_be_bytes();
+    let completes = |record: &&CoordinatorRecord| record.key.starts_with(&key) && record.value.is_some();
+    records.iter().filter(completes).count() as u64
 }
 
 /// A decoded record: a change to the state of one key.
@@ -80,6 +94,8 @@ pub enum GroupStateChange {
     Consumer(GroupId, ConsumerGroupChange),
     /// A record of a share group was changed.
     Share(GroupId, ShareGroupChange),
+    /// A record of a streams group was changed.
+    Streams(GroupId, StreamsGroupChange),
 }
 
 impl GroupStateChange {
@@ -87,7 +103,10 @@ impl GroupStateChange {
     pub fn group(&self) -> &GroupId {
         match self {
             Self::Offset(key, _) => &key.group,
-            Self::Classic(group, _) | Self::Consumer(group, _) | Self::Share(group, _) => group,
+            Self::Classic(group, _)
+            | Self::Consumer(group, _)
+            | Self::Share(group, _)
+            | Self::Streams(group, _) => group,
         }
     }
 
@@ -120,6 +139,13 @@ impl GroupStateChange {
                     ShareGroupChange::decode(version, reader, value)?,
                 ))
             }
+            _ if StreamsGroupChange::has_key(version) => {
+                let group = GroupId::from(reader.string()?);
+                Ok(Self::Streams(
+                    group,
+                    StreamsGroupChange::decode(version, reader, value)?,
+                ))
+            }
             _ => Err(RecordError::UnsupportedKey(version)),
         }
     }
@@ -148,6 +174,7 @@ impl GroupStateChange {
                 change.encode_value()
             }
             Self::Share(group, change) => change.encode(group, &mut key),
+            Self::Streams(group, change) => change.encode(group, &mut key),
         };
         CoordinatorRecord {
             key: key.finish(),

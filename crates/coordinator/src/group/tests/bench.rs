@@ -75,6 +75,8 @@ pub(super) fn error_of(reply: &GroupReply) -> ErrorCode {
         GroupReply::List(Err(error)) | GroupReply::Import(error) => error.code(),
         GroupReply::Delete(reply) => reply.error_code,
         GroupReply::ShareHeartbeat(reply) => reply.error_code,
+        GroupReply::StreamsHeartbeat(reply) => reply.response.error_code,
+        GroupReply::DescribeStreams(reply) => reply.error_code,
         GroupReply::DescribeShare(reply) => reply.error_code,
         GroupReply::DescribeShareOffsets(reply) => reply.as_ref().map_or_else(|error| error.code(), |_| 0),
         GroupReply::AlterShareOffsets(reply) => reply.error_code,
@@ -513,6 +515,9 @@ fn compare_at_rest(wrote: &GroupShard, replayed: &GroupShard) {
             (Group::Share(wrote), Group::Share(replayed)) => {
                 assert_eq!(wrote.records(), replayed.records(), "{id}");
             }
+            (Group::Streams(wrote), Group::Streams(replayed)) => {
+                assert_eq!(wrote.records(), replayed.records(), "{id}");
+            }
             (wrote, replayed) => panic!("{id} has another protocol: {wrote:#?}, {replayed:#?}"),
         }
     }
@@ -535,6 +540,8 @@ fn check_barrier(response: &DeferredGroupResponse) {
         | GroupReply::List(_)
         | GroupReply::ShareHeartbeat(_)
         | GroupReply::DescribeShare(_)
+        | GroupReply::StreamsHeartbeat(_)
+        | GroupReply::DescribeStreams(_)
         | GroupReply::DescribeShareOffsets(_)
         | GroupReply::AlterShareOffsets(_)
         | GroupReply::DeleteShareOffsets(_)
@@ -575,6 +582,15 @@ fn encode(reply: &GroupReply, version: i16) {
             Ok(())
         }
         GroupReply::ShareHeartbeat(reply) => reply.encode(&mut bytes, version),
+        GroupReply::StreamsHeartbeat(reply) => reply.response.encode(&mut bytes, version),
+        GroupReply::DescribeStreams(reply) => {
+            let response =
+                protocol::messages::streams_group_describe_response::StreamsGroupDescribeResponse {
+                    groups: vec![reply],
+                    throttle_time_ms: 0,
+                };
+            response.encode(&mut bytes, version)
+        }
         GroupReply::DescribeShare(reply) => reply.encode(&mut bytes, version),
         GroupReply::AlterShareOffsets(reply) => reply.encode(&mut bytes, version),
         GroupReply::DeleteShareOffsets(reply) => reply.encode(&mut bytes, version),
