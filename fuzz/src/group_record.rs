@@ -9,10 +9,12 @@ use coordinator::group::{
     records::{
         ClassicProtocols, ConsumerGroupChange, ConsumerGroupMetadata, CurrentAssignment, GroupMetadata,
         GroupStateChange, MemberMetadata, MemberState, MemberSubscription, OffsetKey, OffsetValue,
-        PartitionMetadata, ResolvedPattern, SupportedProtocol, TopicMetadata,
+        PartitionMetadata, ResolvedPattern, ShareGroupChange, ShareGroupMetadata, ShareMember,
+        ShareWindowRecord, SupportedProtocol, TopicMetadata,
     },
 };
-use protocol::{LeaderEpoch, Offset, PartitionIndex, TopicId};
+use protocol::grpc::v1::{ShareRange, ShareRecordState, StoredShareWindow};
+use protocol::{LeaderEpoch, Offset, PartitionIndex, TopicId, TopicPartition};
 
 /// A record's key and value.
 type Record<'a> = (&'a [u8], Option<&'a [u8]>);
@@ -220,7 +222,8 @@ pub fn seeds() -> Vec<(String, Vec<u8>)> {
         ));
     }
     let stable = stable();
-    let lives: [(&str, Vec<Vec<u8>>); 4] = [
+    let lives: [(&str, Vec<Vec<u8>>); 5] = [
+        ("share-group", share_group()),
         ("consumer-group", consumer_group(false)),
         ("consumer-group-with-classic-member", consumer_group(true)),
         (
@@ -248,6 +251,42 @@ pub fn seeds() -> Vec<(String, Vec<u8>)> {
         seeds.push((name.to_owned(), records.concat()));
     }
     seeds
+}
+
+/// A share group with one member and one window.
+fn share_group() -> Vec<Vec<u8>> {
+    let partition = TopicPartition::new(TopicId(uuid::Uuid::from_u128(7)), PartitionIndex(0));
+    let member = ShareMember {
+        epoch: GroupEpoch(1),
+        topics: ["topic".into()].into(),
+        assigned: [(partition.topic_id, [partition.partition].into())].into(),
+        ..ShareMember::default()
+    };
+    let range = ShareRange {
+        first_offset: 301,
+        last_offset: 500,
+        state: ShareRecordState::Acknowledged.into(),
+        delivery_count: 2,
+    };
+    let window = ShareWindowRecord {
+        topic: "topic".into(),
+        state_epoch: 3,
+        leader_epoch: Some(LeaderEpoch(7)),
+        sequence: 1,
+        window: Some(StoredShareWindow {
+            start_offset: 300,
+            ranges: vec![range],
+        }),
+    };
+    let changes = [
+        ShareGroupChange::Group(Some(ShareGroupMetadata::default())),
+        ShareGroupChange::Member("member".into(), Some(member.into())),
+        ShareGroupChange::Window(partition, Some(window.into())),
+    ];
+    let records = changes.map(|change| GroupStateChange::Share("group".into(), change).encode());
+    records
+        .map(|record| framed(&record.key, record.value.as_deref()))
+        .into()
 }
 
 fn consumer_record(change: ConsumerGroupChange) -> Vec<u8> {
@@ -289,6 +328,7 @@ fn consumer_group(with_classic: bool) -> Vec<Vec<u8>> {
         } else {
             partitions(revoking)
         },
+        ..CurrentAssignment::default()
     };
     let revoking = current(4, MemberState::UnrevokedPartitions, &[0], &[1]);
     let waiting = current(5, MemberState::UnreleasedPartitions, &[2], &[]);

@@ -9,10 +9,10 @@ use std::time::{Duration, Instant};
 
 use bytes::{Bytes, BytesMut};
 use kafka_protocol::messages::{
-    ApiKey, ApiVersionsRequest, RequestHeader, SaslAuthenticateRequest, SaslHandshakeRequest,
+    ApiVersionsRequest, RequestHeader, SaslAuthenticateRequest, SaslHandshakeRequest,
 };
 use kafka_protocol::protocol::{Decodable, Encodable, HeaderVersion, StrBytes};
-use protocol::guard;
+use protocol::{ApiKey, guard};
 use security::kerberos::KerberosError;
 use security::sasl::{
     ApiVersionsSupport, CredentialLookupRequest, CredentialLookupResult, LoginAction, LoginFailureReason,

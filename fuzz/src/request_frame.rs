@@ -1,11 +1,9 @@
 //! A request frame as it comes from a client, without its length prefix.
 
 use bytes::Bytes;
-use kafka_protocol::{
-    messages::{self, ApiKey},
-    protocol::Decodable,
-};
-use protocol::guard;
+use kafka_protocol::{messages, protocol::Decodable};
+use protocol::messages::{DECLARATIONS, Direction};
+use protocol::{ApiKey, guard};
 
 /// The guard takes any bytes, and what it accepts decodes.
 ///
@@ -16,8 +14,19 @@ pub fn run(frame: &[u8]) {
         return;
     };
     let body = &frame[body_at..];
-    if guard::check_body(header.api_key, header.api_version, body).is_ok() {
-        decode(header.api_key, header.api_version, Bytes::copy_from_slice(body));
+    let (key, version) = (header.api_key, header.api_version);
+    if guard::check_body(key, version, body).is_err() {
+        return;
+    }
+    let body = Bytes::copy_from_slice(body);
+    let declared = DECLARATIONS.iter().find(|declared| {
+        declared.key == key
+            && declared.direction == Direction::Request
+            && declared.versions().contains(&version)
+    });
+    match declared {
+        Some(declared) => drop((declared.recode)(version, body).expect("the guard accepted it")),
+        None => decode(key, version, body),
     }
 }
 
@@ -37,7 +46,6 @@ macro_rules! decoders {
 decoders! {
     Produce => ProduceRequest,
     Fetch => FetchRequest,
-    ListOffsets => ListOffsetsRequest,
     Metadata => MetadataRequest,
     OffsetCommit => OffsetCommitRequest,
     OffsetFetch => OffsetFetchRequest,
@@ -48,7 +56,6 @@ decoders! {
     SyncGroup => SyncGroupRequest,
     DescribeGroups => DescribeGroupsRequest,
     ListGroups => ListGroupsRequest,
-    ApiVersions => ApiVersionsRequest,
     CreateTopics => CreateTopicsRequest,
     DeleteTopics => DeleteTopicsRequest,
     DeleteRecords => DeleteRecordsRequest,
@@ -57,12 +64,10 @@ decoders! {
     DescribeConfigs => DescribeConfigsRequest,
     AlterConfigs => AlterConfigsRequest,
     AlterReplicaLogDirs => AlterReplicaLogDirsRequest,
-    DescribeLogDirs => DescribeLogDirsRequest,
     DescribeAcls => DescribeAclsRequest,
     CreateAcls => CreateAclsRequest,
     DeleteAcls => DeleteAclsRequest,
     CreatePartitions => CreatePartitionsRequest,
-    DeleteGroups => DeleteGroupsRequest,
     ElectLeaders => ElectLeadersRequest,
     IncrementalAlterConfigs => IncrementalAlterConfigsRequest,
     OffsetDelete => OffsetDeleteRequest,
@@ -71,7 +76,6 @@ decoders! {
     ListPartitionReassignments => ListPartitionReassignmentsRequest,
     DescribeQuorum => DescribeQuorumRequest,
     UnregisterBroker => UnregisterBrokerRequest,
-    AddRaftVoter => AddRaftVoterRequest,
     RemoveRaftVoter => RemoveRaftVoterRequest,
     ListConfigResources => ListConfigResourcesRequest,
     DescribeCluster => DescribeClusterRequest,
@@ -81,7 +85,6 @@ decoders! {
     AddPartitionsToTxn => AddPartitionsToTxnRequest,
     AddOffsetsToTxn => AddOffsetsToTxnRequest,
     EndTxn => EndTxnRequest,
-    WriteTxnMarkers => WriteTxnMarkersRequest,
     TxnOffsetCommit => TxnOffsetCommitRequest,
     DescribeProducers => DescribeProducersRequest,
     DescribeTransactions => DescribeTransactionsRequest,
@@ -92,4 +95,14 @@ decoders! {
     AlterUserScramCredentials => AlterUserScramCredentialsRequest,
     DescribeClientQuotas => DescribeClientQuotasRequest,
     AlterClientQuotas => AlterClientQuotasRequest,
+    CreateDelegationToken => CreateDelegationTokenRequest,
+    RenewDelegationToken => RenewDelegationTokenRequest,
+    ExpireDelegationToken => ExpireDelegationTokenRequest,
+    DescribeDelegationToken => DescribeDelegationTokenRequest,
+    GetTelemetrySubscriptions => GetTelemetrySubscriptionsRequest,
+    PushTelemetry => PushTelemetryRequest,
+    ShareGroupHeartbeat => ShareGroupHeartbeatRequest,
+    ShareGroupDescribe => ShareGroupDescribeRequest,
+    AlterShareGroupOffsets => AlterShareGroupOffsetsRequest,
+    DeleteShareGroupOffsets => DeleteShareGroupOffsetsRequest,
 }

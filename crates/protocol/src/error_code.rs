@@ -101,6 +101,12 @@ error_codes! {
     SaslAuthenticationFailed = 58, "SASL_AUTHENTICATION_FAILED", false;
     UnknownProducerId = 59, "UNKNOWN_PRODUCER_ID", false;
     ReassignmentInProgress = 60, "REASSIGNMENT_IN_PROGRESS", false;
+    DelegationTokenAuthDisabled = 61, "DELEGATION_TOKEN_AUTH_DISABLED", false;
+    DelegationTokenNotFound = 62, "DELEGATION_TOKEN_NOT_FOUND", false;
+    DelegationTokenOwnerMismatch = 63, "DELEGATION_TOKEN_OWNER_MISMATCH", false;
+    DelegationTokenRequestNotAllowed = 64, "DELEGATION_TOKEN_REQUEST_NOT_ALLOWED", false;
+    DelegationTokenAuthorizationFailed = 65, "DELEGATION_TOKEN_AUTHORIZATION_FAILED", false;
+    DelegationTokenExpired = 66, "DELEGATION_TOKEN_EXPIRED", false;
     InvalidPrincipalType = 67, "INVALID_PRINCIPAL_TYPE", false;
     NonEmptyGroup = 68, "NON_EMPTY_GROUP", false;
     GroupIdNotFound = 69, "GROUP_ID_NOT_FOUND", false;
@@ -147,10 +153,24 @@ error_codes! {
     MismatchedEndpointType = 114, "MISMATCHED_ENDPOINT_TYPE", false;
     UnsupportedEndpointType = 115, "UNSUPPORTED_ENDPOINT_TYPE", false;
     UnknownControllerId = 116, "UNKNOWN_CONTROLLER_ID", false;
+    UnknownSubscriptionId = 117, "UNKNOWN_SUBSCRIPTION_ID", false;
+    TelemetryTooLarge = 118, "TELEMETRY_TOO_LARGE", false;
     TransactionAbortable = 120, "TRANSACTION_ABORTABLE", false;
+    InvalidRecordState = 121, "INVALID_RECORD_STATE", false;
+    ShareSessionNotFound = 122, "SHARE_SESSION_NOT_FOUND", true;
+    InvalidShareSessionEpoch = 123, "INVALID_SHARE_SESSION_EPOCH", true;
+    FencedStateEpoch = 124, "FENCED_STATE_EPOCH", false;
     DuplicateVoter = 126, "DUPLICATE_VOTER", false;
     VoterNotFound = 127, "VOTER_NOT_FOUND", false;
     InvalidRegularExpression = 128, "INVALID_REGULAR_EXPRESSION", false;
+    RebootstrapRequired = 129, "REBOOTSTRAP_REQUIRED", false;
+    StreamsInvalidTopology = 130, "STREAMS_INVALID_TOPOLOGY", false;
+    StreamsInvalidTopologyEpoch = 131, "STREAMS_INVALID_TOPOLOGY_EPOCH", false;
+    StreamsTopologyFenced = 132, "STREAMS_TOPOLOGY_FENCED", false;
+    ShareSessionLimitReached = 133, "SHARE_SESSION_LIMIT_REACHED", true;
+    GroupDeletionFailed = 134, "GROUP_DELETION_FAILED", false;
+    StreamsTopologyDescriptionUpdateFailed = 135, "STREAMS_TOPOLOGY_DESCRIPTION_UPDATE_FAILED", false;
+    ControllerIdNotRegistered = 136, "CONTROLLER_ID_NOT_REGISTERED", false;
 }
 
 impl ErrorCode {
@@ -183,7 +203,9 @@ mod tests {
 
     #[test]
     fn codes_match_the_kafka_protocol_crate() {
-        for &code in ErrorCode::ALL.iter().filter(|code| !code.is_none()) {
+        // The crate ends with Kafka 4.1's codes.
+        let known = |code: &&ErrorCode| !code.is_none() && **code <= ErrorCode::ShareSessionLimitReached;
+        for &code in ErrorCode::ALL.iter().filter(known) {
             let theirs = kafka_protocol::ResponseError::try_from_code(code.code()).expect("not 0");
             assert_eq!(format!("{code:?}"), theirs.to_string(), "{}", code.code());
         }

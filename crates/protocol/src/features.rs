@@ -17,6 +17,7 @@ use crate::grpc::v1::SupportedFeature;
 /// | 5 | brokers' write-ahead journals |
 /// | 6 | mirror links, read-only topics, raised leader epochs and the cluster's own range of producer ids |
 /// | 7 | tiered storage and the schema registry |
+/// | 8 | client metrics subscriptions and delegation tokens |
 pub const METADATA_VERSION: &str = "metadata.version";
 
 /// The level of `metadata.version` from which the active controller's log entries have sequence numbers, and the
@@ -50,8 +51,15 @@ pub const TIERED_STORAGE: i16 = 7;
 /// older broker would let clients write to `_schemas`, and would not validate.
 pub const SCHEMA_REGISTRY: i16 = 7;
 
+/// The level of `metadata.version` that adds the configuration resource `CLIENT_METRICS` (KIP-714). An older node cannot
+/// apply its records.
+pub const CLIENT_METRICS: i16 = 8;
+
+/// The level of `metadata.version` that adds delegation tokens (KIP-48). An older node cannot read their records.
+pub const DELEGATION_TOKENS: i16 = 8;
+
 /// The level of `metadata.version` that new clusters start with.
-pub const NEWEST_METADATA_VERSION: i16 = TIERED_STORAGE;
+pub const NEWEST_METADATA_VERSION: i16 = DELEGATION_TOKENS;
 
 /// The feature that maps a group id with a negative hash to a partition of `__consumer_offsets`. Level 1 uses Kafka's
 /// mapping, and level 0 that of commit b4c8e7f. New clusters start at 1. A cluster that already has the topic keeps its
@@ -97,7 +105,43 @@ pub const KRAFT_VERSION: &str = "kraft.version";
 /// The level of `kraft.version` from which the voters may change.
 pub const VOTERS_CHANGE: i16 = 1;
 
-/// The features and levels that this binary supports.
+/// The feature that enables share groups (KIP-932). An older coordinator would skip their records.
+///
+/// | Level | What it adds |
+/// |---|---|
+/// | 1 | share groups |
+/// | 2 | dead-letter queues (KIP-1191) |
+pub const SHARE_VERSION: &str = "share.version";
+
+/// The level of `share.version` that adds share groups.
+pub const SHARE_GROUPS: i16 = 1;
+
+/// The level of `share.version` that adds dead-letter queues.
+pub const DEAD_LETTER_QUEUES: i16 = 2;
+
+/// The feature that enables streams groups (KIP-1071). An older coordinator would skip their records.
+pub const STREAMS_VERSION: &str = "streams.version";
+
+/// The level of `streams.version` that adds streams groups.
+pub const STREAMS_GROUPS: i16 = 1;
+
+/// Kafka's features for behaviour that every version of Ottla has, and that cannot be switched off: KIP-848's consumer
+/// groups and eligible leader replicas (KIP-966). Clients see them as supported and finalized at level 1. They are not in
+/// the metadata log, and nodes do not exchange them, so they need no upgrade.
+pub const ALWAYS_ENABLED: &[SupportedFeatureRange] = &[
+    SupportedFeatureRange {
+        name: "group.version",
+        min: 1,
+        max: 1,
+    },
+    SupportedFeatureRange {
+        name: "eligible.leader.replicas.version",
+        min: 1,
+        max: 1,
+    },
+];
+
+/// The features and levels that this binary supports, and whose levels are in the metadata log.
 pub const SUPPORTED: &[SupportedFeatureRange] = &[
     SupportedFeatureRange {
         name: METADATA_VERSION,
@@ -118,5 +162,15 @@ pub const SUPPORTED: &[SupportedFeatureRange] = &[
         name: KRAFT_VERSION,
         min: 0,
         max: VOTERS_CHANGE,
+    },
+    SupportedFeatureRange {
+        name: SHARE_VERSION,
+        min: 0,
+        max: DEAD_LETTER_QUEUES,
+    },
+    SupportedFeatureRange {
+        name: STREAMS_VERSION,
+        min: 0,
+        max: STREAMS_GROUPS,
     },
 ];

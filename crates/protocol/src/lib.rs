@@ -2,12 +2,14 @@
 //!
 //! **Owns** the newtypes for ids, offsets and epochs ([`ids`]), validated topic names ([`TopicName`]), Kafka's error
 //! codes ([`ErrorCode`]), a zero-copy view of record batches v2 ([`batch`]), record iteration and compression
-//! ([`records`]), request validation before the Kafka decoder ([`guard`]), the generated gRPC types ([`grpc`]), the
+//! ([`records`]), request validation before the Kafka decoder ([`guard`]), the Kafka messages that
+//! `kafka-protocol` lacks ([`messages`]), the generated gRPC types ([`grpc`]), the
 //! handshake between nodes ([`hello`]) and the feature levels that this binary supports ([`features`]).
 //!
 //! **Never** opens a file or a socket, reads a clock, or contains broker or controller logic. Nothing here panics on
 //! untrusted bytes: parsers return errors, and their memory use is bounded by the size of their input.
 
+mod api_key;
 pub mod batch;
 mod error_code;
 pub mod features;
@@ -15,9 +17,11 @@ pub mod grpc;
 pub mod guard;
 pub mod hello;
 pub mod ids;
+pub mod messages;
 pub mod records;
 mod topic_name;
 
+pub use api_key::ApiKey;
 pub use error_code::ErrorCode;
 pub use ids::{
     BrokerEpoch, BrokerId, ClaimId, ClusterId, CoordinatorEpoch, DirectoryId, IncarnationId, LeaderEpoch,

@@ -3,8 +3,8 @@
 
 use std::time::{Duration, Instant};
 
-use kafka_protocol::messages::ApiKey;
 use parking_lot::Mutex;
+use protocol::ApiKey;
 use security::quota::{self, EffectiveQuota, QuotaKey, QuotaUsage, ThrottleDecision};
 
 use crate::clients::caller::{Caller, CallerIdentity, QuotaViolationPolicy};
@@ -61,6 +61,10 @@ impl ClientQuotas {
         match (used.api, used.response_bytes) {
             (ApiKey::Produce, _) => {
                 waits.push(self.charge_bytes(QuotaKey::ProducerByteRate, caller, used.request_bytes));
+            }
+            // The records are already locked, so the response is never withheld.
+            (ApiKey::ShareFetch, Some(bytes)) => {
+                waits.push(self.charge_bytes(QuotaKey::ConsumerByteRate, caller, bytes));
             }
             (ApiKey::Fetch, Some(bytes)) => {
                 if let Some(limit) = self.limit(QuotaKey::ConsumerByteRate, caller) {

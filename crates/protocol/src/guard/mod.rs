@@ -12,7 +12,8 @@
 //! The broker decides which versions are advertised. The guard only rejects versions that have no schema.
 //!
 //! The schemas follow Kafka's message definitions (`clients/src/main/resources/common/message`) for the versions that
-//! `kafka-protocol` supports. The tests compare them with its decoder byte by byte.
+//! `kafka-protocol` supports. The tests compare them with its decoder byte by byte. Newer requests get their schemas
+//! from their declarations in [`crate::messages`].
 
 mod cursor;
 mod error;
@@ -25,18 +26,24 @@ mod tests;
 pub use cursor::MAX_ELEMENTS;
 pub use error::RequestValidationError;
 pub use header::{RequestHeader, parse_header};
-use kafka_protocol::messages::ApiKey;
+
+use crate::ApiKey;
+use crate::messages::{DECLARATIONS, Direction};
 
 /// Checks that `body` holds one whole request of `api` in `version`, so that it can be decoded.
 /// Bytes after it are ignored, as Kafka ignores them.
 pub fn check_body(api: ApiKey, version: i16, body: &[u8]) -> Result<(), RequestValidationError> {
-    match tables::find(api) {
-        Some(schema) if schema.has(version) => cursor::check(schema, version, body).map(|_| ()),
-        _ => Err(RequestValidationError::UnsupportedVersion {
+    if let Some(schema) = tables::find(api).filter(|schema| schema.has(version)) {
+        return cursor::check(schema, version, body).map(|_| ());
+    }
+    let declared = DECLARATIONS
+        .iter()
+        .find(|declared| declared.key == api && declared.direction == Direction::Request)
+        .ok_or(RequestValidationError::UnsupportedVersion {
             api_key: api as i16,
             version,
-        }),
-    }
+        })?;
+    declared.check(version, body).map(|_| ())
 }
 
 /// Checks that `bytes` starts with a struct of these fields, and returns its size. It serves messages other than requests,
@@ -49,9 +56,4 @@ pub fn check_fields(
     max_elements: usize,
 ) -> Result<usize, RequestValidationError> {
     cursor::check_fields(fields, version, flexible, bytes, max_elements)
-}
-
-/// The inclusive range of versions of `api` that [`check_body`] has a schema for; `None` if it has none.
-pub fn versions(api: ApiKey) -> Option<(i16, i16)> {
-    tables::find(api).map(|schema| (schema.min, schema.max))
 }

@@ -2,7 +2,7 @@
 
 use std::ops::RangeInclusive;
 
-use kafka_protocol::messages::ApiKey;
+use crate::ApiKey;
 
 /// A version that no API reaches. It means "never flexible" or "not removed yet".
 pub(super) const NEVER: i16 = i16::MAX;

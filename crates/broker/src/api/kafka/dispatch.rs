@@ -3,11 +3,8 @@
 use std::pin::Pin;
 
 use bytes::Bytes;
-use kafka_protocol::{
-    messages::ApiKey,
-    protocol::{Decodable, Encodable, HeaderVersion},
-};
-use protocol::guard;
+use kafka_protocol::protocol::{Decodable, Encodable, HeaderVersion};
+use protocol::{ApiKey, guard};
 
 use super::{
     EncodedResponse, RequestContext,

@@ -1,8 +1,7 @@
 //! Handles error codes that are newer than a request's API version. Clients treat an unknown code as an unknown server
 //! error and fail instead of retrying.
 
-use kafka_protocol::messages::ApiKey;
-use protocol::ErrorCode;
+use protocol::{ApiKey, ErrorCode};
 
 /// Converts an error to one that clients of this version know, as Kafka does.
 pub(crate) fn for_version(key: ApiKey, version: i16, error: ErrorCode) -> ErrorCode {
@@ -17,7 +16,8 @@ pub(crate) fn for_version(key: ApiKey, version: i16, error: ErrorCode) -> ErrorC
         // KIP-890: clients of these versions would treat the new codes as fatal.
         (ApiKey::Produce, ..=10, ErrorCode::TransactionAbortable) => ErrorCode::InvalidTxnState,
         (ApiKey::Produce, ..=11, ErrorCode::ConcurrentTransactions) => ErrorCode::NotEnoughReplicas,
-        (ApiKey::TxnOffsetCommit, ..=3, ErrorCode::TransactionAbortable) => ErrorCode::InvalidTxnState,
+        (ApiKey::TxnOffsetCommit, ..=3, ErrorCode::TransactionAbortable)
+        | (ApiKey::AddPartitionsToTxn, 4, ErrorCode::TransactionAbortable) => ErrorCode::InvalidTxnState,
         // These clients retry as if the coordinator had moved.
         (ApiKey::TxnOffsetCommit, ..=4, ErrorCode::ConcurrentTransactions)
         | (ApiKey::TxnOffsetCommit, ..=1, ErrorCode::CoordinatorLoadInProgress) => {

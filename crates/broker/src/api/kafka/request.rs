@@ -3,16 +3,15 @@
 use std::sync::Arc;
 
 use bytes::{BufMut, Bytes, BytesMut};
-use kafka_protocol::{
-    messages::ApiKey,
-    protocol::{Encodable, HeaderVersion},
-};
+use kafka_protocol::protocol::{Encodable, HeaderVersion};
 use parking_lot::Mutex;
+use protocol::ApiKey;
 use storage::{FileRange, TransferMode};
 
 use super::rejected_batches::RejectedProduceBatches;
 use crate::partitions::fetch_session::FetchSessionReceipt;
 use crate::service::CallerScopedBrokerService;
+use crate::share::ConnectionShareSessions;
 
 /// The context that a handler receives with the decoded request.
 #[derive(Clone, Debug)]
@@ -27,8 +26,15 @@ pub(crate) struct RequestContext {
     pub(crate) correlation_id: i32,
     /// Whether fetched records are copied through memory or sent from segment files with `sendfile` on this connection.
     pub(crate) transfer: TransferMode,
-    /// The connection's batches that failed with a retriable error.
-    pub(crate) rejected_batches: Arc<Mutex<RejectedProduceBatches>>,
+    pub(crate) connection: Arc<ConnectionState>,
+}
+
+/// The state that the requests of one connection share. It is dropped when the connection closes.
+#[derive(Debug, Default)]
+pub(crate) struct ConnectionState {
+    /// The batches that failed with a retriable error.
+    pub(crate) rejected_batches: Mutex<RejectedProduceBatches>,
+    pub(crate) share_sessions: ConnectionShareSessions,
 }
 
 /// An encoded response, including its length prefix. Record batches are separate chunks, so that they are written

@@ -3,8 +3,9 @@
 use std::time::Duration;
 
 use bytes::BytesMut;
-use kafka_protocol::messages::{ApiKey, ProduceResponse};
+use kafka_protocol::messages::ProduceResponse;
 use kafka_protocol::protocol::{Decodable, HeaderVersion};
+use protocol::ApiKey;
 use security::quota::ThrottleDecision;
 
 use super::fetch_encoder::{self, FetchResponseData};
@@ -45,7 +46,7 @@ pub(super) fn notify(
     if responded.api == ApiKey::Produce {
         return notify_producer(responded, response, wait_ms);
     }
-    let Some(at) = throttle_time_position(responded.api, responded.version) else {
+    let Some(at) = throttle_time_position(responded.api, responded.version, response.size()) else {
         return Ok(response);
     };
     let mut response = response;
@@ -87,9 +88,10 @@ fn notify_producer(
     encode(correlation_id, version, header_version, &response)
 }
 
-/// The byte position of `throttle_time_ms` in a response. `None` if the field is absent or has no fixed position; the
-/// client is then throttled without being told.
-fn throttle_time_position(api: ApiKey, version: i16) -> Option<usize> {
+/// The byte position of `throttle_time_ms` in a response of `size` bytes. `None` if the field is absent or has no
+/// fixed position; the client is then throttled without being told.
+fn throttle_time_position(api: ApiKey, version: i16, size: usize) -> Option<usize> {
+    let flexible = usize::from(api.response_header_version(version) > 0);
     let (since, at) = match api {
         ApiKey::Produce
         | ApiKey::ApiVersions
@@ -111,10 +113,14 @@ fn throttle_time_position(api: ApiKey, version: i16) -> Option<usize> {
         ApiKey::Metadata | ApiKey::OffsetCommit | ApiKey::OffsetFetch => (3, 0),
         // The field follows the error code.
         ApiKey::OffsetDelete => (0, 2),
+        // The field is the last one, before the empty tagged section of flexible versions.
+        ApiKey::CreateDelegationToken
+        | ApiKey::RenewDelegationToken
+        | ApiKey::ExpireDelegationToken
+        | ApiKey::DescribeDelegationToken => return size.checked_sub(4 + flexible),
         _ => (0, 0),
     };
-    let header = HEADER + usize::from(api.response_header_version(version) > 0);
-    (version >= since).then_some(header + at)
+    (version >= since).then_some(HEADER + flexible + at)
 }
 
 #[cfg(test)]
@@ -122,6 +128,8 @@ mod tests {
     use kafka_protocol::messages::fetch_response::FetchableTopicResponse;
     use kafka_protocol::messages::*;
     use kafka_protocol::protocol::Encodable;
+    use protocol::ApiKey;
+    use protocol::messages as declared;
 
     use super::*;
     use crate::api::kafka::api::APIS;
@@ -168,7 +176,6 @@ mod tests {
     responses! {
         Produce => ProduceResponse,
         Fetch => FetchResponse,
-        ListOffsets => ListOffsetsResponse,
         Metadata => MetadataResponse,
         OffsetCommit => OffsetCommitResponse,
         OffsetFetch => OffsetFetchResponse,
@@ -194,9 +201,7 @@ mod tests {
         DescribeConfigs => DescribeConfigsResponse,
         AlterConfigs => AlterConfigsResponse,
         AlterReplicaLogDirs => AlterReplicaLogDirsResponse,
-        DescribeLogDirs => DescribeLogDirsResponse,
         CreatePartitions => CreatePartitionsResponse,
-        DeleteGroups => DeleteGroupsResponse,
         ElectLeaders => ElectLeadersResponse,
         IncrementalAlterConfigs => IncrementalAlterConfigsResponse,
         AlterPartitionReassignments => AlterPartitionReassignmentsResponse,
@@ -216,8 +221,50 @@ mod tests {
         ConsumerGroupDescribe => ConsumerGroupDescribeResponse,
         ListConfigResources => ListConfigResourcesResponse,
         DescribeTopicPartitions => DescribeTopicPartitionsResponse,
-        AddRaftVoter => AddRaftVoterResponse,
         RemoveRaftVoter => RemoveRaftVoterResponse,
+        CreateDelegationToken => CreateDelegationTokenResponse,
+        RenewDelegationToken => RenewDelegationTokenResponse,
+        ExpireDelegationToken => ExpireDelegationTokenResponse,
+        DescribeDelegationToken => DescribeDelegationTokenResponse,
+        GetTelemetrySubscriptions => GetTelemetrySubscriptionsResponse,
+        PushTelemetry => PushTelemetryResponse,
+        ShareGroupHeartbeat => ShareGroupHeartbeatResponse,
+        ShareGroupDescribe => ShareGroupDescribeResponse,
+        AlterShareGroupOffsets => AlterShareGroupOffsetsResponse,
+        DeleteShareGroupOffsets => DeleteShareGroupOffsetsResponse,
+    }
+
+    macro_rules! declared_responses {
+        ($($response:ident,)*) => {
+            fn check_declared(api: ApiKey, version: i16) -> Option<()> {
+                $(let declaration = <declared::$response as declared::Declared>::DECLARATION;
+                if declaration.key == api && declaration.versions().contains(&version) {
+                    let with = declared::$response {
+                        throttle_time_ms: 0x0102_0304,
+                        ..Default::default()
+                    };
+                    return told(api, version, &declared::$response::default(), &with);
+                })*
+                check(api, version)
+            }
+        };
+    }
+
+    declared_responses! {
+        ShareFetchResponse,
+        ShareAcknowledgeResponse,
+        StreamsGroupHeartbeatResponse,
+        StreamsGroupDescribeResponse,
+        DescribeShareGroupOffsetsResponse,
+        StreamsGroupTopologyDescriptionUpdateResponse,
+        UnregisterControllerResponse,
+        ListOffsetsResponse,
+        DescribeLogDirsResponse,
+        DeleteGroupsResponse,
+        AddRaftVoterResponse,
+        OffsetCommitResponse,
+        OffsetFetchResponse,
+        TxnOffsetCommitResponse,
     }
 
     #[test]
@@ -225,7 +272,7 @@ mod tests {
         for api in APIS {
             for version in api.served_from..=api.to {
                 assert!(
-                    check(api.key, version).is_some(),
+                    check_declared(api.key, version).is_some(),
                     "{:?} {version} does not encode",
                     api.key
                 );

@@ -1,7 +1,6 @@
 //! Access control: DescribeAcls, CreateAcls, DeleteAcls.
 
-use kafka_protocol::messages::ApiKey;
-
+use crate::ApiKey;
 use crate::guard::schema::{FieldType, I8, NULL_STR, RequestSchema, STR, all, array};
 
 pub(super) const APIS: &[RequestSchema] = &[

@@ -1,23 +1,13 @@
-//! Cluster discovery and features: ApiVersions, Metadata, DescribeCluster, UpdateFeatures, FindCoordinator,
+//! Cluster discovery and features: Metadata, DescribeCluster, UpdateFeatures, FindCoordinator,
 //! DescribeTopicPartitions.
 
-use kafka_protocol::messages::ApiKey;
-
+use crate::ApiKey;
 use crate::guard::schema::{
     BOOL, FieldType, I8, I16, I32, NULL_STR, RequestSchema, STR, STRS, UUID, all, array, between, null_array,
     since, until,
 };
 
 pub(super) const APIS: &[RequestSchema] = &[
-    RequestSchema::new(
-        ApiKey::ApiVersions,
-        0..=4,
-        3,
-        &[
-            since(3, STR), // client software name
-            since(3, STR), // client software version
-        ],
-    ),
     RequestSchema::new(
         ApiKey::Metadata,
         0..=13,

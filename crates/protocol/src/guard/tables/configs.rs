@@ -1,7 +1,6 @@
 //! Configs: DescribeConfigs, AlterConfigs, IncrementalAlterConfigs.
 
-use kafka_protocol::messages::ApiKey;
-
+use crate::ApiKey;
 use crate::guard::schema::{
     BOOL, FieldType, I8, NULL_STR, RequestSchema, STR, all, array, null_array, since,
 };

@@ -1,8 +1,7 @@
 //! The KIP-848 consumer protocol and group administration: ConsumerGroupHeartbeat, ConsumerGroupDescribe,
-//! DescribeGroups, ListGroups, DeleteGroups.
+//! DescribeGroups, ListGroups.
 
-use kafka_protocol::messages::ApiKey;
-
+use crate::ApiKey;
 use crate::guard::schema::{
     BOOL, FieldType, I32, I32S, NULL_STR, RequestSchema, STR, STRS, UUID, all, null_array, since,
 };
@@ -55,5 +54,4 @@ pub(super) const APIS: &[RequestSchema] = &[
             since(5, STRS), // types
         ],
     ),
-    RequestSchema::new(ApiKey::DeleteGroups, 0..=2, 2, &[all(STRS)]),
 ];

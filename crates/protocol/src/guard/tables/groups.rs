@@ -1,8 +1,7 @@
 //! Classic groups and offsets: JoinGroup, SyncGroup, Heartbeat, LeaveGroup, OffsetCommit,
 //! OffsetFetch, OffsetDelete.
 
-use kafka_protocol::messages::ApiKey;
-
+use crate::ApiKey;
 use crate::guard::schema::{
     BOOL, BYTES, FieldType, I32, I32S, I64, NEVER, NULL_STR, RequestSchema, STR, all, array, null_array,
     since, until,

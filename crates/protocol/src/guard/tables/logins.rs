@@ -1,7 +1,6 @@
 //! SASL authentication, SCRAM credentials and client quotas.
 
-use kafka_protocol::messages::ApiKey;
-
+use crate::ApiKey;
 use crate::guard::schema::{
     BOOL, BYTES, FieldType, I8, I32, I64, NEVER, NULL_STR, RequestSchema, STR, all, array, null_array,
 };

@@ -9,15 +9,17 @@ mod log_dirs;
 mod logins;
 mod operators;
 mod records;
+mod share_groups;
+mod telemetry;
+mod tokens;
 mod topics;
 mod transactions;
 
-use kafka_protocol::messages::ApiKey;
-
 use super::schema::RequestSchema;
+use crate::ApiKey;
 
 /// All schemas.
-const TABLES: [&[RequestSchema]; 11] = [
+const TABLES: [&[RequestSchema]; 14] = [
     cluster::APIS,
     records::APIS,
     topics::APIS,
@@ -29,6 +31,9 @@ const TABLES: [&[RequestSchema]; 11] = [
     acls::APIS,
     operators::APIS,
     transactions::APIS,
+    share_groups::APIS,
+    telemetry::APIS,
+    tokens::APIS,
 ];
 
 /// Iterates over all schemas, in no particular order.

@@ -1,9 +1,8 @@
 //! Cluster administration: reassignments, the quorum, broker registrations and listing configuration resources.
 
-use kafka_protocol::messages::ApiKey;
-
+use crate::ApiKey;
 use crate::guard::schema::{
-    BOOL, FieldType, I8, I32, NULL_STR, RequestSchema, STR, U16, UUID, all, array, null_array, since,
+    BOOL, FieldType, I8, I32, NULL_STR, RequestSchema, STR, UUID, all, array, null_array, since,
 };
 
 pub(super) const APIS: &[RequestSchema] = &[
@@ -45,22 +44,6 @@ pub(super) const APIS: &[RequestSchema] = &[
         ])))],
     ),
     RequestSchema::new(ApiKey::UnregisterBroker, 0..=0, 0, &[all(I32)]),
-    RequestSchema::new(
-        ApiKey::AddRaftVoter,
-        0..=0,
-        0,
-        &[
-            all(NULL_STR), // cluster
-            all(I32),      // timeout
-            all(I32),      // voter
-            all(UUID),     // its directory
-            all(array(&FieldType::Struct(&[
-                all(STR), // listener
-                all(STR), // host
-                all(U16), // port
-            ]))),
-        ],
-    ),
     RequestSchema::new(
         ApiKey::RemoveRaftVoter,
         0..=0,

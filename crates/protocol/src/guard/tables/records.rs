@@ -1,8 +1,7 @@
-//! The data path: Produce, Fetch, ListOffsets, OffsetForLeaderEpoch, InitProducerId,
+//! The data path: Produce, Fetch, OffsetForLeaderEpoch, InitProducerId,
 //! DeleteRecords.
 
-use kafka_protocol::messages::ApiKey;
-
+use crate::ApiKey;
 use crate::guard::schema::{
     FieldType, I8, I16, I32, I32S, I64, NULL_BYTES, NULL_STR, RequestSchema, STR, UUID, all, array, since,
     tagged, until,
@@ -71,24 +70,6 @@ pub(super) const APIS: &[RequestSchema] = &[
                     all(I64), // replica epoch
                 ]),
             ),
-        ],
-    ),
-    RequestSchema::new(
-        ApiKey::ListOffsets,
-        1..=10,
-        6,
-        &[
-            all(I32),     // replica id
-            since(2, I8), // isolation level
-            all(array(&FieldType::Struct(&[
-                all(STR), // topic name
-                all(array(&FieldType::Struct(&[
-                    all(I32),      // partition
-                    since(4, I32), // current leader epoch
-                    all(I64),      // timestamp
-                ]))),
-            ]))),
-            since(10, I32), // timeout
         ],
     ),
     RequestSchema::new(

@@ -1,7 +1,6 @@
 //! Topics and their leaders: CreateTopics, DeleteTopics, CreatePartitions, ElectLeaders.
 
-use kafka_protocol::messages::ApiKey;
-
+use crate::ApiKey;
 use crate::guard::schema::{
     BOOL, FieldType, I8, I16, I32, I32S, NULL_STR, RequestSchema, STR, STRS, UUID, all, array, null_array,
     since, until,

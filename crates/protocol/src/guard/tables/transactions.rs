@@ -1,7 +1,6 @@
-//! Transactions: producers' requests to their coordinator, marker writes, and transaction administration.
+//! Transactions: producers' requests to their coordinator, and transaction administration.
 
-use kafka_protocol::messages::ApiKey;
-
+use crate::ApiKey;
 use crate::guard::schema::{
     BOOL, FieldType, I16, I32, I32S, I64, NULL_STR, RequestSchema, STR, STRS, all, array, since, until,
 };
@@ -55,18 +54,6 @@ pub(super) const APIS: &[RequestSchema] = &[
             all(I16),  // producer epoch
             all(BOOL), // committed
         ],
-    ),
-    RequestSchema::new(
-        ApiKey::WriteTxnMarkers,
-        1..=1,
-        1,
-        &[all(array(&FieldType::Struct(&[
-            all(I64),           // producer id
-            all(I16),           // producer epoch
-            all(BOOL),          // committed
-            all(array(&TOPIC)), // topics
-            all(I32),           // coordinator epoch
-        ])))],
     ),
     RequestSchema::new(
         ApiKey::TxnOffsetCommit,

@@ -10,15 +10,15 @@ use std::{collections::BTreeSet, fs, path::Path};
 
 use bytes::{Bytes, BytesMut};
 use kafka_protocol::{
-    messages::{self, ApiKey},
+    messages,
     protocol::{Decodable, Encodable, Message},
 };
 use proptest::prelude::*;
 
 use super::schema::RequestSchema;
-use super::{
-    MAX_ELEMENTS, RequestHeader, RequestValidationError, check_body, cursor, parse_header, tables, versions,
-};
+use super::{MAX_ELEMENTS, RequestHeader, RequestValidationError, check_body, cursor, parse_header, tables};
+use crate::ApiKey;
+use crate::messages::{DECLARATIONS, Declaration, Direction};
 use writer::written;
 
 /// Decodes a body as `T` and encodes it again. The body must be exactly the bytes that the guard consumed.
@@ -70,7 +70,6 @@ macro_rules! requests {
 requests! {
     Produce => ProduceRequest,
     Fetch => FetchRequest,
-    ListOffsets => ListOffsetsRequest,
     Metadata => MetadataRequest,
     OffsetCommit => OffsetCommitRequest,
     OffsetFetch => OffsetFetchRequest,
@@ -81,7 +80,6 @@ requests! {
     SyncGroup => SyncGroupRequest,
     DescribeGroups => DescribeGroupsRequest,
     ListGroups => ListGroupsRequest,
-    ApiVersions => ApiVersionsRequest,
     CreateTopics => CreateTopicsRequest,
     DeleteTopics => DeleteTopicsRequest,
     DeleteRecords => DeleteRecordsRequest,
@@ -90,9 +88,7 @@ requests! {
     DescribeConfigs => DescribeConfigsRequest,
     AlterConfigs => AlterConfigsRequest,
     AlterReplicaLogDirs => AlterReplicaLogDirsRequest,
-    DescribeLogDirs => DescribeLogDirsRequest,
     CreatePartitions => CreatePartitionsRequest,
-    DeleteGroups => DeleteGroupsRequest,
     ElectLeaders => ElectLeadersRequest,
     IncrementalAlterConfigs => IncrementalAlterConfigsRequest,
     OffsetDelete => OffsetDeleteRequest,
@@ -104,7 +100,6 @@ requests! {
     ListPartitionReassignments => ListPartitionReassignmentsRequest,
     DescribeQuorum => DescribeQuorumRequest,
     UnregisterBroker => UnregisterBrokerRequest,
-    AddRaftVoter => AddRaftVoterRequest,
     RemoveRaftVoter => RemoveRaftVoterRequest,
     ListConfigResources => ListConfigResourcesRequest,
     ConsumerGroupHeartbeat => ConsumerGroupHeartbeatRequest,
@@ -114,7 +109,6 @@ requests! {
     AddPartitionsToTxn => AddPartitionsToTxnRequest,
     AddOffsetsToTxn => AddOffsetsToTxnRequest,
     EndTxn => EndTxnRequest,
-    WriteTxnMarkers => WriteTxnMarkersRequest,
     TxnOffsetCommit => TxnOffsetCommitRequest,
     DescribeProducers => DescribeProducersRequest,
     DescribeTransactions => DescribeTransactionsRequest,
@@ -125,6 +119,16 @@ requests! {
     AlterUserScramCredentials => AlterUserScramCredentialsRequest,
     DescribeClientQuotas => DescribeClientQuotasRequest,
     AlterClientQuotas => AlterClientQuotasRequest,
+    CreateDelegationToken => CreateDelegationTokenRequest,
+    RenewDelegationToken => RenewDelegationTokenRequest,
+    ExpireDelegationToken => ExpireDelegationTokenRequest,
+    DescribeDelegationToken => DescribeDelegationTokenRequest,
+    GetTelemetrySubscriptions => GetTelemetrySubscriptionsRequest,
+    PushTelemetry => PushTelemetryRequest,
+    ShareGroupHeartbeat => ShareGroupHeartbeatRequest,
+    ShareGroupDescribe => ShareGroupDescribeRequest,
+    AlterShareGroupOffsets => AlterShareGroupOffsetsRequest,
+    DeleteShareGroupOffsets => DeleteShareGroupOffsetsRequest,
 }
 
 /// Every (API, version) that has a schema.
@@ -136,7 +140,8 @@ fn every_version() -> impl Iterator<Item = (&'static RequestSchema, i16)> {
 fn schemas_and_decoders_have_the_same_versions() {
     assert_eq!(tables::iter().count(), DECODERS.len(), "one schema an API");
     for &(key, min, max) in DECODERS {
-        assert_eq!(versions(key), Some((min, max)), "{key:?}");
+        let versions = tables::find(key).map(|schema| (schema.min, schema.max));
+        assert_eq!(versions, Some((min, max)), "{key:?}");
     }
     for (api, version) in every_version() {
         let flexible = api.key.request_header_version(version) >= 2;
@@ -158,7 +163,13 @@ fn apis_without_a_schema_are_rejected() {
     refused(ApiKey::Vote, 0);
     for api in tables::iter() {
         refused(api.key, api.min - 1);
-        refused(api.key, api.max + 1);
+        let is_newer =
+            |declared: &&Declaration| declared.key == api.key && declared.direction == Direction::Request;
+        let newest = DECLARATIONS
+            .iter()
+            .find(is_newer)
+            .map_or(api.max, |declared| declared.max);
+        refused(api.key, newest + 1);
         refused(api.key, i16::MIN);
         refused(api.key, i16::MAX);
     }

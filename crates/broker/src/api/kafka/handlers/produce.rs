@@ -11,7 +11,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use kafka_protocol::{
     messages::{
-        ApiKey, BrokerId as WireBrokerId, ProduceRequest, ProduceResponse, TopicName as WireTopicName,
+        BrokerId as WireBrokerId, ProduceRequest, ProduceResponse, TopicName as WireTopicName,
         produce_request::{PartitionProduceData, TopicProduceData},
         produce_response::{
             BatchIndexAndErrorMessage, LeaderIdAndEpoch, NodeEndpoint, PartitionProduceResponse,
@@ -36,7 +36,7 @@ use crate::service::{
 };
 
 pub(crate) const API: KafkaApi = KafkaApi {
-    key: ApiKey::Produce,
+    key: protocol::ApiKey::Produce,
     advertised_from: 0,
     served_from: 3,
     to: 13,
@@ -101,8 +101,13 @@ impl ProducePartitionEntry {
         let records = data.records.as_deref();
         let sequences =
             records.and_then(|batch| BatchSequenceRange::of(topic, PartitionIndex(data.index), batch));
-        let refused =
-            sequences.and_then(|batch| request.rejected_batches.lock().arrive(batch, Instant::now()));
+        let refused = sequences.and_then(|batch| {
+            request
+                .connection
+                .rejected_batches
+                .lock()
+                .arrive(batch, Instant::now())
+        });
         Self {
             index: data.index,
             sequences,
@@ -169,7 +174,7 @@ fn reject(
     rejection: AppendError,
 ) -> PartitionProduceResult {
     let error = batch.map_or(rejection.error, |batch| {
-        let mut refused = request.rejected_batches.lock();
+        let mut refused = request.connection.rejected_batches.lock();
         refused.reject(batch, rejection.error, Instant::now())
     });
     if error != rejection.error {
