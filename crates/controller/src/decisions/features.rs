@@ -96,6 +96,16 @@ fn validate(
     survey: &FeatureSupportByNode,
 ) -> Result<FeatureLevelChange, String> {
     let FeatureUpdate { name, level, .. } = update;
+    if let Some(fixed) = features::ALWAYS_ENABLED.iter().find(|known| known.name == name) {
+        return (*level == i32::from(fixed.max))
+            .then_some(FeatureLevelChange::Nothing)
+            .ok_or_else(|| {
+                format!(
+                    "{name} is always at level {} in Ottla, and cannot be set to {level}",
+                    fixed.max
+                )
+            });
+    }
     if !features::SUPPORTED.iter().any(|known| known.name == name) {
         return Err(format!("feature {name:?} is not known; known: {}", known_names()));
     }
@@ -205,7 +215,8 @@ fn range(features: &[SupportedFeature], name: &str) -> (i32, i32) {
 }
 
 fn known_names() -> String {
-    let names: Vec<_> = features::SUPPORTED.iter().map(|known| known.name).collect();
+    let known = features::SUPPORTED.iter().chain(features::ALWAYS_ENABLED);
+    let names: Vec<_> = known.map(|known| known.name).collect();
     names.join(", ")
 }
 

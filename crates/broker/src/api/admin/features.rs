@@ -2,7 +2,7 @@
 
 use metadata::ClusterImage;
 use protocol::CONSUMER_OFFSETS;
-use protocol::features::{COORDINATOR_PLACEMENT, METADATA_VERSION, SUPPORTED};
+use protocol::features::{ALWAYS_ENABLED, COORDINATOR_PLACEMENT, METADATA_VERSION, SUPPORTED};
 use protocol::grpc::v1::{
     AdminUpdateFeaturesRequest, AdminUpdateFeaturesResponse, DescribeFeaturesResponse, FeatureLevel,
     FeatureUpdate, FeatureUpgradeType, NamedError, UpdateFeaturesRequest, UpdatedFeature,
@@ -15,7 +15,7 @@ use crate::service::CallerScopedBrokerService;
 
 /// Every feature that this broker's binary knows or the cluster has finalized.
 pub(super) fn describe(image: &ClusterImage) -> DescribeFeaturesResponse {
-    let features = SUPPORTED.iter().map(|known| FeatureLevel {
+    let features = SUPPORTED.iter().chain(ALWAYS_ENABLED).map(|known| FeatureLevel {
         name: known.name.to_owned(),
         finalized_level: finalized(image, known.name),
         min_supported_level: known.min.into(),
@@ -27,7 +27,8 @@ pub(super) fn describe(image: &ClusterImage) -> DescribeFeaturesResponse {
 }
 
 fn finalized(image: &ClusterImage, name: &str) -> i32 {
-    let unnamed = i16::from(name == METADATA_VERSION);
+    let is_always_enabled = ALWAYS_ENABLED.iter().any(|known| known.name == name);
+    let unnamed = i16::from(name == METADATA_VERSION || is_always_enabled);
     image.features.get(name).copied().unwrap_or(unnamed).into()
 }
 

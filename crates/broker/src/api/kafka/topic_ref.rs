@@ -4,6 +4,7 @@ use kafka_protocol::messages::TopicName as WireTopicName;
 use protocol::TopicId;
 use uuid::Uuid;
 
+use crate::service::TopicNames;
 pub(crate) use crate::service::TopicRef;
 
 /// The topic reference from a request's id or name field.
@@ -13,6 +14,12 @@ pub(crate) fn by_version(by_id: bool, name: &WireTopicName, id: Uuid) -> TopicRe
     } else {
         TopicRef::Name(name.to_string())
     }
+}
+
+/// The name of a topic id, if the topic exists.
+pub(crate) fn name_of(names: &TopicNames, id: Uuid) -> Option<WireTopicName> {
+    let name = names.get(&TopicId(id))?;
+    Some(WireTopicName(name.to_string().into()))
 }
 
 impl TopicRef {

@@ -5,7 +5,8 @@ use std::time::Duration;
 use metadata::configs::list_items;
 use protocol::ErrorCode;
 use protocol::grpc::v1::{
-    AddVoterReply, AddVoterRequest, PrepareShutdownRequest, RemoveVoterReply, RemoveVoterRequest,
+    AddVoterReply, AddVoterRequest, DescribeQuorumRequest, PrepareShutdownRequest, RemoveVoterReply,
+    RemoveVoterRequest,
 };
 use security::acl::Operation;
 use tokio::time::Instant;
@@ -45,6 +46,40 @@ impl CallerScopedBrokerService {
         self.audit_change("remove controller", [request.node_id.to_string().as_str()]);
         let controller = &self.broker(grant).controller;
         controller.remove_voter(request, deadline).await
+    }
+
+    /// Removes a controller from the quorum by its node id alone. As in Kafka, the active controller is refused.
+    pub(crate) async fn unregister_controller(
+        &self,
+        node_id: i32,
+        deadline: Instant,
+    ) -> Result<(), ControllerError> {
+        let controller = &self.broker(self.may_change_quorum(None)?).controller;
+        let quorum = controller
+            .describe_quorum(DescribeQuorumRequest {}, deadline)
+            .await?;
+        if quorum.leader_id == node_id {
+            return Err(ControllerError::Rejected {
+                code: ErrorCode::InvalidRequest,
+                message: format!(
+                    "controller {node_id} is the active controller; stop it before unregistering it"
+                ),
+            });
+        }
+        let remove = RemoveVoterRequest {
+            node_id,
+            ..RemoveVoterRequest::default()
+        };
+        match self.remove_voter(None, remove, deadline).await {
+            Err(ControllerError::Rejected {
+                code: ErrorCode::VoterNotFound,
+                message,
+            }) => {
+                let code = ErrorCode::ControllerIdNotRegistered;
+                Err(ControllerError::Rejected { code, message })
+            }
+            removed => removed.map(drop),
+        }
     }
 
     /// Rejects this node's shutdown if it is a controller too and the quorum needs its vote.

@@ -20,6 +20,8 @@ pub(crate) enum OffsetSpec {
     EarliestLocal,
     /// The last offset in tiered storage.
     LatestTiered,
+    /// The first offset of a tiered partition that has not been uploaded yet.
+    EarliestPendingUpload,
     /// The high watermark or last stable offset, depending on the isolation level.
     Latest,
     /// The log end offset, which includes records that are not committed yet.
@@ -87,6 +89,10 @@ impl CallerScopedBrokerService {
                         Offset(manifest.end_offset - 1),
                         LeaderEpoch::from_wire(manifest.end_epoch),
                     ))
+                }),
+                OffsetSpec::EarliestPendingUpload => replica.earliest(current).map(|(start, _)| {
+                    let pending = start.max(replica.tier_pointer()?.end());
+                    position((pending, replica.log().epoch_at(pending)))
                 }),
                 OffsetSpec::Earliest => replica.earliest(current).map(position),
                 OffsetSpec::Latest => replica

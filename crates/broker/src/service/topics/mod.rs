@@ -6,6 +6,7 @@ pub(crate) mod catch_up;
 pub(crate) mod configs;
 mod empty;
 pub(crate) mod stats;
+pub(crate) mod topic_ids;
 pub(crate) mod topic_ref;
 
 use std::collections::BTreeMap;

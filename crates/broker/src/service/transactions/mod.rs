@@ -17,6 +17,7 @@ use security::acl::Operation;
 use super::CallerScopedBrokerService;
 use super::access::AuthorizationGrant;
 use crate::coordinators::transactions_served;
+use crate::relay::{AddOrVerifyPartitions, add_or_verify_locally};
 
 impl CallerScopedBrokerService {
     /// Allocates a new producer id. The caller needs Write on some topic, or `IdempotentWrite` on the cluster.
@@ -68,6 +69,16 @@ impl CallerScopedBrokerService {
             version: TransactionVersion::V1,
         });
         self.transaction(&id, add).await.map(drop)
+    }
+
+    /// Adds or verifies a transaction's partitions on behalf of their leader. Returns those that are not in it.
+    pub(crate) async fn add_or_verify_partitions(
+        &self,
+        grant: AuthorizationGrant,
+        requested: AddOrVerifyPartitions,
+    ) -> Result<TransactionPartitions, ErrorCode> {
+        transactions_served(&self.image())?;
+        add_or_verify_locally(self.broker(grant), requested).await
     }
 
     /// Adds a group's `__consumer_offsets` partition to a transaction, so that the producer can commit offsets for it.

@@ -1,7 +1,8 @@
-//! AddRaftVoter (key 80), version 0: adds a controller to the quorum (KIP-853), and responds once it is a voter.
-//! Forwarded to the active controller.
+//! AddRaftVoter (key 80), versions 0–1: adds a controller to the quorum (KIP-853), and responds once it is a voter.
+//! Forwarded to the active controller. It also waits if `AckWhenCommitted` is false, which only Kafka's own controllers
+//! send.
 
-use kafka_protocol::messages::{AddRaftVoterRequest, AddRaftVoterResponse, ApiKey};
+use protocol::messages::{AddRaftVoterRequest, AddRaftVoterResponse};
 use protocol::{DirectoryId, ErrorCode, grpc::v1::AddVoterRequest};
 
 use crate::api::kafka::api::KafkaApi;
@@ -9,14 +10,13 @@ use crate::api::kafka::dispatch::run;
 use crate::api::kafka::{RequestContext, admin};
 use crate::config::HostPort;
 
-pub(crate) const API: KafkaApi = KafkaApi::new(ApiKey::AddRaftVoter, 0, 0, |request, body| {
-    run(request, body, handle)
-});
+pub(crate) const API: KafkaApi =
+    KafkaApi::declared::<AddRaftVoterRequest>(|request, body| run(request, body, handle));
 
 async fn handle(request: RequestContext, message: AddRaftVoterRequest) -> AddRaftVoterResponse {
     let (timeout_ms, deadline) = admin::deadline(message.timeout_ms);
     // Ottla's controllers have one listener.
-    let (code, text) = match message.listeners.first() {
+    let (error_code, error_message) = match message.listeners.first() {
         None => {
             let why = format!(
                 "the AddRaftVoter request gives no listener for controller {}",
@@ -38,7 +38,9 @@ async fn handle(request: RequestContext, message: AddRaftVoterRequest) -> AddRaf
             }
         }
     };
-    AddRaftVoterResponse::default()
-        .with_error_code(code)
-        .with_error_message(text)
+    AddRaftVoterResponse {
+        throttle_time_ms: 0,
+        error_code,
+        error_message,
+    }
 }

@@ -1,29 +1,22 @@
-//! DescribeLogDirs (key 35), versions 1–4: describes this broker's log directories and their logs, and from version 4
+//! DescribeLogDirs (key 35), versions 1–5: describes this broker's log directories and their logs, and from version 4
 //! their file system sizes. An offline directory has an error instead of logs. Null topics mean all logs; otherwise
-//! only the named partitions are listed.
+//! only the named partitions are listed. No directory is ever cordoned (KIP-1066).
 
 use std::collections::{BTreeMap, HashSet};
 
-use kafka_protocol::{
-    messages::{
-        ApiKey, DescribeLogDirsRequest, DescribeLogDirsResponse, TopicName as WireTopicName,
-        describe_log_dirs_response::{DescribeLogDirsPartition, DescribeLogDirsResult, DescribeLogDirsTopic},
-    },
-    protocol::StrBytes,
-};
 use protocol::ErrorCode;
+use protocol::messages::describe_log_dirs_response::{
+    DescribeLogDirsPartition, DescribeLogDirsResult, DescribeLogDirsTopic,
+};
+use protocol::messages::{DescribeLogDirsRequest, DescribeLogDirsResponse};
 use replication::{LogDirectory, ReplicaLogDescription};
 
 use crate::api::kafka::RequestContext;
 use crate::api::kafka::api::KafkaApi;
 use crate::api::kafka::dispatch::run;
 
-pub(crate) const API: KafkaApi = KafkaApi::new(ApiKey::DescribeLogDirs, 1, 4, |request, body| {
-    run(request, body, handle)
-});
-
-/// Kafka's value for an unknown size.
-const UNKNOWN_BYTES: i64 = -1;
+pub(crate) const API: KafkaApi =
+    KafkaApi::declared::<DescribeLogDirsRequest>(|request, body| run(request, body, handle));
 
 /// The requested topic names and partitions, or `None` for all.
 type RequestedPartitions = Option<HashSet<(String, i32)>>;
@@ -39,40 +32,40 @@ async fn handle(request: RequestContext, message: DescribeLogDirsRequest) -> Des
         });
         named.collect()
     });
+    let mut response = DescribeLogDirsResponse::default();
     match request.service.log_directories().await {
         Ok(directories) => {
             let results = directories
                 .into_iter()
-                .map(|directory| describe(directory, &wanted, request.version));
-            DescribeLogDirsResponse::default().with_results(results.collect())
+                .map(|directory| describe(directory, &wanted));
+            response.results = results.collect();
         }
-        Err(error) if request.version >= 3 => {
-            DescribeLogDirsResponse::default().with_error_code(error.code())
-        }
-        // Older versions have no top-level error field. Return an empty response, as Kafka does.
-        Err(_) => DescribeLogDirsResponse::default(),
+        // Versions before 3 have no such field, so their response is just empty, as in Kafka.
+        Err(error) => response.error_code = error.code(),
     }
+    response
 }
 
-fn describe(directory: LogDirectory, wanted: &RequestedPartitions, version: i16) -> DescribeLogDirsResult {
-    let result = DescribeLogDirsResult::default()
-        .with_log_dir(StrBytes::from_string(directory.path.display().to_string()))
-        .with_total_bytes(UNKNOWN_BYTES)
-        .with_usable_bytes(UNKNOWN_BYTES);
+fn describe(directory: LogDirectory, wanted: &RequestedPartitions) -> DescribeLogDirsResult {
+    let result = DescribeLogDirsResult {
+        log_dir: directory.path.display().to_string().into(),
+        ..Default::default()
+    };
     let space = match directory.space {
         Ok(space) => space,
         Err(reason) => {
             tracing::debug!(dir = %directory.path.display(), reason, "DescribeLogDirs cannot inspect the log directory, and reports it as offline");
-            return result.with_error_code(ErrorCode::KafkaStorageError.code());
+            return DescribeLogDirsResult {
+                error_code: ErrorCode::KafkaStorageError.code(),
+                ..result
+            };
         }
     };
-    let result = result.with_topics(topics(directory.logs, wanted));
-    if version >= 4 {
-        result
-            .with_total_bytes(wire_bytes(space.total_bytes))
-            .with_usable_bytes(wire_bytes(space.usable_bytes))
-    } else {
-        result
+    DescribeLogDirsResult {
+        topics: topics(directory.logs, wanted),
+        total_bytes: wire_bytes(space.total_bytes),
+        usable_bytes: wire_bytes(space.usable_bytes),
+        ..result
     }
 }
 
@@ -84,19 +77,19 @@ fn topics(logs: Vec<ReplicaLogDescription>, wanted: &RequestedPartitions) -> Vec
         if wanted.as_ref().is_some_and(|wanted| !wanted.contains(&key)) {
             continue;
         }
-        by_topic.entry(key.0).or_default().push(
-            DescribeLogDirsPartition::default()
-                .with_partition_index(partition)
-                .with_partition_size(wire_bytes(log.size_bytes))
-                .with_offset_lag(log.offset_lag)
-                .with_is_future_key(log.is_future),
-        );
+        by_topic.entry(key.0).or_default().push(DescribeLogDirsPartition {
+            partition_index: partition,
+            partition_size: wire_bytes(log.size_bytes),
+            offset_lag: log.offset_lag,
+            is_future_key: log.is_future,
+        });
     }
     let topic = |(name, mut partitions): (String, Vec<DescribeLogDirsPartition>)| {
         partitions.sort_by_key(|partition| partition.partition_index);
-        DescribeLogDirsTopic::default()
-            .with_name(WireTopicName(StrBytes::from_string(name)))
-            .with_partitions(partitions)
+        DescribeLogDirsTopic {
+            name: name.into(),
+            partitions,
+        }
     };
     by_topic.into_iter().map(topic).collect()
 }

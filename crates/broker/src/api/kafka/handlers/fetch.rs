@@ -1,4 +1,4 @@
-//! Fetch (key 1), versions 4–17: reads record batches.
+//! Fetch (key 1), versions 4–18: reads record batches.
 //!
 //! - From version 7, a client may use a fetch session, whose requests and responses list only changes (KIP-227).
 //! - A fetch that finds too little data waits, and wakes as soon as a high watermark advances.
@@ -28,7 +28,7 @@ use crate::partitions::fetch_session::{FetchSessionRequest, FetchSessionUse, For
 use crate::partitions::read::{FetchLimits, PartitionReadResult};
 use crate::service::{AuthorizedMetadataView, FetchOptions};
 
-pub(crate) const API: KafkaApi = KafkaApi::new(ApiKey::Fetch, 4, 17, |request, body| {
+pub(crate) const API: KafkaApi = KafkaApi::new(ApiKey::Fetch, 4, 18, |request, body| {
     let message = decode(&request, body)?;
     Ok(started(async move { Ok(Some(handle(&request, message).await)) }))
 });

@@ -1,13 +1,13 @@
-//! ListOffsets (key 2), versions 1–10: looks up partitions' earliest offsets, latest offsets or offsets by timestamp.
+//! ListOffsets (key 2), versions 1–11: looks up partitions' earliest offsets, latest offsets or offsets by timestamp.
 //!
 //! Special timestamps: −1 latest, −2 earliest, −3 the record with the largest timestamp (from version 7), −4 earliest
-//! local (from 8), −5 latest tiered (from 9).
+//! local (from 8), −5 latest tiered (from 9), −6 earliest pending upload (from 11).
 
 use std::time::Duration;
 
 use futures::StreamExt;
-use kafka_protocol::messages::{
-    ApiKey, ListOffsetsRequest, ListOffsetsResponse,
+use protocol::messages::{
+    ListOffsetsRequest, ListOffsetsResponse,
     list_offsets_request::ListOffsetsPartition,
     list_offsets_response::{ListOffsetsPartitionResponse, ListOffsetsTopicResponse},
 };
@@ -21,15 +21,15 @@ use crate::api::kafka::topic_ref::TopicRef;
 use crate::api::kafka::{RequestContext, known_codes};
 use crate::service::{FoundOffset, OffsetSpec};
 
-pub(crate) const API: KafkaApi = KafkaApi::new(ApiKey::ListOffsets, 1, 10, |request, body| {
-    run(request, body, handle)
-});
+pub(crate) const API: KafkaApi =
+    KafkaApi::declared::<ListOffsetsRequest>(|request, body| run(request, body, handle));
 
 const LATEST: i64 = -1;
 const EARLIEST: i64 = -2;
 const MAX_TIMESTAMP: i64 = -3;
 const EARLIEST_LOCAL: i64 = -4;
 const LATEST_TIERED: i64 = -5;
+const EARLIEST_PENDING_UPLOAD: i64 = -6;
 /// The replica id for which the latest offset is the log end offset. A mirror link uses it before a promotion.
 const DEBUGGING_REPLICA_ID: i32 = -2;
 
@@ -48,7 +48,7 @@ async fn handle(request: RequestContext, message: ListOffsetsRequest) -> ListOff
         .filter(|&ms| ms > 0)
         .map(Duration::from_millis);
     let (request, timeout) = (&request, (Instant::now(), timeout));
-    let latest = if message.replica_id.0 == DEBUGGING_REPLICA_ID {
+    let latest = if message.replica_id == DEBUGGING_REPLICA_ID {
         OffsetSpec::LogEnd
     } else {
         OffsetSpec::Latest
@@ -57,38 +57,34 @@ async fn handle(request: RequestContext, message: ListOffsetsRequest) -> ListOff
     for topic in message.topics {
         let reference = &TopicRef::Name(topic.name.to_string());
         let partitions = futures::stream::iter(topic.partitions).map(|partition| async move {
-            let index = partition.partition_index;
-            let response = match find(request, reference, &partition, latest, isolation, timeout).await {
-                Ok(Some(found)) => ListOffsetsPartitionResponse::default()
-                    .with_timestamp(found.timestamp.unwrap_or(-1))
-                    .with_offset(found.offset.get())
-                    // Older versions have no field for it.
-                    .with_leader_epoch(if request.version >= 4 {
-                        LeaderEpoch::to_wire(found.epoch)
-                    } else {
-                        -1
-                    }),
-                Ok(None) => nothing(ErrorCode::None),
-                Err(error) => nothing(known_codes::for_version(request.key, request.version, error)),
+            let nothing = ListOffsetsPartitionResponse {
+                partition_index: partition.partition_index,
+                ..Default::default()
             };
-            response.with_partition_index(index)
+            match find(request, reference, &partition, latest, isolation, timeout).await {
+                Ok(Some(found)) => ListOffsetsPartitionResponse {
+                    timestamp: found.timestamp.unwrap_or(-1),
+                    offset: found.offset.get(),
+                    leader_epoch: LeaderEpoch::to_wire(found.epoch),
+                    ..nothing
+                },
+                Ok(None) => nothing,
+                Err(error) => ListOffsetsPartitionResponse {
+                    error_code: known_codes::for_version(request.key, request.version, error).code(),
+                    ..nothing
+                },
+            }
         });
         let partitions = partitions.buffered(CONCURRENCY).collect().await;
-        topics.push(
-            ListOffsetsTopicResponse::default()
-                .with_name(topic.name)
-                .with_partitions(partitions),
-        );
+        topics.push(ListOffsetsTopicResponse {
+            name: topic.name,
+            partitions,
+        });
     }
-    ListOffsetsResponse::default().with_topics(topics)
-}
-
-fn nothing(error: ErrorCode) -> ListOffsetsPartitionResponse {
-    ListOffsetsPartitionResponse::default()
-        .with_error_code(error.code())
-        .with_timestamp(-1)
-        .with_offset(-1)
-        .with_leader_epoch(-1)
+    ListOffsetsResponse {
+        throttle_time_ms: 0,
+        topics,
+    }
 }
 
 async fn find(
@@ -105,6 +101,7 @@ async fn find(
         (MAX_TIMESTAMP, 7..) => OffsetSpec::MaxTimestamp,
         (EARLIEST_LOCAL, 8..) => OffsetSpec::EarliestLocal,
         (LATEST_TIERED, 9..) => OffsetSpec::LatestTiered,
+        (EARLIEST_PENDING_UPLOAD, 11..) => OffsetSpec::EarliestPendingUpload,
         (timestamp @ 0.., _) => OffsetSpec::Timestamp(timestamp),
         _ => return Err(ErrorCode::UnsupportedVersion),
     };

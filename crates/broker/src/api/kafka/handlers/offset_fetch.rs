@@ -1,6 +1,6 @@
-//! OffsetFetch (key 9), versions 1–9: returns a group's committed offsets, or several groups' from version 8. Version 1
+//! OffsetFetch (key 9), versions 1–10: returns a group's committed offsets, or several groups' from version 8. Version 1
 //! has only per-partition errors, versions 2 to 7 add a top-level error, and later versions have one per group. From
-//! version 2, null topics mean all topics.
+//! version 2, null topics mean all topics. Version 10 identifies topics by id.
 //!
 //! Any broker serves any group, by proxying the request to the coordinator if necessary.
 
@@ -10,16 +10,23 @@ use std::time::Duration;
 use kafka_protocol::messages::{
     ApiKey, GroupId, OffsetFetchRequest, OffsetFetchResponse,
     offset_fetch_request::{OffsetFetchRequestGroup, OffsetFetchRequestTopics},
-    offset_fetch_response::{OffsetFetchResponsePartition, OffsetFetchResponseTopic},
+    offset_fetch_response::{
+        OffsetFetchResponseGroup, OffsetFetchResponsePartition, OffsetFetchResponseTopic,
+    },
 };
+use kafka_protocol::protocol::StrBytes;
 use tokio::time::Instant;
 
+use super::offset_fetch_by_id;
 use crate::api::kafka::api::KafkaApi;
 use crate::api::kafka::dispatch::run;
 use crate::api::kafka::{RequestContext, group_call};
 
-pub(crate) const API: KafkaApi = KafkaApi::new(ApiKey::OffsetFetch, 1, 9, |request, body| {
-    run(request, body, handle)
+pub(crate) const API: KafkaApi = KafkaApi::new(ApiKey::OffsetFetch, 1, 10, |request, body| {
+    match request.version {
+        ..10 => run(request, body, handle),
+        _ => run(request, body, offset_fetch_by_id::handle),
+    }
 });
 
 /// How long a proxied request looks for the coordinator. This is about the duration of a coordinator failover. The
@@ -28,22 +35,11 @@ const COORDINATOR_LOOKUP_TIMEOUT: Duration = Duration::from_secs(1);
 
 async fn handle(request: RequestContext, message: OffsetFetchRequest) -> OffsetFetchResponse {
     let require_stable = message.require_stable;
-    let deadline = Instant::now() + COORDINATOR_LOOKUP_TIMEOUT;
     if request.version >= 8 {
-        // Return a group's complete offsets only once, even if they are requested repeatedly.
-        let mut whole = HashSet::new();
-        let groups: Vec<OffsetFetchRequestGroup> = message
-            .groups
-            .into_iter()
-            .filter(|group| group.topics.is_some() || whole.insert(group.group_id.clone()))
-            .collect();
-        let again = duplicate_groups(&groups);
-        let requested = groups.into_iter().map(|group| {
-            let relayed = !again.contains(&group.group_id);
-            let (service, relay_until) = (&request.service, relayed.then_some(deadline));
-            service.fetch_offsets(request.version, group, require_stable, relay_until)
+        let groups = without_repeated_full_fetches(message.groups, |group| {
+            group.topics.is_none().then(|| group.group_id.0.clone())
         });
-        let groups = group_call::each(requested).await;
+        let groups = fetch_groups(&request, groups, require_stable).await;
         return OffsetFetchResponse::default().with_groups(groups);
     }
     let topics: Option<Vec<OffsetFetchRequestTopics>> = message.topics.map(|topics| {
@@ -59,7 +55,7 @@ async fn handle(request: RequestContext, message: OffsetFetchRequest) -> OffsetF
     let group = OffsetFetchRequestGroup::default()
         .with_group_id(message.group_id)
         .with_topics(topics.clone());
-    let service = &request.service;
+    let (service, deadline) = (&request.service, Instant::now() + COORDINATOR_LOOKUP_TIMEOUT);
     let fetched = service
         .fetch_offsets(request.version, group, require_stable, Some(deadline))
         .await;
@@ -70,6 +66,32 @@ async fn handle(request: RequestContext, message: OffsetFetchRequest) -> OffsetF
     OffsetFetchResponse::default()
         .with_error_code(fetched.error_code)
         .with_topics(fetched.topics.into_iter().map(single).collect())
+}
+
+/// Keeps only the first request for all offsets of each group. `full_fetch_of` returns the group id of such a request.
+pub(super) fn without_repeated_full_fetches<G>(
+    mut groups: Vec<G>,
+    full_fetch_of: impl Fn(&G) -> Option<StrBytes>,
+) -> Vec<G> {
+    let mut fetched = HashSet::new();
+    groups.retain(|group| full_fetch_of(group).is_none_or(|id| fetched.insert(id)));
+    groups
+}
+
+/// Fetches the offsets of several groups, and returns the results in the same order.
+pub(super) async fn fetch_groups(
+    request: &RequestContext,
+    groups: Vec<OffsetFetchRequestGroup>,
+    require_stable: bool,
+) -> Vec<OffsetFetchResponseGroup> {
+    let deadline = Instant::now() + COORDINATOR_LOOKUP_TIMEOUT;
+    let again = duplicate_groups(&groups);
+    let requested = groups.into_iter().map(|group| {
+        let relayed = !again.contains(&group.group_id);
+        let (service, relay_until) = (&request.service, relayed.then_some(deadline));
+        service.fetch_offsets(request.version, group, require_stable, relay_until)
+    });
+    group_call::each(requested).await
 }
 
 /// The groups that appear more than once in the request, which no real client does. Their offset fetches are not
@@ -105,7 +127,7 @@ fn all_failed(topics: Vec<OffsetFetchRequestTopics>, code: i16) -> Vec<OffsetFet
             OffsetFetchResponsePartition::default()
                 .with_partition_index(index)
                 .with_committed_offset(-1)
-                .with_metadata(Some(kafka_protocol::protocol::StrBytes::new()))
+                .with_metadata(Some(StrBytes::new()))
                 .with_error_code(code)
         });
         OffsetFetchResponseTopic::default()
@@ -117,8 +139,6 @@ fn all_failed(topics: Vec<OffsetFetchRequestTopics>, code: i16) -> Vec<OffsetFet
 
 #[cfg(test)]
 mod tests {
-    use kafka_protocol::protocol::StrBytes;
-
     use super::*;
 
     #[test]

@@ -1,19 +1,19 @@
-//! WriteTxnMarkers (key 27), version 1: ends transactions in partitions that this broker leads.
+//! WriteTxnMarkers (key 27), versions 1–2: ends transactions in partitions that this broker leads.
 //!
 //! Kafka uses this API between brokers. Here it serves `kafka-transactions.sh abort`, which ends transactions unknown
-//! to any coordinator. Markers are validated by transaction protocol V1, in which they carry the same epoch as the
-//! data.
+//! to any coordinator. A marker is validated by the transaction protocol that it names from version 2 (KIP-1228), and
+//! otherwise by V1, in which it carries the same epoch as the data.
 
 use std::time::Duration;
 
-use kafka_protocol::messages::{
-    ApiKey, WriteTxnMarkersRequest, WriteTxnMarkersResponse,
+use protocol::batch::{EndMarker, TransactionOutcome, TransactionVersion};
+use protocol::messages::{
+    WriteTxnMarkersRequest, WriteTxnMarkersResponse,
     write_txn_markers_request::WritableTxnMarker,
     write_txn_markers_response::{
         WritableTxnMarkerPartitionResult, WritableTxnMarkerResult, WritableTxnMarkerTopicResult,
     },
 };
-use protocol::batch::{EndMarker, TransactionOutcome, TransactionVersion};
 use protocol::{CoordinatorEpoch, ErrorCode, PartitionIndex, ProducerEpoch, ProducerId};
 use replication::EndTransaction;
 use tokio::time::Instant;
@@ -23,9 +23,8 @@ use crate::api::kafka::api::KafkaApi;
 use crate::api::kafka::dispatch::run;
 use crate::service::{TopicRef, WriteTxnMarkersRequestEntry};
 
-pub(crate) const API: KafkaApi = KafkaApi::new(ApiKey::WriteTxnMarkers, 1, 1, |request, body| {
-    run(request, body, handle)
-});
+pub(crate) const API: KafkaApi =
+    KafkaApi::declared::<WriteTxnMarkersRequest>(|request, body| run(request, body, handle));
 
 /// The timeout for writing the markers. The request has no timeout field, so this matches how long Kafka's tools wait.
 const TIMEOUT: Duration = Duration::from_secs(30);
@@ -51,20 +50,23 @@ async fn handle(request: RequestContext, message: WriteTxnMarkersRequest) -> Wri
     let markers = message.markers.into_iter().map(|marker| {
         let topics = marker.topics.into_iter().map(|topic| {
             let partitions = topic.partition_indexes.into_iter().zip(&mut written);
-            let partitions = partitions.map(|(partition, written)| {
-                WritableTxnMarkerPartitionResult::default()
-                    .with_partition_index(partition)
-                    .with_error_code(written.err().unwrap_or(ErrorCode::None).code())
+            let partitions = partitions.map(|(partition_index, written)| WritableTxnMarkerPartitionResult {
+                partition_index,
+                error_code: written.err().unwrap_or(ErrorCode::None).code(),
             });
-            WritableTxnMarkerTopicResult::default()
-                .with_partitions(partitions.collect())
-                .with_name(topic.name)
+            WritableTxnMarkerTopicResult {
+                partitions: partitions.collect(),
+                name: topic.name,
+            }
         });
-        WritableTxnMarkerResult::default()
-            .with_producer_id(marker.producer_id)
-            .with_topics(topics.collect())
+        WritableTxnMarkerResult {
+            producer_id: marker.producer_id,
+            topics: topics.collect(),
+        }
     });
-    WriteTxnMarkersResponse::default().with_markers(markers.collect())
+    WriteTxnMarkersResponse {
+        markers: markers.collect(),
+    }
 }
 
 fn end_of(marker: &WritableTxnMarker, timestamp: i64) -> EndTransaction {
@@ -74,13 +76,17 @@ fn end_of(marker: &WritableTxnMarker, timestamp: i64) -> EndTransaction {
         TransactionOutcome::Abort
     };
     EndTransaction {
-        producer_id: ProducerId(marker.producer_id.0),
+        producer_id: ProducerId(marker.producer_id),
         producer_epoch: ProducerEpoch(marker.producer_epoch),
         marker: EndMarker {
             end,
             coordinator_epoch: CoordinatorEpoch(marker.coordinator_epoch),
         },
-        version: TransactionVersion::V1,
+        version: if marker.transaction_version >= 2 {
+            TransactionVersion::V2
+        } else {
+            TransactionVersion::V1
+        },
         timestamp,
     }
 }
