@@ -1,6 +1,6 @@
 //! ConsumerGroupHeartbeat handling. The request carries the member's changes, and the response its new assignment.
 
-use std::sync::Arc;
+use std::{collections::BTreeMap, sync::Arc};
 
 use kafka_protocol::messages::{
     ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse,
@@ -224,6 +224,7 @@ impl ConsumerGroup {
                 let current = CurrentAssignment {
                     epoch: GroupEpoch::JOINING,
                     previous_epoch: GroupEpoch::JOINING,
+                    assignment_epochs: BTreeMap::new(),
                     ..(*self.store.current(holder.as_str())).clone()
                 };
                 self.forget(&holder, fx);

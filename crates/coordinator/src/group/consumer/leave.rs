@@ -1,6 +1,6 @@
 //! Removal of members that leave permanently, leave temporarily or time out.
 
-use std::sync::Arc;
+use std::{collections::BTreeMap, sync::Arc};
 
 use protocol::ErrorCode;
 
@@ -54,6 +54,8 @@ impl ConsumerGroup {
         let away = CurrentAssignment {
             epoch: GroupEpoch::STATIC_LEAVING,
             revoking: Assignment::new(),
+            // The next member with this instance id holds the partitions from epoch 0.
+            assignment_epochs: BTreeMap::new(),
             ..(*self.store.current(id.as_str())).clone()
         };
         self.write(ConsumerGroupChange::Current(id.clone(), Some(Arc::new(away))), fx);

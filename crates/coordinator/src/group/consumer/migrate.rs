@@ -64,7 +64,7 @@ fn inherited(
             previous_epoch: epoch,
             state: MemberState::Stable,
             assigned: assigned.clone(),
-            revoking: Assignment::new(),
+            ..CurrentAssignment::default()
         };
         members.push(ConsumerGroupChange::Member(
             member.clone(),

@@ -3,10 +3,12 @@
 use kafka_protocol::messages::{
     OffsetCommitRequest, TxnOffsetCommitRequest, offset_fetch_request::OffsetFetchRequestGroup,
 };
-use protocol::ErrorCode;
+use protocol::{ErrorCode, PartitionIndex};
 
 use super::ConsumerGroup;
-use crate::group::{ids::GroupEpoch, records::OffsetValue, transactional_commit::has_no_member_info};
+use crate::group::{
+    ids::GroupEpoch, records::OffsetValue, topics::TopicsView, transactional_commit::has_no_member_info,
+};
 
 /// The first OffsetCommit version that can return STALE_MEMBER_EPOCH. KIP-848 members must use at least this version.
 const COMMIT_STALE_EPOCH_VERSION: i16 = 9;
@@ -17,6 +19,7 @@ impl ConsumerGroup {
         &self,
         api_version: i16,
         body: &OffsetCommitRequest,
+        topics: &TopicsView,
     ) -> Result<(), ErrorCode> {
         let epoch = body.generation_id_or_member_epoch;
         // Consumers with manual assignment and admin clients may commit only while the group is empty.
@@ -30,13 +33,18 @@ impl ConsumerGroup {
         if member.classic.is_none() && api_version < COMMIT_STALE_EPOCH_VERSION {
             return Err(ErrorCode::UnsupportedVersion);
         }
-        self.check_epoch(&body.member_id, epoch)
+        let partitions = body.topics.iter().flat_map(|topic| {
+            let partitions = topic.partitions.iter();
+            partitions.map(|partition| (topic.name.as_str(), partition.partition_index))
+        });
+        self.check_commit_epoch(&body.member_id, epoch, partitions, topics)
     }
 
     /// Validates the member id and epoch of a TxnOffsetCommit request.
     pub(in super::super) fn check_transactional_commit(
         &self,
         body: &TxnOffsetCommitRequest,
+        topics: &TopicsView,
     ) -> Result<(), ErrorCode> {
         if has_no_member_info(body) || body.generation_id < 0 && self.is_empty() {
             return Ok(());
@@ -44,9 +52,32 @@ impl ConsumerGroup {
         if !self.has_member(&body.member_id) {
             return Err(ErrorCode::UnknownMemberId);
         }
-        // Producers understand no other error code for a stale epoch.
-        self.check_epoch(&body.member_id, body.generation_id)
-            .map_err(|_stale| ErrorCode::IllegalGeneration)
+        let partitions = body.topics.iter().flat_map(|topic| {
+            let partitions = topic.partitions.iter();
+            partitions.map(|partition| (topic.name.as_str(), partition.partition_index))
+        });
+        self.check_commit_epoch(&body.member_id, body.generation_id, partitions, topics)
+    }
+
+    /// Accepts the member's current epoch. It also accepts an older one if the member has held every committed partition
+    /// since then, because nobody else can have committed for them meanwhile (KIP-1251).
+    fn check_commit_epoch<'a>(
+        &self,
+        member: &str,
+        epoch: i32,
+        mut partitions: impl Iterator<Item = (&'a str, i32)>,
+        topics: &TopicsView,
+    ) -> Result<(), ErrorCode> {
+        let current = self.store.current(member);
+        let was_held = |(name, partition)| {
+            let topic = topics.topic_by_name(name);
+            let since = topic.and_then(|topic| current.assignment_epoch(topic.id, PartitionIndex(partition)));
+            since.is_some_and(|since| since <= GroupEpoch(epoch))
+        };
+        if GroupEpoch(epoch) < current.epoch && partitions.all(was_held) {
+            return Ok(());
+        }
+        self.check_epoch(member, epoch)
     }
 
     /// Validates the member id and epoch of an OffsetFetch request. A request without either is always allowed.

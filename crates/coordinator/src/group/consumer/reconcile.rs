@@ -60,7 +60,20 @@ impl<F: Fn(TopicId, PartitionIndex) -> bool> ReconciliationStep<'_, F> {
             }
             MemberState::Unknown => self.towards_target(self.target_epoch),
         };
+        let next = self.with_assignment_epochs(next);
         Ok((next != *current).then_some(next))
+    }
+
+    /// Lets the partitions that the member still holds keep their assignment epochs. A partition that it has revoked and
+    /// receives again gets a new one, because another member may have owned it in between.
+    fn with_assignment_epochs(&self, mut next: CurrentAssignment) -> CurrentAssignment {
+        let kept = next.held().filter_map(|(topic, partition)| {
+            self.current.assigned.get(&topic)?.get(&partition)?;
+            let epoch = self.current.assignment_epoch(topic, partition)?;
+            (epoch != next.epoch).then_some(((topic, partition), epoch))
+        });
+        next.assignment_epochs = kept.collect();
+        next
     }
 
     /// Whether the member may still own any of these partitions. True if it did not report its partitions.
@@ -104,6 +117,7 @@ impl<F: Fn(TopicId, PartitionIndex) -> bool> ReconciliationStep<'_, F> {
                 state: MemberState::UnrevokedPartitions,
                 assigned: kept,
                 revoking: to_revoke,
+                assignment_epochs: BTreeMap::new(),
             };
         }
         for (topic, mut partitions) in to_assign {
@@ -119,6 +133,7 @@ impl<F: Fn(TopicId, PartitionIndex) -> bool> ReconciliationStep<'_, F> {
             },
             assigned: kept,
             revoking: Assignment::new(),
+            assignment_epochs: BTreeMap::new(),
         }
     }
 }
@@ -154,11 +169,26 @@ mod tests {
             state,
             assigned: partitions(assigned),
             revoking: partitions(revoking),
+            assignment_epochs: BTreeMap::new(),
         }
     }
 
-    /// Runs one step towards a target assignment of epoch 10.
+    /// Like [`step_with_epochs`], for tests that are not about assignment epochs.
     fn step(
+        current: &CurrentAssignment,
+        target: &[i32],
+        owned: Option<&[i32]>,
+        others: &[i32],
+    ) -> Result<Option<CurrentAssignment>, MemberMustRejoinError> {
+        let next = step_with_epochs(current, target, owned, others)?;
+        Ok(next.map(|next| CurrentAssignment {
+            assignment_epochs: BTreeMap::new(),
+            ..next
+        }))
+    }
+
+    /// Runs one step towards a target assignment of epoch 10.
+    fn step_with_epochs(
         current: &CurrentAssignment,
         target: &[i32],
         owned: Option<&[i32]>,
@@ -276,6 +306,28 @@ mod tests {
         );
         let unchanged = after(10, 10, UnreleasedPartitions, &[1], &[]);
         assert_eq!(step(&unchanged, &[1, 2], None, &[2]), Ok(None));
+    }
+
+    #[test]
+    fn a_partition_keeps_its_assignment_epoch_until_it_is_revoked() {
+        let epochs_after = |current: &CurrentAssignment, target: &[i32], owned: &[i32]| {
+            let next = step_with_epochs(current, target, Some(owned), &[])
+                .unwrap()
+                .unwrap();
+            let topic = TopicId(Uuid::from_u128(1));
+            [1, 2, 3].map(|index| {
+                next.assignment_epoch(topic, PartitionIndex(index))
+                    .map(|epoch| epoch.0)
+            })
+        };
+        let stable = at(7, Stable, &[1, 2], &[]);
+        assert_eq!(
+            epochs_after(&stable, &[1, 2, 3], &[1, 2]),
+            [Some(7), Some(7), Some(10)]
+        );
+        let revoking = at(7, UnrevokedPartitions, &[1], &[2]);
+        assert_eq!(epochs_after(&revoking, &[], &[1]), [Some(7), None, None]);
+        assert_eq!(epochs_after(&revoking, &[1, 2], &[1]), [Some(7), Some(10), None]);
     }
 
     #[test]

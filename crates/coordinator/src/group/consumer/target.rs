@@ -283,13 +283,18 @@ impl ConsumerGroup {
                 "The member is in an unknown state. It must abandon all its partitions and rejoin.",
             )
         })?;
-        let Some(next) = next else {
+        let Some(mut next) = next else {
             return Ok(());
         };
         let is_revoking = next.state == MemberState::UnrevokedPartitions;
-        let change = ConsumerGroupChange::Current(id.clone(), Some(Arc::new(next)));
+        let mut change = ConsumerGroupChange::Current(id.clone(), Some(Arc::new(next.clone())));
         if !self.fits(&change, fx) {
-            return Err(ConsumerGroupError::too_large("The member's assignment"));
+            // Assignment epochs double the record's size. Without them, commits just need the current epoch.
+            next.assignment_epochs.clear();
+            change = ConsumerGroupChange::Current(id.clone(), Some(Arc::new(next)));
+            if !self.fits(&change, fx) {
+                return Err(ConsumerGroupError::too_large("The member's assignment"));
+            }
         }
         self.write(change, fx);
         // Classic members have join and sync timers instead.

@@ -10,6 +10,11 @@ use super::super::{
 };
 use crate::wire::{WireReader, WireWriter};
 
+/// The tag of a topic's assignment epochs. Older coordinators skip the field.
+const EPOCHS_TAG: u32 = 0;
+
+type AssignmentEpochs = BTreeMap<(TopicId, PartitionIndex), GroupEpoch>;
+
 /// A member's reconciliation state.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum MemberState {
@@ -68,6 +73,9 @@ pub struct CurrentAssignment {
     pub assigned: Assignment,
     /// The partitions that the member owns and must revoke.
     pub revoking: Assignment,
+    /// The epochs in which the member received its partitions (KIP-1251). A partition that it received in its current
+    /// epoch has no entry.
+    pub assignment_epochs: AssignmentEpochs,
 }
 
 impl Default for CurrentAssignment {
@@ -79,6 +87,7 @@ impl Default for CurrentAssignment {
             state: MemberState::Stable,
             assigned: Assignment::new(),
             revoking: Assignment::new(),
+            assignment_epochs: BTreeMap::new(),
         }
     }
 }
@@ -92,6 +101,14 @@ impl CurrentAssignment {
             .flat_map(|(topic, partitions)| partitions.iter().map(|partition| (*topic, *partition)))
     }
 
+    /// The epoch in which the member received a partition, or `None` if it does not hold the partition.
+    pub fn assignment_epoch(&self, topic: TopicId, partition: PartitionIndex) -> Option<GroupEpoch> {
+        let has = |partitions: &Assignment| partitions.get(&topic).is_some_and(|of| of.contains(&partition));
+        let epoch = self.assignment_epochs.get(&(topic, partition)).copied();
+        (has(&self.assigned) || has(&self.revoking))
+            .then(|| epoch.unwrap_or_else(|| implied_epoch(self.epoch)))
+    }
+
     pub(super) fn read(reader: &mut WireReader<'_>) -> Result<Self, RecordError> {
         let epoch = GroupEpoch(reader.i32()?);
         if epoch < GroupEpoch::JOINING && epoch != GroupEpoch::STATIC_LEAVING {
@@ -99,8 +116,10 @@ impl CurrentAssignment {
         }
         let previous_epoch = GroupEpoch(reader.i32()?);
         let state = MemberState::from_wire(reader.i8()?);
-        let assigned = read_assignment(reader)?;
-        let revoking = read_assignment(reader)?;
+        let mut assignment_epochs = AssignmentEpochs::new();
+        let assigned = read_assignment(reader, &mut assignment_epochs)?;
+        let revoking = read_assignment(reader, &mut assignment_epochs)?;
+        assignment_epochs.retain(|_, assigned_in| *assigned_in != implied_epoch(epoch));
         reader.tagged_fields()?;
         Ok(Self {
             epoch,
@@ -108,6 +127,7 @@ impl CurrentAssignment {
             state,
             assigned,
             revoking,
+            assignment_epochs,
         })
     }
 
@@ -115,42 +135,82 @@ impl CurrentAssignment {
         writer.i32(self.epoch.0);
         writer.i32(self.previous_epoch.0);
         writer.i8(self.state.to_wire());
-        write_assignment(&self.assigned, writer);
-        write_assignment(&self.revoking, writer);
+        for partitions in [&self.assigned, &self.revoking] {
+            write_assignment(partitions, writer, |topic, partitions, writer| {
+                self.write_epochs(topic, partitions, writer)
+            });
+        }
         writer.no_tagged_fields();
+    }
+
+    /// Writes a topic's tagged fields. The epochs are left out if all of them are the implied one.
+    fn write_epochs(&self, topic: TopicId, partitions: &BTreeSet<PartitionIndex>, writer: &mut WireWriter) {
+        let epochs = partitions
+            .iter()
+            .map(|&partition| self.assignment_epochs.get(&(topic, partition)));
+        if epochs.clone().all(|epoch| epoch.is_none()) {
+            return writer.no_tagged_fields();
+        }
+        writer.tagged_field(EPOCHS_TAG, |field| {
+            field.count(partitions.len());
+            for epoch in epochs {
+                field.i32(epoch.copied().unwrap_or_else(|| implied_epoch(self.epoch)).0);
+            }
+        });
     }
 }
 
+/// The assignment epoch of a partition for which none is stored. For records written before KIP-1251, this accepts
+/// commits in the member's current epoch only.
+fn implied_epoch(member_epoch: GroupEpoch) -> GroupEpoch {
+    member_epoch.max(GroupEpoch::JOINING)
+}
+
 pub(super) fn read_target(reader: &mut WireReader<'_>) -> Result<Assignment, RecordError> {
-    let assignment = read_assignment(reader)?;
+    let assignment = read_assignment(reader, &mut AssignmentEpochs::new())?;
     reader.tagged_fields()?;
     Ok(assignment)
 }
 
 pub(super) fn write_target(assignment: &Assignment, writer: &mut WireWriter) {
-    write_assignment(assignment, writer);
+    write_assignment(assignment, writer, |_, _, writer| writer.no_tagged_fields());
     writer.no_tagged_fields();
 }
 
-fn read_assignment(reader: &mut WireReader<'_>) -> Result<Assignment, RecordError> {
+/// Reads partitions by topic, and adds their assignment epochs to `epochs` if the record has them.
+fn read_assignment(
+    reader: &mut WireReader<'_>,
+    epochs: &mut AssignmentEpochs,
+) -> Result<Assignment, RecordError> {
     let mut assignment: Assignment = BTreeMap::new();
     // Each element consumes input, so a bogus count fails at the end of the record.
     for _ in 0..reader.count()? {
         let topic = TopicId(reader.uuid()?);
-        let mut partitions = BTreeSet::new();
+        let mut partitions = Vec::new();
         for _ in 0..reader.count()? {
-            partitions.insert(read_partition(reader)?);
+            partitions.push(read_partition(reader)?);
         }
-        // Kafka 4.3 adds per-partition epochs here. They only determine whether a late commit is still valid.
-        reader.tagged_fields()?;
+        reader.known_tagged_fields(|tag, mut field| {
+            // As in Kafka, a list of the wrong length is ignored.
+            if tag == EPOCHS_TAG && field.nullable_count()? == Some(partitions.len()) {
+                for &partition in &partitions {
+                    epochs.insert((topic, partition), GroupEpoch(field.i32()?));
+                }
+            }
+            Ok::<_, RecordError>(())
+        })?;
         if !partitions.is_empty() {
-            assignment.entry(topic).or_default().append(&mut partitions);
+            assignment.entry(topic).or_default().extend(partitions);
         }
     }
     Ok(assignment)
 }
 
-fn write_assignment(assignment: &Assignment, writer: &mut WireWriter) {
+fn write_assignment(
+    assignment: &Assignment,
+    writer: &mut WireWriter,
+    tagged_fields: impl Fn(TopicId, &BTreeSet<PartitionIndex>, &mut WireWriter),
+) {
     writer.count(assignment.len());
     for (topic, partitions) in assignment {
         writer.uuid(topic.0);
@@ -158,7 +218,7 @@ fn write_assignment(assignment: &Assignment, writer: &mut WireWriter) {
         for partition in partitions {
             writer.i32(partition.0);
         }
-        writer.no_tagged_fields();
+        tagged_fields(*topic, partitions, writer);
     }
 }
 

@@ -45,6 +45,7 @@ fn current() -> CurrentAssignment {
         state: MemberState::UnrevokedPartitions,
         assigned: partitions(&[0, 2]),
         revoking: partitions(&[5]),
+        ..CurrentAssignment::default()
     }
 }
 
@@ -256,6 +257,34 @@ fn truncated_or_overlong_records_are_rejected() {
             })
         );
     }
+}
+
+#[test]
+fn assignment_epochs_are_a_tagged_field_of_each_topic() {
+    let topic = TopicId(Uuid::from_u128(TOPIC));
+    let current = CurrentAssignment {
+        assignment_epochs: [((topic, PartitionIndex(2)), GroupEpoch(1))].into(),
+        ..current()
+    };
+    let change = GroupStateChange::Consumer(
+        "g".into(),
+        ConsumerGroupChange::Current("m1".into(), Some(Arc::new(current))),
+    );
+    let value = bytes![
+        b"\0\0\0\0\0\x04\0\0\0\x03\x01\x02",
+        TOPIC_BYTES,
+        b"\x03\0\0\0\0\0\0\0\x02",
+        // Tag 0 has the epochs 4 and 1.
+        b"\x01\0\x09\x03\0\0\0\x04\0\0\0\x01",
+        b"\x02",
+        TOPIC_BYTES,
+        b"\x02\0\0\0\x05\0\0"
+    ];
+    assert_eq!(change.encode().value.as_deref(), Some(&value[..]));
+    assert_eq!(
+        GroupStateChange::decode(b"\0\x08\0\x01g\0\x02m1", Some(&value)),
+        Ok(change)
+    );
 }
 
 #[test]
