@@ -2,6 +2,7 @@
 
 mod client;
 mod cluster;
+mod delegation;
 #[path = "../fake_controller/mod.rs"]
 mod fake_controller;
 mod logins;

@@ -178,6 +178,59 @@ fn group_timeouts_must_be_within_the_limits() {
 }
 
 #[test]
+fn subscriptions_and_dead_letter_keys_wait_for_their_feature_levels() {
+    use protocol::features::{CLIENT_METRICS, SHARE_VERSION};
+    use protocol::grpc::v1::{FeatureRecord, metadata_record::Record};
+
+    let set = |cluster: &mut Cluster, kind, name: &str, key, value| {
+        alter(
+            cluster,
+            vec![resource(
+                kind,
+                name,
+                vec![change(key, ConfigOp::Set, Some(value))],
+            )],
+            false,
+        )[0]
+    };
+    let subscribe = |cluster: &mut Cluster, name: &str| {
+        set(cluster, ConfigResourceType::ClientMetrics, name, "metrics", "*")
+    };
+    let cluster = &mut Cluster::new();
+    cluster.finalize(CLIENT_METRICS - 1);
+    assert_eq!(subscribe(cluster, "0"), ErrorCode::InvalidConfig);
+    cluster.finalize(CLIENT_METRICS);
+    assert_eq!(subscribe(cluster, &"n".repeat(250)), ErrorCode::InvalidConfig);
+    for number in 0..metadata::configs::MAX_SUBSCRIPTIONS {
+        assert_eq!(subscribe(cluster, &number.to_string()), ErrorCode::None);
+    }
+    assert_eq!(subscribe(cluster, "one more"), ErrorCode::InvalidConfig);
+    assert_eq!(
+        set(
+            cluster,
+            ConfigResourceType::ClientMetrics,
+            "0",
+            "interval.ms",
+            "100"
+        ),
+        ErrorCode::None
+    );
+
+    for (level, expected) in [(1, ErrorCode::InvalidConfig), (2, ErrorCode::None)] {
+        let name = SHARE_VERSION.to_owned();
+        cluster.commit_records(vec![metadata::records::record(Record::Feature(FeatureRecord {
+            name,
+            level,
+        }))]);
+        let key = metadata::configs::DEAD_LETTER_TOPIC_KEY;
+        assert_eq!(
+            set(cluster, ConfigResourceType::Group, "g", key, "dlq.g"),
+            expected
+        );
+    }
+}
+
+#[test]
 fn a_lower_min_insync_replicas_empties_the_elr_in_the_same_records() {
     let mut cluster = Cluster::with_brokers(&[1, 2, 3], |_| "");
     let tp = cluster.create("t", &[1, 2, 3], &[]);

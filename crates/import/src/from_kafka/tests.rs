@@ -22,6 +22,18 @@ fn import(machine: &KafkaMachine) -> Result<Vec<String>> {
     machine.plan()?.run(&CopyProgress::default(), |_| Ok(()))
 }
 
+fn delegation_token(id: &str) -> Vec<u8> {
+    let principals = [
+        string("User:alice"),
+        string("User:service"),
+        vec![2],
+        string("User:bob"),
+    ]
+    .concat();
+    let issue_max_and_expiry = [1_i64, 3, 2].map(i64::to_be_bytes).concat();
+    record(10, 0, &[&principals, &issue_max_and_expiry, &string(id)])
+}
+
 fn acl(id: u8, operation: u8) -> Vec<u8> {
     record(
         18,
@@ -85,6 +97,9 @@ fn configuration_acls_and_quotas_are_kept_or_reported() {
         config(2, "orders", "retention.ms", "-1"),
         config(4, "1", "listener.name.a.ssl.key.password", "secret"),
         config(16, "metrics", "interval.ms", "1000"),
+        delegation_token("kept"),
+        delegation_token("removed"),
+        record(26, 0, &[&string("removed")]),
         acl(1, 3),
         acl(2, 3),
         acl(3, 4),
@@ -101,7 +116,31 @@ fn configuration_acls_and_quotas_are_kept_or_reported() {
     );
     assert_eq!((image.acls.iter().count(), image.client_quotas.len()), (1, 1));
     assert_eq!(image.features["transaction.version"], 1);
-    let warnings = plan.warnings().join("\n");
+    let subscription = ConfigResource::ClientMetrics("metrics".to_owned());
+    assert_eq!(image.config(&subscription, "interval.ms"), Some("1000"));
+    let token = &image.delegation_tokens["kept"];
+    assert_eq!(
+        (
+            token.owner.name(),
+            token.requester.name(),
+            token.renewers[0].name()
+        ),
+        ("alice", "service", "bob")
+    );
+    assert_eq!(
+        (
+            token.issue_ms,
+            token.expiry_ms,
+            token.max_ms,
+            image.delegation_tokens.len()
+        ),
+        (1, 2, 3, 1)
+    );
+    let warnings = plan
+        .warnings()
+        .join("\n")
+        .replace("delegation.token.secret.key", "the token key");
+    assert!(warnings.contains("the token key"), "{warnings}");
     assert!(
         plan.warnings().len() == 2 && warnings.contains("ssl.key.password") && !warnings.contains("secret"),
         "{warnings}"

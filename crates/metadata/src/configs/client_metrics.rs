@@ -201,3 +201,53 @@ pub fn subscription_names(image: &ClusterImage) -> impl Iterator<Item = &str> {
         _ => None,
     })
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_pattern_must_match_a_whole_value() {
+        let matches = |text: &str| {
+            let matcher: ClientMatcher = text.parse().expect("valid");
+            matcher.matches(|selector| {
+                if selector == ClientSelector::ClientId {
+                    "app-1"
+                } else {
+                    "9.9"
+                }
+                .to_owned()
+            })
+        };
+        for text in [
+            "",
+            "client_id=app-.*",
+            r" client_id = x|app-1 , client_software_version=\Q9.9\E",
+        ] {
+            assert!(matches(text), "{text}");
+        }
+        for text in [
+            "client_id=app",
+            "client_id=app|x",
+            "client_id=app-1,client_source_port=1",
+        ] {
+            assert!(!matches(text), "{text}");
+        }
+    }
+
+    #[test]
+    fn invalid_and_oversized_patterns_are_rejected() {
+        let long = format!("client_id={}", "a".repeat(MAX_VALUE_BYTES));
+        for text in [
+            "client_id",
+            "client_id=",
+            "id=a",
+            "client_id=(",
+            "client_id=a)|(b",
+            "client_id=(a{999}){999}",
+            &long,
+        ] {
+            assert!(text.parse::<ClientMatcher>().is_err(), "{text}");
+        }
+    }
+}

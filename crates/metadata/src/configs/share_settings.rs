@@ -207,3 +207,145 @@ fn parse_duration(text: &str) -> Option<Duration> {
     }
     i64::try_from(total.as_millis()).is_ok().then_some(total)
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::configs::{ConfigScope, StreamsBrokerSettings, check_group_overrides, validate};
+    use crate::records;
+
+    fn image(set: &[(&str, &str)]) -> ClusterImage {
+        let group = ConfigResource::Group("g".to_owned());
+        let records: Vec<_> = set
+            .iter()
+            .map(|(key, value)| records::config_record(&group, key, Some(value)))
+            .collect();
+        ClusterImage::default().speculate(&records).expect("fits")
+    }
+
+    fn node(key: &str, value: &str) -> NodeDefaults {
+        NodeDefaults::new([(key.to_owned(), value.to_owned())].into())
+    }
+
+    #[test]
+    fn a_groups_valid_overrides_replace_the_brokers_defaults() {
+        let broker =
+            ShareBrokerSettings::from_node(&node("group.share.delivery.count.limit", "7")).expect("valid");
+        let image = image(&[
+            ("share.record.lock.duration.ms", " 20000"),
+            ("share.delivery.count.limit", "1"),
+            ("share.auto.offset.reset", "by_duration:PT1M"),
+            ("share.isolation.level", "read_committed"),
+            ("share.renew.acknowledge.enable", "FALSE"),
+            (DEAD_LETTER_TOPIC_KEY, "dlq.Orders "),
+            ("streams.num.standby.replicas", "1"),
+        ]);
+        let expected = ShareGroupSettings {
+            record_lock_duration_ms: 20_000,
+            delivery_count_limit: 7,
+            auto_offset_reset: ShareOffsetReset::ByDuration(Duration::from_secs(60)),
+            read_committed: true,
+            renew_acknowledge_enable: false,
+            dead_letter_topic: Some("dlq.Orders".to_owned()),
+            ..ShareBrokerSettings::default().defaults
+        };
+        assert_eq!(broker.for_group(&image, "g"), expected);
+        assert_eq!(broker.for_group(&image, "other"), broker.defaults);
+        assert_eq!(
+            StreamsBrokerSettings::default()
+                .for_group(&image, "g")
+                .num_standby_replicas,
+            1
+        );
+    }
+
+    #[test]
+    fn overrides_and_defaults_must_be_within_the_nodes_bounds() {
+        for (key, value, bound) in [
+            (
+                "share.record.lock.duration.ms",
+                "14999",
+                "group.share.min.record.lock.duration.ms",
+            ),
+            (
+                "share.delivery.count.limit",
+                "11",
+                "group.share.max.delivery.count.limit",
+            ),
+            (
+                "share.partition.max.record.locks",
+                "4001",
+                "group.share.max.partition.max.record.locks",
+            ),
+            (
+                "streams.num.standby.replicas",
+                "3",
+                "group.streams.max.standby.replicas",
+            ),
+            (
+                "streams.task.offset.interval.ms",
+                "1",
+                "group.streams.min.task.offset.interval.ms",
+            ),
+        ] {
+            let image = image(&[(key, value)]);
+            let error = check_group_overrides(&image, "g", &NodeDefaults::default()).expect_err(key);
+            assert!(error.to_string().contains(bound), "{error}");
+            assert_eq!(check_group_overrides(&image, "g", &node(bound, value)), Ok(()));
+        }
+        let short = image(&[("share.session.timeout.ms", "5000")]);
+        let error = check_group_overrides(&short, "g", &node("group.share.min.session.timeout.ms", "1"));
+        assert!(matches!(error, Err(ConfigError::Conflict(_))), "{error:?}");
+        assert!(ShareBrokerSettings::from_node(&node("group.share.session.timeout.ms", "10000")).is_err());
+        assert!(StreamsBrokerSettings::from_node(&node("group.streams.num.standby.replicas", "3")).is_err());
+    }
+
+    #[test]
+    fn a_dead_letter_topic_is_an_ordinary_topic_name() {
+        for (name, is_valid) in [
+            ("dlq.a", true),
+            ("", true),
+            ("__consumer_offsets", false),
+            ("a b", false),
+        ] {
+            assert_eq!(
+                validate(ConfigScope::Group, DEAD_LETTER_TOPIC_KEY, name).is_ok(),
+                is_valid,
+                "{name}"
+            );
+        }
+    }
+
+    #[test]
+    fn durations_follow_iso_8601() {
+        for (text, millis) in [
+            ("PT0S", 0),
+            ("P2D", 172_800_000),
+            ("p1dt1h1m1.5s", 90_061_500),
+            ("PT90M", 5_400_000),
+        ] {
+            assert_eq!(
+                parse_duration(text),
+                Some(Duration::from_millis(millis)),
+                "{text}"
+            );
+        }
+        for text in [
+            "",
+            "P",
+            "PT",
+            "P1DT",
+            "1H",
+            "P1H",
+            "P1M",
+            "PT-1S",
+            "-PT1S",
+            "PT1S1M",
+            "PT.5S",
+            "PT1.xS",
+            "P999999999999999D",
+        ] {
+            assert_eq!(parse_duration(text), None, "{text}");
+        }
+    }
+}

@@ -82,13 +82,13 @@ fn check_acls(acls: &AclListing, target: Option<&TargetObservation>, findings: &
         .bindings
         .iter()
         .filter(|binding| binding.resource_type == ResourceType::DelegationToken);
-    let problem = "These ACLs concern delegation tokens, which Ottla does not support.";
+    let problem = "These ACLs concern delegation tokens, which a link does not copy.";
     findings.add(
         Warning,
         "acl",
         tokens,
         problem,
-        "Give the tokens' users SCRAM passwords or certificates.",
+        "Create new tokens in the target, and ACLs for their ids.",
     );
     let has_authorizer =
         target.and_then(|target| findings.inspected("target", "the target's ACLs", &target.has_authorizer));

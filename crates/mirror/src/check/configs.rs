@@ -258,8 +258,8 @@ fn broker_problem(
         {
             (
                 Warning,
-                "Delegation tokens are enabled, and Ottla does not support them.".to_owned(),
-                "Give their users SCRAM passwords or certificates.",
+                "Delegation tokens are enabled, and a link does not copy them.".to_owned(),
+                "Set delegation.token.secret.key on the target's brokers, and create new tokens there.",
             )
         }
         _ if key.ends_with("sasl.enabled.mechanisms")

@@ -61,6 +61,15 @@ impl Talk {
                 credential: scram::credential_for(&self.credentials, &user, mechanism),
                 nonce: "SERVER".to_owned(),
             },
+            CredentialLookupRequest::DelegationToken { id, mechanism } => {
+                let token = (id == "token").then(|| DelegationTokenLogin {
+                    credential: scram::credential_for(&self.credentials, "alice", mechanism),
+                    nonce: "SERVER".to_owned(),
+                    owner: "alice".to_owned(),
+                    valid_for: 60 * SECOND,
+                });
+                CredentialLookupResult::DelegationToken(token.ok_or("no such token"))
+            }
             CredentialLookupRequest::Password { user, password } => CredentialLookupResult::Password(
                 settings(None).check_password(&self.credentials, &user, &password),
             ),
@@ -136,6 +145,51 @@ fn scram_takes_two_messages_and_authenticates_both_sides() {
         assert_eq!(proof.check(&last), Ok(()));
         assert_eq!(talk.login.framing(), SaslFraming::Requests);
     }
+}
+
+#[test]
+fn a_delegation_token_logs_in_as_its_owner_and_marks_the_session_for_good() {
+    let scram = |talk: &mut Talk, user: &str, password: &str, extension: &str| {
+        talk.handshake(1, SHA_256)?;
+        let client = ScramClient::new(ScramMechanism::Sha256, user, Secret::new(password), "CLIENT");
+        let client = if extension.is_empty() {
+            client
+        } else {
+            client.with_extension(extension)
+        };
+        let LoginAction::SendChallenge(challenge) =
+            talk.on_message(LoginRequest::Token(&client.message()))?
+        else {
+            panic!("no challenge");
+        };
+        let proof = client.prove(&challenge).expect("our own server");
+        talk.on_message(LoginRequest::Token(proof.message()))
+    };
+    for (user, password, extension) in [
+        ("token", "wrong", "tokenauth=true"),
+        ("token", "secret", ""),
+        ("token", "secret", "tokenauth=false"),
+        ("alice", "secret", "tokenauth=true"),
+    ] {
+        assert!(
+            scram(&mut Talk::new(None), user, password, extension).is_err(),
+            "{user} {extension}"
+        );
+    }
+    let mut talk = Talk::new(None);
+    assert_eq!(
+        done(scram(&mut talk, "token", "secret", "tokenauth=true")),
+        Some(60 * SECOND)
+    );
+    assert_eq!(
+        talk.login.session().expect("logged in").principal,
+        Principal::user("alice")
+    );
+    assert!(talk.login.try_begin_reauthentication(talk.now));
+    done(scram(&mut talk, "alice", "secret", ""));
+    assert!(talk.login.session().expect("logged in").is_delegated);
+    // Nodes and HTTP clients log in through `begin`.
+    assert!(scram::ScramServer::begin(ScramMechanism::Sha256, b"n,,n=token,r=a,tokenauth=true").is_err());
 }
 
 #[test]

@@ -42,6 +42,13 @@ impl ScramClient {
         }
     }
 
+    /// Adds an extension to the client-first message, such as `tokenauth=true`.
+    #[must_use]
+    pub fn with_extension(mut self, extension: &str) -> Self {
+        self.first_bare = format!("{},{extension}", self.first_bare);
+        self
+    }
+
     /// The client-first message.
     pub fn message(&self) -> Vec<u8> {
         format!("n,,{}", self.first_bare).into_bytes()
