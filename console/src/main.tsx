@@ -1,6 +1,7 @@
 import { render } from "preact";
 import { useRoute } from "./lib/route.ts";
 import { Access } from "./pages/access.tsx";
+import { Client, Clients } from "./pages/clients.tsx";
 import { Group } from "./pages/group.tsx";
 import { Groups } from "./pages/groups.tsx";
 import { Node } from "./pages/node.tsx";
@@ -25,6 +26,8 @@ function Page() {
       return name ? <Topic key={name} path={rest} query={query} /> : <Topics query={query} />;
     case "groups":
       return name ? <Group key={name} path={rest} query={query} /> : <Groups query={query} />;
+    case "clients":
+      return name ? <Client key={name} id={name} query={query} /> : <Clients query={query} />;
     case "schemas":
       return name ? <Subject key={name} subject={name} query={query} /> : <Schemas query={query} />;
     case "nodes":

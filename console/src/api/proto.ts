@@ -279,6 +279,7 @@ export interface AdminMethods {
   RemoveUser: { request: RemoveUserRequest; response: RemoveUserResponse; kind: "single" };
   ListQuotas: { request: ListQuotasRequest; response: ListQuotasResponse; kind: "single" };
   AlterQuotas: { request: AlterQuotasRequest; response: AlterQuotasResponse; kind: "single" };
+  DescribeClientMetrics: { request: DescribeClientMetricsRequest; response: DescribeClientMetricsResponse; kind: "single" };
 }
 
 export type DescribeHealthRequest = Record<string, never>;
@@ -330,6 +331,48 @@ export interface DiskUse {
   usableBytes: string;
 }
 
+export interface DescribeClientMetricsRequest {
+  clientInstanceId: string;
+}
+
+export interface DescribeClientMetricsResponse {
+  subscriptions: ClientMetricsSubscription[];
+  subscriptionsHidden: boolean;
+  clients: ClientMetricsInstance[];
+  unavailableBrokers: number[];
+}
+
+export interface ClientMetricsSubscription {
+  name: string;
+  metrics: string[];
+  intervalMs: number;
+  patterns: string[];
+}
+
+export interface ClientMetricsInstance {
+  brokerId: number;
+  clientInstanceId: string;
+  clientId: string;
+  principal: string;
+  address: string;
+  softwareName: string;
+  softwareVersion: string;
+  attributes: string[];
+  ageMs: number;
+  intervalMs: number;
+  terminated: boolean;
+  series: number;
+  dropped: number;
+  values: ClientMetricValue[];
+}
+
+export interface ClientMetricValue {
+  name: string;
+  attributes: string[];
+  value: number;
+  counter: boolean;
+}
+
 export type DescribeListenerRequest = Record<string, never>;
 
 export interface DescribeListenerResponse {
@@ -360,6 +403,14 @@ export interface DiagnoseBrokerResponse {
   controllers: PeerDiagnosis[];
   nodeCertificateSecondsLeft?: string;
   internalPortBypassesAcls: boolean;
+  stalledShareWindows: StalledShareWindow[];
+}
+
+export interface StalledShareWindow {
+  groupId: string;
+  topic: string;
+  partition: number;
+  delivery?: ShareDelivery;
 }
 
 export interface ListenerDiagnosis {
@@ -779,6 +830,20 @@ export interface DescribeGroupResponse {
   groupType: string;
   groupEpoch?: number;
   assignmentEpoch?: number;
+  subtopologies: GroupSubtopology[];
+}
+
+export interface GroupSubtopology {
+  id: string;
+  sourceTopics: string[];
+  repartitionSourceTopics: string[];
+  repartitionSinkTopics: string[];
+  changelogTopics: string[];
+}
+
+export interface AssignedTasks {
+  subtopology: string;
+  partitions: number[];
 }
 
 export interface GroupMember {
@@ -792,6 +857,9 @@ export interface GroupMember {
   memberType: string;
   subscribedTopics: string[];
   subscribedRegex: string;
+  processId: string;
+  activeTasks: AssignedTasks[];
+  standbyTasks: AssignedTasks[];
 }
 
 export interface AssignedTopic {
@@ -807,6 +875,20 @@ export interface GroupOffset {
   lag?: string;
   metadata: string;
   memberId: string;
+  delivery?: ShareDelivery;
+}
+
+export interface ShareDelivery {
+  acquired: string;
+  available: string;
+  archiving: string;
+  full: boolean;
+  oldestOffset: string;
+  oldestState: string;
+  oldestDeliveryCount: number;
+  oldestMemberId: string;
+  oldestLockRemainingMs: string;
+  deadLetterError: string;
 }
 
 export interface EmptyTopicRequest {

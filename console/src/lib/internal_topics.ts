@@ -44,6 +44,9 @@ const GROUP_KEYS: Record<number, string> = {
   7: "target assignment of a member",
   8: "current assignment of a member",
   16: "regular expression of the group",
+  1000: "share group",
+  1001: "member of the share group",
+  1002: "delivery state of the share group",
 };
 
 const TRANSACTION_STATES = [

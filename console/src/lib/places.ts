@@ -3,6 +3,7 @@ export const PLACES = [
   { key: "o", name: "Overview", path: [] },
   { key: "t", name: "Topics", path: ["topics"] },
   { key: "g", name: "Groups", path: ["groups"] },
+  { key: "c", name: "Clients", path: ["clients"] },
   { key: "r", name: "Schemas", path: ["schemas"] },
   { key: "n", name: "Nodes", path: ["nodes"] },
   { key: "s", name: "Settings", path: ["settings"] },

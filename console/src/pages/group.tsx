@@ -23,17 +23,28 @@ import { Trend } from "../parts/state.tsx";
 import { type Column, Table } from "../parts/table.tsx";
 import { Tabs } from "../parts/tabs.tsx";
 import { Text } from "../parts/text.tsx";
+import { InFlight, Tasks } from "./group_work.tsx";
 import { GroupState, useLag } from "./groups.tsx";
 import { Reset } from "./reset.tsx";
 
-const TABS = { lag: "Lag", members: "Members", reset: "Reset offsets", settings: "Settings" };
+const tabsOf = (type: string | undefined): Record<string, string> => ({
+  lag: "Lag",
+  ...(type === "share" && { "in-flight": "In flight" }),
+  members: "Members",
+  ...(type === "streams" && { tasks: "Tasks" }),
+  reset: "Reset offsets",
+  settings: "Settings",
+});
 
 export function Group({ path, query }: { path: string[]; query: Query }) {
   const [id = "", part = "lag"] = path;
   const isReadOnly = useSession().data?.access === "read";
   const [isDeleting, startDeleting] = useState(false);
   const known = usePoll(`group/${id}`, (signal) => call("DescribeGroup", { groupId: id }, { signal }));
+  const tabs = tabsOf(known.data?.groupType);
   const page = (group: DescribeGroupResponse) => {
+    if (part === "in-flight" && part in tabs) return <InFlight of={group} />;
+    if (part === "tasks" && part in tabs) return <Tasks of={group} />;
     if (part === "members") return <Members of={group} />;
     if (part === "reset") return <Reset group={group} />;
     if (part === "settings") return <Configs scope="ADMIN_CONFIG_SCOPE_GROUP" name={id} query={query} />;
@@ -47,7 +58,7 @@ export function Group({ path, query }: { path: string[]; query: Query }) {
           Delete…
         </button>
       </Title>
-      <Tabs names={TABS} open={part in TABS ? part : "lag"} path={["groups", id]} />
+      <Tabs names={tabs} open={part in tabs ? part : "lag"} path={["groups", id]} />
       <DecodedRecord of={known} what="The group">
         {(group) => {
           const error = rejection(group.error);
@@ -79,7 +90,7 @@ function Delete({ group, members, close }: { group: string; members: number; clo
       >
         <p>
           This deletes the committed offsets of <Text of={group} />. Consumers that rejoin start at the position that
-          auto.offset.reset selects.
+          auto.offset.reset (in a share group, share.auto.offset.reset) selects.
         </p>
       </Form>
     </Dialog>
@@ -146,8 +157,14 @@ const COLUMNS: Column<Row>[] = [
   },
 ];
 
+/** A share group has start offsets instead of commits, and its members share partitions. */
+const SHARE_COLUMNS = COLUMNS.filter(({ name }) => name !== "member").map((column) =>
+  column.name === "committed" ? { ...column, title: "Start offset" } : column,
+);
+
 function Lag({ group, query }: { group: DescribeGroupResponse; query: Query }) {
   const lag = useLag(group.groupId);
+  const isShare = group.groupType === "share";
   const measured = new Map(lag.data?.partitions.map((each) => [`${each.topic}/${each.partition}`, each]));
   const rows: Row[] = group.offsets.map((offset) => ({
     ...offset,
@@ -159,11 +176,11 @@ function Lag({ group, query }: { group: DescribeGroupResponse; query: Query }) {
         {(data) => <Hour of={data} />}
       </DecodedRecord>
       {rows.length === 0 ? (
-        <Empty title="The group has no committed offsets" />
+        <Empty title={isShare ? "The group has not fetched yet" : "The group has no committed offsets"} />
       ) : (
         <Table
           caption={counted(rows.length, "partition")}
-          columns={COLUMNS}
+          columns={isShare ? SHARE_COLUMNS : COLUMNS}
           rows={rows}
           id={(row) => `${row.topic}/${row.partition}`}
           sort={query.sort}
@@ -258,7 +275,11 @@ function Members({ of }: { of: DescribeGroupResponse }) {
   if (of.members.length === 0) {
     return (
       <Empty title="The group has no members">
-        <p>Its committed offsets are retained for offsets.retention.minutes.</p>
+        <p>
+          {of.groupType === "share"
+            ? "Its progress is kept until the group is deleted."
+            : "Its committed offsets are retained for offsets.retention.minutes."}
+        </p>
       </Empty>
     );
   }

@@ -60,7 +60,7 @@ const COLUMNS: Column<GroupSummary>[] = [
     title: "Protocol",
     from: "middle",
     by: (group) => group.groupType,
-    cell: (group) => [group.groupType, group.protocolType].filter(Boolean).join(", "),
+    cell: (group) => [...new Set([group.groupType, group.protocolType])].filter(Boolean).join(", "),
   },
   {
     name: "coordinator",
