@@ -23,6 +23,7 @@ const EARLIEST: i64 = -2;
 const MAX_TIMESTAMP: i64 = -3;
 const EARLIEST_LOCAL: i64 = -4;
 const LATEST_TIERED: i64 = -5;
+const EARLIEST_PENDING_UPLOAD: i64 = -6;
 
 /// The settings of a topic whose records leave the brokers as soon as they are uploaded.
 const TIERED: &str =
@@ -90,6 +91,8 @@ fn configure(ids: &[i32]) -> Cluster {
         ("remote.log.manager.task.interval.ms", "200"),
         ("ottla.tier.upload.interval.ms", "100"),
         ("ottla.tier.delete.delay.ms", "500"),
+        // Otherwise the free space on the machine's disk would decide which records stay local.
+        ("ottla.tier.min.free.disk.percent", "0"),
         ("log.retention.check.interval.ms", "200"),
         ("offsets.topic.num.partitions", "1"),
         ("offsets.topic.replication.factor", "1"),

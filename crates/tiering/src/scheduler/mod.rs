@@ -34,8 +34,6 @@ const CONCURRENCY: usize = 32;
 /// The bytes that may await their upload on one broker before the largest tails are uploaded early. It bounds what new
 /// replicas must copy after the broker is lost.
 const TAIL_BUDGET_BYTES: u64 = 1 << 30;
-/// A disk counts as nearly full when less than this part of it is left above its reserve.
-const LOW_SPACE_DIVISOR: u64 = 10;
 
 /// The scheduler's record of a partition that this broker leads.
 #[derive(Debug)]
@@ -133,7 +131,7 @@ impl Scheduler {
         let low_disks = if image.tiering.topics.is_empty() {
             HashSet::new()
         } else {
-            storage.nearly_full_directories()
+            storage.nearly_full_directories(settings.min_free_disk_percent)
         };
         for (id, tiered) in &image.tiering.topics {
             let Some(topic) = image.topics.get(id) else {
@@ -377,9 +375,10 @@ async fn run_task(
 }
 
 impl TieredStorage {
-    fn nearly_full_directories(&self) -> HashSet<protocol::DirectoryId> {
+    fn nearly_full_directories(&self, min_free_percent: u64) -> HashSet<protocol::DirectoryId> {
         let directories = self.logs.space_above_reserve().into_iter();
-        let low = directories.filter(|(_, space)| space.usable_bytes < space.total_bytes / LOW_SPACE_DIVISOR);
+        let low =
+            directories.filter(|(_, space)| space.usable_bytes < space.total_bytes / 100 * min_free_percent);
         low.map(|(id, _)| id).collect()
     }
 }
