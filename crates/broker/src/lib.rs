@@ -13,7 +13,7 @@
 //! 3. `service`
 //! 4. `relay`
 //! 5. `context`
-//! 6. `monitoring`, `mirroring`, `tiered_storage`
+//! 6. `monitoring`, `mirroring`, `share`, `tiered_storage`
 //! 7. `coordinators`, `partitions`
 //! 8. `clients`, `schema_cache`
 //! 9. `peers`
@@ -35,4 +35,5 @@ pub mod peers;
 mod relay;
 mod schema_cache;
 mod service;
+mod share;
 mod tiered_storage;

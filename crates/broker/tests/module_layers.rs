@@ -14,7 +14,7 @@ const LAYERS: [&[&str]; 11] = [
     &["peers"],
     &["clients", "schema_cache"],
     &["coordinators", "partitions"],
-    &["monitoring", "mirroring", "tiered_storage"],
+    &["monitoring", "mirroring", "share", "tiered_storage"],
     &["context"],
     &["relay"],
     &["service"],

@@ -5,6 +5,7 @@
 
 mod kafka_requests;
 mod mirror_links;
+mod share_groups;
 mod tiered_storage;
 
 use std::{

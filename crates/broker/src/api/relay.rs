@@ -10,9 +10,10 @@ use protocol::grpc::v1::{
     InternalHello, RelayAppendReply, RelayAppendRequest, RelayChangeSchemasReply, RelayChangeSchemasRequest,
     RelayCommitReply, RelayCommitRequest, RelayCommittedReply, RelayCommittedRequest, RelayFetchOffsetsReply,
     RelayFetchOffsetsRequest, RelayImportReply, RelayImportRequest, RelayInspectMirrorReply,
-    RelayInspectMirrorRequest, RelayJoinTransactionReply, RelayJoinTransactionRequest, RelayReadReply,
-    RelayReadRequest, RelayTieredEndReply, RelayTieredEndRequest, RelayWriteMarkersReply,
-    RelayWriteMarkersRequest,
+    RelayInspectMirrorRequest, RelayInspectShareWindowsReply, RelayInspectShareWindowsRequest,
+    RelayJoinTransactionReply, RelayJoinTransactionRequest, RelayReadReply, RelayReadRequest,
+    RelaySyncShareWindowsReply, RelaySyncShareWindowsRequest, RelayTieredEndReply, RelayTieredEndRequest,
+    RelayWriteMarkersReply, RelayWriteMarkersRequest,
 };
 use protocol::{BrokerId, LeaderEpoch, Offset, TopicId};
 use tokio::time::Instant;
@@ -24,7 +25,7 @@ use crate::control_plane::identity::NodeIdentity;
 use crate::partitions::append::AppendError;
 use crate::partitions::read::FetchLimits;
 use crate::relay::wire::topic_partition;
-use crate::relay::{PartitionReadRequest, local, transactions, wire};
+use crate::relay::{PartitionReadRequest, local, share, transactions, wire};
 use crate::service::CallerScopedBrokerService;
 use crate::service::schemas::RawSchemaRequest;
 
@@ -136,6 +137,26 @@ impl Relay for InterBrokerForwardingService {
                 response: None,
             },
         }))
+    }
+
+    async fn sync_share_windows(
+        &self,
+        request: Request<RelaySyncShareWindowsRequest>,
+    ) -> Result<Response<RelaySyncShareWindowsReply>, Status> {
+        let request = request.into_inner();
+        self.send_hello(request.hello.as_ref())?;
+        let results = share::sync_locally(&self.broker, request.group_id, request.operations).await;
+        Ok(Response::new(RelaySyncShareWindowsReply { results }))
+    }
+
+    async fn inspect_share_windows(
+        &self,
+        request: Request<RelayInspectShareWindowsRequest>,
+    ) -> Result<Response<RelayInspectShareWindowsReply>, Status> {
+        let request = request.into_inner();
+        self.send_hello(request.hello.as_ref())?;
+        let windows = self.broker.share.inspect(&request.group_id);
+        Ok(Response::new(RelayInspectShareWindowsReply { windows }))
     }
 
     async fn change_schemas(

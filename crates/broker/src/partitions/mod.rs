@@ -1,5 +1,6 @@
 //! Produce and fetch operations on local partitions, shared by all client protocols.
 
+pub(crate) mod aborted;
 pub(crate) mod append;
 mod change_queue;
 pub(crate) mod fetch_request;

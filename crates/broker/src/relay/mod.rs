@@ -9,6 +9,7 @@
 mod add_partitions;
 pub(crate) mod local;
 mod markers;
+pub(crate) mod share;
 pub(crate) mod transactions;
 pub(crate) mod wire;
 

@@ -9,7 +9,6 @@ use kafka_protocol::messages::add_partitions_to_txn_request::AddPartitionsToTxnT
 use kafka_protocol::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use kafka_protocol::messages::fetch_response::PartitionData;
-use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use kafka_protocol::messages::offset_commit_request::{
     OffsetCommitRequestPartition, OffsetCommitRequestTopic,
@@ -17,12 +16,13 @@ use kafka_protocol::messages::offset_commit_request::{
 use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use kafka_protocol::messages::{
     AddPartitionsToTxnRequest, ConsumerGroupHeartbeatRequest, DeleteRecordsRequest, EndTxnRequest,
-    FetchRequest, FetchResponse, FindCoordinatorRequest, InitProducerIdRequest, ListOffsetsRequest,
-    MetadataRequest, OffsetCommitRequest, OffsetFetchRequest, ProduceRequest,
+    FetchRequest, FetchResponse, FindCoordinatorRequest, InitProducerIdRequest, MetadataRequest,
+    OffsetCommitRequest, OffsetFetchRequest, ProduceRequest,
 };
 use kafka_protocol::protocol::Request;
 use protocol::ErrorCode;
 use protocol::batch::BatchBuilder;
+use protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic};
 
 pub(super) const TOPIC: &str = "orders";
 const TRANSACTIONAL_ID: &str = "payments";
@@ -30,7 +30,7 @@ const TRANSACTIONAL: i16 = 0x10;
 
 /// The broker that a request goes to.
 #[derive(Clone, Copy)]
-enum Target<'a> {
+pub(super) enum Target<'a> {
     Leader(i32),
     Group(&'a str),
     Transaction,
@@ -73,7 +73,7 @@ fn locate(cluster: &Cluster, target: Target<'_>) -> Option<i32> {
 }
 
 /// Sends a request until its response has no retriable error.
-fn call<R: Request>(
+pub(super) fn call<R: Request>(
     cluster: &Cluster,
     target: Target<'_>,
     version: i16,
@@ -158,13 +158,18 @@ fn fetch_with(
 
 /// The offset of partition 0 for a timestamp, or for one of the negative values with a special meaning.
 pub(super) fn list_offset(cluster: &Cluster, timestamp: i64) -> i64 {
-    let topic = ListOffsetsTopic::default()
-        .with_name(topic_name(TOPIC))
-        .with_partitions(vec![ListOffsetsPartition::default().with_timestamp(timestamp)]);
-    let request = ListOffsetsRequest::default()
-        .with_replica_id((-1).into())
-        .with_topics(vec![topic]);
-    let response = call(cluster, Target::Leader(0), 10, &request, |response| {
+    let request = ListOffsetsRequest {
+        replica_id: -1,
+        topics: vec![ListOffsetsTopic {
+            name: text(TOPIC),
+            partitions: vec![ListOffsetsPartition {
+                timestamp,
+                ..Default::default()
+            }],
+        }],
+        ..Default::default()
+    };
+    let response = call(cluster, Target::Leader(0), 11, &request, |response| {
         response.topics[0].partitions[0].error_code
     });
     result(response.topics[0].partitions[0].error_code).unwrap();

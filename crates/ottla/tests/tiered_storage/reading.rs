@@ -11,6 +11,7 @@ use protocol::grpc::v1::{EarliestOffset, FetchRequest, IsolationLevel};
 
 use super::*;
 use crate::kafka_requests::leader;
+use crate::share_groups::member::{Member, configure_group};
 
 /// The offsets that the gRPC API returns with `read_committed`.
 fn grpc_offsets(broker: SocketAddr, start: Start) -> Vec<i64> {
@@ -83,8 +84,8 @@ fn remote_records_read_like_local_ones_and_new_replicas_do_not_copy_them() {
     let local = observe();
     assert!(local.2.2.ends_with(VISIBLE));
     assert_eq!(
-        [EARLIEST_LOCAL, LATEST_TIERED].map(|at| list_offset(&cluster, at)),
-        [0, -1]
+        [EARLIEST_LOCAL, LATEST_TIERED, EARLIEST_PENDING_UPLOAD].map(|at| list_offset(&cluster, at)),
+        [0, -1, -1]
     );
 
     set(&cluster, &["remote.storage.enable=true", "local.retention.ms=1"]);
@@ -94,9 +95,12 @@ fn remote_records_read_like_local_ones_and_new_replicas_do_not_copy_them() {
         local_bytes(&cluster, first) == 0
     });
     assert_eq!(list_offset(&cluster, LATEST_TIERED), end - 1);
+    assert_eq!(list_offset(&cluster, EARLIEST_PENDING_UPLOAD), end);
     let remote = observe();
     assert_eq!((remote.0, &remote.1), (local.0, &local.1));
     assert!(remote.2 == local.2, "the records differ");
+    configure_group(&cluster, &["share.auto.offset.reset=earliest"]);
+    assert_eq!(Member::join(&cluster, "a").fetch(1), [(0, 0, 1)]);
     let row = status(&cluster);
     assert_eq!(
         (&row["start"], &row["tiered_end"], &row["not_uploaded"]),

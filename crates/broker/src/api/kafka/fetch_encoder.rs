@@ -248,7 +248,7 @@ fn encode_partition(out: &mut FetchResponseWriter, version: i16, partition: Fetc
     out.tags(&tags);
 }
 
-fn put_unsigned_varint(out: &mut BytesMut, mut value: u32) {
+pub(super) fn put_unsigned_varint(out: &mut BytesMut, mut value: u32) {
     while value >= 0x80 {
         out.put_u8((value as u8) | 0x80);
         value >>= 7;

@@ -21,6 +21,7 @@ mod login;
 mod rejected_batches;
 mod request;
 mod response_writer;
+mod share_responses;
 mod throttle;
 mod topic_ref;
 

@@ -1,6 +1,5 @@
 //! The Fetch call: validates the request, resolves its start offsets and starts the stream.
 
-mod aborted;
 mod decode;
 mod prefetch;
 mod reader;
@@ -27,7 +26,6 @@ use super::selection::RecordSelection;
 use super::{RecordsService, deadline, isolation, status};
 use crate::relay::code_of;
 use crate::service::{AuthorizedMetadataView, AuthorizedTopic, CallerScopedBrokerService, ForwardingPolicy};
-pub(super) use aborted::AbortedTransactionFilter;
 pub(super) use decode::{BatchDecodeError, fetched, open_walk, timestamp};
 pub(super) use prefetch::PrefetchBudget;
 use reader::{FetchStreamOptions, FetchStreamReader};

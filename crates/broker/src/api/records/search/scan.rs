@@ -7,9 +7,10 @@ use protocol::batch::{BatchHeader, BatchIterator};
 use protocol::grpc::v1::FetchedRecord;
 use replication::FetchedRecords;
 
-use super::super::fetch::{AbortedTransactionFilter, BatchDecodeError, open_walk};
+use super::super::fetch::{BatchDecodeError, open_walk};
 use super::ranges::{OffsetRange, ResultOrder};
 use crate::api::records::selection::RecordSelection;
+use crate::partitions::aborted::AbortedTransactionFilter;
 
 /// The filter, time range and truncation length of a record search.
 #[derive(Debug)]

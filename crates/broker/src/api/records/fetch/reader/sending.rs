@@ -11,10 +11,10 @@ use replication::{FetchIsolation, FetchedRecords};
 use tokio::time::timeout;
 use tonic::Status;
 
-use super::super::aborted::AbortedTransactionFilter;
 use super::super::decode::{self, BatchDecodeError, PartiallyReadBatch, RecordChunk};
 use super::super::status;
 use super::{FetchStreamReader, PartitionCursor};
+use crate::partitions::aborted::AbortedTransactionFilter;
 
 /// Bytes of records that go into one message, unless a single record is larger.
 const MESSAGE_BYTES: usize = 1 << 20;

@@ -1,0 +1,179 @@
+//! Chooses the records of a read that a fetch acquires.
+
+use std::sync::Arc;
+use std::time::Instant;
+
+use super::{DeliveryRules, RecordState, ShareWindow, Span};
+
+/// The number of offsets by which a whole batch may exceed `share.partition.max.record.locks`. A larger batch is
+/// delivered in parts, which bounds the stored window.
+const BATCH_OVERSHOOT: i64 = 10_000;
+
+/// A record batch in the log. Both offsets are inclusive.
+#[derive(Clone, Copy, Debug)]
+pub(in crate::share) struct LogBatch {
+    pub(in crate::share) first: i64,
+    pub(in crate::share) last: i64,
+    /// The batch's position in the bytes that were read, and its size.
+    pub(in crate::share) position: usize,
+    pub(in crate::share) size: usize,
+}
+
+/// The result of one read of the log.
+#[derive(Clone, Debug)]
+pub(in crate::share) struct LogExtent {
+    /// The read covers the offsets `from..until`. Those that are in none of the batches have nothing to deliver:
+    /// they were compacted or aborted, or are transaction markers.
+    pub(in crate::share) from: i64,
+    pub(in crate::share) until: i64,
+    /// In order. The first may begin before `from`.
+    pub(in crate::share) batches: Vec<LogBatch>,
+}
+
+/// What a fetch may still acquire, over all of its partitions.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct FetchBudget {
+    pub(crate) records: i64,
+    pub(crate) bytes: usize,
+    /// Whether `records` is a strict limit (KIP-1206). Otherwise it is rounded up to the end of a batch.
+    pub(crate) is_exact: bool,
+    /// Whether the fetch has records. Its first batch is returned whatever its size.
+    pub(crate) has_records: bool,
+}
+
+impl FetchBudget {
+    pub(crate) fn is_spent(&self) -> bool {
+        self.records <= 0 || self.has_records && self.bytes == 0
+    }
+}
+
+/// Offsets that a fetch has locked. Both ends are inclusive.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct AcquiredRange {
+    pub(crate) first: i64,
+    pub(crate) last: i64,
+    pub(crate) delivery_count: i16,
+}
+
+/// The outcome of [`ShareWindow::acquire`].
+#[derive(Debug, Default)]
+pub(in crate::share) struct Acquisition {
+    /// The batches that contain the newly acquired records.
+    pub(in crate::share) batches: Vec<LogBatch>,
+    /// Whether the fetch must take no more from this partition, if it has taken anything.
+    pub(in crate::share) is_last: bool,
+}
+
+impl DeliveryRules {
+    /// The size of the next delivery of records that have failed `count` times, if it is limited. Such records are
+    /// delivered in ever smaller ranges, so that one which crashes its consumers does not use up its neighbours' attempts.
+    fn redelivery_size(self, count: i16, batch: &LogBatch) -> Option<i64> {
+        let threshold = ((self.delivery_limit + 1) / 2).max(2);
+        if self.delivery_limit > 2 && count >= self.delivery_limit - 1 {
+            return Some(1);
+        }
+        let halvings = u32::try_from(count - threshold).ok()? + 1;
+        Some(
+            (batch.last - batch.first + 1)
+                .checked_shr(halvings)
+                .unwrap_or(0)
+                .max(1),
+        )
+    }
+}
+
+impl ShareWindow {
+    /// Locks available records of `extent` for `member`, and appends them to `acquired`, which holds the earlier ranges of
+    /// the same fetch in this partition. Archives the offsets without records that it passes.
+    pub(in crate::share) fn acquire(
+        &mut self,
+        member: &Arc<str>,
+        extent: &LogExtent,
+        budget: &mut FetchBudget,
+        acquired: &mut Vec<AcquiredRange>,
+        rules: DeliveryRules,
+        now: Instant,
+    ) -> Acquisition {
+        let floor = acquired.last().map_or(0, |range| range.last + 1);
+        let mut outcome = Acquisition::default();
+        let Some(mut next) = self
+            .next_offset(floor.max(extent.from), rules)
+            .filter(|&next| next >= extent.from)
+        else {
+            return outcome;
+        };
+        let (end, limit) = (self.end(), self.start.saturating_add(rules.max_locks));
+        self.extend_to(extent.until, RecordState::NEVER_DELIVERED);
+        let (mut changes, mut must_store) = (Vec::new(), false);
+        let mut spans = self.spans_from(next);
+        let mut batches = &extent.batches[extent.batches.partition_point(|batch| batch.last < next)..];
+        while next < extent.until {
+            spans = &spans[spans.iter().take_while(|span| span.last < next).count()..];
+            batches = &batches[batches.iter().take_while(|batch| batch.last < next).count()..];
+            let (first, mut last) = (next, spans[0].last.min(extent.until - 1));
+            let RecordState::Available { count } = spans[0].state else {
+                next = last + 1;
+                continue;
+            };
+            let Some(batch) = batches.first().filter(|batch| batch.first <= first) else {
+                last = batches.first().map_or(last, |batch| last.min(batch.first - 1));
+                let state = RecordState::Archived;
+                changes.push(Span { first, last, state });
+                (next, must_store) = (last + 1, true);
+                continue;
+            };
+            last = last.min(batch.last);
+            let is_new_batch = outcome
+                .batches
+                .last()
+                .is_none_or(|known| known.first != batch.first);
+            let redelivery_size = rules.redelivery_size(count, batch);
+            let is_over_budget = budget.records <= 0 && (is_new_batch || budget.is_exact)
+                || is_new_batch && budget.has_records && batch.size > budget.bytes;
+            let is_outside = first >= end && first >= limit;
+            if is_over_budget || is_outside || redelivery_size.is_some() && !acquired.is_empty() {
+                outcome.is_last = true;
+                break;
+            }
+            let overshoot = if budget.is_exact { 0 } else { BATCH_OVERSHOOT };
+            let sizes = [
+                Some(last - first + 1),
+                redelivery_size,
+                budget.is_exact.then_some(budget.records),
+                (first >= end).then(|| limit.saturating_add(overshoot) - first),
+            ];
+            let size = sizes.into_iter().flatten().min().unwrap_or(1);
+            outcome.is_last = redelivery_size.is_some() || first + size <= last;
+            last = first + size - 1;
+            if is_new_batch {
+                outcome.batches.push(*batch);
+                budget.bytes = budget.bytes.saturating_sub(batch.size);
+            }
+            (budget.records, budget.has_records) = (budget.records - size, true);
+            let delivery_count = count.saturating_add(1);
+            match acquired.last_mut() {
+                Some(known) if (known.last + 1, known.delivery_count) == (first, delivery_count) => {
+                    known.last = last
+                }
+                _ => acquired.push(AcquiredRange {
+                    first,
+                    last,
+                    delivery_count,
+                }),
+            }
+            let state = RecordState::Acquired {
+                count: delivery_count,
+                member: Arc::clone(member),
+                expires: now + rules.lock_duration,
+            };
+            changes.push(Span { first, last, state });
+            next = last + 1;
+            if outcome.is_last {
+                break;
+            }
+        }
+        self.overwrite(changes);
+        self.version += u64::from(must_store);
+        outcome
+    }
+}

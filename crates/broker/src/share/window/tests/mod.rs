@@ -1,0 +1,257 @@
+mod model;
+
+use super::*;
+use AcknowledgeType::{Accept, Gap, Reject, Release, Renew};
+
+const LOCK: Duration = Duration::from_secs(30);
+
+const RULES: DeliveryRules = DeliveryRules {
+    lock_duration: LOCK,
+    delivery_limit: 5,
+    max_locks: 100,
+    has_dead_letters: false,
+};
+
+/// A window over a log whose batches have 100 bytes each.
+struct Fixture {
+    window: ShareWindow,
+    /// The first and last offset of each batch that has records to deliver.
+    batches: Vec<(i64, i64)>,
+    log_end: i64,
+    rules: DeliveryRules,
+    now: Instant,
+}
+
+impl Fixture {
+    fn new(batches: &[(i64, i64)], rules: DeliveryRules) -> Self {
+        let log_end = batches.last().map_or(0, |batch| batch.1 + 1);
+        Self {
+            window: ShareWindow::restore(&StoredShareWindow::default(), log_end, rules),
+            batches: batches.to_vec(),
+            log_end,
+            rules,
+            now: Instant::now(),
+        }
+    }
+
+    fn fetch_within(&mut self, member: &str, mut budget: FetchBudget) -> Vec<(i64, i64, i16)> {
+        let mut acquired = Vec::new();
+        while let Some(from) = self
+            .window
+            .next_offset(0, self.rules)
+            .filter(|&from| from < self.log_end)
+        {
+            let batches = self
+                .batches
+                .iter()
+                .filter(|batch| batch.1 >= from)
+                .map(|&(first, last)| LogBatch {
+                    first,
+                    last,
+                    position: 0,
+                    size: 100,
+                });
+            let extent = LogExtent {
+                from,
+                until: self.log_end,
+                batches: batches.collect(),
+            };
+            self.window.acquire(
+                &member.into(),
+                &extent,
+                &mut budget,
+                &mut acquired,
+                self.rules,
+                self.now,
+            );
+            if !acquired.is_empty() {
+                break;
+            }
+        }
+        acquired
+            .iter()
+            .map(|range| (range.first, range.last, range.delivery_count))
+            .collect()
+    }
+
+    fn fetch(&mut self, member: &str, records: i64, is_exact: bool) -> Vec<(i64, i64, i16)> {
+        let budget = FetchBudget {
+            records,
+            bytes: usize::MAX,
+            is_exact,
+            has_records: false,
+        };
+        self.fetch_within(member, budget)
+    }
+
+    fn ack(&mut self, member: &str, ranges: &[(i64, i64, AcknowledgeType)]) -> Result<(), ErrorCode> {
+        let ranges: Vec<_> = ranges
+            .iter()
+            .map(|&(first, last, kind)| Acknowledgement { first, last, kind })
+            .collect();
+        self.window
+            .acknowledge(member, &ranges, self.rules, self.now)
+            .map_err(|error| error.code)
+    }
+
+    fn wait(&mut self, time: Duration) {
+        self.now += time;
+        self.window.expire_locks(self.rules, self.now);
+    }
+
+    fn reload(&mut self) {
+        self.window = ShareWindow::restore(&self.window.stored(), self.log_end, self.rules);
+    }
+}
+
+#[test]
+fn the_record_limit_is_rounded_up_to_a_batch_unless_it_is_exact() {
+    let mut log = Fixture::new(&[(0, 9), (10, 19), (20, 29)], RULES);
+    assert_eq!(log.fetch("a", 3, true), [(0, 2, 1)]);
+    assert_eq!(log.fetch("b", 8, false), [(3, 19, 1)]);
+    let one_byte = FetchBudget {
+        records: 500,
+        bytes: 1,
+        is_exact: false,
+        has_records: true,
+    };
+    assert_eq!(
+        log.fetch_within(
+            "c",
+            FetchBudget {
+                has_records: false,
+                ..one_byte
+            }
+        ),
+        [(20, 29, 1)]
+    );
+}
+
+#[test]
+fn failing_records_are_delivered_in_smaller_ranges_until_the_limit() {
+    let mut log = Fixture::new(&[(0, 7)], RULES);
+    let mut sizes = Vec::new();
+    while let [(0, last, _)] = log.fetch("a", 500, false)[..] {
+        sizes.push(last + 1);
+        log.ack("a", &[(0, last, Release)]).unwrap();
+    }
+    assert_eq!((sizes, log.window.start), (vec![8, 8, 8, 4, 1], 1));
+}
+
+#[test]
+fn a_partition_s_acknowledgements_fail_together_with_kafka_s_codes() {
+    let mut log = Fixture::new(&[(0, 9)], RULES);
+    assert_eq!(
+        log.ack("a", &[(0, 0, Accept)]),
+        Err(ErrorCode::InvalidRecordState)
+    );
+    log.fetch("a", 5, true);
+    log.fetch("b", 2, true);
+    assert_eq!(
+        log.ack("a", &[(0, 1, Accept), (4, 5, Accept)]),
+        Err(ErrorCode::InvalidRecordState)
+    );
+    assert_eq!(log.ack("b", &[(5, 7, Accept)]), Err(ErrorCode::InvalidRequest));
+    assert_eq!(log.window.status(RULES, log.now).acquired, 7);
+    assert_eq!(log.ack("a", &[(0, 0, Accept), (2, 2, Gap)]), Ok(()));
+    assert_eq!(
+        log.ack("a", &[(2, 2, Accept)]),
+        Err(ErrorCode::InvalidRecordState)
+    );
+    assert_eq!(log.ack("b", &[(0, 0, Reject)]), Ok(()), "it is below the window");
+}
+
+#[test]
+fn a_renewed_lock_lasts_and_is_not_stored() {
+    let mut log = Fixture::new(&[(0, 1)], RULES);
+    log.fetch("a", 2, true);
+    log.wait(LOCK / 2);
+    let version = log.window.version();
+    log.ack("a", &[(1, 1, Renew)]).unwrap();
+    assert_eq!(log.window.version(), version);
+    log.wait(LOCK / 2);
+    assert_eq!(
+        log.ack("a", &[(0, 0, Accept)]),
+        Err(ErrorCode::InvalidRecordState)
+    );
+    assert_eq!(log.fetch("b", 9, false), [(0, 0, 2)]);
+}
+
+#[test]
+fn a_full_window_redelivers_without_growing_and_names_the_oldest_record() {
+    let mut log = Fixture::new(&[(0, 59), (60, 119), (120, 179)], RULES);
+    assert_eq!(log.fetch("a", 500, false), [(0, 119, 1)]);
+    log.ack("a", &[(1, 118, Accept), (119, 119, Release)]).unwrap();
+    assert_eq!(log.fetch("b", 500, false), [(119, 119, 2)]);
+    assert_eq!(log.fetch("b", 500, false), []);
+    let status = log.window.status(RULES, log.now);
+    assert_eq!(
+        (status.full, status.oldest.unwrap().member_id.as_str()),
+        (true, "a")
+    );
+    log.window.release_member("a", RULES);
+    assert_eq!(log.fetch("b", 500, true), [(0, 0, 2)]);
+}
+
+#[test]
+fn a_huge_batch_is_delivered_in_parts() {
+    let mut log = Fixture::new(&[(0, 999_999)], RULES);
+    assert_eq!(log.fetch("a", 1, false), [(0, 10_099, 1)]);
+    assert_eq!(log.fetch("b", 1, false), []);
+}
+
+#[test]
+fn offsets_without_records_are_skipped() {
+    let mut log = Fixture::new(&[(1 << 40, 1 << 40)], RULES);
+    log.log_end += 1;
+    assert_eq!(log.fetch("a", 9, false), [(1 << 40, 1 << 40, 1)]);
+    log.ack("a", &[(1 << 40, 1 << 40, Release)]).unwrap();
+    log.batches.clear();
+    assert_eq!(
+        (log.fetch("a", 9, false), log.window.start),
+        (vec![], log.log_end)
+    );
+}
+
+#[test]
+fn retention_passes_locked_records_which_can_still_be_acknowledged() {
+    let mut log = Fixture::new(&[(0, 9), (10, 19)], RULES);
+    log.fetch("a", 4, true);
+    log.window.skip_deleted(12);
+    assert_eq!(log.fetch("b", 1, true), [(12, 12, 1)]);
+    log.ack("a", &[(0, 1, Accept)]).unwrap();
+    log.wait(LOCK);
+    log.window.skip_deleted(12);
+    assert_eq!(log.window.start, 12);
+}
+
+#[test]
+fn a_new_leader_resumes_dead_letters_and_repeats_the_interrupted_delivery() {
+    let rules = DeliveryRules {
+        has_dead_letters: true,
+        ..RULES
+    };
+    let mut log = Fixture::new(&[(0, 9)], rules);
+    log.fetch("a", 9, false);
+    log.ack("a", &[(0, 1, Reject), (3, 3, Accept), (4, 4, Release)])
+        .unwrap();
+    log.reload();
+    assert_eq!(log.fetch("b", 9, false), [(2, 2, 1), (4, 4, 2), (5, 9, 1)]);
+    let pending: Vec<_> = log.window.dead_letters().collect();
+    assert_eq!(
+        (log.window.start, pending[0].last, pending[0].was_rejected),
+        (0, 1, true)
+    );
+    log.window.archive(&pending);
+    assert_eq!(log.window.start, 2);
+}
+
+#[test]
+fn offsets_that_the_log_has_lost_are_delivered_again() {
+    let mut log = Fixture::new(&[(0, 9)], RULES);
+    log.fetch("a", 9, false);
+    log.ack("a", &[(0, 9, Accept)]).unwrap();
+    log.log_end = 4;
+    log.reload();
+    assert_eq!(log.window.next_offset(0, RULES), Some(4));
+}

@@ -1,0 +1,151 @@
+//! Share consumption on real processes: sessions, failover, transactions and dead letters.
+
+pub(crate) mod member;
+
+use harness::{Cluster, batch, http_get, wait_until};
+use protocol::ErrorCode;
+
+use self::member::{ACCEPT, GROUP, Member, REJECT, configure_group, heartbeat};
+use crate::kafka_requests::{Producer, TOPIC, delete_records, leader, produce};
+
+fn start(ids: &[i32]) -> Cluster {
+    let replicas = (ids.len() - 1).to_string();
+    let cluster = Cluster::new(ids)
+        .with(&[
+            ("offsets.topic.num.partitions", "1"),
+            ("offsets.topic.replication.factor", &replicas),
+            ("transaction.state.log.num.partitions", "1"),
+            ("transaction.state.log.replication.factor", "1"),
+            ("transaction.state.log.min.isr", "1"),
+            ("min.insync.replicas", "1"),
+        ])
+        .started();
+    cluster.run(&format!("topics create {TOPIC} -p 1 -r {replicas}"));
+    cluster
+}
+
+fn produce_ten(cluster: &Cluster) {
+    produce(cluster, 0, &batch(&[&b"job"[..]; 10])).unwrap();
+}
+
+#[test]
+fn confirmed_acknowledgements_survive_the_leader_and_the_coordinator() {
+    let mut cluster = start(&[1, 2, 101]);
+    configure_group(&cluster, &["share.auto.offset.reset=earliest"]);
+    produce_ten(&cluster);
+    let mut first = Member::join(&cluster, "a");
+    assert_eq!(first.fetch(10), [(0, 9, 1)]);
+    assert_eq!(
+        first.acknowledge(&[(0, 2, ACCEPT), (5, 6, ACCEPT)]),
+        ErrorCode::None
+    );
+    // Each broker dies once, so both roles move.
+    for expected in [[(3, 4, 1), (7, 9, 1)], [(4, 4, 1), (7, 9, 1)]] {
+        let old = leader(&cluster, 0);
+        cluster.kill(&[old]);
+        let mut next = Member::join(&cluster, "b");
+        assert_eq!(next.fetch(10), expected);
+        assert_eq!(next.acknowledge(&[(3, 3, ACCEPT)]), ErrorCode::None);
+        cluster.start(&[old]);
+        wait_until("both brokers are in sync", || {
+            let isr = |topic| {
+                cluster.rows(&format!("topics describe {topic}"))[0]["isr"]
+                    .as_array()
+                    .unwrap()
+                    .len()
+            };
+            [TOPIC, "__consumer_offsets"].map(isr) == [2, 2]
+        });
+        // The connection must not close before the broker dies, which would count as a delivery attempt.
+        first = next;
+    }
+    drop(first);
+}
+
+#[test]
+fn sessions_hold_locks_until_their_connection_closes_and_a_reset_takes_effect() {
+    let cluster = start(&[1, 101]);
+    produce_ten(&cluster);
+    // With `latest`, a consumer that leaves before it acknowledges anything has fixed the start offset.
+    let mut restarted = Member::join(&cluster, "a");
+    wait_until("the start offset is stored", || {
+        assert_eq!(restarted.poll(10), []);
+        cluster
+            .run(&format!("groups describe {GROUP} --output json"))
+            .contains(":10")
+    });
+    drop(restarted);
+    produce_ten(&cluster);
+    let (mut a, mut b) = (Member::join(&cluster, "a"), Member::join(&cluster, "b"));
+    assert_eq!((a.fetch(4), b.fetch(4)), (vec![(10, 13, 1)], vec![(14, 17, 1)]));
+    assert_eq!(b.acknowledge(&[(13, 14, ACCEPT)]), ErrorCode::InvalidRecordState);
+    assert_eq!(b.acknowledge(&[(15, 14, ACCEPT)]), ErrorCode::InvalidRequest);
+    b.request.share_session_epoch += 1;
+    assert_eq!(
+        b.send(1, &[]).error_code,
+        ErrorCode::InvalidShareSessionEpoch.code()
+    );
+
+    // A new session inherits the member's locks, and the old connection's close leaves it alone.
+    let mut replacement = Member::join(&cluster, "b");
+    assert_eq!(replacement.fetch(2), [(18, 19, 1)]);
+    drop(b);
+    // A connection that closes during a long poll releases its records.
+    a.request.max_wait_ms = 600_000;
+    a.client.send(2, &a.request);
+    drop(a);
+    assert_eq!(replacement.fetch(10), [(10, 13, 2)]);
+    assert_eq!(replacement.acknowledge(&[(10, 19, ACCEPT)]), ErrorCode::None);
+
+    // The leader still has the window, because a session is open.
+    heartbeat(&cluster, "a", -1);
+    heartbeat(&cluster, "b", -1);
+    cluster.run(&format!(
+        "groups reset-offsets {GROUP} --topic {TOPIC} --to-offset 5 --execute"
+    ));
+    let mut after_reset = Member::join(&cluster, "c");
+    assert_eq!(after_reset.fetch(1), [(5, 5, 1)]);
+    delete_records(&cluster, 0, 12).unwrap();
+    assert_eq!(after_reset.fetch(1), [(12, 12, 1)]);
+}
+
+#[test]
+fn aborted_records_are_skipped_and_rejected_ones_wait_for_their_dead_letter_topic() {
+    let cluster = start(&[1, 101]);
+    configure_group(
+        &cluster,
+        &[
+            "share.auto.offset.reset=earliest",
+            "share.isolation.level=read_committed",
+            "errors.deadletterqueue.topic.name=dlq.orders",
+            "errors.deadletterqueue.copy.record.enable=true",
+        ],
+    );
+    let mut producer = Producer::new(&cluster, true);
+    for (value, commits) in [(&b"aborted"[..], false), (b"poison", true)] {
+        producer.send_in_transaction(&cluster, value).unwrap();
+        producer.end_transaction(&cluster, commits);
+    }
+    producer.send_in_transaction(&cluster, b"open").unwrap();
+    let mut member = Member::join(&cluster, "a");
+    assert_eq!(member.fetch(10), [(2, 2, 1)]);
+    assert_eq!(member.acknowledge(&[(2, 2, REJECT)]), ErrorCode::None);
+    let has_metric = |name: &str| http_get(cluster.address(1), "/metrics").unwrap().contains(name);
+    wait_until("the write has failed", || {
+        has_metric("\nottla_share_dead_letter_failures_total ")
+    });
+    cluster.run("topics create dlq.orders -p 1 -r 1 --config errors.deadletterqueue.group.enable=true");
+    wait_until("the dead letter is written", || {
+        has_metric("\nottla_share_dead_letters_total 1\n")
+    });
+    let letter = cluster.run("consume dlq.orders --from-beginning --exit --output json");
+    for text in [
+        "poison",
+        "__dlq.errors.offset",
+        "Offset rejected by client.",
+        GROUP,
+    ] {
+        assert!(letter.contains(text), "{letter}");
+    }
+    assert_eq!(member.poll(10), []);
+}
