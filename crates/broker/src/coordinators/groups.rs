@@ -4,7 +4,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use coordinator::group::{GroupConfig, GroupReply, GroupRequest, GroupShard, RequestingClientInfo};
+use coordinator::group::{
+    GroupConfig, GroupReply, GroupRequest, GroupShard, PerGroupSettings, RequestingClientInfo,
+};
 use coordinator::group_runtime::{GroupConfigAndTopicsPublisher, GroupRequestWithCaller};
 use coordinator::runtime::{self, ShardRegistry, placement};
 use metadata::ClusterImage;
@@ -111,7 +113,7 @@ impl GroupCoordinator {
     /// broker does not lead that partition.
     pub async fn call(&self, caller: RequestingClientInfo, request: GroupRequest) -> GroupReply {
         let api_version = caller.api_version;
-        let rejection = request.clone();
+        let rejection = request.copy_for_refusal();
         let responded = match request.group_id().map(str::to_owned) {
             Some(group) => self.ask(&group, GroupRequestWithCaller { caller, request }).await,
             None => Err(ErrorCode::InvalidRequest),
@@ -218,6 +220,10 @@ fn group_config(settings: &GroupSettings) -> GroupConfig {
         consumer_group_max_size: settings.consumer.max_size,
         consumer_assignors: settings.consumer.assignors.clone(),
         consumer_migration_policy: settings.consumer.migration,
+        share: settings.share.clone(),
+        share_groups: PerGroupSettings::all(settings.share.defaults.clone()),
+        streams: settings.streams.clone(),
+        streams_groups: PerGroupSettings::all(settings.streams.defaults.clone()),
         offset_metadata_max_bytes: settings.offset_metadata_max_bytes,
         offsets_retention_ms: i64::try_from(settings.offsets_retention.as_millis()).unwrap_or(i64::MAX),
         offsets_retention_check_interval_ms: u64::try_from(settings.offsets_retention_check.as_millis())

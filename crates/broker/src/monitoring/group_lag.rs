@@ -3,7 +3,7 @@
 //! Lag in records is the distance from the committed offset to the partition's end, as in Kafka's tools. An assigned
 //! partition without a commit counts from its first offset. Lag in seconds is the age of the first record that the group
 //! can still read, estimated from earlier ends of the partition. Without a commit, only records appended since the
-//! assignment count for it.
+//! assignment count for it. A share group counts from its start offset, without the finished records above it.
 
 mod assigned;
 mod history;
@@ -14,6 +14,7 @@ use std::fmt::Write;
 use std::sync::Arc;
 use std::time::Duration;
 
+use protocol::PartitionIndex;
 use protocol::grpc::v1::offset_query::At;
 use protocol::grpc::v1::{EarliestOffset, LatestOffset, OffsetAnswer, OffsetQuery};
 use tokio::time::{Instant, MissedTickBehavior};
@@ -159,8 +160,11 @@ fn measured(
             let (start, first_unread) = unread.offsets(&assigned.unread_from(group, &position)?)?;
             let (place, committed) = position;
             let counted_from = committed.or(start)?;
+            let finished = group
+                .finished
+                .get(&(Arc::clone(&place.0), PartitionIndex(place.1)));
             let lag = ConsumerLag {
-                records: ends.lag(&place, counted_from, now)?.records,
+                records: (ends.lag(&place, counted_from, now)?.records - finished.unwrap_or(&0)).max(0),
                 ..ends.lag(&place, first_unread, now)?
             };
             Some((place, committed, lag))
@@ -291,7 +295,7 @@ fn evict_one_sample(samples: &mut VecDeque<(Instant, i64)>, now: Instant) {
 
 #[cfg(test)]
 mod tests {
-    use protocol::{Offset, PartitionIndex};
+    use protocol::Offset;
 
     use super::*;
 
@@ -380,6 +384,7 @@ mod tests {
     fn series_exist_only_for_current_groups() {
         let (ends, place, now) = sampled(&[100, 200, 300]);
         let group = |name: &str, committed| GroupLag {
+            finished: BTreeMap::new(),
             group: name.into(),
             kind: coordinator::group::GroupKind::Classic,
             state: "Empty",
@@ -426,6 +431,7 @@ ottla_group_lag_seconds{group="a\"b\\c\nd",topic="orders",partition="0"} 0
         let lag_since = |assigned_at, committed: Option<i64>, start, first_record| {
             let (topic, index) = (Arc::clone(&place.0), PartitionIndex(0));
             let mut group = GroupLag {
+                finished: BTreeMap::new(),
                 group: "g".into(),
                 kind: coordinator::group::GroupKind::Classic,
                 state: "Stable",

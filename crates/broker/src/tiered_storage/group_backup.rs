@@ -79,13 +79,27 @@ fn offsets_of_tiered_topics(image: &ClusterImage, snapshot: GroupShardSnapshot) 
             offset: value.offset.get(),
             metadata: value.metadata.to_string(),
         });
+        let windows = group.share.iter().flat_map(|share| &share.windows);
+        // Finished records above the start offset are delivered again after a restore.
+        let share_offsets = windows.filter(|(at, _)| image.tiering.topics.contains_key(&at.topic_id));
+        let share_offsets = share_offsets.filter_map(|(at, record)| {
+            Some(OffsetBackup {
+                topic: record.topic.to_string(),
+                partition: at.partition.get(),
+                offset: record.window.as_ref()?.start_offset,
+                metadata: String::new(),
+            })
+        });
         GroupBackup {
             group_id: id.as_str().to_owned(),
             consumer_protocol: group.consumer.is_some(),
             offsets: offsets.collect(),
+            share_offsets: share_offsets.collect(),
         }
     });
     GroupOffsetsBackup {
-        groups: groups.filter(|group| !group.offsets.is_empty()).collect(),
+        groups: groups
+            .filter(|group| !(group.offsets.is_empty() && group.share_offsets.is_empty()))
+            .collect(),
     }
 }

@@ -67,7 +67,7 @@ fn the_groups_command_administers_groups() {
         slip.contains("\"stabel\"") && slip.contains("CompletingRebalance"),
         "{slip}"
     );
-    assert!(refused(&node, &["list", "--type", "share"]).contains("classic, consumer"));
+    assert!(refused(&node, &["list", "--type", "shared"]).contains("classic, consumer, share, streams"));
 
     let described = rows(&node, &["describe", with_members]);
     assert_eq!(described.len(), 1);

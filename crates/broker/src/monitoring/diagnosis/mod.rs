@@ -132,6 +132,8 @@ impl BrokerDiagnostics {
         })?;
         let node_tls = config.node_security.brokers.tls.as_ref();
         Ok(DiagnoseBrokerResponse {
+            // The service adds these.
+            stalled_share_windows: Vec::new(),
             process: Some(process),
             listeners: self.listeners(config),
             disks: directories

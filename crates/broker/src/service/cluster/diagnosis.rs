@@ -56,8 +56,11 @@ impl CallerScopedBrokerService {
     }
 
     /// Returns the facts about this broker that `ottla doctor` checks. The result is identical for all callers that may
-    /// describe the cluster.
+    /// describe the cluster, so pass it through [`Self::hide_share_windows`].
     pub(crate) async fn diagnose(&self, grant: AuthorizationGrant) -> Result<DiagnoseBrokerResponse, Status> {
-        self.broker(grant).diagnostics.diagnose().await
+        Ok(DiagnoseBrokerResponse {
+            stalled_share_windows: self.stalled_share_windows(grant),
+            ..self.broker(grant).diagnostics.diagnose().await?
+        })
     }
 }

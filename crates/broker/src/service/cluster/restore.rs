@@ -166,7 +166,9 @@ impl CallerScopedBrokerService {
             .collect();
         let (mut response, mut imports) = (RestoreGroupOffsetsResponse::default(), Vec::new());
         for group in tiering.group_backups(&request.source).await? {
-            let offsets = group.offsets.into_iter().filter_map(|offset| {
+            let share_group = !group.share_offsets.is_empty();
+            let offsets = group.offsets.into_iter().chain(group.share_offsets);
+            let offsets = offsets.filter_map(|offset| {
                 let end = *ends
                     .get(&offset.topic)?
                     .get(usize::try_from(offset.partition).ok()?)?;
@@ -185,6 +187,7 @@ impl CallerScopedBrokerService {
             imports.extend((!offsets.is_empty()).then_some(ImportedGroup {
                 group_id: group.group_id,
                 consumer_protocol: group.consumer_protocol,
+                share_group,
                 offsets,
             }));
         }

@@ -52,6 +52,7 @@ fn member(found: DescribedMember) -> GroupMember {
             .map(|name| name.to_string())
             .collect(),
         subscribed_regex: text(found.subscribed_topic_regex),
+        ..GroupMember::default()
     }
 }
 

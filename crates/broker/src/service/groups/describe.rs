@@ -1,4 +1,4 @@
-//! Describes a group of either protocol, with the end offsets of its partitions.
+//! Describes a group of any type, with the end offsets of its partitions.
 
 use std::collections::BTreeMap;
 
@@ -17,9 +17,9 @@ use security::acl::Operation;
 use tonic::{Response, Status};
 
 use super::administration::{GroupAdminCall, GroupAdminCallIdempotency, GroupAdminResponse as _};
-use super::{assignment, consumer, group_error};
+use super::{assignment, consumer, group_error, share_admin, task_assignment};
 use crate::service::{CallerScopedBrokerService, ForwardingPolicy};
-use coordinator::group::{GroupReply, GroupRequest};
+use coordinator::group::{GroupKind, GroupReply, GroupRequest};
 
 /// The admin call that describes a group at its coordinator.
 pub(super) struct DescribeGroupCall(pub(super) DescribeGroupRequest);
@@ -69,18 +69,25 @@ impl CallerScopedBrokerService {
             Ok(described) => described,
             Err(code) => return failed(code),
         };
-        let committed = match self.committed_offsets(group).await {
-            Ok(committed) => committed,
-            Err(code) => return failed(code),
+        let offsets = if described.group_type == GroupKind::Share.name() {
+            self.share_progress(group).await.map_err(ErrorCode::code)
+        } else {
+            match self.committed_offsets(group).await {
+                Ok(committed) => Ok(self.with_ends(committed, &described.members).await),
+                Err(code) => Err(code),
+            }
         };
-        described.offsets = self.with_ends(committed, &described.members).await;
+        match offsets {
+            Ok(offsets) => described.offsets = offsets,
+            Err(code) => return failed(code),
+        }
         group.clone_into(&mut described.group_id);
         described.coordinator = self.broker_id().get();
         described
     }
 
     /// Describes the group and its members, or returns a Kafka error code. Each describe API finds only groups of its
-    /// own protocol, so both are tried.
+    /// own type, so each is tried.
     pub(super) async fn describe_by_protocol(&self, group: &str) -> Result<DescribeGroupResponse, i16> {
         let id = WireGroupId(StrBytes::from_string(group.to_owned()));
         match self
@@ -95,8 +102,14 @@ impl CallerScopedBrokerService {
             GroupReply::DescribeConsumer(described) => return Err(described.error_code),
             _ => return Err(ErrorCode::UnknownServerError.code()),
         }
-        let described = match self.call_group_coordinator(6, GroupRequest::Describe(id)).await {
+        let described = match self
+            .call_group_coordinator(6, GroupRequest::Describe(id.clone()))
+            .await
+        {
             GroupReply::Describe(described) if described.error_code == 0 => described,
+            GroupReply::Describe(described) if described.error_code == ErrorCode::GroupIdNotFound.code() => {
+                return self.describe_share_or_streams(id).await;
+            }
             GroupReply::Describe(described) => return Err(described.error_code),
             _ => return Err(ErrorCode::UnknownServerError.code()),
         };
@@ -110,6 +123,36 @@ impl CallerScopedBrokerService {
             group_type: consumer::CLASSIC.to_owned(),
             ..DescribeGroupResponse::default()
         })
+    }
+
+    async fn describe_share_or_streams(&self, id: WireGroupId) -> Result<DescribeGroupResponse, i16> {
+        let not_found = ErrorCode::GroupIdNotFound.code();
+        // A group type whose feature is disabled has no groups.
+        let is_absent = |code| code == not_found || code == ErrorCode::UnsupportedVersion.code();
+        match self
+            .call_group_coordinator(1, GroupRequest::DescribeShare(id.clone()))
+            .await
+        {
+            GroupReply::DescribeShare(group) if group.error_code == 0 => {
+                return Ok(share_admin::described(group));
+            }
+            GroupReply::DescribeShare(group) if is_absent(group.error_code) => {}
+            GroupReply::DescribeShare(group) => return Err(group.error_code),
+            _ => return Err(ErrorCode::UnknownServerError.code()),
+        }
+        let image = self.image();
+        let partition_count = |name: &str| image.topic(name).map_or(0, |topic| topic.partitions.len());
+        match self
+            .call_group_coordinator(1, GroupRequest::DescribeStreams(id.0))
+            .await
+        {
+            GroupReply::DescribeStreams(group) if group.error_code == 0 => {
+                Ok(task_assignment::described(group, partition_count))
+            }
+            GroupReply::DescribeStreams(group) if is_absent(group.error_code) => Err(not_found),
+            GroupReply::DescribeStreams(group) => Err(group.error_code),
+            _ => Err(ErrorCode::UnknownServerError.code()),
+        }
     }
 
     /// All of the group's committed offsets, or a Kafka error code.

@@ -194,7 +194,7 @@ fn without_coordinator(image: &ClusterImage) -> Option<String> {
 /// Rejects unknown states and types, because a typo would otherwise return an empty list.
 fn check(request: &ListGroupsRequest) -> Result<(), Status> {
     check_names("state", &request.states, &GROUP_STATES)?;
-    let types = [GroupKind::Classic.name(), GroupKind::Consumer.name()];
+    let types = GroupKind::ALL.map(GroupKind::name);
     check_names("type", &request.types, &types)
 }
 
@@ -305,16 +305,19 @@ mod tests {
             check(&request).map_err(|status| status.message().to_owned())
         };
         assert_eq!(listed(&[], &[]), Ok(()));
-        assert_eq!(listed(&GROUP_STATES, &["classic", "consumer"]), Ok(()));
+        assert_eq!(
+            listed(&GROUP_STATES, &["classic", "consumer", "share", "streams"]),
+            Ok(())
+        );
         assert_eq!(listed(&["stable", " EMPTY "], &["Classic"]), Ok(()));
         let rejected = listed(&["Stable", "stabel"], &[]).expect_err("a slip");
         assert!(
             rejected.contains("\"stabel\" is not a valid group state") && rejected.contains("Stable"),
             "{rejected}"
         );
-        let rejected = listed(&[], &["share"]).expect_err("not here");
+        let rejected = listed(&[], &["shared"]).expect_err("not here");
         assert!(
-            rejected.contains("\"share\" is not a valid group type")
+            rejected.contains("\"shared\" is not a valid group type")
                 && rejected.contains("classic, consumer")
         );
     }

@@ -14,6 +14,10 @@ mod offset_fetch_proxy;
 mod offsets;
 mod reset;
 mod retry;
+mod share_admin;
+mod share_offsets;
+mod streams;
+mod task_assignment;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -86,9 +90,14 @@ impl CallerScopedBrokerService {
             Ok(grant) => grant,
             Err(refused) => return requested.refused(api_version, refused),
         };
-        if let GroupRequest::ConsumerHeartbeat { body, .. } = &requested {
+        let subscribed = match &requested {
+            GroupRequest::ConsumerHeartbeat { body, .. } => body.subscribed_topic_names.as_ref(),
+            GroupRequest::ShareHeartbeat(body) => body.subscribed_topic_names.as_ref(),
+            _ => None,
+        };
+        if let Some(subscribed) = subscribed {
             let view = self.view();
-            for topic in body.subscribed_topic_names.iter().flatten() {
+            for topic in subscribed {
                 if let Err(refused) = view.authorize_topic(topic, Operation::Describe) {
                     return requested.refused(api_version, refused);
                 }
@@ -142,6 +151,22 @@ impl CallerScopedBrokerService {
         let view = self.view();
         let visible = |topic: &str| view.may_with_topic(topic, Operation::Describe);
         described.offsets.retain(|offset| visible(&offset.topic));
+        for subtopology in &mut described.subtopologies {
+            subtopology.source_topics.retain(|topic| visible(topic));
+            subtopology
+                .repartition_source_topics
+                .retain(|topic| visible(topic));
+            subtopology.repartition_sink_topics.retain(|topic| visible(topic));
+            subtopology.changelog_topics.retain(|topic| visible(topic));
+        }
+        // The error may name the dead-letter topic, which is part of the group's configuration.
+        if !view.may_with_group(&described.group_id, Operation::DescribeConfigs) {
+            let deliveries = described
+                .offsets
+                .iter_mut()
+                .filter_map(|offset| offset.delivery.as_mut());
+            deliveries.for_each(share_admin::hide_dead_letter_reason);
+        }
         let shows_patterns = view.may_see_opaque_subscriptions();
         for member in &mut described.members {
             member.assignment.retain(|assigned| visible(&assigned.topic));
@@ -252,14 +277,22 @@ fn required_operation(requested: &GroupRequest) -> Operation {
         | GroupRequest::Leave(_)
         | GroupRequest::ConsumerHeartbeat { .. }
         | GroupRequest::CommitOffsets(_)
+        | GroupRequest::ShareHeartbeat(_)
+        | GroupRequest::StreamsHeartbeat(_)
+        | GroupRequest::AlterShareOffsets(_)
+        | GroupRequest::SyncShareWindows { .. }
         | GroupRequest::CommitInTransaction { .. } => Operation::Read,
         GroupRequest::FetchOffsets { .. }
         | GroupRequest::Describe(_)
         | GroupRequest::DescribeConsumer(_)
+        | GroupRequest::DescribeShare(_)
+        | GroupRequest::DescribeStreams(_)
+        | GroupRequest::DescribeShareOffsets(_)
         | GroupRequest::List(_) => Operation::Describe,
-        GroupRequest::Delete(_) | GroupRequest::DeleteOffsets(_) | GroupRequest::Import(_) => {
-            Operation::Delete
-        }
+        GroupRequest::Delete(_)
+        | GroupRequest::DeleteOffsets(_)
+        | GroupRequest::DeleteShareOffsets(_)
+        | GroupRequest::Import(_) => Operation::Delete,
     }
 }
 

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use crate::peers::admin::PeerAdminClient;
+use coordinator::group::GroupKind;
 use kafka_protocol::messages::offset_commit_request::{
     OffsetCommitRequestPartition, OffsetCommitRequestTopic,
 };
@@ -66,7 +67,7 @@ impl GroupAdminCall for ResetOffsetsCall {
 }
 
 /// A commit's error codes, by topic and partition.
-type CommitErrorCodes = BTreeMap<(String, i32), i16>;
+pub(super) type CommitErrorCodes = BTreeMap<(String, i32), i16>;
 
 /// A partition's start and end offsets, and the offset at the requested time.
 struct PartitionOffsetBounds {
@@ -85,10 +86,16 @@ impl CallerScopedBrokerService {
                 "give a reset target: earliest, latest, an offset, a time, a duration or a shift",
             ));
         };
-        if let Err(code) = self.check_resettable(group, request.topics.is_empty()).await {
-            return failed(group_error(code, group).unwrap_or_default());
-        }
-        let committed = match self.committed_offsets(group).await {
+        let is_share_group = match self.check_resettable(group, request.topics.is_empty()).await {
+            Ok(group_type) => group_type == GroupKind::Share.name(),
+            Err(code) => return failed(group_error(code, group).unwrap_or_default()),
+        };
+        let committed = if is_share_group {
+            self.share_start_offsets(group).await
+        } else {
+            self.committed_offsets(group).await
+        };
+        let committed = match committed {
             Ok(committed) => committed,
             Err(code) => return failed(group_error(code, group).unwrap_or_default()),
         };
@@ -123,22 +130,31 @@ impl CallerScopedBrokerService {
                 }
             })
             .collect();
-        if request.execute
-            && let Err(error) = self.commit_reset(group, &mut offsets).await
-        {
+        let stored = match (request.execute, is_share_group) {
+            (false, _) => Ok(()),
+            (true, false) => self.commit_reset(group, &mut offsets).await,
+            (true, true) => match self.reset_share_offsets(group, &offsets).await {
+                Ok(codes) => committed_as(group, &mut offsets, &codes),
+                Err(code) => Err(match unknown_outcome_reason(code) {
+                    Some(why) => unknown_outcome(group, why),
+                    None => group_error(code, group).unwrap_or_default(),
+                }),
+            },
+        };
+        if let Err(error) = stored {
             return failed(error);
         }
         ResetGroupOffsetsResponse { error: None, offsets }
     }
 
     /// Checks that the group has no members, because they would overwrite the reset offsets with their next commit.
-    /// Unless `must_exist` is set, the group need not exist.
-    async fn check_resettable(&self, group: &str, must_exist: bool) -> Result<(), i16> {
+    /// Unless `must_exist` is set, the group need not exist. Returns the group's type.
+    async fn check_resettable(&self, group: &str, must_exist: bool) -> Result<String, i16> {
         let unknown = ErrorCode::GroupIdNotFound.code();
         match self.describe_by_protocol(group).await {
-            Ok(described) if described.members.is_empty() => Ok(()),
+            Ok(described) if described.members.is_empty() => Ok(described.group_type),
             Ok(_) => Err(ErrorCode::NonEmptyGroup.code()),
-            Err(code) if code == unknown && !must_exist => Ok(()),
+            Err(code) if code == unknown && !must_exist => Ok(GroupKind::Classic.name().to_owned()),
             Err(code) => Err(code),
         }
     }

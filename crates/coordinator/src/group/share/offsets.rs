@@ -149,7 +149,8 @@ impl ShareGroup {
         DeleteShareGroupOffsetsResponse::default().with_responses(topics.collect())
     }
 
-    /// Raises the start offsets of an empty group to those from a backup or another cluster.
+    /// Sets the start offsets of an empty group to those from a backup or another cluster. An offset moves back only if
+    /// the import allows rewinding, and no consumer has fetched here since the offset was set.
     pub(super) fn import(
         &mut self,
         offsets: &[ImportOffset],
@@ -172,7 +173,10 @@ impl ShareGroup {
                 .windows
                 .get(&TopicPartition::new(topic.id, new.partition));
             let start = stored.and_then(|stored| stored.window.as_ref());
-            if start.map_or(-1, |window| window.start_offset) < new.offset.get() {
+            let start = Offset(start.map_or(-1, |window| window.start_offset));
+            let may_rewind =
+                new.rewind_before_ms > 0 && stored.is_none_or(|stored| stored.leader_epoch.is_none());
+            if start < new.offset || (start > new.offset && may_rewind) {
                 self.reset((topic, new.partition), new.offset.get(), epochs, fx);
             }
         }

@@ -7,6 +7,8 @@ mod import;
 mod offsets;
 mod rebalance;
 mod replica;
+mod share;
 mod states;
 mod static_members;
+mod streams;
 mod transactions;
