@@ -87,6 +87,7 @@ impl MirrorManager {
         let request = GroupRequest::Import(ImportGroup {
             group_id: group.group_id,
             consumer_protocol: group.consumer_protocol,
+            share_group: group.share_group,
             offsets: offsets.collect(),
         });
         let caller = RequestingClientInfo {

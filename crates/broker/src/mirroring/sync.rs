@@ -265,8 +265,7 @@ impl<'a> LinkSync<'a> {
     ) -> OperationResult<GroupSyncOutcome> {
         let mut groups = self.client.list_groups().await?;
         groups.retain(|group| {
-            matches!(group.group_type, GroupType::Classic | GroupType::Consumer)
-                && self.selection.has_group(&group.group_id)
+            !matches!(group.group_type, GroupType::Other(_)) && self.selection.has_group(&group.group_id)
         });
         planner.retain(&groups);
         let mut outcome = GroupSyncOutcome::default();
@@ -290,8 +289,7 @@ impl<'a> LinkSync<'a> {
                 reports,
                 now_ms: wall_ms(),
             };
-            let ids: Vec<_> = groups.iter().map(|group| group.group_id.clone()).collect();
-            let committed = self.client.committed_offsets(&ids, false).await?;
+            let committed = self.client.group_offsets(groups).await?;
             let (mut imports, mut active) = (Vec::new(), HashSet::new());
             for group in groups {
                 let id = &group.group_id;

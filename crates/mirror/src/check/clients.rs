@@ -30,20 +30,27 @@ fn check_groups(
         return;
     };
     for group in groups {
-        let (group_type, next_step) = match &group.group_type {
+        let (level, problem, next_step) = match &group.group_type {
             GroupType::Classic | GroupType::Consumer => continue,
             GroupType::Streams => (
-                "streams",
-                "Run the application with group.protocol=classic, or delete the unused group.",
+                Warning,
+                "Only the committed offsets of streams groups are copied, and not their members or settings.".to_owned(),
+                "Set the group's settings in Ottla, and restart the application when it moves.",
             ),
             GroupType::Share => (
-                "share",
-                "Replace the group with a consumer group, or delete it if it is unused.",
+                Warning,
+                "Only the start offsets of share groups are copied. Finished records above them are delivered again, \
+                 and delivery counts restart."
+                    .to_owned(),
+                "Set the group's settings in Ottla, and let the group catch up before it moves.",
             ),
-            GroupType::Other(name) => (name.as_str(), "Replace the group with a consumer group."),
+            GroupType::Other(name) => (
+                Blocker,
+                format!("Ottla does not support {name} groups."),
+                "Replace the group with a consumer group.",
+            ),
         };
-        let problem = format!("Ottla does not support {group_type} groups.");
-        findings.add(Blocker, "group-type", [&group.group_id], problem, next_step);
+        findings.add(level, "group-type", [&group.group_id], problem, next_step);
     }
     let members = findings.inspected("group", "the groups' members", &source.group_members);
     let offsets = findings.inspected("group", "the groups' offsets", &source.unreadable_offsets);

@@ -59,14 +59,16 @@ pub async fn observe_source(
         client.list_transactions(),
         client.list_groups(),
     );
-    let is_supported =
-        |group: &&GroupListing| matches!(group.group_type, GroupType::Classic | GroupType::Consumer);
+    let is_supported = |group: &&GroupListing| !matches!(group.group_type, GroupType::Other(_));
     let supported: Vec<GroupListing> = groups.iter().flatten().filter(is_supported).cloned().collect();
+    let is_describable =
+        |group: &&GroupListing| matches!(group.group_type, GroupType::Classic | GroupType::Consumer);
+    let describable: Vec<GroupListing> = supported.iter().filter(is_describable).cloned().collect();
     Ok(SourceObservation {
         now_ms: SystemTime::UNIX_EPOCH
             .elapsed()
             .map_or(0, |elapsed| elapsed.as_millis() as i64),
-        group_members: group_members(client, &supported).await,
+        group_members: group_members(client, &describable).await,
         unreadable_offsets: unreadable_offsets(client, &supported).await,
         acls: client.acls().await,
         quotas: client.quotas().await,
@@ -241,10 +243,9 @@ async fn unreadable_offsets(
     client: &KafkaClient,
     groups: &[GroupListing],
 ) -> Observed<BTreeMap<String, BrokerError>> {
-    let ids: Vec<String> = groups.iter().map(|group| group.group_id.clone()).collect();
     let mut failures = BTreeMap::new();
-    for chunk in ids.chunks(KEYS_PER_STEP) {
-        let offsets = client.committed_offsets(chunk, false).await?;
+    for chunk in groups.chunks(KEYS_PER_STEP) {
+        let offsets = client.group_offsets(chunk).await?;
         failures.extend(
             offsets
                 .into_iter()

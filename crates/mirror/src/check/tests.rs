@@ -363,6 +363,7 @@ async fn groups_users_and_acls_are_compared_with_the_target() {
     source.groups = Ok(vec![
         group("billing", GroupType::Consumer),
         group("queue", GroupType::Share),
+        group("future", GroupType::Other("future".to_owned())),
     ]);
     source.scram_users = Ok(vec![user("alice"), user("bob")]);
     let binding = AclBinding {
@@ -379,10 +380,11 @@ async fn groups_users_and_acls_are_compared_with_the_target() {
     target.scram_users = Ok(vec![user("alice")]);
     target.has_authorizer = Ok(false);
     let expected = [
-        "blocker group-type: queue",
+        "blocker group-type: future",
         &format!("warning acl-host: {binding}"),
         "warning authorizer: the target",
         "warning group-exists: billing",
+        "warning group-type: queue",
         "warning scram-user: bob",
     ];
     assert_eq!(findings(&source, Some(&target)), expected);

@@ -2,11 +2,14 @@
 
 use std::collections::BTreeMap;
 
+use kafka_protocol::messages::describe_share_group_offsets_request::DescribeShareGroupOffsetsRequestGroup;
+use kafka_protocol::messages::describe_share_group_offsets_response::DescribeShareGroupOffsetsResponseGroup;
 use kafka_protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
 use kafka_protocol::messages::offset_fetch_response::OffsetFetchResponseGroup;
 use kafka_protocol::messages::{
     ApiKey, ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse, DescribeGroupsRequest,
-    DescribeGroupsResponse, GroupId, ListGroupsRequest, OffsetFetchRequest, OffsetFetchResponse,
+    DescribeGroupsResponse, DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsResponse, GroupId,
+    ListGroupsRequest, OffsetFetchRequest, OffsetFetchResponse,
 };
 use protocol::{ErrorCode, LeaderEpoch, Offset, TopicName};
 
@@ -160,6 +163,54 @@ impl KafkaClient {
         Ok(results)
     }
 
+    /// Reads each group's position: its committed offsets, or a share group's start offsets.
+    pub async fn group_offsets(
+        &self,
+        groups: &[GroupListing],
+    ) -> Result<ResultsByKey<String, Vec<CommittedOffset>>, ClientError> {
+        let ids = |is_share: bool| -> Vec<String> {
+            let selected = groups
+                .iter()
+                .filter(|group| (group.group_type == GroupType::Share) == is_share);
+            selected.map(|group| group.group_id.clone()).collect()
+        };
+        let mut results = self.committed_offsets(&ids(false), false).await?;
+        let share_groups = ids(true);
+        match self.share_start_offsets(&share_groups).await {
+            Ok(offsets) => results.extend(offsets),
+            // Kafka 4.0 lists share groups but lacks this API. That must not hold up the other groups.
+            Err(error) => {
+                let failed = || Err(BrokerError::new(ErrorCode::UnknownServerError, &error));
+                results.extend(share_groups.into_iter().map(|id| (id, failed())));
+            }
+        }
+        Ok(results)
+    }
+
+    async fn share_start_offsets(
+        &self,
+        groups: &[String],
+    ) -> Result<ResultsByKey<String, Vec<CommittedOffset>>, ClientError> {
+        let locate = |groups| self.coordinators(CoordinatorType::Group, groups);
+        let request = |chunk: &[String]| {
+            let group = |id| {
+                DescribeShareGroupOffsetsRequestGroup::default()
+                    .with_group_id(id)
+                    .with_topics(None)
+            };
+            DescribeShareGroupOffsetsRequest::default()
+                .with_groups(group_ids(chunk).into_iter().map(group).collect())
+        };
+        let parse = |response: DescribeShareGroupOffsetsResponse| {
+            let groups = response.groups.iter();
+            Ok(groups
+                .map(|group| (group.group_id.to_string(), start_offsets(group)))
+                .collect())
+        };
+        self.read_routed(groups, GROUPS_PER_REQUEST, locate, request, parse)
+            .await
+    }
+
     /// Reads all committed offsets of each group, for the topics that the principal may describe. With `require_stable`,
     /// a group that has a pending transactional commit gets UNSTABLE_OFFSET_COMMIT without a retry.
     pub async fn committed_offsets(
@@ -230,16 +281,41 @@ fn consumer_groups(response: &ConsumerGroupDescribeResponse) -> ResultsByKey<Str
     groups.collect()
 }
 
+fn topic_name(name: &str) -> Result<TopicName, BrokerError> {
+    let invalid = |_| {
+        BrokerError::new(
+            ErrorCode::InvalidTopicException,
+            "an offset has an invalid topic name",
+        )
+    };
+    TopicName::new(name).map_err(invalid)
+}
+
+fn start_offsets(
+    group: &DescribeShareGroupOffsetsResponseGroup,
+) -> Result<Vec<CommittedOffset>, BrokerError> {
+    BrokerError::check(group.error_code, group.error_message.as_ref())?;
+    let mut offsets = Vec::new();
+    for topic in &group.topics {
+        let name = topic_name(&topic.topic_name)?;
+        for partition in &topic.partitions {
+            BrokerError::check(partition.error_code, partition.error_message.as_ref())?;
+            offsets.extend((partition.start_offset >= 0).then(|| CommittedOffset {
+                partition: NamedPartition::new(&name, partition.partition_index),
+                offset: Offset(partition.start_offset),
+                leader_epoch: None,
+                metadata: String::new(),
+            }));
+        }
+    }
+    Ok(offsets)
+}
+
 fn offsets(group: &OffsetFetchResponseGroup) -> Result<Vec<CommittedOffset>, BrokerError> {
     BrokerError::check(group.error_code, None)?;
     let mut offsets = Vec::new();
     for topic in &group.topics {
-        let name = TopicName::new(&topic.name).map_err(|_| {
-            BrokerError::new(
-                ErrorCode::InvalidTopicException,
-                "an offset has an invalid topic name",
-            )
-        })?;
+        let name = topic_name(&topic.name)?;
         for partition in &topic.partitions {
             BrokerError::check(partition.error_code, None)?;
             if partition.committed_offset >= 0 {

@@ -259,6 +259,29 @@ pub(super) const SCHEMAS: &[ResponseSchema] = &[
         ],
     ),
     ResponseSchema::new(
+        ApiKey::DescribeShareGroupOffsets,
+        0..=0,
+        &[
+            THROTTLE_TIME,
+            all(array(&Struct(&[
+                all(STR), // group id
+                all(array(&Struct(&[
+                    all(STR),  // topic
+                    all(UUID), // topic id
+                    all(array(&Struct(&[
+                        all(I32), // partition
+                        all(I64), // start offset
+                        all(I32), // leader epoch
+                        ERROR_CODE,
+                        ERROR_MESSAGE,
+                    ]))),
+                ]))),
+                ERROR_CODE,
+                ERROR_MESSAGE,
+            ]))),
+        ],
+    ),
+    ResponseSchema::new(
         ApiKey::OffsetFetch,
         8..=9,
         &[

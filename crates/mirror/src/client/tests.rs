@@ -102,7 +102,7 @@ fn check_schema<R: Request>() {
 
 #[test]
 fn every_schema_agrees_with_the_decoder_and_rejects_damage() {
-    let checks: [fn(); 20] = [
+    let checks: [fn(); 21] = [
         check_schema::<kafka::ApiVersionsRequest>,
         check_schema::<kafka::SaslHandshakeRequest>,
         check_schema::<kafka::SaslAuthenticateRequest>,
@@ -114,6 +114,7 @@ fn every_schema_agrees_with_the_decoder_and_rejects_damage() {
         check_schema::<kafka::ListGroupsRequest>,
         check_schema::<kafka::DescribeGroupsRequest>,
         check_schema::<kafka::ConsumerGroupDescribeRequest>,
+        check_schema::<kafka::DescribeShareGroupOffsetsRequest>,
         check_schema::<kafka::OffsetFetchRequest>,
         check_schema::<kafka::ListTransactionsRequest>,
         check_schema::<kafka::DescribeTransactionsRequest>,

@@ -77,6 +77,7 @@ impl GroupOffsetPlanner {
         (!offsets.is_empty() || (consumer_protocol && is_active(group))).then(|| ImportedGroup {
             group_id: group.group_id.clone(),
             consumer_protocol,
+            share_group: group.group_type == GroupType::Share,
             offsets,
         })
     }
