@@ -307,8 +307,9 @@ impl ImportPlan {
 }
 
 fn group_warning(copier: &ReplicaCopier<'_>) -> Option<String> {
-    let warning = "__consumer_offsets has records of share groups or streams groups, which Ottla does not support and will \
-                   skip. Streams applications keep their committed offsets, and need group.protocol=classic";
+    let warning = "__consumer_offsets has Kafka's records of share groups or streams groups, which Ottla will skip. Streams \
+                   applications keep their committed offsets. Share groups lose their progress: note their start offsets with \
+                   kafka-share-groups first, and set them again with --reset-offsets";
     copier
         .has_unsupported_groups
         .load(Ordering::Relaxed)

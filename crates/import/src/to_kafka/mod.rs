@@ -238,31 +238,35 @@ impl ExportPlan {
         self.dirs.iter().map(|dir| dir.swap.replaced_dir())
     }
 
-    /// Reads and checks every batch that [`Self::run`] would copy, and writes nothing.
-    pub fn verify(&self, progress: &CopyProgress) -> Result<(), MigrationError> {
+    /// Reads and checks every batch that [`Self::run`] would copy, and writes nothing. Returns warnings about the records.
+    pub fn verify(&self, progress: &CopyProgress) -> Result<Vec<String>, MigrationError> {
         self.check_space()?;
         let rewriter = BatchRewriter::new(&self.kafka.log.metadata);
         files::for_each_disk(&self.dirs, |dir| {
             dir.remaining()
                 .try_for_each(|replica| replica.copy(&rewriter, None, progress))
         })?;
-        Ok(())
+        Ok(rewriter.warnings())
     }
 
     /// Carries out the export, or continues an interrupted one. Kafka's directories change only after all copies are
-    /// durable.
-    pub fn run(&self, progress: &CopyProgress) -> Result<(), MigrationError> {
-        self.stage_and_commit(progress)?;
+    /// durable. Returns warnings about the records that this run has copied.
+    pub fn run(&self, progress: &CopyProgress) -> Result<Vec<String>, MigrationError> {
+        let warnings = self.stage_and_commit(progress)?;
         self.dirs.iter().try_for_each(|dir| dir.swap.exchange())?;
-        self.dirs.iter().try_for_each(|dir| dir.swap.release())
+        self.dirs.iter().try_for_each(|dir| dir.swap.release())?;
+        Ok(warnings)
     }
 
-    fn stage_and_commit(&self, progress: &CopyProgress) -> Result<()> {
+    fn stage_and_commit(&self, progress: &CopyProgress) -> Result<Vec<String>> {
         self.check_space()?;
         let rewriter = BatchRewriter::new(&self.kafka.log.metadata);
         files::for_each_disk(&self.dirs, |dir| dir.stage(&rewriter, progress))?;
         self.kafka.ensure_still_stopped()?;
-        self.dirs.iter().try_for_each(|dir| dir.swap.commit(&dir.staged))
+        self.dirs
+            .iter()
+            .try_for_each(|dir| dir.swap.commit(&dir.staged))?;
+        Ok(rewriter.warnings())
     }
 
     fn check_space(&self) -> Result<()> {

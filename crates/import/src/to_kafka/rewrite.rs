@@ -6,8 +6,9 @@
 use std::fs::File;
 use std::io::{BufWriter, Write};
 use std::path::Path;
+use std::sync::atomic::{AtomicBool, Ordering};
 
-use coordinator::group::records::GroupStateChange;
+use coordinator::group::records::{GroupStateChange, is_own_key};
 use protocol::batch::{BatchHeader, Compression, EndMarker, HEADER_LEN, placed_prefix, renew_crc};
 use protocol::records::{RecordIterator, RequiredOffsetDeltaOrder};
 use protocol::{CONSUMER_OFFSETS, LeaderEpoch, Offset, ProducerId, TRANSACTION_STATE, TopicName};
@@ -33,6 +34,8 @@ pub(super) struct BatchRewriter<'a> {
     kafka: &'a KafkaMetadata,
     /// The lowest epoch that any of Kafka's transaction coordinators has.
     coordinator_epoch: i32,
+    /// Set if `__consumer_offsets` has records of share groups or streams groups.
+    has_own_group_records: AtomicBool,
 }
 
 impl<'a> BatchRewriter<'a> {
@@ -48,7 +51,17 @@ impl<'a> BatchRewriter<'a> {
         Self {
             kafka,
             coordinator_epoch,
+            has_own_group_records: AtomicBool::new(false),
         }
+    }
+
+    /// Warnings about the batches that were copied or verified so far.
+    pub(super) fn warnings(&self) -> Vec<String> {
+        let warning = "__consumer_offsets has Ottla's records of share groups or streams groups, which Kafka will skip. \
+                       Streams applications keep their committed offsets. Share groups lose their progress: set their \
+                       start offsets with kafka-share-groups --reset-offsets before their consumers start";
+        let has_records = self.has_own_group_records.load(Ordering::Relaxed);
+        has_records.then(|| warning.to_owned()).into_iter().collect()
     }
 
     /// Verifies every batch of `source`, and writes the rewritten log into `target` if there is one. `epoch` is the
@@ -155,6 +168,9 @@ impl<'a> BatchRewriter<'a> {
         {
             // Only Kafka compresses this topic. A Java consumer stalls on a committed epoch above its leader's.
             return patch_values(header, batch, |key, value| {
+                if is_own_key(key) {
+                    self.has_own_group_records.store(true, Ordering::Relaxed);
+                }
                 self.has_unknown_epoch(key, value)
                     .then_some((COMMITTED_EPOCH_AT, -1))
             });

@@ -103,10 +103,10 @@ impl ExportKafkaArgs {
         }
         print_warnings(plan.warnings());
         if self.dry_run {
-            with_progress(bytes, |progress| plan.verify(progress))?;
+            print_warnings(&with_progress(bytes, |progress| plan.verify(progress))?);
             print_line!("this broker can be exported; nothing was written");
         } else {
-            with_progress(bytes, |progress| plan.run(progress))?;
+            print_warnings(&with_progress(bytes, |progress| plan.run(progress))?);
             print_line!(
                 "this broker is exported. Start Kafka when all brokers have been exported with this fingerprint"
             );
