@@ -29,6 +29,7 @@ pub(super) enum CheckKind {
     Balance,
     Mirror,
     Tier,
+    ShareGroup,
 }
 
 impl CheckKind {
@@ -52,6 +53,7 @@ impl CheckKind {
             Self::Rack => "rack",
             Self::Mirror => "mirror",
             Self::Tier => "tier",
+            Self::ShareGroup => "share-group",
             Self::Balance => "balance",
         }
     }

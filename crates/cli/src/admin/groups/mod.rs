@@ -1,6 +1,7 @@
-//! `ottla groups`: list, describe, lag, reset offsets, delete.
+//! `ottla groups`: list, describe, lag, records in flight, tasks, reset offsets, delete.
 
 mod reset;
+mod work;
 
 use std::process::ExitCode;
 
@@ -31,14 +32,14 @@ pub struct GroupsArgs {
 
 #[derive(Debug, clap::Subcommand)]
 enum GroupsCommand {
-    /// List all consumer groups in the cluster.
+    /// List all groups in the cluster.
     #[command(after_help = "Example:\n  ottla groups list --state Stable")]
     List {
         /// Only groups in this state: Empty, Stable, Dead; PreparingRebalance, CompletingRebalance (classic protocol);
-        /// Assigning, Reconciling (KIP-848).
+        /// Assigning, Reconciling (consumer and streams groups); NotReady (streams groups).
         #[arg(long = "state", value_name = "STATE")]
         states: Vec<String>,
-        /// Only groups that use this protocol: classic or consumer (KIP-848).
+        /// Only groups of this type: classic, consumer (KIP-848), share or streams.
         #[arg(long = "type", value_name = "TYPE")]
         types: Vec<String>,
     },
@@ -49,10 +50,25 @@ enum GroupsCommand {
         #[arg(required = true)]
         groups: Vec<String>,
     },
-    /// Show the committed offset and the lag of each partition.
+    /// Show the committed offset (for a share group, the start offset) and the lag of each partition.
     #[command(after_help = "Example:\n  ottla groups lag billing")]
     Lag {
         /// The group ids. Default: all groups.
+        groups: Vec<String>,
+    },
+    /// Show a share group's unfinished records: which one holds up each partition, who has it and how often it was
+    /// delivered.
+    #[command(after_help = "Example:\n  ottla groups in-flight jobs")]
+    InFlight {
+        /// The ids of share groups.
+        #[arg(required = true)]
+        groups: Vec<String>,
+    },
+    /// Show the active and standby tasks of a streams group's members.
+    #[command(after_help = "Example:\n  ottla groups tasks word-count")]
+    Tasks {
+        /// The ids of streams groups.
+        #[arg(required = true)]
         groups: Vec<String>,
     },
     /// Reset a group's committed offsets. Without --execute, this is a dry run.
@@ -111,6 +127,16 @@ impl GroupsArgs {
                 } else {
                     described
                 })
+            }),
+            GroupsCommand::InFlight { groups } => self.target.run(async |client| {
+                let (found, code) = describe_type(&client, groups, "share").await?;
+                work::in_flight(&found).print(format);
+                Ok(code)
+            }),
+            GroupsCommand::Tasks { groups } => self.target.run(async |client| {
+                let (found, code) = describe_type(&client, groups, "streams").await?;
+                work::tasks(&found).print(format);
+                Ok(code)
             }),
             GroupsCommand::ResetOffsets(reset) => {
                 let request = reset.request()?;
@@ -178,6 +204,23 @@ async fn describe(
                 found.push(reply);
             }
         }
+    }
+    Ok((found, code))
+}
+
+/// Like [`describe`], but a group of another type is a failure too.
+async fn describe_type(
+    client: &AuthenticatedAdminClient,
+    groups: Vec<String>,
+    group_type: &str,
+) -> anyhow::Result<(Vec<DescribeGroupResponse>, ExitCode)> {
+    let (mut found, mut code) = describe(client, groups, MissingGroupPolicy::Fail).await?;
+    for other in found.extract_if(.., |group| group.group_type != group_type) {
+        let (id, actual) = (other.group_id, other.group_type);
+        eprint_line!(
+            "ottla: {id}: this is a {actual} group, not a {group_type} group; use `ottla groups describe`"
+        );
+        code = ExitCode::FAILURE;
     }
     Ok((found, code))
 }
@@ -256,6 +299,15 @@ fn print_lag(groups: Vec<DescribeGroupResponse>, format: OutputFormat) {
     ]);
     for group in groups {
         for offset in group.offsets {
+            if let Some(delivery) = offset.delivery.filter(|delivery| delivery.full) {
+                eprint_line!(
+                    "ottla: {}: offset {} holds up {}-{}; see `ottla groups in-flight`",
+                    group.group_id,
+                    delivery.oldest_offset,
+                    offset.topic,
+                    offset.partition
+                );
+            }
             rows.push([
                 group.group_id.clone().into(),
                 offset.topic.into(),

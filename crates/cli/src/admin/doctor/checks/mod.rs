@@ -8,6 +8,7 @@ mod names;
 mod peers;
 mod resources;
 mod security;
+mod share_groups;
 #[cfg(test)]
 mod tests;
 mod versions;
@@ -28,6 +29,7 @@ pub(super) fn validate(seen: &CollectedDiagnostics) -> DoctorReport {
             // Runs after the other checks, because it omits problems that they report more precisely.
             health::validate(cluster, &mut report);
             balance::check(cluster, &mut report);
+            share_groups::check(cluster, &mut report);
             for (id, diagnosis) in &cluster.diagnoses {
                 match diagnosis {
                     Err(_) if cluster.is_down(*id) => {

@@ -117,6 +117,34 @@ fn an_unauthenticated_inter_broker_port_with_an_authorizer_is_reported() {
     assert_eq!(found, [expected]);
 }
 
+#[test]
+fn stalled_share_groups_are_reported_once_per_reason() {
+    use protocol::grpc::v1::{ShareDelivery, StalledShareWindow};
+
+    let window = |partition, error: &str| StalledShareWindow {
+        group_id: "jobs".to_owned(),
+        topic: "orders".to_owned(),
+        partition,
+        delivery: Some(ShareDelivery {
+            full: error.is_empty(),
+            oldest_offset: 7,
+            oldest_delivery_count: 3,
+            oldest_member_id: "m".to_owned(),
+            dead_letter_error: error.to_owned(),
+            ..ShareDelivery::default()
+        }),
+    };
+    let found = problems(|cluster| {
+        diagnosis(cluster, 1).stalled_share_windows = vec![window(2, "no leader"), window(1, "")];
+        diagnosis(cluster, 2).stalled_share_windows = vec![window(0, "no leader")];
+    });
+    let expected = [
+        "Share group jobs cannot write records of orders-0 to its dead-letter topic: no leader. In all, 2 partitions are affected.",
+        "Offset 7 of orders-1 holds up share group jobs. It is locked by member m, and its delivery count is 3.",
+    ];
+    assert_eq!(found, expected);
+}
+
 /// Changes the result of the connection checks from the brokers `from` to the node `to`.
 fn seen(
     cluster: &mut CollectedClusterDiagnostics,
