@@ -4,7 +4,6 @@ docs/coming-from-kafka.md has what a user may notice. Both lists are kept true b
 difference that is not here, and on a line here that nothing meets any more.
 """
 
-_LATER = "not built yet: only what is implemented is advertised"
 _STRICT = "an unknown key is an error that names the nearest known one"
 _TWICE = "what stands in a request twice is answered twice; Kafka answers once"
 _NO_SUCH_KEY = "a key that only one of the two has"
@@ -19,9 +18,9 @@ _HIDDEN = "Kafka hides some defaults"
 _FIXED = "this key is not dynamic here, or is where Kafka's is not"
 
 EXPECTED = {
-    r"api versions: \.\d+ \(only Kafka\)": _LATER,
-    r"api versions: \.(1|2|8|9|35|80)": _LATER,
-    r"api versions: \.2[47]": "later versions of AddPartitionsToTxn and WriteTxnMarkers are spoken between Kafka's brokers",
+    r"api versions: \.8[3-7] \(only Kafka\)": "only Kafka's brokers call its share coordinator",
+    r"api versions: \.7[12] \(only Ottla\)": "Kafka advertises client telemetry only with a plugin",
+    r"api versions: \.(18|28|42|88|89|9[34] \(only Ottla\))": "Kafka 4.4 added these, and the tests run Kafka 4.3",
     r"metadata v[01] of an unknown topic: .*": "created at once, and answered once it can be used",
     r"metadata of neither: .*": _NO_CODE,
     r"create.*: twice in one request: \.topics": _TWICE,
@@ -73,7 +72,6 @@ EXPECTED = {
     r"quorum of another (topic|partition): \.nodes": "the controllers are told whatever was asked",
     r"features: an unknown one, in version 0: .*": "told for each feature, as KIP-584 has it",
     r"(consumer group|static member): .*_epoch": "Kafka 4.3 counts from 2, and before that from 1, as here",
-    r"consumer group: a commits in an older epoch: .*": "STALE_MEMBER_EPOCH, as in Kafka before 4.3 (KIP-1251)",
     r"fetch: a later last epoch: .*": "told where its epoch ends; Kafka says OFFSET_OUT_OF_RANGE",
     r"transaction Ongoing: InitProducerId in (its last|a later) epoch v\d: .*": (
         "an instance that was fenced ends nothing; Kafka has it abort what its successor has open"

@@ -40,6 +40,17 @@ the supported range (KIP-511). [Coming from Kafka](coming-from-kafka.md) lists t
 ";
 
 const PROTOCOL_NOTES: &str = "
+## Differences from Kafka 4.4
+
+Every API that both advertise has the same versions. `tests/queues/run.sh api_versions` prints the two lists side by side.
+
+| APIs | Keys | Difference |
+|---|---|---|
+| InitializeShareGroupState, ReadShareGroupState, WriteShareGroupState, DeleteShareGroupState, ReadShareGroupStateSummary | 83 to 87 | Only Kafka advertises them. Its brokers call them on its share coordinator. Ottla stores that state in the group coordinator. |
+| GetTelemetrySubscriptions, PushTelemetry | 71, 72 | Kafka advertises them only if a telemetry plugin is configured. Ottla needs no plugin. |
+
+## Notes
+
 Produce versions 0 to 2 are advertised, but a request that uses them closes the connection. Kafka 4 also advertises them,
 because older librdkafka versions otherwise assume that the broker does not support compression.
 

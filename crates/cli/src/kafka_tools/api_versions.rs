@@ -3,7 +3,7 @@
 use std::{process::ExitCode, time::Duration};
 
 use anyhow::{Context, ensure};
-use kafka_protocol::messages::ApiKey;
+use protocol::ApiKey;
 use protocol::grpc::v1::ListBrokersRequest;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use transport::Dialer;
@@ -85,7 +85,7 @@ async fn exchange(mut stream: impl AsyncRead + AsyncWrite + Unpin) -> anyhow::Re
     }
     apis.sort_unstable();
     let line = |(key, min, max): (i16, i16, i16)| {
-        let name = ApiKey::try_from(key).map_or_else(|()| "UNKNOWN".to_owned(), |api| format!("{api:?}"));
+        let name = ApiKey::from_code(key).map_or("UNKNOWN", ApiKey::name);
         let range = if min == max {
             min.to_string()
         } else {

@@ -170,7 +170,7 @@ fn unsupported_apis_and_versions_close_the_connection() {
         (METADATA, 14),
         (METADATA, -1),
         (FETCH, 3),
-        (FETCH, 18),
+        (FETCH, 19),
         (0, 0),
         (0, 14),
     ] {
@@ -184,7 +184,7 @@ fn unsupported_apis_and_versions_close_the_connection() {
 #[test]
 fn an_unknown_api_versions_version_gets_a_version_0_response() {
     let fixture = BadInputFixture::shared();
-    for version in [5, 99, i16::MAX, -1] {
+    for version in [6, 99, i16::MAX, -1] {
         let mut client = fixture.client();
         // The body is not parsed.
         client.send_frame(&request(18, version, &[0xff; 9]));
@@ -198,7 +198,7 @@ fn an_unknown_api_versions_version_gets_a_version_0_response() {
             .iter()
             .map(|api| (api.api_key, api.min_version, api.max_version))
             .collect();
-        assert_eq!(keys, [(18, 0, 4)]);
+        assert_eq!(keys, [(18, 0, 5)]);
         // The connection stays usable.
         let request = ApiVersionsRequest::default()
             .with_client_software_name(text("test"))
@@ -206,7 +206,7 @@ fn an_unknown_api_versions_version_gets_a_version_0_response() {
         assert_eq!(client.call(4, &request).error_code, 0);
         fixture.after(
             &format!("ApiVersions version {version}"),
-            "version 0, UNSUPPORTED_VERSION, (18, 0, 4)",
+            "version 0, UNSUPPORTED_VERSION, (18, 0, 5)",
         );
     }
 }

@@ -155,7 +155,7 @@ fn health_checks_succeed_only_with_enough_brokers() {
     let node = DevNode::shared();
     let versions = succeeds(&node, "kafka-broker-api-versions");
     assert!(
-        versions.contains(" (id: ") && versions.contains("\n\tApiVersions(18): 0 to 4 [usable: 4],\n"),
+        versions.contains(" (id: ") && versions.contains("\n\tApiVersions(18): 0 to 5 [usable: 5],\n"),
         "{versions}"
     );
     assert!(succeeds(&node, "kafka-cluster cluster-id").starts_with("Cluster ID: "));

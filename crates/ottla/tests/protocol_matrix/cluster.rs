@@ -148,7 +148,7 @@ pub(crate) fn api_versions(node: &DevNode, version: i16) {
 fn an_unknown_api_versions_version_gets_a_version_0_response() {
     let node = DevNode::shared();
     let mut client = node.client();
-    for version in [5, 99, i16::MAX, -1] {
+    for version in [6, 99, i16::MAX, -1] {
         let mut request = BytesMut::new();
         request.put_i16(18);
         request.put_i16(version);
@@ -161,7 +161,7 @@ fn an_unknown_api_versions_version_gets_a_version_0_response() {
         assert_eq!(response.get_i32(), 1, "exactly one key");
         assert_eq!(
             (response.get_i16(), response.get_i16(), response.get_i16()),
-            (18, 0, 4)
+            (18, 0, 5)
         );
         assert!(response.is_empty());
     }

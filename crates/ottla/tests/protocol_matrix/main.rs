@@ -1,4 +1,4 @@
-//! Sends a valid request, encoded by the codec crate, for every API version that the broker advertises. The response is
+//! Sends a valid request for every API version that the broker advertises. The response is
 //! decoded in that version and checked. An API without a test case fails.
 
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails here")]
@@ -18,26 +18,31 @@ mod group_resets;
 mod group_survival;
 mod groups;
 mod log_dirs;
+mod newer_versions;
 mod offsets;
 mod open_files;
 mod operators;
 mod records;
+mod share_apis;
+mod streams_groups;
+mod tokens_and_telemetry;
 mod transactions;
 mod transactions_by_hand;
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use harness::{DevNode, text};
-use kafka_protocol::messages::{ApiKey, ApiVersionsRequest};
+use kafka_protocol::messages::ApiVersionsRequest;
+use protocol::ApiKey;
 
 /// The exact APIs and version ranges that must be advertised.
-const ADVERTISED: [(ApiKey, i16, i16); 57] = [
+const ADVERTISED: [(ApiKey, i16, i16); 74] = [
     (ApiKey::Produce, 0, 13),
-    (ApiKey::Fetch, 4, 17),
-    (ApiKey::ListOffsets, 1, 10),
+    (ApiKey::Fetch, 4, 18),
+    (ApiKey::ListOffsets, 1, 11),
     (ApiKey::Metadata, 0, 13),
-    (ApiKey::OffsetCommit, 2, 9),
-    (ApiKey::OffsetFetch, 1, 9),
+    (ApiKey::OffsetCommit, 2, 10),
+    (ApiKey::OffsetFetch, 1, 10),
     (ApiKey::FindCoordinator, 0, 6),
     (ApiKey::JoinGroup, 0, 9),
     (ApiKey::Heartbeat, 0, 4),
@@ -46,27 +51,31 @@ const ADVERTISED: [(ApiKey, i16, i16); 57] = [
     (ApiKey::DescribeGroups, 0, 6),
     (ApiKey::ListGroups, 0, 5),
     (ApiKey::SaslHandshake, 0, 1),
-    (ApiKey::ApiVersions, 0, 4),
+    (ApiKey::ApiVersions, 0, 5),
     (ApiKey::CreateTopics, 2, 7),
     (ApiKey::DeleteTopics, 1, 6),
     (ApiKey::DeleteRecords, 0, 2),
     (ApiKey::InitProducerId, 0, 5),
     (ApiKey::OffsetForLeaderEpoch, 2, 4),
-    (ApiKey::AddPartitionsToTxn, 0, 3),
+    (ApiKey::AddPartitionsToTxn, 0, 5),
     (ApiKey::AddOffsetsToTxn, 0, 4),
     (ApiKey::EndTxn, 0, 5),
-    (ApiKey::WriteTxnMarkers, 1, 1),
-    (ApiKey::TxnOffsetCommit, 0, 5),
+    (ApiKey::WriteTxnMarkers, 1, 2),
+    (ApiKey::TxnOffsetCommit, 0, 6),
     (ApiKey::DescribeAcls, 1, 3),
     (ApiKey::CreateAcls, 1, 3),
     (ApiKey::DeleteAcls, 1, 3),
     (ApiKey::DescribeConfigs, 1, 4),
     (ApiKey::AlterConfigs, 0, 2),
     (ApiKey::AlterReplicaLogDirs, 1, 2),
-    (ApiKey::DescribeLogDirs, 1, 4),
+    (ApiKey::DescribeLogDirs, 1, 5),
     (ApiKey::SaslAuthenticate, 0, 2),
     (ApiKey::CreatePartitions, 0, 3),
-    (ApiKey::DeleteGroups, 0, 2),
+    (ApiKey::CreateDelegationToken, 1, 3),
+    (ApiKey::RenewDelegationToken, 1, 2),
+    (ApiKey::ExpireDelegationToken, 1, 2),
+    (ApiKey::DescribeDelegationToken, 1, 3),
+    (ApiKey::DeleteGroups, 0, 3),
     (ApiKey::ElectLeaders, 0, 2),
     (ApiKey::IncrementalAlterConfigs, 0, 1),
     (ApiKey::AlterPartitionReassignments, 0, 1),
@@ -85,10 +94,23 @@ const ADVERTISED: [(ApiKey, i16, i16); 57] = [
     (ApiKey::ListTransactions, 0, 2),
     (ApiKey::ConsumerGroupHeartbeat, 0, 1),
     (ApiKey::ConsumerGroupDescribe, 0, 1),
+    (ApiKey::GetTelemetrySubscriptions, 0, 0),
+    (ApiKey::PushTelemetry, 0, 0),
     (ApiKey::ListConfigResources, 0, 1),
     (ApiKey::DescribeTopicPartitions, 0, 0),
-    (ApiKey::AddRaftVoter, 0, 0),
+    (ApiKey::ShareGroupHeartbeat, 1, 1),
+    (ApiKey::ShareGroupDescribe, 1, 1),
+    (ApiKey::ShareFetch, 1, 2),
+    (ApiKey::ShareAcknowledge, 1, 2),
+    (ApiKey::AddRaftVoter, 0, 1),
     (ApiKey::RemoveRaftVoter, 0, 0),
+    (ApiKey::StreamsGroupHeartbeat, 0, 1),
+    (ApiKey::StreamsGroupDescribe, 0, 1),
+    (ApiKey::DescribeShareGroupOffsets, 0, 1),
+    (ApiKey::AlterShareGroupOffsets, 0, 0),
+    (ApiKey::DeleteShareGroupOffsets, 0, 0),
+    (ApiKey::StreamsGroupTopologyDescriptionUpdate, 0, 0),
+    (ApiKey::UnregisterController, 0, 0),
 ];
 
 /// A test case, which sends one API's requests in one version and checks the responses.
@@ -144,6 +166,12 @@ fn case_of(key: ApiKey) -> Option<Case> {
         ApiKey::UnregisterBroker => operators::unregister_broker,
         ApiKey::AddRaftVoter => operators::add_raft_voter,
         ApiKey::RemoveRaftVoter => operators::remove_raft_voter,
+        ApiKey::CreateDelegationToken => tokens_and_telemetry::create_token,
+        ApiKey::RenewDelegationToken => tokens_and_telemetry::renew_token,
+        ApiKey::ExpireDelegationToken => tokens_and_telemetry::expire_token,
+        ApiKey::DescribeDelegationToken => tokens_and_telemetry::describe_tokens,
+        ApiKey::GetTelemetrySubscriptions => tokens_and_telemetry::get_subscriptions,
+        ApiKey::PushTelemetry => tokens_and_telemetry::push,
         ApiKey::ListConfigResources => operators::list_config_resources,
         ApiKey::AddPartitionsToTxn => transactions::add_partitions,
         ApiKey::AddOffsetsToTxn => transactions::add_offsets,
@@ -153,6 +181,16 @@ fn case_of(key: ApiKey) -> Option<Case> {
         ApiKey::DescribeProducers => transactions::describe_producers,
         ApiKey::DescribeTransactions => transactions::describe,
         ApiKey::ListTransactions => transactions::list,
+        ApiKey::ShareGroupHeartbeat => share_apis::heartbeat,
+        ApiKey::ShareGroupDescribe => share_apis::describe,
+        ApiKey::ShareFetch => share_apis::fetch,
+        ApiKey::ShareAcknowledge => share_apis::acknowledge,
+        ApiKey::DescribeShareGroupOffsets => share_apis::describe_offsets,
+        ApiKey::AlterShareGroupOffsets => share_apis::alter_offsets,
+        ApiKey::DeleteShareGroupOffsets => share_apis::delete_offsets,
+        ApiKey::StreamsGroupHeartbeat => streams_groups::heartbeat,
+        ApiKey::StreamsGroupDescribe => streams_groups::describe,
+        ApiKey::StreamsGroupTopologyDescriptionUpdate => streams_groups::topology_description_update,
         _ => return None,
     })
 }
@@ -170,7 +208,7 @@ fn every_advertised_version_is_served() {
         .iter()
         .map(|api| {
             (
-                ApiKey::try_from(api.api_key).unwrap(),
+                ApiKey::from_code(api.api_key).unwrap(),
                 api.min_version,
                 api.max_version,
             )
@@ -180,8 +218,11 @@ fn every_advertised_version_is_served() {
 
     let mut failures = Vec::new();
     for (key, from, to) in advertised {
-        let case = case_of(key).unwrap_or_else(|| panic!("{key:?} is advertised and has no case"));
         for version in from..=to {
+            let Some(case) = newer_versions::case_of(key, version).or_else(|| case_of(key)) else {
+                failures.push(format!("{key:?} {version} is advertised and has no case"));
+                continue;
+            };
             // Collect every failure, because a handler's bug usually affects several versions.
             if let Err(panic) = catch_unwind(AssertUnwindSafe(|| case(&node, version))) {
                 let why = panic

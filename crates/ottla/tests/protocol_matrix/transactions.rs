@@ -30,10 +30,10 @@ pub(crate) const FIRST_PROTOCOL: i16 = 11;
 
 /// The state of a transactional producer.
 pub(crate) struct Writer {
-    client: Client,
-    id: TransactionalId,
+    pub(crate) client: Client,
+    pub(crate) id: TransactionalId,
     pub(crate) producer_id: ProducerId,
-    epoch: i16,
+    pub(crate) epoch: i16,
     next_sequence: i32,
 }
 

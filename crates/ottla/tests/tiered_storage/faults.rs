@@ -75,6 +75,7 @@ fn nothing_is_committed_to_a_folder_that_has_been_unmounted() {
     produce(&cluster, 0, &batch(&[b"second"])).unwrap();
     wait_until("the upload fails", || status(&cluster)["problem"].is_string());
     assert_eq!(list_offset(&cluster, LATEST_TIERED), 0);
+    assert_eq!(list_offset(&cluster, EARLIEST_PENDING_UPLOAD), 1);
 }
 
 #[test]

@@ -6,6 +6,7 @@
 
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails here")]
 
+mod newer_requests;
 mod requests;
 mod topic_names;
 
@@ -15,13 +16,13 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use bytes::Bytes;
 use harness::{Client, DevNode, text, topic_name};
 use kafka_protocol::messages::{
-    ApiKey, ApiVersionsRequest, CreateAclsRequest, CreateTopicsRequest, FindCoordinatorRequest,
+    ApiVersionsRequest, CreateAclsRequest, CreateTopicsRequest, FindCoordinatorRequest,
     InitProducerIdRequest, MetadataRequest, OffsetCommitRequest, TransactionalId,
     create_acls_request::AclCreation,
     create_topics_request::CreatableTopic,
     offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic},
 };
-use protocol::ErrorCode;
+use protocol::{ApiKey, ErrorCode};
 use requests::{Answered, EXISTS, MISSING, about};
 
 const AUTHORIZER: &str = "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer";

@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use kafka_protocol::messages::*;
 use kafka_protocol::protocol::StrBytes;
+use protocol::ApiKey;
 use protocol::ErrorCode::{
     self, ClusterAuthorizationFailed as OfCluster, GroupAuthorizationFailed as OfGroup,
     TopicAuthorizationFailed as OfTopic, TransactionalIdAuthorizationFailed as OfId,
@@ -37,6 +38,9 @@ fn group(name: &str) -> GroupId {
 /// The request and its expected response. `None` if the API needs no permission, or if this version refers to resources
 /// only by id.
 pub(crate) fn about(key: ApiKey, version: i16, name: &str) -> Option<(Bytes, Answered)> {
+    if let Some(requested) = crate::newer_requests::about(key, version, name) {
+        return Some(requested);
+    }
     let requested = match key {
         ApiKey::Produce | ApiKey::Fetch | ApiKey::ListOffsets | ApiKey::OffsetForLeaderEpoch => {
             return records(key, version, name);
@@ -68,8 +72,17 @@ pub(crate) fn about(key: ApiKey, version: i16, name: &str) -> Option<(Bytes, Ans
         | ApiKey::DeleteGroups
         | ApiKey::ConsumerGroupHeartbeat
         | ApiKey::ConsumerGroupDescribe => groups(key, version, name),
+        ApiKey::CreateDelegationToken
+        | ApiKey::RenewDelegationToken
+        | ApiKey::ExpireDelegationToken
+        | ApiKey::DescribeDelegationToken => tokens(key, version),
         // These APIs need no permission.
-        ApiKey::ApiVersions | ApiKey::DescribeCluster | ApiKey::SaslHandshake | ApiKey::SaslAuthenticate => {
+        ApiKey::GetTelemetrySubscriptions
+        | ApiKey::PushTelemetry
+        | ApiKey::ApiVersions
+        | ApiKey::DescribeCluster
+        | ApiKey::SaslHandshake
+        | ApiKey::SaslAuthenticate => {
             return None;
         }
         _ => cluster(key, version, name),
@@ -78,6 +91,17 @@ pub(crate) fn about(key: ApiKey, version: i16, name: &str) -> Option<(Bytes, Ans
 }
 
 type Asked = (Bytes, Answered);
+
+/// Token requests are rejected before any ACL is read, because the client is not authenticated.
+fn tokens(key: ApiKey, version: i16) -> Asked {
+    let request = match key {
+        ApiKey::CreateDelegationToken => frame(version, 1, &CreateDelegationTokenRequest::default()),
+        ApiKey::RenewDelegationToken => frame(version, 1, &RenewDelegationTokenRequest::default()),
+        ApiKey::ExpireDelegationToken => frame(version, 1, &ExpireDelegationTokenRequest::default()),
+        _ => frame(version, 1, &DescribeDelegationTokenRequest::default()),
+    };
+    (request, With(ErrorCode::DelegationTokenRequestNotAllowed))
+}
 
 fn records(key: ApiKey, version: i16, name: &str) -> Option<Asked> {
     let topic = topic_name(name);

@@ -52,7 +52,7 @@ fn members_commit_and_fetch_in_their_epoch() {
     assert_eq!(bench.committed("t"), 7);
     for stale in [-1, 0, 1, 3] {
         assert_eq!(
-            commits(&mut bench, 9, "a", stale, "t"),
+            commits(&mut bench, 9, "a", stale, "u"),
             ErrorCode::StaleMemberEpoch
         );
         assert_eq!(fetches(&mut bench, Some("a"), stale), ErrorCode::StaleMemberEpoch);
@@ -69,6 +69,21 @@ fn members_commit_and_fetch_in_their_epoch() {
     assert_eq!(fetches(&mut bench, Some("a"), 2), ErrorCode::None);
     assert_eq!(fetches(&mut bench, None, -1), ErrorCode::None);
     assert_eq!(fetches(&mut bench, None, 2), ErrorCode::UnknownMemberId);
+}
+
+#[test]
+fn a_partitions_owner_commits_in_any_epoch_since_its_assignment() {
+    let mut bench = bench();
+    bench.beat(joins("a", &["t"]));
+    bench.beat(joins("b", &["u"]));
+    assert_eq!(bench.beat(beats("a", 1)).member_epoch, 2);
+    for _ in 0..2 {
+        let codes = [0, 1, 2, 3].map(|epoch| commits(&mut bench, 9, "a", epoch, "t").is_none());
+        assert_eq!(codes, [false, true, true, false]);
+        assert_eq!(commits(&mut bench, 9, "b", 1, "u"), ErrorCode::StaleMemberEpoch);
+        assert_eq!(commits(&mut bench, 9, "b", 1, "t"), ErrorCode::StaleMemberEpoch);
+        bench.fail_over();
+    }
 }
 
 #[test]
