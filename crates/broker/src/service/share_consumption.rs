@@ -18,8 +18,10 @@ use crate::share::{
     FINAL_EPOCH, INITIAL_EPOCH, ShareError, ShareFetchLimits, ShareSession,
 };
 
-/// How long an acknowledgement waits for the coordinator. It covers a failover, and is below clients' request timeouts.
-const COMMIT_TIMEOUT: Duration = Duration::from_secs(15);
+/// How long an acknowledgement waits for the coordinator. franz-go stops waiting for a response soon afterwards.
+const COMMIT_TIMEOUT: Duration = Duration::from_secs(5);
+/// The longest group id that the coordinator can store, in bytes.
+const MAX_GROUP_ID: usize = i16::MAX as usize;
 const MAX_MEMBER_ID: usize = 36;
 
 /// The part that ShareFetch and ShareAcknowledge have in common.
@@ -129,7 +131,7 @@ impl CallerScopedBrokerService {
         limits.budget.bytes = broker.memory.largest_response(bytes);
         limits.min_bytes = limits.min_bytes.min(limits.budget.bytes as u64);
         let settings = session.settings.current();
-        share::fetch(&session.member, &mut targets, limits, &settings, &broker.memory).await;
+        share::fetch(&session, &mut targets, limits, &settings, &broker.memory).await;
         session.responded(&targets);
         for target in targets {
             if epoch == INITIAL_EPOCH || target.error().is_some() || !target.delivery.acquired.is_empty() {
@@ -169,8 +171,11 @@ impl CallerScopedBrokerService {
                 format!("share groups need the feature {SHARE_VERSION}; run `ottla features upgrade`"),
             ));
         }
-        if request.group.is_empty() {
-            return Err(ShareError::invalid_request("the group id is empty"));
+        let length = request.group.len();
+        if !(1..=MAX_GROUP_ID).contains(&length) {
+            return Err(ShareError::invalid_request(format!(
+                "the group id has {length} bytes; it must have 1 to {MAX_GROUP_ID}"
+            )));
         }
         let grant = self.authorize_group(Operation::Read, request.group)?;
         let length = request.member.chars().count();

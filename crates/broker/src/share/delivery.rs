@@ -12,7 +12,7 @@ use storage::{Records, TransferMode};
 use super::group::ResolvedShareSettings;
 use super::partition::SharePartition;
 use super::window::{AcquiredRange, FetchBudget, LogBatch, LogExtent};
-use crate::clients::memory::{ClientMemoryPool, PAGE};
+use crate::clients::memory::{ClientMemoryPool, MemoryReservation, PAGE};
 use crate::partitions::aborted::AbortedTransactionFilter;
 
 /// The size of a read of new records. The following fetches use what the first one leaves.
@@ -91,7 +91,22 @@ impl SharePartition {
                 Step::Stop => return Ok(delivery),
                 Step::Acquire(read) => (read, false),
                 Step::Read { from, is_redelivery } => {
-                    match self.read(from, is_redelivery, settings.isolation, memory).await {
+                    let max_bytes = if is_redelivery {
+                        REDELIVERY_READ_BYTES
+                    } else {
+                        READ_BYTES
+                    };
+                    // A fetch that has records may itself hold the memory that it would wait for.
+                    let held = if budget.has_records {
+                        memory.try_to_read(max_bytes)
+                    } else {
+                        memory.reserve_for_response(max_bytes).await
+                    };
+                    let Some(held) = held else {
+                        budget.records = 0;
+                        return Ok(delivery);
+                    };
+                    match self.read(from, max_bytes, settings.isolation, held).await {
                         Ok(Some(read)) => (Arc::new(read), !is_redelivery),
                         Err(error) if delivery.acquired.is_empty() => return Err(error),
                         Ok(None) | Err(_) => return Ok(delivery),
@@ -166,18 +181,10 @@ impl SharePartition {
     async fn read(
         &self,
         from: i64,
-        is_redelivery: bool,
+        max_bytes: usize,
         isolation: FetchIsolation,
-        memory: &ClientMemoryPool,
+        held: MemoryReservation,
     ) -> Result<Option<CachedRead>, ErrorCode> {
-        let max_bytes = if is_redelivery {
-            REDELIVERY_READ_BYTES
-        } else {
-            READ_BYTES
-        };
-        let Some(held) = memory.reserve_for_response(max_bytes).await else {
-            return Ok(None);
-        };
         let request = ClientReadRequest {
             from: Offset(from),
             max_bytes,

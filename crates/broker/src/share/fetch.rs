@@ -9,7 +9,7 @@ use tokio::time::{Instant, timeout_at};
 use super::delivery::Delivery;
 use super::group::ResolvedShareSettings;
 use super::partition::SharePartition;
-use super::session::AttachedPartition;
+use super::session::{AttachedPartition, ShareSession};
 use super::waiters::Waiter;
 use super::window::FetchBudget;
 use crate::clients::memory::ClientMemoryPool;
@@ -65,9 +65,11 @@ struct WaitRegistration<'a> {
 }
 
 impl<'a> WaitRegistration<'a> {
-    fn new(targets: &[ShareFetchTarget], has_minimum: bool, settings: &'a ResolvedShareSettings) -> Self {
+    fn new(targets: &mut [ShareFetchTarget], has_minimum: bool, settings: &'a ResolvedShareSettings) -> Self {
         let wakeup = Notify::new();
-        let waiter = Arc::new(Waiter { wakeup, has_minimum });
+        let is_pending = |target: &mut ShareFetchTarget| target.partition.is_ok() && target.ready().is_none();
+        let may_pass = has_minimum || targets.iter_mut().any(is_pending);
+        let waiter = Arc::new(Waiter { wakeup, may_pass });
         let attached = targets.iter().filter_map(|target| target.partition.as_ref().ok());
         let partitions: Vec<_> = attached.map(|attached| Arc::clone(&attached.partition)).collect();
         for partition in &partitions {
@@ -95,7 +97,7 @@ impl Drop for WaitRegistration<'_> {
 
 /// Fills in the deliveries and errors of `targets`, taking records in their order.
 pub(crate) async fn fetch(
-    member: &Arc<str>,
+    session: &ShareSession,
     targets: &mut [ShareFetchTarget],
     mut limits: ShareFetchLimits,
     settings: &ResolvedShareSettings,
@@ -103,18 +105,22 @@ pub(crate) async fn fetch(
 ) {
     let has_minimum = limits.min_bytes > 1;
     let mut registration: Option<WaitRegistration<'_>> = None;
-    loop {
+    // Nobody would receive or release what the fetch of a closed or replaced session acquires.
+    while !session.ended.is_cancelled() {
         let is_due = Instant::now() >= limits.deadline;
         if is_due || !has_minimum || deliverable_bytes(targets, settings) >= limits.min_bytes {
-            acquire(member, targets, &mut limits.budget, settings, memory).await;
+            acquire(&session.member, targets, &mut limits.budget, settings, memory).await;
         }
-        if is_due || targets.iter().any(ShareFetchTarget::is_urgent) {
+        if is_due || limits.budget.is_spent() || targets.iter().any(ShareFetchTarget::is_urgent) {
             return;
         }
         match &registration {
             // The loop looks once more, because a change before the registration has woken nobody.
             None => registration = Some(WaitRegistration::new(targets, has_minimum, settings)),
-            Some(registered) => _ = timeout_at(limits.deadline, registered.waiter.wakeup.notified()).await,
+            Some(registered) => {
+                let woken = timeout_at(limits.deadline, registered.waiter.wakeup.notified());
+                session.ended.run_until_cancelled(woken).await;
+            }
         }
     }
 }

@@ -1,13 +1,13 @@
 //! One share group's window in one leader epoch of a partition: its life cycle, and the wait for its writes.
 
 use std::sync::{Arc, LazyLock, Weak};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use parking_lot::Mutex;
 use protocol::grpc::v1::{ShareWindowOperation, ShareWindowStatus, ShareWindowWrite, StoredShareWindow};
 use protocol::{ErrorCode, LeaderEpoch};
-use replication::{FetchIsolation, ListenerSubscription, Partition, PartitionReadError};
+use replication::{FetchIsolation, ListenerSubscription, Partition, PartitionOffsets, PartitionReadError};
 use tokio::sync::watch;
 
 use super::acknowledgements::{AcknowledgeType, Acknowledgement, ShareError};
@@ -16,6 +16,10 @@ use super::group::ShareGroup;
 use super::waiters::WaiterQueue;
 use super::window::{DeadLetterRange, DeliveryRules, ShareWindow};
 use crate::metric_names;
+
+/// How long a window that nobody uses is kept while it loads, so that the start offset of a consumer that has already
+/// left is still stored.
+const LOAD_TIMEOUT: Duration = Duration::from_secs(60);
 
 static ACKNOWLEDGED: LazyLock<[metrics::Counter; 5]> = LazyLock::new(|| {
     AcknowledgeType::ALL
@@ -29,6 +33,9 @@ pub(crate) struct SharePartition {
     pub(crate) group: Arc<ShareGroup>,
     pub(crate) replica: Arc<Partition>,
     pub(crate) leader_epoch: LeaderEpoch,
+    /// The log's offsets when the first fetch arrived. `latest` refers to them, however long the coordinator takes.
+    pub(crate) opened_offsets: PartitionOffsets,
+    opened: Instant,
     pub(super) state: Mutex<SharePartitionState>,
     /// The latest version of the window that the coordinator has committed, or why the partition is closed.
     stored: watch::Sender<Result<u64, ErrorCode>>,
@@ -74,6 +81,8 @@ impl SharePartition {
         let partition = Arc::new_cyclic(|this| Self {
             this: Weak::clone(this),
             _subscription: replica.subscribe_high_watermark(Arc::clone(&waiters) as _),
+            opened_offsets: replica.offsets(),
+            opened: Instant::now(),
             group,
             replica,
             leader_epoch,
@@ -211,16 +220,16 @@ impl SharePartition {
     pub(crate) fn acknowledge(&self, member: &str, ranges: &[Acknowledgement]) -> Result<u64, ShareError> {
         self.check_open()?;
         let applied = self.update(|window, rules| {
+            let start = window.start();
             window.acknowledge(member, ranges, rules, Instant::now())?;
+            for range in ranges.iter().filter(|range| range.last >= start) {
+                ACKNOWLEDGED[range.kind as usize].increment(range.last.abs_diff(range.first.max(start)) + 1);
+            }
             // A repeated acknowledgement changes nothing, but the first one may not be committed yet.
             let only_renews = ranges.iter().all(|range| range.kind == AcknowledgeType::Renew);
             Ok::<_, ShareError>(if only_renews { 0 } else { window.version() })
         });
-        let version = applied.unwrap_or_else(|| Err(no_locks()))?;
-        for range in ranges {
-            ACKNOWLEDGED[range.kind as usize].increment(range.last.abs_diff(range.first) + 1);
-        }
-        Ok(version)
+        applied.unwrap_or_else(|| Err(no_locks()))
     }
 
     /// Waits until the coordinator has committed `version` or a later one.
@@ -256,16 +265,34 @@ impl SharePartition {
     /// Whether dropping the window would lose nothing.
     pub(super) fn is_idle(&self) -> bool {
         let state = self.state.lock();
-        let window = state.window.as_ref();
-        window.is_none_or(|window| !window.is_busy() && self.stored_version() == Ok(window.version()))
+        match &state.window {
+            Some(window) => !window.is_busy() && self.stored_version() == Ok(window.version()),
+            None => self.is_load_overdue(),
+        }
     }
 
-    /// The records that wait for the dead-letter topic, and the version of the window that says so.
+    /// Whether the partition is old enough to be dropped before its window is loaded.
+    pub(crate) fn is_load_overdue(&self) -> bool {
+        self.opened.elapsed() > LOAD_TIMEOUT
+    }
+
+    /// The records that wait for the dead-letter topic, and the version of the window that must be committed first. After a
+    /// failure that is a new version, whose write detects a reset or a deletion of the group.
     pub(crate) fn dead_letters(&self) -> Option<(Vec<DeadLetterRange>, u64)> {
-        let state = self.state.lock();
-        let window = state.window.as_ref()?;
-        Some((window.dead_letters().collect::<Vec<_>>(), window.version()))
-            .filter(|(ranges, _)| !ranges.is_empty())
+        let has_failed = !self.state.lock().dead_letter_error.is_empty();
+        self.update(|window, _| {
+            let ranges: Vec<_> = window.dead_letters().collect();
+            (!ranges.is_empty()).then(|| {
+                (
+                    ranges,
+                    if has_failed {
+                        window.touch()
+                    } else {
+                        window.version()
+                    },
+                )
+            })
+        })?
     }
 
     /// Finishes records that are in the dead-letter topic.

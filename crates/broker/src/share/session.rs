@@ -6,6 +6,7 @@ use std::sync::{Arc, Weak};
 use parking_lot::Mutex;
 use protocol::{ErrorCode, TopicPartition};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio_util::sync::CancellationToken;
 
 use super::acknowledgements::ShareError;
 use super::delivery::Delivery;
@@ -63,6 +64,8 @@ struct SessionState {
 pub(crate) struct ShareSession {
     pub(crate) member: Arc<str>,
     pub(crate) settings: ShareSettingsCache,
+    /// Cancelled when the session is closed or replaced.
+    pub(super) ended: CancellationToken,
     registry: Weak<ShareSessions>,
     state: Mutex<SessionState>,
 }
@@ -95,7 +98,10 @@ impl ShareSessions {
         let key: SessionKey = (Arc::clone(&settings.group_id), member.into());
         let mut sessions = self.sessions.lock();
         let mut partitions = match sessions.get(&key) {
-            Some(previous) => std::mem::take(&mut previous.state.lock().partitions),
+            Some(previous) => {
+                previous.ended.cancel();
+                std::mem::take(&mut previous.state.lock().partitions)
+            }
             None if sessions.len() >= self.max_sessions => {
                 return Err(ShareError::new(
                     ErrorCode::ShareSessionLimitReached,
@@ -111,6 +117,7 @@ impl ShareSessions {
         let session = Arc::new(ShareSession {
             member: Arc::clone(&key.1),
             settings,
+            ended: CancellationToken::new(),
             registry: Arc::downgrade(self),
             state: Mutex::new(SessionState {
                 next_epoch: 1,
@@ -272,6 +279,7 @@ impl ShareSession {
             .is_some_and(|known| std::ptr::eq(Arc::as_ptr(known), self))
         {
             sessions.remove(&key);
+            self.ended.cancel();
             metrics::gauge!(metric_names::SHARE_SESSIONS).set(sessions.len() as f64);
             let partitions = std::mem::take(&mut self.state.lock().partitions);
             for partition in partitions.into_values().filter_map(|known| known.partition) {

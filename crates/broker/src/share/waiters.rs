@@ -14,8 +14,8 @@ use tokio::sync::Notify;
 #[derive(Debug)]
 pub(super) struct Waiter {
     pub(super) wakeup: Notify,
-    /// Whether it waits for more than one byte, so that it may leave records to the fetches behind it.
-    pub(super) has_minimum: bool,
+    /// Whether it may leave records to the fetches behind it, because it waits for `MinBytes` or for a write of the window.
+    pub(super) may_pass: bool,
 }
 
 #[derive(Debug, Default)]
@@ -38,7 +38,7 @@ impl WaiterQueue {
     pub(super) fn wake_first(&self) {
         for waiter in self.0.lock().iter() {
             waiter.wakeup.notify_one();
-            if !waiter.has_minimum {
+            if !waiter.may_pass {
                 break;
             }
         }

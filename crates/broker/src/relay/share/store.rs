@@ -13,14 +13,15 @@ use protocol::ErrorCode;
 use protocol::grpc::v1::{
     RelaySyncShareWindowsRequest, ShareWindowOperation, ShareWindowResult, StoredShareWindow,
 };
-use replication::PartitionReadError;
-use tokio::time::{sleep, timeout};
+use replication::{FetchIsolation, PartitionReadError};
+use tokio::time::{Instant, sleep, timeout};
 
 use crate::context::BrokerContext;
 use crate::coordinators::located_in;
 use crate::share::{ShareGroup, SharePartition};
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
+const WARNING_INTERVAL: Duration = Duration::from_secs(30);
 const RETRY_DELAY: Duration = Duration::from_millis(100);
 /// A request takes no further operation once it has this size, or this many.
 const REQUEST_BYTES: usize = 256 << 10;
@@ -28,6 +29,7 @@ const REQUEST_OPERATIONS: usize = 256;
 
 /// Runs for as long as the group has windows.
 pub(super) async fn sync_windows(broker: &Arc<BrokerContext>, group: &ShareGroup) {
+    let mut failing_since = None;
     loop {
         let (mut sent, mut operations, mut bytes) = (Vec::new(), Vec::new(), 0);
         let mut queued = group.next_to_sync().await.into_iter();
@@ -49,29 +51,37 @@ pub(super) async fn sync_windows(broker: &Arc<BrokerContext>, group: &ShareGroup
             continue;
         }
         let mut results = call_coordinator(broker, group.id(), operations).await.into_iter();
-        let mut has_failed = false;
+        let mut failure = None;
         for (partition, version) in sent {
-            if !apply_result(broker, &partition, version, results.next()) {
+            if let Err(error) = apply_result(broker, &partition, version, results.next()) {
                 partition.queue_sync();
-                has_failed = true;
+                failure = Some(error);
             }
         }
-        if has_failed {
-            sleep(RETRY_DELAY).await;
+        let Some(error) = failure else {
+            failing_since = None;
+            continue;
+        };
+        if failing_since.get_or_insert_with(Instant::now).elapsed() >= WARNING_INTERVAL {
+            failing_since = None;
+            tracing::warn!(
+                group = ?group.id(), %error,
+                "the group coordinator does not store a share group's progress, so its consumers are stalled; retrying. \
+                 Check __consumer_offsets with `ottla doctor`"
+            );
         }
+        sleep(RETRY_DELAY).await;
     }
 }
 
-/// Handles the result of a write of `version`, or else of a load. Returns false if it must be repeated.
+/// Handles the result of a write of `version`, or else of a load. It must be repeated after an error.
 fn apply_result(
     broker: &Arc<BrokerContext>,
     partition: &Arc<SharePartition>,
     version: Option<u64>,
     result: Option<ShareWindowResult>,
-) -> bool {
-    let Some(result) = result else {
-        return false;
-    };
+) -> Result<(), ErrorCode> {
+    let result = result.ok_or(ErrorCode::CoordinatorNotAvailable)?;
     match (
         ErrorCode::from_code(result.error_code as i16),
         version,
@@ -88,16 +98,9 @@ fn apply_result(
             partition.close(ErrorCode::NotLeaderOrFollower);
         }
         (Some(ErrorCode::GroupIdNotFound), ..) => partition.close(ErrorCode::UnknownTopicOrPartition),
-        (error, ..) => {
-            tracing::debug!(
-                ?partition,
-                ?error,
-                "the coordinator did not store a share window; retrying"
-            );
-            return false;
-        }
+        (error, ..) => return Err(error.unwrap_or(ErrorCode::UnknownServerError)),
     }
-    true
+    Ok(())
 }
 
 /// Returns one result per operation, or none if the coordinator cannot be reached.
@@ -163,7 +166,7 @@ async fn start_window(broker: Arc<BrokerContext>, partition: Arc<SharePartition>
         }
         sleep(RETRY_DELAY).await;
         // Only the manager and this task are left, so nobody needs the window.
-        if Arc::strong_count(&partition) <= 2 {
+        if Arc::strong_count(&partition) <= 2 && partition.is_load_overdue() {
             partition.close(ErrorCode::NotLeaderOrFollower);
         }
     }
@@ -175,8 +178,10 @@ async fn initial_offset(
 ) -> Result<i64, PartitionReadError> {
     let (replica, epoch) = (&partition.replica, Some(partition.leader_epoch));
     let settings = partition.group.settings.current();
-    // The end is read first, so that a record which arrives during the search by time is not skipped.
-    let (end, _) = replica.latest(epoch, settings.isolation)?;
+    let end = match settings.isolation {
+        FetchIsolation::ReadUncommitted => partition.opened_offsets.high_watermark,
+        FetchIsolation::ReadCommitted => partition.opened_offsets.last_stable,
+    };
     let offset = match settings.configured.auto_offset_reset {
         ShareOffsetReset::Latest => end,
         ShareOffsetReset::Earliest => replica.earliest(epoch)?.0,

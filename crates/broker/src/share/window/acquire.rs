@@ -5,10 +5,6 @@ use std::time::Instant;
 
 use super::{DeliveryRules, RecordState, ShareWindow, Span};
 
-/// The number of offsets by which a whole batch may exceed `share.partition.max.record.locks`. A larger batch is
-/// delivered in parts, which bounds the stored window.
-const BATCH_OVERSHOOT: i64 = 10_000;
-
 /// A record batch in the log. Both offsets are inclusive.
 #[derive(Clone, Copy, Debug)]
 pub(in crate::share) struct LogBatch {
@@ -128,19 +124,31 @@ impl ShareWindow {
                 .last()
                 .is_none_or(|known| known.first != batch.first);
             let redelivery_size = rules.redelivery_size(count, batch);
-            let is_over_budget = budget.records <= 0 && (is_new_batch || budget.is_exact)
-                || is_new_batch && budget.has_records && batch.size > budget.bytes;
-            let is_outside = first >= end && first >= limit;
+            if is_new_batch && budget.has_records && batch.size > budget.bytes {
+                // Otherwise the fetch would read every remaining partition in vain.
+                budget.bytes = 0;
+            }
+            let is_over_budget = if is_new_batch {
+                budget.is_spent()
+            } else {
+                budget.is_exact && budget.records <= 0
+            };
+            // A batch that crosses the window's limit is split only for a fetch that would otherwise be empty.
+            let needed = if acquired.is_empty() || budget.is_exact {
+                first
+            } else {
+                last
+            };
+            let is_outside = first >= end && needed >= limit;
             if is_over_budget || is_outside || redelivery_size.is_some() && !acquired.is_empty() {
                 outcome.is_last = true;
                 break;
             }
-            let overshoot = if budget.is_exact { 0 } else { BATCH_OVERSHOOT };
             let sizes = [
                 Some(last - first + 1),
                 redelivery_size,
                 budget.is_exact.then_some(budget.records),
-                (first >= end).then(|| limit.saturating_add(overshoot) - first),
+                (first >= end).then(|| limit - first),
             ];
             let size = sizes.into_iter().flatten().min().unwrap_or(1);
             outcome.is_last = redelivery_size.is_some() || first + size <= last;
@@ -153,7 +161,7 @@ impl ShareWindow {
             let delivery_count = count.saturating_add(1);
             match acquired.last_mut() {
                 Some(known) if (known.last + 1, known.delivery_count) == (first, delivery_count) => {
-                    known.last = last
+                    known.last = last;
                 }
                 _ => acquired.push(AcquiredRange {
                     first,

@@ -190,6 +190,10 @@ impl ShareWindow {
         self.version
     }
 
+    pub(super) fn start(&self) -> i64 {
+        self.start
+    }
+
     pub(super) fn end(&self) -> i64 {
         self.spans.last().map_or(self.start, |span| span.last + 1)
     }

@@ -70,12 +70,16 @@ pub struct ShareMember {
 pub struct ShareWindowRecord {
     /// The topic's name, which identifies the window after the topic is deleted.
     pub topic: Arc<str>,
+    /// The topic's partition count when the group stored its first window of the topic.
+    pub initial_partitions: i32,
     /// Identifies the latest load or reset. Only writes with this epoch are accepted.
     pub state_epoch: i64,
     /// The epoch of the partition leader that loaded the window. It is `None` after a reset.
     pub leader_epoch: Option<LeaderEpoch>,
     /// The sequence number of the write that stored this record, or 0.
     pub sequence: i64,
+    /// The topic's partition count when the group began to consume it.
+    pub initial_partitions: i32,
     /// `None` until the group has a start offset.
     pub window: Option<StoredShareWindow>,
 }
@@ -115,9 +119,11 @@ impl ShareWindowRecord {
     /// Ranges are stored as distances, so that most take four bytes.
     fn write(&self, writer: &mut WireWriter) {
         writer.string(&self.topic);
+        writer.i32(self.initial_partitions);
         writer.i64(self.state_epoch);
         writer.i32(LeaderEpoch::to_wire(self.leader_epoch));
         writer.i64(self.sequence);
+        writer.i32(self.initial_partitions);
         let Some(window) = &self.window else {
             return writer.null_bytes();
         };
@@ -136,9 +142,11 @@ impl ShareWindowRecord {
     fn read(reader: &mut WireReader<'_>) -> Result<Self, RecordError> {
         Ok(Self {
             topic: reader.string()?.into(),
+            initial_partitions: reader.i32()?,
             state_epoch: reader.i64()?,
             leader_epoch: LeaderEpoch::from_wire(reader.i32()?),
             sequence: reader.i64()?,
+            initial_partitions: reader.i32()?,
             window: match reader.nullable_count()? {
                 Some(ranges) => Some(read_window(reader, ranges)?),
                 None => None,

@@ -152,19 +152,18 @@ impl ShareGroup {
             .collect()
     }
 
-    /// Deletes the windows of the topics that `which` selects by id and name. Returns whether there were any.
+    /// Deletes the windows of the topics that `which` selects by id and name.
     pub(super) fn delete_windows(
         &mut self,
         which: impl Fn(TopicId, &str) -> bool,
         fx: &mut GroupEventContext<'_>,
-    ) -> bool {
+    ) {
         let windows = self.stored.windows.iter();
         let selected = windows.filter(|(at, window)| which(at.topic_id, &window.topic));
         let selected: Vec<TopicPartition> = selected.map(|(&at, _)| at).collect();
-        for &at in &selected {
+        for at in selected {
             self.write(ShareGroupChange::Window(at, None), fx);
         }
-        !selected.is_empty()
     }
 
     pub(super) fn list(&self) -> ListedGroup {

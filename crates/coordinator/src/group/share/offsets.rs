@@ -1,6 +1,9 @@
 //! Reads, resets, imports and deletes a share group's start offsets.
 
-use std::sync::Arc;
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use kafka_protocol::{
     messages::{
@@ -73,9 +76,11 @@ impl ShareGroup {
     ) {
         let record = ShareWindowRecord {
             topic: topic.name.as_str().into(),
+            initial_partitions: self.initial_partitions(topic),
             state_epoch: epochs.issue(),
             leader_epoch: None,
             sequence: 0,
+            initial_partitions: self.initial_partitions(topic),
             window: (start_offset >= 0).then_some(StoredShareWindow {
                 start_offset,
                 ranges: Vec::new(),
@@ -93,7 +98,10 @@ impl ShareGroup {
         epochs: &mut StateEpochs,
         fx: &mut GroupEventContext<'_>,
     ) -> AlterShareGroupOffsetsResponse {
+        // A partition that the request repeats gets one record, with its last offset.
+        let mut resets = BTreeMap::new();
         let view = &fx.topics.view;
+        let mut altered = std::collections::HashSet::new();
         let topics = body.topics.iter().map(|requested| {
             let topic = view.topic_by_name(&requested.topic_name);
             let partitions = requested.partitions.iter().map(|requested| {
@@ -108,8 +116,12 @@ impl ShareGroup {
                     Some(_) if requested.start_offset < -1 => {
                         (ErrorCode::InvalidRequest, "StartOffset must be at least -1.")
                     }
+                    Some(topic) if !altered.insert((topic.id, partition)) => (
+                        ErrorCode::InvalidRequest,
+                        "The partition is listed more than once.",
+                    ),
                     Some(topic) => {
-                        self.reset((topic, partition), requested.start_offset, epochs, fx);
+                        resets.insert((topic.id, partition), (topic, requested.start_offset));
                         return result;
                     }
                 };
@@ -122,7 +134,11 @@ impl ShareGroup {
                 .with_topic_id(topic.map(|topic| topic.id.0).unwrap_or_default())
                 .with_partitions(partitions.collect())
         });
-        AlterShareGroupOffsetsResponse::default().with_responses(topics.collect())
+        let response = AlterShareGroupOffsetsResponse::default().with_responses(topics.collect());
+        for ((_, partition), (topic, start_offset)) in resets {
+            self.reset((topic, partition), start_offset, epochs, fx);
+        }
+        response
     }
 
     /// Handles DeleteShareGroupOffsets for an empty group.
@@ -131,6 +147,8 @@ impl ShareGroup {
         body: &DeleteShareGroupOffsetsRequest,
         fx: &mut GroupEventContext<'_>,
     ) -> DeleteShareGroupOffsetsResponse {
+        let consumed: BTreeSet<_> = self.stored.windows.keys().map(|at| at.topic_id).collect();
+        let mut deleted = BTreeSet::new();
         let view = &fx.topics.view;
         let topics = body.topics.iter().map(|requested| {
             let id = view.topic_by_name(&requested.topic_name).map(|topic| topic.id);
@@ -138,7 +156,10 @@ impl ShareGroup {
                 .with_topic_name(requested.topic_name.clone())
                 .with_topic_id(id.map(|id| id.0).unwrap_or_default());
             let why = match id {
-                Some(id) if self.delete_windows(|topic, _| topic == id, fx) => return result,
+                Some(id) if consumed.contains(&id) => {
+                    deleted.insert(id);
+                    return result;
+                }
                 Some(_) => "There is no offset information to delete.",
                 None => "The topic does not exist.",
             };
@@ -146,7 +167,9 @@ impl ShareGroup {
                 .with_error_code(ErrorCode::UnknownTopicOrPartition.code())
                 .with_error_message(Some(StrBytes::from_static_str(why)))
         });
-        DeleteShareGroupOffsetsResponse::default().with_responses(topics.collect())
+        let response = DeleteShareGroupOffsetsResponse::default().with_responses(topics.collect());
+        self.delete_windows(|topic, _| deleted.contains(&topic), fx);
+        response
     }
 
     /// Sets the start offsets of an empty group to those from a backup or another cluster. An offset moves back only if

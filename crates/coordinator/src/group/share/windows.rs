@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use protocol::{
     ErrorCode, LeaderEpoch, Offset, PartitionIndex, TopicId, TopicPartition,
-    grpc::v1::{ShareWindowOperation, ShareWindowResult, ShareWindowWrite},
+    grpc::v1::{ShareWindowOperation, ShareWindowResult, ShareWindowWrite, StoredShareWindow},
 };
 use uuid::Uuid;
 
@@ -12,6 +12,7 @@ use super::{ShareGroup, requests::refusals};
 use crate::group::{
     effects::GroupEventContext,
     records::{ShareGroupChange, ShareWindowRecord},
+    topics::TopicView,
 };
 
 /// Issues the state epochs of one shard.
@@ -37,6 +38,15 @@ impl StateEpochs {
 }
 
 impl ShareGroup {
+    /// Returns the partition count that a topic had when the group began to consume it.
+    pub(super) fn initial_partitions(&self, topic: &TopicView) -> i32 {
+        let first = TopicPartition::new(topic.id, PartitionIndex(0));
+        match self.stored.windows.range(first..).next() {
+            Some((at, window)) if at.topic_id == topic.id => window.initial_partitions,
+            _ => i32::try_from(topic.partition_count()).unwrap_or(i32::MAX),
+        }
+    }
+
     /// Performs one load or write.
     pub(super) fn sync_window(
         &mut self,
@@ -63,12 +73,23 @@ impl ShareGroup {
         if stored.is_some_and(|stored| stored.leader_epoch > Some(leader_epoch)) {
             return refusals::window(ErrorCode::FencedLeaderEpoch);
         }
+        let initial_partitions = self.initial_partitions(topic);
+        // As in Kafka, a partition that was added later is consumed from its start, whatever `share.auto.offset.reset` is.
+        let added = (partition.0 >= initial_partitions).then(StoredShareWindow::default);
+        let initial_partitions = self.initial_partitions(topic);
+        let window = match stored {
+            Some(stored) => stored.window.clone(),
+            // As in Kafka, a partition that was added later starts at 0. `latest` would skip its first records.
+            None => (partition.0 >= initial_partitions).then(StoredShareWindow::default),
+        };
         let record = ShareWindowRecord {
             topic: topic.name.as_str().into(),
+            initial_partitions,
             state_epoch: epochs.issue(),
             leader_epoch: Some(leader_epoch),
             sequence: 0,
-            window: stored.and_then(|stored| stored.window.clone()),
+            initial_partitions,
+            window: stored.map_or(added, |stored| stored.window.clone()),
         };
         let loaded = ShareWindowResult {
             error_code: 0,
@@ -77,6 +98,19 @@ impl ShareGroup {
         };
         self.write(ShareGroupChange::Window(at, Some(Arc::new(record))), fx);
         loaded
+    }
+
+    /// The topic's partition count when the group began to consume it, which each of its windows records.
+    pub(super) fn initial_partitions(&self, topic: &TopicView) -> i32 {
+        let first = self
+            .stored
+            .windows
+            .range(TopicPartition::new(topic.id, PartitionIndex(0))..)
+            .next();
+        let first = first.filter(|(at, _)| at.topic_id == topic.id);
+        first.map_or(topic.partition_count() as i32, |(_, record)| {
+            record.initial_partitions
+        })
     }
 
     fn write_window(
@@ -104,9 +138,11 @@ impl ShareGroup {
         }
         let record = ShareWindowRecord {
             topic: Arc::clone(&stored.topic),
+            initial_partitions: stored.initial_partitions,
             state_epoch: stored.state_epoch,
             leader_epoch: stored.leader_epoch,
             sequence: write.sequence,
+            initial_partitions: stored.initial_partitions,
             window: write.window,
         };
         let change = ShareGroupChange::Window(at, Some(Arc::new(record)));

@@ -180,9 +180,10 @@ fn a_renewed_lock_lasts_and_is_not_stored() {
 #[test]
 fn a_full_window_redelivers_without_growing_and_names_the_oldest_record() {
     let mut log = Fixture::new(&[(0, 59), (60, 119), (120, 179)], RULES);
-    assert_eq!(log.fetch("a", 500, false), [(0, 119, 1)]);
-    log.ack("a", &[(1, 118, Accept), (119, 119, Release)]).unwrap();
-    assert_eq!(log.fetch("b", 500, false), [(119, 119, 2)]);
+    assert_eq!(log.fetch("a", 500, false), [(0, 59, 1)]);
+    assert_eq!(log.fetch("a", 500, false), [(60, 99, 1)]);
+    log.ack("a", &[(1, 98, Accept), (99, 99, Release)]).unwrap();
+    assert_eq!(log.fetch("b", 500, false), [(99, 99, 2)]);
     assert_eq!(log.fetch("b", 500, false), []);
     let status = log.window.status(RULES, log.now);
     assert_eq!(
@@ -196,7 +197,7 @@ fn a_full_window_redelivers_without_growing_and_names_the_oldest_record() {
 #[test]
 fn a_huge_batch_is_delivered_in_parts() {
     let mut log = Fixture::new(&[(0, 999_999)], RULES);
-    assert_eq!(log.fetch("a", 1, false), [(0, 10_099, 1)]);
+    assert_eq!(log.fetch("a", 1, false), [(0, 99, 1)]);
     assert_eq!(log.fetch("b", 1, false), []);
 }
 

@@ -1,0 +1,22 @@
+#!/usr/bin/env bash
+# Records per broker CPU-second that a share group consumes, beside Apache Kafka, with Kafka's own performance tool.
+#
+#   bench/share-groups.sh [--rounds 3]        --help lists the other options
+#
+# OTTLA_BIN names a ready-made binary; without it the release build is used. Kafka's jars come from Maven Central.
+set -euo pipefail
+cd "$(dirname "${BASH_SOURCE[0]}")/.."
+# shellcheck source=/dev/null
+. scripts/requirements.sh
+# shellcheck source=/dev/null
+. bench/kafka/jars.sh
+require java mvn python3
+
+target=${CARGO_TARGET_DIR:-$PWD/target}
+if [ -z "${OTTLA_BIN:-}" ]; then
+  cargo build --quiet --release --locked --package ottla
+  OTTLA_BIN=$target/release/ottla
+fi
+tools=$target/bench/kafka-tools-$(kafka_version tests/clients/java/pom.xml)
+fetch_jars tests/clients/java/pom.xml "$tools"
+PYTHONPATH=bench PYTHONDONTWRITEBYTECODE=1 exec python3 -m compare.share_groups --ottla "$OTTLA_BIN" --kafka "$tools/libs" "$@"
