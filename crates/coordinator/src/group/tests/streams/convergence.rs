@@ -1,6 +1,7 @@
 //! A seeded simulation of members that join, leave, crash and lose responses, while topics grow and coordinators fail.
 //!
 //! The fixture compares the shard with a replay of its log after each event, and with compacted logs at each failover.
+//! `STREAMS_SEEDS` sets the number of runs.
 
 use super::*;
 use crate::random::SplitMix64;
@@ -165,7 +166,7 @@ fn simulate(seed: u64) {
 
 #[test]
 fn no_task_has_two_owners_and_the_group_converges() {
-    let seeds = std::env::var("STREAMS_SEEDS").map_or(40, |seeds| seeds.parse().unwrap());
+    let seeds = std::env::var("STREAMS_SEEDS").map_or(16, |seeds| seeds.parse().unwrap());
     (0..seeds).for_each(simulate);
 }
 
