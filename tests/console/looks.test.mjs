@@ -70,6 +70,7 @@ const PAGES = {
   groups: ["/groups", "billing"],
   group: ["/groups/billing", "orders 0"],
   reset: ["/groups/billing/reset", "Preview"],
+  clients: ["/clients", "No client has pushed metrics"],
   nodes: ["/nodes", "Is it safe to restart"],
   activity: ["/topics/orders/activity", "Last hour"],
   schemas: ["/schemas", "notes-value"],
