@@ -11,6 +11,7 @@ use storage::{Records, TransferMode};
 
 use super::group::ResolvedShareSettings;
 use super::partition::SharePartition;
+use super::session::ShareSession;
 use super::window::{AcquiredRange, FetchBudget, LogBatch, LogExtent};
 use crate::clients::memory::{ClientMemoryPool, MemoryReservation, PAGE};
 use crate::partitions::aborted::AbortedTransactionFilter;
@@ -69,7 +70,7 @@ impl SharePartition {
     /// waiting fetch.
     pub(super) async fn acquire(
         &self,
-        member: &Arc<str>,
+        session: &ShareSession,
         budget: &mut FetchBudget,
         settings: &ResolvedShareSettings,
         memory: &ClientMemoryPool,
@@ -114,12 +115,16 @@ impl SharePartition {
                 }
             };
             let mut state = self.state.lock();
+            // Closing a session releases its records under this lock, after it has marked the session.
+            if session.ended.is_cancelled() {
+                return Ok(delivery);
+            }
             let Some(window) = &mut state.window else {
                 return Err(ErrorCode::NotLeaderOrFollower);
             };
             let (version, acquired) = (window.version(), &mut delivery.acquired);
             let outcome = window.acquire(
-                member,
+                &session.member,
                 &read.extent,
                 budget,
                 acquired,

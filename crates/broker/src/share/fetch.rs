@@ -109,7 +109,7 @@ pub(crate) async fn fetch(
     while !session.ended.is_cancelled() {
         let is_due = Instant::now() >= limits.deadline;
         if is_due || !has_minimum || deliverable_bytes(targets, settings) >= limits.min_bytes {
-            acquire(&session.member, targets, &mut limits.budget, settings, memory).await;
+            acquire(session, targets, &mut limits.budget, settings, memory).await;
         }
         if is_due || limits.budget.is_spent() || targets.iter().any(ShareFetchTarget::is_urgent) {
             return;
@@ -141,7 +141,7 @@ fn deliverable_bytes(targets: &mut [ShareFetchTarget], settings: &ResolvedShareS
 }
 
 async fn acquire(
-    member: &Arc<str>,
+    session: &ShareSession,
     targets: &mut [ShareFetchTarget],
     budget: &mut FetchBudget,
     settings: &ResolvedShareSettings,
@@ -154,7 +154,7 @@ async fn acquire(
         let Some(partition) = target.ready() else {
             continue;
         };
-        match partition.acquire(member, budget, settings, memory).await {
+        match partition.acquire(session, budget, settings, memory).await {
             Ok(delivery) if delivery.acquired.is_empty() => {}
             Ok(delivery) => {
                 let size = delivery.size() as u64;

@@ -97,6 +97,12 @@ impl SharePartitionManager {
         let epoch = replica.leader_epoch().filter(|_| replica.is_leader());
         let epoch = epoch.ok_or(ErrorCode::NotLeaderOrFollower)?;
         let mut groups = self.groups.lock();
+        // Windows may outlast their sessions, so the session limit alone does not bound them.
+        if groups.len() >= self.config.groups.share.max_share_sessions.saturating_mul(2)
+            && !groups.contains_key(group)
+        {
+            return Err(ErrorCode::NotLeaderOrFollower);
+        }
         let entry = groups.entry(group.into()).or_insert_with(|| {
             let group = Arc::new(ShareGroup::new(self.settings_of(group)));
             start(Arc::clone(&group));

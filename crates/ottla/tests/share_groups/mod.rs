@@ -109,7 +109,7 @@ fn sessions_hold_locks_until_their_connection_closes_and_a_reset_takes_effect() 
     assert_eq!(after_reset.fetch(1), [(12, 12, 1)]);
 
     // A partition that is added later is consumed from its start, although the policy is `latest`.
-    cluster.run(&format!("topics add-partitions {TOPIC} --partitions 2"));
+    cluster.run(&format!("topics add-partitions {TOPIC} --total 2"));
     produce(&cluster, 1, &batch(&[b"early"])).unwrap();
     let mut added = Member::join(&cluster, "d");
     added.request.topics[0].partitions[0].partition_index = 1;

@@ -78,8 +78,6 @@ pub struct ShareWindowRecord {
     pub leader_epoch: Option<LeaderEpoch>,
     /// The sequence number of the write that stored this record, or 0.
     pub sequence: i64,
-    /// The topic's partition count when the group began to consume it.
-    pub initial_partitions: i32,
     /// `None` until the group has a start offset.
     pub window: Option<StoredShareWindow>,
 }
@@ -123,7 +121,6 @@ impl ShareWindowRecord {
         writer.i64(self.state_epoch);
         writer.i32(LeaderEpoch::to_wire(self.leader_epoch));
         writer.i64(self.sequence);
-        writer.i32(self.initial_partitions);
         let Some(window) = &self.window else {
             return writer.null_bytes();
         };
@@ -146,7 +143,6 @@ impl ShareWindowRecord {
             state_epoch: reader.i64()?,
             leader_epoch: LeaderEpoch::from_wire(reader.i32()?),
             sequence: reader.i64()?,
-            initial_partitions: reader.i32()?,
             window: match reader.nullable_count()? {
                 Some(ranges) => Some(read_window(reader, ranges)?),
                 None => None,

@@ -80,7 +80,6 @@ impl ShareGroup {
             state_epoch: epochs.issue(),
             leader_epoch: None,
             sequence: 0,
-            initial_partitions: self.initial_partitions(topic),
             window: (start_offset >= 0).then_some(StoredShareWindow {
                 start_offset,
                 ranges: Vec::new(),
@@ -101,7 +100,6 @@ impl ShareGroup {
         // A partition that the request repeats gets one record, with its last offset.
         let mut resets = BTreeMap::new();
         let view = &fx.topics.view;
-        let mut altered = std::collections::HashSet::new();
         let topics = body.topics.iter().map(|requested| {
             let topic = view.topic_by_name(&requested.topic_name);
             let partitions = requested.partitions.iter().map(|requested| {
@@ -116,10 +114,6 @@ impl ShareGroup {
                     Some(_) if requested.start_offset < -1 => {
                         (ErrorCode::InvalidRequest, "StartOffset must be at least -1.")
                     }
-                    Some(topic) if !altered.insert((topic.id, partition)) => (
-                        ErrorCode::InvalidRequest,
-                        "The partition is listed more than once.",
-                    ),
                     Some(topic) => {
                         resets.insert((topic.id, partition), (topic, requested.start_offset));
                         return result;

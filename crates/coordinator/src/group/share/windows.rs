@@ -74,9 +74,6 @@ impl ShareGroup {
             return refusals::window(ErrorCode::FencedLeaderEpoch);
         }
         let initial_partitions = self.initial_partitions(topic);
-        // As in Kafka, a partition that was added later is consumed from its start, whatever `share.auto.offset.reset` is.
-        let added = (partition.0 >= initial_partitions).then(StoredShareWindow::default);
-        let initial_partitions = self.initial_partitions(topic);
         let window = match stored {
             Some(stored) => stored.window.clone(),
             // As in Kafka, a partition that was added later starts at 0. `latest` would skip its first records.
@@ -88,8 +85,7 @@ impl ShareGroup {
             state_epoch: epochs.issue(),
             leader_epoch: Some(leader_epoch),
             sequence: 0,
-            initial_partitions,
-            window: stored.map_or(added, |stored| stored.window.clone()),
+            window,
         };
         let loaded = ShareWindowResult {
             error_code: 0,
@@ -98,19 +94,6 @@ impl ShareGroup {
         };
         self.write(ShareGroupChange::Window(at, Some(Arc::new(record))), fx);
         loaded
-    }
-
-    /// The topic's partition count when the group began to consume it, which each of its windows records.
-    pub(super) fn initial_partitions(&self, topic: &TopicView) -> i32 {
-        let first = self
-            .stored
-            .windows
-            .range(TopicPartition::new(topic.id, PartitionIndex(0))..)
-            .next();
-        let first = first.filter(|(at, _)| at.topic_id == topic.id);
-        first.map_or(topic.partition_count() as i32, |(_, record)| {
-            record.initial_partitions
-        })
     }
 
     fn write_window(
@@ -142,7 +125,6 @@ impl ShareGroup {
             state_epoch: stored.state_epoch,
             leader_epoch: stored.leader_epoch,
             sequence: write.sequence,
-            initial_partitions: stored.initial_partitions,
             window: write.window,
         };
         let change = ShareGroupChange::Window(at, Some(Arc::new(record)));
