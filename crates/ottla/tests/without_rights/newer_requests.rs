@@ -13,7 +13,7 @@ use harness::{frame, text};
 
 /// Builds a declared request or one of its parts, with defaults for the other fields.
 macro_rules! new {
-    ($($path:ident)::+ { $($field:ident: $value:expr),* }) => {{
+    ($($path:ident)::+ { $($field:ident: $value:expr),* $(,)? }) => {{
         #[allow(clippy::needless_update, reason = "some structs have no other fields")]
         let value = declared::$($path)::+ { $($field: $value,)* ..Default::default() };
         value

@@ -137,7 +137,7 @@ impl CurrentAssignment {
         writer.i8(self.state.to_wire());
         for partitions in [&self.assigned, &self.revoking] {
             write_assignment(partitions, writer, |topic, partitions, writer| {
-                self.write_epochs(topic, partitions, writer)
+                self.write_epochs(topic, partitions, writer);
             });
         }
         writer.no_tagged_fields();
