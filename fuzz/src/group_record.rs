@@ -270,6 +270,7 @@ fn share_group() -> Vec<Vec<u8>> {
     };
     let window = ShareWindowRecord {
         topic: "topic".into(),
+        initial_partitions: 1,
         state_epoch: 3,
         leader_epoch: Some(LeaderEpoch(7)),
         sequence: 1,

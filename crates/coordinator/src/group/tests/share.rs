@@ -57,9 +57,18 @@ fn partitions(response: &ShareGroupHeartbeatResponse) -> Option<Vec<i32>> {
 }
 
 fn sync(bench: &mut Bench, leader_epoch: i32, write: Option<ShareWindowWrite>) -> ShareWindowResult {
+    sync_partition(bench, 0, leader_epoch, write)
+}
+
+fn sync_partition(
+    bench: &mut Bench,
+    partition: i32,
+    leader_epoch: i32,
+    write: Option<ShareWindowWrite>,
+) -> ShareWindowResult {
     let operations = vec![ShareWindowOperation {
         topic_id: topic_id("t").0.as_bytes().to_vec().into(),
-        partition: 0,
+        partition,
         leader_epoch,
         write,
     }];
@@ -98,7 +107,7 @@ fn alter(bench: &mut Bench, start_offset: i64) -> ErrorCode {
     let partition = AlterShareGroupOffsetsRequestPartition::default().with_start_offset(start_offset);
     let topic = AlterShareGroupOffsetsRequestTopic::default()
         .with_topic_name(text("t").into())
-        .with_partitions(vec![partition]);
+        .with_partitions(vec![partition; 3]);
     let body = AlterShareGroupOffsetsRequest::default()
         .with_group_id(text("g").into())
         .with_topics(vec![topic]);
@@ -315,7 +324,9 @@ fn offsets_change_only_in_an_empty_group_and_fence_the_leader() {
     }
     beat(&mut bench, "a", -1, None);
     assert_eq!(alter(&mut bench, -2), ErrorCode::InvalidRequest);
+    let written = bench.log.len();
     assert_eq!(alter(&mut bench, 40), ErrorCode::None);
+    assert_eq!(bench.log.len(), written + 1, "the request repeats its partition");
     assert_eq!(
         write(&mut bench, loaded, 1, window(5)),
         ErrorCode::FencedStateEpoch
@@ -327,6 +338,20 @@ fn offsets_change_only_in_an_empty_group_and_fence_the_leader() {
     assert_eq!(
         write(&mut bench, reloaded.state_epoch, 1, window(5)),
         ErrorCode::FencedStateEpoch
+    );
+}
+
+#[test]
+fn a_partition_that_is_added_to_a_consumed_topic_starts_at_zero() {
+    let mut bench = bench_with(config());
+    join(&mut bench, "a");
+    sync_partition(&mut bench, 1, 0, None);
+    bench.set_topics(&[("t", 4)]);
+    bench.fail_over();
+    assert_eq!(sync_partition(&mut bench, 2, 0, None).window, None);
+    assert_eq!(
+        sync_partition(&mut bench, 3, 0, None).window,
+        Some(StoredShareWindow::default())
     );
 }
 

@@ -134,10 +134,15 @@ fn stalled_share_groups_are_reported_once_per_reason() {
             ..ShareDelivery::default()
         }),
     };
-    let found = problems(|cluster| {
+    let report = report(|cluster| {
         diagnosis(cluster, 1).stalled_share_windows = vec![window(2, "no leader"), window(1, "")];
         diagnosis(cluster, 2).stalled_share_windows = vec![window(0, "no leader")];
     });
+    let found = report.findings.iter().chain(&report.notes);
+    let found: Vec<_> = found
+        .filter(|finding| finding.subject == "share group jobs")
+        .map(|finding| &*finding.problem)
+        .collect();
     let expected = [
         "Share group jobs cannot write records of orders-0 to its dead-letter topic: no leader. In all, 2 partitions are affected.",
         "Offset 7 of orders-1 holds up share group jobs. It is locked by member m, and its delivery count is 3.",
