@@ -8,6 +8,7 @@ import argparse
 import collections
 import os
 import random
+import subprocess
 import tempfile
 import threading
 import time
@@ -139,8 +140,8 @@ class Scenario:
 
     def wait_until_empty(self) -> None:
         def is_empty() -> bool:
-            arguments = ["--bootstrap-server", self.cluster.bootstrap, "--list", "--state", "Empty"]
-            return GROUP in java_tools.output("kafka-streams-groups", *arguments)
+            command = [os.environ["OTTLA_BIN"], "groups", "describe", GROUP, "-b", self.cluster.bootstrap, "--output", "json"]
+            return '"Empty"' in subprocess.run(command, capture_output=True, text=True, check=False).stdout
 
         self.wait_until("the group is empty", is_empty)
 
