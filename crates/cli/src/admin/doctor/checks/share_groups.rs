@@ -15,7 +15,11 @@ pub(super) fn check(cluster: &CollectedClusterDiagnostics, report: &mut DoctorRe
             delivery.is_some_and(|delivery| !delivery.dead_letter_error.is_empty())
         });
         for finding in [finding(&failing), finding(&full)].into_iter().flatten() {
-            report.add(finding);
+            if finding.level == FindingSeverity::Note {
+                report.notes.push(finding);
+            } else {
+                report.add(finding);
+            }
         }
     }
 }
