@@ -4,7 +4,7 @@
 //! `STREAMS_SEEDS` sets the number of runs.
 
 use super::*;
-use crate::random::SplitMix64;
+use crate::{group::records::GroupStateChange, random::SplitMix64};
 
 const SESSION_MS: u64 = 45_000;
 
@@ -197,5 +197,28 @@ fn a_coordinator_that_loads_part_of_an_event_assigns_every_task() {
             next.pass(SESSION_MS * 2 / 3);
         }
         assert_eq!(client.running.0, tasks(&[0, 1]), "{end} records");
+    }
+}
+
+#[test]
+fn a_damaged_record_is_rejected_or_survives_a_round_trip() {
+    let mut bench = ready(config());
+    bench.streams(join("a"));
+    for record in &bench.log {
+        let value = record.value.as_deref().unwrap();
+        for at in 0..value.len() {
+            assert!(GroupStateChange::decode(&record.key, Some(&value[..at])).is_err());
+            for byte in [0, 1, 0x7f, 0xff] {
+                let mut damaged = value.to_vec();
+                damaged[at] = byte;
+                if let Ok(change) = GroupStateChange::decode(&record.key, Some(&damaged)) {
+                    let again = change.encode();
+                    assert_eq!(
+                        GroupStateChange::decode(&again.key, again.value.as_deref()),
+                        Ok(change)
+                    );
+                }
+            }
+        }
     }
 }
