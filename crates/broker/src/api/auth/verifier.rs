@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 
+use metadata::DelegationToken;
 use rand::RngExt;
 use rand::distr::Alphanumeric;
 use security::delegation::DelegationTokenKey;
@@ -110,6 +111,24 @@ impl CredentialVerifier {
         }
     }
 
+    /// The delegation token with this id and its remaining lifetime, or the reason why it is not valid now.
+    pub(crate) fn valid_delegation_token(
+        &self,
+        id: &str,
+    ) -> Result<(Arc<DelegationToken>, Duration), &'static str> {
+        let image = self.images.current();
+        let token = image
+            .delegation_tokens
+            .get(id)
+            .ok_or("the token does not exist")?;
+        let now_ms = i64::try_from(since_epoch().as_millis()).unwrap_or(i64::MAX);
+        if token.is_expired(now_ms) {
+            return Err("the token has expired");
+        }
+        let valid_for = Duration::from_millis(token.expiry_ms.min(token.max_ms).abs_diff(now_ms));
+        Ok((Arc::clone(token), valid_for))
+    }
+
     async fn delegation_token(
         &self,
         id: String,
@@ -119,17 +138,7 @@ impl CredentialVerifier {
             .delegation_token_key
             .clone()
             .ok_or("delegation.token.secret.key is not set on this broker")?;
-        let token = self
-            .images
-            .current()
-            .delegation_tokens
-            .get(&id)
-            .cloned()
-            .ok_or("the token does not exist")?;
-        let now_ms = i64::try_from(since_epoch().as_millis()).unwrap_or(i64::MAX);
-        if token.is_expired(now_ms) {
-            return Err("the token has expired");
-        }
+        let (token, valid_for) = self.valid_delegation_token(&id)?;
         let _permit = self
             .hashing
             .acquire()
@@ -141,7 +150,7 @@ impl CredentialVerifier {
             credential: credential.expect("deriving a credential does not panic"),
             nonce: nonce(),
             owner: token.owner.name().to_owned(),
-            valid_for: Duration::from_millis(token.expiry_ms.min(token.max_ms).abs_diff(now_ms)),
+            valid_for,
         })
     }
 

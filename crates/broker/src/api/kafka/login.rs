@@ -17,8 +17,8 @@ use protocol::ApiKey;
 use protocol::ErrorCode;
 use security::Principal;
 use security::sasl::{
-    ApiVersionsSupport, LoginAction, LoginFailureReason, LoginRequest, LoginStateMachine, SaslFraming,
-    SaslMechanism, SaslSettings,
+    ApiVersionsSupport, CredentialLookupRequest, LoginAction, LoginFailureReason, LoginRequest,
+    LoginStateMachine, SaslFraming, SaslMechanism, SaslSettings,
 };
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
 use tokio::time::{Instant, timeout_at};
@@ -71,6 +71,8 @@ pub(super) struct SaslAuthenticator {
     /// The request size limit after authentication.
     request_max_bytes: usize,
     idle: Duration,
+    /// The id of the delegation token whose SCRAM proof is awaited, and the time of its lookup.
+    challenged_token: Option<(String, std::time::Instant)>,
 }
 
 /// A message received during authentication.
@@ -116,6 +118,7 @@ impl SaslAuthenticator {
             address,
             request_max_bytes,
             idle,
+            challenged_token: None,
         }
     }
 
@@ -228,10 +231,41 @@ impl SaslAuthenticator {
 
     /// Advances the SASL state machine, resolving any credential lookups that it requests.
     async fn step(&mut self, message: LoginRequest<'_>) -> Result<LoginAction, LoginFailureReason> {
+        if let Some((id, looked_up)) = self.challenged_token.take() {
+            return self.finish_token_login(message, &id, looked_up);
+        }
         let mut step = self.login.on_message(message, std::time::Instant::now())?;
         while let LoginAction::LookUp(lookup) = step {
+            if let CredentialLookupRequest::DelegationToken { id, .. } = &lookup {
+                self.challenged_token = Some((id.clone(), std::time::Instant::now()));
+            }
             let finding = self.verifier.resolve_lookup(lookup).await;
             step = self.login.learn(finding, std::time::Instant::now())?;
+        }
+        Ok(step)
+    }
+
+    /// Handles the SCRAM proof for a delegation token. A client can delay its proof, so the token is checked again, and
+    /// the session's lifetime counts from the lookup that computed it.
+    fn finish_token_login(
+        &mut self,
+        message: LoginRequest<'_>,
+        id: &str,
+        looked_up: std::time::Instant,
+    ) -> Result<LoginAction, LoginFailureReason> {
+        self.verifier
+            .valid_delegation_token(id)
+            .map_err(LoginFailureReason::DelegationToken)?;
+        let mut step = self.login.on_message(message, looked_up)?;
+        if let LoginAction::Done {
+            lifetime: Some(lifetime),
+            ..
+        } = &mut step
+        {
+            // A lifetime of 0 would tell the client that its session never expires.
+            *lifetime = lifetime
+                .saturating_sub(looked_up.elapsed())
+                .max(Duration::from_millis(1));
         }
         Ok(step)
     }

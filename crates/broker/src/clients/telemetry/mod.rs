@@ -136,10 +136,9 @@ impl ClientTelemetry {
             state.registry.lock().check_decode_budget(Instant::now())?;
             let limit = otlp::MAX_DECOMPRESSED_BYTES.max(state.max_bytes);
             let plain = otlp::decompress(push.compression, &push.payload, limit);
-            state
-                .registry
-                .lock()
-                .charge_decode_budget(plain.as_ref().map_or(limit, Vec::len));
+            // Empty blocks take time to decompress, although they yield no bytes.
+            let cost = plain.as_ref().map_or(limit, Vec::len).max(push.payload.len());
+            state.registry.lock().charge_decode_budget(cost);
             let metrics = otlp::decode(&plain?, &prefixes)?;
             let dropped = state
                 .registry

@@ -106,7 +106,7 @@ pub fn decode(plain: &[u8], prefixes: &[String]) -> Result<PushedMetrics, ErrorC
         };
         let is_counter = metric.sum.is_some() && points.is_monotonic && points.temporality == CUMULATIVE;
         let name = printable(&metric.name);
-        for point in &points.data_points {
+        for point in &points.values {
             // The Java client reports NaN for an average without samples.
             let value = point.as_double.or_else(|| point.as_int.map(|value| value as f64));
             let Some(value) = value.filter(|value| value.is_finite()) else {
@@ -208,7 +208,7 @@ pub(super) struct Metric {
 #[derive(Clone, PartialEq, Message)]
 pub(super) struct DataPoints {
     #[prost(message, repeated, tag = "1")]
-    pub(super) data_points: Vec<NumberDataPoint>,
+    pub(super) values: Vec<NumberDataPoint>,
     #[prost(int32, tag = "2")]
     pub(super) temporality: i32,
     #[prost(bool, tag = "3")]

@@ -19,7 +19,8 @@ use crate::clients::caller::{Caller, ClientSoftware, printable};
 pub(super) const MAX_INSTANCES: usize = 5_000;
 /// The maximum number of series of all instances together.
 pub(super) const MAX_SERIES: usize = 50_000;
-/// The decompressed bytes that the broker decodes per second. A client can avoid its own interval by changing its id.
+/// The bytes that the broker decodes per second. Each push counts with the larger of its sizes before and after
+/// decompression. A client can avoid its own interval by changing its id.
 pub(super) const DECODE_BYTES_PER_SECOND: usize = 16 << 20;
 /// The minimum time for which a silent instance is kept. It is otherwise kept for three intervals.
 const MIN_RETENTION: Duration = Duration::from_secs(60);
@@ -63,7 +64,8 @@ impl ClientIdentity {
 /// The union of the subscriptions that match one client.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct ClientSubscription {
-    /// A checksum of the other fields and the instance id. Every broker computes the same one.
+    /// A checksum of the other fields and the instance id. Every broker computes the same one. A client from which no
+    /// metrics are requested gets 0, because librdkafka writes a line to the application's log for any other id.
     pub(crate) id: i32,
     pub(crate) interval_ms: i32,
     /// The requested prefixes, sorted, or only `*`.
@@ -75,16 +77,17 @@ impl ClientSubscription {
         let matching = subscriptions
             .iter()
             .filter(|subscription| subscription.matcher.matches(|selector| client.value(selector)));
-        let (mut metrics, mut interval_ms) = (BTreeSet::new(), None::<i32>);
+        // As in Kafka, the default is also the maximum. An interval above 30 minutes overflows librdkafka's timer, and
+        // the client then sends requests without pause.
+        let (mut metrics, mut interval_ms) = (BTreeSet::new(), DEFAULT_PUSH_INTERVAL_MS);
         for subscription in matching {
             metrics.extend(subscription.metrics.iter().map(String::as_str));
-            interval_ms = Some(interval_ms.unwrap_or(i32::MAX).min(subscription.interval_ms));
+            interval_ms = interval_ms.min(subscription.interval_ms);
         }
         if metrics.contains("*") {
             metrics = BTreeSet::from(["*"]);
         }
         let metrics: Vec<String> = metrics.into_iter().map(str::to_owned).collect();
-        let interval_ms = interval_ms.unwrap_or(DEFAULT_PUSH_INTERVAL_MS);
         let text = format!("{} {interval_ms} {}", client.instance_id, metrics.join(","));
         Self {
             id: crc32c::crc32c(text.as_bytes()) as i32,
@@ -174,7 +177,7 @@ impl InstanceRegistry {
                 // A client delays its first push by a random part of the interval.
                 instance.next_push = now;
             }
-            None => subscription.metrics.clear(),
+            None => (subscription.id, subscription.metrics) = (0, Vec::new()),
         }
         Ok(subscription)
     }

@@ -66,7 +66,7 @@ fn gauge(name: &str, attributes: &[(&str, &str)], value: f64) -> Metric {
     Metric {
         name: name.to_owned(),
         gauge: Some(DataPoints {
-            data_points: vec![point],
+            values: vec![point],
             ..DataPoints::default()
         }),
         sum: None,
@@ -108,7 +108,9 @@ fn a_client_gets_the_union_of_its_subscriptions_from_every_broker() {
     all.push(subscription("*", 9000, ""));
     assert_eq!(get(&all).metrics, ["*"]);
     assert_ne!(get(&all).id, first.id);
-    assert_eq!((get(&[]).metrics.len(), get(&[]).interval_ms), (0, 300_000));
+    let none = get(&[]);
+    assert_eq!((none.id, none.metrics.len(), none.interval_ms), (0, 0, 300_000));
+    assert_eq!(get(&[subscription("*", 3_600_000, "")]).interval_ms, 300_000);
 }
 
 #[test]

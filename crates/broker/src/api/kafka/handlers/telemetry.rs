@@ -9,6 +9,7 @@ use kafka_protocol::{
     },
     protocol::StrBytes,
 };
+use protocol::ErrorCode;
 
 use crate::api::kafka::RequestContext;
 use crate::api::kafka::api::KafkaApi;
@@ -56,5 +57,5 @@ async fn push(request: RequestContext, message: PushTelemetryRequest) -> PushTel
         compression: message.compression_type,
         payload: message.metrics,
     });
-    PushTelemetryResponse::default().with_error_code(pushed.await.err().map_or(0, |error| error.code()))
+    PushTelemetryResponse::default().with_error_code(pushed.await.err().map_or(0, ErrorCode::code))
 }

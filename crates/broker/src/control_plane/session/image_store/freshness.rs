@@ -16,13 +16,20 @@ use tokio::time::Instant;
 /// counts as a revocation, because the comparison would delay the broker's session with the controller.
 const MAX_COMPARED_ACLS: usize = 10_000;
 
-/// Whether `new` removes or changes a credential, removes an ACL, or adds a DENY.
+/// Whether `new` removes or changes a credential, removes or shortens a delegation token, removes an ACL, or adds a DENY.
 pub(super) fn revokes_access(old: &ClusterImage, new: &ClusterImage) -> bool {
     let (old_users, new_users) = (&old.scram_credentials, &new.scram_credentials);
     let loses_credential = !old_users.ptr_eq(new_users)
         && old_users
             .iter()
             .any(|(user, credential)| new_users.get(user) != Some(credential));
+    let (old_tokens, new_tokens) = (&old.delegation_tokens, &new.delegation_tokens);
+    let loses_token = !old_tokens.ptr_eq(new_tokens)
+        && old_tokens.iter().any(|(id, token)| {
+            new_tokens
+                .get(id)
+                .is_none_or(|now| now.expiry_ms < token.expiry_ms)
+        });
     let loses_right = || {
         old.acls.len().max(new.acls.len()) > MAX_COMPARED_ACLS
             || old.acls.iter().any(|acl| !new.acls.contains(&acl))
@@ -31,7 +38,7 @@ pub(super) fn revokes_access(old: &ClusterImage, new: &ClusterImage) -> bool {
                 .iter()
                 .any(|acl| acl.permission == Permission::Deny && !old.acls.contains(&acl))
     };
-    loses_credential || (old.acls != new.acls && loses_right())
+    loses_credential || loses_token || (old.acls != new.acls && loses_right())
 }
 
 #[derive(Debug, Default)]
@@ -123,6 +130,27 @@ mod tests {
             &allowed,
             &image(&[Permission::Allow, Permission::Deny])
         ));
+    }
+
+    #[test]
+    fn expiring_a_delegation_token_is_a_revocation() {
+        let image = |expiry_ms: i64| {
+            let token = metadata::DelegationToken {
+                id: "t".to_owned(),
+                owner: security::Principal::user("alice"),
+                requester: security::Principal::user("alice"),
+                renewers: Vec::new(),
+                issue_ms: 0,
+                expiry_ms,
+                max_ms: 9,
+            };
+            let mut image = ClusterImage::default();
+            image.delegation_tokens.insert(token.id.clone(), token.into());
+            image
+        };
+        let none = ClusterImage::default();
+        assert!(!revokes_access(&none, &image(1)) && !revokes_access(&image(1), &image(2)));
+        assert!(revokes_access(&image(1), &none) && revokes_access(&image(2), &image(1)));
     }
 
     #[test]
