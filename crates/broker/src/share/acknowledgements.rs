@@ -122,7 +122,7 @@ fn parse_partition(
             let last = if types.len() == 1 { last } else { offset };
             match ranges.last_mut() {
                 Some(previous) if previous.kind == kind && previous.last + 1 == offset => {
-                    previous.last = last
+                    previous.last = last;
                 }
                 _ => ranges.push(Acknowledgement {
                     first: offset,

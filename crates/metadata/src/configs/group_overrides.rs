@@ -42,6 +42,15 @@ pub(super) fn check_bounds(
     value: i64,
     node: &NodeDefaults,
 ) -> Result<(), ConfigError> {
+    check_within(key, reported, value, |bound| node.value_or_default(bound))
+}
+
+fn check_within<'a>(
+    key: &str,
+    reported: &str,
+    value: i64,
+    bound: impl Fn(&str) -> Option<&'a str>,
+) -> Result<(), ConfigError> {
     let Some((group_type, name)) = key.split_once('.') else {
         return Ok(());
     };
@@ -49,7 +58,7 @@ pub(super) fn check_bounds(
     let name = name.strip_prefix("num.").unwrap_or(name);
     let limit = |which: &str| -> Option<(String, i64)> {
         let name = format!("group.{group_type}.{which}.{name}");
-        let limit = node.value_or_default(&name)?.trim().parse().ok()?;
+        let limit = bound(&name)?.trim().parse().ok()?;
         Some((name, limit))
     };
     let below = limit("min").filter(|&(_, least)| value < least);
@@ -87,12 +96,13 @@ fn inherited_keys(group_type: &str) -> impl Iterator<Item = &'static str> {
         .filter(move |key| key.starts_with(group_type))
 }
 
-/// Checks that the node's defaults for one group type (`share` or `streams`) are within its own bounds.
+/// Checks that the node's defaults for one group type (`share` or `streams`) are within the bounds that its file sets.
+/// The default bounds do not apply, because files for Kafka 4.1 and for older Ottla versions may exceed them.
 pub(super) fn check_node_defaults(group_type: &str, node: &NodeDefaults) -> Result<(), ConfigError> {
     let image = ClusterImage::default();
     for key in inherited_keys(group_type) {
         if let Some(value) = node_value(&image, key, node) {
-            check_bounds(key, &format!("group.{key}"), value, node)?;
+            check_within(key, &format!("group.{key}"), value, |bound| node.value(bound))?;
         }
     }
     let [session, heartbeat] = timing_keys(group_type);

@@ -296,8 +296,15 @@ mod tests {
         let short = image(&[("share.session.timeout.ms", "5000")]);
         let error = check_group_overrides(&short, "g", &node("group.share.min.session.timeout.ms", "1"));
         assert!(matches!(error, Err(ConfigError::Conflict(_))), "{error:?}");
-        assert!(ShareBrokerSettings::from_node(&node("group.share.session.timeout.ms", "10000")).is_err());
-        assert!(StreamsBrokerSettings::from_node(&node("group.streams.num.standby.replicas", "3")).is_err());
+        assert!(
+            ShareBrokerSettings::from_node(&node("group.share.partition.max.record.locks", "5000")).is_ok()
+        );
+        assert!(
+            ShareBrokerSettings::from_node(&node("group.share.min.session.timeout.ms", "50000")).is_err()
+        );
+        assert!(
+            StreamsBrokerSettings::from_node(&node("group.streams.min.session.timeout.ms", "50000")).is_err()
+        );
     }
 
     #[test]

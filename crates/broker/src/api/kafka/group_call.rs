@@ -1,5 +1,8 @@
 //! Helpers shared by the group request handlers.
 
+use std::collections::HashSet;
+use std::hash::Hash;
+
 use coordinator::group::{GroupReply, GroupRequest};
 use futures::StreamExt;
 
@@ -16,6 +19,13 @@ pub(super) async fn each<T>(calls: impl Iterator<Item = impl Future<Output = T>>
         .buffered(MAX_CONCURRENT_CALLS)
         .collect()
         .await
+}
+
+/// Removes repeated entries. Otherwise a small request could have a large group described many times.
+pub(super) fn distinct<T: Clone + Eq + Hash>(mut groups: Vec<T>) -> impl Iterator<Item = T> {
+    let mut named = HashSet::new();
+    groups.retain(|group| named.insert(group.clone()));
+    groups.into_iter()
 }
 
 /// Sends a request to the local group coordinator.

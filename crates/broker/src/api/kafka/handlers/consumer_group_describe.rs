@@ -27,7 +27,7 @@ async fn handle(
     message: ConsumerGroupDescribeRequest,
 ) -> ConsumerGroupDescribeResponse {
     let requested = message.include_authorized_operations;
-    let described = message.group_ids.into_iter().map(|group| async {
+    let described = group_call::distinct(message.group_ids).map(|group| async {
         let id = group.clone();
         let group = match group_call::ask(&request, GroupRequest::DescribeConsumer(group)).await {
             GroupReply::DescribeConsumer(group) => group,

@@ -1,8 +1,6 @@
 //! DescribeGroups (key 15), versions 0–6: describes the state, protocol and members of groups, with a separate result
 //! for each.
 
-use std::collections::HashSet;
-
 use coordinator::group::{GroupReply, GroupRequest, hide_topics};
 use kafka_protocol::messages::{
     ApiKey, DescribeGroupsRequest, DescribeGroupsResponse, describe_groups_response::DescribedGroup,
@@ -19,13 +17,7 @@ pub(crate) const API: KafkaApi = KafkaApi::new(ApiKey::DescribeGroups, 0, 6, |re
 
 async fn handle(request: RequestContext, message: DescribeGroupsRequest) -> DescribeGroupsResponse {
     let requested = message.include_authorized_operations;
-    // A group that is named twice is described once.
-    let mut named = HashSet::new();
-    let groups = message
-        .groups
-        .into_iter()
-        .filter(|group| named.insert(group.clone()));
-    let described = groups.map(|group| async {
+    let described = group_call::distinct(message.groups).map(|group| async {
         let id = group.clone();
         let mut group = match group_call::ask(&request, GroupRequest::Describe(group)).await {
             GroupReply::Describe(group) => group,

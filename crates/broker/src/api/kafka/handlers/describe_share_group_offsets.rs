@@ -3,7 +3,7 @@
 //! A partition without a start offset gets −1 and no error, even if it or the group does not exist. A null topic list
 //! selects every partition with a start offset that the client may describe.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashSet};
 
 use coordinator::group::ShareOffset;
 use kafka_protocol::protocol::StrBytes;
@@ -35,7 +35,13 @@ async fn handle(
     request: RequestContext,
     message: DescribeShareGroupOffsetsRequest,
 ) -> DescribeShareGroupOffsetsResponse {
-    let groups = message.groups.into_iter().map(|group| describe(&request, group));
+    // A group that is named twice is described once.
+    let mut named = HashSet::new();
+    let groups = message
+        .groups
+        .into_iter()
+        .filter(|group| named.insert(group.group_id.clone()));
+    let groups = groups.map(|group| describe(&request, group));
     DescribeShareGroupOffsetsResponse {
         groups: group_call::each(groups).await,
         ..DescribeShareGroupOffsetsResponse::default()

@@ -18,7 +18,7 @@ pub(crate) const API: KafkaApi = KafkaApi::new(ApiKey::ShareGroupDescribe, 1, 1,
 
 async fn handle(request: RequestContext, message: ShareGroupDescribeRequest) -> ShareGroupDescribeResponse {
     let with_operations = message.include_authorized_operations;
-    let ids = message.group_ids.into_iter();
+    let ids = group_call::distinct(message.group_ids);
     let groups = group_call::each(ids.map(|id| describe(&request, id, with_operations))).await;
     ShareGroupDescribeResponse::default().with_groups(groups)
 }
