@@ -13,7 +13,7 @@ use harness::{frame, text};
 
 /// Builds a declared request or one of its parts, with defaults for the other fields.
 macro_rules! new {
-    ($($path:ident)::+ { $($field:ident: $value:expr),* $(,)? }) => {{
+    ($($path:ident)::+ { $($field:ident: $value:expr),* }) => {{
         #[allow(clippy::needless_update, reason = "some structs have no other fields")]
         let value = declared::$($path)::+ { $($field: $value,)* ..Default::default() };
         value
@@ -33,7 +33,7 @@ pub(crate) fn about(key: ApiKey, version: i16, name: &str) -> Option<(bytes::Byt
         (ApiKey::ListOffsets, 11) => {
             let partition = new!(list_offsets_request::ListOffsetsPartition { timestamp: -1 });
             let topic = new!(list_offsets_request::ListOffsetsTopic {
-                name,
+                name: group.0,
                 partitions: vec![partition]
             });
             framed!(new!(ListOffsetsRequest { topics: vec![topic] }))
@@ -69,7 +69,7 @@ pub(crate) fn about(key: ApiKey, version: i16, name: &str) -> Option<(bytes::Byt
         (ApiKey::AddPartitionsToTxn, 4..) => framed!(codec::AddPartitionsToTxnRequest::default()),
         (ApiKey::WriteTxnMarkers, 2) => {
             let topic = new!(write_txn_markers_request::WritableTxnMarkerTopic {
-                name,
+                name: group.0,
                 partition_indexes: vec![0]
             });
             let marker = new!(write_txn_markers_request::WritableTxnMarker { topics: vec![topic] });

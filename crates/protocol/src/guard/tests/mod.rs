@@ -363,7 +363,11 @@ fn any_key_and_version_give_a_header_or_an_error() {
             let mut frame = [key.to_be_bytes(), version.to_be_bytes()].concat();
             frame.extend_from_slice(&[0, 0, 0, 1, 0xff, 0xff, 0]);
             let parsed = parse_header(&frame);
-            assert_eq!(parsed.is_ok(), ApiKey::try_from(key).is_ok(), "{key} {version}");
+            assert_eq!(
+                parsed.is_ok(),
+                ApiKey::from_code(key).is_some(),
+                "{key} {version}"
+            );
         }
     }
 }
