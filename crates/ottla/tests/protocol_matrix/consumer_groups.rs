@@ -146,9 +146,15 @@ pub(crate) fn describe(node: &DevNode, version: i16) {
     let mut member = Member::new(node, 1, &group, &format!("of-{group}"));
     let epoch = member.join(&mut client);
     let request = ConsumerGroupDescribeRequest::default()
-        .with_group_ids(vec![group_id(&group), group_id("not-there"), group_id("")])
+        .with_group_ids(vec![
+            group_id(&group),
+            group_id("not-there"),
+            group_id(""),
+            group_id(&group),
+        ])
         .with_include_authorized_operations(true);
     let mut groups = client.call(version, &request).groups;
+    assert_eq!(groups.len(), 3, "a repeated group is described once");
     let (nameless, unknown) = (groups.remove(2), groups.remove(1));
     assert_eq!(nameless.error_code, ErrorCode::InvalidGroupId.code());
     assert_eq!(unknown.error_code, ErrorCode::GroupIdNotFound.code());

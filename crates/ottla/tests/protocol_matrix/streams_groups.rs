@@ -83,11 +83,13 @@ impl Member {
 
     fn describe(&mut self) -> DescribedGroup {
         let request = StreamsGroupDescribeRequest {
-            group_ids: vec![text(&self.group)],
+            group_ids: vec![text(&self.group); 2],
             include_authorized_operations: true,
             include_topology_description: true,
         };
-        self.client.call(self.version, &request).groups.remove(0)
+        let mut groups = self.client.call(self.version, &request).groups;
+        assert_eq!(groups.len(), 1, "a repeated group is described once");
+        groups.remove(0)
     }
 }
 

@@ -22,7 +22,7 @@ async fn handle(
     request: RequestContext,
     message: StreamsGroupDescribeRequest,
 ) -> StreamsGroupDescribeResponse {
-    let ids = message.group_ids.clone().into_iter();
+    let ids = group_call::distinct(message.group_ids.clone());
     StreamsGroupDescribeResponse {
         groups: group_call::each(ids.map(|id| describe(&request, &message, id))).await,
         ..StreamsGroupDescribeResponse::default()
