@@ -116,7 +116,8 @@ impl StreamsGroup {
             Some(stored) if sent.epoch < stored.epoch || sent == **stored => Ok(Arc::clone(stored)),
             Some(_) => Err(StreamsGroupError::invalid_request(format!(
                 "The topology differs from the one that group {} has stored, and topology updates are not supported. \
-                 Use a new application.id, or stop the application and delete the group.",
+                 To keep the offsets, stop the application and run the new version once with group.protocol=classic. \
+                 Otherwise, use a new application.id.",
                 self.id
             ))),
             None => {

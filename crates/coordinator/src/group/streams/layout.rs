@@ -91,7 +91,7 @@ impl TopologyLayout {
             let why = format!("Source topics {} are missing.", summary(missing.iter()));
             return Err((StreamsStatusCode::MissingSourceTopics, why));
         }
-        let mut counts = input_counts(topology, |name| partition_count(view, name).unwrap_or(0));
+        let mut counts = input_counts(topology, |name| partition_count(view, name));
         for subtopology in subtopologies() {
             copartition(subtopology, &mut counts)?;
         }
@@ -163,7 +163,7 @@ impl TopologyLayout {
 
 /// Returns a repartition topic whose partition count follows from no source topic and no fixed count.
 pub(super) fn underivable_topic(topology: &Topology) -> Option<&Arc<str>> {
-    let counts = input_counts(topology, |_| 1);
+    let counts = input_counts(topology, |_| Some(1));
     let mut inputs = topology.subtopologies.values().flat_map(Subtopology::inputs);
     inputs.find(|name| !counts.contains_key(*name))
 }
@@ -183,7 +183,7 @@ fn largest<'a>(topics: impl Iterator<Item = &'a Arc<str>>, counts: &Counts) -> i
 
 /// Returns the partition counts of the input topics before copartitioning. A repartition topic without a fixed count
 /// gets the largest count upstream of it, and is omitted if there is none.
-fn input_counts(topology: &Topology, of_source: impl Fn(&str) -> i32) -> Counts {
+fn input_counts(topology: &Topology, existing: impl Fn(&str) -> Option<i32>) -> Counts {
     let subtopologies: Vec<&Subtopology> = topology.subtopologies.values().collect();
     let mut counts = Counts::new();
     let mut readers = BTreeMap::new();
@@ -192,7 +192,7 @@ fn input_counts(topology: &Topology, of_source: impl Fn(&str) -> i32) -> Counts 
             subtopology
                 .sources
                 .iter()
-                .map(|name| (Arc::clone(name), of_source(name))),
+                .map(|name| (Arc::clone(name), existing(name).unwrap_or(0))),
         );
         for (name, topic) in &subtopology.repartition_sources {
             if topic.partitions > 0 {
@@ -202,6 +202,18 @@ fn input_counts(topology: &Topology, of_source: impl Fn(&str) -> i32) -> Counts 
             }
         }
     }
+    // Kafka takes the first count that it can derive. After a foreign-key join, that can be less than the largest. An
+    // existing topic keeps such a count, so that an application that ran on Kafka needs no reset.
+    let mut kept = Vec::new();
+    for subtopology in &subtopologies {
+        let width = largest(subtopology.inputs(), &counts);
+        for name in &subtopology.repartition_sinks {
+            if width > 0 && existing(name) == Some(width) && readers.remove(name).is_some() {
+                kept.push((Arc::clone(name), width));
+            }
+        }
+    }
+    counts.extend(kept);
     // Counts spread downstream, the largest first, so the first count that reaches a topic is its maximum.
     let widths = subtopologies
         .iter()

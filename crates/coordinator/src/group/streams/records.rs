@@ -255,7 +255,6 @@ macro_rules! fields {
 
 fields! {
     StreamsGroupMetadata { epoch: positive, metadata_hash, is_ready, standby_replicas, shutdown_requester }
-    Topology { epoch, subtopologies }
     Subtopology { sources, repartition_sources, repartition_sinks, changelogs, copartition_groups }
     InternalTopic { partitions, replication_factor, configs }
     StreamsMemberMetadata {
@@ -263,6 +262,17 @@ fields! {
     }
     UserEndpoint { host, port }
     HeldTask { role, since }
+}
+
+impl Field for Topology {
+    fn write(&self, writer: &mut WireWriter) {
+        self.epoch.write(writer);
+        self.subtopologies.write(writer);
+    }
+
+    fn read(reader: &mut WireReader<'_>) -> Result<Self, RecordError> {
+        Ok(Self::new(Field::read(reader)?, Field::read(reader)?))
+    }
 }
 
 impl<T: Field> Field for Option<T> {

@@ -19,6 +19,8 @@ use crate::group::ids::{MAX_STRING_BYTES, clip, fits};
 pub struct Topology {
     pub(super) epoch: i32,
     pub(super) subtopologies: BTreeMap<Arc<str>, Subtopology>,
+    /// The subtopology id by input topic. It is derived from `subtopologies`, and not stored.
+    readers: BTreeMap<Arc<str>, Arc<str>>,
 }
 
 /// A part of a topology whose tasks are assigned independently of the other parts.
@@ -47,13 +49,23 @@ impl Subtopology {
     pub(super) fn inputs(&self) -> impl Iterator<Item = &Arc<str>> {
         self.sources.iter().chain(self.repartition_sources.keys())
     }
-
-    fn reads(&self, topic: &str) -> bool {
-        self.sources.contains(topic) || self.repartition_sources.contains_key(topic)
-    }
 }
 
 impl Topology {
+    pub(super) fn new(epoch: i32, subtopologies: BTreeMap<Arc<str>, Subtopology>) -> Self {
+        let mut readers = BTreeMap::new();
+        for (id, subtopology) in &subtopologies {
+            for topic in subtopology.inputs() {
+                readers.insert(Arc::clone(topic), Arc::clone(id));
+            }
+        }
+        Self {
+            epoch,
+            subtopologies,
+            readers,
+        }
+    }
+
     /// Validates and converts the topology of a joining member. Its strings may have `max_bytes` in total.
     pub(super) fn from_request(
         topology: &request::Topology,
@@ -70,10 +82,7 @@ impl Topology {
                 return invalid(format!("Subtopology {id} occurs twice."));
             }
         }
-        let topology = Self {
-            epoch: topology.epoch,
-            subtopologies,
-        };
+        let topology = Self::new(topology.epoch, subtopologies);
         let mut read = BTreeSet::new();
         let mut inputs = topology.subtopologies.values().flat_map(Subtopology::inputs);
         if let Some(topic) = inputs.find(|topic| !read.insert(Arc::clone(topic))) {
@@ -102,8 +111,7 @@ impl Topology {
 
     /// Returns the id of the subtopology that consumes a topic.
     pub(super) fn reader_of(&self, topic: &str) -> Option<&Arc<str>> {
-        let mut subtopologies = self.subtopologies.iter();
-        subtopologies.find_map(|(id, subtopology)| subtopology.reads(topic).then_some(id))
+        self.readers.get(topic)
     }
 }
 

@@ -96,6 +96,21 @@ fn repartition_topics_take_the_largest_count_upstream() {
 }
 
 #[test]
+fn a_topic_after_a_foreign_key_join_keeps_the_count_that_kafka_gave_it() {
+    let mut last = subtopology("2", &[], &["grouped"], &[]);
+    last.state_changelog_topics = vec![internal("log", 0)];
+    let topology = vec![
+        copartitioned(subtopology("0", &["a"], &["response"], &["request", "grouped"])),
+        copartitioned(subtopology("1", &["b"], &["request"], &["response"])),
+        last,
+    ];
+    let with = |grouped: usize| configure(&[("a", 2), ("b", 4), ("grouped", grouped)], topology.clone());
+    assert_eq!(with(2).1, "log:2 request:4 response:2");
+    assert_eq!(with(4).1, "log:4 request:4 response:2");
+    assert_eq!(with(3), (vec![2], String::new()));
+}
+
+#[test]
 fn copartitioned_topics_get_equal_counts_or_a_status() {
     let topics = [("a", 2), ("b", 3), ("c", 5)];
     let writers = [
