@@ -202,7 +202,7 @@ fn an_unknown_feature_level_stops_the_node_and_names_the_remedy() {
             highest + 1
         )
     );
-    let foreign = known.apply(Offset(7), EPOCH, Some(&finalize("share.version", 1)));
+    let foreign = known.apply(Offset(7), EPOCH, Some(&finalize("future.version", 1)));
     assert!(matches!(foreign, Err(ApplyError::FeatureLevel { known: 0, .. })));
 
     // A node that starts from a snapshot gets the same lineage id.

@@ -396,8 +396,8 @@ impl Controller for Services {
 
     async fn alter_delegation_token(
         &self,
-        _: Request<protocol::grpc::v1::AlterDelegationTokenRequest>,
-    ) -> Result<Response<protocol::grpc::v1::AlterDelegationTokenReply>, Status> {
+        _: Request<AlterDelegationTokenRequest>,
+    ) -> Result<Response<AlterDelegationTokenReply>, Status> {
         Err(Status::unimplemented("not in these tests"))
     }
 

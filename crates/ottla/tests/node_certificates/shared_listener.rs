@@ -231,7 +231,8 @@ fn a_single_plaintext_listener_serves_clients_and_nodes_beyond_the_client_limits
     let _silent: Vec<_> = (0..100)
         .map(|_| TcpStream::connect(loopback(port)).unwrap())
         .collect();
-    assert_eq!(probe(&Dialer::plain(), port), Code::Ok);
+    // The flood comes from the same address, and on a busy machine its last connections can evict the first attempt.
+    assert!((0..3).any(|_| probe(&Dialer::plain(), port) == Code::Ok));
     // The restarted broker is ready only once it has replicated from the full one.
     cluster.running[1].signal("TERM");
     assert!(

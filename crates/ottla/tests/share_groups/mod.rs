@@ -70,9 +70,8 @@ fn sessions_hold_locks_until_their_connection_closes_and_a_reset_takes_effect() 
     let mut restarted = Member::join(&cluster, "a");
     wait_until("the start offset is stored", || {
         assert_eq!(restarted.poll(10), []);
-        cluster
-            .run(&format!("groups describe {GROUP} --output json"))
-            .contains(":10")
+        let rows = cluster.rows(&format!("groups lag {GROUP}"));
+        rows.first().is_some_and(|row| row["lag"] == 0)
     });
     drop(restarted);
     produce_ten(&cluster);

@@ -216,11 +216,10 @@ mod tests {
         assert_eq!(read("n,a=us=2Cer,n=us=2Cer,r=abc"), Ok(("us,er".into(), 12)));
         assert_eq!(read("n,a=,n=user,r=abc,x=1"), Ok(("user".into(), 5)));
         assert_eq!(read("n,a=admin,n=user,r=abc"), Err(ScramError::OtherUser));
-        for unsupported in [
-            "p=tls-unique,,n=user,r=abc",
-            "n,,m=x,n=user,r=abc",
-            "n,,n=user,r=abc,tokenauth=true",
-        ] {
+        let is_token = |text: &str| ClientFirst::read(text.as_bytes()).map(|first| first.is_token);
+        assert_eq!(is_token("n,,n=user,r=abc,tokenauth=true"), Ok(true));
+        assert_eq!(is_token("n,,n=user,r=abc,tokenauth=false"), Ok(false));
+        for unsupported in ["p=tls-unique,,n=user,r=abc", "n,,m=x,n=user,r=abc"] {
             assert!(
                 matches!(read(unsupported), Err(ScramError::Unsupported(_))),
                 "{unsupported}"

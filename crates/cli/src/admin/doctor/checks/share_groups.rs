@@ -44,7 +44,7 @@ fn finding(windows: &[&StalledShareWindow]) -> Option<Finding> {
             format!(
                 "Offset {offset} of {partition} holds up share group {group}. It is {holder}, and its delivery count is {deliveries}."
             ),
-            "If `ottla groups in-flight` keeps showing this offset, check the consumers. Otherwise raise the group's \
+            "If `ottla groups in-flight GROUP` keeps showing this offset, check the consumers. Otherwise raise the group's \
              share.partition.max.record.locks.",
         )
     } else {
