@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use protocol::{ErrorCode, TopicPartition};
 use tokio::sync::Notify;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, sleep_until, timeout_at};
 
 use super::delivery::Delivery;
 use super::group::ResolvedShareSettings;
@@ -103,6 +103,16 @@ pub(crate) async fn fetch(
     settings: &ResolvedShareSettings,
     memory: &ClientMemoryPool,
 ) {
+    if limits.budget.is_spent() {
+        // It can acquire nothing, so it must not take a place in the queues of waiting fetches.
+        if Instant::now() < limits.deadline {
+            session
+                .ended
+                .run_until_cancelled(sleep_until(limits.deadline))
+                .await;
+        }
+        return;
+    }
     let has_minimum = limits.min_bytes > 1;
     let mut registration: Option<WaitRegistration<'_>> = None;
     // Nobody would receive or release what the fetch of a closed or replaced session acquires.

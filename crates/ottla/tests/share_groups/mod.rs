@@ -77,6 +77,8 @@ fn sessions_hold_locks_until_their_connection_closes_and_a_reset_takes_effect() 
     produce_ten(&cluster);
     let (mut a, mut b) = (Member::join(&cluster, "a"), Member::join(&cluster, "b"));
     assert_eq!((a.fetch(4), b.fetch(4)), (vec![(10, 13, 1)], vec![(14, 17, 1)]));
+    b.request.max_bytes = 0;
+    assert_eq!(b.poll(1), []);
     assert_eq!(b.acknowledge(&[(13, 14, ACCEPT)]), ErrorCode::InvalidRecordState);
     assert_eq!(b.acknowledge(&[(15, 14, ACCEPT)]), ErrorCode::InvalidRequest);
     b.request.share_session_epoch += 1;

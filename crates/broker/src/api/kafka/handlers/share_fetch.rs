@@ -89,7 +89,7 @@ fn limits(message: &ShareFetchRequest) -> Result<ShareFetchLimits, ShareError> {
             )));
         }
     };
-    // A fetch that can acquire nothing must not take a place in the queue of waiting fetches.
+    // A fetch that asks for no records only updates its session.
     let wait_ms = if message.max_records > 0 {
         message.max_wait_ms.max(0)
     } else {
@@ -97,7 +97,12 @@ fn limits(message: &ShareFetchRequest) -> Result<ShareFetchLimits, ShareError> {
     };
     Ok(ShareFetchLimits {
         budget: FetchBudget {
-            records: message.max_records.into(),
+            // As in Kafka, the first batch may exceed any size limit but 0.
+            records: if message.max_bytes > 0 {
+                message.max_records.into()
+            } else {
+                0
+            },
             bytes: usize::try_from(message.max_bytes).unwrap_or(0),
             is_exact,
             has_records: false,
