@@ -17,6 +17,9 @@ if [ -z "${OTTLA_BIN:-}" ]; then
   cargo build --quiet --release --locked --package ottla
   OTTLA_BIN=$target/release/ottla
 fi
+kafka=$target/bench/kafka-$(kafka_version bench/kafka/pom.xml)
 tools=$target/bench/kafka-tools-$(kafka_version tests/clients/java/pom.xml)
+fetch_jars bench/kafka/pom.xml "$kafka"
 fetch_jars tests/clients/java/pom.xml "$tools"
-PYTHONPATH=bench PYTHONDONTWRITEBYTECODE=1 exec python3 -m compare.share_groups --ottla "$OTTLA_BIN" --kafka "$tools/libs" "$@"
+PYTHONPATH=bench PYTHONDONTWRITEBYTECODE=1 exec python3 -m compare.share_groups --ottla "$OTTLA_BIN" --kafka "$kafka/libs" \
+  --tools "$tools/libs" "$@"

@@ -27,7 +27,7 @@ class Benchmark:
         self.cluster, self.arguments = cluster, arguments
 
     def tool(self, main: str, *options: object) -> str:
-        java = ["java", "-XX:+UseSerialGC", "-Dorg.slf4j.simpleLogger.defaultLogLevel=error", "-cp", f"{self.arguments.kafka}/*"]
+        java = ["java", "-XX:+UseSerialGC", "-Dorg.slf4j.simpleLogger.defaultLogLevel=error", "-cp", f"{self.arguments.tools}/*"]
         return str(run([*java, main, "--bootstrap-server", self.cluster.bootstrap, *options], timeout=TIMEOUT_SECONDS))
 
     def fill(self, records: int) -> None:
@@ -74,7 +74,8 @@ class Benchmark:
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--ottla", required=True)
-    parser.add_argument("--kafka", required=True, help="the folder of Kafka's jars")
+    parser.add_argument("--kafka", required=True, help="the folder of the Kafka broker's jars")
+    parser.add_argument("--tools", required=True, help="the folder of the jars of Kafka's tools")
     parser.add_argument("--systems", nargs="+", choices=["ottla", "kafka"], default=["ottla", "kafka"])
     parser.add_argument("--rounds", type=int, default=3)
     parser.add_argument("--consumers", type=int, default=6)
