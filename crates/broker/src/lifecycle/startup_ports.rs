@@ -59,11 +59,7 @@ impl StartupHealthServer {
     pub(super) fn client_services(&self, console: Router, listener: &ListenerConfig) -> ClientServices {
         let web = self.pages(Routes::default()).merge(console);
         ClientServices {
-            web: if listener.sasl.is_some() {
-                auth::protect_during_startup(web)
-            } else {
-                web
-            },
+            web: auth::protect_during_startup(web, listener.sasl.is_some()),
             kafka: Arc::new(RejectAllKafkaConnections),
             gate: ConnectionLimiter::new(ConnectionLimits::default()),
             requires_certificate: requires_certificate(listener),
@@ -173,7 +169,7 @@ mod tests {
         early.serve(&client, Some(clients), None).unwrap();
         let (internal_at, client_at) = (internal.address, client.address);
         assert_eq!(probe(internal_at).await, Ok(incarnation));
-        assert_eq!(probe(client_at).await, Err(Code::Unimplemented));
+        assert_eq!(probe(client_at).await, Err(Code::Unavailable));
         let mut scraper = tokio::net::TcpStream::connect(client_at).await.unwrap();
         scraper.write_all(b"GET /metrics HTTP/1.0\r\n\r\n").await.unwrap();
         let mut response = String::new();

@@ -45,15 +45,16 @@ pub(crate) fn authenticated(router: Router, verifier: Arc<CredentialVerifier>) -
     router.layer(from_fn_with_state(authenticator, enter))
 }
 
-/// Protects the HTTP routes of a SASL listener while the broker is opening its logs and cannot check logins yet. No
-/// gRPC service is mounted during that time.
-pub(crate) fn protect_during_startup(router: Router) -> Router {
-    router.layer(from_fn(|request: Request, next: Next| async move {
-        let is_call = request.method() == http::Method::POST && interrupt::is_grpc(request.headers());
-        if is_call || is_open(&request) {
+/// Rejects the requests that a client port cannot serve while the broker is opening its logs: all gRPC calls, and with
+/// `requires_login` also the pages that need one. The status is UNAVAILABLE, so that clients try another broker.
+pub(crate) fn protect_during_startup(router: Router, requires_login: bool) -> Router {
+    router.layer(from_fn(move |request: Request, next: Next| async move {
+        if !interrupt::is_grpc(request.headers()) && (!requires_login || is_open(&request)) {
             return next.run(request).await;
         }
-        let status = Status::unavailable("this broker is still opening its log directories");
+        let status = Status::unavailable(
+            "this broker is still opening its log directories; retry, or use another broker",
+        );
         interrupt::rejection(request.headers(), status)
     }))
 }
