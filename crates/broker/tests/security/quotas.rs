@@ -43,14 +43,16 @@ async fn the_produce_quota_throttles_only_the_client_that_exceeds_it() {
     let cluster = cluster(QuotaKey::ProducerByteRate, 10_000.0).await;
     let mut alice = cluster.client().await;
     assert_eq!(alice.log_in("alice", "secret of alice").await, 0);
+    let started = Instant::now();
     assert_eq!(
         produce(&mut alice, 50_000).await,
         Duration::ZERO,
         "she has had nothing for ten seconds"
     );
     let wait = produce(&mut alice, 54_000).await;
-    // 4,000 bytes above what ten seconds allow.
-    assert!((0.4..0.5).contains(&wait.as_secs_f64()), "{wait:?}");
+    // 4,000 bytes above what ten seconds allow, less what the quota has regained since the first request.
+    let least = Duration::from_millis(400).saturating_sub(started.elapsed());
+    assert!((least..Duration::from_millis(500)).contains(&wait), "{wait:?}");
     let told = Instant::now();
     assert!(alice.is_served().await);
     assert!(told.elapsed() >= wait.mul_f64(0.9), "{:?}", told.elapsed());

@@ -47,6 +47,7 @@ fn confirmed_acknowledgements_survive_the_leader_and_the_coordinator() {
         assert_eq!(next.fetch(10), expected);
         assert_eq!(next.acknowledge(&[(3, 3, ACCEPT)]), ErrorCode::None);
         cluster.start(&[old]);
+        cluster.wait_until_ready(&[old]);
         wait_until("both brokers are in sync", || {
             let isr = |topic| {
                 cluster.rows(&format!("topics describe {topic}"))[0]["isr"]
