@@ -1,8 +1,9 @@
 """Measures the broker CPU time that a share group costs, with kafka-share-consumer-perf-test.
 
 Three brokers hold a topic with three partitions and three replicas. Each round reads it from the start with a new group, in
-`record_limit` mode. The first round of each size warms up the brokers and is not counted. Both systems run with their
-default durability: Ottla syncs acknowledgements to disk before it confirms them, and Kafka does not.
+`record_limit` mode. The first rounds of each size are not counted, because Kafka's JIT compiler needs minutes on a small
+machine. Both systems run with their default durability: Ottla syncs acknowledgements to disk before it confirms them, and
+Kafka does not.
 """
 
 import argparse
@@ -46,8 +47,10 @@ class Benchmark:
         self.tool("kafka.admin.ConfigCommand", "--alter", *entity, "--add-config", "share.auto.offset.reset=earliest")
         options = ["--topic", TOPIC, "--group", group, "--num-records", records, "--threads", self.arguments.consumers]
         options += ["--command-property", f"max.poll.records={per_fetch}", "--command-property", "share.acquire.mode=record_limit"]
+        # The tool's timeout limits the whole run.
+        options += ["--timeout", TIMEOUT_SECONDS * 1000 // 2, "--hide-header"]
         before = self.broker_cpu_seconds()
-        output = self.tool("org.apache.kafka.tools.ShareConsumerPerformance", *options, "--timeout", 60_000, "--hide-header")
+        output = self.tool("org.apache.kafka.tools.ShareConsumerPerformance", *options)
         used = self.broker_cpu_seconds() - before
         # The last columns are the records per second, the records and the milliseconds.
         rate, consumed, _ = (float(column) for column in output.strip().splitlines()[-1].split(",")[-3:])
@@ -60,8 +63,11 @@ class Benchmark:
         self.fill(max(sizes.values()))
         medians = {}
         for per_fetch, records in sizes.items():
-            rounds = [self.consume(per_fetch, records) for _ in range(1 + self.arguments.rounds)][1:]
-            costs, rates = zip(*rounds, strict=True)
+            rounds = []
+            for number in range(1, self.arguments.warm_up_rounds + self.arguments.rounds + 1):
+                rounds.append(self.consume(per_fetch, records))
+                print(f"  round {number}: {rounds[-1][0]:,.0f}", flush=True)
+            costs, rates = zip(*rounds[self.arguments.warm_up_rounds :], strict=True)
             medians[per_fetch] = statistics.median(costs)
             print(
                 f"{self.cluster.name}, {per_fetch} per fetch: {medians[per_fetch]:,.0f} records per broker CPU-second"
@@ -78,6 +84,7 @@ def main() -> None:
     parser.add_argument("--tools", required=True, help="the folder of the jars of Kafka's tools")
     parser.add_argument("--systems", nargs="+", choices=["ottla", "kafka"], default=["ottla", "kafka"])
     parser.add_argument("--rounds", type=int, default=3)
+    parser.add_argument("--warm-up-rounds", type=int, default=8)
     parser.add_argument("--consumers", type=int, default=6)
     parser.add_argument("--record-bytes", type=int, default=100)
     parser.add_argument("--records", type=int, default=5_000_000, help="per round at 500 records per fetch")
