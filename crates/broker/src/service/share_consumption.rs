@@ -225,6 +225,14 @@ impl CallerScopedBrokerService {
             .into_iter()
             .map(|(tp, ranges)| (tp, apply(tp, ranges)))
             .collect();
+        // Renewals have version 0, because they are not stored.
+        let waiting = applied.iter().find_map(|(_, applied)| match applied {
+            Ok(Some((partition, 1..))) => Some(partition),
+            _ => None,
+        });
+        if let Some(partition) = waiting {
+            partition.group.add_waiting_request();
+        }
         if request.epoch == FINAL_EPOCH {
             session.close();
         }

@@ -9,11 +9,16 @@ use parking_lot::Mutex;
 use protocol::features::{DEAD_LETTER_QUEUES, SHARE_VERSION};
 use replication::FetchIsolation;
 use tokio::sync::Notify;
+use tokio::time::timeout;
 
 use super::partition::SharePartition;
 use super::window::DeliveryRules;
+use super::write_batching::WriteBatching;
 use crate::config::BrokerConfig;
 use crate::control_plane::session::MetadataImageStore;
+
+/// How long a write waits for further acknowledgements. Timers round this up to the next millisecond.
+const WRITE_LINGER: Duration = Duration::from_millis(1);
 
 /// A share group's settings in one metadata image.
 #[derive(Debug)]
@@ -86,6 +91,8 @@ pub(crate) struct ShareGroup {
     /// The partitions whose windows must be loaded or stored. Each is listed at most once.
     to_sync: Mutex<Vec<Weak<SharePartition>>>,
     sync_due: Notify,
+    batching: Mutex<WriteBatching>,
+    batch_full: Notify,
     /// Notified when a record starts to wait for the dead-letter topic.
     pub(crate) dead_letters_due: Notify,
 }
@@ -96,6 +103,8 @@ impl ShareGroup {
             settings,
             to_sync: Mutex::default(),
             sync_due: Notify::new(),
+            batching: Mutex::default(),
+            batch_full: Notify::new(),
             dead_letters_due: Notify::new(),
         }
     }
@@ -118,9 +127,26 @@ impl ShareGroup {
         }
     }
 
-    /// Waits until windows must be loaded or stored, and takes their partitions from the queue.
+    /// Counts a request whose acknowledgements have been applied and wait for the next write.
+    pub(crate) fn add_waiting_request(&self) {
+        let mut batching = self.batching.lock();
+        batching.add_request();
+        if batching.is_full() {
+            self.batch_full.notify_waiters();
+        }
+    }
+
+    /// Waits until windows must be loaded or stored, and takes their partitions from the queue. Call it as soon as the
+    /// previous write has ended.
     pub(crate) async fn next_to_sync(&self) -> Vec<Arc<SharePartition>> {
+        self.batching.lock().finish_write();
         self.sync_due.notified().await;
+        let full = self.batch_full.notified();
+        if !self.batching.lock().is_full() {
+            // After a timeout, the write goes ahead with fewer requests.
+            let _ = timeout(WRITE_LINGER, full).await;
+        }
+        self.batching.lock().start_write();
         let queued = std::mem::take(&mut *self.to_sync.lock());
         queued.iter().filter_map(Weak::upgrade).collect()
     }

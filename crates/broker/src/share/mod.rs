@@ -15,6 +15,7 @@ mod partition;
 mod session;
 mod waiters;
 mod window;
+mod write_batching;
 
 use std::collections::HashMap;
 use std::sync::Arc;
