@@ -105,7 +105,7 @@ pub(crate) async fn fetch(
 ) {
     if limits.budget.is_spent() {
         // It can acquire nothing, so it must not take a place in the queues of waiting fetches.
-        if Instant::now() < limits.deadline {
+        if Instant::now() < limits.deadline && !targets.iter().any(ShareFetchTarget::is_urgent) {
             session
                 .ended
                 .run_until_cancelled(sleep_until(limits.deadline))

@@ -13,12 +13,9 @@ use tokio::time::timeout;
 
 use super::partition::SharePartition;
 use super::window::DeliveryRules;
-use super::write_batching::WriteBatching;
+use super::write_batching::{WRITE_LINGER, WriteBatching};
 use crate::config::BrokerConfig;
 use crate::control_plane::session::MetadataImageStore;
-
-/// How long a write waits for further acknowledgements. Timers round this up to the next millisecond.
-const WRITE_LINGER: Duration = Duration::from_millis(1);
 
 /// A share group's settings in one metadata image.
 #[derive(Debug)]
@@ -136,11 +133,16 @@ impl ShareGroup {
         }
     }
 
-    /// Waits until windows must be loaded or stored, and takes their partitions from the queue. Call it as soon as the
-    /// previous write has ended.
+    /// Records that a request to the coordinator has ended after `duration`. Call it before consumers are confirmed.
+    pub(crate) fn finish_write(&self, duration: Duration) {
+        self.batching.lock().finish_write(duration);
+    }
+
+    /// Waits until windows must be loaded or stored, and takes their partitions from the queue.
     pub(crate) async fn next_to_sync(&self) -> Vec<Arc<SharePartition>> {
-        self.batching.lock().finish_write();
-        self.sync_due.notified().await;
+        while self.to_sync.lock().is_empty() {
+            self.sync_due.notified().await;
+        }
         let full = self.batch_full.notified();
         if !self.batching.lock().is_full() {
             // After a timeout, the write goes ahead with fewer requests.

@@ -99,7 +99,7 @@ pub(super) async fn should_try_another(client: &mut AuthenticatedAdminClient) ->
 /// Why a gRPC call failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(super) enum CallError {
-    #[error("the node runs an older release, is still opening its logs, or is not a broker")]
+    #[error("the node runs an older release or is not a broker")]
     Unimplemented,
     #[error("the credentials are missing or wrong")]
     Unauthenticated,

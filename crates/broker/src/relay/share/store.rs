@@ -50,7 +50,9 @@ pub(super) async fn sync_windows(broker: &Arc<BrokerContext>, group: &ShareGroup
         if operations.is_empty() {
             continue;
         }
+        let started = Instant::now();
         let mut results = call_coordinator(broker, group.id(), operations).await.into_iter();
+        group.finish_write(started.elapsed());
         let mut failure = None;
         for (partition, version) in sent {
             if let Err(error) = apply_result(broker, &partition, version, results.next()) {

@@ -97,7 +97,7 @@ fn limits(message: &ShareFetchRequest) -> Result<ShareFetchLimits, ShareError> {
     };
     Ok(ShareFetchLimits {
         budget: FetchBudget {
-            // As in Kafka, the first batch may exceed any size limit but 0.
+            // As in Kafka, the first batch may exceed any positive size limit.
             records: if message.max_bytes > 0 {
                 message.max_records.into()
             } else {
