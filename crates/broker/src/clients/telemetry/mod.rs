@@ -1,7 +1,7 @@
 //! Client telemetry (KIP-714): the metrics that clients push because a subscription asks for them.
 //!
-//! Each broker keeps the latest push of each of its clients in memory. [`registry`] decides who may push when, [`otlp`]
-//! decodes a push, and [`views`] renders the result for `/metrics` and the admin API. This module connects them.
+//! Each broker keeps the latest push of each of its clients in memory. `registry` decides who may push when, [`otlp`]
+//! decodes a push, and `views` renders the result for `/metrics` and the admin API. This module connects them.
 
 pub mod otlp;
 mod registry;
