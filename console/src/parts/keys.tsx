@@ -50,7 +50,8 @@ export function Keys() {
       removeEventListener("ottla-open", asked);
     };
   }, []);
-  const close = (): void => set(undefined);
+  // A dialog's close event is queued, so it can arrive after the other dialog has been requested.
+  const close = (): void => set((now) => (now === open ? undefined : now));
   if (open === "palette") return <Palette close={close} />;
   return open === "help" ? <Help close={close} /> : null;
 }
