@@ -18,6 +18,7 @@ use crate::grpc::v1::SupportedFeature;
 /// | 6 | mirror links, read-only topics, raised leader epochs and the cluster's own range of producer ids |
 /// | 7 | tiered storage and the schema registry |
 /// | 8 | client metrics subscriptions and delegation tokens |
+/// | 9 | the repair of damaged replicas, and the restoration of deleted topics |
 pub const METADATA_VERSION: &str = "metadata.version";
 
 /// The level of `metadata.version` from which the active controller's log entries have sequence numbers, and the
@@ -58,8 +59,15 @@ pub const CLIENT_METRICS: i16 = 8;
 /// The level of `metadata.version` that adds delegation tokens (KIP-48). An older node cannot read their records.
 pub const DELEGATION_TOKENS: i16 = 8;
 
+/// The level of `metadata.version` from which all nodes understand reports of damaged and incomplete replicas. An older
+/// broker would take a damaged range for a gap that compaction left.
+pub const REPLICA_REPAIR: i16 = 9;
+
+/// The level of `metadata.version` from which a deleted topic can be restored. An older broker would remove its replicas.
+pub const TOPIC_UNDELETE: i16 = 9;
+
 /// The level of `metadata.version` that new clusters start with.
-pub const NEWEST_METADATA_VERSION: i16 = DELEGATION_TOKENS;
+pub const NEWEST_METADATA_VERSION: i16 = TOPIC_UNDELETE;
 
 /// The feature that maps a group id with a negative hash to a partition of `__consumer_offsets`. Level 1 uses Kafka's
 /// mapping, and level 0 that of commit b4c8e7f. New clusters start at 1. A cluster that already has the topic keeps its
