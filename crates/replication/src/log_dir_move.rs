@@ -253,6 +253,7 @@ pub(crate) fn settle(current: &Log, future: &Log) -> Result<u64, LogDirMoveError
     {
         future.assign_epoch_start(epoch, begins);
     }
+    future.raise_removed_below(current.removed_below())?;
     let durable = future.flush()?;
     if durable < current.log_end_offset() {
         return Err(LogDirMoveError::Stuck);
@@ -368,6 +369,16 @@ mod tests {
         assert_eq!(future.log_end_offset(), Offset(2));
         settle(&current, &future).expect("settled");
         assert_eq!(all(&future), all(&current));
+    }
+
+    #[test]
+    fn a_moved_log_stores_which_tombstones_it_may_lack() {
+        let directory = TempDir::new().expect("a temporary directory");
+        let current = log(&directory, "t-0");
+        write(&current, 0, "kept");
+        current.raise_removed_below(Offset(1)).expect("stored");
+        settle(&current, &log(&directory, "t-0-future")).expect("settled");
+        assert_eq!(log(&directory, "t-0-future").removed_below(), Offset(1));
     }
 
     /// An older release may have left such a copy: the last epochs match, but the copy has an earlier batch that the

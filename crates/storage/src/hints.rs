@@ -6,7 +6,9 @@
 
 use std::{fs, io, panic, path::Path};
 
-use protocol::{Offset, TopicPartition};
+use protocol::{LeaderEpoch, Offset, TopicPartition};
+
+use crate::Log;
 
 /// The size of sled's cache in bytes. Its default would be a gibibyte.
 const CACHE_BYTES: u64 = 4 << 20;
@@ -26,6 +28,42 @@ pub enum HighWatermarkCacheError {
     /// The damaged store could not be removed.
     #[error("the damaged on-disk high watermark cache cannot be removed: {0}")]
     Remove(#[source] io::Error),
+}
+
+/// A saved high watermark, with the leader epoch of the record before it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct SavedHighWatermark {
+    offset: Offset,
+    /// `None` if that record is deleted, or an earlier version saved the value.
+    epoch: Option<LeaderEpoch>,
+}
+
+impl SavedHighWatermark {
+    /// Describes the high watermark `offset` of `log`.
+    pub fn of(log: &Log, offset: Offset) -> Self {
+        Self {
+            offset,
+            epoch: log.epoch_at(Offset(offset.0 - 1)),
+        }
+    }
+
+    /// Returns the offset, unless `log` was truncated since and has other records below it.
+    pub fn valid_for(self, log: &Log) -> Option<Offset> {
+        let found = Self::of(log, self.offset.min(log.log_end_offset()));
+        (self.epoch.is_none() || self.epoch == found.epoch).then_some(self.offset)
+    }
+
+    fn to_bytes(self) -> Vec<u8> {
+        let epoch = self.epoch.into_iter().flat_map(|epoch| epoch.0.to_be_bytes());
+        self.offset.0.to_be_bytes().into_iter().chain(epoch).collect()
+    }
+
+    fn parse(bytes: &[u8]) -> Option<Self> {
+        let (offset, epoch) = bytes.split_first_chunk()?;
+        let offset = Offset(i64::from_be_bytes(*offset));
+        let epoch = epoch.try_into().ok().map(i32::from_be_bytes).map(LeaderEpoch);
+        (offset >= Offset::ZERO).then_some(Self { offset, epoch })
+    }
 }
 
 /// An on-disk cache of each partition's last known high watermark, which restores it after a restart.
@@ -73,20 +111,22 @@ impl PersistentHighWatermarkCache {
     }
 
     /// The high watermark last noted for a partition.
-    pub fn get(&self, partition: TopicPartition) -> Result<Option<Offset>, HighWatermarkCacheError> {
+    pub fn get(
+        &self,
+        partition: TopicPartition,
+    ) -> Result<Option<SavedHighWatermark>, HighWatermarkCacheError> {
         let value = self.db.get(key(partition))?;
-        let offset = value.and_then(|value| Some(i64::from_be_bytes(value.as_ref().try_into().ok()?)));
-        Ok(offset.filter(|&offset| offset >= 0).map(Offset))
+        Ok(value.and_then(|value| SavedHighWatermark::parse(&value)))
     }
 
     /// Stores high watermarks one at a time. In a batch, sled would keep a copy of a page for each key until the batch
     /// ends.
     pub fn set(
         &self,
-        hints: impl IntoIterator<Item = (TopicPartition, Offset)>,
+        hints: impl IntoIterator<Item = (TopicPartition, SavedHighWatermark)>,
     ) -> Result<(), HighWatermarkCacheError> {
-        for (partition, offset) in hints {
-            self.db.insert(key(partition), &offset.0.to_be_bytes())?;
+        for (partition, saved) in hints {
+            self.db.insert(key(partition), saved.to_bytes())?;
         }
         Ok(())
     }
@@ -126,6 +166,13 @@ mod tests {
 
     use super::*;
 
+    fn saved(offset: i64) -> SavedHighWatermark {
+        SavedHighWatermark {
+            offset: Offset(offset),
+            epoch: Some(LeaderEpoch(3)),
+        }
+    }
+
     fn partition(index: i32) -> TopicPartition {
         TopicPartition::new(
             "AAAAAAAAAAAAAAAAAAAAAQ".parse::<TopicId>().expect("valid"),
@@ -147,14 +194,14 @@ mod tests {
         let path = dir.path().join("hints");
         let store = PersistentHighWatermarkCache::open(&path).expect("open");
         store
-            .set([(partition(0), Offset(7)), (partition(1), Offset(9))])
+            .set([(partition(0), saved(7)), (partition(1), saved(9))])
             .expect("set");
-        store.set([(partition(0), Offset(8))]).expect("set");
+        store.set([(partition(0), saved(8))]).expect("set");
         store.remove(partition(1)).expect("remove");
         store.flush().expect("flush");
         close(store, &path);
         let store = PersistentHighWatermarkCache::open(&path).expect("open again");
-        assert_eq!(store.get(partition(0)).expect("get"), Some(Offset(8)));
+        assert_eq!(store.get(partition(0)).expect("get"), Some(saved(8)));
         assert_eq!(store.get(partition(1)).expect("get"), None);
     }
 
@@ -163,7 +210,7 @@ mod tests {
         let dir = tempfile::tempdir().expect("temp dir");
         let path = dir.path().join("hints");
         let store = PersistentHighWatermarkCache::open(&path).expect("open");
-        store.set([(partition(0), Offset(7))]).expect("set");
+        store.set([(partition(0), saved(7))]).expect("set");
         store.flush().expect("flush");
         close(store, &path);
         for file in fs::read_dir(&path).expect("list") {
@@ -174,7 +221,7 @@ mod tests {
         }
         let store = PersistentHighWatermarkCache::open(&path).expect("recreated");
         assert_eq!(store.get(partition(0)).expect("get"), None);
-        store.set([(partition(0), Offset(1))]).expect("works");
+        store.set([(partition(0), saved(1))]).expect("works");
     }
 
     #[test]
@@ -182,7 +229,7 @@ mod tests {
         let dir = tempfile::tempdir().expect("temp dir");
         let path = dir.path().join("hints");
         let store = PersistentHighWatermarkCache::open(&path).expect("open");
-        store.set([(partition(0), Offset(7))]).expect("set");
+        store.set([(partition(0), saved(7))]).expect("set");
         store.db.insert(FORMAT_KEY, "hints-9").expect("another format");
         store.flush().expect("flush");
         close(store, &path);

@@ -15,7 +15,9 @@ mod checkpoint;
 pub(crate) mod file;
 pub(crate) mod format;
 mod maintenance;
+pub(crate) mod owner;
 pub(crate) mod replay;
+mod segment_replay;
 mod space;
 
 use std::{
@@ -298,7 +300,7 @@ impl Journal {
         if self.must_keep_files() {
             return Ok(false);
         }
-        file::remove_all(&self.dir)?;
+        file::remove_all(&self.dir, self.id)?;
         *space = JournalSpaceAllocator::new();
         Ok(true)
     }

@@ -70,7 +70,13 @@ impl StoppedOttlaBroker {
             if has_journal || !names.iter().any(|name| name == CLEAN_SHUTDOWN_FILE) {
                 reject!(
                     "the broker of {dir} did not stop cleanly, so acknowledged records may be only in its journal. Start it, \
-                     wait until it is ready, and stop it with SIGTERM"
+                     wait until it is ready, and stop it with SIGTERM. If it logs that it keeps a journal, move those files away"
+                );
+            }
+            if let Some(file) = storage::format::checkpoint::find_mismatch(path) {
+                reject!(
+                    "{} differs from its checksummed copy. Start the broker, wait until it is ready, and stop it with SIGTERM",
+                    file.display()
                 );
             }
             broker

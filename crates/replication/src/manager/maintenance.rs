@@ -5,8 +5,11 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use protocol::{Offset, TopicPartition};
-use storage::{CleanupBounds, hints::PersistentHighWatermarkCache};
+use protocol::TopicPartition;
+use storage::{
+    CleanupBounds,
+    hints::{PersistentHighWatermarkCache, SavedHighWatermark},
+};
 use tokio::sync::Notify;
 use tokio::time::MissedTickBehavior;
 use tokio_util::sync::CancellationToken;
@@ -106,7 +109,7 @@ impl ReplicaManager {
     }
 
     /// Returns the high watermarks that have changed since they were last saved.
-    pub(super) fn hint_changes(&self) -> Vec<(TopicPartition, Offset)> {
+    pub(super) fn hint_changes(&self) -> Vec<(TopicPartition, SavedHighWatermark)> {
         let partitions = self.partitions.read();
         let changed = partitions.iter().filter_map(|(&tp, hosted)| match hosted {
             HostedReplica::Online(partition) => Some((tp, partition.take_hint()?)),
@@ -123,10 +126,12 @@ impl ReplicaManager {
         let (manager, changes) = (Arc::clone(self), self.hint_changes());
         self.shared.runtime.spawn(async move {
             let store = manager.hints.clone();
+            // After a crash, the saved values show which records were committed.
+            let flush = !changes.is_empty() && manager.full_directories().is_empty();
             let noted = manager
                 .shared
                 .reads
-                .run(move || write_hints(store.as_deref(), changes, false));
+                .run(move || write_hints(store.as_deref(), changes, flush));
             if noted.await.is_err() {
                 tracing::debug!("high watermarks were not saved: the disk queue is full");
             }
@@ -139,7 +144,7 @@ impl ReplicaManager {
 /// only logged.
 pub(super) fn write_hints(
     store: Option<&PersistentHighWatermarkCache>,
-    changes: Vec<(TopicPartition, Offset)>,
+    changes: Vec<(TopicPartition, SavedHighWatermark)>,
     flush: bool,
 ) {
     let Some(store) = store else {

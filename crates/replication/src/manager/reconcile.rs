@@ -374,7 +374,7 @@ impl ReplicaManager {
                 log = logs.create(tp, &name, home, config.clone())?;
             }
             let remembered = hints.and_then(|hints| match hints.get(tp) {
-                Ok(hint) => hint,
+                Ok(hint) => hint.and_then(|hint| hint.valid_for(&log)),
                 Err(error) => {
                     tracing::debug!(%tp, %error, "cannot read the saved high watermark");
                     None

@@ -92,10 +92,11 @@ impl Partition {
     }
 
     /// Returns the high watermark to save to disk for use after a restart, if it has changed since the last call.
-    pub(crate) fn take_hint(&self) -> Option<Offset> {
+    pub(crate) fn take_hint(&self) -> Option<storage::hints::SavedHighWatermark> {
         let mut core = self.core.lock();
         let high_watermark = core.state.high_watermark();
-        (std::mem::replace(&mut core.hinted, high_watermark) != high_watermark).then_some(high_watermark)
+        (std::mem::replace(&mut core.hinted, high_watermark) != high_watermark)
+            .then(|| storage::hints::SavedHighWatermark::of(&self.log.load(), high_watermark))
     }
 
     /// The replica's offsets.

@@ -24,6 +24,7 @@ use std::{
 
 use protocol::{Offset, PartitionIndex, TopicId, TopicName};
 
+use crate::format::checked_copy::FileAndCopy;
 use crate::fs::durable_file::{read_if_present, write_atomically};
 
 /// The checkpoint file with each log's recovery point: the offset up to which it was flushed, and at which recovery
@@ -35,6 +36,7 @@ pub const LOG_START_OFFSETS: &str = "log-start-offset-checkpoint";
 pub const CLEANER_OFFSETS: &str = "cleaner-offset-checkpoint";
 /// The checkpoint file with the topic ids of the partitions that the other checkpoint files list by name.
 pub const TOPIC_IDS: &str = "topic-id-checkpoint";
+pub(crate) const ALL: [&str; 4] = [RECOVERY_POINTS, LOG_START_OFFSETS, CLEANER_OFFSETS, TOPIC_IDS];
 
 /// The only version of the format, as in Kafka.
 const VERSION: &str = "0";
@@ -123,17 +125,55 @@ fn parse_field<T: FromStr>(field: Option<&str>) -> Option<T> {
 
 /// Reads a file of offsets by partition; `None` when there is no such file.
 pub fn read_offsets(path: &Path) -> Result<Option<OffsetsByPartition>, CheckpointError> {
-    read_by_partition(path, |text| {
-        let offset: i64 = text.parse().ok()?;
-        (offset >= 0).then_some(Offset(offset))
-    })
+    read_by_partition(path, parse_offset)
 }
 
 /// Reads a file of topic ids by partition; `None` when there is no such file.
 pub fn read_topic_ids(path: &Path) -> Result<Option<TopicIdsByPartition>, CheckpointError> {
-    read_by_partition(path, |text| {
-        text.parse().ok().filter(|id: &TopicId| !id.is_zero())
+    read_by_partition(path, parse_topic_id)
+}
+
+pub(crate) fn parse_offset(text: &str) -> Option<Offset> {
+    text.parse().ok().filter(|&offset| offset >= 0).map(Offset)
+}
+
+pub(crate) fn parse_topic_id(text: &str) -> Option<TopicId> {
+    text.parse().ok().filter(|id: &TopicId| !id.is_zero())
+}
+
+/// Reads a file with its checksummed copy, and treats it as empty if neither is usable. If they differ, `merge` gets
+/// each value of the copy and the original's value for the same partition.
+pub(crate) fn read_checked<T>(
+    path: &Path,
+    value: fn(&str) -> Option<T>,
+    merge: fn(T, Option<T>) -> Option<T>,
+) -> BTreeMap<PartitionName, T> {
+    let entries = match FileAndCopy::read(path) {
+        Ok(found) if !found.exists() => return BTreeMap::new(),
+        Ok(found) => found.parse(
+            |text| decode_by_partition(path, text, value).ok(),
+            |copy, mut original| {
+                tracing::warn!(path = %path.display(), "a checkpoint file differs from its checksummed copy; rewriting both");
+                let merged = copy.into_iter().filter_map(|(name, value)| {
+                    let value = merge(value, original.remove(&name))?;
+                    Some((name, value))
+                });
+                merged.collect()
+            },
+        ).ok_or_else(|| format!("{} is malformed", path.display())),
+        Err(error) => Err(error.to_string()),
+    };
+    entries.unwrap_or_else(|error| {
+        tracing::error!(%error, "cannot read a checkpoint file of the log directory; treating it as empty");
+        BTreeMap::new()
     })
+}
+
+/// Returns a checkpoint file of the stopped broker's log directory `dir` that differs from its checksummed copy.
+pub fn find_mismatch(dir: &Path) -> Option<PathBuf> {
+    let differs =
+        |path: &PathBuf| FileAndCopy::read(path).is_ok_and(|found| found.copy.is_some() && found.differ());
+    ALL.iter().map(|file| dir.join(file)).find(differs)
 }
 
 fn read_by_partition<T>(
@@ -151,6 +191,14 @@ fn read_by_partition<T>(
         path: path.to_owned(),
         line: 1,
     })?;
+    decode_by_partition(path, text, value).map(Some)
+}
+
+fn decode_by_partition<T>(
+    path: &Path,
+    text: &str,
+    value: impl Fn(&str) -> Option<T>,
+) -> Result<BTreeMap<PartitionName, T>, CheckpointError> {
     let parse = |line: &str| {
         let mut fields = line.split_ascii_whitespace();
         let topic = TopicName::new(fields.next()?).ok()?;
@@ -163,7 +211,7 @@ fn read_by_partition<T>(
     let count = entries.len();
     let by_partition: BTreeMap<PartitionName, T> = entries.into_iter().collect();
     if by_partition.len() == count {
-        Ok(Some(by_partition))
+        Ok(by_partition)
     } else {
         // A partition appears twice, so one line is wrong, and it is unknown which.
         Err(CheckpointError::Malformed {
@@ -175,10 +223,14 @@ fn read_by_partition<T>(
 
 /// Replaces a file of offsets, or of topic ids, by partition, durably.
 pub fn write_by_partition<T: Display>(path: &Path, entries: &BTreeMap<PartitionName, T>) -> io::Result<()> {
+    write_atomically(path, encode_by_partition(entries).as_bytes())
+}
+
+pub(crate) fn encode_by_partition<T: Display>(entries: &BTreeMap<PartitionName, T>) -> String {
     let lines = entries
         .iter()
         .map(|((topic, partition), value)| format!("{topic} {partition} {value}"));
-    write_atomically(path, encode_lines(lines).as_bytes())
+    encode_lines(lines)
 }
 
 #[cfg(test)]

@@ -18,6 +18,8 @@ use crate::fs::durable_file::{read_if_present, remove_durably};
 pub(super) const MARKER: &str = "clean-shutdown";
 pub(super) const LAST_BOOT: &str = "last-boot";
 const LAST_EPOCH: &str = "last-broker-epoch";
+/// A key in `last-broker-epoch` that earlier versions ignore, and drop when they register.
+const CHECKED_COPIES: &str = "checked.copies";
 
 /// The contents of the clean-shutdown marker.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -85,7 +87,27 @@ pub fn read_last_boot(dir: &Path) -> io::Result<Option<String>> {
 
 /// Records the broker epoch in `dir`.
 pub fn write_last_epoch(dir: &Path, epoch: BrokerEpoch) -> io::Result<()> {
-    store_checked(&dir.join(LAST_EPOCH), &[("broker.epoch", epoch.to_string())])
+    let path = dir.join(LAST_EPOCH);
+    let pairs = [
+        ("broker.epoch", epoch.to_string()),
+        (CHECKED_COPIES, true.to_string()),
+    ];
+    match store_checked(&path, &pairs) {
+        Err(error) if error.kind() == io::ErrorKind::StorageFull && path.exists() => {
+            // Most file systems need no space to overwrite the file's only sector.
+            let text = properties::render_checked(&pairs);
+            let mut file = fs::OpenOptions::new().write(true).open(&path)?;
+            io::Write::write_all(&mut file, text.as_bytes())?;
+            file.set_len(text.len() as u64)?;
+            file.sync_all()
+        }
+        stored => stored,
+    }
+}
+
+/// Whether the version that last registered with `dir` keeps checksummed copies of the checkpoint files.
+pub(crate) fn keeps_checked_copies(dir: &Path) -> io::Result<bool> {
+    Ok(read_if_present(&dir.join(LAST_EPOCH))?.is_some_and(|bytes| load(&bytes, CHECKED_COPIES).is_some()))
 }
 
 /// The broker epoch recorded in `dir`, or `None` if it is missing or unreadable.

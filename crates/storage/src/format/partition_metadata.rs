@@ -54,6 +54,17 @@ pub(crate) fn store_unsynced(dir: &Path, topic_id: TopicId) -> Result<(), Storag
     )
 }
 
+/// Whether two ids differ in at most one character. Random ids never do, so both stand for the same topic.
+pub(crate) fn is_same_topic(a: TopicId, b: TopicId) -> bool {
+    a == b
+        || text(a)
+            .bytes()
+            .zip(text(b).bytes())
+            .filter(|(a, b)| a != b)
+            .count()
+            == 1
+}
+
 fn text(topic_id: TopicId) -> String {
     format!("version: 0\ntopic_id: {topic_id}\n")
 }

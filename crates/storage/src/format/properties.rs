@@ -37,11 +37,16 @@ pub(crate) fn render(pairs: &[(&str, String)]) -> String {
 
 /// Durably replaces the file at `path` with `pairs`, preceded by a version line and followed by a checksum line.
 pub(crate) fn store_checked(path: &Path, pairs: &[(&str, String)]) -> io::Result<()> {
+    write_atomically(path, render_checked(pairs).as_bytes())
+}
+
+/// The text of a properties file that has a version and a checksum.
+pub(crate) fn render_checked(pairs: &[(&str, String)]) -> String {
     let mut body = render(&[("version", VERSION.to_owned())]);
     body += &render(pairs);
     let crc = crc32c::crc32c(body.as_bytes());
     body += &render(&[("crc32c", format!("{crc:08x}"))]);
-    write_atomically(path, body.as_bytes())
+    body
 }
 
 /// Parses a properties file that has a version and a checksum. Returns `None` if it is damaged or has an unknown

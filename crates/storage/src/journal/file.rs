@@ -8,7 +8,7 @@ use std::{
 
 use rustix::fs::{FallocateFlags, OFlags, fallocate, fcntl_getfl, fcntl_setfl};
 
-use super::format::{BLOCK, GroupBuffer, GroupHeader, JournalFileId, JournalId, LIST_SUFFIX};
+use super::format::{BLOCK, GroupBuffer, GroupHeader, JournalFileId, JournalId};
 use super::space::{JournalFileWithSize, MAX_FILE_BYTES};
 use crate::error::StorageError;
 use crate::format::TEMP_SUFFIX;
@@ -146,17 +146,26 @@ pub(super) fn lacks_listed_file(dir: &Path, journal: JournalId) -> Result<bool, 
         .any(|line| exists(line).is_none()))
 }
 
-/// Durably removes all journal files and their lists from `dir`. No log may have a token any more, except deleted ones.
-pub(super) fn remove_all(dir: &Path) -> Result<(), StorageError> {
+/// Durably removes a journal's files from `dir`. No log may have one of its tokens any more, except deleted ones.
+pub(super) fn remove_all(dir: &Path, journal: JournalId) -> Result<(), StorageError> {
     // Deleted logs were not synced, so their directories must not get their old names back.
     disk::sync_dir(dir)?;
-    for entry in disk::list(dir)? {
-        let name = entry.file_name();
-        let name = name.to_string_lossy();
-        let is_list = name.trim_end_matches(TEMP_SUFFIX).ends_with(LIST_SUFFIX);
-        if is_list || JournalFileId::from_file_name(&name).is_some() {
-            disk::remove(&entry.path())?;
-        }
+    for id in list(dir)?.into_iter().filter(|id| id.journal() == journal) {
+        disk::remove(&dir.join(id.file_name()))?;
+    }
+    // A startup keeps files that have no list.
+    disk::sync_dir(dir)?;
+    let list = journal.list_file_name();
+    for name in [format!("{list}{TEMP_SUFFIX}"), list, journal.kept_file_name()] {
+        disk::remove(&dir.join(name))?;
     }
     disk::sync_dir(dir)
+}
+
+/// The files of all journals in `dir`.
+pub(super) fn list(dir: &Path) -> Result<Vec<JournalFileId>, StorageError> {
+    let names = disk::list(dir)?.into_iter().map(|entry| entry.file_name());
+    Ok(names
+        .filter_map(|name| JournalFileId::from_file_name(name.to_str()?))
+        .collect())
 }

@@ -29,7 +29,7 @@ const GROUP_HEADER_LEN: usize = 36;
 /// The position in a group from which the checksum is computed.
 const CHECKED_FROM: usize = 8;
 const FILE_SUFFIX: &str = ".journal";
-pub(crate) const LIST_SUFFIX: &str = ".journal-files";
+const LIST_SUFFIX: &str = ".journal-files";
 const TOKEN_SUFFIX: &str = ".journal-token";
 
 /// The random id of one process's journal. It is the upper half of the ids of its files and of its tokens.
@@ -55,6 +55,11 @@ impl JournalId {
 
     pub(crate) fn token(self, serial: u32) -> JournalToken {
         JournalToken(u64::from(self.0) << 32 | u64::from(serial))
+    }
+
+    /// The name of the empty file which records that a startup could not replay the whole journal.
+    pub(crate) fn kept_file_name(self) -> String {
+        format!("{:08x}.journal-kept", self.0)
     }
 
     /// The name of the file that lists the journal's files, each on a line with its size.
@@ -236,6 +241,15 @@ pub(crate) fn groups(id: JournalFileId, file: &[u8]) -> impl Iterator<Item = Gro
         }
         None
     })
+}
+
+/// The highest sequence number in any group header of the file `id`, even if that group's checksum is wrong.
+pub(crate) fn last_begun(id: JournalFileId, file: &[u8]) -> Option<u64> {
+    let sequences = file.chunks_exact(BLOCK).filter_map(|block| {
+        let mut fields = &block[CHECKED_FROM..];
+        (fields.get_u64() == id.0).then(|| fields.get_u64())
+    });
+    sequences.max()
 }
 
 /// Parses the group at `position`, and also returns its length.

@@ -7,20 +7,20 @@
 //! A torn last group was never acknowledged, and is ignored. A missing file, or a missing group before the last one, is
 //! damage. It is not known whose entries it held, so every log with a token of that journal is marked as having lost records.
 //! Tokens are removed before their journal is, so the same applies to a token whose journal is not in the directory.
+//!
+//! A journal that could not be replayed completely is kept, and every startup tries it again.
 
 use std::{
-    collections::{BTreeMap, HashMap},
-    fs::File,
-    os::unix::fs::FileExt,
+    collections::{BTreeMap, BTreeSet, HashMap},
     path::{Path, PathBuf},
 };
 
 use protocol::Offset;
 
-use super::file;
 use super::format::{self, EntryHeader, JournalFileId, JournalId, JournalToken};
+use super::segment_replay::replay_segment;
+use super::{file, owner};
 use crate::error::StorageError;
-use crate::format::FileKind;
 use crate::fs::{disk, syncfs};
 use crate::log::loss;
 use crate::manager::in_parallel;
@@ -29,8 +29,6 @@ use crate::manager::in_parallel;
 const THREADS: usize = 16;
 /// The number of logs from which one `syncfs` replaces an fdatasync of each.
 const SYNCFS_FROM_LOGS: usize = 128;
-/// The size from which adjacent entries are no longer merged into one write.
-const WRITE_BYTES: usize = 1 << 20;
 
 /// The result of a replay.
 #[derive(Debug, Default)]
@@ -43,13 +41,13 @@ pub(crate) struct ReplayReport {
 
 /// An entry and the place of its batches in the journal.
 #[derive(Clone, Copy, Debug)]
-struct JournalEntryWithPosition {
-    header: EntryHeader,
+pub(super) struct JournalEntryWithPosition {
+    pub(super) header: EntryHeader,
     sequence: u64,
     /// An index into the journal's files.
-    file: u32,
-    at: u32,
-    len: u32,
+    pub(super) file: u32,
+    pub(super) at: u32,
+    pub(super) len: u32,
 }
 
 /// The entries of a journal that are not known to be synced in their segments.
@@ -61,109 +59,188 @@ struct JournalContents {
     missing_groups: u64,
 }
 
-/// Replays and removes the journal in the log directory `dir`, if it has one. `logs` are the directories of all logs
-/// that are not deleted, including strays and future logs. `is_clean` says that they were all closed cleanly.
+/// A log with a token.
+struct Member {
+    log: PathBuf,
+    token: JournalToken,
+    /// Whether the token's own file exists.
+    has_file: bool,
+    /// Whether the log's `journal-owner` file names the token.
+    is_owner: bool,
+    /// Whether the log had given up the token, which came back with a copy of older files.
+    is_stale: bool,
+}
+
+/// What is known about a log directory before the replay.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct ReplayInputs {
+    /// Whether all logs were closed cleanly.
+    pub(crate) is_clean: bool,
+    /// Whether a partition's directory is missing. It may come back with a token.
+    pub(crate) lacks_logs: bool,
+}
+
+/// Replays the journals in the log directory `dir`, and removes those that are no longer needed. `logs` are the
+/// directories of all logs that are not deleted, including strays and future logs.
 pub(crate) fn replay(
     dir: &Path,
     logs: impl Iterator<Item = PathBuf>,
-    is_clean: bool,
+    inputs: ReplayInputs,
 ) -> Result<ReplayReport, StorageError> {
-    let names = disk::list(dir)?.into_iter().map(|entry| entry.file_name());
-    let files: Vec<_> = names
-        .filter_map(|name| JournalFileId::from_file_name(name.to_str()?))
-        .collect();
+    let files = file::list(dir)?;
     let mut report = ReplayReport::default();
-    if files.is_empty() && is_clean {
+    if files.is_empty() && inputs.is_clean {
         return Ok(report);
     }
-    let mut members: BTreeMap<JournalId, Vec<(JournalToken, PathBuf)>> = BTreeMap::new();
+    // A clean shutdown removes every token, except those of logs that were missing when their journal was kept.
+    let is_kept = |journal: JournalId| dir.join(journal.kept_file_name()).exists();
+    let mut journals: BTreeMap<JournalId, Vec<Member>> =
+        files.iter().map(|file| (file.journal(), Vec::new())).collect();
     for log in logs {
-        let tokens = match tokens_in(&log) {
+        let members = match memberships(&log, |journal| inputs.is_clean && !is_kept(journal)) {
             // Nothing can be replayed, and only this log will fail to open.
             Err(_) if files.is_empty() => continue,
             listed => listed?,
         };
-        for token in tokens {
-            members
-                .entry(token.journal())
-                .or_default()
-                .push((token, log.clone()));
+        for member in members {
+            journals.entry(member.token.journal()).or_default().push(member);
         }
     }
-    // There are several journals only if files were copied from elsewhere.
-    for (&journal, members) in &members {
+    // If copies have brought several journals together, it is unknown which is the newest.
+    let is_new = |journal: JournalId| dir.join(journal.list_file_name()).exists() && !is_kept(journal);
+    let new: Vec<_> = journals
+        .keys()
+        .copied()
+        .filter(|&journal| is_new(journal))
+        .collect();
+    for (&journal, members) in &journals {
         let own: Vec<_> = files
             .iter()
             .copied()
             .filter(|file| file.journal() == journal)
             .collect();
-        replay_one(dir, (journal, &own), members, &mut report)?;
-        for_all_then_sync(dir, members, |(token, log), sync| {
-            disk::remove(&log.join(token.file_name()))?;
-            if sync { disk::sync_dir(log) } else { Ok(()) }
-        })?;
-    }
-    if !files.is_empty() || !members.is_empty() {
-        file::remove_all(dir)?;
-        tracing::info!(dir = %dir.display(), bytes = report.bytes, "replayed the journal");
+        if !own.is_empty() || members.iter().any(|member| member.has_file) {
+            let is_last_run = !inputs.is_clean && new == [journal];
+            replay_one(dir, (journal, &own), members, (is_last_run, inputs), &mut report)?;
+        }
     }
     Ok(report)
 }
 
-/// Replays the files of one journal into the logs that have its tokens.
+fn memberships(log: &Path, is_closed: impl Fn(JournalId) -> bool) -> Result<Vec<Member>, StorageError> {
+    let (files, owner) = (tokens_in(log)?, owner::load(log));
+    let tokens: BTreeSet<_> = files
+        .iter()
+        .copied()
+        .chain(owner.map(|owner| owner.token))
+        .collect();
+    let members = tokens.iter().map(|&token| {
+        let (has_file, owner) = (files.contains(&token), owner.filter(|owner| owner.token == token));
+        let is_replaced = tokens
+            .iter()
+            .any(|&other| other.journal() == token.journal() && other > token);
+        Member {
+            log: log.to_owned(),
+            token,
+            has_file,
+            is_owner: owner.is_some(),
+            is_stale: is_replaced
+                || owner.is_some_and(|owner| owner.is_other_topic)
+                || has_file && is_closed(token.journal()),
+        }
+    });
+    Ok(members.collect())
+}
+
+/// Replays the files of one journal into the logs that have its tokens, and removes the tokens.
 fn replay_one(
     dir: &Path,
     (journal, files): (JournalId, &[JournalFileId]),
-    members: &[(JournalToken, PathBuf)],
+    members: &[Member],
+    (is_last_run, inputs): (bool, ReplayInputs),
     report: &mut ReplayReport,
 ) -> Result<(), StorageError> {
     let paths: Vec<_> = files.iter().map(|id| dir.join(id.file_name())).collect();
     let contents = scan(files, &paths)?;
     let lacks_files = files.is_empty() || file::lacks_listed_file(dir, journal)?;
     let is_damaged = lacks_files || contents.missing_groups > 0;
-    if is_damaged {
+    let current = || members.iter().filter(|member| !member.is_stale);
+    // An earlier startup has reported the loss of a log that only waits for its journal to be put back.
+    let is_unreported = |member: &Member| member.has_file || is_last_run;
+    if is_damaged && current().any(is_unreported) {
         tracing::error!(
             dir = %dir.display(), lacks_files, missing_groups = contents.missing_groups, logs = members.len(),
             "the journal is damaged or missing; every log that used it is reported as having lost records"
         );
-        members.iter().try_for_each(|(_, log)| loss::note(log))?;
+        current()
+            .filter(|member| is_unreported(member))
+            .try_for_each(|member| loss::note(&member.log))?;
     }
-    let work: Vec<_> = members
-        .iter()
-        .filter_map(|(token, log)| Some((log.as_path(), &contents.entries.get(token)?[..])))
+    let work: Vec<_> = current()
+        .filter_map(|member| Some((member, &contents.entries.get(&member.token)?[..])))
         .collect();
-    write_and_sync(dir, &paths, &work).or_else(|error| {
+    let fitted = write_and_sync(dir, &paths, &work, is_last_run).or_else(|error| {
         // The error may come from an earlier write-back that has not been reported yet.
         tracing::warn!(dir = %dir.display(), %error, "cannot replay the journal; retrying");
-        write_and_sync(dir, &paths, &work)
+        write_and_sync(dir, &paths, &work, is_last_run)
     })?;
-    for &(log, entries) in &work {
-        report.bytes += entries.iter().map(|entry| u64::from(entry.len)).sum::<u64>();
-        if let Some(last) = entries.last().filter(|_| !is_damaged) {
-            report.synced_below.insert(log.to_owned(), last.header.end);
+    for (&(member, entries), &fits) in work.iter().zip(&fitted) {
+        if fits {
+            report.bytes += entries.iter().map(|entry| u64::from(entry.len)).sum::<u64>();
+            if let Some(last) = entries.last().filter(|_| !is_damaged && is_last_run) {
+                report.synced_below.insert(member.log.clone(), last.header.end);
+            }
+        } else if is_unreported(member) {
+            loss::note(&member.log)?;
         }
+    }
+    // In the last run, an entry without a token belongs to a log that was synced or deleted.
+    let has_unclaimed = work.len() < contents.entries.len() && (!is_last_run || inputs.lacks_logs);
+    let is_kept = is_damaged && !members.is_empty() || has_unclaimed || fitted.contains(&false);
+    if is_kept {
+        disk::create(&dir.join(journal.kept_file_name()))?;
+        disk::sync_dir(dir)?;
+    }
+    for_all_then_sync(dir, members, |member, sync| {
+        if member.is_owner && (member.is_stale || !lacks_files) {
+            owner::remove(&member.log)?;
+        } else if lacks_files && !member.is_stale && !member.is_owner {
+            owner::store(&member.log, member.token)?;
+        }
+        disk::remove(&member.log.join(member.token.file_name()))?;
+        if sync { disk::sync_dir(&member.log) } else { Ok(()) }
+    })?;
+    if !is_kept {
+        file::remove_all(dir, journal)?;
+        tracing::info!(dir = %dir.display(), bytes = report.bytes, "replayed the journal");
+    } else if !paths.is_empty() {
+        tracing::warn!(
+            files = ?paths,
+            "keeping a journal that could not be replayed completely; read it with `ottla dump-log`, and remove the \
+             files if no records are missing"
+        );
     }
     Ok(())
 }
 
 /// Applies `change` to every item. Its second argument says whether it must sync its change, or one `syncfs` follows.
-fn for_all_then_sync<T: Sync>(
+fn for_all_then_sync<T: Sync, R: Send>(
     dir: &Path,
     items: &[T],
-    change: impl Fn(&T, bool) -> Result<(), StorageError> + Sync,
-) -> Result<(), StorageError> {
+    change: impl Fn(&T, bool) -> Result<R, StorageError> + Sync,
+) -> Result<Vec<R>, StorageError> {
     if items.len() < THREADS {
-        return items.iter().try_for_each(|item| change(item, true));
+        return items.iter().map(|item| change(item, true)).collect();
     }
     let directory = disk::open(dir)?;
     let syncs_together = items.len() >= SYNCFS_FROM_LOGS && syncfs::is_dependable(&directory);
-    in_parallel(THREADS, items, |item| change(item, !syncs_together))
+    let results = in_parallel(THREADS, items, |item| change(item, !syncs_together))
         .into_iter()
-        .collect::<Result<(), _>>()?;
+        .collect::<Result<_, _>>()?;
     if syncs_together {
         disk::sync_file_system(&directory, dir)?;
     }
-    Ok(())
+    Ok(results)
 }
 
 /// The tokens in a log's directory.
@@ -177,8 +254,11 @@ pub(crate) fn tokens_in(log: &Path) -> Result<Vec<JournalToken>, StorageError> {
 fn scan(ids: &[JournalFileId], paths: &[PathBuf]) -> Result<JournalContents, StorageError> {
     let mut contents = JournalContents::default();
     let (mut sequences, mut replay_from) = (Vec::new(), 1);
+    let mut last_begun = 0;
     for (index, (&id, path)) in ids.iter().zip(paths).enumerate() {
-        for group in format::groups(id, &file::read(path)?) {
+        let bytes = file::read(path)?;
+        last_begun = format::last_begun(id, &bytes).unwrap_or(0).max(last_begun);
+        for group in format::groups(id, &bytes) {
             replay_from = group.header.replay_from.max(replay_from);
             sequences.push(group.header.sequence);
             for entry in group.entries {
@@ -204,72 +284,25 @@ fn scan(ids: &[JournalFileId], paths: &[PathBuf]) -> Result<JournalContents, Sto
     let span = sequences
         .last()
         .map_or(0, |last| (last - replay_from).saturating_add(1));
-    contents.missing_groups = span - sequences.len() as u64;
+    // A group is begun only after the one before it is synced.
+    contents.missing_groups = span.max(last_begun.saturating_sub(replay_from)) - sequences.len() as u64;
     Ok(contents)
 }
 
+/// Returns for each log whether all of its entries fit it.
 fn write_and_sync(
     dir: &Path,
     paths: &[PathBuf],
-    work: &[(&Path, &[JournalEntryWithPosition])],
-) -> Result<(), StorageError> {
+    work: &[(&Member, &[JournalEntryWithPosition])],
+    is_last_run: bool,
+) -> Result<Vec<bool>, StorageError> {
     let open = |path: &PathBuf| Ok((disk::open(path)?, path.clone()));
     let journal: Vec<_> = paths.iter().map(open).collect::<Result<_, StorageError>>()?;
-    for_all_then_sync(dir, work, |&(log, entries), sync| {
-        entries
-            .chunk_by(|a, b| a.header.segment == b.header.segment)
-            .try_for_each(|entries| replay_segment(&journal, log, entries, sync))
+    for_all_then_sync(dir, work, |&(member, entries), sync| {
+        let mut fits = true;
+        for entries in entries.chunk_by(|a, b| a.header.segment == b.header.segment) {
+            fits &= replay_segment(&journal, &member.log, entries, is_last_run, sync)?;
+        }
+        Ok(fits)
     })
-}
-
-/// Writes `entries`, which all belong to one segment of `log`.
-fn replay_segment(
-    journal: &[(File, PathBuf)],
-    log: &Path,
-    entries: &[JournalEntryWithPosition],
-    sync: bool,
-) -> Result<(), StorageError> {
-    let base = entries[0].header.segment;
-    let path = FileKind::Log.path(log, base);
-    let segment = match disk::open_for_write(&path) {
-        Err(error) if error.is_not_found() => return check_deleted_by_retention(log, base),
-        opened => opened?,
-    };
-    let is_adjacent = |a: &JournalEntryWithPosition, b: &JournalEntryWithPosition| {
-        u64::from(a.header.position) + u64::from(a.len) == u64::from(b.header.position)
-    };
-    let mut bytes = Vec::new();
-    for run in entries.chunk_by(is_adjacent) {
-        let mut position = u64::from(run[0].header.position);
-        if position > segment.metadata().map_err(StorageError::io("stat", &path))?.len() {
-            // The bytes before an entry are synced or in an earlier entry, so they have been lost.
-            loss::note(log)?;
-            break;
-        }
-        for (index, entry) in run.iter().enumerate() {
-            let (file, file_path) = &journal[entry.file as usize];
-            let start = bytes.len();
-            bytes.resize(start + entry.len as usize, 0);
-            file.read_exact_at(&mut bytes[start..], entry.at.into())
-                .map_err(StorageError::io("read", file_path))?;
-            if bytes.len() >= WRITE_BYTES || index + 1 == run.len() {
-                disk::overwrite(&segment, &path, &bytes, position)?;
-                position += bytes.len() as u64;
-                bytes.clear();
-            }
-        }
-    }
-    if sync {
-        disk::sync_data(&segment, &path)?;
-    }
-    Ok(())
-}
-
-/// Handles entries whose segment is missing. Retention always leaves a later segment. Without one, records were lost.
-fn check_deleted_by_retention(log: &Path, base: Offset) -> Result<(), StorageError> {
-    let has_later = disk::list(log)?.iter().any(|entry| {
-        let parsed = entry.file_name().to_str().and_then(FileKind::parse);
-        parsed.is_some_and(|(other, kind)| kind == FileKind::Log && other > base)
-    });
-    if has_later { Ok(()) } else { loss::note(log) }
 }

@@ -18,8 +18,8 @@
 //! The file also records the recovery point of a log that is in no directory checkpoint yet, before its second segment
 //! is created. From then on, a power loss could lose the end of one segment and keep the next.
 //!
-//! Nothing is written if a directory checkpoint is recent enough, so retention on a log flushed long ago needs no
-//! fsync.
+//! A replica also writes the file whenever its log start offset advances, so that the offset travels with its directory.
+//! It keeps a checksummed copy of the file. A standalone log does neither.
 
 use std::{fmt::Write, path::Path};
 
@@ -29,8 +29,8 @@ use protocol::Offset;
 use super::open::OpenOptions;
 use crate::error::StorageError;
 use crate::format::OWN_CHECKPOINT_FILE;
+use crate::format::checked_copy::{self, FileAndCopy};
 use crate::fs::disk;
-use crate::fs::durable_file::read_if_present;
 
 /// The only format version of the `log-checkpoint` file.
 const VERSION: &str = "0";
@@ -75,6 +75,16 @@ struct RecoveryPointAndLogStart {
 }
 
 impl RecoveryPointAndLogStart {
+    /// Returns these verified contents, unless `original` is newer: no flipped bit raises both numbers of a line.
+    fn or_newer(self, original: Self) -> Self {
+        let (own, other) = (self.log_start, original.log_start);
+        if other.offset > own.offset && other.supersedes > own.supersedes {
+            original
+        } else {
+            self
+        }
+    }
+
     fn to_text(self) -> String {
         let mut text = format!("{VERSION}\n");
         for (name, told) in [
@@ -123,6 +133,7 @@ pub(super) struct LogOffsetsCheckpoint {
     /// The log's recovery point as last written to the log directory's shared checkpoint file, lowered by any
     /// truncation since.
     checkpointed: Mutex<Option<Offset>>,
+    is_alone: bool,
 }
 
 impl LogOffsetsCheckpoint {
@@ -130,9 +141,17 @@ impl LogOffsetsCheckpoint {
     /// they override the log directory's.
     pub(super) fn open(dir: &Path, mut options: OpenOptions) -> Result<(Self, OpenOptions), StorageError> {
         let path = dir.join(OWN_CHECKPOINT_FILE);
-        let text = read_if_present(&path).map_err(StorageError::io("read", &path))?;
+        let found = FileAndCopy::read(&path)?;
         let mut checkpointed = options.recovery_point;
-        let content = text.map(|text| RecoveryPointAndLogStart::parse(&String::from_utf8_lossy(&text)));
+        let content = found.exists().then(|| {
+            found.parse(
+                RecoveryPointAndLogStart::parse,
+                RecoveryPointAndLogStart::or_newer,
+            )
+        });
+        if let Some(content) = content.flatten().filter(|_| found.differ() && !options.is_alone) {
+            checked_copy::repair(&path, &content.to_text())?;
+        }
         match content {
             None => {}
             Some(Some(RecoveryPointAndLogStart {
@@ -152,6 +171,7 @@ impl LogOffsetsCheckpoint {
         let opened = Self {
             content: Mutex::new(content.flatten()),
             checkpointed: Mutex::new(checkpointed),
+            is_alone: options.is_alone,
         };
         Ok((opened, options))
     }
@@ -169,6 +189,12 @@ impl LogOffsetsCheckpoint {
         let is_hidden = self.recovery_point_by(Some(end)) != Some(end);
         if trusted.is_some_and(|trusted| trusted > end) || is_hidden {
             self.notify(dir, bounds, bounds)?;
+        } else if !self.is_alone && self.lacks_start(bounds.log_start) {
+            match self.notify(dir, bounds, bounds) {
+                // The log directory's checkpoint has the offset.
+                Err(error) if error.is_exhaustion() => {}
+                written => written?,
+            }
         }
         Ok(())
     }
@@ -217,10 +243,14 @@ impl LogOffsetsCheckpoint {
         self.checkpointed.lock().is_none() && self.content.lock().is_none()
     }
 
-    /// Whether this file would override a log directory checkpoint whose log start offset is `log_start`.
-    pub(super) fn hides_start(&self, log_start: Offset) -> bool {
-        let content = self.content.lock();
-        content.is_some_and(|content| content.log_start.against(Some(log_start)) != log_start)
+    /// Whether the file must be written for the log to start at `log_start` after a restart.
+    pub(super) fn lacks_start(&self, log_start: Offset) -> bool {
+        let stored = self.content.lock().map(|content| content.log_start);
+        if self.is_alone {
+            stored.is_some_and(|stored| stored.against(Some(log_start)) != log_start)
+        } else {
+            stored.map_or(Offset::ZERO, |stored| stored.offset) != log_start
+        }
     }
 
     /// Durably records that the recovery point and log start offset of the log in `dir` change from `until_now` to
@@ -246,7 +276,12 @@ impl LogOffsetsCheckpoint {
             ),
         };
         if earlier != Some(next) {
-            disk::replace_durably(&dir.join(OWN_CHECKPOINT_FILE), next.to_text().as_bytes())?;
+            let path = dir.join(OWN_CHECKPOINT_FILE);
+            if self.is_alone {
+                disk::replace_durably(&path, next.to_text().as_bytes())?;
+            } else {
+                checked_copy::write(&path, &next.to_text())?;
+            }
             *content = Some(next);
         }
         Ok(())
@@ -289,8 +324,8 @@ mod tests {
             .expect("tells");
         own.notify(dir.path(), bounds(70, 20), bounds(80, 20))
             .expect("tells");
-        assert!(own.hides_start(Offset(25)) && own.hides_start(Offset(30)));
-        assert!(!own.hides_start(Offset(20)) && !own.hides_start(Offset(31)));
+        assert!(own.lacks_start(Offset(25)) && own.lacks_start(Offset(30)));
+        assert!(!own.lacks_start(Offset(20)) && !own.lacks_start(Offset(31)));
         let settled = |given| LogOffsetsCheckpoint::open(dir.path(), given).expect("opens").1;
         for (given, settled_as) in [
             ((None, 0), (70, 20)),

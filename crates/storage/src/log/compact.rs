@@ -133,6 +133,14 @@ impl Log {
         self.removals.removed_below()
     }
 
+    /// Durably raises [`Log::removed_below`]. A log must do so before it takes batches from a log that may lack markers
+    /// and tombstones below `offset`.
+    pub fn raise_removed_below(&self, offset: Offset) -> Result<(), StorageError> {
+        let _structure = self.structure.lock();
+        self.check_open()?;
+        self.removals.raise_removed_below(&self.files.dir(), offset)
+    }
+
     /// Rolls if the active segment holds offsets below `offset`, so that they can be compacted.
     pub(crate) fn roll_if_active_below(&self, offset: Offset, now_ms: i64) -> Result<(), StorageError> {
         if self.active().base() < offset {
@@ -204,12 +212,7 @@ impl Log {
         let generation = dirtiness.generation;
         let first = |log: &Self| log.segments.load()[0].base();
         let began_with = first(self);
-        {
-            let _structure = self.structure.lock();
-            self.check_open()?;
-            self.removals
-                .raise_removed_below(&self.files.dir(), dirtiness.removal.removed_below)?;
-        }
+        self.raise_removed_below(dirtiness.removal.removed_below)?;
         let (done, pending) = cleaning::run(self, dirtiness, now_ms, resources).map_err(|error| {
             // An error caused by concurrently deleted files is not a failure of the log.
             let trimmed = || first(self) != began_with;

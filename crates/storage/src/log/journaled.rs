@@ -27,7 +27,7 @@ use super::{Log, LogWriterState};
 use crate::error::StorageError;
 use crate::fs::disk;
 use crate::journal::format::{EntryHeader, GroupBuffer, JournalToken};
-use crate::journal::{Journal, MAX_ENTRY_BYTES};
+use crate::journal::{Journal, MAX_ENTRY_BYTES, owner};
 use crate::segment::SegmentSyncPoint;
 
 /// The average number of journaled bytes after which a log is flushed without waiting for a checkpoint. A larger sync
@@ -276,6 +276,9 @@ impl Log {
             self.note_error(&error);
             return;
         }
+        if let Err(error) = owner::store(&self.files.dir(), token) {
+            self.note_error(&error);
+        }
         writer.directory_dirty = true;
         let active = self.active().base();
         *self.journal.membership.lock() = Some(JournaledLogProgress {
@@ -422,6 +425,7 @@ impl Log {
         }
         self.sync_journaled_locked(flushing)?;
         remove_tokens(&dir, &[token])
+            .and_then(|()| owner::remove(&dir))
             .and_then(|()| disk::sync_open_dir(&directory, &dir))
             .map_err(|error| self.fail(&error))?;
         self.journal.journaled_bytes.store(0, Ordering::Relaxed);

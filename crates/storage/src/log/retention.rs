@@ -9,7 +9,7 @@
 //! 3. Without a lock, [`Log::remove_deleted`] unlinks them later. That is slow for large files, and the thread that
 //!    advances the start may be the one that appends.
 //!
-//! Only the start offset is synced, and only if the directory checkpoint may be too old (see
+//! Only the start offset is synced, before any file is renamed (see
 //! [`LogOffsetsCheckpoint`](super::checkpoint_override::LogOffsetsCheckpoint)). The oldest segments go first, so a crash leaves all or the
 //! newest of the deleted segments. They reappear below the checkpointed start or, if it was not yet written, as records
 //! that are deleted again. A segment's `.log` is removed before its other files, because without its transaction index,
@@ -216,6 +216,13 @@ impl Log {
         let removed = stay.iter().filter(|&&stays| !stays).count();
         let stay = due.into_iter().zip(stay).filter(|(_, stays)| *stays);
         self.deleted.lock().extend(stay.map(|(file, _)| file));
+        // The disk may have been too full for the log start offset until now.
+        if self.own_checkpoint.lacks_start(self.log_start_offset())
+            && self.check_open().is_ok()
+            && let Err(error) = self.checkpoint_log_start()
+        {
+            tracing::warn!(log = %self.files.dir().display(), %error, "cannot persist the log start offset");
+        }
         self.note_pending_work();
         removed
     }
@@ -285,7 +292,7 @@ impl Log {
         if !unlisted.is_empty() {
             self.note_pending_work();
         }
-        if unlisted.is_empty() && !self.own_checkpoint.hides_start(self.log_start_offset()) {
+        if unlisted.is_empty() && !self.own_checkpoint.lacks_start(self.log_start_offset()) {
             return Ok(());
         }
         let (dir, first) = (self.files.dir(), self.segments.load()[0].base());
@@ -294,7 +301,7 @@ impl Log {
             disk::sync_if_present(&self.files.path(FileKind::ProducerSnapshot, first))?;
             disk::sync_dir(&dir)?;
         }
-        if !self.own_checkpoint.covers(first) || self.own_checkpoint.hides_start(self.log_start_offset()) {
+        if !self.own_checkpoint.covers(first) || self.own_checkpoint.lacks_start(self.log_start_offset()) {
             let bounds = self.bounds();
             match self.own_checkpoint.notify(&dir, bounds, bounds) {
                 Err(error) if error.is_exhaustion() => {

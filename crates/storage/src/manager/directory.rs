@@ -20,15 +20,17 @@ use super::{
 };
 use crate::error::StorageError;
 use crate::format::checkpoint::{
-    CLEANER_OFFSETS, CheckpointError, LOG_START_OFFSETS, OffsetsByPartition, PartitionName, RECOVERY_POINTS,
-    TOPIC_IDS, TopicIdsByPartition, read_offsets, read_topic_ids, write_by_partition,
+    self, CLEANER_OFFSETS, LOG_START_OFFSETS, OffsetsByPartition, PartitionName, RECOVERY_POINTS, TOPIC_IDS,
+    TopicIdsByPartition, encode_by_partition, parse_offset, parse_topic_id, read_checked,
 };
 use crate::format::clean_shutdown::{
-    CleanShutdown, forget_last_boot, read_last_boot, read_last_epoch, same_boot, take_marker,
-    write_last_boot, write_last_epoch,
+    CleanShutdown, forget_last_boot, keeps_checked_copies, read_last_boot, read_last_epoch, same_boot,
+    take_marker, write_last_boot, write_last_epoch,
 };
 use crate::format::meta_properties::MetaProperties;
-use crate::format::{meta_properties, partition_metadata};
+use crate::format::{
+    OWN_CHECKPOINT_FILE, REMOVAL_CHECKPOINT_FILE, checked_copy, meta_properties, partition_metadata,
+};
 use crate::fs::durable_file::sync_dir;
 use crate::fs::{disk, syncfs};
 use crate::health::{DirectoryHealth, LogDirHealthChangeNotifier};
@@ -261,9 +263,15 @@ impl DataDirectory {
         let io = |source| StorageError::io("read the shutdown marker of", path)(source);
         let last_boot = read_last_boot(path).map_err(io)?;
         let noted = read_last_epoch(path).map_err(io)?;
-        let clean = take_marker(path).map_err(io)?;
+        // The marker of an earlier run can come back with a copy of the directory.
+        let clean = take_marker(path)
+            .map_err(io)?
+            .filter(|clean| clean.broker_epoch.is_none() || clean.broker_epoch >= noted);
         // Earlier versions recorded the epoch only on a clean shutdown.
         let epoch = noted.max(clean.as_ref().and_then(|clean| clean.broker_epoch));
+        if noted.is_some() && (epoch > noted || !keeps_checked_copies(path).map_err(io)?) {
+            self.discard_outdated_copies()?;
+        }
         *self.epoch.lock() = noted;
         if let Some(epoch) = epoch {
             self.note_epoch(epoch)?;
@@ -425,13 +433,32 @@ impl DataDirectory {
     /// start offsets fall back to the first segment, compacted logs are dirty from there, and a missing replica's topic
     /// id is unknown.
     pub(super) fn read_checkpoints(&self) -> CheckpointedOffsets {
-        let offsets = |file| usable(read_offsets(&self.path.join(file)));
+        // Too high a value in these files would delete records, so the lower one counts.
+        let lower = |file| {
+            read_checked(&self.path.join(file), parse_offset, |copy, original| {
+                original.min(Some(copy))
+            })
+        };
         CheckpointedOffsets {
-            recovery_points: offsets(RECOVERY_POINTS),
-            log_starts: offsets(LOG_START_OFFSETS),
-            first_dirty: offsets(CLEANER_OFFSETS),
-            topic_ids: usable(read_topic_ids(&self.path.join(TOPIC_IDS))),
+            recovery_points: read_checked(&self.path.join(RECOVERY_POINTS), parse_offset, |copy, _| {
+                Some(copy)
+            }),
+            log_starts: lower(LOG_START_OFFSETS),
+            first_dirty: lower(CLEANER_OFFSETS),
+            topic_ids: read_checked(&self.path.join(TOPIC_IDS), parse_topic_id, |copy, _| Some(copy)),
         }
+    }
+
+    /// Removes the checksummed copies of the files that an earlier version has changed.
+    fn discard_outdated_copies(&self) -> Result<(), StorageError> {
+        let listing = self.list()?;
+        let logs = listing.partitions.iter().map(|name| self.partition_dir(name));
+        let logs = logs.chain(listing.suffixed.into_iter().map(|(_, path)| path));
+        logs.flat_map(|log| [log.join(OWN_CHECKPOINT_FILE), log.join(REMOVAL_CHECKPOINT_FILE)])
+            .chain(checkpoint::ALL.map(|file| self.path.join(file)))
+            .try_for_each(|path| {
+                checked_copy::discard_if_outdated(&path).map_err(StorageError::io("check", &path))
+            })
     }
 
     /// Retains the checkpointed offsets of a partition that failed to open.
@@ -549,22 +576,13 @@ impl DataDirectory {
         let mut sorted = BTreeMap::new();
         sorted.extend(lines(next).map(|(name, value)| (name.clone(), value)));
         let path = self.path.join(file);
-        write_by_partition(&path, &sorted).map_err(StorageError::io("write", &path))
+        checked_copy::write(&path, &encode_by_partition(&sorted))
     }
 
     /// Makes renames and creations of partition directories durable.
     pub(super) fn sync(&self) -> Result<(), StorageError> {
         disk::sync_dir(&self.path)
     }
-}
-
-/// The contents of a checkpoint file, or the default if it is unreadable.
-fn usable<T: Default>(read: Result<Option<T>, CheckpointError>) -> T {
-    let read = read.unwrap_or_else(|error| {
-        tracing::error!(%error, "cannot read a checkpoint file of the log directory; treating it as empty");
-        None
-    });
-    read.unwrap_or_default()
 }
 
 fn acquire_lock(dir: &Path) -> Result<File, OpenError> {

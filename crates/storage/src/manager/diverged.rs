@@ -1,4 +1,4 @@
-//! Copies the records that a mirror partition is about to truncate into a stray replica.
+//! Copies the records that a replica is about to truncate into a stray replica.
 
 use std::fs::{self, File};
 use std::io::IoSlice;

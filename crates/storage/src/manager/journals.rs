@@ -57,9 +57,17 @@ impl DataDirectory {
                 .filter(move |(suffix, _)| *suffix == wanted);
             found.map(|(_, path)| path.clone())
         };
+        let lacks_logs = checkpoints.recovery_points.keys().any(|name| {
+            listing.partitions.binary_search(name).is_err()
+                && !listing.was_deleted(name, checkpoints.of(name).topic_id)
+        });
         let run = || {
             let others = suffixed(DirectorySuffix::Stray).chain(suffixed(DirectorySuffix::Future));
-            replay::replay(self.path(), current().chain(others), is_clean)
+            replay::replay(
+                self.path(),
+                current().chain(others),
+                replay::ReplayInputs { is_clean, lacks_logs },
+            )
         };
         let report = match run() {
             Err(StorageError::NoSpace { .. }) => {

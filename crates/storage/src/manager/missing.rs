@@ -22,11 +22,6 @@ impl DataDirectory {
             }
             let offsets = checkpoints.of(name);
             if offsets.recovery_point.is_some() && !listing.was_deleted(name, offsets.topic_id) {
-                tracing::error!(
-                    dir = %self.partition_dir(name).display(),
-                    "the partition's directory is missing, although this broker did not delete it; the replica \
-                     stays offline until it leaves the ISR and ELR"
-                );
                 self.miss(name, offsets);
             } else {
                 // The next partition with this name must not inherit its offsets.
@@ -78,6 +73,28 @@ impl LogManager {
                 self.replicas
                     .write()
                     .claim(partition, ReplicaCopy::Closed(missed));
+            }
+        }
+    }
+
+    /// Logs the missing replicas that were not found in another log directory, as they are after an interrupted move.
+    pub(super) fn report_missing(&self) {
+        for home in &self.directories {
+            for name in home.missing() {
+                if !self
+                    .replicas
+                    .read()
+                    .futures
+                    .values()
+                    .any(|future| future.name == name)
+                    && !home.may_hold(&name)
+                {
+                    tracing::error!(
+                        dir = %home.partition_dir(&name).display(),
+                        "the partition's directory is missing, although this broker did not delete it; the replica \
+                         stays offline until it leaves the ISR and ELR"
+                    );
+                }
             }
         }
     }

@@ -249,6 +249,7 @@ impl LogManager {
                 self.register_future((partition, name, directory), opened, dir, report);
             }
             self.compare_missing_with_others();
+            self.report_missing();
             self.report_contested();
             Ok(())
         })
@@ -365,7 +366,17 @@ impl LogManager {
         let dir = home.partition_dir(name);
         let known = checkpoints.topic_ids.get(name).copied();
         let (topic_id, restored) = match partition_metadata::load(&dir) {
-            Ok(Some(topic_id)) => (topic_id, false),
+            Ok(Some(found)) => match known.filter(|&known| known != found) {
+                Some(known) if partition_metadata::is_same_topic(known, found) => {
+                    restore_identity(
+                        &dir,
+                        known,
+                        "its partition.metadata differs from the checkpoint in one character",
+                    );
+                    (known, false)
+                }
+                _ => (found, false),
+            },
             Ok(None) if fs::remove_dir(&dir).is_ok() => return PartitionLoadResult::Empty,
             unidentified @ (Ok(None) | Err(PartitionMetadataError::Malformed { .. })) => {
                 let reason = unidentified.map_or_else(
@@ -392,7 +403,10 @@ impl LogManager {
             }
         };
         let partition = TopicPartition::new(topic_id, name.1);
-        let offsets = checkpoints.of(name);
+        // The directory may have been replaced by one of another topic with the same name.
+        let offsets = Some(checkpoints.of(name))
+            .filter(|_| known.is_none_or(|known| known == topic_id))
+            .unwrap_or_default();
         let options = OpenOptions {
             recovery_point: offsets.recovery_point,
             log_start_offset: offsets.log_start.unwrap_or(Offset::ZERO),

@@ -56,8 +56,8 @@ pub enum StrayReason {
     /// An operator forced the partition to restart with an empty log (`ottla partitions recover`), so no current
     /// replica has these records. The replica is never restored.
     Superseded,
-    /// A mirror partition was truncated to match its source, and this is a copy of the removed records. It is never
-    /// restored.
+    /// A replica was truncated to match its leader, or a mirror to match its source. This is a copy of the removed
+    /// records. It is never restored.
     Diverged,
 }
 
@@ -103,7 +103,9 @@ impl fmt::Display for StrayReason {
             Self::Damaged => "it was damaged, and the replica was rebuilt",
             Self::MovedAway => "the replica moved to another log directory",
             Self::Superseded => "the partition was recovered with an empty log; no replica has these records",
-            Self::Diverged => "the mirror was truncated to match its source; no replica has these records",
+            Self::Diverged => {
+                "the log was truncated to match its leader or mirror source; no replica has these records"
+            }
         })
     }
 }

@@ -17,6 +17,7 @@ use crate::format::{checkpoint, meta_properties, partition_metadata};
 use crate::log::{AppendOutcome, LeaderAppend, ReadRequest};
 use crate::producers::{AppendOrigin, TransactionVerificationStatus};
 
+mod checkpoints;
 mod claims;
 mod cleaning;
 mod deletion;

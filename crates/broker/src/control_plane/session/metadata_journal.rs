@@ -67,7 +67,26 @@ fn decode(bytes: &[u8]) -> Result<ClusterImage, String> {
         );
         image = folded.map_err(|error| unreadable(error.to_string()))?.image;
     }
+    if has_later_entry(rest) {
+        let offset = image.offset.map_or(-1, Offset::get);
+        return Err(format!(
+            "is damaged after offset {offset}: later entries follow an invalid one"
+        ));
+    }
     Ok(image)
+}
+
+/// Whether the bytes from an invalid frame on end with a valid frame, and so are damaged and not torn.
+fn has_later_entry(rest: &[u8]) -> bool {
+    // A power loss can keep the end of one write and lose an earlier sector of it, which then reads as zeroes.
+    let has_hole = rest.starts_with(&[0; 8]) || rest.chunks_exact(256).any(|chunk| chunk == [0; 256]);
+    let is_last_frame = |mut frame: &[u8]| {
+        frame
+            .first_chunk()
+            .is_some_and(|length| u32::from_be_bytes(*length) as usize + 8 == frame.len())
+            && next_frame::<CommittedEntry>(&mut frame).is_some()
+    };
+    !has_hole && (1..rest.len()).any(|at| is_last_frame(&rest[at..]))
 }
 
 /// Takes the next frame from `rest`; `None` at the end, and at a frame that is torn.
@@ -245,13 +264,13 @@ mod tests {
 
     proptest! {
         #[test]
-        fn a_damaged_file_yields_an_error_or_an_earlier_image(at: prop::sample::Index, flip in 1u8..) {
+        fn a_damaged_file_yields_an_error_or_lacks_only_its_last_entry(at: prop::sample::Index, flip in 1u8..) {
             let (images, entries) = history(3);
             let mut bytes = HEADER.to_vec();
             snapshot_chunks(&images[0]).for_each(|chunk| put_frame(&mut bytes, &chunk));
             entries[1..].iter().for_each(|entry| put_frame(&mut bytes, entry));
             *at.get_mut(&mut bytes) ^= flip;
-            prop_assert!(decode(&bytes).ok().is_none_or(|image| images[..2].contains(&image)));
+            prop_assert!(decode(&bytes).ok().is_none_or(|image| image == images[1]));
         }
     }
 }

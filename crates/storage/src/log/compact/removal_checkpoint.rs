@@ -10,8 +10,7 @@ use protocol::Offset;
 use crate::compaction::removal::PendingTombstoneRemoval;
 use crate::error::StorageError;
 use crate::format::REMOVAL_CHECKPOINT_FILE;
-use crate::fs::disk;
-use crate::fs::durable_file::read_if_present;
+use crate::format::checked_copy::{self, FileAndCopy};
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 struct TombstoneRemovalCheckpointData {
@@ -60,16 +59,22 @@ impl TombstoneRemovalCheckpoint {
     /// Reads the file of the log in `dir`, which ends at `log_end`.
     pub(in crate::log) fn open(dir: &Path, log_end: Offset) -> Result<Self, StorageError> {
         let path = dir.join(REMOVAL_CHECKPOINT_FILE);
-        let bytes = read_if_present(&path).map_err(StorageError::io("read", &path))?;
-        let stored = bytes.map_or_else(TombstoneRemovalCheckpointData::default, |bytes| {
-            // If the file is damaged, any marker may be missing.
-            TombstoneRemovalCheckpointData::parse(&String::from_utf8_lossy(&bytes)).unwrap_or(
-                TombstoneRemovalCheckpointData {
-                    removed_below: log_end,
-                    pending: None,
-                },
-            )
+        let found = FileAndCopy::read(&path)?;
+        // Too high an offset only resets a follower needlessly.
+        let parsed = found.parse(TombstoneRemovalCheckpointData::parse, |copy, original| {
+            TombstoneRemovalCheckpointData {
+                removed_below: copy.removed_below.max(original.removed_below.min(log_end)),
+                ..copy
+            }
         });
+        let stored = parsed.unwrap_or(TombstoneRemovalCheckpointData {
+            // If both files are damaged, any marker may be missing.
+            removed_below: if found.exists() { log_end } else { Offset::ZERO },
+            pending: None,
+        });
+        if found.differ() {
+            checked_copy::repair(&path, &stored.to_text())?;
+        }
         Ok(Self {
             stored: Mutex::new(stored),
             now_ms: Mutex::new(i64::MIN),
@@ -115,7 +120,7 @@ impl TombstoneRemovalCheckpoint {
         let mut after = before;
         change(&mut after);
         if after != before {
-            disk::replace_durably(&dir.join(REMOVAL_CHECKPOINT_FILE), after.to_text().as_bytes())?;
+            checked_copy::write(&dir.join(REMOVAL_CHECKPOINT_FILE), &after.to_text())?;
             *self.stored.lock() = after;
         }
         Ok(())

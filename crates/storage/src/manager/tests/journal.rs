@@ -1,5 +1,6 @@
 //! The write-ahead journal: group commits, what bypasses them, recovery, failures and shutdown.
 
+mod copies;
 mod power_loss;
 
 use std::sync::{atomic::AtomicBool, mpsc};
@@ -282,7 +283,7 @@ fn a_replay_restores_the_segments_and_needs_no_further_recovery() {
 
 #[test]
 fn a_torn_last_group_is_ignored_and_damage_before_it_is_reported() {
-    for (damaged, expected) in [("third", 0), ("second", 2)] {
+    for (damaged, expected) in [("fourth", 0), ("third", 2), ("second", 2)] {
         let fixture = Fixture::new(2);
         assert_eq!(
             fixture.write("second") + fixture.write("third") + fixture.write("fourth"),

@@ -1,0 +1,175 @@
+//! Writes journal entries to one segment, if the segment is in the state that they were written for.
+//!
+//! A copy of a log directory can combine an old journal with newer segments. So entries must continue the batches
+//! before them, and must not replace other valid batches.
+
+use std::{
+    fs::File,
+    os::unix::fs::FileExt,
+    path::{Path, PathBuf},
+};
+
+use protocol::{Offset, batch::BatchHeader};
+
+use super::replay::JournalEntryWithPosition;
+use crate::error::StorageError;
+use crate::format::FileKind;
+use crate::fs::disk;
+use crate::scan::BatchScanner;
+
+/// The size from which adjacent entries are no longer merged into one write.
+const WRITE_BYTES: usize = 1 << 20;
+
+/// Writes `entries`, which all belong to one segment of `log`. Returns `false` if some of them do not fit it.
+/// `is_last_run` says that the journal is that of the process that used the log last.
+pub(super) fn replay_segment(
+    journal: &[(File, PathBuf)],
+    log: &Path,
+    entries: &[JournalEntryWithPosition],
+    is_last_run: bool,
+    sync: bool,
+) -> Result<bool, StorageError> {
+    let base = entries[0].header.segment;
+    let next_base = next_segment(log, base)?;
+    let path = FileKind::Log.path(log, base);
+    let file = match disk::open_for_write(&path) {
+        // Retention always leaves a later segment.
+        Err(error) if error.is_not_found() => return Ok(next_base.is_some()),
+        opened => opened?,
+    };
+    if !is_last_run && next_base.is_some_and(|next| entries.iter().any(|entry| entry.header.end > next)) {
+        return Ok(false);
+    }
+    let segment = ReplayedSegment {
+        file,
+        path,
+        is_last_run,
+    };
+    let fits = segment.write(journal, entries)?;
+    if sync {
+        disk::sync_data(&segment.file, &segment.path)?;
+    }
+    Ok(fits)
+}
+
+fn next_segment(log: &Path, base: Offset) -> Result<Option<Offset>, StorageError> {
+    let files = disk::list(log)?
+        .into_iter()
+        .filter_map(|entry| FileKind::parse(entry.file_name().to_str()?));
+    Ok(files
+        .filter(|&(other, kind)| kind == FileKind::Log && other > base)
+        .map(|(other, _)| other)
+        .min())
+}
+
+struct ReplayedSegment {
+    file: File,
+    path: PathBuf,
+    is_last_run: bool,
+}
+
+impl ReplayedSegment {
+    fn write(
+        &self,
+        journal: &[(File, PathBuf)],
+        entries: &[JournalEntryWithPosition],
+    ) -> Result<bool, StorageError> {
+        let is_adjacent = |a: &JournalEntryWithPosition, b: &JournalEntryWithPosition| {
+            u64::from(a.header.position) + u64::from(a.len) == u64::from(b.header.position)
+        };
+        let mut bytes = Vec::new();
+        // The start of a batch at or before the next write.
+        let mut boundary = 0;
+        for run in entries.chunk_by(is_adjacent) {
+            let mut position = u64::from(run[0].header.position);
+            for (index, entry) in run.iter().enumerate() {
+                let (file, file_path) = &journal[entry.file as usize];
+                let start = bytes.len();
+                bytes.resize(start + entry.len as usize, 0);
+                file.read_exact_at(&mut bytes[start..], entry.at.into())
+                    .map_err(StorageError::io("read", file_path))?;
+                if bytes.len() >= WRITE_BYTES || index + 1 == run.len() {
+                    if !self.fits(boundary, position, &bytes)? {
+                        return Ok(false);
+                    }
+                    disk::overwrite(&self.file, &self.path, &bytes, position)?;
+                    position += bytes.len() as u64;
+                    boundary = position;
+                    bytes.clear();
+                }
+            }
+        }
+        Ok(true)
+    }
+
+    fn fits(&self, boundary: u64, position: u64, batches: &[u8]) -> Result<bool, StorageError> {
+        let len = self
+            .file
+            .metadata()
+            .map_err(StorageError::io("stat", &self.path))?
+            .len();
+        // The bytes before an entry are synced or in an earlier entry.
+        let Some(present) = len.checked_sub(position) else {
+            return Ok(false);
+        };
+        let mut found = vec![0; present.min(batches.len() as u64) as usize];
+        let is_readable = self.file.read_exact_at(&mut found, position).is_ok();
+        if is_readable && found == batches {
+            return Ok(true);
+        }
+        let mut at = 0;
+        while let Ok(batch) = BatchHeader::parse(&batches[at..]) {
+            if at == 0 && !self.continues(boundary, position, len, &batch) {
+                return Ok(false);
+            }
+            let differs =
+                at < found.len() && found.get(at..at + batch.size) != batches.get(at..at + batch.size);
+            if differs
+                && self
+                    .valid_batch(position + at as u64, len)
+                    .is_some_and(|old| self.is_other_batch(&old, &batch))
+            {
+                return Ok(false);
+            }
+            at += batch.size;
+        }
+        Ok(true)
+    }
+
+    /// Whether `batch` can follow the batches between `from` and `position`. Damaged ones prove nothing.
+    fn continues(&self, from: u64, position: u64, len: u64, batch: &BatchHeader) -> bool {
+        let mut scanner = BatchScanner::new(&self.file, from, len);
+        let mut last = None;
+        while scanner.position() < position {
+            let Ok(Some((_, at))) = scanner.next_header() else {
+                return self.is_last_run;
+            };
+            last = Some(at);
+        }
+        last.and_then(|at| self.valid_batch(at, len)).is_none_or(|last| {
+            scanner.position() == position
+                && last.next_offset() <= batch.base_offset
+                && last.leader_epoch <= batch.leader_epoch
+        })
+    }
+
+    fn valid_batch(&self, position: u64, len: u64) -> Option<BatchHeader> {
+        let (header, _) = BatchScanner::new(&self.file, position, len)
+            .next_verified()
+            .ok()??;
+        Some(header)
+    }
+
+    /// Whether the valid batch `old` was written after the journal's `batch`, which has the same position.
+    fn is_other_batch(&self, old: &BatchHeader, batch: &BatchHeader) -> bool {
+        if !self.is_last_run {
+            return true;
+        }
+        // With the same CRC, only the header is torn or damaged. With the same offset and epoch, a power loss has brought
+        // back an append that failed, unless compaction has removed some of the records.
+        let is_compacted =
+            old.record_count <= old.last_offset_delta && old.last_offset_delta == batch.last_offset_delta;
+        old.crc != batch.crc
+            && (old.base_offset > batch.base_offset || old.leader_epoch > batch.leader_epoch || is_compacted)
+    }
+}

@@ -1,0 +1,115 @@
+//! Journals and tokens that were copied, removed or put back.
+
+use super::*;
+
+type SavedFiles = Vec<(PathBuf, Vec<u8>)>;
+
+/// The files in `dir` whose names contain `part`.
+fn save(dir: &Path, part: &str) -> SavedFiles {
+    let paths = names_in(dir)
+        .into_iter()
+        .filter(|name| name.contains(part))
+        .map(|name| dir.join(name));
+    paths
+        .map(|path| (path.clone(), fs::read(path).expect("read")))
+        .collect()
+}
+
+fn remove(files: &SavedFiles) {
+    for (path, _) in files {
+        fs::remove_file(path).expect("remove");
+    }
+}
+
+fn put_back(files: &SavedFiles) {
+    for (path, bytes) in files {
+        fs::write(path, bytes).expect("write");
+    }
+}
+
+/// The first log's second record is only in the journal.
+fn after_power_loss() -> Fixture {
+    let fixture = Fixture::new(2);
+    let synced = fs::metadata(fixture.segment(0)).expect("stat").len();
+    assert_eq!(fixture.write("second"), 0);
+    set_len(&fixture.segment(0), synced);
+    fixture
+}
+
+#[test]
+fn an_old_journal_changes_neither_a_recreated_nor_a_truncated_log() {
+    for is_clean in [true, false] {
+        let fixture = Fixture::new(2);
+        assert_eq!(fixture.write("second"), 0);
+        let segments = [fixture.segment(0), fixture.segment(1)];
+        let old = [fixture.dir.path(), &fixture.logs[0].dir(), &fixture.logs[1].dir()]
+            .map(|dir| save(dir, "journal"))
+            .concat();
+        fixture.manager.delete(fixture.ids[0]).expect("deletes");
+        append(&create(&fixture.manager, partition(0), "t"), "other");
+        fixture.logs[1].truncate_to(Offset(1)).expect("truncates");
+        crate::test_support::lead(&fixture.logs[1], crate::test_support::batch(1, 10), 7);
+        if is_clean {
+            fixture.manager.close(None);
+        }
+        let read = || segments.each_ref().map(|path| fs::read(path).expect("read"));
+        let current = read();
+        put_back(&old);
+        let (dir, manager, _) = fixture.crash();
+        assert_eq!(read(), current);
+        manager.close(None);
+        assert_ne!(ending_with(dir.path(), JOURNAL), 0);
+    }
+}
+
+#[test]
+fn a_journal_that_is_put_back_is_replayed_or_kept() {
+    for was_written in [false, true] {
+        let fixture = after_power_loss();
+        let (id, journal) = (fixture.ids[0], save(fixture.dir.path(), JOURNAL));
+        remove(&journal);
+        let (dir, manager, report) = fixture.crash();
+        assert!(report.damaged.contains(&id));
+        manager.losses_are_known().expect("notes");
+        if was_written {
+            append(&manager.get(id).expect("opens"), "newer");
+        }
+        manager.close(None);
+        drop(manager);
+        put_back(&journal);
+        let (manager, report) = open(dir.path());
+        assert_eq!(report.damaged, []);
+        assert!(contains(
+            &manager.get(id).expect("opens"),
+            if was_written { "newer" } else { "second" }
+        ));
+        assert_eq!(ending_with(dir.path(), JOURNAL) > 0, was_written);
+    }
+}
+
+#[test]
+fn either_the_token_or_the_owner_file_is_enough() {
+    for file in [TOKEN, "journal-owner"] {
+        let fixture = after_power_loss();
+        let id = fixture.ids[0];
+        remove(&save(&fixture.logs[0].dir(), file));
+        let (_dir, manager, _) = fixture.crash();
+        assert!(contains(&manager.get(id).expect("opens"), "second"), "{file}");
+    }
+}
+
+#[test]
+fn the_journal_waits_for_a_missing_partition_directory() {
+    let fixture = after_power_loss();
+    let (id, home, away) = (
+        fixture.ids[0],
+        fixture.logs[0].dir(),
+        fixture.dir.path().join("away"),
+    );
+    fs::rename(&home, &away).expect("move");
+    let (dir, manager, _) = fixture.crash();
+    manager.close(None);
+    drop(manager);
+    fs::rename(&away, &home).expect("move");
+    assert!(contains(&open(dir.path()).0.get(id).expect("opens"), "second"));
+}
