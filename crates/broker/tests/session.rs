@@ -103,6 +103,7 @@ impl Broker {
             may_have_lost_data: true,
             static_flush_messages: None,
             damaged: Vec::new(),
+            may_not_record_epoch: false,
         };
         let timings = SessionTimings {
             heartbeat: Duration::from_millis(50),

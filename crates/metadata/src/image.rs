@@ -255,6 +255,8 @@ pub struct ClusterImage {
     /// The partitions that an operator recovered with an empty log on another broker, each with the leader epoch of its
     /// last such recovery. Their current replicas contain no records from earlier leader epochs.
     pub log_resets: OrdMap<TopicPartition, LeaderEpoch>,
+    /// The partitions whose [`ClusterImage::election`] state is not empty.
+    pub elections: OrdMap<TopicPartition, Arc<crate::ElectionState>>,
     /// Replica counts per log directory, and preferred leader counts per broker.
     pub replica_counts: ReplicaCounts,
     /// The number of partitions in total, without a leader, and not led by their preferred leader.

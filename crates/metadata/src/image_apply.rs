@@ -412,6 +412,9 @@ impl ClusterImage {
         Arc::make_mut(topic)
             .partitions
             .insert(tp.partition, Arc::new(partition));
+        if let Some(election) = &record.election {
+            self.set_election(tp, election);
+        }
         Ok(())
     }
 
@@ -454,6 +457,9 @@ impl ClusterImage {
             self.log_resets.insert(tp, new.leader_epoch);
         }
         *slot = Arc::new(new);
+        if let Some(election) = &record.election {
+            self.set_election(tp, election);
+        }
         Ok(())
     }
 
@@ -470,6 +476,7 @@ impl ClusterImage {
             self.reassigned.remove(&tp);
             self.assignment_origins.remove(&tp);
             self.log_resets.remove(&tp);
+            self.elections.remove(&tp);
         }
         self.topic_ids.remove(&topic.name);
         self.mirrors.remove_topic(id);
@@ -526,6 +533,13 @@ impl ClusterImage {
         }
         let level =
             i16::try_from(*level).map_err(|_| format!("feature {name:?} cannot have level {level}"))?;
+        if name == features::METADATA_VERSION
+            && self.metadata_version() < features::REPLICA_REPAIR
+            && level >= features::REPLICA_REPAIR
+        {
+            // A replica outside the ISR may have missed an unclean election, which lower levels do not record.
+            self.assume_unclean_elections(|partition| partition.isr.len() < partition.replicas.len());
+        }
         if level == 0 {
             self.features.remove(name);
         } else {

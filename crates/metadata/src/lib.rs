@@ -16,6 +16,7 @@ pub mod configs;
 mod delegation_tokens;
 mod deleted_topics;
 pub mod delta;
+mod election_state;
 mod history;
 mod image;
 mod image_apply;
@@ -30,6 +31,7 @@ pub mod tiering;
 pub use assignment_origin::AssignmentOrigin;
 pub use delegation_tokens::DelegationToken;
 pub use deleted_topics::DeletedTopics;
+pub use election_state::ElectionState;
 pub use history::{MetadataLogPosition, QuorumRecoveryHistoryEntry};
 pub use image::{
     BrokerRegistration, ClusterImage, ConfigResource, Endpoint, MetadataLogIdentity, PartitionRegistration,

@@ -155,6 +155,7 @@ pub fn partition_record(tp: TopicPartition, partition: &PartitionRegistration) -
         removing_replicas: raw_ids(&partition.removing),
         origin: None,
         log_reset_epoch: None,
+        election: None,
     }))
 }
 

@@ -65,6 +65,10 @@ pub fn recovered_image(
     }
     let mut image = reader.finish();
     image.mirrors.cancel_truncations();
+    if image.metadata_version() >= protocol::features::REPLICA_REPAIR {
+        // The operator has accepted that the lost entries may have elected other leaders.
+        image.assume_unclean_elections(|partition| partition.replicas.len() > 1);
+    }
     let producer_ids = PRODUCER_IDS_AHEAD + recovery.start.get().rem_euclid(RANDOM_PRODUCER_IDS);
     image.next_producer_id.0 = image.next_producer_id.get().saturating_add(producer_ids);
     image.recoveries.push(recovery);

@@ -139,8 +139,10 @@ fn image_records(image: ClusterImage) -> impl Iterator<Item = MetadataRecord> {
         .into_iter()
         .flat_map(|(_, broker)| records::broker_records(&broker));
     let (origins, resets) = (image.assignment_origins, image.log_resets);
+    let elections = image.elections;
     let topics = image.topics.into_iter().flat_map(move |(id, topic)| {
         let (origins, resets) = (origins.clone(), resets.clone());
+        let elections = elections.clone();
         let created = std::iter::once(records::topic_record(id, &topic.name));
         let partitions = topic
             .partitions
@@ -152,6 +154,7 @@ fn image_records(image: ClusterImage) -> impl Iterator<Item = MetadataRecord> {
                 if let Some(Record::Partition(record)) = &mut made.record {
                     record.origin = origins.get(&tp).map(AssignmentOrigin::to_record);
                     record.log_reset_epoch = resets.get(&tp).map(|epoch| epoch.get());
+                    record.election = elections.get(&tp).map(|state| state.to_record());
                 }
                 made
             });

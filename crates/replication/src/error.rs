@@ -273,6 +273,12 @@ pub enum ReplicationError {
         /// The current log end offset.
         log_end: Offset,
     },
+    /// The follower keeps its records until the controller has compared the replicas' logs.
+    #[error("the leader lacks the records from offset {from} on, which may have been committed")]
+    TruncationRefused {
+        /// The first offset that the leader lacks.
+        from: Offset,
+    },
     /// The batches have an invalid checksum, offset or epoch. They were corrupted in transit or on the leader.
     #[error("the replicated batches are corrupt")]
     Damaged,

@@ -59,7 +59,7 @@ pub use shared::LeadershipLease;
 pub use state::{
     BrokerLookup, EpochLookup, FollowerProgress, FollowerState, IsrState, LeaderState, LogView,
     PartitionAssignment, PartitionEffects, PartitionEventInputs, PartitionState, PendingIsrChange, Role,
-    RoleTransition,
+    RoleTransition, TruncationDecision,
 };
 pub use storage::{
     AbortedTransaction, AppendOrigin, CompactionProgress, OpenTransaction, ProducerEntry, TimestampedOffset,

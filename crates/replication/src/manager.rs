@@ -2,6 +2,7 @@
 //! periodic work.
 
 mod directories;
+mod log_reports;
 mod maintenance;
 mod moves;
 mod reconcile;
@@ -10,7 +11,7 @@ mod unassigned;
 pub use directories::{LogDirectory, ReplicaLogDescription};
 
 use std::collections::{HashMap, HashSet};
-use std::sync::atomic::AtomicBool;
+use std::sync::atomic::{AtomicBool, AtomicUsize};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -65,6 +66,8 @@ pub struct ReplicaManager {
     applying: tokio::sync::Mutex<reconcile::LastAppliedImage>,
     /// Whether high watermarks are currently being saved to their on-disk store.
     saving_hints: AtomicBool,
+    /// Where the next heartbeat continues, if it cannot hold all log reports.
+    next_log_report: AtomicUsize,
     /// Replicas whose log directory is being reported to the controller.
     reporting_directory: Mutex<HashSet<TopicPartition>>,
     /// The replicas, with their log directories, that were assigned to this broker before it restarted. The set is used
@@ -116,6 +119,7 @@ impl ReplicaManager {
             partitions: RwLock::default(),
             applying: tokio::sync::Mutex::default(),
             saving_hints: AtomicBool::new(false),
+            next_log_report: AtomicUsize::new(0),
             reporting_directory: Mutex::default(),
             earlier_assignment: Mutex::default(),
             moves: moves::LogDirMoves::new(directories),

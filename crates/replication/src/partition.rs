@@ -18,6 +18,7 @@ mod append;
 mod cleanup;
 mod delete;
 mod disk_space;
+mod divergence;
 mod lead;
 mod mirror;
 mod read;
@@ -106,6 +107,9 @@ struct PartitionMutableState {
     /// The leader epoch and the offset of the last unscheduled retention check. Such a check runs when a follower
     /// reports a log start offset above the leader's.
     retention_checked: Option<(LeaderEpoch, Offset)>,
+    /// The last epoch and the offsets of the records that were last copied to a stray, so that a retried truncation
+    /// does not copy them again.
+    saved_as_stray: Option<Box<(Option<LeaderEpoch>, std::ops::Range<Offset>)>>,
     /// The assignment that makes this replica the leader once its log agrees with tiered storage.
     awaiting_tier: Option<Box<RoleAssignment>>,
 }
@@ -297,6 +301,7 @@ impl Partition {
                 copying: ThrottleConfig::default(),
                 hinted: remembered.unwrap_or(Offset::ZERO),
                 retention_checked: None,
+                saved_as_stray: None,
                 awaiting_tier: None,
             }),
             listeners: Arc::default(),

@@ -58,6 +58,8 @@ pub(crate) struct SharedReplicaContext {
     /// Replicas that have failed. Some may have been replaced since. A replica is added after it fails and before
     /// watchers are notified.
     pub(crate) failed: Mutex<HashSet<TopicPartition>>,
+    /// The followers that refuse to truncate, each with the epoch of the leader that asked for it.
+    pub(crate) refusals: Mutex<std::collections::BTreeMap<TopicPartition, protocol::LeaderEpoch>>,
     /// The replicas that may have an ISR change to send to the controller again. The next maintenance tick checks them
     /// in addition to its regular share of the partitions.
     pub(crate) retrying: Mutex<HashSet<TopicPartition>>,
@@ -93,6 +95,7 @@ impl SharedReplicaContext {
             directories: OnceLock::new(),
             failures: watch::Sender::default(),
             failed: Mutex::default(),
+            refusals: Mutex::default(),
             retrying: Mutex::default(),
             changes: PartitionChangeLogLimiter::default(),
             started: Instant::now(),

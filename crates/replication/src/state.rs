@@ -10,6 +10,7 @@ mod progress;
 mod removal;
 #[cfg(test)]
 mod tests;
+mod truncation;
 
 use std::time::Duration;
 
@@ -21,6 +22,7 @@ pub use facts::{BrokerLookup, EpochLookup, LogView, PartitionEventInputs};
 pub use isr::{IsrState, PendingIsrChange};
 pub use leader::LeaderState;
 pub use progress::FollowerProgress;
+pub use truncation::TruncationDecision;
 
 use crate::{
     AlterIsr, AlteredPartition, FollowerFetch, FollowerFetchDecision, FollowerStatus, IsrError,

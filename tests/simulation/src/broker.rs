@@ -81,6 +81,8 @@ pub(crate) struct Replica {
     pub(crate) waiting: Vec<Waiting>,
     /// The last append from the leader failed because the disk was full.
     pub(crate) lacks_room: bool,
+    /// The epoch of the last leader for which the replica refused to truncate.
+    pub(crate) refused: Option<LeaderEpoch>,
     /// The partition epoch and `min.insync.replicas` that were applied last.
     applied: Option<(PartitionEpoch, usize)>,
 }
@@ -117,7 +119,7 @@ pub(crate) struct Process {
     /// Directories that have failed since the start.
     offline: Vec<DirectoryId>,
     /// Replicas that could not be opened because their directory is unusable.
-    unopened: BTreeSet<TopicPartition>,
+    pub(crate) unopened: BTreeSet<TopicPartition>,
     /// Directory assignments that the controller has yet to record.
     pub(crate) asking: BTreeMap<TopicPartition, Asking>,
 }
@@ -245,7 +247,7 @@ impl Broker {
                 process.moved.insert(*tp);
             }
         }
-        process.beat(self.id, context);
+        process.beat(self.id, &self.disk, context);
         self.pump(context);
     }
 
@@ -268,7 +270,7 @@ impl Broker {
             process.open_session(self.id, &self.disk, context);
         }
         if now >= process.last_beat + HEARTBEAT {
-            process.beat(self.id, context);
+            process.beat(self.id, &self.disk, context);
         }
         process.ask(self.id, &self.disk, context);
         if now >= process.last_tick + 500 {
@@ -364,7 +366,7 @@ impl Broker {
         process.applied = process.applying.take();
         self.take_roles(context);
         if let Some(process) = &mut self.process {
-            process.beat(self.id, context);
+            process.beat(self.id, &self.disk, context);
             process.begin_applying(self.id, context);
         }
         self.pump(context);
@@ -417,6 +419,7 @@ impl Broker {
                 state: PartitionState::new(me, context.plan.lag_max, view, None),
                 waiting: Vec::new(),
                 lacks_room: false,
+                refused: None,
                 applied: None,
             });
             let resigned = matches!(replica.state.role(), Role::Resigned(_));
@@ -604,7 +607,7 @@ impl Process {
         Some(session.controller)
     }
 
-    fn beat(&mut self, me: Node, context: &mut Context) {
+    fn beat(&mut self, me: Node, disk: &Disk, context: &mut Context) {
         if let Some(session) = self.session.as_ref().filter(|session| session.open) {
             self.last_beat = context.now;
             let applied = self.applied.as_ref().and_then(|applied| applied.image.offset);
@@ -612,7 +615,7 @@ impl Process {
             let failed = self.replicas.iter();
             let failed = failed.filter(|(_, replica)| matches!(replica.state.role(), Role::Failed));
             let failed = failed.map(|(tp, _)| tp).chain(&self.unopened).copied().collect();
-            let beat = Message::Heartbeat(applied, self.offline.clone(), failed);
+            let beat = Message::Heartbeat(applied, self.offline.clone(), failed, self.log_reports(disk));
             context.send(me, session.conn, session.controller, beat);
         }
     }

@@ -12,6 +12,7 @@ use controller::decisions::{
     SessionAction, SessionId, SessionTracker,
 };
 use metadata::{BrokerRegistration, ClusterImage, MetadataLogPosition, configs::NodeDefaults, records};
+use protocol::features::REPLICA_REPAIR;
 use protocol::grpc::v1::{
     AlterPartitionsRequest, AlteredPartition, AssignDirectoriesRequest, MetadataEntry, MetadataRecord,
     Register,
@@ -99,6 +100,7 @@ pub(crate) struct Active {
     pub(crate) compared: Option<Offset>,
     speculative: ClusterImage,
     tracker: SessionTracker,
+    reported_logs: decisions::ReportedLogs,
     balancer: Balancer,
     links: BTreeMap<BrokerId, Link>,
     /// The proposals in flight, in order.
@@ -131,6 +133,7 @@ impl Active {
             committed: image.clone(),
             compared: None,
             speculative: image.clone(),
+            reported_logs: decisions::ReportedLogs::default(),
             tracker: SessionTracker::new(SESSION_TIMEOUT, image, MonotonicTime(now)),
             balancer: Balancer::default(),
             links: BTreeMap::new(),
@@ -335,7 +338,7 @@ impl Active {
         let broker = BrokerId(from);
         match message {
             Message::Register(request) => self.register(broker, conn, request, context),
-            Message::Heartbeat(applied, offline, failed) => {
+            Message::Heartbeat(applied, offline, failed, logs) => {
                 let Some((session, epoch)) = self
                     .links
                     .get(&broker)
@@ -357,6 +360,15 @@ impl Active {
                     Err(_) => return self.end(broker, Ended::Fenced, context),
                 }
                 self.fail((broker, epoch), &offline, &failed, context);
+                if context.plan.seed >= crate::comparing::FIRST_THAT_COMPARES {
+                    let reported = self.reported_logs.update(&self.speculative, broker, epoch, &logs);
+                    let result = if self.speculative.metadata_version() < REPLICA_REPAIR {
+                        crate::reassigning::finalize_level(REPLICA_REPAIR)
+                    } else {
+                        decisions::compare_logs(self.view(), &self.reported_logs, &reported)
+                    };
+                    self.take(result.records, Waiting::Nobody, context);
+                }
                 let fenced = self
                     .committed
                     .brokers

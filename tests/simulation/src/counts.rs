@@ -36,6 +36,8 @@ pub struct Counts {
     pub elections: u64,
     /// Times that a follower truncated records which its leader did not have.
     pub truncations: u64,
+    /// Times that a follower refused to truncate.
+    pub refusals: u64,
     /// Records acknowledged once they were committed (`acks=all`).
     pub acknowledgements: u64,
     /// Records acknowledged by their leaders alone (`acks=1`).
@@ -83,6 +85,7 @@ impl AddAssign for Counts {
         self.crossed_reads += other.crossed_reads;
         self.elections += other.elections;
         self.truncations += other.truncations;
+        self.refusals += other.refusals;
         self.acknowledgements += other.acknowledgements;
         self.acknowledgements_by_leader += other.acknowledgements_by_leader;
         self.duplicates += other.duplicates;
@@ -118,6 +121,7 @@ impl fmt::Display for Counts {
             crossed_reads,
             elections,
             truncations,
+            refusals,
             acknowledgements,
             acknowledgements_by_leader,
             duplicates,
@@ -139,7 +143,7 @@ impl fmt::Display for Counts {
              disks, {directory_failures} failures of directories, {full_disks} full ones), {moves} moves, {settings} \
              settings, {reassignments} reassignments, {balancer_moves} moves by the balancer, {lost_brokers} brokers lost for good, \
              {resignations} resignations, {crossed_reads} reads crossed by a cut, {elections} leaderships, \
-             {truncations} truncations, {acknowledgements} records acknowledged, {acknowledgements_by_leader} by their \
+             {truncations} truncations, {refusals} refused, {acknowledgements} records acknowledged, {acknowledgements_by_leader} by their \
              leaders alone, {duplicates} duplicates recognised, {reads} reads, {deletions} deletions by retention \
              ({emptied_logs} emptied the log), {metadata_lags} metadata lags, {unregistrations} brokers unregistered, \
              {voter_changes} voter changes, {quorum_recoveries} quorum recoveries ({rejected_quorums} rejections \

@@ -46,6 +46,7 @@ mod clients;
 // It includes a broker source file whose unit tests run in the broker crate.
 #[cfg(not(test))]
 pub mod clocks;
+mod comparing;
 mod context;
 mod controller;
 mod counts;

@@ -54,7 +54,12 @@ pub(crate) enum Message {
     /// Broker to controller: opens a session.
     Register(Box<Register>),
     /// The applied metadata offset, the failed directories and the failed replicas.
-    Heartbeat(Offset, Vec<DirectoryId>, Vec<TopicPartition>),
+    Heartbeat(
+        Offset,
+        Vec<DirectoryId>,
+        Vec<TopicPartition>,
+        Vec<protocol::grpc::v1::ReplicaLogReport>,
+    ),
     /// Controller to broker: the session is open.
     Registered(BrokerEpoch, LeaderEpoch),
     /// The response to a heartbeat, which says whether the broker is fenced.

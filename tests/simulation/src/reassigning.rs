@@ -80,9 +80,13 @@ impl World {
 
 /// Finalizes the `metadata.version` that allows reassignments.
 pub(crate) fn finalize() -> ControllerResult<()> {
+    finalize_level(REASSIGNMENT)
+}
+
+pub(crate) fn finalize_level(level: i16) -> ControllerResult<()> {
     let feature = FeatureRecord {
         name: METADATA_VERSION.to_owned(),
-        level: REASSIGNMENT.into(),
+        level: level.into(),
     };
     ControllerResult {
         records: vec![records::record(Record::Feature(feature))],

@@ -2,6 +2,7 @@
 //! network and simulated logs.
 
 use protocol::{BrokerEpoch, BrokerId, ErrorCode, LeaderEpoch, Offset, TopicPartition};
+use replication::TruncationDecision;
 use replication::streams::stream_state::{
     FollowerAppendJob, FollowerPartitionLookup, FollowerReadRequest, FollowerStream, FollowerTruncation,
     FollowerTruncationJob, LeaderAction, LeaderPartitionLookup, LeaderStream, LogOperation,
@@ -488,7 +489,25 @@ impl Broker {
             FollowerTruncation::Truncate { epoch, end_offset } => {
                 let own = epoch.and_then(|epoch| log.epochs.end_offset(epoch, log.end()));
                 let own_end = own.map_or(now.log_start, |(_, end)| end);
-                log.end().min(end_offset).min(own_end)
+                let target = log.end().min(end_offset).min(own_end);
+                let from = epoch.map_or(end_offset, |_| target).max(now.log_start);
+                if from < now.log_end
+                    && epoch != Some(work.leader_epoch)
+                    && let Some(process) = &mut self.process
+                    && let Some(replica) = process.replicas.get_mut(&tp)
+                    && TruncationDecision::of(
+                        &process.image,
+                        tp,
+                        protocol::BrokerId(self.id),
+                        now.last_epoch,
+                        from < replica.state.high_watermark(),
+                    ) == TruncationDecision::Refuse
+                {
+                    context.checker.counts.refusals += u64::from(replica.refused != Some(work.leader_epoch));
+                    replica.refused = Some(work.leader_epoch);
+                    return false;
+                }
+                target
             }
             FollowerTruncation::Restart { log_start } => log_start,
             FollowerTruncation::LeaveElr => unreachable!("the leader's retention check always succeeds"),

@@ -80,6 +80,19 @@ fn seeds_with_operator_commands_keep_all_invariants() {
     assert!(!covered.contains(&0), "{counts}");
 }
 
+/// From 10,000 on, followers may refuse to truncate, and the controller then compares the logs.
+#[test]
+fn seeds_with_log_comparisons_keep_all_invariants() {
+    let mut counts = Counts::default();
+    for seed in 10_000..10_025 {
+        let settings = Settings { seed, mutation: None };
+        let report = run(settings);
+        assert_eq!(report.violation, None, "again: {}", command(settings));
+        counts += report.counts;
+    }
+    assert!(counts.refusals > 0, "{counts}");
+}
+
 /// Asserts that the seed violates `invariant` with the mutation, and no invariant without it.
 fn is_found_by_seed(seed: u64, mutation: Mutation, invariant: &str) {
     let violated = |mutation| first_violation(seed..seed + 1, mutation);

@@ -19,24 +19,24 @@ const FILE: &str = "registering";
 /// controller.
 const LIMIT: usize = 100;
 
-/// Durably adds this process's incarnation id to each log directory, and returns the ids that were already stored
-/// there. Blocking.
-pub(super) fn leave(directories: &[PathBuf], incarnation: IncarnationId) -> io::Result<Vec<DirectoryRuns>> {
-    let leave = |directory: &PathBuf| {
-        let mut runs = read(directory)?;
-        let earlier = runs.clone();
+/// Durably adds this process's incarnation id to a log directory. Returns the ids that were already stored there, and
+/// whether this one was added. Blocking.
+pub(super) fn leave(directory: &Path, incarnation: IncarnationId) -> (DirectoryRuns, bool) {
+    let mut earlier = DirectoryRuns::default();
+    let added = read(directory).and_then(|mut runs| {
+        earlier.incarnations = runs.iter().map(|id| id.to_vec().into()).collect();
         runs.push(incarnation);
-        let surplus = runs.len().saturating_sub(LIMIT);
         let mut lines = Vec::new();
-        for id in &runs[surplus..] {
+        for id in &runs[runs.len().saturating_sub(LIMIT)..] {
             writeln!(lines, "{id}")?;
         }
-        storage::write_atomically(&directory.join(FILE), &lines)?;
-        Ok(DirectoryRuns {
-            incarnations: earlier.iter().map(|id| id.to_vec().into()).collect(),
-        })
-    };
-    directories.iter().map(leave).collect()
+        storage::write_atomically(&directory.join(FILE), &lines)
+    });
+    if let Err(error) = &added {
+        warn!(dir = %directory.display(), %error, "cannot record this broker process's incarnation id in a log \
+            directory; the next start cannot detect a restored backup by its broker epoch");
+    }
+    (earlier, added.is_ok())
 }
 
 /// Removes the incarnation ids that were stored in the log directories during registration, once the broker epoch is
@@ -74,9 +74,9 @@ mod tests {
         let dirs = [dir.path().to_owned()];
         let runs: Vec<_> = (0..3).map(|_| IncarnationId::random()).collect();
         for (earlier, &run) in runs.iter().enumerate() {
-            let told = leave(&dirs, run).unwrap();
+            let (told, _) = leave(dir.path(), run);
             let expected: Vec<_> = runs[..earlier].iter().map(|id| id.to_vec()).collect();
-            assert_eq!(told[0].incarnations, expected);
+            assert_eq!(told.incarnations, expected);
         }
         settle(&dirs, BrokerEpoch(7));
         assert_eq!(read(dir.path()).unwrap(), runs, "the epoch is not noted");
@@ -85,7 +85,7 @@ mod tests {
         assert_eq!(read(dir.path()).unwrap(), []);
 
         for _ in 0..LIMIT + 5 {
-            leave(&dirs, IncarnationId::random()).unwrap();
+            assert!(leave(dir.path(), IncarnationId::random()).1);
         }
         assert_eq!(read(dir.path()).unwrap().len(), LIMIT);
     }

@@ -38,8 +38,10 @@ struct LogDirBrokerEpochState {
     id: DirectoryId,
     epoch: Option<BrokerEpoch>,
     /// The incarnation ids that earlier broker processes wrote to this log directory before they registered with the
-    /// controller. `None` if this process could not write its own id.
-    runs: Option<DirectoryRuns>,
+    /// controller.
+    runs: DirectoryRuns,
+    /// Whether this process could add its own id.
+    has_own_run: bool,
 }
 
 impl LogDirBrokerEpochStates {
@@ -59,14 +61,7 @@ impl LogDirBrokerEpochStates {
         let metadata = Arc::new(MetadataStore::open(&online));
         let (paths, ids): (Vec<PathBuf>, Vec<DirectoryId>) = online.into_iter().unzip();
         let voters = Arc::new(VoterCache::read(&paths));
-        let runs = directory_runs::leave(&paths, incarnation).inspect_err(|error| {
-            warn!(%error, "cannot record this broker process's incarnation id in the log directories; a log \
-                directory restored from a backup may go undetected");
-        });
-        let runs = runs.map_or_else(
-            |_| vec![None; ids.len()],
-            |runs| runs.into_iter().map(Some).collect(),
-        );
+        let runs = paths.iter().map(|path| directory_runs::leave(path, incarnation));
         let known: Vec<_> = logs.directories().into_iter().zip(epochs).collect();
         let epoch_of = |id| {
             known
@@ -77,10 +72,11 @@ impl LogDirBrokerEpochStates {
         let remembered = ids
             .into_iter()
             .zip(runs)
-            .map(|(id, runs)| LogDirBrokerEpochState {
+            .map(|(id, (runs, has_own_run))| LogDirBrokerEpochState {
                 id,
                 epoch: epoch_of(id),
                 runs,
+                has_own_run,
             });
         Self {
             directories: remembered.collect(),
@@ -93,8 +89,7 @@ impl LogDirBrokerEpochStates {
     }
 
     /// The broker epochs under which these log directories were last used, from which the controller detects outdated
-    /// copies. Empty if this process could not write its incarnation id to all of them, since that check would then be
-    /// unreliable.
+    /// copies.
     pub(super) fn epochs_of(&self, ids: &[DirectoryId]) -> Vec<Option<BrokerEpoch>> {
         let states = self.of(ids);
         let states = states.map(|found| found.iter().map(|directory| directory.epoch).collect());
@@ -105,19 +100,19 @@ impl LogDirBrokerEpochStates {
     /// last stored there.
     pub(super) fn runs_of(&self, ids: &[DirectoryId]) -> Vec<DirectoryRuns> {
         let states = self.of(ids);
-        let states = states.map(|found| {
-            found
-                .iter()
-                .filter_map(|directory| directory.runs.clone())
-                .collect()
-        });
+        let states = states.map(|found| found.iter().map(|directory| directory.runs.clone()).collect());
         states.unwrap_or_default()
+    }
+
+    /// Whether a directory could not be written, so that an old broker epoch there proves nothing at the next start.
+    pub(super) fn may_not_record_epoch(&self) -> bool {
+        self.directories.iter().any(|directory| !directory.has_own_run)
     }
 
     fn of(&self, ids: &[DirectoryId]) -> Option<Vec<&LogDirBrokerEpochState>> {
         let find = |id: &DirectoryId| {
             let mut known = self.directories.iter();
-            known.find(|directory| directory.id == *id && directory.runs.is_some())
+            known.find(|directory| directory.id == *id)
         };
         ids.iter().map(find).collect()
     }

@@ -139,6 +139,10 @@ impl MetadataImageListener for ReplicaReconciler {
             .recovered(&self.replicas.failed_replicas(), is_leaderless)
     }
 
+    fn log_reports(&self) -> Vec<protocol::grpc::v1::ReplicaLogReport> {
+        self.replicas.log_reports()
+    }
+
     fn wall_clock_ms(&self) -> i64 {
         clock::wall_ms()
     }

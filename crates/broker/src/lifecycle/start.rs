@@ -259,6 +259,7 @@ impl CoreBrokerComponents {
             rack: config.rack.clone(),
             log_dir_epochs: disks.memory.epochs_of(&log_dirs),
             log_dir_runs: disks.memory.runs_of(&log_dirs),
+            may_not_record_epoch: disks.memory.may_not_record_epoch(),
             log_dirs,
             unusable_log_dirs: disks.logs.unusable_directories(),
             max_replicas: descriptors::raise_limit()

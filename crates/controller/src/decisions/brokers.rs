@@ -17,10 +17,11 @@ use protocol::{
 
 use super::{
     BrokerError, ControllerResult, DecisionContext, RegisterError,
-    absent::is_to_be_replaced,
+    absent::{is_absent, is_to_be_replaced},
     directories::{DirectoryReplicaCounts, moved_to},
     features::check_levels,
     found_directories::{BrokerReportedLogDirs, ReplicaLogDirLocation, placeholder_for, version_of},
+    log_comparison::{last_member_lost_records, needs_comparison_first},
     partition_change::{PartitionChange, partitions_of},
 };
 
@@ -50,7 +51,7 @@ pub struct RegistrationResult {
 /// not the partition has a leader (KIP-858).
 ///
 /// A replica whose acknowledged records were in a lost page cache also leaves the ISR and ELR. So does a damaged
-/// replica, if another registered member can replace it.
+/// replica, if another registered member can replace it. If it was the last member, the replicas' logs are compared.
 ///
 /// A broker whose binary does not support a finalized feature level is rejected, because it would misread the metadata
 /// log.
@@ -107,8 +108,16 @@ pub fn register(
         let cache_gone =
             request.may_have_lost_data && flush_messages(view.image, change.topic(), &flush_defaults) != 1;
         let replaceable = damaged.contains(&tp) && has_other_member(view, partition, id);
+        let is_member = partition.isr.contains(&id) || partition.elr.contains(&id);
+        let change = change.with_state(|state| {
+            if !state.is_comparing {
+                state.incomplete.retain(|&other| other != id);
+            }
+        });
         let change = if begins_again || cache_gone || replaceable {
             change.without_lost(id)
+        } else if is_member && damaged.contains(&tp) && !is_absent(directory) {
+            last_member_lost_records(view, change, id)
         } else {
             change.without(id)
         };
@@ -218,6 +227,11 @@ pub fn unfence(
         if leader.is_some() && !directory.is_some_and(is_to_be_replaced) {
             return None;
         }
+        let change = if needs_comparison_first(view, &change, broker) {
+            change.comparing()
+        } else {
+            change
+        };
         change.record(|id| id == broker || leader == Some(id))
     }));
     Ok(ControllerResult {

@@ -190,7 +190,10 @@ fn elect(
                 return Err(ElectionError::PreferredNotAvailable);
             }
         }
-        ElectionMode::Unclean | ElectionMode::Chosen(_) | ElectionMode::AsConfigured => {
+        ElectionMode::Unclean
+        | ElectionMode::Chosen(_)
+        | ElectionMode::Compared { .. }
+        | ElectionMode::AsConfigured => {
             if partition.leader.is_some() {
                 return Err(ElectionError::NotNeeded);
             }

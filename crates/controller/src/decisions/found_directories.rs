@@ -4,8 +4,8 @@
 //! Each directory records the broker epoch in which it was last used. A directory with an older epoch than the last
 //! registration is a stale copy, such as a backup or a machine snapshot. Three cases look stale but are not:
 //! - *The last process died before it recorded its epoch.* It had written its incarnation id before it registered.
-//! - *The last process ran a version that records no epochs* (commit b4c8e7f, after a rollback). A registration's
-//!   version shows whether its process records them: [`RECORDS_EPOCHS_SUFFIX`].
+//! - *The last process ran a version that records no epochs* (commit b4c8e7f, after a rollback), or had a full disk.
+//!   A registration's version shows whether its process records them: [`RECORDS_EPOCHS_SUFFIX`].
 //! - *The directory was missing at the last registration.* Its partitions' records then hold an [`absent`] placeholder,
 //!   which names the expected epoch.
 
@@ -142,7 +142,7 @@ fn records_epochs(broker: &BrokerRegistration) -> bool {
 
 /// The version string that is stored in the broker's registration.
 pub(super) fn version_of(request: &Register) -> String {
-    let suffix = if reports_epochs(request) {
+    let suffix = if reports_epochs(request) && !request.may_not_record_epoch {
         RECORDS_EPOCHS_SUFFIX
     } else {
         ""

@@ -2,12 +2,13 @@
 //! reassignment (KIP-455), and detects when nothing changes.
 
 use metadata::{
-    AssignmentOrigin, BrokerRegistration, PartitionRegistration,
+    AssignmentOrigin, BrokerRegistration, ElectionState, PartitionRegistration,
     configs::{min_insync_replicas, unclean_leader_election},
     records,
 };
 use protocol::{
     BrokerId, DirectoryId, TopicName, TopicPartition,
+    features::REPLICA_REPAIR,
     grpc::v1::{MetadataRecord, PartitionChangeRecord, metadata_record::Record},
 };
 
@@ -29,6 +30,8 @@ pub(super) enum ElectionMode {
     Chosen(BrokerId),
     /// The preferred leader if it is in the ISR; otherwise the current leader stays.
     Preferred,
+    /// Elect this replica, which the controller chose after comparing the replicas' logs.
+    Compared { leader: BrokerId, is_unclean: bool },
 }
 
 /// A builder for a change to one partition.
@@ -44,6 +47,7 @@ pub(super) struct PartitionChange<'a> {
     /// The broker that is being removed from the ISR. The caller decides the directory of its replica.
     leaving: Option<BrokerId>,
     election: ElectionMode,
+    state: ElectionState,
     /// Who chose the target replicas (an operator or the balancer), if this change records that.
     origin: Option<AssignmentOrigin>,
 }
@@ -62,6 +66,7 @@ impl<'a> PartitionChange<'a> {
             lost: Vec::new(),
             leaving: None,
             election: ElectionMode::AsConfigured,
+            state: view.image.election(tp),
             origin: None,
         })
     }
@@ -104,6 +109,27 @@ impl<'a> PartitionChange<'a> {
     /// Records who chose the target replicas. A different origin is a change even if the replicas stay the same.
     pub(super) fn with_origin(mut self, origin: AssignmentOrigin) -> Self {
         self.origin = Some(origin);
+        self
+    }
+
+    /// Changes the partition's election state.
+    pub(super) fn with_state(mut self, change: impl FnOnce(&mut ElectionState)) -> Self {
+        change(&mut self.state);
+        self
+    }
+
+    /// Leaves the partition without a leader until its replicas' logs have been compared.
+    pub(super) fn comparing(mut self) -> Self {
+        self.state.is_comparing = true;
+        self.new.isr.clear();
+        self
+    }
+
+    /// Records that the broker's replica has lost records.
+    pub(super) fn with_incomplete(mut self, broker: BrokerId) -> Self {
+        if !self.state.incomplete.contains(&broker) {
+            self.state.incomplete.push(broker);
+        }
         self
     }
 
@@ -244,7 +270,7 @@ impl<'a> PartitionChange<'a> {
     }
 
     /// Whether the directory of the broker's replica is online (KIP-858).
-    fn is_directory_online(&self, id: BrokerId) -> bool {
+    pub(super) fn is_directory_online(&self, id: BrokerId) -> bool {
         let directory = self.new.directory_of(id);
         self.view
             .image
@@ -318,6 +344,9 @@ impl<'a> PartitionChange<'a> {
 
     /// Returns the elected leader, and whether the election is unclean.
     fn elect(&self, eligible: impl Fn(BrokerId) -> bool) -> (Option<BrokerId>, bool) {
+        if self.state.is_comparing {
+            return self.elect_while_comparing(eligible);
+        }
         let in_sync = |id: BrokerId| self.new.isr.contains(&id) && eligible(id);
         if self.election == ElectionMode::Preferred
             && let Some(preferred) = self.new.preferred_leader().filter(|&id| in_sync(id))
@@ -345,6 +374,55 @@ impl<'a> PartitionChange<'a> {
         }
     }
 
+    /// Only the comparison's result or an operator ends a comparison, because the ELR itself is in doubt.
+    fn elect_while_comparing(&self, eligible: impl Fn(BrokerId) -> bool) -> (Option<BrokerId>, bool) {
+        let mut candidates = self.new.replicas.iter().copied().filter(|&id| eligible(id));
+        match self.election {
+            ElectionMode::Compared { leader, is_unclean } => {
+                (candidates.find(|&id| id == leader), is_unclean)
+            }
+            ElectionMode::Chosen(leader) => (candidates.find(|&id| id == leader), true),
+            ElectionMode::Unclean => (
+                candidates.min_by_key(|id| self.state.incomplete.contains(id)),
+                true,
+            ),
+            ElectionMode::AsConfigured | ElectionMode::Preferred => (None, false),
+        }
+    }
+
+    /// Returns the election state after this change, if it differs from the recorded one.
+    fn changed_state(&self, unclean: bool) -> Option<ElectionState> {
+        if self.view.image.metadata_version() < REPLICA_REPAIR {
+            return None;
+        }
+        let mut state = self.state.clone();
+        let epoch = Some(self.old.leader_epoch.next());
+        match self.new.leader {
+            Some(_) if unclean => {
+                state = ElectionState {
+                    unclean_epoch: epoch,
+                    ..ElectionState::default()
+                }
+            }
+            Some(leader) if self.old.elr.contains(&leader) || state.is_comparing => {
+                state.unverified_epoch = epoch;
+                if std::mem::take(&mut state.is_comparing) {
+                    state.has_conflict = false;
+                    state.incomplete.retain(|&id| id == leader);
+                } else {
+                    state.compared.clear();
+                }
+            }
+            _ => {}
+        }
+        if self.new.isr.len() == self.new.replicas.len() {
+            state.unverified_epoch = None;
+            state.compared.clear();
+        }
+        state.incomplete.retain(|id| self.new.replicas.contains(id));
+        (state != self.view.image.election(self.tp)).then_some(state)
+    }
+
     /// Computes the ELR (KIP-966). While the ISR is smaller than `min.insync.replicas`, the high watermark cannot
     /// advance, so former ISR and ELR members still have every acknowledged record. With a large enough ISR the high
     /// watermark advances, so the ELR is empty.
@@ -363,9 +441,13 @@ impl<'a> PartitionChange<'a> {
     /// Returns the partition's new state and the metadata record for the change, or `None` if nothing changed. Removing
     /// a replica bumps the leader epoch to fence it.
     fn difference(self, unclean: bool) -> Option<(PartitionRegistration, MetadataRecord)> {
+        let state = self.changed_state(unclean);
         let Self { old, mut new, tp, .. } = self;
         let recorded = self.view.image.assignment_origins.get(&tp);
-        if new == *old && self.origin.as_ref().is_none_or(|origin| Some(origin) == recorded) {
+        if new == *old
+            && state.is_none()
+            && self.origin.as_ref().is_none_or(|origin| Some(origin) == recorded)
+        {
             return None;
         }
         let leaves = old.replicas.iter().any(|id| !new.replicas.contains(id));
@@ -394,6 +476,7 @@ impl<'a> PartitionChange<'a> {
             removing_replicas: changed(&new.removing, &old.removing),
             directories: directories.iter().map(|id| id.to_vec().into()).collect(),
             unclean,
+            election: state.as_ref().map(ElectionState::to_record),
             origin: self.origin.as_ref().map(AssignmentOrigin::to_record),
         };
         Some((new, records::record(Record::PartitionChange(change))))

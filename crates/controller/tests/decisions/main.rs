@@ -13,6 +13,7 @@ mod guard_rails;
 mod healing;
 mod histories;
 mod lockout;
+mod log_comparison;
 mod lost_and_found;
 mod mirrors;
 mod placement;

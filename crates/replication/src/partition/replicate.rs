@@ -156,7 +156,7 @@ impl Partition {
         high_watermark: Offset,
         after: &mut ActionsAfterUnlock,
     ) -> Result<(), ReplicationError> {
-        {
+        let removed_below = {
             let core = self.core.lock();
             core.state.check_follows(epoch)?;
             if core.end != previous {
@@ -165,6 +165,11 @@ impl Partition {
                     log_end: core.end,
                 });
             }
+            core.state.removal_bounds().removed_below
+        };
+        if previous < removed_below && self.log.load().removed_below() < removed_below {
+            let raised = self.log.load().raise_removed_below(removed_below);
+            raised.map_err(|error| self.replica_error(&error.into()))?;
         }
         let appends = !batches.is_empty();
         let appended = if appends {
@@ -271,16 +276,7 @@ impl Partition {
             .strand
             .run(move || {
                 partition.check_position(validated)?;
-                partition.cut(leader_epoch, |end, start| {
-                    let (epoch, leader_end) = diverged;
-                    let own_end =
-                        match epoch.and_then(|epoch| partition.log.load().end_offset_for_epoch(epoch)) {
-                            Some((_, own_end)) => own_end,
-                            // This log has no epoch as old as the leader's, so no record can match.
-                            None => start,
-                        };
-                    end.min(leader_end).min(own_end)
-                })
+                partition.cut(leader_epoch, diverged)
             })
             .await;
         cut.map_err(|_| ReplicationError::Busy)?
@@ -363,12 +359,12 @@ impl Partition {
         }
     }
 
-    /// Truncates to the offset that `target` computes from the log's end and start offsets. Runs on the partition's
-    /// serial executor.
+    /// Truncates to where the log diverges from the leader's, in which `epoch` ends at `leader_end`. Runs on the
+    /// partition's serial executor.
     fn cut(
         &self,
         leader_epoch: LeaderEpoch,
-        target: impl FnOnce(Offset, Offset) -> Offset,
+        (epoch, leader_end): (Option<LeaderEpoch>, Offset),
     ) -> Result<LogPosition, ReplicationError> {
         let start = self.log.load().log_start_offset();
         let (end, high_watermark) = {
@@ -376,8 +372,20 @@ impl Partition {
             core.state.check_follows(leader_epoch)?;
             (core.end, core.state.high_watermark())
         };
-        let target = target(end, start);
         let log = self.log();
+        // If this log has no epoch as old as the leader's, no record can match.
+        let own_end = epoch
+            .and_then(|epoch| log.end_offset_for_epoch(epoch))
+            .map_or(start, |(_, own_end)| own_end);
+        let target = end.min(leader_end).min(own_end);
+        let leader_lacks_from = match epoch {
+            // The leader resets a follower only after it has found that log to be a prefix of its own.
+            Some(epoch) if epoch == leader_epoch => end,
+            Some(_) => target,
+            // This is the leader's log start offset, so the earlier records were deleted.
+            None => leader_end,
+        };
+        self.release_diverged(leader_epoch, leader_lacks_from.max(start)..end)?;
         // Compaction has removed records in favour of later ones. If those are cut, the leader has records that
         // this log lacks. The gaps may be an earlier leader's too, anywhere below the high watermark.
         let may_have_gaps = log.first_dirty_offset().is_some_and(|cleaned| target < cleaned)
@@ -402,18 +410,7 @@ impl Partition {
                 target.min(start)
             });
         }
-        if target < high_watermark {
-            // Committed records are lost. Only an unclean election or a lost disk on another broker causes this.
-            tracing::error!(
-                topic = %self.topic,
-                partition = %self.tp.partition,
-                %target,
-                %high_watermark,
-                "the leader does not have records that were committed: truncating below the high watermark"
-            );
-        } else {
-            tracing::info!(topic = %self.topic, partition = %self.tp.partition, %end, %target, "truncating the log to match the leader");
-        }
+        tracing::info!(topic = %self.topic, partition = %self.tp.partition, %end, %target, "truncating the log to match the leader");
         self.change_log(target, |log| log.truncate_to(target))
     }
 

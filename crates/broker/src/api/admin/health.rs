@@ -3,6 +3,7 @@
 //! Advice states only what the metadata or a broker shows, and its commands are complete and work in that state.
 
 mod causes;
+mod comparisons;
 mod mirrors;
 mod partitions;
 mod placement;
@@ -178,6 +179,7 @@ impl HealthReportInputs<'_> {
         }
         let causes = OutOfSyncAnalyzer::new(image, &self.disks);
         let mut found = PartitionProblems::find(image, &causes);
+        problems.extend(comparisons::problems(image));
         problems.append(&mut found.problems);
         let fenced: Vec<i32> = image
             .brokers

@@ -437,6 +437,7 @@ impl ControllerSessionClient {
                 .map(|epoch| epoch.map_or(-1, BrokerEpoch::get))
                 .collect(),
             log_dir_runs: registration_info.log_dir_runs.clone(),
+            may_not_record_epoch: registration_info.may_not_record_epoch,
             // Zero means no limit, so a broker without capacity reports one.
             max_replicas: registration_info.max_replicas.map_or(0, |limit| limit.max(1)),
         }
@@ -574,6 +575,7 @@ impl ControllerSessionClient {
                             .map(|dir| dir.to_vec().into())
                             .collect(),
                         replica_bytes,
+                        logs: self.shared.consumer.log_reports(),
                         log_dir_space: self.shared.consumer.directory_space(),
                         failed: self
                             .shared

@@ -86,6 +86,11 @@ pub trait MetadataImageListener: Send + Sync + 'static {
         Vec::new()
     }
 
+    /// The logs that the controller needs for comparing replicas.
+    fn log_reports(&self) -> Vec<protocol::grpc::v1::ReplicaLogReport> {
+        Vec::new()
+    }
+
     /// Subscribes to a counter that changes whenever a replica or log directory fails, fills up or recovers, so that
     /// the controller can be notified immediately.
     fn failures(&self) -> watch::Receiver<u64>;
@@ -121,13 +126,14 @@ pub struct BrokerRegistrationInfo {
     /// Every online log directory.
     pub log_dirs: Vec<DirectoryId>,
     /// For each log directory, the broker epoch under which it was last used, if recorded. The controller uses it to
-    /// detect a directory that was restored from an old copy. Empty if this process could not store its incarnation id
-    /// in every directory, since the check could then give a false result.
+    /// detect a directory that was restored from an old copy.
     pub log_dir_epochs: Vec<Option<BrokerEpoch>>,
     /// For each log directory, the incarnation ids of earlier broker processes that may have registered and then died
     /// before storing their broker epoch there. They keep the controller from mistaking the directory for an outdated
     /// copy.
     pub log_dir_runs: Vec<DirectoryRuns>,
+    /// Whether this process could not store its incarnation id in every directory.
+    pub may_not_record_epoch: bool,
     /// The number of configured log directories that were unusable at startup. Their replicas may come back later.
     pub unusable_log_dirs: usize,
     /// The maximum number of replicas that this process can open files for, if there is a limit.

@@ -27,6 +27,9 @@ pub(super) struct RecoverPartitionArgs {
     /// Recover every leaderless partition in the cluster.
     #[arg(long, conflicts_with = "topic")]
     all: bool,
+    /// Elect this broker's replica instead of the one with the newest records.
+    #[arg(long, value_name = "ID", requires = "topic")]
+    leader: Option<i32>,
     /// Accept the data loss without a confirmation prompt.
     #[arg(long)]
     yes: bool,
@@ -57,6 +60,8 @@ struct LeaderlessPartition {
     /// The broker that will host a new, empty replica as the leader, if the brokers of all existing replicas are
     /// unregistered.
     substitute: Option<i32>,
+    /// The replica that the operator chose.
+    leader: Option<i32>,
 }
 
 impl RecoverPartitionArgs {
@@ -129,9 +134,17 @@ impl RecoverPartitionArgs {
                 description,
                 replicas: Vec::new(),
                 substitute: None,
+                leader: self.leader,
             }));
         }
         fetch_replica_states(client, &mut cases).await;
+        if let Some((leader, case)) = self.leader.zip(cases.iter().find(|case| case.choice().is_none())) {
+            anyhow::bail!(
+                "broker {leader} has no running replica of {}-{}: start it, or omit --leader",
+                case.topic,
+                case.description.partition
+            );
+        }
         if cases.iter().any(|case| case.choice().is_none()) {
             let brokers = response_of(client.list_brokers(ListBrokersRequest {}).await)?.brokers;
             let balance = response_of(
@@ -241,7 +254,11 @@ impl LeaderlessPartition {
             ReplicaState::NoResponse(_) => None,
         };
         // Ties go to the first replica, because replicas are in preferred leader order.
-        let ranked = self.replicas.iter().rev();
+        let ranked = self
+            .replicas
+            .iter()
+            .rev()
+            .filter(|(broker, _)| self.leader.is_none_or(|leader| leader == *broker));
         let ranked = ranked.filter_map(|(broker, found)| Some((rank(found)?, *broker, found)));
         let best = ranked.max_by_key(|(rank, ..)| *rank);
         let best = best.map(|(_, broker, found)| (broker, found));
@@ -354,6 +371,7 @@ mod tests {
             },
             replicas,
             substitute: None,
+            leader: None,
         }
     }
 

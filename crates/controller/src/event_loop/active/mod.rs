@@ -95,6 +95,7 @@ pub(super) struct ActiveControllerState {
     /// Log directories whose failure this process has already logged.
     offline_dirs_reported: BTreeSet<(BrokerId, DirectoryId)>,
     disks: DiskUsage,
+    reported_logs: decisions::ReportedLogs,
     /// When expired delegation tokens are removed next.
     token_check_at: MonotonicTime,
 }
@@ -130,6 +131,7 @@ impl ActiveControllerState {
             effects: Vec::new(),
             offline_dirs_reported: BTreeSet::new(),
             disks: DiskUsage::awaiting(image),
+            reported_logs: decisions::ReportedLogs::default(),
             token_check_at: now,
         };
         active.begin();

@@ -182,6 +182,11 @@ impl ActiveControllerState {
             self.decide(|view| decisions::begin_controlled_shutdown(view, broker, epoch));
         }
         self.record_reported_failures(broker, epoch, heartbeat);
+        let reported = self
+            .reported_logs
+            .update(&self.speculative, broker, epoch, &heartbeat.logs);
+        let compared = decisions::compare_logs(self.view(), &self.reported_logs, &reported);
+        self.take(compared.records, CommitWaiter::Nobody);
         self.disks.on_heartbeat(broker, heartbeat, now);
         self.clocks.record_clock(broker, heartbeat.wall_clock_ms, now);
         let cluster_clock = self.clocks.agreed_ms(&self.speculative, wall_ms, now);

@@ -1,0 +1,213 @@
+//! Elections that compare the replicas' logs.
+
+use controller::decisions::{self, ReportedLogs};
+use metadata::{SnapshotReader, snapshot_entries};
+use proptest::prelude::*;
+use protocol::TopicPartition;
+use protocol::features::REPLICA_REPAIR;
+use protocol::grpc::v1::{
+    DamagedPartition, ElectLeadersRequest, ReplicaLogEpoch, ReplicaLogOutline, ReplicaLogReport,
+};
+
+use crate::cluster::{Cluster, b};
+
+struct Fixture {
+    cluster: Cluster,
+    tp: TopicPartition,
+    logs: ReportedLogs,
+}
+
+/// A log with these epochs and start offsets, newest first.
+fn log(epochs: &[(i32, i64)], high_watermark: i64, log_end: i64) -> ReplicaLogOutline {
+    let epochs = epochs
+        .iter()
+        .map(|&(epoch, start_offset)| ReplicaLogEpoch { epoch, start_offset });
+    ReplicaLogOutline {
+        log_end,
+        high_watermark,
+        epochs: epochs.collect(),
+    }
+}
+
+fn committed(end: i64) -> ReplicaLogOutline {
+    log(&[(0, 0)], end, end)
+}
+
+impl Fixture {
+    /// Three stopped replicas, of which only broker 1 is in the ELR.
+    fn stopped(level: i16, unclean: &str) -> Self {
+        let mut cluster = Cluster::with_brokers(&[1, 2, 3], |_| "");
+        cluster.finalize(level);
+        let configs = [
+            ("min.insync.replicas", "1"),
+            ("unclean.leader.election.enable", unclean),
+        ];
+        let tp = cluster.create("t", &[1, 2, 3], &configs);
+        for id in [3, 2, 1] {
+            cluster.fence(id);
+        }
+        Self {
+            cluster,
+            tp,
+            logs: ReportedLogs::default(),
+        }
+    }
+
+    /// Broker 1 has been elected from the ELR, and the others have started since.
+    fn restarted(unclean: &str) -> Self {
+        let mut fixture = Self::stopped(REPLICA_REPAIR, unclean);
+        for id in [1, 2, 3] {
+            fixture.cluster.restart(id);
+        }
+        assert_eq!(fixture.leader(), Some(1));
+        fixture
+    }
+
+    fn restart_with_loss(&mut self, id: i32) {
+        let mut request = self.cluster.registration(id);
+        request.damaged = vec![DamagedPartition {
+            topic_id: self.tp.topic_id.to_vec().into(),
+            partition: 0,
+        }];
+        self.cluster.register(&request);
+        self.cluster.unfence(id);
+    }
+
+    /// Reports a log in the current leader epoch, and returns the leader.
+    fn report(&mut self, id: i32, log: impl Into<Option<ReplicaLogOutline>>) -> Option<i32> {
+        let report = ReplicaLogReport {
+            topic_id: self.tp.topic_id.to_vec().into(),
+            partition: 0,
+            leader_epoch: self.cluster.partition(self.tp).leader_epoch.get(),
+            log: log.into(),
+        };
+        let reported = self
+            .logs
+            .update(&self.cluster.image, b(id), self.cluster.epoch(id), &[report]);
+        let result = decisions::compare_logs(self.cluster.view(), &self.logs, &reported);
+        self.cluster.commit(result);
+        self.leader()
+    }
+
+    /// Broker 2 refuses to truncate, and then all report their logs.
+    fn refuse(&mut self, logs: [ReplicaLogOutline; 3]) -> Option<i32> {
+        assert_eq!(self.report(2, logs[1].clone()), None);
+        for (id, log) in (1..).zip(logs) {
+            self.report(id, log);
+        }
+        self.leader()
+    }
+
+    fn leader(&self) -> Option<i32> {
+        self.cluster.state(self.tp).0
+    }
+
+    fn election(&self) -> metadata::ElectionState {
+        self.cluster.image.election(self.tp)
+    }
+}
+
+#[test]
+fn a_replica_with_a_known_loss_waits_for_every_other_copy() {
+    let mut fixture = Fixture::stopped(REPLICA_REPAIR, "false");
+    fixture.restart_with_loss(1);
+    fixture.cluster.restart(1);
+    fixture.cluster.restart(2);
+    assert_eq!(fixture.report(1, committed(10)), None);
+    assert_eq!(fixture.report(2, committed(30)), None);
+    fixture.cluster.restart(3);
+    assert_eq!(fixture.report(3, None), None);
+
+    let (header, entries) = snapshot_entries(&fixture.cluster.image);
+    let mut reader = SnapshotReader::new(&header).expect("valid");
+    for entry in entries {
+        reader.entry(&entry).expect("valid");
+    }
+    assert_eq!(reader.finish().election(fixture.tp), fixture.election());
+
+    assert_eq!(fixture.report(3, committed(40)), Some(3));
+    fixture.cluster.set_isr(fixture.tp, &[1, 2, 3]);
+    assert!(fixture.cluster.image.elections.is_empty());
+}
+
+#[test]
+fn a_loss_without_a_better_copy_is_recorded_until_the_next_restart() {
+    let mut fixture = Fixture::restarted("false");
+    fixture.tp = fixture.cluster.create("alone", &[1], &[]);
+    fixture.restart_with_loss(1);
+    assert_eq!(
+        (fixture.leader(), fixture.election().incomplete),
+        (Some(1), vec![b(1)])
+    );
+    fixture.cluster.restart(1);
+    assert_eq!(fixture.election().incomplete, []);
+}
+
+#[test]
+fn a_returning_member_is_compared_with_running_replicas_before_it_leads() {
+    let mut fixture = Fixture::stopped(REPLICA_REPAIR, "false");
+    fixture.cluster.restart(2);
+    fixture.cluster.restart(1);
+    assert_eq!(fixture.report(1, committed(40)), None);
+    assert_eq!(fixture.report(2, committed(40)), Some(1));
+}
+
+#[test]
+fn an_uncommitted_tail_does_not_replace_newer_records() {
+    let mut fixture = Fixture::restarted("false");
+    let logs = [
+        log(&[(2, 10), (0, 0)], 15, 15),
+        log(&[(0, 0)], 10, 40),
+        committed(5),
+    ];
+    assert_eq!(fixture.refuse(logs), Some(1));
+    assert!(fixture.election().compared.contains(&b(2)));
+}
+
+#[test]
+fn different_committed_records_need_an_unclean_election() {
+    let logs = [log(&[(2, 10), (0, 0)], 15, 15), committed(40), committed(40)];
+    let mut configured = Fixture::restarted("true");
+    assert_eq!(configured.refuse(logs.clone()), Some(1));
+
+    let mut manual = Fixture::restarted("false");
+    assert_eq!(manual.refuse(logs), None);
+    assert!(manual.election().has_conflict);
+    let request = ElectLeadersRequest {
+        unclean: true,
+        ..ElectLeadersRequest::default()
+    };
+    let result = decisions::elect_leaders(manual.cluster.view(), &request);
+    manual.cluster.commit(result);
+    for fixture in [configured, manual] {
+        let epoch = fixture.cluster.partition(fixture.tp).leader_epoch;
+        assert_eq!(fixture.election().unclean_epoch, Some(epoch));
+    }
+}
+
+#[test]
+fn nothing_is_recorded_before_the_feature_level() {
+    let mut fixture = Fixture::stopped(REPLICA_REPAIR - 1, "false");
+    fixture.restart_with_loss(1);
+    assert_eq!(fixture.leader(), Some(1));
+    assert!(fixture.cluster.image.elections.is_empty());
+    fixture.cluster.finalize(REPLICA_REPAIR);
+    assert!(
+        fixture.election().unclean_epoch.is_some(),
+        "two replicas may have missed one"
+    );
+}
+
+proptest! {
+    #[test]
+    fn the_longest_log_of_one_history_is_elected_however_the_high_watermarks_lag(
+        logs in prop::array::uniform3((1i64..30, 0i64..30)),
+        unclean: bool,
+    ) {
+        let mut fixture = Fixture::restarted(&unclean.to_string());
+        let leader = fixture.refuse(logs.map(|(end, known)| log(&[(0, 0)], known.min(end), end)));
+        let elected = (1..).zip(logs).find(|&(id, _)| Some(id) == leader).map(|(_, (end, _))| end);
+        prop_assert_eq!(elected, logs.iter().map(|&(end, _)| end).max());
+        prop_assert_eq!(fixture.election().unclean_epoch, None);
+    }
+}

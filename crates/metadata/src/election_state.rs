@@ -1,0 +1,90 @@
+//! What the metadata knows about the completeness of a partition's leaders.
+
+use std::sync::Arc;
+
+use protocol::grpc::v1;
+use protocol::{BrokerId, LeaderEpoch, TopicPartition};
+
+use crate::ClusterImage;
+
+/// The state from which followers decide whether they may truncate, and the controller whether it may elect.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct ElectionState {
+    /// The leader epoch of the last election that accepted a loss. Records of earlier epochs may be truncated.
+    pub unclean_epoch: Option<LeaderEpoch>,
+    /// The leader epoch of the last election from outside the ISR. That leader may have restarted with older files.
+    /// It is cleared once all replicas are in sync.
+    pub unverified_epoch: Option<LeaderEpoch>,
+    /// The replicas whose logs were compared for the election of `unverified_epoch`.
+    pub compared: Vec<BrokerId>,
+    /// Whether the partition has no leader until the controller has compared the replicas' logs.
+    pub is_comparing: bool,
+    /// Whether each compared replica lacks committed records that another has.
+    pub has_conflict: bool,
+    /// The replicas that have lost records. One that is elected for lack of a better copy stays until it restarts.
+    pub incomplete: Vec<BrokerId>,
+}
+
+impl ElectionState {
+    /// Converts the state for a partition's record.
+    pub fn to_record(&self) -> v1::ElectionState {
+        v1::ElectionState {
+            unclean_epoch: self.unclean_epoch.map(LeaderEpoch::get),
+            unverified_epoch: self.unverified_epoch.map(LeaderEpoch::get),
+            compared: self.compared.iter().map(|id| id.get()).collect(),
+            is_comparing: self.is_comparing,
+            has_conflict: self.has_conflict,
+            incomplete: self.incomplete.iter().map(|id| id.get()).collect(),
+        }
+    }
+
+    fn from_record(record: &v1::ElectionState) -> Self {
+        Self {
+            unclean_epoch: record.unclean_epoch.map(LeaderEpoch),
+            unverified_epoch: record.unverified_epoch.map(LeaderEpoch),
+            compared: record.compared.iter().copied().map(BrokerId).collect(),
+            is_comparing: record.is_comparing,
+            has_conflict: record.has_conflict,
+            incomplete: record.incomplete.iter().copied().map(BrokerId).collect(),
+        }
+    }
+}
+
+impl ClusterImage {
+    /// Returns the partition's election state, which is empty for most partitions.
+    pub fn election(&self, tp: TopicPartition) -> ElectionState {
+        self.elections
+            .get(&tp)
+            .map(|state| ElectionState::clone(state))
+            .unwrap_or_default()
+    }
+
+    pub(crate) fn set_election(&mut self, tp: TopicPartition, record: &v1::ElectionState) {
+        let state = ElectionState::from_record(record);
+        if state == ElectionState::default() {
+            self.elections.remove(&tp);
+        } else {
+            self.elections.insert(tp, Arc::new(state));
+        }
+    }
+
+    /// Assumes an unclean election in the current leader epoch of the partitions whose earlier elections are unknown.
+    pub(crate) fn assume_unclean_elections(
+        &mut self,
+        is_unknown: impl Fn(&crate::PartitionRegistration) -> bool,
+    ) {
+        for topic in self.topics.values() {
+            for (&index, partition) in topic
+                .partitions
+                .iter()
+                .filter(|(_, partition)| is_unknown(partition))
+            {
+                let state = self
+                    .elections
+                    .entry(TopicPartition::new(topic.id, index))
+                    .or_default();
+                Arc::make_mut(state).unclean_epoch = Some(partition.leader_epoch);
+            }
+        }
+    }
+}

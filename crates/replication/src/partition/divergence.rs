@@ -1,0 +1,88 @@
+//! Protects a follower's records from a leader that lacks them, and describes its log to the controller.
+
+use std::ops::Range;
+
+use protocol::grpc::v1::{ReplicaLogEpoch, ReplicaLogOutline};
+use protocol::{LeaderEpoch, Offset};
+
+use super::Partition;
+use crate::{ReplicationError, TruncationDecision};
+
+/// The most leader epochs that are reported for one log.
+const REPORTED_EPOCHS: usize = 64;
+
+impl Partition {
+    /// Returns once the follower may discard `records`, which the leader of `leader_epoch` lacks. Runs on the
+    /// partition's serial executor.
+    pub(super) fn release_diverged(
+        &self,
+        leader_epoch: LeaderEpoch,
+        records: Range<Offset>,
+    ) -> Result<(), ReplicationError> {
+        let (last_epoch, high_watermark) = {
+            let core = self.core.lock();
+            if records.is_empty()
+                || core.saved_as_stray.as_deref() == Some(&(core.last_epoch, records.clone()))
+            {
+                return Ok(());
+            }
+            (core.last_epoch, core.state.high_watermark())
+        };
+        let (from, end) = (records.start, records.end);
+        let image = self.shared.image.load_full();
+        match TruncationDecision::of(
+            &image,
+            self.tp,
+            self.shared.broker,
+            last_epoch,
+            from < high_watermark,
+        ) {
+            TruncationDecision::Truncate => Ok(()),
+            TruncationDecision::KeepAsStray => {
+                let saved = self.shared.logs.save_diverged(self.tp, records.clone());
+                let stray = saved.map_err(|error| self.replica_error(&error.into()))?;
+                tracing::warn!(
+                    topic = %self.topic, partition = %self.tp.partition, %from, %end, %high_watermark, stray = %stray.display(),
+                    "the leader lacks records that may have been committed; keeping them as a stray replica"
+                );
+                self.core.lock().saved_as_stray = Some(Box::new((last_epoch, records)));
+                Ok(())
+            }
+            TruncationDecision::Refuse => {
+                if self.shared.refusals.lock().insert(self.tp, leader_epoch) != Some(leader_epoch) {
+                    tracing::warn!(
+                        topic = %self.topic, partition = %self.tp.partition, %from, %end, %high_watermark,
+                        "the leader lacks records that may have been committed; asking the controller to compare the replicas"
+                    );
+                    self.shared.failures.send_modify(|count| *count += 1);
+                }
+                Err(ReplicationError::TruncationRefused { from })
+            }
+        }
+    }
+
+    /// Describes the log, or returns `None` if the replica has not taken its role in `leader_epoch`.
+    pub(crate) fn outline(&self, leader_epoch: LeaderEpoch) -> Option<ReplicaLogOutline> {
+        let (core, log) = (self.core.lock(), self.log());
+        // A replica may be elected for its records, so they must be durable.
+        let is_flushing = core.durable < core.end && !core.room.rejects_flushes;
+        if core.state.leader_epoch() != Some(leader_epoch) || is_flushing {
+            return None;
+        }
+        let epoch_before = |end: i64| {
+            let epoch = log.epoch_at(Offset(end - 1))?;
+            Some(ReplicaLogEpoch {
+                epoch: epoch.get(),
+                start_offset: log.epoch_start(epoch)?.get(),
+            })
+        };
+        let epochs = std::iter::successors(epoch_before(core.end.get()), |later| {
+            epoch_before(later.start_offset)
+        });
+        Some(ReplicaLogOutline {
+            log_end: core.end.get(),
+            high_watermark: core.state.high_watermark().get(),
+            epochs: epochs.take(REPORTED_EPOCHS).collect(),
+        })
+    }
+}

@@ -1,0 +1,118 @@
+"""A leader that lacks committed records never makes the other replicas discard them."""
+
+import shutil
+import unittest
+
+from fixture import Cluster, decode, wait_for
+
+
+def snapshot(cluster, broker):
+    """Copies a running broker's files, and returns a function that restores them."""
+    home, copy = cluster.home(broker), cluster.root / "snapshot"
+    shutil.copytree(home, copy, ignore=shutil.ignore_patterns("*.tmp"))
+
+    def restore():
+        shutil.rmtree(home)
+        copy.rename(home)
+
+    return restore
+
+
+def stray_records(cluster, broker, topic):
+    segments = sorted(cluster.home(broker).glob(f"{topic}-0.*-stray/*.log"))
+    return [record for segment in segments for record in decode(segment.read_bytes())[0]]
+
+
+def wait_for_doctor(cluster, text):
+    wait_for(f"doctor to print {text!r}", lambda: text in " ".join(cluster.ottla("doctor", check=False).stdout.split()))
+
+
+class ElectionTest(unittest.TestCase):
+    def test_a_restored_leader_is_replaced_by_followers_without_a_high_watermark(self):
+        with Cluster() as cluster:
+            topics = {"orders": "delete", "state": "compact"}
+            for topic, policy in topics.items():
+                cluster.create(topic, [1, 2, 3], {"cleanup.policy": policy})
+            records = {"orders": cluster.fill("orders", 1), "state": []}
+            restore = snapshot(cluster, 1)
+            for topic in topics:
+                records[topic] += cluster.fill(topic, 1)
+            cluster.kill(2, 3)
+            cluster.wait_for_state("orders", isr=[1])
+            cluster.kill(1)
+            restore()
+            for follower in (2, 3):
+                shutil.rmtree(cluster.home(follower) / "hints")
+            cluster.start(1)
+            cluster.wait_for_state("orders", leader=1)
+            cluster.start(2, 3)
+            for topic in topics:
+                cluster.wait_for_state(topic, isr=[1, 2, 3])
+                self.assertEqual(cluster.read(topic), records[topic])
+
+    def test_a_replica_with_a_known_loss_waits_for_the_other(self):
+        with Cluster(brokers=2) as cluster:
+            records = {}
+            for topic in ("waits", "accepted"):
+                cluster.create(topic, [1, 2], {"min.insync.replicas": 1})
+                records[topic] = cluster.fill(topic, 2)
+            cluster.stop(2)
+            cluster.stop(1)
+            for topic in records:
+                cluster.segments(1, topic)[-1].unlink()
+            cluster.start(1)
+            wait_for_doctor(cluster, "No leader is elected while a better copy may exist")
+            cluster.ottla("partitions", "recover", "accepted", "--yes")
+            self.assertEqual(cluster.state("waits").leader, -1)
+            cluster.start(2)
+            for topic in records:
+                cluster.wait_for_state(topic, isr=[1, 2])
+            self.assertEqual(cluster.read("waits"), records["waits"])
+            self.assertEqual(cluster.read("accepted"), records["accepted"][:50])
+            self.assertEqual(stray_records(cluster, 2, "accepted"), records["accepted"][50:])
+
+    def test_an_operator_chooses_between_different_committed_records(self):
+        with Cluster(brokers=2) as cluster:
+            cluster.create("orders", [1, 2], {"min.insync.replicas": 1})
+            records = cluster.fill("orders", 1)
+            restore = snapshot(cluster, 1)
+            records += cluster.fill("orders", 1)
+            cluster.stop(2)
+            cluster.stop(1)
+            restore()
+            cluster.start(1)
+            newer = cluster.produce("orders", [(b"key", b"after the restore")])
+            cluster.start(2)
+            wait_for_doctor(cluster, "have different committed records")
+            self.assertIn("broker 7", cluster.ottla("partitions", "recover", "--leader", 7, "orders", "--yes", check=False).stderr)
+            cluster.ottla("partitions", "recover", "--leader", 2, "orders", "--yes")
+            cluster.wait_for_state("orders", isr=[1, 2])
+            self.assertEqual(cluster.read("orders"), records)
+            self.assertEqual(stray_records(cluster, 1, "orders"), newer)
+
+    def test_an_unwritable_directory_does_not_hide_a_restored_backup(self):
+        with Cluster(brokers=1, disks=2) as cluster:
+            cluster.create("orders", [1])
+            cluster.stop(1)
+            restore = snapshot(cluster, 1)
+            cluster.start(1)
+            cluster.fill("orders", 1)
+            cluster.stop(1)
+            restore()
+            # Like a full disk, this keeps the broker from recording its incarnation there.
+            (cluster.log_dirs(1)[1] / "registering.tmp").mkdir()
+            cluster.start(1)
+            wait_for("the warning", lambda: "restored from an old copy" in cluster.log(1))
+            cluster.wait_for_state("orders", replicas=[1], leader=-1)
+
+    def test_a_new_replica_stores_which_tombstones_it_may_lack(self):
+        with Cluster(brokers=2) as cluster:
+            cluster.create("state", [1], {"cleanup.policy": "compact"})
+            cluster.fill("state", 1)
+            cluster.stop(1)
+            (cluster.replica_dir(1, "state") / "removal-checkpoint").write_text("30\n")
+            cluster.start(1)
+            cluster.wait_until_ready(1)
+            cluster.ottla("partitions", "reassign", "--topic", "state", "--partition", 0, "--to", "1,2")
+            cluster.wait_for_state("state", isr=[1, 2])
+            self.assertEqual((cluster.replica_dir(2, "state") / "removal-checkpoint").read_text(), "30\n")
