@@ -59,7 +59,7 @@ pub fn run(data: &[u8]) {
             min_one_batch: true,
         });
         assert!(
-            matches!(read, Ok(_) | Err(StorageError::Corrupt { .. })),
+            matches!(read, Ok(_) | Err(StorageError::Damaged { .. })),
             "{read:?}"
         );
     }

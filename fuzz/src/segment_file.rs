@@ -73,14 +73,14 @@ pub fn run(data: &[u8]) {
     // What was synced, or closed cleanly, is not scanned: its damage may show when it is read.
     let trusted = flags & (CLEAN | SYNCED) != 0;
     match open(dir.path(), options) {
-        Err(StorageError::Corrupt { .. }) if trusted => {}
         Err(error) => panic!("a log that may be cut always opens: {error}"),
         Ok((log, report)) => {
             assert!(
                 report.bytes_cut <= segment.len() as u64,
                 "no more is cut than there was"
             );
-            use_log(dir.path(), log, trusted);
+            let may_be_damaged = trusted || !log.damaged_ranges().is_empty();
+            use_log(dir.path(), log, may_be_damaged);
         }
     }
 }
@@ -179,7 +179,7 @@ fn read_through(log: &Log, trusted: bool) -> bool {
         });
         let outcome = match outcome {
             Ok(outcome) => outcome,
-            Err(StorageError::Corrupt { .. }) if trusted => return false,
+            Err(StorageError::Damaged { .. } | StorageError::Corrupt { .. }) if trusted => return false,
             Err(error) => panic!("what was recovered can be read: {error}"),
         };
         let mut expected = from;

@@ -15,7 +15,7 @@ use crate::error::{Result, io_error, reject};
 pub(crate) const LOCK_FILE: &str = ".lock";
 /// The checkpoint file in an imported directory that has each replica's last leader epoch in Kafka. An export uses it to
 /// find the records that Kafka has received since.
-pub(crate) const IMPORTED_EPOCHS_FILE: &str = "imported-leader-epochs";
+pub(crate) const IMPORTED_EPOCHS_FILE: &str = storage::format::IMPORTED_EPOCHS_FILE;
 /// The number of bytes after which copied replicas are made durable, which bounds the work that an interruption loses.
 const GROUP_BYTES: u64 = 1 << 30;
 /// The number of replicas that are made durable together. Syncing many small files in a row needs few commits of the

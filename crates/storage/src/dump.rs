@@ -17,6 +17,7 @@ use crate::format::producer_snapshot::SnapshotError;
 use crate::journal::format::JournalFileId;
 
 mod batches;
+mod context;
 mod indexes;
 mod journal;
 mod producers;

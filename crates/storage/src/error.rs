@@ -21,13 +21,35 @@ pub enum CorruptionKind {
         /// The offset it has.
         found: Offset,
     },
-    /// There is a gap between two segments. Compaction never leaves such a gap.
-    #[error("batches from offset {end} on are missing: the next segment begins at {next}")]
+    /// There is a gap that neither compaction nor a mirror's source explains.
+    #[error("the batches from offset {start} up to {end} are missing")]
     Missing {
-        /// The segment's end offset.
+        /// The first missing offset.
+        start: Offset,
+        /// The offset after the last missing one.
         end: Offset,
-        /// The base offset of the next segment.
-        next: Offset,
+    },
+    /// A batch's base offset does not fit the batches around it.
+    #[error("batch has base offset {found} instead of {expected}")]
+    WrongOffset {
+        /// The offset after the previous batch.
+        expected: Offset,
+        /// The offset it has.
+        found: Offset,
+    },
+    /// A batch of a compacted segment has moved inside a gap.
+    #[error("a batch has another base offset than when its segment was compacted")]
+    Shifted,
+    /// A compacted segment has records that its last compaction removed.
+    #[error("the segment is a copy from before its last compaction")]
+    OlderCopy,
+    /// A batch's leader epoch differs from the log's at that offset.
+    #[error("batch has leader epoch {found} instead of {expected}")]
+    WrongEpoch {
+        /// The log's epoch.
+        expected: LeaderEpoch,
+        /// The batch's epoch.
+        found: LeaderEpoch,
     },
     /// A batch has a lower leader epoch than the previous batch.
     #[error("batch has leader epoch {found} after a batch with the higher epoch {latest}")]
@@ -37,11 +59,11 @@ pub enum CorruptionKind {
         /// The batch's epoch.
         found: LeaderEpoch,
     },
-    /// A batch has offsets beyond the log end offset.
-    #[error("batch has offset {offset}, but the log ends at {log_end}")]
+    /// A batch has offsets beyond the end of its segment.
+    #[error("batch has offset {offset}, but its segment ends at {end}")]
     BeyondEnd {
-        /// The log end offset.
-        log_end: Offset,
+        /// The next segment's base offset, or the log end offset.
+        end: Offset,
         /// The batch's last offset.
         offset: Offset,
     },
@@ -94,8 +116,30 @@ pub enum StorageError {
         /// The log end offset.
         log_end: Offset,
     },
-    /// Data that was completely written is now corrupt. It is never silently truncated: the replica goes offline and is
-    /// rebuilt from its leader.
+    /// The operation needs offsets of a [`DamagedRange`](crate::DamagedRange). The rest of the log stays usable.
+    #[error("offsets {start} up to {end} in {} are damaged, and unreadable until they are repaired or skipped", path.display())]
+    Damaged {
+        /// The segment file.
+        path: PathBuf,
+        /// The first damaged offset.
+        start: Offset,
+        /// The offset after the last damaged one.
+        end: Offset,
+    },
+    /// A damaged range was not repaired or skipped, and stays as it was.
+    #[error("cannot replace offsets {start} up to {end} of {}: {reason}", path.display())]
+    RepairRejected {
+        /// The log's directory.
+        path: PathBuf,
+        /// The first offset to replace.
+        start: Offset,
+        /// The offset after the last one.
+        end: Offset,
+        /// Why they cannot be replaced.
+        reason: String,
+    },
+    /// Data that was completely written is now corrupt, and has not become a damaged range. A standalone log, such as the
+    /// metadata log, has no such ranges.
     #[error("{} is damaged at byte {position}: {damage}", path.display())]
     Corrupt {
         /// The segment file.

@@ -17,6 +17,7 @@ pub mod checkpoint;
 pub mod clean_shutdown;
 pub mod epochs;
 pub mod kafka_directory;
+pub(crate) mod log_summary;
 pub mod meta_properties;
 pub mod partition_metadata;
 pub mod producer_snapshot;
@@ -47,6 +48,18 @@ pub const SYNC_FAILURE_FILE: &str = "sync-failed";
 /// The name of a marker file in a partition directory which records that recovery found durable records missing. It
 /// stays until the controller has been told of the loss. Specific to Ottla.
 pub const LOSS_FILE: &str = "records-lost";
+/// A file in a partition directory that lists the log's damaged and skipped ranges. Specific to Ottla.
+pub const DAMAGED_RANGES_FILE: &str = "damaged-ranges";
+/// The extension of a file that keeps the invalid bytes of a skipped range. Specific to Ottla.
+pub const DAMAGED_EXTENSION: &str = "damaged";
+/// The extension of a file against which a compacted segment is checked. Specific to Ottla.
+pub const COMPACTED_EXTENSION: &str = "compacted";
+/// A file in a partition directory against which leader epochs and offset gaps are checked. Specific to Ottla.
+pub const LOG_SUMMARY_FILE: &str = "log-summary";
+/// A file with which earlier versions marked a log whose segments were removed.
+pub const SEGMENTS_MISSING_FILE: &str = "segments-missing";
+/// A file in a log directory that was imported from Kafka. It lists Kafka's leader epoch of each partition.
+pub const IMPORTED_EPOCHS_FILE: &str = "imported-leader-epochs";
 /// Appended to the names of a segment that compaction is writing; a crash may leave them behind.
 pub const CLEANED_SUFFIX: &str = ".cleaned";
 /// Appended to the names of a segment that compaction has written, until it has replaced the old ones.

@@ -141,12 +141,43 @@ impl SegmentIndexes {
 
     /// A position at or before the batch that holds `target`.
     pub(crate) fn position_for(&self, target: Offset) -> u64 {
+        self.entry_for(target).map_or(0, |(_, position)| position)
+    }
+
+    /// The last offset and the position of the last indexed batch that ends at or before `target`.
+    pub(crate) fn entry_for(&self, target: Offset) -> Option<(Offset, u64)> {
         let after = self
             .offsets
             .partition_point(|e| at(self.base, e.relative) <= target);
-        after
-            .checked_sub(1)
-            .map_or(0, |i| u64::from(self.offsets[i].position))
+        let entry = self.offsets[after.checked_sub(1)?];
+        Some((at(self.base, entry.relative), u64::from(entry.position)))
+    }
+
+    /// Whether the entries for the offsets from `previous` to the end of the batch at `position` describe that batch.
+    pub(crate) fn agrees_with(&self, previous: Offset, header: &BatchHeader, position: u64) -> bool {
+        let last = header.last_offset();
+        let next_time = self
+            .times
+            .partition_point(|e| at(self.base, e.relative) < previous);
+        let time_agrees = match self.times.get(next_time) {
+            Some(e) if at(self.base, e.relative) <= last => e.timestamp == header.max_timestamp,
+            _ if header.record_count == 0 => true,
+            later => header.max_timestamp <= later.or_else(|| self.times.last()).map_or(-1, |e| e.timestamp),
+        };
+        time_agrees
+            && self
+                .entry_for(last)
+                .is_none_or(|entry| entry.0 < previous || entry == (last, position))
+    }
+
+    /// Whether all entries are for offsets below `end`.
+    pub(crate) fn ends_below(&self, end: Offset) -> bool {
+        let last = self
+            .offsets
+            .last()
+            .map(|e| e.relative)
+            .max(self.times.last().map(|e| e.relative));
+        last.is_none_or(|last| at(self.base, last) < end)
     }
 
     /// Chooses the end of a read from `position` to at most `limit`, in a segment of `size` bytes. It uses the index to
@@ -180,6 +211,12 @@ impl SegmentIndexes {
         after
             .checked_sub(1)
             .map_or(self.base, |i| at(self.base, self.times[i].relative))
+    }
+
+    /// The timestamp of the entry that [`Self::offset_before_time`] uses, if it uses one.
+    pub(crate) fn time_before(&self, timestamp: i64) -> Option<i64> {
+        let after = self.times.partition_point(|e| e.timestamp <= timestamp);
+        Some(self.times[after.checked_sub(1)?].timestamp)
     }
 
     /// The largest timestamp (ms since 1970) and the last offset of the first batch that has it.

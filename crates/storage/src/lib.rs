@@ -33,8 +33,9 @@
 //!   no time.
 //! - A log directory may be an old copy. [`StartupReport::log_dir_epochs`] gives the broker epoch in which each
 //!   directory was last used, as recorded by [`LogManager::note_broker_epoch`].
-//! - A log may have lost records. It is reported as damaged until [`LogManager::losses_are_known`] is called. A log
-//!   whose segments were removed externally stays offline.
+//! - A log may have lost records. It is reported as damaged until [`LogManager::losses_are_known`] is called.
+//! - Any batch or segment may be damaged or missing. The log then stays open, and lists the unreadable offsets in
+//!   [`Log::damaged_ranges`] until [`Log::repair`] replaces them.
 //!
 //! A log that fails to open for lack of disk space or file descriptors is retried, and
 //! [`LogManager::on_replica_recovered`] reports when it has opened.
@@ -47,6 +48,7 @@
 //! transactions.
 
 mod compaction;
+mod damaged_ranges;
 pub mod dump;
 mod error;
 mod flush;
@@ -66,11 +68,13 @@ mod recovery;
 mod scan;
 mod segment;
 mod space;
+mod verify;
 
 pub use compaction::{
     BatchCircumstances, BatchCompactor, CompactionProgress, DirtyKeyScanner, DirtyStats, FilterError,
     IoThrottler, NewestOffsets, TombstoneRemovalBounds,
 };
+pub use damaged_ranges::DamagedRange;
 pub use error::{CorruptionKind, StorageError};
 pub use flush::{FlushFailed, FlushListener, FlushRequest, Flusher};
 pub use format::clean_shutdown::boot_id;
@@ -79,7 +83,7 @@ pub use fs::paced_file::IncrementallySyncedFile;
 pub use log::{
     AbortedTransaction, AppendError, AppendInfo, AppendOutcome, CompactError, CompactionRunOptions,
     CompactionStats, FileRange, LeaderAppend, Log, OpenOptions, PreparedLogRead, ReadCommittedResult,
-    ReadOutcome, ReadRequest, Records, SegmentSpan, TimestampedOffset, TransferMode,
+    ReadOutcome, ReadRequest, Records, ScrubProgress, SegmentSpan, TimestampedOffset, TransferMode,
 };
 pub use log_config::LogConfig;
 pub use manager::{
@@ -94,6 +98,7 @@ pub use producers::{
 };
 pub use recovery::RecoveryReport;
 pub use space::FullDisk;
+pub use verify::offline::{stored_damaged_ranges, verify_closed_log};
 
 // Unit tests share the integration tests' support, which names this crate from outside.
 #[cfg(test)]

@@ -27,8 +27,11 @@ mod pending;
 #[cfg(test)]
 mod power_loss_tests;
 mod read;
+mod repair;
 mod retention;
 mod roll;
+mod scrub;
+mod summary;
 mod sync;
 mod sync_failure;
 mod tiered;
@@ -58,6 +61,7 @@ pub use file_range::{FileRange, Records};
 pub(crate) use journaled::AddToGroupCommitResult;
 pub use open::OpenOptions;
 pub use read::{ReadOutcome, ReadRequest};
+pub use scrub::ScrubProgress;
 pub use tiered::SegmentSpan;
 pub use timestamps::TimestampedOffset;
 pub use transactions::{AbortedTransaction, ReadCommittedResult};
@@ -65,6 +69,7 @@ pub use transactions::{AbortedTransaction, ReadCommittedResult};
 use self::checkpoint_override::{CheckpointOffsets, LogOffsetsCheckpoint};
 use crate::error::StorageError;
 use crate::format::epochs::EpochCache;
+use crate::format::log_summary::LogSummary;
 use crate::health::DirectoryHealth;
 use crate::log_config::LogConfig;
 use crate::producers::{ProducerEntry, ProducerState};
@@ -93,6 +98,9 @@ pub struct Log {
     removals: compact::TombstoneRemovalCheckpoint,
     generation: AtomicU64,
     epochs: RwLock<EpochCache>,
+    /// The contents of the `log-summary` file. The lock is held while the file is written.
+    summary: Mutex<LogSummary>,
+    scrub_cursor: Mutex<Option<Box<scrub::ScrubCursor>>>,
     /// Modified under the writer lock, except for expiration. This lock is held briefly and never during disk I/O, so
     /// reading the last stable offset does not wait for appends.
     producers: Mutex<ProducerState>,
@@ -206,13 +214,9 @@ impl Log {
         self.segments.load().iter().map(|segment| segment.size()).sum()
     }
 
-    /// Base offset and bytes of each segment. Not blocking.
-    pub(crate) fn segment_sizes(&self) -> Vec<(Offset, u64)> {
-        let segments = self.segments.load();
-        segments
-            .iter()
-            .map(|segment| (segment.base(), segment.size()))
-            .collect()
+    /// A counter of the truncations and of the changes to the damaged ranges, which both invalidate a compaction.
+    fn rewrite_count(&self) -> u64 {
+        self.generation() + self.files.damage.changes()
     }
 
     /// How many segments the log has. Not blocking.

@@ -50,6 +50,9 @@ pub struct LogConfig {
     pub preallocate: bool,
     /// `message.timestamp.type`.
     pub message_timestamp_type: TimestampType,
+    /// Whether to store the offset above which the log has no gaps. Set it only once no version that would add gaps
+    /// without raising that offset can open the log again.
+    pub stores_gap_limit: bool,
 }
 
 impl Default for LogConfig {
@@ -73,6 +76,7 @@ impl Default for LogConfig {
             file_delete_delay: Duration::from_secs(60),
             preallocate: false,
             message_timestamp_type: TimestampType::CreateTime,
+            stores_gap_limit: false,
         }
     }
 }

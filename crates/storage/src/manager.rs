@@ -29,7 +29,6 @@ use crate::log_config::LogConfig;
 
 mod background;
 mod cleaner;
-mod closed_segments;
 mod create;
 mod delete;
 mod deletion_clock;
@@ -370,12 +369,8 @@ impl LogManager {
             // Without a clean-shutdown marker, the next startup recovers the whole directory.
             return;
         }
-        let (named, logs, offline): (Vec<_>, Vec<_>, usize) = {
+        let (logs, offline): (Vec<_>, usize) = {
             let replicas = self.replicas.read();
-            let own = replicas
-                .open_logs()
-                .filter(|(_, hosted)| hosted.directory == directory);
-            let named = own.map(|(_, hosted)| (hosted.name.clone(), Arc::clone(&hosted.log)));
             let hosted = replicas
                 .open_logs()
                 .map(|(_, hosted)| hosted)
@@ -389,7 +384,6 @@ impl LogManager {
                 .contested_claims()
                 .filter(|(_, claim)| claim.open().is_none() && claim.directory() == directory);
             (
-                named.collect(),
                 hosted.map(|hosted| Arc::clone(&hosted.log)).collect(),
                 offline.count() + contested.count(),
             )
@@ -421,15 +415,7 @@ impl LogManager {
              because some of its logs are offline or failed to close, or its journal is still needed");
             return;
         }
-        let segments = closed_segments::store(path, named.iter().map(|(name, log)| (name, log)));
-        let marker = clean_shutdown::CleanShutdown {
-            broker_epoch,
-            segments: segments
-                .inspect_err(|error| tracing::warn!(dir = %path.display(), %error, "cannot write the list of \
-                    segments at shutdown; the next start cannot detect segment files that were removed while the \
-                    broker was down"))
-                .ok(),
-        };
+        let marker = clean_shutdown::CleanShutdown { broker_epoch };
         if let Err(error) = clean_shutdown::write_marker(path, &marker) {
             tracing::error!(dir = %path.display(), %error, "failed to write the clean shutdown marker; the next start \
              will run log recovery");

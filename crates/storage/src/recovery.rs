@@ -1,9 +1,9 @@
 //! Log recovery: decides which batches survive a crash and which bytes are truncated.
 //!
-//! Recovery keeps every complete, valid batch whose offsets are in order and whose epoch does not decrease. Everything
-//! below the recovery point was synced, so corruption there is an error and is never truncated. Above it, a torn tail
-//! is truncated. So is everything after a gap, because a power loss may lose the end of one segment and keep the next.
-//! Without a checkpointed recovery point, other corruption may be truncated only from the last segment.
+//! Recovery keeps every batch that passes a [verified scan](crate::verify), and builds state from no other. Everything
+//! below the recovery point was synced, so damage there becomes a damaged range, or an error in a standalone log. Above
+//! it, a torn tail is truncated. So is everything after a gap, because a power loss may lose the end of one segment and
+//! keep the next. Damage whose extent is unknown, because no batch follows it, is truncated and reported as a loss.
 //!
 //! Readable bytes may not be on disk. After a failed fsync, Linux still serves them from the page cache, and the next
 //! process's fsync has nothing to write. So everything above the recovery point is rewritten before it counts as
@@ -16,6 +16,7 @@ use protocol::{
     batch::{BatchError, BatchHeader, HEADER_LEN, LENGTH_OVERHEAD, MAGIC, verify_crc},
 };
 
+use crate::damaged_ranges::DamageEntry;
 use crate::error::{CorruptionKind, StorageError};
 use crate::format::epochs::EpochCache;
 use crate::format::{FileKind, MAX_RELATIVE, TransactionIndexEntry};
@@ -23,8 +24,13 @@ use crate::fs::disk;
 use crate::index::SegmentIndexes;
 use crate::log::loss;
 use crate::producers::ProducerState;
-use crate::scan::{BatchScanner, ScanError};
-use crate::segment::Segment;
+use crate::segment::{LogFiles, Segment};
+use crate::verify::{
+    ScanItem, SegmentDamage, SegmentExpectations, UNBOUNDED, VerifyingScanner, is_one_batch, read_span,
+};
+
+/// The smallest unit in which a power loss loses writes.
+const SECTOR: usize = 512;
 
 /// The result of a log's recovery.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -48,6 +54,9 @@ pub(crate) struct LogRecovery {
     pub(crate) replay_from: Offset,
     pub(crate) producers: ProducerState,
     pub(crate) epochs: EpochCache,
+    /// The stored epochs, if their checksum confirms them.
+    pub(crate) verified_epochs: EpochCache,
+    pub(crate) files: Arc<LogFiles>,
     /// The offsets at which producer snapshots were written. They are not synced yet.
     pub(crate) snapshots: Vec<Offset>,
     /// Whether the log directory's recovery point checkpoint listed this log. If not, the recovery point in the
@@ -78,7 +87,10 @@ pub(crate) struct ActiveSegmentState {
 /// The way in which the recovery scan of one segment ended.
 enum SegmentScanOutcome {
     Whole,
+    /// The log ends at this damage.
     Damaged(CorruptionKind),
+    /// Several synced batches have an epoch that the verified epochs lack, so those are an older copy.
+    EpochsOutdated,
 }
 
 /// The result of scanning one segment.
@@ -92,17 +104,20 @@ struct SegmentScan {
     indexes: SegmentIndexes,
     /// The transactions that were aborted in the replayed part of the segment.
     aborted: Vec<TransactionIndexEntry>,
+    /// The damage that the scan has passed.
+    ranges: Vec<DamageEntry>,
     first_timestamp: Option<i64>,
 }
 
 impl LogRecovery {
     /// Scans the segments from `begin` on and truncates torn writes. Afterwards `segments` holds the remaining
-    /// segments. The last one has its indexes in memory, and the others in files.
+    /// segments. The last one has its indexes in memory, and the others in files. Returns `None`, before anything is
+    /// truncated, if the scan must be repeated without the stored epochs.
     pub(crate) fn run(
         &mut self,
         segments: &mut Vec<Arc<Segment>>,
         begin: usize,
-    ) -> Result<ActiveSegmentState, StorageError> {
+    ) -> Result<Option<ActiveSegmentState>, StorageError> {
         let mut tail = ActiveSegmentState {
             end: segments.first().map_or(Offset::ZERO, |segment| segment.base()),
             first_timestamp: None,
@@ -115,12 +130,10 @@ impl LogRecovery {
             if at > begin && segment.base() > self.replay_from {
                 self.write_snapshot(&segment)?;
             }
-            let mut walk = self.walk(&segment, &mut latest)?;
-            if let Some(next) = segments.get(at + 1)
-                && matches!(walk.end, SegmentScanOutcome::Whole)
-                && let Some(damage) = self.classify_gap(&walk, next)
-            {
-                walk.end = SegmentScanOutcome::Damaged(damage);
+            let next_base = segments.get(at + 1).map(|next| next.base());
+            let walk = self.walk(&segment, next_base, &mut latest)?;
+            if matches!(walk.end, SegmentScanOutcome::EpochsOutdated) {
+                return Ok(None);
             }
             tail = ActiveSegmentState {
                 end: walk.next,
@@ -144,7 +157,7 @@ impl LogRecovery {
         if self.synced_below.is_some_and(|synced| tail.end < synced) {
             self.report.lost = true;
         }
-        Ok(tail)
+        Ok(Some(tail))
     }
 
     /// Sets the aborted transactions of segment `at` to those found during replay. A sealed segment that begins before
@@ -201,33 +214,88 @@ impl LogRecovery {
         Ok(())
     }
 
-    /// Returns the inconsistency between this segment and the next, if any. A segment begins at the log end offset at
-    /// which it was rolled, and a compacted segment ends where its sources did.
-    ///
-    /// If the next segment begins before this one ends, it was removed by a truncation, and the crash undid the
-    /// removal. If it begins later, the batches in between may have been unsynced. Below the recovery point, such a gap
-    /// comes from interrupted retention and is not data loss.
-    fn classify_gap(&self, walk: &SegmentScan, next: &Segment) -> Option<CorruptionKind> {
-        if next.base() < walk.next {
-            return Some(CorruptionKind::OffsetWentBack {
-                expected: walk.next,
-                found: next.base(),
-            });
+    fn is_synced(&self, offset: Offset) -> bool {
+        self.synced_below.is_some_and(|synced| offset < synced)
+    }
+
+    /// The end of the damaged range that `damage` becomes, or `None` if the log has to end before it.
+    fn range_end(
+        &self,
+        segment: &Segment,
+        next_base: Option<Offset>,
+        damage: &SegmentDamage,
+    ) -> Result<Option<Offset>, StorageError> {
+        let start = damage.offsets.start;
+        let span = read_span(&*segment.file()?, &damage.bytes).map_err(|error| segment.read_error(error))?;
+        let stored = self.files.damage.first_in(start..start.next());
+        let found_end = Some(damage.offsets.end)
+            .filter(|&end| end < UNBOUNDED)
+            .or(next_base);
+        let stored_end = stored.as_ref().map(|stored| stored.offsets.end);
+        let mut other_ends = stored_end.into_iter().chain(self.synced_below);
+        let end = found_end.or_else(|| other_ends.find(|&end| is_one_batch(&span, &(start..end))));
+        let Some(end) = end.filter(|&end| end > start) else {
+            return Ok(None);
+        };
+        let is_kept = if self.notes_losses {
+            let is_at_end = damage.bytes.end == segment.size();
+            self.is_synced(start)
+                || stored.is_some()
+                || (self.synced_below.is_none() && next_base.is_some())
+                || (is_one_batch(&span, &(start..end))
+                    && !may_be_unwritten(&span, damage.bytes.start, is_at_end))
+        } else {
+            // A snapshot may cover these batches. Otherwise the read that needs them fails.
+            match damage.cause {
+                CorruptionKind::Missing { .. } => self.is_synced(start) || self.synced_below.is_none(),
+                CorruptionKind::Batch(BatchError::Crc { .. }) => self.is_synced(start),
+                _ => false,
+            }
+        };
+        Ok(is_kept.then_some(end))
+    }
+
+    /// Continues the scan after `damage`, or notes in `walk` why it ends there.
+    fn pass_damage(
+        &self,
+        (segment, next_base): (&Segment, Option<Offset>),
+        mut damage: SegmentDamage,
+        walk: &mut SegmentScan,
+    ) -> Result<(), StorageError> {
+        if let CorruptionKind::WrongEpoch { found, .. } = damage.cause
+            && self.verified_epochs.latest().is_some_and(|latest| latest < found)
+            && has_second_batch_of(segment, &damage, found)?
+        {
+            walk.end = SegmentScanOutcome::EpochsOutdated;
+            return Ok(());
         }
-        let unsynced = self.synced_below.is_some_and(|synced| walk.next >= synced);
-        (next.base() > walk.next && unsynced).then_some(CorruptionKind::Missing {
-            end: walk.next,
-            next: next.base(),
-        })
+        let Some(end) = self.range_end(segment, next_base, &damage)? else {
+            walk.end = SegmentScanOutcome::Damaged(damage.cause);
+            return Ok(());
+        };
+        (damage.offsets.end, walk.next, walk.valid) = (end, end, damage.bytes.end);
+        if self.is_synced(damage.offsets.start) {
+            walk.synced = walk.valid;
+        }
+        walk.ranges.push(damage.into());
+        Ok(())
     }
 
     fn walk(
         &mut self,
         segment: &Segment,
+        next_base: Option<Offset>,
         latest: &mut Option<LeaderEpoch>,
     ) -> Result<SegmentScan, StorageError> {
         let file = segment.file()?;
-        let mut scanner = BatchScanner::new(&file, 0, segment.size());
+        let expected = SegmentExpectations {
+            // An unsynced next segment may be one whose removal the crash has undone.
+            end: next_base.filter(|&next| self.is_synced(next)),
+            epochs: self.verified_epochs.clone(),
+            synced_below: self.synced_below.unwrap_or(Offset::ZERO),
+            ..segment.expectations()
+        };
+        let mut scanner = VerifyingScanner::new(&file, segment.size(), expected).after_epoch(*latest);
         let mut walk = SegmentScan {
             end: SegmentScanOutcome::Whole,
             valid: 0,
@@ -235,28 +303,19 @@ impl LogRecovery {
             next: segment.base(),
             indexes: SegmentIndexes::new(segment.base(), self.index_interval),
             aborted: Vec::new(),
+            ranges: Vec::new(),
             first_timestamp: None,
         };
-        loop {
-            let synced = self.synced_below.is_some_and(|synced| walk.next < synced);
-            let step = if synced {
-                scanner.next_header()
-            } else {
-                scanner.next_verified()
-            };
-            let (header, position) = match step {
-                Ok(Some(found)) => found,
-                Ok(None) => break,
-                Err(ScanError::Damage(damage)) => {
-                    walk.end = SegmentScanOutcome::Damaged(damage.into());
-                    break;
+        while matches!(walk.end, SegmentScanOutcome::Whole) {
+            let synced = self.is_synced(walk.next);
+            let (header, position) = match scanner.next_item().map_err(|error| segment.read_error(error))? {
+                Some(ScanItem::Batch(header, position)) => (header, position),
+                Some(ScanItem::Damage(damage)) => {
+                    self.pass_damage((segment, next_base), damage, &mut walk)?;
+                    continue;
                 }
-                Err(error) => return Err(segment.scan_error(error, scanner.position())),
+                None => break,
             };
-            if let Err(damage) = follows(segment.base(), walk.next, *latest, &header) {
-                walk.end = SegmentScanOutcome::Damaged(damage);
-                break;
-            }
             if !synced {
                 self.report.scanned_bytes += header.size as u64;
             }
@@ -273,8 +332,7 @@ impl LogRecovery {
             self.epochs
                 .assign_if_newer(header.leader_epoch, header.base_offset);
             if header.base_offset >= self.replay_from {
-                let marker = scanner.marker(&header, position);
-                let marker = marker.map_err(|error| segment.scan_error(error, position))?;
+                let marker = scanner.marker(&header);
                 walk.aborted.extend(self.producers.apply_batch(&header, marker));
                 if header.is_control() {
                     // Drop decided transactions now, so that millions do not accumulate. A repeated marker cannot
@@ -282,6 +340,35 @@ impl LogRecovery {
                     self.producers.last_stable_offset(walk.next);
                 }
             }
+        }
+        if let (SegmentScanOutcome::Whole, Some(end)) =
+            (&walk.end, next_base.filter(|&next| next != walk.next))
+        {
+            let (start, bytes) = (walk.next, walk.valid..walk.valid);
+            let cause = if start < end {
+                CorruptionKind::Missing { start, end }
+            } else {
+                CorruptionKind::OffsetWentBack {
+                    expected: start,
+                    found: end,
+                }
+            };
+            self.pass_damage(
+                (segment, next_base),
+                SegmentDamage {
+                    offsets: start..end,
+                    bytes,
+                    cause,
+                },
+                &mut walk,
+            )?;
+        }
+        if self.notes_losses && !walk.ranges.is_empty() {
+            walk.ranges.iter_mut().for_each(DamageEntry::mark_unapplied);
+            let ranges = std::mem::take(&mut walk.ranges);
+            self.files
+                .damage
+                .replace(&self.files.dir(), &(segment.base()..walk.next), ranges);
         }
         Ok(walk)
     }
@@ -300,6 +387,8 @@ impl LogRecovery {
         let end_is_torn = || is_torn(&segment, valid, next, &damage);
         let is_last = first_cut + 1 >= segments.len();
         let allowed = match self.synced_below {
+            // No batch follows, so this is a lost tail.
+            _ if self.notes_losses && at + 1 == segments.len() => true,
             Some(synced) if self.is_checkpointed => next >= synced,
             Some(synced) => next >= synced && (is_last || end_is_torn()?),
             None => is_last,
@@ -309,7 +398,7 @@ impl LogRecovery {
         }
         let path = segment.path(FileKind::Log);
         let later = segments.split_off(at + 1);
-        let torn = later.iter().all(|segment| segment.size() == 0) && end_is_torn()?;
+        let torn = !self.is_synced(next) && later.iter().all(|segment| segment.size() == 0) && end_is_torn()?;
         if !torn && self.notes_losses {
             // Write the marker before the truncation destroys the evidence.
             loss::note(path.parent().unwrap_or(&path))?;
@@ -317,6 +406,9 @@ impl LogRecovery {
         let cut = segment.size() - valid + later.iter().map(|segment| segment.size()).sum::<u64>();
         tracing::warn!(segment = %path.display(), position = valid, bytes = cut, torn, %damage,
             "truncating the invalid end of the log");
+        if self.is_synced(next) {
+            segment.keep_damaged_bytes(next, valid..segment.size())?;
+        }
         self.removed |= !later.is_empty();
         for segment in later.iter().rev() {
             segment.close();
@@ -355,35 +447,23 @@ fn is_torn(
     Ok(tail.iter().all(|&byte| byte == 0) || (is_truncated && !holds_a_batch(&tail, next)))
 }
 
-/// Whether `header` may come after a log that ends at `next` with epoch `latest`.
-fn follows(
-    base: Offset,
-    next: Offset,
-    latest: Option<LeaderEpoch>,
-    header: &BatchHeader,
-) -> Result<(), CorruptionKind> {
-    if header.base_offset < next {
-        return Err(CorruptionKind::OffsetWentBack {
-            expected: next,
-            found: header.base_offset,
-        });
-    }
-    if let Some(latest) = latest
-        && header.leader_epoch < latest
-    {
-        return Err(CorruptionKind::EpochWentBack {
-            latest,
-            found: header.leader_epoch,
-        });
-    }
-    let offset = header.last_offset();
-    if offset
-        .distance_from(base)
-        .is_none_or(|distance| distance > MAX_RELATIVE)
-    {
-        return Err(CorruptionKind::TooFar { base, offset });
-    }
-    Ok(())
+/// Whether a power loss may have left a part of these bytes, which begin at `position`, as zeroes.
+fn may_be_unwritten(span: &[u8], position: u64, is_at_end: bool) -> bool {
+    let (first, rest) = span.split_at(span.len().min(SECTOR - position as usize % SECTOR));
+    let is_zero = |sector: &[u8]| sector.iter().all(|&byte| byte == 0);
+    is_zero(first) || rest.chunks(SECTOR).any(is_zero) || (is_at_end && span.ends_with(&[0; 2]))
+}
+
+/// Whether the batch after the first one of `damage` has at least this epoch.
+fn has_second_batch_of(
+    segment: &Segment,
+    damage: &SegmentDamage,
+    epoch: LeaderEpoch,
+) -> Result<bool, StorageError> {
+    let file = segment.file()?;
+    let mut scanner = crate::scan::BatchScanner::new(&file, damage.bytes.start, damage.bytes.end);
+    let second = scanner.next_header().and_then(|_| scanner.next_header());
+    Ok(matches!(second, Ok(Some((header, _))) if header.leader_epoch >= epoch))
 }
 
 /// Whether `bytes` contains a complete valid batch at or after offset `next`, at any position.

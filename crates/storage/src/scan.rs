@@ -1,17 +1,21 @@
 //! Sequential scans of a segment file, which read either headers only or whole batches with checksum verification.
 
-use std::{fs::File, io, os::unix::fs::FileExt};
+use std::{fs::File, io};
 
-use protocol::batch::{BatchError, BatchHeader, EndMarker, HEADER_LEN, verify_crc};
+use protocol::batch::{BatchError, BatchHeader, HEADER_LEN, verify_crc};
+
+use crate::fs::direct::read_exact_at;
 
 /// The read size: large enough for efficient disk I/O, and small enough that recovering a thousand logs uses little
 /// memory.
 const CHUNK: u64 = 256 * 1024;
-/// The maximum number of bytes read from a control batch. A transaction marker has 78.
-const MARKER_MAX: usize = 256;
 /// The minimum size of a batch whose records a header-only scan skips instead of reading. From this size on, reading
 /// them costs more than an extra system call.
 const WORTH_SKIPPING: usize = 8 << 10;
+/// The size from which a batch is verified before memory is allocated for it.
+const HUGE: usize = 16 << 20;
+/// The first byte of a batch that its checksum covers.
+const CRC_FROM: usize = 21;
 
 /// Why a scan stopped before the end of the file.
 #[derive(Debug)]
@@ -20,15 +24,6 @@ pub(crate) enum ScanError {
     Io(io::Error),
     /// The bytes at [`BatchScanner::position`] are not a valid batch.
     Damage(BatchError),
-}
-
-/// A whole batch of a segment file.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct ScannedBatch<'a> {
-    pub(crate) header: BatchHeader,
-    /// The batch's byte position in the file.
-    pub(crate) position: u64,
-    pub(crate) bytes: &'a [u8],
 }
 
 /// A cursor over the batches in a byte range of a segment file.
@@ -44,6 +39,8 @@ pub(crate) struct BatchScanner<'a> {
     filled: usize,
     /// Disables read-ahead after a large batch was skipped, because the next one may be skipped too.
     is_skipping: bool,
+    /// The bytes of the last batch in the buffer.
+    last: std::ops::Range<usize>,
 }
 
 impl<'a> BatchScanner<'a> {
@@ -58,6 +55,7 @@ impl<'a> BatchScanner<'a> {
             buffer_at: position,
             filled: 0,
             is_skipping: false,
+            last: 0..0,
         }
     }
 
@@ -84,66 +82,73 @@ impl<'a> BatchScanner<'a> {
 
     /// The next batch's header and position, its checksum verified.
     pub(crate) fn next_verified(&mut self) -> Result<Option<(BatchHeader, u64)>, ScanError> {
+        self.next_verified_unless(|_| false)
+    }
+
+    /// Like [`Self::next_verified`], but reads only the unverified header of a batch for which `is_unwanted` is true.
+    pub(crate) fn next_verified_unless(
+        &mut self,
+        is_unwanted: impl Fn(&BatchHeader) -> bool,
+    ) -> Result<Option<(BatchHeader, u64)>, ScanError> {
         let Some(header) = self.header()? else {
             return Ok(None);
         };
-        let bytes = self.bytes(header.size)?;
-        verify_crc(bytes).map_err(ScanError::Damage)?;
+        let is_unwanted = is_unwanted(&header);
+        self.is_skipping = is_unwanted && header.size >= WORTH_SKIPPING;
+        if !is_unwanted {
+            self.verify_if_huge(&header)?;
+            verify_crc(self.bytes(header.size)?).map_err(ScanError::Damage)?;
+        }
         let position = self.position;
+        let from = (position - self.buffer_at) as usize;
+        self.last = from..from + if is_unwanted { HEADER_LEN } else { header.size };
         self.position += header.size as u64;
         Ok(Some((header, position)))
     }
 
-    /// Reads the transaction marker in the batch at `position`, if it has one.
-    pub(crate) fn marker(&self, header: &BatchHeader, position: u64) -> Result<Option<EndMarker>, ScanError> {
-        if !header.is_control() || header.producer_id.is_none() {
+    /// Verifies a very large batch in chunks, so that a damaged length cannot make the buffer as large as the segment.
+    fn verify_if_huge(&self, header: &BatchHeader) -> Result<(), ScanError> {
+        if header.size < HUGE {
+            return Ok(());
+        }
+        let (mut chunk, mut actual) = (vec![0; CHUNK as usize], 0);
+        for at in (CRC_FROM..header.size).step_by(chunk.len()) {
+            chunk.truncate(header.size - at);
+            read_exact_at(self.file, &mut chunk, self.position + at as u64).map_err(ScanError::Io)?;
+            actual = crc32c::crc32c_append(actual, &chunk);
+        }
+        let stored = header.crc;
+        (actual == stored)
+            .then_some(())
+            .ok_or(ScanError::Damage(BatchError::Crc { stored, actual }))
+    }
+
+    /// The bytes that [`Self::next_verified_unless`] has just read.
+    pub(crate) fn last_batch(&self) -> &[u8] {
+        &self.buffer[self.last.clone()]
+    }
+
+    /// Continues at `position`.
+    pub(crate) fn seek(&mut self, position: u64) {
+        if position < self.buffer_at {
+            (self.buffer_at, self.filled) = (position, 0);
+        }
+        self.position = position;
+    }
+
+    /// The unverified header at `position`, if there is one. The cursor does not move.
+    pub(crate) fn header_at(&self, position: u64) -> io::Result<Option<BatchHeader>> {
+        if position + HEADER_LEN as u64 > self.end {
             return Ok(None);
         }
-        let len = header.size.min(MARKER_MAX);
         let buffered = position
             .checked_sub(self.buffer_at)
-            .and_then(|from| self.buffer[..self.filled].get(from as usize..)?.get(..len));
-        if let Some(batch) = buffered {
-            return Ok(EndMarker::of(header, batch));
+            .and_then(|from| self.buffer[..self.filled].get(from as usize..)?.first_chunk());
+        let mut header = buffered.copied().unwrap_or([0; HEADER_LEN]);
+        if buffered.is_none() {
+            read_exact_at(self.file, &mut header, position)?;
         }
-        let mut batch = vec![0; len];
-        self.file
-            .read_exact_at(&mut batch, position)
-            .map_err(ScanError::Io)?;
-        Ok(EndMarker::of(header, &batch))
-    }
-
-    /// The next batch, its checksum verified.
-    pub(crate) fn next_batch(&mut self) -> Result<Option<ScannedBatch<'_>>, ScanError> {
-        let Some((header, position)) = self.next_verified()? else {
-            return Ok(None);
-        };
-        let from = (position - self.buffer_at) as usize;
-        Ok(Some(ScannedBatch {
-            header,
-            position,
-            bytes: &self.buffer[from..from + header.size],
-        }))
-    }
-
-    /// Like [`BatchScanner::next_batch`], but returns only the unverified header of a batch for which `is_unwanted` is true.
-    pub(crate) fn next_batch_unless(
-        &mut self,
-        is_unwanted: impl Fn(&BatchHeader) -> bool,
-    ) -> Result<Option<ScannedBatch<'_>>, ScanError> {
-        let Some(header) = self.header()?.filter(is_unwanted) else {
-            self.is_skipping = false;
-            return self.next_batch();
-        };
-        let position = self.position;
-        self.position += header.size as u64;
-        self.is_skipping = header.size >= WORTH_SKIPPING;
-        let bytes = &self.buffer[(position - self.buffer_at) as usize..][..HEADER_LEN];
-        Ok(Some(ScannedBatch {
-            header,
-            position,
-            bytes,
-        }))
+        Ok(BatchHeader::parse_header(&header).ok())
     }
 
     fn header(&mut self) -> Result<Option<BatchHeader>, ScanError> {
@@ -171,9 +176,7 @@ impl<'a> BatchScanner<'a> {
             let wanted = ahead.max((len + HEADER_LEN) as u64).min(self.end - self.position) as usize;
             self.buffer.resize(wanted.max(self.buffer.len()), 0);
             (self.buffer_at, self.filled) = (self.position, 0);
-            self.file
-                .read_exact_at(&mut self.buffer[..wanted], self.position)
-                .map_err(ScanError::Io)?;
+            read_exact_at(self.file, &mut self.buffer[..wanted], self.position).map_err(ScanError::Io)?;
             self.filled = wanted;
         }
         let from = (self.position - self.buffer_at) as usize;

@@ -7,8 +7,11 @@
 mod aborted;
 mod max_timestamp;
 mod replay;
+mod scanning;
+mod snapshot;
 mod summary;
 mod sync;
+mod tail;
 mod truncation;
 
 use std::{
@@ -16,7 +19,7 @@ use std::{
     path::{Path, PathBuf},
     sync::{
         Arc, OnceLock, Weak,
-        atomic::{AtomicBool, AtomicU64, Ordering},
+        atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering},
     },
 };
 
@@ -27,17 +30,20 @@ use protocol::{Offset, batch::BatchHeader};
 use self::aborted::AbortedTransactionIndex;
 use self::max_timestamp::CachedMaxTimestamp;
 pub(crate) use self::replay::close_compacted_transactions;
+pub(crate) use self::scanning::LOOKUP_BYTES;
 use self::summary::SegmentSummary;
 pub(crate) use self::summary::summary_base;
 pub(crate) use self::sync::SegmentSyncPoint;
 use self::sync::SyncProgress;
 use self::truncation::ZeroCopySendTruncationLock;
+use crate::damaged_ranges::DamageRegistry;
 use crate::error::{CorruptionKind, StorageError};
 use crate::format::{FileKind, TransactionIndexEntry};
 use crate::fs::disk;
 use crate::fs::file_cache::{CachedFile, FileCache};
 use crate::index::SegmentIndexes;
-use crate::scan::{BatchScanner, ScanError};
+use crate::scan::ScanError;
+use crate::verify::UNBOUNDED;
 
 /// The maximum number of sealed segments whose files a log keeps open after a read.
 const SEALED_FILES_OPEN: usize = 2;
@@ -60,6 +66,8 @@ pub(crate) struct LogFiles {
     /// The log's segment list, set once the log is open. Rebuilding a segment's transaction index needs the earlier
     /// segments.
     segments: OnceLock<Weak<ArcSwap<Vec<Arc<Segment>>>>>,
+    pub(crate) damage: DamageRegistry,
+    gaps_below: AtomicI64,
 }
 
 /// A process-wide id that distinguishes segments with the same base offset.
@@ -76,6 +84,8 @@ impl LogFiles {
             index_files: Mutex::default(),
             next_id: AtomicU64::new(0),
             segments: OnceLock::new(),
+            damage: DamageRegistry::default(),
+            gaps_below: AtomicI64::new(UNBOUNDED.0),
         }
     }
 
@@ -86,6 +96,15 @@ impl LogFiles {
         let is_first = self.segments.set(Arc::downgrade(&list)).is_ok();
         debug_assert!(is_first, "a log is opened once");
         list
+    }
+
+    /// The offset up to which gaps between batches are explained.
+    pub(crate) fn gaps_below(&self) -> Offset {
+        Offset(self.gaps_below.load(Ordering::Acquire))
+    }
+
+    pub(crate) fn set_gaps_below(&self, offset: Offset) {
+        self.gaps_below.store(offset.0, Ordering::Release);
     }
 
     pub(crate) fn dir(&self) -> Arc<PathBuf> {
@@ -157,7 +176,7 @@ pub(crate) struct Segment {
     indexes: RwLock<Option<SegmentIndexes>>,
     aborted: RwLock<AbortedTransactionIndex>,
     /// The last stable offset when the segment began, once its producer snapshot was read.
-    stable_at_base: OnceLock<Offset>,
+    stable_at_base: Mutex<Option<Offset>>,
     /// Held while the indexes of a sealed segment are rebuilt.
     rebuilding: Mutex<()>,
     /// Whether the segment's files are removed or about to be. Their names may then belong to another segment.
@@ -213,7 +232,7 @@ impl Segment {
             sent: ZeroCopySendTruncationLock::new(0),
             indexes: RwLock::new(Some(SegmentIndexes::new(base, interval))),
             aborted: RwLock::new(AbortedTransactionIndex::InMemory(Vec::new())),
-            stable_at_base: OnceLock::new(),
+            stable_at_base: Mutex::default(),
             rebuilding: Mutex::new(()),
             gone: AtomicBool::new(false),
             rewritten: AtomicU64::new(0),
@@ -235,7 +254,7 @@ impl Segment {
             sent: ZeroCopySendTruncationLock::new(size),
             indexes: RwLock::new(None),
             aborted: RwLock::new(AbortedTransactionIndex::InFile),
-            stable_at_base: OnceLock::new(),
+            stable_at_base: Mutex::default(),
             rebuilding: Mutex::new(()),
             gone: AtomicBool::new(false),
             rewritten: AtomicU64::new(0),
@@ -264,6 +283,14 @@ impl Segment {
         if let Some(progress) = &mut progress {
             progress.truncate(size);
         }
+    }
+
+    /// Publishes the synced batches that a repair has added to a sealed segment.
+    pub(crate) fn grow_sealed(&self, size: u64) {
+        self.rewritten.fetch_add(1, Ordering::AcqRel);
+        self.remove_summary();
+        self.set_size(size);
+        self.note_synced(self.sync_point());
     }
 
     pub(crate) fn path(&self, kind: FileKind) -> PathBuf {
@@ -310,11 +337,17 @@ impl Segment {
     /// Pins a sealed segment's file and indexes before a replacement takes its file names. Existing readers continue
     /// undisturbed, and the file is freed when the last one finishes.
     pub(crate) fn pin(&self) -> Result<(), StorageError> {
-        let (file, indexes) = (self.file()?, self.load_indexes()?);
         let aborted = self.with_aborted(<[_]>::to_vec)?;
         self.set_aborted(aborted);
+        self.pin_file()
+    }
+
+    /// Like [`Self::pin`], but a reader that needs the aborted transactions has to retry with the replacement.
+    pub(crate) fn pin_file(&self) -> Result<(), StorageError> {
+        let (file, indexes) = (self.file()?, self.load_indexes()?);
         self.pinned
             .store(Some(Arc::new(PinnedSegmentResources { file, indexes })));
+        self.remove_compacted_layout();
         self.give_up_names();
         self.files.forget_sealed(self.id);
         Ok(())
@@ -425,6 +458,12 @@ impl Segment {
         Ok(())
     }
 
+    /// Makes the contents of the offset and time index files durable.
+    pub(crate) fn sync_indexes(&self) -> Result<(), StorageError> {
+        disk::sync_if_present(&self.path(FileKind::OffsetIndex))?;
+        disk::sync_if_present(&self.path(FileKind::TimeIndex))
+    }
+
     /// Frees the memory of indexes that are in their files.
     pub(crate) fn drop_indexes(&self) {
         *self.indexes.write() = None;
@@ -447,13 +486,10 @@ impl Segment {
         }
     }
 
-    /// Like [`SegmentIndexes::position_for`], but returns a position only if no file has to be read. It does not wait
-    /// for the index lock, which is held while indexes are written.
-    pub(crate) fn position_if_known(&self, offset: Offset) -> Option<u64> {
-        if offset == self.base {
-            return Some(0);
-        }
-        Some(self.indexes.try_read()?.as_ref()?.position_for(offset))
+    /// Like [`Self::with_indexes`], but only if no file has to be read. It does not wait for the index lock, which is held
+    /// while indexes are written.
+    pub(crate) fn with_indexes_in_memory<T>(&self, look: impl FnOnce(&SegmentIndexes) -> T) -> Option<T> {
+        self.indexes.try_read()?.as_ref().map(look)
     }
 
     /// Returns [`SegmentIndexes::read_end`] if the indexes are in memory, and otherwise `limit`. Not blocking.
@@ -492,13 +528,9 @@ impl Segment {
         }
         let file = self.file()?;
         let mut indexes = SegmentIndexes::new(self.base, crate::LogConfig::default().index_interval_bytes);
-        let mut scanner = BatchScanner::new(&file, 0, self.size());
-        loop {
-            match scanner.next_header() {
-                Ok(Some((header, position))) => indexes.add(&header, position),
-                Ok(None) => break,
-                Err(error) => return Err(self.scan_error(error, scanner.position())),
-            }
+        let mut scanner = self.scanner_at(&file, self.base)?;
+        while let Some((header, position)) = self.next_applied(&mut scanner, UNBOUNDED)? {
+            indexes.add(&header, position);
         }
         indexes.seal();
         let _files = self.files.index_files.lock();
@@ -532,6 +564,14 @@ impl Segment {
     /// Forgets open files of a segment that is about to be removed. From here on no reader writes its
     /// index files.
     pub(crate) fn close(&self) {
+        if !self.has_given_up_names() {
+            self.remove_compacted_layout();
+        }
+        self.close_file();
+    }
+
+    /// Like [`Self::close`], for a segment whose file stays and is listed again.
+    pub(crate) fn close_file(&self) {
         self.give_up_names();
         let mut hold = self.hold.lock();
         hold.is_held = false;

@@ -56,7 +56,11 @@ fn reopen(log: TestLog, options: storage::OpenOptions) -> (TestLog, RecoveryRepo
     log.reopen(options)
 }
 
-fn try_reopen(log: &TestLog, options: storage::OpenOptions) -> Result<RecoveryReport, StorageError> {
+fn reopen_standalone(
+    log: &TestLog,
+    mut options: storage::OpenOptions,
+) -> Result<RecoveryReport, StorageError> {
+    options.is_alone = true;
     let config = log.config().as_ref().clone();
     Log::open(&log.dir(), config, options).map(|(_, report)| report)
 }
@@ -101,7 +105,7 @@ proptest! {
     }
 
     #[test]
-    fn a_flipped_bit_above_the_recovery_point_is_truncated_and_reported(at: prop::sample::Index, bit in 0..8_u8) {
+    fn a_flipped_bit_above_the_recovery_point_is_reported(at: prop::sample::Index, bit in 0..8_u8) {
         let (log, path, mut bytes) = written();
         let at = at.index(bytes.len());
         let layout = layout(&bytes);
@@ -112,6 +116,10 @@ proptest! {
         bytes[at] ^= 1 << bit;
         fs::write(&path, &bytes).expect("damage");
         let (log, report) = reopen(log, synced_below(layout[0].0));
+        if let [range] = &log.damaged_ranges()[..] {
+            prop_assert_eq!((range.start.0, range.end.0, log.log_end_offset().0), (base, base + 2, 48));
+            return Ok(());
+        }
         prop_assert_eq!(log.log_end_offset(), Offset(base));
         prop_assert_eq!(report.bytes_cut, (bytes.len() - position) as u64);
         let is_last = position == layout[layout.len() - 1].2;
@@ -123,13 +131,12 @@ proptest! {
         let (log, path, mut bytes) = written();
         let at = at.index(bytes.len());
         let layout = layout(&bytes);
-        let &(base, _, position) = layout.iter().rev().find(|&&(.., position)| position <= at).expect("a batch");
-        prop_assume!(!matches!(at - position, 0..8 | 12..16));
+        let &(base, ..) = layout.iter().rev().find(|&&(.., position)| position <= at).expect("a batch");
         bytes[at] ^= 1 << bit;
         fs::write(&path, &bytes).expect("damage");
         // The batches before the damage are served, and then the damage is reported.
         prop_assert_eq!(read_all_until_error(&log, layout[0].0), base);
-        let is_corrupt = matches!(try_read(&log, base, i64::MAX, 1 << 20), Err(StorageError::Corrupt { .. }));
+        let is_corrupt = matches!(try_read(&log, base, i64::MAX, 1 << 20), Err(StorageError::Damaged { .. }));
         prop_assert!(is_corrupt);
     }
 
@@ -160,13 +167,13 @@ fn read_all_until_error(log: &TestLog, from: i64) -> i64 {
 }
 
 #[test]
-fn corruption_below_the_recovery_point_is_an_error_not_a_truncation() {
+fn corruption_below_a_standalone_logs_recovery_point_is_an_error_not_a_truncation() {
     let (log, path, mut bytes) = written();
     let second = layout(&bytes)[1];
     // The length of a synced batch.
     bytes[second.2 + 8] = 0x7f;
     fs::write(&path, &bytes).expect("damage");
-    let error = try_reopen(&log, synced_below(48)).expect_err("damaged");
+    let error = reopen_standalone(&log, synced_below(48)).expect_err("damaged");
     let StorageError::Corrupt { position, damage, .. } = error else {
         panic!("{error}")
     };
@@ -182,12 +189,12 @@ fn without_a_recovery_point_only_the_last_segment_is_truncated() {
     bytes[70] ^= 1;
     fs::write(&first, &bytes).expect("damage");
     assert!(matches!(
-        try_reopen(&log, unclean()),
+        reopen_standalone(&log, unclean()),
         Err(StorageError::Corrupt { position: 0, .. })
     ));
 
     let (log, path, mut bytes) = written();
-    bytes[70] ^= 1;
+    bytes[..70].fill(1);
     fs::write(&path, &bytes).expect("damage");
     let base = layout_base(&path);
     let (log, report) = reopen(log, unclean());
@@ -206,7 +213,7 @@ fn corruption_drops_the_later_segments_and_is_reported_as_loss() {
     let files = segment_files(&log);
     let (path, mut bytes) = files[1].clone();
     let base = layout_base(&path);
-    bytes[70] ^= 1;
+    bytes[..70].fill(0);
     fs::write(&path, &bytes).expect("damage");
     let (log, report) = reopen(log, synced_below(base));
     assert!(report.lost);

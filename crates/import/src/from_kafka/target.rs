@@ -184,10 +184,7 @@ impl TargetDir {
         files::write_checkpoint(&self.path, LOG_START_OFFSETS, &starts)?;
         files::write_checkpoint(&self.path, CLEANER_OFFSETS, &first_dirty)?;
         files::write_checkpoint(&self.path, RECOVERY_POINTS, &ends)?;
-        let shutdown = CleanShutdown {
-            broker_epoch: None,
-            segments: None,
-        };
+        let shutdown = CleanShutdown { broker_epoch: None };
         clean_shutdown::write_marker(&self.path, &shutdown).map_err(io_error("write to", &self.path))
     }
 }

@@ -20,7 +20,7 @@ use crate::files;
 pub(super) const RETENTION_KEYS: [&str; 3] = ["cleanup.policy", "retention.bytes", "retention.ms"];
 const CLEAN_SHUTDOWN_FILE: &str = "clean-shutdown";
 /// The files that mark a replica as lacking records.
-const LOSS_FILES: [&str; 2] = [LOSS_FILE, "segments-missing"];
+const LOSS_FILES: [&str; 2] = [LOSS_FILE, storage::format::SEGMENTS_MISSING_FILE];
 
 /// A cleanly stopped Ottla broker. It cannot start while this value exists.
 #[derive(Debug)]
@@ -186,11 +186,16 @@ impl StoppedOttlaBroker {
     }
 }
 
-/// Returns the replica unless it has lost records, or its segments are in the middle of a compaction.
+/// Returns the replica unless it has lost or damaged records, or its segments are in the middle of a compaction.
 fn intact(log: StoredLog) -> Result<Option<StoredLog>> {
     let names = files::list(&log.dir)?;
     let is_intact = !names
         .iter()
         .any(|name| LOSS_FILES.contains(&name.as_str()) || name.ends_with(SWAP_SUFFIX));
-    Ok(is_intact.then_some(log))
+    let ranges = storage::stored_damaged_ranges(&log.dir)
+        .map_err(|error| MigrationError::Rejected(error.to_string()))?;
+    let is_readable = ranges
+        .iter()
+        .all(|range| range.skipped || range.end <= log.checkpointed_start);
+    Ok((is_intact && is_readable).then_some(log))
 }

@@ -22,7 +22,8 @@ use crate::kraft::KafkaMetadata;
 use crate::segments::{self, BUFFER_BYTES, BatchReader, for_each_record};
 use crate::{CopyProgress, files};
 
-const ADVICE: &str = "Start Ottla, let it rebuild the replica from another, and stop it cleanly";
+const ADVICE: &str =
+    "Start Ottla, run `ottla partitions verify` until the replica is repaired, and stop it cleanly";
 /// The position of the coordinator epoch in a transaction marker's value.
 const COORDINATOR_EPOCH_AT: usize = 2;
 /// The position of the leader epoch in a committed offset's value.
@@ -114,6 +115,17 @@ impl<'a> BatchRewriter<'a> {
                 source.dir.display(),
                 source.bounds.end
             );
+        }
+        match storage::verify_closed_log(&source.dir, source.checkpointed_start, end) {
+            Ok(None) => {}
+            Ok(Some(range)) => reject!(
+                "{} is damaged from offset {} up to {}: {}. {ADVICE}",
+                source.dir.display(),
+                range.start,
+                range.end,
+                range.cause
+            ),
+            Err(error) => reject!("{error}. {ADVICE}"),
         }
         target.map_or(Ok(()), |target| {
             files::write(&target.join(EPOCH_CHECKPOINT_FILE), epochs.to_text())

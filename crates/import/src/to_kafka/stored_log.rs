@@ -18,6 +18,8 @@ use crate::{files, segments};
 pub(super) struct StoredLog {
     pub(super) dir: PathBuf,
     pub(super) bounds: LogBounds,
+    /// The checkpointed log start offset, which is below the bounds if the oldest segments are missing.
+    pub(super) checkpointed_start: Offset,
     pub(super) epochs: EpochCache,
     pub(super) first_dirty: Option<Offset>,
     pub(super) bytes: u64,
@@ -69,6 +71,7 @@ impl ClosedLogDir {
                 epoch,
             },
             epochs,
+            checkpointed_start: self.starts.get(name).copied().unwrap_or(start),
             first_dirty: self.first_dirty.get(name).copied(),
             bytes: segments.iter().map(|segment| segment.bytes).sum(),
         }))

@@ -469,3 +469,21 @@ fn every_topic_that_differs_is_named_however_many_there_are() {
         "{last}"
     );
 }
+
+#[test]
+fn a_missing_segment_or_a_wrong_base_offset_is_not_exported() {
+    let changes: [fn(&Path); 2] = [
+        |dir| fs::write(dir.join("00000000000000000009.log"), "").unwrap(),
+        |dir| {
+            let mut bytes = fs::read(dir.join(SEGMENT)).unwrap();
+            bytes[7] ^= 1;
+            fs::write(dir.join(SEGMENT), bytes).unwrap();
+        },
+    ];
+    for change in changes {
+        let machine = MACHINE;
+        let cluster = OttlaCluster::new(&machine, [GROWN; 2]);
+        change(&cluster.dirs[0].join("orders-0"));
+        assert_rejected(export(cluster.request(&machine)), "is damaged from offset");
+    }
+}

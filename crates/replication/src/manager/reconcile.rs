@@ -149,7 +149,7 @@ impl ReplicaManager {
                     if image.mirrors.follows_source_retention(topic.id) {
                         (settings.retention, settings.retention_bytes) = (None, None);
                     }
-                    let mut config = log_config(&settings);
+                    let mut config = log_config(&settings, image);
                     if image.tiering.topics.contains_key(&topic.id) {
                         config.segment_bytes = config.segment_bytes.min(crate::TIERED_SEGMENT_BYTES);
                         // The retention check also frees an active segment whose records are all evicted.
@@ -406,7 +406,7 @@ fn is_expendable(record: &PartitionRegistration, broker: BrokerId) -> bool {
 }
 
 /// Converts a topic's settings into its log configuration.
-fn log_config(settings: &TopicSettings) -> LogConfig {
+fn log_config(settings: &TopicSettings, image: &ClusterImage) -> LogConfig {
     LogConfig {
         segment_bytes: settings.segment_bytes,
         segment_ms: settings.segment_age,
@@ -426,6 +426,7 @@ fn log_config(settings: &TopicSettings) -> LogConfig {
         file_delete_delay: settings.file_delete_delay,
         preallocate: settings.preallocate,
         message_timestamp_type: settings.timestamp_type,
+        stores_gap_limit: image.metadata_version() >= protocol::features::REPLICA_REPAIR,
     }
 }
 

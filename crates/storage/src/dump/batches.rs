@@ -51,6 +51,9 @@ pub(super) fn dump(
             Err(ScanError::Io(error)) => return Err(StorageError::io("read", path)(error).into()),
         }
     }
+    if summary.is_sound() && end == size {
+        summary.invalid += super::context::check(path, base, out)?;
+    }
     Ok(summary)
 }
 

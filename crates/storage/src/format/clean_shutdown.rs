@@ -15,7 +15,7 @@ use crate::format::properties;
 use crate::format::properties::store_checked;
 use crate::fs::durable_file::{read_if_present, remove_durably};
 
-pub(super) const MARKER: &str = "clean-shutdown";
+pub(crate) const MARKER: &str = "clean-shutdown";
 pub(super) const LAST_BOOT: &str = "last-boot";
 const LAST_EPOCH: &str = "last-broker-epoch";
 /// A key in `last-broker-epoch` that earlier versions ignore, and drop when they register.
@@ -26,8 +26,6 @@ const CHECKED_COPIES: &str = "checked.copies";
 pub struct CleanShutdown {
     /// The epoch under which the broker was registered, if it was.
     pub broker_epoch: Option<BrokerEpoch>,
-    /// The checksum of the `closed-segments` file, which lists every segment at shutdown. Earlier versions write none.
-    pub segments: Option<u32>,
 }
 
 /// The kernel's boot id. It is empty if unavailable, and every startup is then safely treated as a reboot.
@@ -45,13 +43,7 @@ pub fn same_boot(a: &str, b: &str) -> bool {
 /// Marks `dir` as cleanly closed.
 pub fn write_marker(dir: &Path, marker: &CleanShutdown) -> io::Result<()> {
     let epoch = marker.broker_epoch.map_or(-1, BrokerEpoch::get);
-    let mut pairs = vec![("broker.epoch", epoch.to_string())];
-    pairs.extend(
-        marker
-            .segments
-            .map(|checksum| ("segments.crc32c", checksum.to_string())),
-    );
-    store_checked(&dir.join(MARKER), &pairs)
+    store_checked(&dir.join(MARKER), &[("broker.epoch", epoch.to_string())])
 }
 
 /// Reads the clean-shutdown marker of `dir` and removes it durably, before anything is written to the directory. A
@@ -62,7 +54,6 @@ pub fn take_marker(dir: &Path) -> io::Result<Option<CleanShutdown>> {
         let epoch: i64 = load(&bytes, "broker.epoch")?.parse().ok()?;
         Some(CleanShutdown {
             broker_epoch: (epoch >= 0).then_some(BrokerEpoch(epoch)),
-            segments: load(&bytes, "segments.crc32c").and_then(|checksum| checksum.parse().ok()),
         })
     });
     remove_durably(&path)?;
@@ -131,7 +122,6 @@ mod tests {
     fn marker(epoch: i64) -> CleanShutdown {
         CleanShutdown {
             broker_epoch: Some(BrokerEpoch(epoch)),
-            segments: Some(7),
         }
     }
 
@@ -143,10 +133,7 @@ mod tests {
         write_marker(dir, &marker(42)).expect("write");
         assert_eq!(take_marker(dir).expect("take"), Some(marker(42)));
         assert_eq!(take_marker(dir).expect("take"), None);
-        let bare = CleanShutdown {
-            broker_epoch: None,
-            segments: None,
-        };
+        let bare = CleanShutdown { broker_epoch: None };
         write_marker(dir, &bare).expect("write");
         assert_eq!(take_marker(dir).expect("take"), Some(bare));
     }

@@ -64,6 +64,18 @@ impl EpochCache {
         self.latest().is_none_or(|latest| latest < epoch) && self.assign(epoch, base_offset)
     }
 
+    /// Records that a batch in the middle of the log has `epoch` and begins at `start`, if the cache gave it an older
+    /// one. Returns whether the cache changed.
+    pub(crate) fn insert(&mut self, epoch: LeaderEpoch, start: Offset) -> bool {
+        if self.epoch_at(start) >= Some(epoch) {
+            return false;
+        }
+        self.entries.retain(|&(e, s)| s < start || e > epoch);
+        let at = self.entries.partition_point(|&(_, s)| s < start);
+        self.entries.insert(at, (epoch, start));
+        true
+    }
+
     /// Returns the largest epoch that is at most `requested`, and its end offset. The latest epoch ends at `log_end`.
     /// An epoch older than all known ones ends where the first known one begins, as in Kafka. Returns `None` if no
     /// epoch is known.

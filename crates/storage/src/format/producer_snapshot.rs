@@ -302,7 +302,7 @@ pub fn remove_snapshots_below(dir: &Path, offset: Offset) -> Result<(), StorageE
     remove_snapshots(dir, |snapshot| snapshot < offset)
 }
 
-fn remove_snapshots(dir: &Path, gone: impl Fn(Offset) -> bool) -> Result<(), StorageError> {
+pub(crate) fn remove_snapshots(dir: &Path, gone: impl Fn(Offset) -> bool) -> Result<(), StorageError> {
     let all = list_snapshots(dir).map_err(StorageError::io("list", dir))?;
     all.into_iter()
         .filter(|&offset| gone(offset))

@@ -1,6 +1,7 @@
 //! File system operations: durable writes, syncs and the file descriptor budget.
 
 pub mod descriptors;
+pub(crate) mod direct;
 pub(crate) mod disk;
 pub(crate) mod durable_file;
 pub(crate) mod file_cache;

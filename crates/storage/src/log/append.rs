@@ -25,6 +25,8 @@ const PREFIX_LEN: usize = 16;
 /// A log that acknowledges from the page cache is still flushed after this many bytes. Flushing a whole segment at roll
 /// time would fill the disk queue and stall appends for tenths of a second, and only flushed pages can be evicted.
 const WRITE_BEHIND_BYTES: u64 = 16 << 20;
+/// How many offsets after a gap in a follower's batches may have further gaps without another sync.
+const GAP_HEADROOM: i64 = 1 << 16;
 
 /// The arguments of a leader append.
 #[derive(Clone, Debug)]
@@ -299,6 +301,7 @@ impl Log {
         self.check_usable(&writer)?;
         self.check_room()?;
         let (mut expected, mut latest) = (self.log_end_offset(), self.latest_epoch());
+        let mut last_gap_end = None;
         for PendingBatch { header, .. } in &placed {
             if header.base_offset < expected {
                 return Err(AppendError::OffsetWentBack {
@@ -314,7 +317,14 @@ impl Log {
                     found: header.leader_epoch,
                 });
             }
+            if header.base_offset > expected {
+                last_gap_end = Some(header.base_offset);
+            }
             (expected, latest) = (header.next_offset(), Some(header.leader_epoch));
+        }
+        // The source has checked the reason for its gaps while reading.
+        if let Some(end) = last_gap_end.filter(|&end| end > self.files.gaps_below()) {
+            self.allow_gaps_below(Offset(end.0.saturating_add(GAP_HEADROOM)))?;
         }
 
         // Append only as many batches at once as fit in a segment, so that followers' segments respect the size limit.

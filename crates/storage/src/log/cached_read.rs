@@ -1,6 +1,6 @@
 //! Non-blocking reads from the page cache, on the caller's thread.
 //!
-//! These reads never wait for the disk or return an error. In any unusual case (a cache miss, a closed file, a gap,
+//! These reads never wait for the disk or return an error. In any unusual case (a cache miss, a closed file,
 //! corruption, a file system without `RWF_NOWAIT`) they return `None`, and the caller falls back to [`Log::read`].
 
 use std::{fs::File, ops::Range, sync::Arc, time::Instant};
@@ -18,8 +18,9 @@ use super::{
     read::{CachedReadPosition, INDEX_SLACK},
     transactions::{aborted_in_memory, has_no_transactions},
     verified::SegmentIdAndGeneration,
-    window::{BatchSelection, BatchSelectionLimits},
+    window::{BatchSelection, BatchSelectionLimits, FirstBatch},
 };
+use crate::format::epochs::EpochCache;
 use crate::segment::Segment;
 
 /// The maximum bytes that are copied and verified on the caller's thread. It matches the default
@@ -49,7 +50,9 @@ pub struct PreparedLogRead {
     log: Arc<Log>,
     request: ReadRequest,
     generation: u64,
-    log_end: Offset,
+    /// The segment's end offset.
+    end: Offset,
+    first: FirstBatch,
     segments: Arc<SegmentList>,
     segment: Arc<Segment>,
     /// The byte range from a batch at or before the requested offset to the segment's end.
@@ -75,17 +78,29 @@ impl Log {
             return None;
         }
         let segments = self.segments.load();
-        let segment = Arc::clone(&segments[Self::segment_index(&segments, request.from)?]);
+        let request = self.stop_at_damage(request).ok()?;
+        let at = Self::segment_index(&segments, request.from)?;
+        let segment = Arc::clone(&segments[at]);
         let hint = self
             .read_hints
             .lock()
             .find(generation, segment.id(), request.from);
-        let bytes = hint.or_else(|| segment.position_if_known(request.from))?..segment.size();
+        let (first, position) = match hint.or_else(|| (request.from == segment.base()).then_some(0)) {
+            Some(position) => (FirstBatch::Follows(request.from), position),
+            None => {
+                let entry = segment.with_indexes_in_memory(|indexes| indexes.entry_for(request.from))?;
+                self.read_start(&segment, request.from, entry)
+            }
+        };
+        let bytes = position..segment.size();
         (!bytes.is_empty()).then(|| PreparedLogRead {
             log: Arc::clone(self),
             request,
             generation,
-            log_end,
+            end: segments
+                .get(at + 1)
+                .map_or(log_end, |next| next.base().min(log_end)),
+            first,
             segments: Arc::clone(&segments),
             segment,
             bytes,
@@ -110,7 +125,12 @@ impl PreparedLogRead {
 
     /// The aborted transactions that overlap the returned records, which end before `next`. Does not block.
     pub fn aborted(&self, next: Offset) -> Option<Vec<AbortedTransaction>> {
+        let changes = self.log.files.damage.changes();
         aborted_in_memory(&self.segments, self.request.from, next)
+            .filter(|_| {
+                !self.log.may_hide_markers_above(self.request.from)
+                    && self.log.files.damage.changes() == changes
+            })
             // Segments without a summary are not scanned for such a read, so their indexes never come into memory.
             .or_else(|| self.returned_no_transactions(next).then(Vec::new))
             .filter(|_| self.is_current())
@@ -141,7 +161,9 @@ impl PreparedLogRead {
             .lock()
             .end(self.version(), start, Instant::now());
         let (mut bytes, mut next, mut headers) = (start..start, request.from, 0);
-        let mut has_transactions = false;
+        let (mut has_transactions, mut expected, mut ends_after_gap) = (false, self.first, false);
+        let epochs = self.log.epochs.try_read()?;
+        let limits = self.limits(&epochs);
         while bytes.end < self.bytes.end && next < request.upper {
             let worth_reading = (HEADERS_MIN + (bytes.end - start) / BYTES_PER_HEADER).min(HEADERS_MAX);
             headers += 1;
@@ -156,11 +178,11 @@ impl PreparedLogRead {
             if is_wanted && (!fits || header.last_offset() >= request.upper) {
                 break;
             }
-            // An index entry beyond the requested offset looks like an offset gap. The uncached read distinguishes the
-            // two.
-            if end > verified || (bytes.end == start && header.base_offset > request.from) {
+            if end > verified {
                 return None;
             }
+            ends_after_gap = limits.check(&header, expected).ok()?;
+            expected = FirstBatch::Follows(header.next_offset());
             bytes.end = end;
             if is_wanted {
                 next = header.next_offset();
@@ -169,7 +191,7 @@ impl PreparedLogRead {
                 bytes.start = end;
             }
         }
-        if bytes.is_empty() {
+        if bytes.is_empty() || (ends_after_gap && !self.is_followed_in_order(file, bytes.end, next)) {
             return None;
         }
         self.note_end(next, bytes.end);
@@ -182,6 +204,26 @@ impl PreparedLogRead {
             bytes,
         };
         Some((Records::File(range), next))
+    }
+
+    fn limits<'a>(&'a self, epochs: &'a EpochCache) -> BatchSelectionLimits<'a> {
+        BatchSelectionLimits {
+            request: &self.request,
+            upper: self.request.upper,
+            end: self.end,
+            gaps_below: self.log.files.gaps_below(),
+            epochs,
+            left: self.left() as u64,
+            first: self.first,
+        }
+    }
+
+    /// Whether the segment ends at `position`, or has a batch there that begins at or after `next`.
+    fn is_followed_in_order(&self, file: &File, position: u64, next: Offset) -> bool {
+        position == self.bytes.end
+            || self
+                .header_at(file, position)
+                .is_some_and(|header| header.base_offset >= next)
     }
 
     fn header_at(&self, file: &File, position: u64) -> Option<BatchHeader> {
@@ -205,16 +247,18 @@ impl PreparedLogRead {
         }
         let mut buffer = vec![0; len];
         self.read(file, start, &mut buffer)?;
-        let window = BatchSelectionLimits {
-            request: &self.request,
-            upper: self.request.upper,
-            log_end: self.log_end,
-            left: self.left() as u64,
-            trusted: false,
-        };
-        match window.select(&buffer) {
-            BatchSelection::Batches { range, next, .. } => {
+        let selection = self.limits(&*self.log.epochs.try_read()?).select(&buffer);
+        match selection {
+            BatchSelection::Batches {
+                range,
+                next,
+                ends_after_gap,
+                ..
+            } => {
                 let bytes = start + range.start as u64..start + range.end as u64;
+                if ends_after_gap && !self.is_followed_in_order(file, bytes.end, next) {
+                    return None;
+                }
                 self.note_end(next, bytes.end);
                 self.log.note_verified(&self.segment, self.generation, bytes);
                 let batches = Bytes::from(buffer).slice(range);

@@ -79,7 +79,7 @@ pub struct CompactionStats {
 /// compacted.
 #[derive(Debug, thiserror::Error)]
 pub enum CompactError {
-    /// The compaction was stopped, or the log was truncated, trimmed, closed or failed meanwhile.
+    /// The compaction was stopped, or the log was truncated, trimmed, closed, failed or found damaged meanwhile.
     #[error("the compaction was interrupted")]
     Interrupted,
     /// A disk operation failed, or the data is corrupt.
@@ -113,6 +113,10 @@ impl Log {
     pub fn restore_first_dirty_offset(&self, offset: Offset) {
         if offset <= self.log_end_offset() {
             self.first_dirty.restore(offset);
+            // The `log-summary` file may be an older copy.
+            if let Err(error) = self.allow_gaps_below(offset) {
+                tracing::warn!(%error, "cannot record that compaction has left gaps in the log");
+            }
         }
     }
 
@@ -158,9 +162,10 @@ impl Log {
         now_ms: i64,
     ) -> Result<DirtyStats, StorageError> {
         self.check_open()?;
-        // The generation is read first, so that `compact` detects any later truncation.
+        self.skip_deleted_damage()?;
+        // The count is read first, so that `compact` detects any later truncation or damage.
         let dirtiness =
-            self.retry_if_log_rewritten(|generation| self.dirtiness_at(generation, stable, now_ms))?;
+            self.retry_if_log_rewritten(|_| self.dirtiness_at(self.rewrite_count(), stable, now_ms))?;
         self.removals.set_time(now_ms);
         let expired_below = self
             .removals
@@ -170,6 +175,10 @@ impl Log {
     }
 
     fn dirtiness_at(&self, generation: u64, stable: Offset, now_ms: i64) -> Result<DirtyStats, StorageError> {
+        // A damaged range may hide a marker, a tombstone, or the value that a tombstone has yet to delete.
+        if let Some(entry) = self.files.damage.first_in(Offset::ZERO..self.log_end_offset()) {
+            return Err(self.damaged(&entry));
+        }
         let config = self.config();
         let segments = self.segments.load_full();
         let (active, sealed) = segments.split_last().expect("a log has an active segment");
@@ -222,25 +231,31 @@ impl Log {
                 }
                 _ => self.was_left(generation),
             };
-            if interrupted {
-                CompactError::Interrupted
-            } else {
-                error
+            match error {
+                _ if interrupted => CompactError::Interrupted,
+                CompactError::Storage(error) => {
+                    let changes = self.files.damage.changes();
+                    match self.locate_damage(&self.structure.lock(), &error, changes) {
+                        Ok(true) => CompactError::Interrupted,
+                        located => located.err().unwrap_or(error).into(),
+                    }
+                }
+                error => error,
             }
         })?;
         // No truncation in between.
         let _structure = self.structure.lock();
-        if self.generation() == generation {
+        if self.rewrite_count() == generation {
             self.first_dirty.advance(&self.files.dir(), done.cleaned_to)?;
             self.removals.set_pending(&self.files.dir(), pending)?;
         }
         Ok(done)
     }
 
-    /// Whether a compaction must stop because the log was closed, or was truncated since its truncation count was
+    /// Whether a compaction must stop because the log was closed, or has changed since its rewrite count was
     /// `generation`.
     fn was_left(&self, generation: u64) -> bool {
-        self.is_closed() || self.generation() != generation
+        self.is_closed() || self.rewrite_count() != generation
     }
 }
 

@@ -14,19 +14,24 @@ use parking_lot::{Mutex, RwLock};
 use protocol::Offset;
 
 use super::checkpoint_override::LogOffsetsCheckpoint;
+use super::summary::batches_confirm_epochs;
 use super::sync_failure::SyncFailure;
 use super::{Log, LogWriterState, SegmentList, compact, journaled, loss};
 use crate::error::StorageError;
 use crate::format::epochs::EpochCache;
-use crate::format::{DELETED_SUFFIX, EPOCH_CHECKPOINT_FILE, FileKind, TEMP_SUFFIX, producer_snapshot};
+use crate::format::log_summary::{LogSummary, StoredEpochs};
+use crate::format::{
+    DELETED_SUFFIX, FileKind, IMPORTED_EPOCHS_FILE, LOG_SUMMARY_FILE, SEGMENTS_MISSING_FILE, TEMP_SUFFIX,
+    producer_snapshot,
+};
 use crate::fs::disk;
-use crate::fs::durable_file::read_if_present;
 use crate::journal::format::JournalToken;
 use crate::log_config::LogConfig;
 use crate::producers::ProducerState;
 use crate::recovery::{ActiveSegmentState, LogRecovery, RecoveryReport};
 use crate::scan::BatchScanner;
-use crate::segment::{LogFiles, Segment, close_compacted_transactions, summary_base};
+use crate::segment::{LOOKUP_BYTES, LogFiles, Segment, close_compacted_transactions, summary_base};
+use crate::verify::{ScanItem, UNBOUNDED};
 
 /// The options for opening a log, mostly from its log directory's checkpoint files.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -48,13 +53,18 @@ pub struct OpenOptions {
 /// The files found in the log's directory.
 struct FoundLogFiles {
     segments: SegmentList,
-    epochs: Option<EpochCache>,
+    epochs: StoredEpochs,
+    /// The base offsets of the index files without a segment, in order.
+    orphans: Vec<Offset>,
+    /// The base offset of the last segment that was deleted and awaited its removal.
+    last_deleted: Option<Offset>,
     journal_tokens: Vec<JournalToken>,
 }
 
 impl Log {
     /// Opens the log in `dir`, creating the directory if necessary. After an unclean shutdown the tail is scanned,
-    /// truncated if it is torn, and synced. Corruption that must not be truncated returns [`StorageError::Corrupt`].
+    /// truncated if it is torn, and synced. Other damage becomes [`Log::damaged_ranges`], or in a standalone log
+    /// returns [`StorageError::Corrupt`].
     pub fn open(
         dir: &Path,
         config: LogConfig,
@@ -72,16 +82,25 @@ impl Log {
         let mut found = look(dir, compact::complete_swaps(dir)?, &files)?;
         let journal_tokens = std::mem::take(&mut found.journal_tokens);
         let was_empty = found.segments.is_empty();
+        let (orphans, last_deleted) = (std::mem::take(&mut found.orphans), found.last_deleted);
+        let (summary, epochs_crc) = (found.epochs.summary, found.epochs.crc);
+        files.set_gaps_below(found.epochs.gaps_below().unwrap_or(UNBOUNDED));
+        let has_lost_ranges = !files.damage.load(dir)?;
         let mut opened = if was_empty {
             forget_all_snapshots(dir)?;
             let first = Segment::create(&files, options.log_start_offset, config.index_interval_bytes)?;
             found.segments.push(Arc::new(first));
             RecoveredLogState::empty(found.segments, options)
         } else {
-            open_segments(dir, &config, options, is_checkpointed, found)?
+            open_segments(&files, &config, options, is_checkpointed, found)?
         };
 
-        let mut start = opened.segments[0].base().max(options.log_start_offset);
+        let mut start = options.log_start_offset;
+        // Missing files delete no records, so the offsets before the first segment are normally a damaged range. They
+        // are not if a reset or a deletion has come after the stored offset.
+        if options.is_alone || options.recovery_point <= Some(start) || last_deleted >= Some(start) {
+            start = start.max(opened.segments[0].base());
+        }
         if start > opened.tail.end {
             // The log start offset is beyond the tail that survived the crash, so all remaining records were already
             // deleted.
@@ -102,6 +121,9 @@ impl Log {
         opened.epochs_changed |= opened.epochs.follow_log_start(start, opened.tail.end);
 
         let end = opened.tail.end;
+        if files.gaps_below() == UNBOUNDED && !options.is_alone {
+            files.set_gaps_below(end);
+        }
         let unsynced = opened
             .segments
             .split_last()
@@ -135,6 +157,11 @@ impl Log {
             removals: compact::TombstoneRemovalCheckpoint::open(dir, end)?,
             generation: AtomicU64::new(0),
             epochs: RwLock::new(opened.epochs),
+            summary: Mutex::new(summary.unwrap_or(LogSummary {
+                epochs_crc,
+                gaps_below: None,
+            })),
+            scrub_cursor: Mutex::default(),
             producers: Mutex::new(opened.producers),
             verified: Mutex::default(),
             evicted: Mutex::default(),
@@ -167,6 +194,11 @@ impl Log {
         }
         if sync_failure.is_some() {
             SyncFailure::forget(dir)?;
+        }
+        if !log.is_alone {
+            let is_from_kafka =
+                summary.is_none() && !was_empty && dir.with_file_name(IMPORTED_EPOCHS_FILE).exists();
+            log.check_segments(&orphans, has_lost_ranges, is_from_kafka)?;
         }
         Ok((log, opened.report))
     }
@@ -285,10 +317,17 @@ fn look(dir: &Path, entries: Vec<DirEntry>, files: &Arc<LogFiles>) -> Result<Fou
     let mut logs = Vec::new();
     let mut others = Vec::new();
     let mut journal_tokens = Vec::new();
+    let (mut orphans, mut last_deleted) = (Vec::new(), None);
+    let epochs = StoredEpochs::load(dir)?;
     for entry in entries {
         let name = entry.file_name();
         let Some(name) = name.to_str() else { continue };
-        if name.ends_with(DELETED_SUFFIX) || name.ends_with(TEMP_SUFFIX) {
+        if let Some((base, FileKind::Log)) = name.strip_suffix(DELETED_SUFFIX).and_then(FileKind::parse) {
+            last_deleted = Some(base);
+        }
+        let is_outdated =
+            name == SEGMENTS_MISSING_FILE || (name == LOG_SUMMARY_FILE && epochs.summary.is_none());
+        if name.ends_with(DELETED_SUFFIX) || name.ends_with(TEMP_SUFFIX) || is_outdated {
             disk::remove(&entry.path())?;
         }
         journal_tokens.extend(JournalToken::from_file_name(name));
@@ -308,48 +347,45 @@ fn look(dir: &Path, entries: Vec<DirEntry>, files: &Arc<LogFiles>) -> Result<Fou
     for (base, path) in others {
         if logs.binary_search_by_key(&base, |&(b, _)| b).is_err() {
             disk::remove(&path)?;
+            orphans.push(base);
         }
     }
-    let path = dir.join(EPOCH_CHECKPOINT_FILE);
-    let text = read_if_present(&path).map_err(StorageError::io("read", &path))?;
-    let epochs = text.and_then(
-        |text| match EpochCache::from_text(&String::from_utf8_lossy(&text)) {
-            Ok(epochs) => Some(epochs),
-            Err(error) => {
-                tracing::warn!(path = %path.display(), %error, "rebuilding the leader epoch cache from the batches");
-                None
-            }
-        },
-    );
     Ok(FoundLogFiles {
         segments: logs
             .iter()
             .map(|&(base, size)| Arc::new(Segment::existing(files, base, size)))
             .collect(),
         epochs,
+        orphans,
+        last_deleted,
         journal_tokens,
     })
 }
 
 fn open_segments(
-    dir: &Path,
+    files: &Arc<LogFiles>,
     config: &LogConfig,
     options: OpenOptions,
     is_checkpointed: bool,
-    found: FoundLogFiles,
+    mut found: FoundLogFiles,
 ) -> Result<RecoveredLogState, StorageError> {
-    let FoundLogFiles {
-        mut segments, epochs, ..
-    } = found;
+    let dir = &*files.dir();
+    let mut segments = found.segments.clone();
+    let (mut epochs, verified_epochs) = (found.epochs.epochs.clone(), found.epochs.verified());
     let first = segments[0].base();
+    let are_right = |epochs: &EpochCache, end: Offset| -> Result<bool, StorageError> {
+        let offsets = (first.max(options.log_start_offset), end);
+        Ok(found.epochs.summary.is_some() || batches_confirm_epochs(&found.segments, epochs, offsets)?)
+    };
     let reaches = |end: Offset| options.recovery_point.is_none_or(|synced| synced <= end);
     if options.clean_shutdown
         && let Some(epochs) = epochs.clone()
-        && let Some(tail) = clean_tail(&segments[segments.len() - 1], config)?
+        && let Some(tail) = clean_tail(&segments[segments.len() - 1], config, &epochs)?
         && let Some((at, producers)) = producer_snapshot::load_latest_snapshot(dir, first, tail.end)
             .map_err(StorageError::io("read", dir))?
         && at == tail.end
         && reaches(tail.end)
+        && are_right(&epochs, tail.end)?
     {
         return Ok(RecoveredLogState {
             segments,
@@ -376,6 +412,12 @@ fn open_segments(
     if replay_from < changed {
         close_compacted_transactions(&mut producers, replay_from, &segments)?;
     }
+    if let Some(stored) = &epochs
+        && !are_right(stored, changed)?
+    {
+        tracing::warn!(log = %dir.display(), "leader-epoch-checkpoint does not match the batches; rebuilding it");
+        epochs = None;
+    }
     let walk_from = match epochs {
         Some(_) => replay_from.min(synced),
         None => first,
@@ -393,13 +435,23 @@ fn open_segments(
         removed: false,
         is_checkpointed,
         epochs: epochs.clone().unwrap_or_default(),
+        verified_epochs,
+        files: Arc::clone(files),
         index_interval: config.index_interval_bytes,
         report: RecoveryReport::default(),
     };
-    // The scanned batches are a more reliable source of epochs than a file written at another time.
-    recovery.epochs.truncate_from_end(segments[begin].base());
+    // The scanned batches are a more reliable source of epochs than a file that is unverified or may be out of date.
+    let known_below = found
+        .epochs
+        .summary
+        .map_or_else(|| segments[begin].base(), |_| synced);
+    recovery.epochs.truncate_from_end(known_below);
     forget_unsynced_indexes(&segments[..begin], segments[begin].base(), synced)?;
-    let tail = recovery.run(&mut segments, begin)?;
+    let Some(tail) = recovery.run(&mut segments, begin)? else {
+        (found.epochs.epochs, found.epochs.summary) = (None, None);
+        files.set_gaps_below(UNBOUNDED);
+        return open_segments(files, config, options, is_checkpointed, found);
+    };
     recovery.prove()?;
     let active_synced = recovery.unproven.last().is_some_and(|(proven, _)| {
         let active = segments.last();
@@ -468,25 +520,32 @@ fn forget_unsynced_indexes(below: &[Arc<Segment>], end: Offset, synced: Offset) 
 
 /// Finds the end of a cleanly closed log from its last segment's indexes and the few batches after them. Returns `None`
 /// if they are inconsistent.
-fn clean_tail(active: &Segment, config: &LogConfig) -> Result<Option<ActiveSegmentState>, StorageError> {
+fn clean_tail(
+    active: &Segment,
+    config: &LogConfig,
+    epochs: &EpochCache,
+) -> Result<Option<ActiveSegmentState>, StorageError> {
     let Some(mut indexes) = active.stored_indexes(config.index_interval_bytes)? else {
         return Ok(None);
     };
     let file = active.hold_for_write()?;
     let first = BatchScanner::new(&file, 0, active.size()).next_header();
     let Ok(first) = first else { return Ok(None) };
-    let mut scanner = BatchScanner::new(&file, indexes.resume_position(), active.size());
-    let mut end = active.base();
-    loop {
-        match scanner.next_header() {
-            Ok(Some((header, position))) if header.base_offset >= end => {
-                indexes.add(&header, position);
-                end = header.next_offset();
-            }
-            Ok(None) => break,
-            Ok(Some(_)) | Err(_) => return Ok(None),
-        }
+    let mut scanner = active.scanner(&file, None, epochs.clone()).reading(LOOKUP_BYTES);
+    let read_error = |error| active.read_error(error);
+    if let Some(entry) = indexes.entry_for(UNBOUNDED) {
+        scanner.seek_indexed(entry).map_err(read_error)?;
     }
+    if scanner.position() != indexes.resume_position() {
+        return Ok(None);
+    }
+    while let Some(item) = scanner.next_item().map_err(read_error)? {
+        let ScanItem::Batch(header, position) = item else {
+            return Ok(None);
+        };
+        indexes.add(&header, position);
+    }
+    let end = scanner.next_offset();
     if !active.confirms_newest(indexes.newest())? {
         return Ok(None);
     }

@@ -7,11 +7,13 @@ use protocol::{Offset, batch::BatchError};
 
 use super::{
     Log,
-    window::{BatchSelection, BatchSelectionLimits},
+    damage::suspected_segment,
+    window::{BatchSelection, BatchSelectionLimits, FirstBatch},
 };
 use crate::{
-    error::StorageError,
+    error::{CorruptionKind, StorageError},
     format::FileKind,
+    scan::BatchScanner,
     segment::{Segment, SegmentId},
 };
 
@@ -87,21 +89,15 @@ impl ReadPositionCache {
     }
 }
 
-/// The result of one read attempt.
-enum ReadAttempt {
-    Done(ReadOutcome),
-    /// The segment has no batch at or after the offset: compaction left a gap at its end.
-    NextSegment,
-}
-
 impl Log {
     /// Reads whole batches. An offset outside the log is an error; one at its end, or at `upper`,
-    /// gives no batch.
+    /// gives no batch. The read stops before a damaged range, and fails if it starts in one.
     pub fn read(&self, request: ReadRequest) -> Result<ReadOutcome, StorageError> {
         self.retry_if_log_rewritten(|generation| self.read_once(&request, generation))
     }
 
-    /// Runs a lock-free read, and retries it if it raced with a truncation or deletion.
+    /// Runs a lock-free read, and retries it if it raced with a truncation or deletion. Damage that it meets is
+    /// stored, so the caller must not hold the structure lock.
     pub(super) fn retry_if_log_rewritten<T>(
         &self,
         mut read: impl FnMut(u64) -> Result<T, StorageError>,
@@ -110,14 +106,22 @@ impl Log {
         loop {
             self.check_failure()?;
             let generation = self.generation();
+            let changes = self.files.damage.changes();
             let outcome = read(generation);
             match outcome {
-                _ if self.generation() != generation => {}
+                // A repair may have added aborted transactions after the read looked them up.
+                _ if self.generation() != generation || self.files.damage.changes() != changes => {}
                 // A segment was deleted under the reader: the log start has moved, look again.
                 Err(error) if error.is_not_found() && missing < ATTEMPTS => missing += 1,
                 Err(error) => {
                     self.note_error(&error);
-                    return Err(error);
+                    let is_located = suspected_segment(&error).is_some()
+                        && self
+                            .locate_damage(&self.structure.lock(), &error, changes)
+                            .inspect_err(|error| self.note_error(error))?;
+                    if !is_located && self.generation() == generation {
+                        return Err(error);
+                    }
                 }
                 read => return read,
             }
@@ -153,44 +157,63 @@ impl Log {
         let Some(at) = Self::segment_index(&segments, request.from) else {
             return Err(self.out_of_range(request.from));
         };
-        for segment in &segments[at..] {
-            match self.read_segment(segment, request, log_end, generation)? {
-                ReadAttempt::Done(outcome) => return Ok(outcome),
-                ReadAttempt::NextSegment => {}
+        let end = segments
+            .get(at + 1)
+            .map_or(log_end, |next| next.base().min(log_end));
+        self.read_segment(&segments[at], &self.stop_at_damage(*request)?, end, generation)
+    }
+
+    /// Where to begin a read at `from`: at the offset index's `entry`, unless damaged bytes lie in between.
+    pub(super) fn read_start(
+        &self,
+        segment: &Segment,
+        from: Offset,
+        entry: Option<(Offset, u64)>,
+    ) -> (FirstBatch, u64) {
+        let resume = self.files.damage.resume_point(segment.base(), from);
+        let (next, position) = resume.unwrap_or_else(|| (segment.base(), 0));
+        match entry {
+            Some((last, indexed)) if last >= next && indexed > position => {
+                (FirstBatch::EndsAt(last), indexed)
             }
+            _ => (FirstBatch::Follows(next), position),
         }
-        Ok(nothing)
     }
 
     fn read_segment(
         &self,
         segment: &Arc<Segment>,
         request: &ReadRequest,
-        log_end: Offset,
+        end: Offset,
         generation: u64,
-    ) -> Result<ReadAttempt, StorageError> {
+    ) -> Result<ReadOutcome, StorageError> {
         // Read the size after the log end offset, so that any extra bytes are at or above that offset.
         let size = segment.size();
-        let upper = request.upper.min(log_end);
+        let upper = request.upper.min(end);
         let file = segment.file()?;
         let hint = self
             .read_hints
             .lock()
             .find(generation, segment.id(), request.from);
-        let (mut position, slack) = match hint {
-            Some(position) => (position, 0),
-            None => (
-                segment.with_indexes(|indexes| indexes.position_for(request.from))?,
-                INDEX_SLACK,
-            ),
+        let ((mut first, mut position), slack) = match hint {
+            Some(position) => ((FirstBatch::Follows(request.from), position), 0),
+            None => {
+                let entry = segment.with_indexes(|indexes| indexes.entry_for(request.from))?;
+                (self.read_start(segment, request.from, entry), INDEX_SLACK)
+            }
         };
-        let mut trusted = hint.is_some() || position == 0;
         let mut wanted = request.max_bytes.saturating_add(slack);
         // The size of a partially read batch. The index-based estimate must not cut it short again.
         let mut needed = 0;
         loop {
             if position >= size {
-                return Ok(ReadAttempt::NextSegment);
+                return Err(segment.corrupt(
+                    size,
+                    CorruptionKind::Missing {
+                        start: request.from,
+                        end,
+                    },
+                ));
             }
             let limit = position + (size - position).min(wanted.max(INDEX_SLACK) as u64);
             let useful = segment.read_end(position, limit, size, upper) - position;
@@ -205,15 +228,26 @@ impl Log {
                 };
                 return Err(segment.corrupt(position, error));
             }
-            let window = BatchSelectionLimits {
+            let selection = BatchSelectionLimits {
                 request,
                 upper,
-                log_end,
+                end,
+                gaps_below: self.files.gaps_below(),
+                epochs: &self.epochs.read(),
                 left: size - position,
-                trusted,
-            };
-            match window.select(&buffer) {
-                BatchSelection::Batches { range, first, next } => {
+                first,
+            }
+            .select(&buffer);
+            match selection {
+                BatchSelection::Batches {
+                    range,
+                    first,
+                    next,
+                    ends_after_gap,
+                } => {
+                    if ends_after_gap {
+                        self.check_following(segment, &file, position + range.end as u64..size, next)?;
+                    }
                     let hint = CachedReadPosition {
                         generation,
                         segment: segment.id(),
@@ -222,40 +256,68 @@ impl Log {
                     };
                     self.read_hints.lock().note(request.from, hint);
                     self.note_verified(segment, generation, position + range.start as u64..hint.position);
-                    return Ok(ReadAttempt::Done(ReadOutcome {
+                    return Ok(ReadOutcome {
                         bytes: Bytes::from(buffer).slice(range),
                         first: Some(first),
                         next_offset: next,
-                    }));
+                    });
                 }
                 BatchSelection::Nothing => {
-                    return Ok(ReadAttempt::Done(ReadOutcome {
+                    return Ok(ReadOutcome {
                         bytes: Bytes::new(),
                         first: None,
                         next_offset: request.from,
-                    }));
+                    });
                 }
                 BatchSelection::Further {
                     skip,
                     needed: cut_off,
+                    first: following,
                 } => {
                     position += skip as u64;
-                    trusted = true;
+                    first = following;
                     needed = cut_off as u64;
                     wanted = request.max_bytes.max(cut_off);
                 }
                 BatchSelection::Lost => {
-                    // The index is wrong, so scan from the start of the segment.
+                    // The index or the batch is wrong. Reading from an earlier batch shows which.
                     tracing::warn!(segment = %segment.path(FileKind::Log).display(), position,
                         "segment index does not match its batches");
-                    position = 0;
-                    trusted = true;
+                    if segment.listed_end().is_some()
+                        && self.files.damage.first_in(segment.base()..end).is_none()
+                    {
+                        // This read does not need the index, and reports any damage that it meets itself.
+                        let _ = segment.rebuild_indexes();
+                    }
+                    (first, position) = self.read_start(segment, request.from, None);
                     needed = 0;
                 }
                 BatchSelection::Damaged { at, damage } => {
                     return Err(segment.corrupt(position + at as u64, damage));
                 }
             }
+        }
+    }
+
+    /// Checks that the batch at the start of `bytes` does not begin below `expected`, unless it is known to be damaged.
+    fn check_following(
+        &self,
+        segment: &Segment,
+        file: &File,
+        bytes: std::ops::Range<u64>,
+        expected: Offset,
+    ) -> Result<(), StorageError> {
+        let following = BatchScanner::new(file, 0, bytes.end).header_at(bytes.start);
+        match following
+            .map_err(|error| segment.read_error(error))?
+            .map(|header| header.base_offset)
+        {
+            Some(found)
+                if found < expected && self.files.damage.first_in(expected..expected.next()).is_none() =>
+            {
+                Err(segment.corrupt(bytes.start, CorruptionKind::OffsetWentBack { expected, found }))
+            }
+            _ => Ok(()),
         }
     }
 }

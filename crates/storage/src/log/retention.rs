@@ -243,8 +243,12 @@ impl Log {
             let end = segments
                 .get(i + 1)
                 .map_or_else(|| self.log_end_offset(), |next| next.base());
-            if segment.size() == 0 || end > upper {
+            if segment.base() == end || end > upper {
                 break;
+            }
+            // The timestamps of a damaged range are unknown, so it expires with the next segment.
+            if self.files.damage.first_in(segment.base()..end).is_some() {
+                continue;
             }
             let newest = match segment.newest()? {
                 Some((timestamp, _)) => timestamp,
@@ -253,7 +257,7 @@ impl Log {
             if now_ms.saturating_sub(newest) <= retention_ms {
                 break;
             }
-            expired += 1;
+            expired = i + 1;
         }
         Ok(expired)
     }
@@ -348,7 +352,7 @@ fn count_surplus(segments: &SegmentList, mut surplus: u64, log_end: Offset, uppe
     for (i, segment) in segments.iter().enumerate() {
         let end = segments.get(i + 1).map_or(log_end, |next| next.base());
         let size = segment.size();
-        if size == 0 || size > surplus || end > upper {
+        if segment.base() == end || size.max(1) > surplus || end > upper {
             break;
         }
         surplus -= size;

@@ -88,11 +88,15 @@ impl Log {
 
     /// Seals the active segment and begins the next. On an error the active segment stays active.
     pub(super) fn roll_locked(&self, writer: &mut LogWriterState) -> Result<(), StorageError> {
-        let active = self.active();
-        if active.size() == 0 {
+        if self.active().size() == 0 {
             return Ok(());
         }
-        let base = self.log_end_offset();
+        self.roll_to(writer, self.log_end_offset())
+    }
+
+    /// Like [`Self::roll_locked`], for a next segment that begins at `base`.
+    pub(super) fn roll_to(&self, writer: &mut LogWriterState, base: Offset) -> Result<(), StorageError> {
+        let active = self.active();
         active.write_indexes()?;
         self.write_snapshot(writer, base)?;
         self.checkpoint_before_roll(&active, base)?;

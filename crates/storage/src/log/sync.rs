@@ -6,7 +6,7 @@ use protocol::Offset;
 
 use super::{Log, LogWriterState, journaled::LogLayout};
 use crate::error::StorageError;
-use crate::format::{EPOCH_CHECKPOINT_FILE, FileKind};
+use crate::format::FileKind;
 use crate::fs::disk;
 use crate::segment::Segment;
 
@@ -128,12 +128,10 @@ impl Log {
     fn sync(&self, work: &FlushPlan) -> Result<(), SyncError> {
         // Start with the steps that can fail for lack of file descriptors or disk space, which can be retried.
         if let Some(epochs) = &work.epochs {
-            let path = self.files.dir().join(EPOCH_CHECKPOINT_FILE);
-            disk::replace_durably(&path, epochs.as_bytes()).map_err(sort)?;
+            self.write_epochs(epochs).map_err(sort)?;
         }
         for segment in &work.sealed {
-            disk::sync_if_present(&segment.path(FileKind::OffsetIndex)).map_err(sort)?;
-            disk::sync_if_present(&segment.path(FileKind::TimeIndex)).map_err(sort)?;
+            segment.sync_indexes().map_err(sort)?;
         }
         for &offset in &work.snapshots {
             disk::sync_if_present(&self.files.path(FileKind::ProducerSnapshot, offset)).map_err(sort)?;

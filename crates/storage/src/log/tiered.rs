@@ -79,24 +79,26 @@ impl Log {
             if from < segments[0].base() {
                 return Err(self.out_of_range(from));
             }
-            aborted_entries_within(&segments, from, until, |segment, look| {
+            let aborted = aborted_entries_within(&segments, from, until, |segment, look| {
                 if segment.base() >= until && segment.stable_at_base() >= Some(until) {
                     return Ok(true);
                 }
                 segment.with_aborted(look)
-            })
+            })?;
+            self.first_undecided(from..until)?
+                .map_or(Ok(aborted), |(_, error)| Err(error))
         })
     }
 
     /// The producers as of `offset`, which must be the boundary of a batch in this log.
     pub fn producers_at(&self, offset: Offset) -> Result<ProducerState, StorageError> {
         // Deleting segments also removes their snapshots, and a replay without one would miss producers.
-        let _structure = self.structure.lock();
+        let structure = self.structure.lock();
         self.check_open()?;
         if offset < self.segments.load()[0].base() || offset > self.log_end_offset() {
             return Err(self.out_of_range(offset));
         }
-        self.producers_as_of(offset)
+        self.locating_damage(&structure, || self.producers_as_of(offset))
     }
 }
 

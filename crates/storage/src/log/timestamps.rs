@@ -1,7 +1,5 @@
 //! Offset lookups by timestamp: the first record at or after a time, and the record with the largest timestamp.
 
-use std::{fs::File, os::unix::fs::FileExt};
-
 use protocol::{
     LeaderEpoch, Offset,
     batch::{BatchHeader, TimestampType},
@@ -9,7 +7,11 @@ use protocol::{
 };
 
 use super::Log;
-use crate::{error::StorageError, format::FileKind, scan::BatchScanner, segment::Segment};
+use crate::{
+    error::StorageError,
+    segment::Segment,
+    verify::{ScanItem, VerifyingScanner},
+};
 
 /// A record that was found by its timestamp.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -29,15 +31,14 @@ impl Log {
         self.retry_if_log_rewritten(|_| {
             let log_start = self.log_start_offset();
             for segment in self.segments.load().iter() {
-                if segment.newest()?.is_none_or(|(newest, _)| newest < timestamp) {
-                    continue;
-                }
-                let before = segment.with_indexes(|indexes| indexes.offset_before_time(timestamp))?;
-                let from = before.max(log_start);
-                if let Some(found) = search(segment, from, log_start, timestamp)? {
+                if segment.newest()?.is_some_and(|(newest, _)| newest >= timestamp)
+                    && let Some(found) = self.search(segment, log_start, timestamp)?
+                {
+                    self.check_timestamps_known(log_start..found.offset)?;
                     return Ok(Some(found));
                 }
             }
+            self.check_timestamps_known(log_start..self.log_end_offset())?;
             Ok(None)
         })
     }
@@ -49,8 +50,9 @@ impl Log {
             let largest = self.retry_if_log_rewritten(|_| {
                 let mut largest = None;
                 for segment in self.segments.load().iter() {
-                    largest = largest.max(largest_in(segment, log_start)?);
+                    largest = largest.max(Self::largest_in(segment, log_start)?);
                 }
+                self.check_timestamps_known(log_start..self.log_end_offset())?;
                 Ok(largest)
             })?;
             let Some(timestamp) = largest else { return Ok(None) };
@@ -61,87 +63,108 @@ impl Log {
             }
         }
     }
-}
 
-/// The largest timestamp of the records of `segment` that are not below `log_start`.
-fn largest_in(segment: &Segment, log_start: Offset) -> Result<Option<i64>, StorageError> {
-    let newest = segment.newest()?.map(|(timestamp, _)| timestamp);
-    if segment.base() >= log_start {
-        return Ok(newest);
+    /// Fails if the time indexes were built without a damaged range among these offsets.
+    fn check_timestamps_known(&self, offsets: std::ops::Range<Offset>) -> Result<(), StorageError> {
+        let entries = self.files.damage.entries();
+        let unknown = entries
+            .iter()
+            .find(|entry| entry.unapplied_from.is_some() && entry.blocks(&offsets));
+        unknown.map_or(Ok(()), |entry| Err(self.damaged(entry)))
     }
-    let position = segment.with_indexes(|indexes| indexes.position_for(log_start))?;
-    // The index does not show whether its newest record is below the log start offset.
-    let file = segment.file()?;
-    let mut scanner = BatchScanner::new(&file, position, segment.size());
-    let mut largest = None;
-    while largest < newest {
-        let (header, position) = match scanner.next_header() {
-            Ok(Some(found)) => found,
-            Ok(None) => break,
-            Err(error) => return Err(segment.scan_error(error, scanner.position())),
-        };
-        if header.last_offset() < log_start || header.record_count == 0 {
-            continue;
+
+    /// The largest timestamp of the records of `segment` that are not below `log_start`.
+    fn largest_in(segment: &Segment, log_start: Offset) -> Result<Option<i64>, StorageError> {
+        let newest = segment.newest()?.map(|(timestamp, _)| timestamp);
+        if segment.base() >= log_start {
+            return Ok(newest);
         }
-        let of_batch = if header.base_offset >= log_start {
-            Some(header.max_timestamp)
-        } else {
-            largest_timestamp(&read_batch(segment, &file, &header, position)?, log_start)
-                .unwrap_or(Some(header.max_timestamp))
-        };
-        largest = largest.max(of_batch.filter(|&timestamp| timestamp >= 0));
+        // The index does not show whether its newest record is below the log start offset.
+        let file = segment.file()?;
+        let mut scanner = segment.scanner_at(&file, log_start)?;
+        let mut largest = None;
+        while largest < newest
+            && let Some(header) = next_with_records(segment, &mut scanner, log_start)?
+        {
+            let of_batch = if header.base_offset >= log_start {
+                Some(header.max_timestamp)
+            } else {
+                largest_timestamp(scanner.batch(), log_start).unwrap_or(Some(header.max_timestamp))
+            };
+            largest = largest.max(of_batch.filter(|&timestamp| timestamp >= 0));
+        }
+        Ok(largest)
     }
-    Ok(largest)
+
+    /// Returns the first record of `segment` whose offset is at least `log_start` and whose timestamp is at least
+    /// `timestamp`.
+    fn search(
+        &self,
+        segment: &Segment,
+        log_start: Offset,
+        timestamp: i64,
+    ) -> Result<Option<TimestampedOffset>, StorageError> {
+        let file = segment.file()?;
+        let (indexed, mut indexed_time) = segment.with_indexes(|indexes| {
+            (
+                indexes.offset_before_time(timestamp),
+                indexes.time_before(timestamp),
+            )
+        })?;
+        indexed_time = indexed_time.filter(|_| indexed > log_start);
+        let mut from = indexed.max(log_start);
+        let mut scanner = segment.scanner_at(&file, from)?;
+        loop {
+            let header = next_with_records(segment, &mut scanner, from)?;
+            if indexed_time
+                .take()
+                .is_some_and(|time| header.is_none_or(|header| header.max_timestamp != time))
+            {
+                // The time index entry does not match its batch.
+                from = log_start;
+                scanner = segment.scanner_at(&file, from)?;
+                continue;
+            }
+            let Some(header) = header else { return Ok(None) };
+            if header.max_timestamp < timestamp {
+                continue;
+            }
+            let found = if header.timestamp_type() == TimestampType::LogAppendTime {
+                Some(whole_batch(&header, log_start))
+            } else {
+                first_at_or_after(scanner.batch(), timestamp, log_start)
+                    .unwrap_or_else(|_unreadable| Some(whole_batch(&header, log_start)))
+            };
+            if let Some((timestamp, offset)) = found {
+                let leader_epoch = self.epoch_at(offset).unwrap_or(header.leader_epoch);
+                return Ok(Some(TimestampedOffset {
+                    timestamp,
+                    offset,
+                    leader_epoch,
+                }));
+            }
+        }
+    }
 }
 
-/// Returns the first record of `segment` whose offset is at least `log_start` and whose timestamp is at least
-/// `timestamp`. The search begins at `from`.
-fn search(
+/// The next batch that has records and does not end before `from`. Damage from there on is an error.
+fn next_with_records(
     segment: &Segment,
+    scanner: &mut VerifyingScanner<'_>,
     from: Offset,
-    log_start: Offset,
-    timestamp: i64,
-) -> Result<Option<TimestampedOffset>, StorageError> {
-    let file = segment.file()?;
-    let position = segment.with_indexes(|indexes| indexes.position_for(from))?;
-    let mut scanner = BatchScanner::new(&file, position, segment.size());
-    loop {
-        let (header, position) = match scanner.next_header() {
-            Ok(Some(found)) => found,
-            Ok(None) => return Ok(None),
-            Err(error) => return Err(segment.scan_error(error, scanner.position())),
-        };
-        // Compaction leaves batches without records behind.
-        if header.max_timestamp < timestamp || header.last_offset() < log_start || header.record_count == 0 {
-            continue;
-        }
-        let found = if header.timestamp_type() == TimestampType::LogAppendTime {
-            Some(whole_batch(&header, log_start))
-        } else {
-            let batch = read_batch(segment, &file, &header, position)?;
-            first_at_or_after(&batch, timestamp, log_start)
-                .unwrap_or_else(|_unreadable| Some(whole_batch(&header, log_start)))
-        };
-        if let Some((timestamp, offset)) = found {
-            return Ok(Some(TimestampedOffset {
-                timestamp,
-                offset,
-                leader_epoch: header.leader_epoch,
-            }));
+) -> Result<Option<BatchHeader>, StorageError> {
+    while let Some(item) = scanner.next_item().map_err(|error| segment.read_error(error))? {
+        match item {
+            ScanItem::Batch(header, _) if header.last_offset() >= from && header.record_count > 0 => {
+                return Ok(Some(header));
+            }
+            ScanItem::Damage(damage) if damage.offsets.end > from => {
+                return Err(segment.damaged(segment.stored_range(&damage)?));
+            }
+            ScanItem::Batch(..) | ScanItem::Damage(_) => {}
         }
     }
-}
-
-fn read_batch(
-    segment: &Segment,
-    file: &File,
-    header: &BatchHeader,
-    position: u64,
-) -> Result<Vec<u8>, StorageError> {
-    let mut batch = vec![0; header.size];
-    file.read_exact_at(&mut batch, position)
-        .map_err(StorageError::io("read", &segment.path(FileKind::Log)))?;
-    Ok(batch)
+    Ok(None)
 }
 
 fn whole_batch(header: &BatchHeader, log_start: Offset) -> (i64, Offset) {

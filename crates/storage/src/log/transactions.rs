@@ -76,14 +76,15 @@ impl Log {
     }
 
     /// Like [`Log::read`], but also returns the aborted transactions. `request.upper` must not exceed the last stable
-    /// offset, because undecided transactions are not listed.
+    /// offset, because undecided transactions are not listed. A transaction whose marker may be in a damaged range
+    /// is as unreadable as the range.
     pub fn read_committed(&self, request: ReadRequest) -> Result<ReadCommittedResult, StorageError> {
         self.retry_if_log_rewritten(|generation| {
             // Load the list before reading. If a segment is deleted later, the lookup below fails and the read is
             // retried.
             let segments = self.segments.load_full();
             let read = self.read_once(&request, generation)?;
-            let aborted = aborted_within(&segments, request.from, read.next_offset, |segment, look| {
+            let mut aborted = aborted_within(&segments, request.from, read.next_offset, |segment, look| {
                 if let Some(is_decided) = segment.with_aborted_in_memory(&mut *look) {
                     return Ok(is_decided);
                 }
@@ -94,6 +95,23 @@ impl Log {
                     None => segment.with_aborted(look),
                 }
             })?;
+            if self.may_hide_markers_above(request.from)
+                && !has_no_transactions(&read.bytes)
+                && let Some((undecided, error)) = self.first_undecided(request.from..read.next_offset)?
+            {
+                let read = self.read_once(
+                    &ReadRequest {
+                        upper: undecided,
+                        ..request
+                    },
+                    generation,
+                )?;
+                aborted.retain(|aborted| aborted.first_offset < read.next_offset);
+                return read
+                    .first
+                    .map(|_| ReadCommittedResult { read, aborted })
+                    .ok_or(error);
+            }
             Ok(ReadCommittedResult { read, aborted })
         })
     }

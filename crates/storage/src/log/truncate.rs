@@ -11,6 +11,7 @@ use crate::fs::disk;
 use crate::producers::ProducerState;
 use crate::scan::BatchScanner;
 use crate::segment::{Segment, close_compacted_transactions};
+use crate::verify::ScanItem;
 
 impl Log {
     /// Removes every batch that contains `offset` or a later one, and the leader epochs that began there. The
@@ -18,7 +19,13 @@ impl Log {
     /// a copy of the truncated segment if a socket still references the affected bytes. On a full disk it fails without
     /// changing anything.
     pub fn truncate_to(&self, offset: Offset) -> Result<(), StorageError> {
-        let _structure = self.structure.lock();
+        let structure = self.structure.lock();
+        self.locating_damage(&structure, || self.truncate_locked(offset))?;
+        self.forget_removed_damage();
+        Ok(())
+    }
+
+    fn truncate_locked(&self, offset: Offset) -> Result<(), StorageError> {
         let mut writer = self.writer.lock();
         self.check_usable(&writer)?;
         if offset >= self.log_end_offset() {
@@ -54,6 +61,7 @@ impl Log {
         self.override_checkpoints(end)?;
 
         self.lower_end(&mut writer, end);
+        target.remove_compacted_layout();
         target.set_size(cut.position);
         target.set_indexes(cut.indexes);
         target.set_aborted(aborted);
@@ -136,6 +144,7 @@ impl Log {
         match restarted {
             Ok(first) => {
                 self.segments.store(Arc::new(vec![Arc::new(first)]));
+                self.files.damage.update_or_warn(&self.files.dir(), Vec::clear);
                 self.begin_active(&mut writer);
                 Ok(())
             }
@@ -194,19 +203,10 @@ impl Log {
             .take_while(|segment| segment.base() < end)
         {
             let file = segment.file()?;
-            let start = segment.with_indexes(|indexes| indexes.position_for(from))?;
-            let mut scanner = BatchScanner::new(&file, start, segment.size());
-            loop {
-                match scanner.next_header() {
-                    Ok(Some((header, _))) if header.base_offset >= end => break,
-                    Ok(Some((header, position))) if header.base_offset >= from => {
-                        let marker = scanner.marker(&header, position);
-                        let marker = marker.map_err(|error| segment.scan_error(error, position))?;
-                        state.apply_batch(&header, marker);
-                    }
-                    Ok(Some(_)) => {}
-                    Ok(None) => break,
-                    Err(error) => return Err(segment.scan_error(error, scanner.position())),
+            let mut scanner = segment.scanner_at(&file, from)?;
+            while let Some((header, _)) = segment.next_applied(&mut scanner, end)? {
+                if header.base_offset >= from {
+                    state.apply_batch(&header, scanner.marker(&header));
                 }
             }
         }
@@ -228,26 +228,41 @@ fn find_cut(segment: &Segment, offset: Offset, interval: u32) -> Result<Truncati
     let mut indexes = segment.with_indexes(Clone::clone)?;
     indexes.cut(offset);
     indexes.set_interval(interval);
+    let read_error = |error| segment.read_error(error);
     let first = BatchScanner::new(&file, 0, segment.size())
-        .next_header()
-        .map_err(|error| segment.scan_error(error, 0))?;
+        .header_at(0)
+        .map_err(read_error)?;
+    let mut scanner = segment.scanner_at(&file, segment.base())?;
+    if let Some(entry) = indexes.entry_for(offset) {
+        scanner.seek_indexed(entry).map_err(read_error)?;
+    }
+    if scanner.position() == 0 {
+        indexes.cut(segment.base());
+    }
     let mut cut = TruncationPoint {
-        position: indexes.resume_position(),
-        end: segment.base(),
+        position: scanner.position(),
+        end: scanner.next_offset(),
         indexes,
-        first_timestamp: first.map(|(header, _)| header.max_timestamp).filter(|&t| t >= 0),
+        first_timestamp: first.map(|header| header.max_timestamp).filter(|&t| t >= 0),
     };
-    let mut scanner = BatchScanner::new(&file, cut.position, segment.size());
-    loop {
-        match scanner.next_header() {
-            Ok(Some((header, position))) if header.last_offset() < offset => {
+    while scanner.next_offset() < offset {
+        cut.end = match scanner.next_item().map_err(read_error)? {
+            Some(ScanItem::Batch(header, position)) if header.last_offset() < offset => {
                 cut.indexes.add(&header, position);
-                cut.position = scanner.position();
-                cut.end = header.next_offset();
+                header.next_offset()
             }
-            Ok(_) => break,
-            Err(error) => return Err(segment.scan_error(error, scanner.position())),
-        }
+            Some(ScanItem::Damage(damage)) => match segment.stored_range(&damage)?.end {
+                end if end > offset => break,
+                // Nothing would show that the log reaches the end of missing batches.
+                _ if damage.bytes.is_empty() => continue,
+                end => end,
+            },
+            Some(ScanItem::Batch(..)) | None => break,
+        };
+        cut.position = scanner.position();
+    }
+    if !cut.indexes.ends_below(cut.end) {
+        cut.indexes.cut(cut.end);
     }
     if cut.position == 0 {
         cut.first_timestamp = None;

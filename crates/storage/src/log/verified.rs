@@ -79,6 +79,14 @@ impl ChecksumVerifiedRangeCache {
 }
 
 impl Log {
+    /// Makes reads verify a segment's batches again.
+    pub(super) fn forget_verified(&self, segment: &Segment) {
+        let (segment, generation) = (segment.id(), self.generation());
+        self.verified
+            .lock()
+            .forget(SegmentIdAndGeneration { segment, generation });
+    }
+
     /// Records that these bytes of a segment are whole batches with valid checksums in this log generation.
     pub(super) fn note_verified(&self, segment: &Segment, generation: u64, bytes: Range<u64>) {
         let segment = segment.id();

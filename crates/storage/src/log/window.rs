@@ -1,8 +1,7 @@
 //! Pure selection and validation of the batches that a read returns from a buffer.
 //!
-//! Checksums do not cover the base offset, and a sparse index may be wrong. So a batch is accepted only if it follows
-//! the previous one and ends before the log end offset. A skipped batch is also verified if a gap follows it, because
-//! its last offset may be corrupt.
+//! It applies the rules of a [verified scan](crate::verify), but only detects damage. A scan then locates it. A skipped
+//! batch is also verified if a gap follows it, because its last offset may be corrupt.
 
 use std::ops::Range;
 
@@ -13,6 +12,17 @@ use protocol::{
 
 use super::ReadRequest;
 use crate::error::CorruptionKind;
+use crate::format::epochs::EpochCache;
+use crate::verify::check_epoch;
+
+/// What is known about the first batch of a read.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum FirstBatch {
+    /// It is the first one at or after this offset.
+    Follows(Offset),
+    /// The offset index, which may be wrong, gives this as its last offset.
+    EndsAt(Offset),
+}
 
 /// The offsets and limits against which the batches in a read buffer are selected and validated.
 #[derive(Clone, Copy, Debug)]
@@ -20,12 +30,14 @@ pub(super) struct BatchSelectionLimits<'a> {
     pub(super) request: &'a ReadRequest,
     /// The read's upper limit. Only batches that end before this offset are returned.
     pub(super) upper: Offset,
-    /// The log end offset. A batch that begins before it and does not end before it is corrupt.
-    pub(super) log_end: Offset,
+    /// The next segment's base offset, or the log end offset.
+    pub(super) end: Offset,
+    /// The offset up to which gaps are explained.
+    pub(super) gaps_below: Offset,
+    pub(super) epochs: &'a EpochCache,
     /// The number of segment bytes from the buffer's start to the segment's end.
     pub(super) left: u64,
-    /// Whether the buffer is known to start at a batch boundary, at or before the requested offset.
-    pub(super) trusted: bool,
+    pub(super) first: FirstBatch,
 }
 
 /// The result of choosing which batches of a read buffer to return to the reader.
@@ -36,11 +48,17 @@ pub(super) enum BatchSelection {
         range: Range<usize>,
         first: Offset,
         next: Offset,
+        /// Whether the last batch follows a gap. Its base offset is then wrong if the next batch begins below `next`.
+        ends_after_gap: bool,
     },
     /// The read has no batch to return.
     Nothing,
     /// Read again, `skip` bytes further on and at least `needed` bytes.
-    Further { skip: usize, needed: usize },
+    Further {
+        skip: usize,
+        needed: usize,
+        first: FirstBatch,
+    },
     /// The buffer did not start at a valid batch. Read again from the segment's start.
     Lost,
     /// The batch at `at` is corrupt.
@@ -51,10 +69,9 @@ pub(super) enum BatchSelection {
 #[derive(Clone, Copy)]
 struct SelectedBatches {
     begin: usize,
-    /// The position of the last selected batch.
-    last: usize,
     first: Offset,
     next: Offset,
+    ends_after_gap: bool,
 }
 
 impl BatchSelectionLimits<'_> {
@@ -66,15 +83,21 @@ impl BatchSelectionLimits<'_> {
         match (taken, stopped) {
             (
                 Some(SelectedBatches {
-                    begin, first, next, ..
+                    begin,
+                    first,
+                    next,
+                    ends_after_gap,
                 }),
                 _,
             ) => BatchSelection::Batches {
                 range: begin..at,
                 first,
                 next,
+                ends_after_gap,
             },
-            (None, BatchSelection::Damaged { .. }) if !self.trusted => BatchSelection::Lost,
+            (None, BatchSelection::Damaged { at: 0, .. }) if matches!(self.first, FirstBatch::EndsAt(_)) => {
+                BatchSelection::Lost
+            }
             (None, stopped) => stopped,
         }
     }
@@ -82,32 +105,26 @@ impl BatchSelectionLimits<'_> {
     /// Selects batches until the buffer ends, the request's limit is reached or a batch is corrupt, and returns which
     /// happened.
     fn walk(&self, buffer: &[u8], taken: &mut Option<SelectedBatches>, at: &mut usize) -> BatchSelection {
-        let mut passed: Option<(Range<usize>, Offset)> = None;
-        let mut last_but_one = None;
+        let mut passed: Option<Range<usize>> = None;
+        let mut expected = self.first;
         while *at < buffer.len() {
             let damaged = |at, damage: CorruptionKind| BatchSelection::Damaged { at, damage };
             let header = match BatchHeader::parse(&buffer[*at..]) {
                 Ok(header) => header,
                 Err(BatchError::Truncated { needed, .. }) if (*at + needed) as u64 <= self.left => {
-                    return self.cut_off(buffer, *at, needed, passed);
+                    return self.cut_off(buffer, *at, needed, passed, expected);
                 }
                 Err(error) => return damaged(*at, error.into()),
             };
-            let expected = taken
-                .map(|taken| taken.next)
-                .or_else(|| passed.as_ref().map(|(_, next)| *next));
-            if let Err(damage) = self.check_order(&header, expected) {
-                if let (CorruptionKind::OffsetWentBack { .. }, Some(last)) = (&damage, *taken) {
-                    // One of the two base offsets is corrupt, so neither batch is returned.
-                    *at = last.last;
-                    *taken = last_but_one;
-                }
-                return damaged(*at, damage);
-            }
+            let follows_gap = match self.check(&header, expected) {
+                Ok(follows_gap) => follows_gap,
+                Err(damage) => return damaged(*at, damage),
+            };
+            expected = FirstBatch::Follows(header.next_offset());
             let range = *at..*at + header.size;
             if header.last_offset() < self.request.from {
                 *at = range.end;
-                passed = Some((range, header.next_offset()));
+                passed = Some(range);
                 continue;
             }
             if header.last_offset() >= self.upper || !self.fits(&range, *taken) {
@@ -121,39 +138,39 @@ impl BatchSelectionLimits<'_> {
             if let Some(stopped) = passed_damage(buffer, before) {
                 return stopped;
             }
-            last_but_one = *taken;
             *taken = Some(SelectedBatches {
-                last: *at,
                 begin: taken.map_or(*at, |taken| taken.begin),
                 first: taken.map_or(header.base_offset, |taken| taken.first),
                 next: header.next_offset(),
+                ends_after_gap: follows_gap,
             });
             *at = range.end;
         }
-        passed_damage(buffer, passed).unwrap_or(BatchSelection::Further { skip: *at, needed: 0 })
+        passed_damage(buffer, passed).unwrap_or(BatchSelection::Further {
+            skip: *at,
+            needed: 0,
+            first: expected,
+        })
     }
 
-    fn check_order(&self, header: &BatchHeader, expected: Option<Offset>) -> Result<(), CorruptionKind> {
-        let found = header.base_offset;
-        if let Some(expected) = expected
-            && found < expected
-        {
-            return Err(CorruptionKind::OffsetWentBack { expected, found });
+    /// Checks the fields that the checksum does not cover, and returns whether the batch follows a gap.
+    pub(super) fn check(&self, header: &BatchHeader, expected: FirstBatch) -> Result<bool, CorruptionKind> {
+        let (found, offset) = (header.base_offset, header.last_offset());
+        let (expected, may_follow_gap) = match expected {
+            FirstBatch::Follows(expected) => (expected, found <= self.gaps_below),
+            FirstBatch::EndsAt(last) => (Offset(last.0 - i64::from(header.last_offset_delta)), false),
+        };
+        if found < expected || (found > expected && !may_follow_gap) {
+            return Err(CorruptionKind::WrongOffset { expected, found });
         }
-        if expected.is_none() && !self.trusted && found > self.request.from {
-            // The index should have led to a batch at or before the wanted one.
-            return Err(CorruptionKind::OffsetWentBack {
-                expected: found,
-                found: self.request.from,
-            });
-        }
-        if found < self.log_end && header.last_offset() >= self.log_end {
+        if offset >= self.end {
             return Err(CorruptionKind::BeyondEnd {
-                log_end: self.log_end,
-                offset: header.last_offset(),
+                end: self.end,
+                offset,
             });
         }
-        Ok(())
+        check_epoch(self.epochs, header)?;
+        Ok(found > expected)
     }
 
     fn fits(&self, range: &Range<usize>, taken: Option<SelectedBatches>) -> bool {
@@ -169,10 +186,11 @@ impl BatchSelectionLimits<'_> {
         buffer: &[u8],
         at: usize,
         needed: usize,
-        passed: Option<(Range<usize>, Offset)>,
+        passed: Option<Range<usize>>,
+        first: FirstBatch,
     ) -> BatchSelection {
         if let Ok(header) = BatchHeader::parse_header(&buffer[at..]) {
-            if let Err(damage) = self.check_order(&header, passed.as_ref().map(|(_, next)| *next)) {
+            if let Err(damage) = self.check(&header, first) {
                 return BatchSelection::Damaged { at, damage };
             }
             let wanted = header.last_offset() >= self.request.from;
@@ -180,13 +198,17 @@ impl BatchSelectionLimits<'_> {
                 return BatchSelection::Nothing;
             }
         }
-        passed_damage(buffer, passed).unwrap_or(BatchSelection::Further { skip: at, needed })
+        passed_damage(buffer, passed).unwrap_or(BatchSelection::Further {
+            skip: at,
+            needed,
+            first,
+        })
     }
 }
 
 /// Checks whether the last batch that the read skipped, because it ends before the requested offset, is corrupt.
-fn passed_damage(buffer: &[u8], passed: Option<(Range<usize>, Offset)>) -> Option<BatchSelection> {
-    let (range, _) = passed?;
+fn passed_damage(buffer: &[u8], passed: Option<Range<usize>>) -> Option<BatchSelection> {
+    let range = passed?;
     let error = verify_crc(&buffer[range.clone()]).err()?;
     Some(BatchSelection::Damaged {
         at: range.start,
@@ -219,9 +241,11 @@ mod tests {
         let window = BatchSelectionLimits {
             request: &request,
             upper: Offset(upper),
-            log_end: Offset(6),
+            end: Offset(6),
+            gaps_below: Offset::ZERO,
+            epochs: &EpochCache::default(),
             left: buffer.len() as u64,
-            trusted: true,
+            first: FirstBatch::Follows(BatchHeader::parse_header(buffer).unwrap().base_offset),
         };
         window.select(buffer)
     }
@@ -234,6 +258,7 @@ mod tests {
             range,
             first: Offset(first),
             next: Offset(next),
+            ends_after_gap: false,
         };
         assert_eq!(select(&buffer, 0, 6, 9999), batches(0..3 * one, 0, 6));
         assert_eq!(select(&buffer, 3, 6, 9999), batches(one..3 * one, 2, 6));
@@ -242,7 +267,11 @@ mod tests {
         assert_eq!(select(&buffer, 0, 6, one - 1), BatchSelection::Nothing);
         assert_eq!(
             select(&buffer[..one], 2, 6, 9999),
-            BatchSelection::Further { skip: one, needed: 0 }
+            BatchSelection::Further {
+                skip: one,
+                needed: 0,
+                first: FirstBatch::Follows(Offset(2))
+            }
         );
     }
 
@@ -253,7 +282,7 @@ mod tests {
         buffer[26] = 0;
         assert!(matches!(
             select(&buffer, 1, 6, 9999),
-            BatchSelection::Damaged { at: 0, .. }
+            BatchSelection::Damaged { .. }
         ));
         // A last offset that became larger would make the reader wait forever.
         let mut buffer = batch(4, 2);

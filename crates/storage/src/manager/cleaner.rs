@@ -307,9 +307,11 @@ impl LogManager {
         let dir = log.dir();
         let mut state = self.cleaners.state.lock();
         match error {
-            // The log was truncated or is closing, or has already reported its own failure.
+            // The log was truncated or is closing, or has already reported its own failure or damage.
             CompactError::Interrupted
-            | CompactError::Storage(StorageError::Closed { .. } | StorageError::Failed { .. }) => {
+            | CompactError::Storage(
+                StorageError::Closed { .. } | StorageError::Failed { .. } | StorageError::Damaged { .. },
+            ) => {
                 tracing::debug!(log = %dir.display(), %error, "compaction was interrupted");
             }
             CompactError::Storage(StorageError::Corrupt { .. })

@@ -9,7 +9,7 @@ use super::deletion_clock::wall_clock_ms;
 use super::directory::PartitionOffsets;
 use super::names::{DirectorySuffix, suffixed_dir};
 use super::strays::{StrayReason, note_reason};
-use super::{HostedLog, LogCreationRequest, LogManager, OfflineReplica, closed_segments};
+use super::{HostedLog, LogCreationRequest, LogManager, OfflineReplica};
 use crate::error::StorageError;
 use crate::format::checkpoint::PartitionName;
 use crate::format::partition_metadata;
@@ -235,15 +235,6 @@ impl LogManager {
                 path: dir,
                 reason: offline.reason,
             });
-        }
-        if let Some(reason) = closed_segments::rejection(&dir, &offline.name) {
-            let refused = OfflineReplica {
-                reason: reason.clone(),
-                may_open: false,
-                ..offline
-            };
-            self.replicas.write().offline.insert(partition, refused);
-            return Err(StorageError::Failed { path: dir, reason });
         }
         let offsets = home.offline_offsets(&offline.name);
         // The earlier failure may have been the sync of the directory entry.

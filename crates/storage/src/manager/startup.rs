@@ -14,7 +14,7 @@ use std::{
     },
 };
 
-use damage::{log_loss, reject_holes, rename_to_stray, restore_identity, return_identified};
+use damage::{log_loss, remove_segment_list, rename_to_stray, restore_identity, return_identified};
 use parking_lot::RwLock;
 use protocol::{BrokerEpoch, Offset, TopicPartition};
 
@@ -27,7 +27,7 @@ use super::retry::LogOpenRetryQueue;
 use super::strays::StrayReason;
 use super::{
     BackgroundThread, HostedLog, LogManager, LogManagerConfig, MonotonicClock, OfflineReplica, OpenError,
-    PartitionNameLocks, ReplicaRegistry, closed_segments, log_dir_move, names,
+    PartitionNameLocks, ReplicaRegistry, log_dir_move, names,
 };
 use crate::error::StorageError;
 use crate::flush::Flusher;
@@ -276,8 +276,7 @@ impl LogManager {
             }
         };
         home.miss_what_vanished(&listing, &checkpoints);
-        let closed =
-            closed_segments::take(home.path(), found.clean.as_ref().and_then(|clean| clean.segments));
+        remove_segment_list(home.path());
         let mut futures = Vec::new();
         for (suffix, path) in listing.suffixed {
             match suffix {
@@ -294,10 +293,7 @@ impl LogManager {
         let loaded = in_parallel(
             self.config.recovery_threads_per_dir,
             &listing.partitions,
-            |name| {
-                let loaded = self.load_partition(home, name, &checkpoints, found.clean.is_some());
-                reject_holes(home, name, loaded, closed.get(name))
-            },
+            |name| self.load_partition(home, name, &checkpoints, found.clean.is_some()),
         );
         for (name, loaded) in listing.partitions.iter().zip(&loaded) {
             match loaded {

@@ -16,7 +16,6 @@ use crate::error::StorageError;
 use crate::format::{FileKind, TransactionIndexEntry};
 use crate::fs::disk;
 use crate::fs::durable_file::read_if_present;
-use crate::producers::ProducerState;
 
 /// The location of a segment's aborted transactions: in memory or in its `.txnindex` file.
 #[derive(Debug)]
@@ -157,23 +156,6 @@ impl Segment {
             AbortedTransactionIndex::InMemory(entries) => Some(look(entries)),
             AbortedTransactionIndex::InFile => None,
         }
-    }
-
-    /// The last stable offset at the time when the segment was created. Every transaction that began below that offset
-    /// ended before this segment. `None` if there is no producer snapshot at the segment's base offset.
-    pub(crate) fn stable_at_base(&self) -> Option<Offset> {
-        self.stable_at_base_in_memory().or_else(|| {
-            let snapshot = read_if_present(&self.path(FileKind::ProducerSnapshot)).ok()??;
-            let producers = ProducerState::from_snapshot(&snapshot).ok()?;
-            let open = producers.open_transactions().map(|open| open.first_offset);
-            let stable = open.fold(self.base, Offset::min);
-            Some(*self.stable_at_base.get_or_init(|| stable))
-        })
-    }
-
-    /// [`Segment::stable_at_base`], if it was read before. Not blocking.
-    pub(crate) fn stable_at_base_in_memory(&self) -> Option<Offset> {
-        self.stable_at_base.get().copied()
     }
 
     /// The segment's aborted transactions whose marker is below `end`.

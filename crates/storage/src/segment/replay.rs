@@ -13,29 +13,22 @@ use crate::error::StorageError;
 use crate::format::{TransactionIndexEntry, producer_snapshot};
 use crate::index::SegmentIndexes;
 use crate::producers::ProducerState;
-use crate::scan::BatchScanner;
+use crate::verify::UNBOUNDED;
 
 impl Segment {
-    /// Visits each batch's header, together with its transaction marker if it has one.
+    /// Visits each intact batch's header, together with its transaction marker if it has one.
     fn walk(
         &self,
         mut visit: impl FnMut(&BatchHeader, Option<EndMarker>) -> ControlFlow<()>,
     ) -> Result<(), StorageError> {
         let file = self.file()?;
-        let mut scanner = BatchScanner::new(&file, 0, self.size());
-        loop {
-            let next = scanner.next_header();
-            let Some((header, position)) =
-                next.map_err(|error| self.scan_error(error, scanner.position()))?
-            else {
-                return Ok(());
-            };
-            let marker = scanner.marker(&header, position);
-            let marker = marker.map_err(|error| self.scan_error(error, position))?;
-            if visit(&header, marker).is_break() {
-                return Ok(());
+        let mut scanner = self.scanner_at(&file, self.base)?;
+        while let Some((header, _)) = self.next_applied(&mut scanner, UNBOUNDED)? {
+            if visit(&header, scanner.marker(&header)).is_break() {
+                break;
             }
         }
+        Ok(())
     }
 
     /// The segment's aborted transactions and largest timestamp. `log` lists the log's segments; the earlier ones are
@@ -113,11 +106,17 @@ pub(crate) fn close_compacted_transactions(
     snapshot: Offset,
     log: &[Arc<Segment>],
 ) -> Result<(), StorageError> {
+    // Batches that are absent because of damage do not show that their transaction has ended.
+    let is_unexplained = |start: Offset| {
+        log.first().is_some_and(|any| {
+            any.files.damage.first_in(start..snapshot).is_some() || start >= any.files.gaps_below()
+        })
+    };
     // Retention, unlike compaction, also removes batches of open transactions.
     let first = log.first().map_or(snapshot, |first| first.base);
     let open = producers
         .open_transactions()
-        .filter(|open| open.first_offset >= first);
+        .filter(|open| open.first_offset >= first && !is_unexplained(open.first_offset));
     let mut unseen: HashMap<ProducerId, Offset> =
         open.map(|open| (open.producer_id, open.first_offset)).collect();
     let from = unseen.values().min().copied().unwrap_or(snapshot);

@@ -14,8 +14,9 @@ use protocol::Offset;
 use super::Segment;
 use super::max_timestamp::MaxTimestamp;
 use crate::error::StorageError;
-use crate::format::FileKind;
+use crate::format::{COMPACTED_EXTENSION, FileKind};
 use crate::fs::durable_file::read_if_present;
+use crate::verify::{compacted::CompactedLayoutChecker, offline};
 
 const EXTENSION: &str = "summary";
 
@@ -77,14 +78,30 @@ fn largest_timestamp(newest: MaxTimestamp) -> i64 {
     newest.map_or(-1, |(timestamp, _)| timestamp)
 }
 
-/// The base offset in the name of a summary file.
+/// The base offset in the name of a `.summary` or `.compacted` file.
 pub(crate) fn summary_base(name: &str) -> Option<Offset> {
-    let stem = name.strip_suffix(EXTENSION)?;
+    let stem = name
+        .strip_suffix(EXTENSION)
+        .or_else(|| name.strip_suffix(COMPACTED_EXTENSION))?;
     let (base, _) = FileKind::parse(&format!("{stem}{}", FileKind::Log.extension()))?;
     Some(base)
 }
 
 impl Segment {
+    fn layout_path(&self) -> PathBuf {
+        self.path(FileKind::Log).with_extension(COMPACTED_EXTENSION)
+    }
+
+    pub(crate) fn compacted_layout(&self) -> CompactedLayoutChecker {
+        offline::compacted_layout(&self.path(FileKind::Log))
+    }
+
+    /// Removes the `.compacted` file of a segment that is removed, or gets batches that compaction did not write. Errors
+    /// are ignored, because the change of the segment itself fails too.
+    pub(crate) fn remove_compacted_layout(&self) {
+        let _ = std::fs::remove_file(self.layout_path());
+    }
+
     fn summary_path(&self) -> PathBuf {
         self.path(FileKind::Log).with_extension(EXTENSION)
     }
@@ -95,10 +112,30 @@ impl Segment {
         if self.size() == 0 {
             return Ok(Some(SegmentSummary::new(0, None, &[])));
         }
+        Ok(self
+            .stored_summary()?
+            .filter(|summary| summary.size == self.size()))
+    }
+
+    /// The size that the segment had when its summary was written.
+    pub(crate) fn recorded_size(&self) -> Result<Option<u64>, StorageError> {
+        Ok(self.stored_summary()?.map(|summary| summary.size))
+    }
+
+    /// Writes a sealed segment's summary again if it was lost while the aborted transactions were in memory.
+    pub(crate) fn restore_summary(&self) -> Result<(), StorageError> {
+        if self.summary()?.is_none()
+            && let Some(aborted) = self.write_aborted()?
+        {
+            self.write_summary(SegmentSummary::new(self.size(), self.newest()?, &aborted));
+        }
+        Ok(())
+    }
+
+    fn stored_summary(&self) -> Result<Option<SegmentSummary>, StorageError> {
         let path = self.summary_path();
         let bytes = read_if_present(&path).map_err(StorageError::io("read", &path))?;
-        let summary = bytes.as_deref().and_then(SegmentSummary::from_bytes);
-        Ok(summary.filter(|summary| summary.size == self.size()))
+        Ok(bytes.as_deref().and_then(SegmentSummary::from_bytes))
     }
 
     /// Writes the segment's `.summary` file, and returns whether that succeeded. An empty segment needs no file.
@@ -120,8 +157,12 @@ impl Segment {
         let _ = std::fs::remove_file(self.summary_path());
     }
 
-    /// Writes the `.summary` file of a segment whose index files compaction has just written.
-    pub(crate) fn summarize_compacted(&self) {
+    /// Writes the `.summary` file of a segment whose index files compaction has just written, and its `.compacted`
+    /// file if there is a `layout`.
+    pub(crate) fn summarize_compacted(&self, layout: Option<&[u8]>) {
+        if let Some(Err(error)) = layout.map(|layout| std::fs::write(self.layout_path(), layout)) {
+            tracing::debug!(path = %self.layout_path().display(), %error, "cannot write the segment's .compacted file");
+        }
         let aborted = read_if_present(&self.path(FileKind::TransactionIndex));
         if let (Ok(aborted), Ok(newest)) = (aborted, self.newest()) {
             self.write_summary(SegmentSummary::new(

@@ -10,8 +10,9 @@
 use std::{
     fs::File,
     io::IoSlice,
-    os::unix::fs::FileExt,
-    path::PathBuf,
+    ops::Range,
+    os::unix::fs::{FileExt, MetadataExt},
+    path::{Path, PathBuf},
     sync::{
         Arc,
         atomic::{AtomicU64, Ordering},
@@ -19,10 +20,11 @@ use std::{
 };
 
 use parking_lot::{RwLock, RwLockReadGuard, RwLockWriteGuard};
+use protocol::Offset;
 
 use super::Segment;
 use crate::error::StorageError;
-use crate::format::{FileKind, TEMP_SUFFIX};
+use crate::format::{DAMAGED_EXTENSION, FileKind, TEMP_SUFFIX};
 use crate::fs::disk;
 use crate::fs::paced_file::SYNC_STEP;
 use crate::log::page_cache;
@@ -93,24 +95,78 @@ impl Segment {
     }
 
     fn copy_prefix(&self, from: &File, len: u64) -> Result<TruncatedSegmentTempFile, StorageError> {
-        let source = self.path(FileKind::Log);
-        let mut path = source.clone().into_os_string();
+        let mut path = self.path(FileKind::Log).into_os_string();
         path.push(TEMP_SUFFIX);
         let path = PathBuf::from(path);
         let copy = TruncatedSegmentTempFile {
             file: Arc::new(disk::create(&path)?),
             path,
         };
-        let mut buffer = vec![0; SYNC_STEP];
-        for position in (0..len).step_by(SYNC_STEP) {
-            let chunk = &mut buffer[..(len - position).min(SYNC_STEP as u64) as usize];
-            from.read_exact_at(chunk, position)
-                .map_err(StorageError::io("read", &source))?;
-            disk::write_at(&copy.file, &copy.path, &mut [IoSlice::new(chunk)], position)?;
-            // In steps, so that other logs' flushes do not queue behind a whole segment.
-            disk::sync_data(&copy.file, &copy.path)?;
-        }
+        self.copy_bytes(from, 0..len, (&copy.file, &copy.path), 0)?;
         Ok(copy)
+    }
+
+    /// Copies `bytes` of the segment's file `from` to the position `at` of another file, and syncs them.
+    pub(crate) fn copy_bytes(
+        &self,
+        from: &File,
+        bytes: Range<u64>,
+        (to, path): (&File, &Path),
+        at: u64,
+    ) -> Result<(), StorageError> {
+        let mut buffer = vec![0; SYNC_STEP];
+        for position in bytes.clone().step_by(SYNC_STEP) {
+            let chunk = &mut buffer[..(bytes.end - position).min(SYNC_STEP as u64) as usize];
+            from.read_exact_at(chunk, position)
+                .map_err(|error| self.read_error(error))?;
+            disk::write_at(to, path, &mut [IoSlice::new(chunk)], at + position - bytes.start)?;
+            // In steps, so that other logs' flushes do not queue behind a whole segment.
+            disk::sync_data(to, path)?;
+        }
+        Ok(())
+    }
+
+    /// Durably copies invalid bytes that are about to be removed to `OFFSET.damaged`, unless an earlier attempt has.
+    pub(crate) fn keep_damaged_bytes(&self, offset: Offset, bytes: Range<u64>) -> Result<(), StorageError> {
+        let path = self
+            .files
+            .path(FileKind::Log, offset)
+            .with_extension(DAMAGED_EXTENSION);
+        if path.metadata().map_or(0, |kept| kept.len()) >= bytes.end - bytes.start {
+            return Ok(());
+        }
+        self.copy_bytes(&*self.file()?, bytes, (&disk::create(&path)?, &path), 0)?;
+        disk::sync_dir(&self.files.dir())
+    }
+
+    /// Writes the segment's file again if it has lost its name, but is still open, complete and not known to be damaged.
+    /// Returns whether it did. The caller keeps appends out.
+    pub(crate) fn restore_from_open_file(&self, end: Offset) -> Result<bool, StorageError> {
+        let (path, size) = (self.path(FileKind::Log), self.size());
+        let stored = path.metadata().ok();
+        // An operator may have replaced a damaged file with an intact one.
+        let may_be_better = stored.as_ref().is_some_and(|stored| stored.len() >= size)
+            && self.listed_end().is_some()
+            && self.files.damage.first_in(self.base..end).is_some();
+        let is_unnamed = |file: &Arc<File>| {
+            let inode = stored.as_ref().map(MetadataExt::ino);
+            file.metadata()
+                .is_ok_and(|open| open.len() >= size && Some(open.ino()) != inode)
+        };
+        let Some(open) = self
+            .file_if_open()
+            .filter(|file| !may_be_better && is_unnamed(file))
+        else {
+            return Ok(false);
+        };
+        let copy = self.copy_prefix(&open, size)?;
+        let mut hold = self.hold.lock();
+        disk::rename(&copy.path, &path)?;
+        self.file.put(&copy.file);
+        hold.version += 1;
+        drop(hold);
+        disk::sync_dir(&self.files.dir())?;
+        Ok(true)
     }
 }
 

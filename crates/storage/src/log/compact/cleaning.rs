@@ -13,7 +13,11 @@ use protocol::{
     batch::{BatchHeader, HEADER_LEN, emptied},
 };
 
-use super::{CompactError, CompactionRunOptions, CompactionStats, output::CleanedSegmentWriter, unread};
+use super::{
+    CompactError, CompactionRunOptions, CompactionStats,
+    output::{CleanedSegment, CleanedSegmentWriter},
+    unread,
+};
 use crate::compaction::filter::{
     BatchCompactionInputs, BatchDecision, CompactionFilter, FilterError, FilteredBatch, marker_of, walk,
 };
@@ -23,13 +27,13 @@ use crate::compaction::removal::{PendingTombstoneRemoval, TombstoneRemovalBounds
 use crate::compaction::retained_offsets::RetainedOffsetSet;
 use crate::compaction::transactions::CleanedTransactionTracker;
 use crate::compaction::{DirtyStats, plan};
-use crate::error::{CorruptionKind, StorageError};
+use crate::error::StorageError;
 use crate::format::{FileKind, TransactionIndexEntry};
 use crate::gradual_removal::GraduallyRemovedFile;
 use crate::index::SegmentIndexes;
 use crate::log::Log;
-use crate::scan::{BatchScanner, ScannedBatch};
 use crate::segment::Segment;
+use crate::verify::ScanItem;
 
 /// The longest that a throttled cleaner sleeps before it checks whether it must stop.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
@@ -86,7 +90,7 @@ pub(super) fn run(
     resources: &CompactionRunOptions<'_>,
 ) -> Result<(CompactionStats, Option<PendingTombstoneRemoval>), CompactError> {
     let all = log.segments.load_full();
-    if log.generation() != dirtiness.generation {
+    if log.rewrite_count() != dirtiness.generation {
         return Err(CompactError::Interrupted);
     }
     // A transaction's records are aborted even if its marker is beyond the cleaned range.
@@ -165,7 +169,7 @@ impl CompactionRun<'_> {
             let interrupted = self.resources.stopping.load(Ordering::Acquire)
                 || log.is_closed()
                 || log.has_failed()
-                || log.generation() != self.generation
+                || log.rewrite_count() != self.generation
                 || log.config().compact != self.compact;
             if interrupted {
                 return Err(CompactError::Interrupted);
@@ -179,45 +183,31 @@ impl CompactionRun<'_> {
         }
     }
 
-    /// Calls `each` with every batch of a segment from `position` on, in order, until `each` asks to stop. If
+    /// Calls `each` with every batch of a segment from about `from` on, in order, until `each` asks to stop. If
     /// `is_unwanted` is true for a batch, only its header is passed.
     fn batches(
         &self,
         SealedSegment { segment, end }: &SealedSegment,
-        position: u64,
+        from: Offset,
         is_unwanted: impl Fn(&BatchHeader) -> bool,
         mut each: impl FnMut(&BatchHeader, &[u8]) -> Result<ControlFlow<()>, CompactError>,
     ) -> Result<(), CompactError> {
         let file = segment.file()?;
-        let mut scanner =
-            BatchScanner::new(&file, position, segment.size()).reading(self.resources.io_buffer);
-        let mut next = segment.base();
+        let scanner = segment.scanner(&file, Some(*end), self.log.expected_epochs());
+        let mut scanner = scanner.reading(self.resources.io_buffer);
+        segment.seek(&mut scanner, from)?;
         loop {
-            let ScannedBatch {
-                header,
-                position,
-                bytes: batch,
-            } = match scanner.next_batch_unless(&is_unwanted) {
-                Ok(Some(found)) => found,
-                Ok(None) => return Ok(()),
-                Err(error) => return Err(segment.scan_error(error, scanner.position()).into()),
+            let header = match scanner
+                .next_item_unless(&is_unwanted)
+                .map_err(|error| segment.read_error(error))?
+            {
+                Some(ScanItem::Batch(header, _)) => header,
+                Some(ScanItem::Damage(damage)) => {
+                    return Err(segment.corrupt(damage.bytes.start, damage.cause).into());
+                }
+                None => return Ok(()),
             };
-            // The checksum does not cover the base offset, so validate it against the previous batch.
-            if header.base_offset < next {
-                let damage = CorruptionKind::OffsetWentBack {
-                    expected: next,
-                    found: header.base_offset,
-                };
-                return Err(segment.corrupt(position, damage).into());
-            }
-            next = header.next_offset();
-            if next > *end {
-                let damage = CorruptionKind::BeyondEnd {
-                    log_end: *end,
-                    offset: header.last_offset(),
-                };
-                return Err(segment.corrupt(position, damage).into());
-            }
+            let batch = scanner.batch();
             self.pace(batch.len() as u64)?;
             if each(&header, batch)?.is_break() {
                 return Ok(());
@@ -255,10 +245,9 @@ impl CompactionRun<'_> {
             .take_while(|sealed| sealed.segment.base() < to)
         {
             let segment = &sealed.segment;
-            let position = segment.with_indexes(|indexes| indexes.position_for(from))?;
             self.batches(
                 sealed,
-                position,
+                from,
                 |_| false,
                 |header, batch| {
                     if header.next_offset() <= from {
@@ -354,7 +343,7 @@ impl CompactionRun<'_> {
             let base = old[0].segment.base();
             let swapped = self
                 .write_again(&old, &filter, &mut passed)
-                .and_then(|size| size.map(|size| self.replace(old, size)).transpose());
+                .and_then(|new| new.map(|new| self.replace(old, &new)).transpose());
             if !matches!(swapped, Ok(Some(()))) && !self.log.has_failed() {
                 self.log.remove_cleaned(base);
             }
@@ -363,12 +352,12 @@ impl CompactionRun<'_> {
         Ok(passed.pending)
     }
 
-    /// Replaces `old` with the new segment of `size` bytes, and frees the old segments that have no readers.
-    fn replace(&self, old: Vec<SealedSegment>, size: u64) -> Result<(), CompactError> {
+    /// Replaces `old` with the new segment, and frees the old segments that have no readers.
+    fn replace(&self, old: Vec<SealedSegment>, new: &CleanedSegment) -> Result<(), CompactError> {
         let old: Vec<_> = old.into_iter().map(|sealed| sealed.segment).collect();
         let open = |segment: &Arc<Segment>| GraduallyRemovedFile::open(&segment.path(FileKind::Log));
         let files: Vec<_> = old.iter().map(open).collect();
-        if !self.log.swap_in(&old, size, self.generation)? {
+        if !self.log.swap_in(&old, new, self.generation)? {
             return Err(CompactError::Interrupted);
         }
         for (segment, file) in old.into_iter().zip(files) {
@@ -379,14 +368,14 @@ impl CompactionRun<'_> {
         Ok(())
     }
 
-    /// Writes the retained records of a segment group to `.cleaned` files and syncs them. Returns the new segment's
-    /// size, or `None` if it would be identical to the old one.
+    /// Writes the retained records of a segment group to `.cleaned` files and syncs them. Returns the new segment,
+    /// or `None` if it would be identical to the old one.
     fn write_again(
         &mut self,
         old: &[SealedSegment],
         filter: &CompactionFilter<'_>,
         passed: &mut RewriteState,
-    ) -> Result<Option<u64>, CompactError> {
+    ) -> Result<Option<CleanedSegment>, CompactError> {
         let mut output =
             CleanedSegmentWriter::create(self.log, old[0].segment.base(), self.resources.io_buffer)?;
         let mut changed = old.len() > 1;
@@ -396,7 +385,7 @@ impl CompactionRun<'_> {
         for sealed in old {
             let segment = &sealed.segment;
             let is_superseded = |header: &BatchHeader| filter.is_superseded(header);
-            self.batches(sealed, 0, is_superseded, |header, batch| {
+            self.batches(sealed, segment.base(), is_superseded, |header, batch| {
                 let failed = |source| unreadable(segment, header, source);
                 let status = self.status(header, batch, filter, passed).map_err(failed)?;
                 let begin = output.buffer.len();
@@ -441,12 +430,12 @@ impl CompactionRun<'_> {
         let has_aborted = old
             .iter()
             .any(|sealed| sealed.segment.path(FileKind::TransactionIndex).exists());
-        let size = output.finish(
+        let new = output.finish(
             last.modified_ms()?,
             (has_aborted || !kept.is_empty()).then_some(&kept[..]),
         )?;
-        self.done.bytes_written += size;
-        Ok(Some(size))
+        self.done.bytes_written += new.size;
+        Ok(Some(new))
     }
 
     /// Returns the time at which a later compaction can remove this batch's tombstones or a related transaction marker,

@@ -12,6 +12,14 @@ use crate::fs::disk;
 use crate::fs::paced_file::SYNC_STEP;
 use crate::index::SegmentIndexes;
 use crate::log::Log;
+use crate::verify::compacted::CompactedLayoutWriter;
+
+/// A segment whose `.cleaned` files are complete.
+pub(super) struct CleanedSegment {
+    pub(super) size: u64,
+    /// The contents of its `.compacted` file.
+    pub(super) layout: Vec<u8>,
+}
 
 /// The new segment while it is written.
 pub(super) struct CleanedSegmentWriter<'a> {
@@ -27,6 +35,7 @@ pub(super) struct CleanedSegmentWriter<'a> {
     /// Bytes synced.
     synced: u64,
     indexes: SegmentIndexes,
+    layout: CompactedLayoutWriter,
 }
 
 impl<'a> CleanedSegmentWriter<'a> {
@@ -45,6 +54,7 @@ impl<'a> CleanedSegmentWriter<'a> {
             buffer_max: buffer_max as usize,
             position: 0,
             synced: 0,
+            layout: CompactedLayoutWriter::default(),
             indexes: SegmentIndexes::new(base, log.config.load().index_interval_bytes),
         })
     }
@@ -57,6 +67,7 @@ impl<'a> CleanedSegmentWriter<'a> {
             return Err(FilterError::TooLarge);
         }
         self.indexes.add(&header, position);
+        self.layout.add(&header, position);
         Ok(header)
     }
 
@@ -87,13 +98,13 @@ impl<'a> CleanedSegmentWriter<'a> {
         Ok(())
     }
 
-    /// Writes the remaining batches and the indexes, syncs them, and returns the segment's size. `modified_ms` is the
+    /// Writes the remaining batches and the indexes, and syncs them. `modified_ms` is the
     /// batches' original write time, which retention uses if they have no timestamps.
     pub(super) fn finish(
         mut self,
         modified_ms: i64,
         aborted: Option<&[TransactionIndexEntry]>,
-    ) -> Result<u64, StorageError> {
+    ) -> Result<CleanedSegment, StorageError> {
         self.write()?;
         disk::sync_data(&self.file, &self.path)?;
         let modified = u64::try_from(modified_ms).unwrap_or(0);
@@ -112,6 +123,9 @@ impl<'a> CleanedSegmentWriter<'a> {
         for kind in INDEXES {
             disk::sync_if_present(&cleaned(kind))?;
         }
-        Ok(self.position)
+        Ok(CleanedSegment {
+            size: self.position,
+            layout: self.layout.into_bytes(),
+        })
     }
 }

@@ -28,8 +28,8 @@ use crate::error::StorageError;
 use crate::format::{CLEANED_SUFFIX, FileKind, SWAP_SUFFIX};
 use crate::fs::disk;
 use crate::log::{Log, SegmentList};
-use crate::scan::{BatchScanner, ScanError};
 use crate::segment::Segment;
+use crate::verify::{ScanItem, SegmentExpectations, VerifyingScanner};
 
 /// The index files of a segment.
 pub(super) const INDEXES: [FileKind; 3] = [
@@ -46,13 +46,13 @@ pub(super) fn suffixed(dir: &Path, kind: FileKind, base: Offset, suffix: &str) -
 }
 
 impl Log {
-    /// Replaces the adjacent segments `old` with the segment of `size` bytes in the synced `.cleaned` files. Returns
+    /// Replaces the adjacent segments `old` with the segment in the synced `.cleaned` files. Returns
     /// `false` and changes nothing if any of them was deleted, or the log was truncated since `generation`. Appends and
     /// reads continue meanwhile.
     pub(super) fn swap_in(
         &self,
         old: &[Arc<Segment>],
-        size: u64,
+        cleaned: &super::output::CleanedSegment,
         generation: u64,
     ) -> Result<bool, StorageError> {
         let _structure = self.structure.lock();
@@ -63,7 +63,7 @@ impl Log {
             (list.len() > at + old.len() && list[at..].iter().zip(old).all(same)).then_some(at)
         };
         let segments = self.segments.load_full();
-        let Some(at) = listed(&segments).filter(|_| self.generation() == generation) else {
+        let Some(at) = listed(&segments).filter(|_| self.rewrite_count() == generation) else {
             return Ok(false);
         };
         let end = segments[at + old.len()].base();
@@ -72,6 +72,7 @@ impl Log {
         // Do the steps whose failure is harmless first.
         let directory = disk::open(&dir)?;
         self.leave_journal_below(end)?;
+        self.allow_gaps_below(end)?;
         // Producer state comes from the snapshots above. With an older checkpoint, recovery would drop them and replay
         // batches that no longer exist.
         if !self.own_checkpoint.covers(end) {
@@ -118,8 +119,9 @@ impl Log {
         // After a partial swap, only recovery can make the files consistent.
         finish().map_err(|error: StorageError| self.fail(&error))?;
 
-        let new = Arc::new(Segment::existing(&self.files, base, size));
-        new.summarize_compacted();
+        let new = Arc::new(Segment::existing(&self.files, base, cleaned.size));
+        // An earlier version would leave the file behind when it truncates the segment.
+        new.summarize_compacted(self.config.load().stores_gap_limit.then_some(&cleaned.layout));
         let mut writer = self.writer.lock();
         let mut list = self.segments.load().as_ref().clone();
         let at = listed(&list).expect("only appends change the list while the structure lock is held");
@@ -222,20 +224,20 @@ pub(in crate::log) fn complete(dir: &Path) -> Result<Vec<DirEntry>, StorageError
 fn end_of(path: &Path, base: Offset) -> Result<Offset, StorageError> {
     let file = disk::open(path)?;
     let size = file.metadata().map_err(StorageError::io("stat", path))?.len();
-    let mut scanner = BatchScanner::new(&file, 0, size);
+    let mut scanner = VerifyingScanner::new(&file, size, SegmentExpectations::ordered(base));
     let mut end = base;
-    loop {
-        match scanner.next_header() {
-            Ok(Some((header, _))) => end = header.next_offset(),
-            Ok(None) => return Ok(end),
-            Err(ScanError::Io(source)) => return Err(StorageError::io("read", path)(source)),
-            Err(ScanError::Damage(damage)) => {
+    while let Some(item) = scanner.next_item().map_err(StorageError::io("read", path))? {
+        match item {
+            ScanItem::Batch(header, _) => end = header.next_offset(),
+            ScanItem::Damage(damage) => {
+                let (path, position) = (path.to_owned(), damage.bytes.start);
                 return Err(StorageError::Corrupt {
-                    path: path.to_owned(),
-                    position: scanner.position(),
-                    damage: damage.into(),
+                    path,
+                    position,
+                    damage: damage.cause,
                 });
             }
         }
     }
+    Ok(end)
 }

@@ -2,6 +2,7 @@
 
 mod beside;
 mod crashes;
+mod damage;
 mod followers;
 mod model;
 mod producers;
@@ -453,12 +454,10 @@ fn compaction_never_hides_corruption() {
         fs::write(&path, &bytes).expect("write");
         let refused = try_compact(&log, 100, 0, 1 << 20);
         assert!(
-            matches!(
-                refused,
-                Err(CompactError::Storage(crate::StorageError::Corrupt { .. }))
-            ),
+            matches!(refused, Err(CompactError::Interrupted)),
             "{at}: {refused:?}"
         );
+        assert_eq!(log.damaged_ranges()[0].start.0, at as i64 / 74);
         assert_eq!(fs::read(&path).expect("read"), bytes);
         assert!(!log.has_failed());
     }

@@ -1,17 +1,14 @@
-//! Handles damaged partition directories at startup: lost records, missing segments and missing topic ids.
+//! Handles damaged partition directories at startup: lost records and missing topic ids.
 
 use std::{fs, path::Path};
 
 use protocol::{Offset, TopicId};
 
 use super::PartitionLoadResult;
-use crate::error::StorageError;
 use crate::format::checkpoint::PartitionName;
 use crate::format::partition_metadata;
 use crate::fs::durable_file::sync_dir;
 use crate::log::Log;
-use crate::manager::closed_segments;
-use crate::manager::closed_segments::SegmentSizes;
 use crate::manager::directory::{DataDirectory, DirectoryListing, PartitionOffsets};
 use crate::manager::names::{DirectorySuffix, suffixed_dir};
 use crate::manager::strays::{StrayLog, StrayReason, forget_reason, note_reason};
@@ -27,34 +24,10 @@ pub(super) fn log_loss((topic, partition): &PartitionName, log: &Log, recovery_p
     );
 }
 
-/// Closes a log that is missing segments other than its last ones. Such a replica cannot lead, and would never refetch
-/// the missing records as a follower, so it is rebuilt once the cluster no longer depends on it. If it is the last
-/// copy, an operator must decide whether to accept the loss.
-pub(super) fn reject_holes(
-    home: &DataDirectory,
-    name: &PartitionName,
-    loaded: PartitionLoadResult,
-    closed: Option<&SegmentSizes>,
-) -> PartitionLoadResult {
-    let PartitionLoadResult::Open(id, log, report) = loaded else {
-        return loaded;
-    };
-    let dir = home.partition_dir(name);
-    let missing = closed.map(|closed| closed_segments::missing(closed, &log.segment_sizes()));
-    if let Some(missing) = missing.filter(|missing| !missing.is_empty())
-        && let Err(error) = closed_segments::note_missing(&dir, &missing)
-    {
-        tracing::error!(dir = %dir.display(), ?missing, %error, "cannot write the partition's marker file that lists missing \
-         segments");
-    }
-    let Some(reason) = closed_segments::rejection(&dir, name) else {
-        return PartitionLoadResult::Open(id, log, report);
-    };
-    tracing::error!(topic = %name.0, partition = %name.1, "{reason}");
-    if let Err(error) = log.close(false) {
-        tracing::debug!(dir = %dir.display(), %error, "failed to close a log with missing segments");
-    }
-    PartitionLoadResult::Failed(id, StorageError::Failed { path: dir, reason })
+/// Removes the list of segments that earlier versions wrote at a clean shutdown. Each log now checks its own segments.
+pub(super) fn remove_segment_list(log_dir: &Path) {
+    // A file that stays is ignored.
+    let _ = fs::remove_file(log_dir.join("closed-segments"));
 }
 
 /// Restores the replicas that became stray because they had no topic id, if an operator has since restored their

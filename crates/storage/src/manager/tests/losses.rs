@@ -84,30 +84,26 @@ fn segment(dir: &Path, base: i64) -> PathBuf {
 /// The broker shut down cleanly, so recovery would not otherwise inspect the segments.
 #[test]
 fn manually_removed_segments_are_reported_at_every_startup() {
-    for (gone, told) in [
-        (&[0, 1][..], "0 to 2"),
-        (&[1], "1 to 2"),
-        (&[0, 2, 3], "0 to 1, 2 to 4"),
-    ] {
+    for gone in [&[0, 1][..], &[1], &[0, 2, 3]] {
         let dir = tempfile::tempdir().expect("temp dir");
         let partition = five_segments(dir.path());
         for &base in gone {
             fs::remove_file(segment(dir.path(), base)).expect("remove");
         }
         for _ in 0..2 {
-            let (manager, report) = open(dir.path());
-            let [(id, error)] = &report.failed[..] else {
-                panic!("{report:?}");
-            };
-            assert_eq!(*id, partition);
-            assert!(error.to_string().contains(told), "{error}");
-            assert!(manager.get(partition).is_none());
+            let (manager, _) = open(dir.path());
+            let log = manager.get(partition).expect("open");
+            let damaged = log
+                .damaged_ranges()
+                .into_iter()
+                .flat_map(|range| range.start.0..range.end.0);
+            assert_eq!(damaged.collect::<Vec<_>>(), gone);
+            assert_eq!(
+                (log.log_start_offset(), log.log_end_offset()),
+                (Offset(0), Offset(5))
+            );
             manager.close(None);
         }
-        // An operator decides to continue with the remaining segments.
-        fs::remove_file(dir.path().join("orders-0/segments-missing")).expect("as the error says");
-        let (manager, _) = open(dir.path());
-        assert_eq!(manager.get(partition).expect("open").log_end_offset(), Offset(5));
     }
 }
 

@@ -1,0 +1,52 @@
+//! Reads that bypass the page cache. They return what is on the disk, and evict nothing that consumers need.
+
+use std::{
+    fs::{File, OpenOptions},
+    io,
+    os::unix::fs::{FileExt, OpenOptionsExt},
+    path::Path,
+};
+
+use rustix::fs::OFlags;
+
+use super::disk;
+use crate::error::StorageError;
+
+/// The alignment of a direct read's position, length and memory.
+const BLOCK: usize = 4096;
+
+/// Opens a file for direct reads, or for ordinary ones if the file system does not support those.
+pub(crate) fn open(path: &Path) -> Result<File, StorageError> {
+    let flags = OFlags::DIRECT.bits() as i32;
+    match OpenOptions::new().read(true).custom_flags(flags).open(path) {
+        Ok(file) if read_aligned(&file, &mut [0], 0).is_ok() => Ok(file),
+        _ => disk::open(path),
+    }
+}
+
+/// Fills `buffer` from any position of a file, which may come from [`open`].
+pub(crate) fn read_exact_at(file: &File, buffer: &mut [u8], position: u64) -> io::Result<()> {
+    match file.read_exact_at(buffer, position) {
+        Err(error) if error.kind() == io::ErrorKind::InvalidInput => read_aligned(file, buffer, position),
+        read => read,
+    }
+}
+
+fn read_aligned(file: &File, buffer: &mut [u8], position: u64) -> io::Result<()> {
+    let skip = (position % BLOCK as u64) as usize;
+    let needed = skip + buffer.len();
+    let len = needed.next_multiple_of(BLOCK);
+    let mut memory = vec![0; len + BLOCK];
+    let padding = memory.as_ptr().addr().wrapping_neg() % BLOCK;
+    let aligned = &mut memory[padding..padding + len];
+    let mut filled = 0;
+    while filled < needed {
+        let read = file.read_at(&mut aligned[filled..], position - skip as u64 + filled as u64)?;
+        filled += read;
+        if filled < needed && (read == 0 || !read.is_multiple_of(BLOCK)) {
+            return Err(io::ErrorKind::UnexpectedEof.into());
+        }
+    }
+    buffer.copy_from_slice(&aligned[skip..needed]);
+    Ok(())
+}

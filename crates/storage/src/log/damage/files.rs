@@ -1,0 +1,122 @@
+//! Follows segment files that something else has removed, shortened or replaced.
+//!
+//! An empty segment takes the place of a missing one. Every damaged range therefore lies in a segment, which shows the
+//! damage by ending too early, even if the `damaged-ranges` file is lost.
+
+use std::{os::unix::fs::MetadataExt, sync::Arc};
+
+use protocol::Offset;
+
+use super::StructureGuard;
+use crate::error::StorageError;
+use crate::format::FileKind;
+use crate::fs::disk;
+use crate::log::Log;
+use crate::segment::Segment;
+
+impl Log {
+    /// Whether the file at the segment's path is missing, too short, or not the one that is open.
+    pub(in crate::log) fn is_replaced(segment: &Segment) -> Result<bool, StorageError> {
+        let (path, is_sealed) = (segment.path(FileKind::Log), segment.listed_end().is_some());
+        let size = segment.size();
+        let stored = match path.metadata().map_err(StorageError::io("stat", &path)) {
+            Err(error) if error.is_not_found() => return Ok(true),
+            stored => stored?,
+        };
+        let open = segment.file_if_open().and_then(|file| file.metadata().ok());
+        Ok(stored.len() < size
+            || (is_sealed && stored.len() > size)
+            || open.is_some_and(|open| open.ino() != stored.ino()))
+    }
+
+    /// Makes the segment at `base` match its file again, and returns whether it did not.
+    pub(super) fn reload_if_replaced(
+        &self,
+        structure: &StructureGuard<'_>,
+        base: Offset,
+    ) -> Result<bool, StorageError> {
+        let (segment, end) = self.segment_at(base);
+        if !Self::is_replaced(&segment)? {
+            return Ok(false);
+        }
+        let path = segment.path(FileKind::Log);
+        tracing::error!(segment = %path.display(), "segment file was removed or changed, and not by this broker");
+        {
+            // A removed file that is still open may be the last copy.
+            let _writer = segment.listed_end().is_none().then(|| self.writer.lock());
+            if segment.restore_from_open_file(end)? {
+                tracing::warn!(segment = %path.display(), "restored the segment from the file that was still open");
+                return Ok(false);
+            }
+            if !path.exists() {
+                disk::create(&path)?;
+            }
+        }
+        self.seal(structure, &segment)?;
+        if segment.listed_end().is_some() {
+            segment.close_file();
+            self.list_segment(structure, base)?;
+        }
+        Ok(true)
+    }
+
+    /// Ensures that neither appends nor a journal replay write to `segment` again.
+    pub(in crate::log) fn seal(
+        &self,
+        _structure: &StructureGuard<'_>,
+        segment: &Segment,
+    ) -> Result<(), StorageError> {
+        {
+            let mut writer = self.writer.lock();
+            self.check_usable(&writer)?;
+            if self.active().id() == segment.id() {
+                self.roll_locked(&mut writer)?;
+            }
+        }
+        self.leave_journal_below(segment.base().next())?;
+        self.flush()?;
+        // A recovery must not take the segment's damage for a torn write.
+        if segment
+            .listed_end()
+            .is_some_and(|end| !self.own_checkpoint.covers(end))
+        {
+            self.own_checkpoint
+                .notify(&self.files.dir(), self.bounds(), self.bounds())?;
+        }
+        Ok(())
+    }
+
+    /// Creates an empty, sealed segment for missing offsets from `base` on.
+    pub(in crate::log) fn insert_empty_segment(
+        &self,
+        structure: &StructureGuard<'_>,
+        base: Offset,
+    ) -> Result<Arc<Segment>, StorageError> {
+        let path = self.files.path(FileKind::Log, base);
+        // An operator may have put the missing file back.
+        if !path.exists() {
+            disk::create(&path)?;
+            disk::sync_dir(&self.files.dir())?;
+        }
+        self.list_segment(structure, base)
+    }
+
+    /// Lists the sealed segment whose file is at `base`, in place of any other with that base offset.
+    pub(in crate::log) fn list_segment(
+        &self,
+        _structure: &StructureGuard<'_>,
+        base: Offset,
+    ) -> Result<Arc<Segment>, StorageError> {
+        let path = self.files.path(FileKind::Log, base);
+        let size = path.metadata().map_err(StorageError::io("stat", &path))?.len();
+        let segment = Arc::new(Segment::existing(&self.files, base, size));
+        let _writer = self.writer.lock();
+        let mut list = self.segments.load().to_vec();
+        match list.binary_search_by_key(&base, |listed| listed.base()) {
+            Ok(at) => list[at] = Arc::clone(&segment),
+            Err(at) => list.insert(at, Arc::clone(&segment)),
+        }
+        self.segments.store(Arc::new(list));
+        Ok(segment)
+    }
+}

@@ -1,0 +1,155 @@
+//! Verifies a log's files in steps. Damaged batches become damaged ranges, and wrong derived files are rebuilt.
+
+use std::ops::Range;
+
+use protocol::Offset;
+
+use super::Log;
+use crate::error::StorageError;
+use crate::format::FileKind;
+use crate::fs::direct;
+use crate::index::SegmentIndexes;
+use crate::segment::{LOOKUP_BYTES, Segment, SegmentId};
+use crate::verify::{ScanItem, compacted::CompactedLayoutChecker};
+
+/// The largest read. Direct reads have no read-ahead.
+const READ_BYTES: u64 = 1 << 20;
+
+/// The result of one step of [`Log::scrub`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ScrubProgress {
+    /// The offset at which to continue, or `None` if the step reached the log end offset.
+    pub next: Option<Offset>,
+    /// The number of bytes that were verified.
+    pub bytes: u64,
+}
+
+/// Where a step ended inside a segment, so that the next one need not load the indexes again.
+#[derive(Debug)]
+pub(super) struct ScrubCursor {
+    /// The segment, the log's rewrite count and the next offset.
+    at: (SegmentId, u64, Offset),
+    position: u64,
+    /// The stored indexes of a sealed segment.
+    indexes: Option<SegmentIndexes>,
+    layout: CompactedLayoutChecker,
+}
+
+impl Log {
+    /// Verifies about `max_bytes` of one segment from the offset `from` on, as they are on the disk and without using
+    /// the page cache. Damage is not an error: it is added to [`Log::damaged_ranges`].
+    pub fn scrub(&self, from: Offset, max_bytes: u64) -> Result<ScrubProgress, StorageError> {
+        self.check_open()?;
+        let progress = self.retry_if_log_rewritten(|_| self.scrub_segment(from, max_bytes))?;
+        if progress.next.is_none() {
+            self.skip_deleted_damage()?;
+            let _structure = self.structure.lock();
+            self.check_open()?;
+            self.forget_removed_damage();
+            self.files.damage.restore_file(&self.files.dir())?;
+            self.restore_epoch_files()?;
+        }
+        Ok(progress)
+    }
+
+    fn scrub_segment(&self, from: Offset, max_bytes: u64) -> Result<ScrubProgress, StorageError> {
+        let from = from.max(self.log_start_offset());
+        if Self::is_replaced(&self.segment_at(from).0)? {
+            self.inspect_if_open(from)?;
+        }
+        let rewrites = self.rewrite_count();
+        let (segment, end) = self.segment_at(from);
+        let is_sealed = segment.listed_end() == Some(end);
+        let file = direct::open(&segment.path(FileKind::Log))?;
+        let scanner = segment.scanner(&file, Some(end), self.expected_epochs());
+        let mut scanner = scanner.reading(max_bytes.clamp(LOOKUP_BYTES, READ_BYTES));
+        let cursor = self.scrub_cursor.lock().take();
+        let mut layout = CompactedLayoutChecker::default();
+        let mut indexes = match cursor.filter(|cursor| cursor.at == (segment.id(), rewrites, from)) {
+            Some(cursor) => {
+                scanner.seek(from, cursor.position);
+                layout = cursor.layout;
+                cursor.indexes
+            }
+            None => {
+                segment.seek(&mut scanner, from)?;
+                if is_sealed && scanner.position() == 0 {
+                    layout = segment.compacted_layout();
+                }
+                is_sealed
+                    .then(|| segment.with_indexes(Clone::clone))
+                    .transpose()?
+            }
+        };
+        let (began, mut is_surprising) = (scanner.position(), false);
+        let stored = self.files.damage.unreadable();
+        while scanner.next_offset() <= from || scanner.position() - began < max_bytes {
+            let previous = scanner.next_offset();
+            match scanner.next_item().map_err(|error| segment.read_error(error))? {
+                Some(ScanItem::Batch(header, position)) => {
+                    layout.add(&header, position);
+                    is_surprising |= stored.iter().any(|range| range.start == header.base_offset);
+                    if indexes
+                        .take_if(|indexes| !indexes.agrees_with(previous, &header, position))
+                        .is_some()
+                    {
+                        segment.rebuild_indexes()?;
+                    }
+                }
+                Some(ScanItem::Damage(damage)) => {
+                    let covers =
+                        |range: &Range<Offset>| range.start <= previous && damage.offsets.end <= range.end;
+                    is_surprising |= !stored.iter().any(covers);
+                }
+                None => break,
+            }
+        }
+        let (next, position) = (scanner.next_offset(), scanner.position());
+        if is_surprising || (next == end && !layout.damage((segment.base(), end), segment.size()).is_empty())
+        {
+            self.inspect_if_open(from)?;
+        }
+        if next < end {
+            let at = (segment.id(), rewrites, next);
+            *self.scrub_cursor.lock() = Some(Box::new(ScrubCursor {
+                at,
+                position,
+                indexes,
+                layout,
+            }));
+        } else {
+            if indexes.is_some_and(|indexes| !indexes.ends_below(end)) {
+                segment.rebuild_indexes()?;
+            }
+            self.scrub_derived_files(&segment)?;
+        }
+        Ok(ScrubProgress {
+            next: (next < end || is_sealed).then_some(next),
+            bytes: position - began,
+        })
+    }
+
+    fn inspect_if_open(&self, offset: Offset) -> Result<(), StorageError> {
+        let structure = self.structure.lock();
+        self.check_open()?;
+        self.inspect(&structure, offset)
+    }
+
+    /// Rebuilds a segment's transaction index, summary and producer snapshot if they are damaged.
+    fn scrub_derived_files(&self, segment: &Segment) -> Result<(), StorageError> {
+        segment.with_aborted(|_| ())?;
+        segment.newest()?;
+        let _structure = self.structure.lock();
+        self.check_open()?;
+        if self.segment_at(segment.base()).0.id() != segment.id() {
+            return Ok(());
+        }
+        if segment.listed_end().is_some() {
+            segment.restore_summary()?;
+        }
+        if segment.path(FileKind::ProducerSnapshot).exists() && segment.stored_producers().is_none() {
+            segment.replace_producers(&self.producers_as_of(segment.base())?)?;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,93 @@
+//! Keeps a log's [`LogSummary`] current, and checks leader epochs that no summary confirms.
+
+use std::sync::Arc;
+
+use protocol::Offset;
+
+use super::Log;
+use crate::error::StorageError;
+use crate::format::log_summary::{LogSummary, StoredEpochs};
+use crate::format::{EPOCH_CHECKPOINT_FILE, epochs::EpochCache};
+use crate::fs::disk;
+use crate::segment::{LOOKUP_BYTES, Segment};
+use crate::verify::ScanItem;
+
+impl Log {
+    /// Durably records that gaps up to `offset` are explained. Call it before such a gap is written.
+    pub(super) fn allow_gaps_below(&self, offset: Offset) -> Result<(), StorageError> {
+        let mut summary = self.summary.lock();
+        if summary.gaps_below.is_some_and(|stored| stored < offset) {
+            let raised = LogSummary {
+                gaps_below: Some(offset),
+                ..*summary
+            };
+            raised.write_durably(&self.files.dir())?;
+            *summary = raised;
+        }
+        self.files.set_gaps_below(offset.max(self.files.gaps_below()));
+        Ok(())
+    }
+
+    /// Durably replaces the `leader-epoch-checkpoint` with `text`. The caller holds the flush lock.
+    pub(super) fn write_epochs(&self, text: &str) -> Result<(), StorageError> {
+        disk::replace_durably(&self.files.dir().join(EPOCH_CHECKPOINT_FILE), text.as_bytes())?;
+        if self.is_alone {
+            return Ok(());
+        }
+        let mut summary = self.summary.lock();
+        summary.epochs_crc = crc32c::crc32c(text.as_bytes());
+        if self.config.load().stores_gap_limit {
+            summary.gaps_below.get_or_insert_with(|| self.files.gaps_below());
+        }
+        if let Err(error) = summary.write(&self.files.dir()) {
+            tracing::debug!(log = %self.dir().display(), %error, "cannot write the log-summary file");
+        }
+        Ok(())
+    }
+
+    /// Writes the `leader-epoch-checkpoint` and the summary again if they differ from what was written last.
+    pub(super) fn restore_epoch_files(&self) -> Result<(), StorageError> {
+        let stored = StoredEpochs::load(&self.files.dir())?;
+        if self.latest_epoch().is_some() && stored.summary != Some(*self.summary.lock()) {
+            self.writer.lock().epochs_dirty = true;
+            self.flush()?;
+        }
+        Ok(())
+    }
+}
+
+/// Whether the batches from `start` to `end` have these epochs. Epochs never decrease, so only the batches at both ends
+/// of each are read.
+pub(super) fn batches_confirm_epochs(
+    segments: &[Arc<Segment>],
+    epochs: &EpochCache,
+    (start, end): (Offset, Offset),
+) -> Result<bool, StorageError> {
+    let boundaries = epochs
+        .entries()
+        .iter()
+        .map(|&(_, start)| start)
+        .chain([start, end]);
+    let probes = boundaries.flat_map(|offset| [Offset(offset.0 - 1), offset]);
+    let mut probes: Vec<_> = probes.filter(|probe| (start..end).contains(probe)).collect();
+    probes.sort_unstable();
+    probes.dedup();
+    for probe in probes {
+        let Some(segment) = segments.iter().rfind(|segment| segment.base() <= probe) else {
+            continue;
+        };
+        let file = segment.file()?;
+        let mut scanner = segment.scanner_at(&file, probe)?.reading(LOOKUP_BYTES);
+        while scanner.next_offset() <= probe
+            && let Some(item) = scanner.next_item().map_err(|error| segment.read_error(error))?
+        {
+            if let ScanItem::Batch(header, _) = item
+                && header.last_offset() >= probe
+                && epochs.epoch_at(probe.max(header.base_offset)) != Some(header.leader_epoch)
+            {
+                return Ok(false);
+            }
+        }
+    }
+    Ok(true)
+}
