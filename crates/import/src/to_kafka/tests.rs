@@ -481,7 +481,7 @@ fn a_missing_segment_or_a_wrong_base_offset_is_not_exported() {
         },
     ];
     for change in changes {
-        let machine = MACHINE;
+        let machine = KafkaMachine::new(&[]);
         let cluster = OttlaCluster::new(&machine, [GROWN; 2]);
         change(&cluster.dirs[0].join("orders-0"));
         assert_rejected(export(cluster.request(&machine)), "is damaged from offset");

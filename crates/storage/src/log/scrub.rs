@@ -40,7 +40,14 @@ impl Log {
     /// the page cache. Damage is not an error: it is added to [`Log::damaged_ranges`].
     pub fn scrub(&self, from: Offset, max_bytes: u64) -> Result<ScrubProgress, StorageError> {
         self.check_open()?;
-        let progress = self.retry_if_log_rewritten(|_| self.scrub_segment(from, max_bytes))?;
+        let progress = loop {
+            let id = self.segment_at(from).0.id();
+            match self.retry_if_log_rewritten(|_| self.scrub_segment(from, max_bytes)) {
+                // The file was opened by its name, which compaction has given to another segment.
+                Err(_) if self.segment_at(from).0.id() != id => {}
+                progress => break progress?,
+            }
+        };
         if progress.next.is_none() {
             self.skip_deleted_damage()?;
             let _structure = self.structure.lock();

@@ -608,6 +608,18 @@ fn dump_log_prints_entries_with_their_logs_and_reports_a_missing_group() {
         fixture.write("second") + fixture.write("third") + fixture.write("fourth"),
         0
     );
+    let is_complete = || {
+        dump::dump_segment(
+            &fixture.segment(0),
+            &dump::DumpOptions::default(),
+            &mut Vec::new(),
+        )
+        .expect("prints")
+        .is_sound()
+    };
+    assert!(is_complete());
+    fs::write(fixture.segment(0), "").expect("as after a power loss");
+    assert!(!is_complete(), "its records are only in the journal");
     let (path, at) = fixture.find_in_journal("third");
     let print = || {
         let options = dump::DumpOptions {
