@@ -146,7 +146,19 @@ impl Log {
                 self.segments.store(Arc::new(vec![Arc::new(first)]));
                 self.files.damage.update_or_warn(&self.files.dir(), Vec::clear);
                 self.begin_active(&mut writer);
-                Ok(())
+                if self.is_alone {
+                    return Ok(());
+                }
+                // With the old log start offset, the offsets before the new segment would look missing.
+                disk::sync_open_dir(&directory, &self.files.dir()).map_err(|error| self.fail(&error))?;
+                match self
+                    .own_checkpoint
+                    .notify(&self.files.dir(), self.bounds(), self.bounds())
+                {
+                    // The log directory's next checkpoint has the offset.
+                    Err(error) if error.is_exhaustion() => Ok(()),
+                    stored => stored,
+                }
             }
             Err(error) => Err(self.fail(&error)),
         }
