@@ -12,11 +12,12 @@ use protocol::grpc::v1::controller_server::Controller;
 use protocol::grpc::v1::{
     AddVoterReply, AddVoterRequest, AllocateProducerIdsReply, AllocateProducerIdsRequest,
     AlterClientQuotasReply, AlterClientQuotasRequest, AlterConfigsReply, AlterConfigsRequest,
-    AlterDelegationTokenReply, AlterDelegationTokenRequest, AlterMirrorReply, AlterMirrorRequest,
-    AlterPartitionReassignmentsReply, AlterPartitionReassignmentsRequest, AlterPartitionsReply,
-    AlterPartitionsRequest, AlterScramCredentialsReply, AlterScramCredentialsRequest, AlterTieringReply,
-    AlterTieringRequest, AssignDirectoriesReply, AssignDirectoriesRequest, ControllerReplyHeader,
-    CreateAclsReply, CreateAclsRequest, CreatePartitionsReply, CreatePartitionsRequest, CreateTopicsReply,
+    AlterDelegationTokenReply, AlterDelegationTokenRequest, AlterDeletedTopicReply, AlterDeletedTopicRequest,
+    AlterMirrorReply, AlterMirrorRequest, AlterPartitionReassignmentsReply,
+    AlterPartitionReassignmentsRequest, AlterPartitionsReply, AlterPartitionsRequest,
+    AlterScramCredentialsReply, AlterScramCredentialsRequest, AlterTieringReply, AlterTieringRequest,
+    AssignDirectoriesReply, AssignDirectoriesRequest, ControllerReplyHeader, CreateAclsReply,
+    CreateAclsRequest, CreatePartitionsReply, CreatePartitionsRequest, CreateTopicsReply,
     CreateTopicsRequest, DeleteAclsReply, DeleteAclsRequest, DeleteTopicsReply, DeleteTopicsRequest,
     DescribeBalanceReply, DescribeBalanceRequest, DescribeQuorumReply, DescribeQuorumRequest,
     DrainBrokerReply, DrainBrokerRequest, ElectLeadersReply, ElectLeadersRequest, KafkaError,
@@ -229,6 +230,24 @@ impl Controller for ControllerService {
         Ok(Response::new(DeleteTopicsReply {
             header: Some(header),
             topics: topics.unwrap_or_default(),
+        }))
+    }
+
+    async fn alter_deleted_topic(
+        &self,
+        request: Request<AlterDeletedTopicRequest>,
+    ) -> Result<Response<AlterDeletedTopicReply>, Status> {
+        let request = request.into_inner();
+        let timeout_ms = request.timeout_ms;
+        let (header, incomplete) = self
+            .decide(move |view| decisions::alter_deleted_topic(view, &request))
+            .await?;
+        if incomplete.is_some() {
+            self.visible(&header, timeout_ms).await;
+        }
+        Ok(Response::new(AlterDeletedTopicReply {
+            header: Some(header),
+            incomplete_partitions: incomplete.unwrap_or_default(),
         }))
     }
 

@@ -237,8 +237,10 @@ pub struct ClusterImage {
     pub lineage: Option<MetadataLogIdentity>,
     /// Every quorum recovery in the log's history, oldest first.
     pub recoveries: Vec<QuorumRecoveryHistoryEntry>,
-    /// The most recent topic deletions.
+    /// The most recent permanent topic deletions.
     pub deleted_topics: DeletedTopics,
+    /// The deleted topics that can still be restored.
+    pub undelete: crate::undelete::UndeleteImage,
     /// Registered brokers, fenced ones included.
     pub brokers: OrdMap<BrokerId, Arc<BrokerRegistration>>,
     /// Topics by id.
@@ -295,7 +297,7 @@ impl ClusterImage {
         self.topics.get(self.topic_ids.get(name)?)
     }
 
-    /// Whether a committed record deleted this topic. False for a topic that is merely absent: the image may lag, or may
+    /// Whether a committed record deleted this topic permanently. False for a topic that is merely absent: the image may lag, or may
     /// have lost it.
     pub fn is_topic_deleted(&self, id: TopicId) -> bool {
         self.deleted_topics.contains(id) && !self.topics.contains_key(&id)

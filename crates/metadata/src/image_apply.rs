@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use imbl::{OrdMap, OrdSet};
 use protocol::{
-    BrokerEpoch, BrokerId, ClaimId, ClusterId, LeaderEpoch, Offset, PartitionEpoch, ProducerId, TopicName,
-    TopicPartition, features,
+    BrokerEpoch, BrokerId, ClaimId, ClusterId, LeaderEpoch, Offset, PartitionEpoch, ProducerId, TopicId,
+    TopicName, TopicPartition, features,
     grpc::v1::{
         AclRecord, BrokerChangeRecord, ClientQuotaRecord, ClusterRecord, ConfigRecord, FeatureRecord,
         MetadataEntry, MetadataRecord, PartitionChangeRecord, PartitionRecord, ProducerIdsRecord,
@@ -298,6 +298,14 @@ impl ClusterImage {
             Record::Partition(record) => self.create_partition(record),
             Record::PartitionChange(record) => self.change_partition(record),
             Record::RemoveTopic(record) => self.remove_topic(record),
+            Record::RetainTopic(record) => self.retain_topic(record),
+            Record::TopicDeletionTime(record) => self.set_deletion_time(record),
+            Record::ReleaseTopic(record) => self.release_topic(record),
+            Record::MissedMarker(record) => self.add_missed_marker(record),
+            Record::UndeleteByDefault(_) => {
+                self.undelete.is_on_by_default = true;
+                Ok(())
+            }
             Record::Config(record) => self.set_config(record),
             Record::ProducerIds(record) => self.allocate_producer_id_block(record),
             Record::Feature(record) => self.finalize_feature(record),
@@ -375,7 +383,10 @@ impl ClusterImage {
     fn create_topic(&mut self, record: &TopicRecord) -> RecordApplyResult {
         let id = records::topic_id(&record.topic_id)?;
         let name = TopicName::new(&record.name).map_err(|error| error.to_string())?;
-        if self.topics.contains_key(&id) || self.topic_ids.contains_key(&name) {
+        if self.topics.contains_key(&id)
+            || self.undelete.topics.contains_key(&id)
+            || self.topic_ids.contains_key(&name)
+        {
             return contradiction(format!("topic {name} ({id}) already exists"));
         }
         self.topic_ids.insert(name.clone(), id);
@@ -465,6 +476,14 @@ impl ClusterImage {
 
     fn remove_topic(&mut self, record: &RemoveTopicRecord) -> RecordApplyResult {
         let id = records::topic_id(&record.topic_id)?;
+        self.detach_topic(id)?;
+        self.undelete.markers.remove(&id);
+        self.deleted_topics.insert(id);
+        Ok(())
+    }
+
+    /// Removes a topic from everything that clients and replicas see.
+    pub(crate) fn detach_topic(&mut self, id: TopicId) -> RecordApplyResult {
         let Some(topic) = self.topics.remove(&id) else {
             return contradiction(format!("topic {id} does not exist"));
         };
@@ -481,7 +500,6 @@ impl ClusterImage {
         self.topic_ids.remove(&topic.name);
         self.mirrors.remove_topic(id);
         self.tiering.remove_topic(id);
-        self.deleted_topics.insert(id);
         self.configs.remove(&ConfigResource::Topic(topic.name.clone()));
         Ok(())
     }

@@ -27,6 +27,7 @@ mod recovered_image;
 mod replica_counts;
 mod snapshot;
 pub mod tiering;
+pub mod undelete;
 
 pub use assignment_origin::AssignmentOrigin;
 pub use delegation_tokens::DelegationToken;

@@ -83,8 +83,11 @@ pub fn with_epochs_of(mut base: ClusterImage, other: &ClusterImage) -> ClusterIm
     base.next_producer_id = base.next_producer_id.max(other.next_producer_id);
     base.producer_id_range_start = base.producer_id_range_start.max(other.producer_id_range_start);
     base.shared_producer_ids_end = base.shared_producer_ids_end.max(other.shared_producer_ids_end);
-    for theirs in other.topics.values() {
-        let Some(topic) = base.topics.get_mut(&theirs.id) else {
+    let deleted = other.undelete.topics.values().map(|deleted| &deleted.topic);
+    for theirs in other.topics.values().chain(deleted) {
+        let deleted = base.undelete.topics.get_mut(&theirs.id);
+        let deleted = deleted.map(|deleted| &mut Arc::make_mut(deleted).topic);
+        let Some(topic) = base.topics.get_mut(&theirs.id).or(deleted) else {
             continue;
         };
         for (index, theirs) in &theirs.partitions {

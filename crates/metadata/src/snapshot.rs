@@ -111,6 +111,7 @@ fn image_records(image: ClusterImage) -> impl Iterator<Item = MetadataRecord> {
     let lineage = image.lineage;
     let mirrors = crate::mirrors::snapshot_records(&image);
     let tiering = crate::tiering::snapshot_records(&image.tiering);
+    let restorable = image.undelete.snapshot_records();
     let cluster = image.cluster_id.as_ref().map(ClusterId::to_string);
     let cluster = cluster.map(|cluster_id| {
         records::record(Record::Cluster(ClusterRecord {
@@ -178,6 +179,7 @@ fn image_records(image: ClusterImage) -> impl Iterator<Item = MetadataRecord> {
         .chain(producer_ids)
         .chain(features)
         .chain(brokers)
+        .chain(restorable)
         .chain(topics)
         .chain(configs)
         .chain(access)

@@ -21,6 +21,7 @@ mod disk_space;
 mod divergence;
 mod lead;
 mod mirror;
+mod missed_markers;
 mod read;
 mod read_guard;
 mod remote_read;

@@ -87,9 +87,9 @@ pub use log::{
 };
 pub use log_config::LogConfig;
 pub use manager::{
-    CleanerConfig, CleanupBounds, DirectorySpace, DirectoryStatus, LogCreationRequest, LogDirLookup,
-    LogManager, LogManagerConfig, OpenError, RemoveStrayError, ReplicaSize, RetentionClock, StartupReport,
-    StrayLog, StrayReason, WallClock,
+    CheckedStray, CleanerConfig, CleanupBounds, DirectorySpace, DirectoryStatus, LogCreationRequest,
+    LogDirLookup, LogManager, LogManagerConfig, OpenError, RemoveStrayError, ReplicaSize, RetentionClock,
+    StartupReport, StrayLog, StrayReason, WallClock,
 };
 pub use producers::{
     AppendOrigin, OpenTransaction, ProducerBatch, ProducerEntry, ProducerError, ProducerState, SequenceCheck,

@@ -47,6 +47,7 @@ mod new_logs;
 mod remover;
 mod retry;
 mod startup;
+mod stray_check;
 mod strays;
 
 pub use background::CleanupBounds;
@@ -58,6 +59,7 @@ pub use log_dir_move::LogDirLookup;
 pub use new_logs::LogCreationRequest;
 pub use startup::StartupReport;
 pub(crate) use startup::in_parallel;
+pub use stray_check::CheckedStray;
 pub use strays::{RemoveStrayError, StrayLog, StrayReason};
 
 use background::BackgroundThread;

@@ -215,6 +215,7 @@ impl Purger {
                 .or_insert_with(Instant::now)
                 .elapsed()
                 < delay
+                || image.undelete.owner_of(directory).is_some()
             {
                 return Ok(());
             }

@@ -389,8 +389,8 @@ impl CoreBrokerComponents {
         tokio::spawn(measure_lag(broker(), lags.clone(), stop()));
         tokio::spawn(sample_disks(broker(), stop()));
         tokio::spawn(stop().run_until_cancelled_owned(sample_activity(broker())));
-        let logs = Arc::clone(&context.logs);
-        tokio::spawn(stray_logs::show(logs, stray_series.clone(), stop()));
+        let replicas = Arc::clone(&context.replicas);
+        tokio::spawn(stray_logs::show(replicas, stray_series.clone(), stop()));
         let traffic = TopicTraffic::new(Arc::clone(&context.replicas));
         MetricsPage::from(metrics)
             .with(lags)

@@ -6,7 +6,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use protocol::PartitionIndex;
-use storage::{LogManager, StrayLog};
+use replication::ReplicaManager;
+use storage::StrayLog;
 use tokio_util::sync::CancellationToken;
 
 use crate::metric_names;
@@ -16,12 +17,16 @@ use server::http::{RemovableMetricSeries, label_value};
 const INTERVAL: Duration = Duration::from_secs(5);
 
 /// Refreshes `shown` with the current stray replicas until `stop` is cancelled.
-pub(crate) async fn show(logs: Arc<LogManager>, shown: RemovableMetricSeries, stop: CancellationToken) {
+pub(crate) async fn show(
+    replicas: Arc<ReplicaManager>,
+    shown: RemovableMetricSeries,
+    stop: CancellationToken,
+) {
     let mut clock = tokio::time::interval(INTERVAL);
     loop {
         tokio::select! {
             () = stop.cancelled() => return,
-            _ = clock.tick() => shown.show(&render(&logs.aside())),
+            _ = clock.tick() => shown.show(&render(&replicas.strays(&replicas.image()))),
         }
     }
 }

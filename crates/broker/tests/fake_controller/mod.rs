@@ -256,6 +256,13 @@ impl Controller for Services {
         Err(Status::unimplemented("not in these tests"))
     }
 
+    async fn alter_deleted_topic(
+        &self,
+        _: Request<AlterDeletedTopicRequest>,
+    ) -> Result<Response<AlterDeletedTopicReply>, Status> {
+        Err(Status::unimplemented("not in these tests"))
+    }
+
     async fn delete_topics(
         &self,
         _: Request<DeleteTopicsRequest>,

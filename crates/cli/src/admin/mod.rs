@@ -9,6 +9,7 @@ mod client_config;
 mod cluster;
 mod configs;
 mod delete_records;
+mod deleted_topics;
 mod doctor;
 mod features;
 #[cfg(feature = "librdkafka")]

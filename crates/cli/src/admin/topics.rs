@@ -8,6 +8,7 @@ use protocol::grpc::v1::{
 };
 
 use super::delete_records::DeleteRecordsArgs;
+use super::deleted_topics::{self, DeletedTopicArgs, UndeleteArgs};
 use super::{ConnectionArgs, check, failure, output::OutputTable, pairs, partitions, response_of};
 use crate::printable::eprint_line;
 
@@ -46,6 +47,9 @@ enum TopicsCommand {
         /// Include internal topics.
         #[arg(long)]
         internal: bool,
+        /// List the deleted topics that can still be restored instead.
+        #[arg(long, conflicts_with = "internal")]
+        deleted: bool,
     },
     /// Show the partitions of topics: leaders, replicas, in-sync replicas.
     #[command(after_help = "Example:\n  ottla topics describe orders")]
@@ -53,13 +57,22 @@ enum TopicsCommand {
         /// The topic names. Default: all topics.
         names: Vec<String>,
     },
-    /// Delete topics and all their records.
+    /// Delete topics and all their records. `undelete` can restore them within `ottla.topic.undelete.ms`.
     #[command(after_help = "Example:\n  ottla topics delete orders")]
     Delete {
         /// The topics' names.
         #[arg(required = true)]
         names: Vec<String>,
+        /// Free the space at once. The topics cannot be restored.
+        #[arg(long)]
+        purge: bool,
     },
+    /// Restore a deleted topic with its records, settings and group offsets.
+    #[command(after_help = "Example:\n  ottla topics undelete orders")]
+    Undelete(UndeleteArgs),
+    /// Free the space of a topic that is already deleted. It can then no longer be restored.
+    #[command(after_help = "Example:\n  ottla topics purge orders")]
+    Purge(DeletedTopicArgs),
     /// Delete a topic's records up to an offset or a time. The topic and its offsets remain.
     #[command(after_help = "Example:\n  ottla topics delete-records orders --older-than 7d --dry-run")]
     DeleteRecords(DeleteRecordsArgs),
@@ -116,7 +129,12 @@ impl TopicsArgs {
                     Ok(print_results(reply.topics, format))
                 })
             }
-            TopicsCommand::List { internal } => self.target.run(async |mut client| {
+            TopicsCommand::Undelete(command) => self.target.run(|client| command.run(client, format)),
+            TopicsCommand::Purge(command) => self.target.run(|client| command.purge(client, format)),
+            TopicsCommand::List { deleted: true, .. } => {
+                self.target.run(|client| deleted_topics::list(client, format))
+            }
+            TopicsCommand::List { internal, .. } => self.target.run(async |mut client| {
                 let reply = response_of(
                     client
                         .list_topics(ListTopicsRequest {
@@ -182,13 +200,19 @@ impl TopicsArgs {
                 rows.print(format);
                 Ok(code)
             }),
-            TopicsCommand::Delete { names } => self.target.run(async |mut client| {
+            TopicsCommand::Delete { names, purge } => self.target.run(async |mut client| {
                 let request = AdminDeleteTopicsRequest {
                     names,
                     timeout_ms: None,
                 };
                 let reply = response_of(client.admin_delete_topics(request).await)?;
-                Ok(print_results(reply.topics, format))
+                let code = print_results(reply.topics.clone(), format);
+                if purge {
+                    deleted_topics::purge_all(client, reply).await?;
+                } else {
+                    deleted_topics::print_undo(&reply);
+                }
+                Ok(code)
             }),
             TopicsCommand::DeleteRecords(command) => command.run(&self.target),
             TopicsCommand::SetReplicationFactor { name, factor } => self.target.run(async |mut client| {

@@ -292,6 +292,12 @@ pub enum TopicError {
     /// Topic deletion is disabled by `delete.topic.enable=false`.
     #[error("topics cannot be deleted: delete.topic.enable is false")]
     DeletionDisabled,
+    /// The topic has `ottla.deletion.protection=true`.
+    #[error(
+        "topic {0} is protected from deletion. To delete it anyway, run `ottla configs alter --topic={0} --delete \
+         ottla.deletion.protection` first"
+    )]
+    Protected(TopicName),
     /// The topic is internal: a coordinator stores its state in it.
     #[error(
         "{topic} is in use by the coordinators: deleting it {consequence}. To delete it anyway, stop those clients and \
@@ -531,9 +537,11 @@ impl ToKafkaErrorCode for TopicError {
             Self::Partitions(_) => ErrorCode::InvalidPartitions,
             Self::ReplicationFactor(_) => ErrorCode::InvalidReplicationFactor,
             Self::Assignment(_) => ErrorCode::InvalidReplicaAssignment,
-            Self::TooMany(_) | Self::TooManyReplicas(_) | Self::Internal { .. } | Self::Mirrored(_) => {
-                ErrorCode::PolicyViolation
-            }
+            Self::TooMany(_)
+            | Self::TooManyReplicas(_)
+            | Self::Internal { .. }
+            | Self::Mirrored(_)
+            | Self::Protected(_) => ErrorCode::PolicyViolation,
             Self::Config(_) | Self::NullValue(_) => ErrorCode::InvalidConfig,
             Self::Apply(_) => ErrorCode::UnknownServerError,
         }

@@ -47,6 +47,7 @@ mod session_tracker;
 mod stopping_voters;
 mod tiering;
 mod topics;
+mod undelete;
 
 pub use absent::awaited_directory;
 pub use acls::{MAX_ACCESS_CHANGES, create_acls, delete_acls};
@@ -89,6 +90,7 @@ pub use session_tracker::{
 pub use stopping_voters::VotersInControlledShutdown;
 pub use tiering::alter_tiering;
 pub use topics::{MAX_PARTITIONS_PER_REQUEST, create_partitions, create_topics, delete_topics};
+pub use undelete::{PurgeReason, alter_deleted_topic, expire_deleted_topics};
 
 use std::sync::Arc;
 

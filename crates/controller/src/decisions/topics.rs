@@ -4,7 +4,10 @@ use std::collections::BTreeSet;
 
 use metadata::{
     AssignmentOrigin, ClusterImage, ConfigResource, PartitionRegistration,
-    configs::{ConfigScope, TopicSettings, describe, min_insync_replicas, validate},
+    configs::{
+        ConfigScope, TopicSettings, describe, is_protected_from_deletion, min_insync_replicas,
+        undelete_period_ms, validate,
+    },
     records,
 };
 use protocol::{
@@ -137,7 +140,11 @@ fn create_topic(
     })
 }
 
-fn check_name(image: &ClusterImage, name: &TopicName, auto_create: bool) -> Result<(), TopicError> {
+pub(super) fn check_name(
+    image: &ClusterImage,
+    name: &TopicName,
+    auto_create: bool,
+) -> Result<(), TopicError> {
     let reserved = name.as_str() == METADATA_TOPIC || auto_create && INTERNAL_TOPICS.contains(&name.as_str());
     if reserved {
         return Err(TopicError::Reserved(name.clone()));
@@ -303,14 +310,12 @@ pub fn delete_topics(
             if named_twice.contains(&id) {
                 Err(TopicError::NamedTwice)
             } else {
-                internal_topics::check_deletion(view, &name).map(|()| (id, name))
+                deletion_record(view, id, &name).map(|record| (id, name, record))
             }
         });
         match result {
-            Ok((id, name)) => {
-                new_records.push(records::record(Record::RemoveTopic(RemoveTopicRecord {
-                    topic_id: id.to_vec().into(),
-                })));
+            Ok((id, name, record)) => {
+                new_records.push(record);
                 DeletedTopic {
                     name: name.to_string(),
                     topic_id: id.to_vec().into(),
@@ -331,7 +336,29 @@ pub fn delete_topics(
     }
 }
 
-fn find(view: DecisionContext<'_>, named: &TopicRef) -> Result<(TopicId, TopicName), TopicError> {
+/// The record that deletes a topic, unless the topic is protected.
+pub(super) fn deletion_record(
+    view: DecisionContext<'_>,
+    id: TopicId,
+    name: &TopicName,
+) -> Result<MetadataRecord, TopicError> {
+    internal_topics::check_deletion(view, name)?;
+    if is_protected_from_deletion(view.image, name) {
+        return Err(TopicError::Protected(name.clone()));
+    }
+    // The coordinators create their topics again at once, and older state would contradict what they have done since.
+    Ok(
+        if undelete_period_ms(view.image, view.defaults) > 0 && !name.is_internal() {
+            metadata::undelete::retain_record(view.image, id)
+        } else {
+            records::record(Record::RemoveTopic(RemoveTopicRecord {
+                topic_id: id.to_vec().into(),
+            }))
+        },
+    )
+}
+
+pub(super) fn find(view: DecisionContext<'_>, named: &TopicRef) -> Result<(TopicId, TopicName), TopicError> {
     if view.defaults.value_or_default("delete.topic.enable") == Some("false") {
         return Err(TopicError::DeletionDisabled);
     }

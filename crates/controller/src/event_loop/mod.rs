@@ -410,6 +410,7 @@ impl EventLoop {
             self.balance.send_replace(active.balance(now, rand::random()));
             self.balance_at = Instant::now() + BALANCER_INTERVAL;
             active.remove_expired_tokens(now, clock::wall_ms());
+            active.expire_deleted_topics(now, clock::wall_ms());
         }
         if self.gauges_at <= Instant::now() {
             self.gauges_at = Instant::now() + GAUGE_INTERVAL;

@@ -21,3 +21,4 @@ mod reassignments;
 mod recovered;
 mod tiering;
 mod topics;
+mod undelete;

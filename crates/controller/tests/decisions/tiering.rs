@@ -72,7 +72,7 @@ fn set(cluster: &mut Cluster, kind: ConfigResourceType, values: &[(&str, &str)])
     cluster.commit(outcome).remove(0).error.unwrap().message
 }
 
-fn delete(cluster: &mut Cluster, name: &str) {
+pub(crate) fn delete(cluster: &mut Cluster, name: &str) {
     let topics = vec![TopicRef {
         name: name.to_owned(),
         ..TopicRef::default()
@@ -217,4 +217,25 @@ fn a_directory_has_at_most_one_owner() {
         change(&mut cluster, restore("d", "old/t")),
         ErrorCode::PolicyViolation
     );
+}
+
+#[test]
+fn a_restorable_topic_keeps_its_objects_until_a_restore_takes_them_over() {
+    let mut cluster = with_store();
+    crate::undelete::enable(&mut cluster);
+    let tp = cluster.create("t", &[1], &[ENABLE]);
+    let before = cluster.image.tiering.clone();
+    let directory = &before.topics[&tp.topic_id].directory;
+    delete(&mut cluster, "t");
+    crate::undelete::assert_survives_snapshot(&cluster);
+    assert_eq!(
+        change(&mut cluster, purge(directory, TierPurgeState::Started)),
+        ErrorCode::PolicyViolation
+    );
+    crate::undelete::undelete(&mut cluster, tp, &[(1, 0)], |_| {}).unwrap();
+    assert_eq!(cluster.image.tiering, before);
+
+    delete(&mut cluster, "t");
+    assert_eq!(change(&mut cluster, restore("copy", directory)), ErrorCode::None);
+    assert!(cluster.image.is_topic_deleted(tp.topic_id));
 }

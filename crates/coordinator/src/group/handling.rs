@@ -302,6 +302,13 @@ impl GroupRequestHandler<'_> {
 
     fn fetch(&mut self, group: &OffsetFetchRequestGroup, pending_policy: PendingTransactionalOffsetPolicy) {
         let token = self.token;
+        if self
+            .shard
+            .deleted
+            .is_restoring(&self.shard.topics.view, &group.group_id)
+        {
+            return self.respond_now(replies::fetch_error(group, ErrorCode::CoordinatorLoadInProgress));
+        }
         let Some((entry, mut fx)) = self.group(&group.group_id) else {
             return self.respond_after_commit(GroupOffsets::default().fetch(group, pending_policy));
         };

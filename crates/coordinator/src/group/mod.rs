@@ -18,6 +18,7 @@ mod classic;
 mod config;
 mod consumer;
 mod consumer_requests;
+mod deleted_topics;
 mod effects;
 mod embedded;
 mod final_errors;

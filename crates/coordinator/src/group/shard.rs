@@ -11,6 +11,7 @@ use super::{
     classic::ClassicGroup,
     config::GroupConfig,
     consumer::ConsumerGroup,
+    deleted_topics::DeletedTopicOffsets,
     effects::{GroupEventContext, VersionedTopicsSnapshot},
     ids::{GroupId, MemberId},
     offsets::GroupOffsets,
@@ -109,7 +110,8 @@ impl GroupWithOffsets {
         match (change, &mut self.group) {
             (GroupStateChange::Offset(key, value), _) => self.offsets.apply(&key, value),
             (GroupStateChange::Classic(_, record), Group::Classic(group)) => group.apply(record),
-            (GroupStateChange::Classic(_, None), _) => {}
+            // Retained offsets belong to the shard, because they outlast their group.
+            (GroupStateChange::Classic(_, None) | GroupStateChange::RetainedOffset(..), _) => {}
             (GroupStateChange::Classic(id, record @ Some(_)), _) => {
                 let mut group = ClassicGroup::new(id);
                 group.apply(record);
@@ -217,6 +219,7 @@ pub struct GroupShard {
     /// derived from the log.
     pub(super) pending_offset_keys: HashMap<ProducerId, Vec<OffsetKey>>,
     pub(super) share_state_epochs: StateEpochs,
+    pub(super) deleted: DeletedTopicOffsets,
 }
 
 impl GroupShard {
@@ -229,6 +232,7 @@ impl GroupShard {
             timers: TimerQueue::default(),
             pending_offset_keys: HashMap::new(),
             share_state_epochs: StateEpochs::default(),
+            deleted: DeletedTopicOffsets::default(),
         }
     }
 
@@ -243,6 +247,7 @@ impl GroupShard {
         if self.topics.version > 0 && Arc::ptr_eq(&self.topics.view, &view) {
             return;
         }
+        self.deleted.topics_changed(&self.topics.view, &view);
         self.topics.view = view;
         self.topics.version += 1;
     }
@@ -259,6 +264,9 @@ impl GroupShard {
     }
 
     pub(super) fn apply_change(&mut self, change: GroupStateChange) {
+        if let GroupStateChange::RetainedOffset(key, value) = change {
+            return self.deleted.apply(key, value);
+        }
         let id = change.group().clone();
         self.entry(&id).apply(change);
         self.remove_if_vacant(&id);
@@ -279,6 +287,7 @@ impl GroupShard {
     /// Starts the timers, including the members' session timers, after the `__consumer_offsets` partition has been
     /// replayed.
     pub fn loaded(&mut self, now: EventTime) {
+        self.deleted.loaded();
         // This produces no records or responses: replayed members have no parked requests, so no rebalance completes.
         let mut nothing = GroupCoordinatorResult::default();
         let mut fx = GroupEventContext::new(now, &self.config, &self.topics, &mut self.timers, &mut nothing);
@@ -298,12 +307,17 @@ impl GroupShard {
 
     /// Returns when [`tick`](Self::tick) must next be called, on the clock of [`EventTime::instant_ms`].
     pub fn next_deadline(&self) -> Option<u64> {
-        self.timers.next()
+        if self.deleted.is_due() {
+            Some(0)
+        } else {
+            self.timers.next()
+        }
     }
 
     /// Fires all timers that are due.
     pub fn tick(&mut self, now: EventTime) -> GroupCoordinatorResult {
         let mut outcome = GroupCoordinatorResult::default();
+        self.settle_deleted_topics(now, &mut outcome);
         while let Some(due) = self.timers.pop_due(now.instant_ms) {
             outcome.begin_event();
             match due {
@@ -407,8 +421,10 @@ impl GroupShard {
             if let Group::Share(group) = &mut entry.group {
                 // No coordinator may have seen a topic's deletion. Only a successor with the same name proves it.
                 let view = &self.topics.view;
-                let is_replaced =
-                    |id, name: &str| view.topic_by_name(name).is_some_and(|topic| topic.id != id);
+                let is_replaced = |id, name: &str| {
+                    !view.restorable.contains_key(&id)
+                        && view.topic_by_name(name).is_some_and(|topic| topic.id != id)
+                };
                 group.delete_windows(is_replaced, &mut fx);
             }
             let group = &entry.group;
@@ -434,19 +450,23 @@ impl GroupShard {
         self.groups.retain(|_, entry| !entry.is_vacant());
     }
 
-    /// Deletes the offsets and share group windows of deleted topics.
+    /// Deletes the offsets and share group windows of permanently deleted topics.
     pub fn topics_deleted(&mut self, now: EventTime, topics: &[impl AsRef<str>]) -> GroupCoordinatorResult {
         let mut outcome = GroupCoordinatorResult::default();
         let mut fx = GroupEventContext::new(now, &self.config, &self.topics, &mut self.timers, &mut outcome);
         for (id, entry) in &mut self.groups {
             let is_gone = |name: &str| topics.iter().any(|topic| topic.as_ref() == name);
-            let deleted = entry.offsets.deletion(id, is_gone);
+            let deleted = entry.offsets.deletion(id, |name| {
+                is_gone(name) && !self.deleted.is_restored(&self.topics.view, name)
+            });
             entry.write(deleted, &mut fx);
             if let Group::Share(group) = &mut entry.group {
                 // The topic may have been created again since.
                 let view = &self.topics.view;
                 group.delete_windows(
-                    |id, name| is_gone(name) && view.topic_by_id(id).is_none(),
+                    |id, name| {
+                        is_gone(name) && view.topic_by_id(id).is_none() && !view.restorable.contains_key(&id)
+                    },
                     &mut fx,
                 );
             }

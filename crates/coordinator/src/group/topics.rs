@@ -63,6 +63,8 @@ impl TopicView {
 pub struct TopicsView {
     by_id: OrdMap<TopicId, Arc<TopicView>>,
     by_name: OrdMap<TopicName, TopicId>,
+    /// The names of the deleted topics that can still be restored.
+    pub(crate) restorable: OrdMap<TopicId, TopicName>,
 }
 
 impl TopicsView {

@@ -47,6 +47,7 @@ impl GroupShard {
     /// Applies a transaction marker. The producer's pending offsets are committed or discarded, regardless of how their
     /// groups have changed since.
     pub fn transaction_ended(&mut self, producer: ProducerId, end: TransactionOutcome) {
+        self.deleted.transaction_ended(producer, end);
         for key in self.pending_offset_keys.remove(&producer).unwrap_or_default() {
             if let Some(entry) = self.groups.get_mut(&key.group) {
                 entry.offsets.end(&key, producer, end);

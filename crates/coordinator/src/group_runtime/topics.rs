@@ -19,12 +19,20 @@ pub(super) fn follow(
     delta: &ImageDelta,
 ) -> Option<TopicsView> {
     let changed = changed_topics(older, newer, delta);
-    if changed.is_empty() && delta.removed_topics.is_empty() {
+    let (before, after) = (&older.undelete.topics, &newer.undelete.topics);
+    let restorable_changed = !before.ptr_eq(after) && !before.keys().eq(after.keys());
+    if changed.is_empty() && delta.removed_topics.is_empty() && !restorable_changed {
         return None;
     }
     let racks = racks(newer);
     let mut view = latest.clone();
-    let mut differs = !delta.removed_topics.is_empty();
+    if restorable_changed {
+        view.restorable = after
+            .iter()
+            .map(|(&id, deleted)| (id, deleted.topic.name.clone()))
+            .collect();
+    }
+    let mut differs = restorable_changed || !delta.removed_topics.is_empty();
     for &id in &delta.removed_topics {
         view = view.without(id);
     }

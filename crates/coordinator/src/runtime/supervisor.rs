@@ -102,7 +102,7 @@ where
                 let delta = ImageDelta::between(&seen, &image);
                 // Update the context first, so that a shard started below sees the current metadata.
                 self.parts.context_source.follow(&seen, &image, &delta);
-                self.forget_topics(&seen, &delta);
+                self.forget_topics(&seen, &image, &delta);
                 seen = Arc::clone(&image);
             }
             let pause = if self.reconcile(&image) {
@@ -207,11 +207,12 @@ where
     }
 
     /// Notifies the coordinator's per-partition state machines of deleted topics, so that they delete the related
-    /// state, such as committed offsets.
-    fn forget_topics(&self, older: &ClusterImage, delta: &ImageDelta) {
+    /// state, such as committed offsets. They learn of restorable topics from their context instead.
+    fn forget_topics(&self, older: &ClusterImage, newer: &ClusterImage, delta: &ImageDelta) {
         let gone: Vec<String> = delta
             .removed_topics
             .iter()
+            .filter(|id| !newer.undelete.topics.contains_key(*id))
             .filter_map(|id| Some(older.topics.get(id)?.name.to_string()))
             .collect();
         if gone.is_empty() {

@@ -39,6 +39,7 @@ mod schema_settings;
 mod share_settings;
 mod streams_settings;
 mod tier_settings;
+mod topic_deletion;
 mod topic_settings;
 mod topic_table;
 mod validate;
@@ -79,6 +80,7 @@ pub use tier_settings::{
     BrokerTierSettings, RetentionLimits, TIERING_KEY, TopicCompaction, TopicTierSettings, UploadPolicy,
     followers_skip_tiered_records, is_tiering_key, remote_fetch_wait_ms, tier_url,
 };
+pub use topic_deletion::{is_protected_from_deletion, undelete_period_ms};
 pub use topic_settings::{
     CleanupPolicy, TopicCompression, TopicSettings, flush_messages, min_insync_replicas,
     unclean_leader_election,

@@ -1384,6 +1384,15 @@ pub static NODE_CONFIGS: &[ConfigDef] = &[
         "The object store for tiered topics: `s3://BUCKET/PREFIX`, `gs://BUCKET/PREFIX`, `az://CONTAINER/PREFIX` or a \
          folder. All brokers must name the same store.",
     ),
+    agreed(
+        "ottla.topic.undelete.ms",
+        ConfigType::Long,
+        Some("-1"),
+        ValidValues::DefaultOr(0, i64::MAX),
+        "How long `ottla topics undelete` can restore a deleted topic. A change also applies to topics that are already \
+         deleted. 0 makes deletions permanent. -1 means one hour, or 0 in a cluster that was created below \
+         `metadata.version` 9. Read by the active controller.",
+    ),
     fixed(
         "process.roles",
         ConfigType::List,

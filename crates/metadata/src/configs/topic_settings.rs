@@ -149,6 +149,7 @@ impl TopicSettings {
     /// An empty `cleanup.policy` is rejected while a broker may still run a version that would treat it as `delete`.
     pub fn check(image: &ClusterImage, topic: &TopicName, node: &NodeDefaults) -> Result<(), ConfigError> {
         schema_settings::check(image, topic, node)?;
+        super::topic_deletion::check(image, topic)?;
         let resource = ConfigResource::Topic(topic.clone());
         let keeps_all = image
             .config(&resource, CLEANUP_POLICY)

@@ -284,6 +284,14 @@ pub static TOPIC_CONFIGS: &[ConfigDef] = &[
               Defaults to 2 for a replication factor of 3 or more, and otherwise to 1 (Kafka's default: always 1).",
     },
     topic(
+        "ottla.deletion.protection",
+        ConfigType::Boolean,
+        "false",
+        ValidValues::Any,
+        &[],
+        "Whether requests to delete the topic are rejected. Retention and DeleteRecords still apply.",
+    ),
+    topic(
         "ottla.schema.registry",
         ConfigType::Boolean,
         "false",

@@ -55,27 +55,39 @@ pub fn remove_link_record(name: &str) -> MetadataRecord {
 
 /// The record that sets a topic's mirror state.
 pub fn topic_record(id: TopicId, topic: &MirrorTopic) -> MetadataRecord {
-    record(Record::MirrorTopic(MirrorTopicRecord {
-        topic_id: id.to_vec().into(),
-        link: topic.link.clone(),
-        source_topic_id: topic.source_topic_id.to_vec().into(),
-        state: topic.state.into(),
-        since_ms: topic.since_ms,
-        demoted: topic.demoted,
-        promotion: topic.promotion.clone(),
-    }))
+    record(Record::MirrorTopic(topic.to_record(id)))
+}
+
+impl MirrorTopic {
+    pub(crate) fn to_record(&self, id: TopicId) -> MirrorTopicRecord {
+        MirrorTopicRecord {
+            topic_id: id.to_vec().into(),
+            link: self.link.clone(),
+            source_topic_id: self.source_topic_id.to_vec().into(),
+            state: self.state.into(),
+            since_ms: self.since_ms,
+            demoted: self.demoted,
+            promotion: self.promotion.clone(),
+        }
+    }
 }
 
 /// The record that sets a mirror partition's truncation state.
 pub fn partition_record(tp: TopicPartition, partition: &MirrorPartition) -> MetadataRecord {
-    record(Record::MirrorPartition(MirrorPartitionRecord {
-        topic_id: tp.topic_id.to_vec().into(),
-        partition: tp.partition.get(),
-        truncation: partition.truncation,
-        truncated_ms: partition.truncated_ms,
-        emptied: partition.emptied,
-        diverged: partition.diverged.clone(),
-    }))
+    record(Record::MirrorPartition(partition.to_record(tp)))
+}
+
+impl MirrorPartition {
+    pub(crate) fn to_record(&self, tp: TopicPartition) -> MirrorPartitionRecord {
+        MirrorPartitionRecord {
+            topic_id: tp.topic_id.to_vec().into(),
+            partition: tp.partition.get(),
+            truncation: self.truncation,
+            truncated_ms: self.truncated_ms,
+            emptied: self.emptied,
+            diverged: self.diverged.clone(),
+        }
+    }
 }
 
 /// The record that notes or withdraws that a link created an ACL.

@@ -78,6 +78,11 @@ fn deletions_reach_the_store_and_spare_unknown_objects() {
     assert_eq!(consume(&cluster, TOPIC), "g\n");
 
     cluster.run(&format!("topics delete {TOPIC}"));
+    cluster.run(&format!("topics undelete {TOPIC}"));
+    produce_remote(&cluster, "h");
+    assert_eq!(consume(&cluster, TOPIC), "g\nh\n");
+
+    cluster.run(&format!("topics delete --purge {TOPIC}"));
     wait_until("the topic's objects are deleted", || {
         store.objects("segment").is_empty() && store.objects("manifest").is_empty()
     });

@@ -54,6 +54,6 @@ fn an_s3_server_stores_large_segments_and_its_errors_name_the_remedy() {
         listed.contains(TOPIC)
     };
     wait_until("the backup lists the topic", is_listed);
-    cluster.run(&format!("topics delete {TOPIC}"));
+    cluster.run(&format!("topics delete --purge {TOPIC}"));
     wait_until("the topic is purged", || !is_listed());
 }

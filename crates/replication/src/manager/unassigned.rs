@@ -5,9 +5,9 @@ use std::sync::Arc;
 
 use metadata::ClusterImage;
 use protocol::{DirectoryId, TopicId, TopicPartition};
-use storage::{LogManager, StorageError, StrayReason};
+use storage::{LogManager, StorageError, StrayLog, StrayReason, hints::SavedHighWatermark};
 
-use super::{HostedReplica, ReplicaManager};
+use super::{HostedReplica, ReplicaManager, maintenance::write_hints};
 use crate::replica_removal::{LocalReplicaCopy, ReplicaRemovalDecision, decide_copy, is_superseded};
 
 /// Renames a partition's old log and keeps it on disk as an unassigned (stray) replica, after an operator has forced
@@ -39,6 +39,10 @@ impl ReplicaManager {
         let Some(hosted) = self.partitions.write().remove(&tp) else {
             return;
         };
+        let (was_serving, hint) = match &hosted {
+            HostedReplica::Online(partition) if !partition.is_failed() => (true, partition.take_hint()),
+            _ => (false, None),
+        };
         if let HostedReplica::Online(partition) = &hosted {
             // Retired first, so that a move which ends meanwhile has no effect.
             let (retired, ()) = tokio::join!(biased; partition.retire(), self.abandon_move(tp));
@@ -48,6 +52,9 @@ impl ReplicaManager {
         } else {
             self.abandon_move(tp).await;
         }
+        if image.undelete.topics.contains_key(&tp.topic_id) {
+            return self.keep_deleted_log(tp, was_serving, hint).await;
+        }
         self.release_log(tp, image, true).await;
     }
 
@@ -56,13 +63,49 @@ impl ReplicaManager {
     pub(super) async fn release_unassigned_logs(&self, image: &ClusterImage) {
         let earlier = std::mem::take(&mut *self.earlier_assignment.lock());
         let found = self.shared.logs.names().into_iter().map(|(tp, _)| tp);
-        let unassigned = found.filter(|&tp| self.wanted(image, tp).is_none()).collect();
+        let (deleted, unassigned) = found
+            .filter(|&tp| self.wanted(image, tp).is_none())
+            .partition(|tp| image.undelete.topics.contains_key(&tp.topic_id));
+        self.for_each(deleted, |tp| self.keep_deleted_log(tp, false, None))
+            .await;
         self.for_each(unassigned, |tp| {
             let directory = self.shared.logs.directory_of(tp);
             let was_assigned = directory.is_some_and(|directory| earlier.contains(&(directory, tp)));
             self.release_log(tp, image, was_assigned)
         })
         .await;
+    }
+
+    /// Keeps the log of a deleted topic as a stray, until the topic is restored or purged. The saved high watermark stays
+    /// too, because a restored partition cannot advance it while it is below `min.insync.replicas`.
+    async fn keep_deleted_log(
+        &self,
+        tp: TopicPartition,
+        was_serving: bool,
+        hint: Option<SavedHighWatermark>,
+    ) {
+        let (logs, hints) = (Arc::clone(&self.shared.logs), self.hints.clone());
+        let kept = self.shared.run_for_metadata(move || {
+            write_hints(
+                hints.as_deref(),
+                Vec::from_iter(hint.map(|hint| (tp, hint))),
+                false,
+            );
+            if was_serving {
+                logs.mark_topic_deleted(tp)
+            } else {
+                logs.mark_stray(tp)
+            }
+        });
+        match kept.await {
+            Ok(Ok(())) => {}
+            Ok(Err(error)) => {
+                tracing::error!(%tp, %error, "cannot rename the directory of a deleted topic's replica")
+            }
+            Err(busy) => {
+                tracing::error!(%tp, %busy, "cannot rename the directory of a deleted topic's replica")
+            }
+        }
     }
 
     /// Deletes the log of a partition that is no longer assigned to this broker, or renames it and keeps it as a stray
@@ -113,12 +156,20 @@ impl ReplicaManager {
         }
     }
 
+    /// The stray replicas, without those of deleted topics that can still be restored.
+    pub fn strays(&self, image: &ClusterImage) -> Vec<StrayLog> {
+        let restorable = &image.undelete.topics;
+        self.shared
+            .logs
+            .strays_where(|log| log.topic_id.is_none_or(|id| !restorable.contains_key(&id)))
+    }
+
     /// Deletes the stray replicas (unassigned logs that the broker has kept on disk) that are no longer needed
     /// according to the metadata `image`.
     pub(super) async fn remove_obsolete_strays(&self, image: &ClusterImage) {
         let mut deleted_topics = BTreeSet::<TopicId>::new();
         let mut moved = Vec::new();
-        for log in self.shared.logs.aside() {
+        for log in self.strays(image) {
             let Some(topic) = log.topic_id else { continue };
             let copy = LocalReplicaCopy {
                 // Without a partition number, only the deletion of the topic can apply.
@@ -135,9 +186,14 @@ impl ReplicaManager {
         if deleted_topics.is_empty() && moved.is_empty() {
             return;
         }
-        let logs = Arc::clone(&self.shared.logs);
+        let (logs, hints) = (Arc::clone(&self.shared.logs), self.hints.clone());
         let removed = self.shared.run_for_metadata(move || {
             for topic in deleted_topics {
+                for index in logs.restorable_strays(topic).into_keys() {
+                    if let Some(Err(error)) = hints.as_ref().map(|hints| hints.remove(TopicPartition::new(topic, index))) {
+                        tracing::debug!(%error, "failed to remove the saved high watermark");
+                    }
+                }
                 if let Err(error) = logs.topic_deleted(topic) {
                     tracing::error!(%topic, %error, "the stray replicas of a deleted topic could not be removed");
                 }

@@ -51,6 +51,9 @@ impl Partition {
         if *self.log.load().config() != role_assignment.log_config {
             self.log.load().set_config(role_assignment.log_config.clone());
         }
+        if !awaits_tier {
+            self.append_missed_markers(role_assignment);
+        }
         if let Some(truncation) = role_assignment.truncation {
             self.truncate_mirror(truncation, role_assignment.registration.leader_epoch);
         }

@@ -49,6 +49,11 @@ impl LogManager {
         self.lock_and_mark_stray(partition, ReplicaDisposal::Aside(StrayReason::Reassigned))
     }
 
+    /// Like [`LogManager::mark_stray`], for a replica that was in service until its topic was deleted.
+    pub fn mark_topic_deleted(&self, partition: TopicPartition) -> Result<(), StorageError> {
+        self.lock_and_mark_stray(partition, ReplicaDisposal::Aside(StrayReason::TopicDeleted))
+    }
+
     /// Marks a damaged, lost or failed log as stray, so that [`LogManager::create`] can rebuild it. The cluster must no
     /// longer depend on it. Its files are kept and listed by [`LogManager::aside`].
     pub fn mark_damaged(&self, partition: TopicPartition) -> Result<(), StorageError> {

@@ -42,6 +42,8 @@ pub enum StrayReason {
     /// The replica was reassigned away from this broker, and the partition is not yet fully replicated elsewhere. It is
     /// restored if it is assigned again.
     Reassigned,
+    /// The topic was deleted while the broker served this replica. It is restored if the topic is.
+    TopicDeleted,
     /// The directory has no topic id. It is restored at the next startup if it has one by then.
     Unidentified,
     /// A replica of another topic needed the directory name. It is restored if it is assigned again.
@@ -62,7 +64,8 @@ pub enum StrayReason {
 }
 
 impl StrayReason {
-    const ALL: [Self; 7] = [
+    const ALL: [Self; 8] = [
+        Self::TopicDeleted,
         Self::UnknownToMetadata,
         Self::Unidentified,
         Self::NameTaken,
@@ -77,6 +80,7 @@ impl StrayReason {
         match self {
             // Older versions and scripts know one code for both; the note has a second key.
             Self::UnknownToMetadata | Self::Reassigned => "unknown-to-metadata",
+            Self::TopicDeleted => "topic-deleted",
             Self::Unidentified => "unidentified",
             Self::NameTaken => "name-taken",
             Self::InOtherDirectory => "lies-elsewhere",
@@ -97,6 +101,7 @@ impl fmt::Display for StrayReason {
         f.write_str(match self {
             Self::UnknownToMetadata => "the metadata did not have the replica on this broker",
             Self::Reassigned => "the replica was reassigned, and the other replicas are not all in sync yet",
+            Self::TopicDeleted => "its topic was deleted",
             Self::Unidentified => "its topic id is unknown",
             Self::NameTaken => "another topic's replica took its name",
             Self::InOtherDirectory => "the metadata did not have the replica in this log directory",
@@ -135,10 +140,10 @@ pub struct StrayLog {
     /// The leader epoch of its last record, as far as its files say.
     pub last_epoch: Option<LeaderEpoch>,
     /// The log end offset, if it was recorded.
-    log_end: Option<Offset>,
+    pub(super) log_end: Option<Offset>,
     /// The recovery point, log start offset and first dirty offset that were last checkpointed for the replica before
     /// it became stray.
-    offsets: PartitionOffsets,
+    pub(super) offsets: PartitionOffsets,
 }
 
 impl StrayLog {
@@ -193,10 +198,11 @@ impl StrayLog {
 
     /// Whether this directory was the broker's valid copy of the partition when it became stray, rather than a
     /// duplicate, damaged or superseded one. The current assignment does not matter.
-    fn was_the_replica(&self) -> bool {
+    pub(super) fn was_the_replica(&self) -> bool {
         match self.reason {
             StrayReason::UnknownToMetadata
             | StrayReason::Reassigned
+            | StrayReason::TopicDeleted
             | StrayReason::Unidentified
             | StrayReason::NameTaken => true,
             StrayReason::InOtherDirectory
@@ -365,7 +371,7 @@ impl LogManager {
 
     /// Lists the stray replicas that match a filter. It avoids building the full list of [`LogManager::aside`], because
     /// there may be as many strays as replicas.
-    fn strays_where(&self, is_wanted: impl Fn(&StrayLog) -> bool) -> Vec<StrayLog> {
+    pub fn strays_where(&self, is_wanted: impl Fn(&StrayLog) -> bool) -> Vec<StrayLog> {
         let online = self.online_directories();
         let aside = self.aside.lock();
         let wanted = aside

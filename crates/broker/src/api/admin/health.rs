@@ -40,7 +40,7 @@ const MAX_PROBLEMS: usize = 100;
 /// The fractions of free disk space below which a disk is reported as a warning and as critical.
 const LOW_FREE_SPACE_FRACTIONS: (f64, f64) = (0.1, 0.05);
 /// The advice that the health report gives for a full disk.
-const FULL_DISK_ADVICE: &str = "Lower `retention.ms` or `retention.bytes` of large topics, delete unused topics, or add disks or \
+const FULL_DISK_ADVICE: &str = "Lower `retention.ms` or `retention.bytes` of large topics, delete unused topics with `--purge`, or add disks or \
                          brokers. Deleted data frees its space after `file.delete.delay.ms`, or at once if the disk is full.";
 
 /// Each broker's log directories, or the reason why they are unknown.

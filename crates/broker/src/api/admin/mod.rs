@@ -19,7 +19,7 @@ use std::{collections::HashSet, sync::Arc, time::Duration};
 
 use metadata::{ClusterImage, ConfigResource};
 use protocol::{
-    BrokerId, ErrorCode, TopicName,
+    BrokerId, ErrorCode, TopicId, TopicName,
     grpc::v1::{
         AbortTransactionRequest, AbortTransactionResponse, AddAclsRequest, AddAclsResponse,
         AddControllerRequest, AddControllerResponse, AddPartitionsRequest, AddPartitionsResponse,
@@ -34,32 +34,33 @@ use protocol::{
         AdminUnregisterBrokerResponse, AdminUpdateFeaturesRequest, AdminUpdateFeaturesResponse,
         AdoptTieredObjectsRequest, AdoptTieredObjectsResponse, AlterConfig, AlterConfigsRequest,
         AlterConfigsResource, AlterMirrorLinkRequest, AlterMirrorLinkResponse, AlterQuotasRequest,
-        AlterQuotasResponse, ConfigDescription, ConfigOp, ConfigResourceType, CreateMirrorLinkRequest,
-        CreateMirrorLinkResponse, CreatePartitionsRequest, CreateTopicsRequest, DeleteMirrorLinkRequest,
-        DeleteMirrorLinkResponse, DeleteTopicsRequest, DemoteTopicsRequest, DemoteTopicsResponse,
-        DescribeActivityRequest, DescribeActivityResponse, DescribeBrokerRequest, DescribeBrokerResponse,
-        DescribeClusterRequest, DescribeClusterResponse, DescribeConfigsRequest, DescribeConfigsResponse,
-        DescribeFeaturesRequest, DescribeFeaturesResponse, DescribeGroupLagRequest, DescribeGroupLagResponse,
-        DescribeGroupRequest, DescribeGroupResponse, DescribeHealthRequest, DescribeHealthResponse,
-        DescribeListenerRequest, DescribeListenerResponse, DescribeMirrorLinksRequest,
-        DescribeMirrorLinksResponse, DescribeTieringRequest, DescribeTieringResponse, DescribeTopicsRequest,
-        DescribeTopicsResponse, DescribeTransactionRequest, DescribeTransactionResponse,
-        DiagnoseBrokerRequest, DiagnoseBrokerResponse, DrainBrokerRequest, ElectLeadersRequest,
-        EmptyTopicRequest, EmptyTopicResponse, ExplainAccessRequest, ExplainAccessResponse,
-        FindHangingTransactionsRequest, FindHangingTransactionsResponse, KafkaError, ListAclsRequest,
-        ListAclsResponse, ListBrokersRequest, ListBrokersResponse, ListGroupsRequest, ListGroupsResponse,
-        ListQuotasRequest, ListQuotasResponse, ListReassignmentsRequest, ListReassignmentsResponse,
-        ListTierBackupsRequest, ListTierBackupsResponse, ListTopicsRequest, ListTopicsResponse,
-        ListTransactionsRequest, ListTransactionsResponse, ListUsersRequest, ListUsersResponse,
-        NewPartitions, PartitionRef, PromoteMirrorRequest, PromoteMirrorResponse, RecoverPartitionsRequest,
-        RemoveAclsRequest, RemoveAclsResponse, RemoveAsideReplicaRequest, RemoveAsideReplicaResponse,
-        RemoveControllerRequest, RemoveControllerResponse, RemoveUserRequest, RemoveUserResponse,
-        ResetGroupOffsetsRequest, ResetGroupOffsetsResponse, RestoreAccessRulesRequest,
-        RestoreAccessRulesResponse, RestoreGroupOffsetsRequest, RestoreGroupOffsetsResponse,
-        RestoreTopicRequest, RestoreTopicResponse, ResyncMirrorRequest, ResyncMirrorResponse,
-        SetPasswordRequest, SetPasswordResponse, SetTopicsReadOnlyRequest, SetTopicsReadOnlyResponse,
-        ShutdownBrokerRequest, ShutdownBrokerResponse, TopicRef, UnregisterBrokerRequest,
-        admin_server::Admin,
+        AlterQuotasResponse, CheckDeletedReplicasRequest, CheckDeletedReplicasResponse, ConfigDescription,
+        ConfigOp, ConfigResourceType, CreateMirrorLinkRequest, CreateMirrorLinkResponse,
+        CreatePartitionsRequest, CreateTopicsRequest, DeleteMirrorLinkRequest, DeleteMirrorLinkResponse,
+        DeleteTopicsRequest, DemoteTopicsRequest, DemoteTopicsResponse, DescribeActivityRequest,
+        DescribeActivityResponse, DescribeBrokerRequest, DescribeBrokerResponse, DescribeClusterRequest,
+        DescribeClusterResponse, DescribeConfigsRequest, DescribeConfigsResponse, DescribeFeaturesRequest,
+        DescribeFeaturesResponse, DescribeGroupLagRequest, DescribeGroupLagResponse, DescribeGroupRequest,
+        DescribeGroupResponse, DescribeHealthRequest, DescribeHealthResponse, DescribeListenerRequest,
+        DescribeListenerResponse, DescribeMirrorLinksRequest, DescribeMirrorLinksResponse,
+        DescribeTieringRequest, DescribeTieringResponse, DescribeTopicsRequest, DescribeTopicsResponse,
+        DescribeTransactionRequest, DescribeTransactionResponse, DiagnoseBrokerRequest,
+        DiagnoseBrokerResponse, DrainBrokerRequest, ElectLeadersRequest, EmptyTopicRequest,
+        EmptyTopicResponse, ExplainAccessRequest, ExplainAccessResponse, FindHangingTransactionsRequest,
+        FindHangingTransactionsResponse, KafkaError, ListAclsRequest, ListAclsResponse, ListBrokersRequest,
+        ListBrokersResponse, ListDeletedTopicsRequest, ListDeletedTopicsResponse, ListGroupsRequest,
+        ListGroupsResponse, ListQuotasRequest, ListQuotasResponse, ListReassignmentsRequest,
+        ListReassignmentsResponse, ListTierBackupsRequest, ListTierBackupsResponse, ListTopicsRequest,
+        ListTopicsResponse, ListTransactionsRequest, ListTransactionsResponse, ListUsersRequest,
+        ListUsersResponse, NewPartitions, PartitionRef, PromoteMirrorRequest, PromoteMirrorResponse,
+        PurgeDeletedTopicRequest, PurgeDeletedTopicResponse, RecoverPartitionsRequest, RemoveAclsRequest,
+        RemoveAclsResponse, RemoveAsideReplicaRequest, RemoveAsideReplicaResponse, RemoveControllerRequest,
+        RemoveControllerResponse, RemoveUserRequest, RemoveUserResponse, ResetGroupOffsetsRequest,
+        ResetGroupOffsetsResponse, RestoreAccessRulesRequest, RestoreAccessRulesResponse,
+        RestoreGroupOffsetsRequest, RestoreGroupOffsetsResponse, RestoreTopicRequest, RestoreTopicResponse,
+        ResyncMirrorRequest, ResyncMirrorResponse, SetPasswordRequest, SetPasswordResponse,
+        SetTopicsReadOnlyRequest, SetTopicsReadOnlyResponse, ShutdownBrokerRequest, ShutdownBrokerResponse,
+        TopicRef, UndeleteTopicRequest, UndeleteTopicResponse, UnregisterBrokerRequest, admin_server::Admin,
     },
 };
 use security::acl::Operation;
@@ -171,12 +172,17 @@ fn status(error: &ControllerError) -> Status {
             Status::deadline_exceeded(text)
         }
         ControllerError::Rejected {
-            code: code @ ErrorCode::ClusterAuthorizationFailed,
+            code: code @ (ErrorCode::ClusterAuthorizationFailed | ErrorCode::TopicAuthorizationFailed),
             ..
         } => denied(*code),
         ControllerError::Rejected { code, .. } => Status::failed_precondition(format!("{code}: {text}")),
         ControllerError::Malformed(_) => Status::internal(text),
     }
+}
+
+fn topic_id(text: &str) -> Result<TopicId, Status> {
+    text.parse()
+        .map_err(|_| Status::invalid_argument(format!("{text:?} is not a topic id")))
 }
 
 fn refused(code: ErrorCode, message: impl Into<String>) -> KafkaError {
@@ -349,8 +355,57 @@ impl Admin for AdminService {
             .delete_topics(DeleteTopicsRequest { topics, timeout_ms }, deadline)
             .await
             .map_err(|error| status(&error))?;
-        let topics = reply.topics.into_iter().map(convert::deleted_topic).collect();
-        Ok(Response::new(AdminDeleteTopicsResponse { topics }))
+        let topics: Vec<_> = reply.topics.into_iter().map(convert::deleted_topic).collect();
+        let ids: HashSet<&String> = topics.iter().map(|topic| &topic.topic_id).collect();
+        let deleted = service.deleted_topics();
+        let restorable = deleted.topics.into_iter().map(|topic| topic.topic_id);
+        Ok(Response::new(AdminDeleteTopicsResponse {
+            restorable_topic_ids: restorable.filter(|id| ids.contains(id)).collect(),
+            undelete_period_ms: deleted.undelete_period_ms,
+            topics,
+        }))
+    }
+
+    async fn list_deleted_topics(
+        &self,
+        request: Request<ListDeletedTopicsRequest>,
+    ) -> Result<Response<ListDeletedTopicsResponse>, Status> {
+        let service = self.service(&request);
+        service.known_view()?;
+        Ok(Response::new(service.deleted_topics()))
+    }
+
+    async fn undelete_topic(
+        &self,
+        request: Request<UndeleteTopicRequest>,
+    ) -> Result<Response<UndeleteTopicResponse>, Status> {
+        let (service, id) = (self.service(&request), topic_id(&request.get_ref().topic_id)?);
+        let restored = service.undelete_topic(id, request.get_ref()).await;
+        let incomplete_partitions = restored.map_err(|error| status(&error))?;
+        Ok(Response::new(UndeleteTopicResponse {
+            incomplete_partitions,
+        }))
+    }
+
+    async fn purge_deleted_topic(
+        &self,
+        request: Request<PurgeDeletedTopicRequest>,
+    ) -> Result<Response<PurgeDeletedTopicResponse>, Status> {
+        let (service, id) = (self.service(&request), topic_id(&request.get_ref().topic_id)?);
+        service
+            .purge_deleted_topic(id)
+            .await
+            .map_err(|error| status(&error))?;
+        Ok(Response::new(PurgeDeletedTopicResponse {}))
+    }
+
+    async fn check_deleted_replicas(
+        &self,
+        request: Request<CheckDeletedReplicasRequest>,
+    ) -> Result<Response<CheckDeletedReplicasResponse>, Status> {
+        let (service, id) = (self.service(&request), topic_id(&request.get_ref().topic_id)?);
+        let report = service.check_deleted_replicas(id).await;
+        report.map(Response::new).map_err(|error| status(&error))
     }
 
     async fn add_partitions(

@@ -17,11 +17,12 @@ use protocol::grpc::v1::controller_client::ControllerClient as ControllerRpc;
 use protocol::grpc::v1::{
     AddVoterReply, AddVoterRequest, AllocateProducerIdsReply, AllocateProducerIdsRequest,
     AlterClientQuotasReply, AlterClientQuotasRequest, AlterConfigsReply, AlterConfigsRequest,
-    AlterDelegationTokenReply, AlterDelegationTokenRequest, AlterMirrorReply, AlterMirrorRequest,
-    AlterPartitionReassignmentsReply, AlterPartitionReassignmentsRequest, AlterPartitionsReply,
-    AlterPartitionsRequest, AlterScramCredentialsReply, AlterScramCredentialsRequest, AlterTieringReply,
-    AlterTieringRequest, AssignDirectoriesReply, AssignDirectoriesRequest, ControllerReplyHeader,
-    CreateAclsReply, CreateAclsRequest, CreatePartitionsReply, CreatePartitionsRequest, CreateTopicsReply,
+    AlterDelegationTokenReply, AlterDelegationTokenRequest, AlterDeletedTopicReply, AlterDeletedTopicRequest,
+    AlterMirrorReply, AlterMirrorRequest, AlterPartitionReassignmentsReply,
+    AlterPartitionReassignmentsRequest, AlterPartitionsReply, AlterPartitionsRequest,
+    AlterScramCredentialsReply, AlterScramCredentialsRequest, AlterTieringReply, AlterTieringRequest,
+    AssignDirectoriesReply, AssignDirectoriesRequest, ControllerReplyHeader, CreateAclsReply,
+    CreateAclsRequest, CreatePartitionsReply, CreatePartitionsRequest, CreateTopicsReply,
     CreateTopicsRequest, DeleteAclsReply, DeleteAclsRequest, DeleteTopicsReply, DeleteTopicsRequest,
     DescribeBalanceReply, DescribeBalanceRequest, DescribeQuorumReply, DescribeQuorumRequest,
     DrainBrokerReply, DrainBrokerRequest, ElectLeadersReply, ElectLeadersRequest, PrepareShutdownReply,
@@ -115,6 +116,8 @@ calls! {
     create_topics(CreateTopicsRequest) -> CreateTopicsReply, Never, OwnImage;
     /// Deletes topics.
     delete_topics(DeleteTopicsRequest) -> DeleteTopicsReply, Never, OwnImage;
+    /// Restores or purges a deleted topic, or stores a transaction marker that it has missed.
+    alter_deleted_topic(AlterDeletedTopicRequest) -> AlterDeletedTopicReply, Never, OwnImage;
     /// Adds partitions to topics.
     create_partitions(CreatePartitionsRequest) -> CreatePartitionsReply, Never, OwnImage;
     /// Sets and removes configuration keys.

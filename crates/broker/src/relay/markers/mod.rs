@@ -5,6 +5,7 @@
 //! commands of all shards on this broker, and the partition leaders append the markers.
 
 mod local;
+mod missed;
 mod pending;
 #[cfg(test)]
 mod tests;

@@ -150,6 +150,8 @@ struct PendingWriteTxnMarkersCommand {
     /// Whether a marker's partition is missing from this broker's metadata, so that a catch-up with the controller is
     /// needed to tell whether it was deleted.
     needs_check: bool,
+    /// Whether `settled` may include a marker that was dropped for a topic which has been restored since.
+    must_resend: bool,
 }
 
 /// The markers of all transactions that this broker is ending.
@@ -221,6 +223,18 @@ impl PendingMarkers {
     /// leaders or be deleted.
     pub(super) fn cluster_changed(&mut self) {
         self.touched.extend(self.pending.keys().cloned());
+    }
+
+    /// Sends the markers that have not been reported yet again, because a deleted topic is back.
+    pub(super) fn topic_restored(&mut self) {
+        for pending in self.pending.values_mut() {
+            pending.must_resend = true;
+        }
+    }
+
+    /// The active command of a transactional id.
+    pub(super) fn command(&self, id: &TransactionalId) -> Option<&WriteTxnMarkersCommand> {
+        self.pending.get(id).map(|pending| &pending.order)
     }
 
     /// Records that this broker has caught up with the metadata that was committed when catch-up number `check` began.
@@ -304,6 +318,7 @@ impl PendingWriteTxnMarkersCommand {
             next: None,
             required_refresh,
             needs_check: false,
+            must_resend: false,
             order,
         }
     }
@@ -393,6 +408,22 @@ impl PendingWriteTxnMarkersCommand {
                 NextMarkerAttemptTime::Event
             }
             WriteTxnMarkersCommandState::Writing => {
+                // A report in flight may complete the transaction, after which no marker may be sent.
+                if self.reporting != ReportToCoordinatorState::InFlight
+                    && std::mem::take(&mut self.must_resend)
+                {
+                    let due = MarkerState::BackingOff {
+                        until: now,
+                        tried: None,
+                        attempts: 0,
+                    };
+                    let settled = std::mem::take(&mut self.settled);
+                    self.markers.extend(
+                        settled
+                            .iter()
+                            .map(|(topic, partition)| ((topic.clone(), partition), due)),
+                    );
+                }
                 let again = self.send(now, find, checked, todo);
                 let reported = self.report_finished_partitions(now, todo);
                 match (again, reported) {

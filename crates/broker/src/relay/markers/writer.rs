@@ -4,10 +4,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use coordinator::transaction::{TransactionRequest, WriteTxnMarkersProgressReport};
+use coordinator::transaction::{TransactionRequest, WriteTxnMarkersProgressReport, WriteTxnMarkersResult};
 use futures::StreamExt;
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
+use protocol::grpc::v1::MissedMarkerRecord;
 use protocol::{BrokerId, ErrorCode};
 use replication::EndTransaction;
 use tokio::sync::mpsc;
@@ -15,7 +16,7 @@ use tokio::time::{Instant, sleep, sleep_until};
 use tokio_util::sync::CancellationToken;
 
 use super::pending::{InFlightMarker, LeaderLocation, MetadataRefreshId, PendingMarkers};
-use super::write_markers_locally;
+use super::{missed, write_markers_locally};
 use crate::context::BrokerContext;
 use crate::coordinators::transactions::WriteTxnMarkersCommandQueue;
 
@@ -80,6 +81,10 @@ pub(crate) async fn write_markers(
         // After the events: the image must be at least as new as the one that completed a check.
         let latest = Arc::clone(&images.borrow_and_update());
         if !Arc::ptr_eq(&image, &latest) {
+            let (before, after) = (&image.undelete.topics, &latest.undelete.topics);
+            if !before.ptr_eq(after) && before.keys().any(|id| latest.topics.contains_key(id)) {
+                pending.topic_restored();
+            }
             pending.cluster_changed();
             image = latest;
         }
@@ -100,9 +105,13 @@ pub(crate) async fn write_markers(
             }
         }
         for report in todo.reports {
+            let command = pending.command(&report.transactional_id);
+            let missed =
+                command.map_or_else(Vec::new, |command| missed::find(&image, command, &report.markers));
             work.push(Box::pin(notify(
                 Arc::clone(&broker),
                 report,
+                missed,
                 event_sender.clone(),
             )));
         }
@@ -165,9 +174,14 @@ async fn send(
 
 async fn notify(
     broker: Arc<BrokerContext>,
-    report: WriteTxnMarkersProgressReport,
+    mut report: WriteTxnMarkersProgressReport,
+    missed: Vec<MissedMarkerRecord>,
     event_sender: MarkerEventSender,
 ) {
+    if !missed::store(&broker.controller, missed).await {
+        // The coordinator then issues the command again, which reaches the restored topic's leaders.
+        report.markers = WriteTxnMarkersResult::Fenced;
+    }
     let request = TransactionRequest::Report(report.clone());
     let response = broker
         .transactions

@@ -66,7 +66,7 @@ fn of_item(code: ErrorCode) -> KafkaError {
 
 impl CallerScopedBrokerService {
     /// Rejects the change if the caller exceeds its controller mutation quota (KIP-599).
-    fn enforce_mutation_quota(&self, change: ApiKey) -> MetadataChangeResult<()> {
+    pub(in crate::service) fn enforce_mutation_quota(&self, change: ApiKey) -> MetadataChangeResult<()> {
         if self.caller().quota_policy == QuotaViolationPolicy::Delay {
             return Ok(());
         }
@@ -84,7 +84,7 @@ impl CallerScopedBrokerService {
     }
 
     /// Charges created or deleted partitions to the caller's mutation quota.
-    fn charge_changes(&self, partitions: usize) {
+    pub(in crate::service) fn charge_changes(&self, partitions: usize) {
         let quotas = &self.broker(AuthorizationGrant::FREE).quotas;
         quotas.charge_changes(self.caller(), partitions);
     }

@@ -55,7 +55,7 @@ impl CallerScopedBrokerService {
     /// The stray logs in all directories.
     pub(crate) fn stray_series(&self) -> Result<Vec<StrayLog>, ErrorCode> {
         let grant = self.authorize_cluster(Operation::Describe)?;
-        Ok(self.broker(grant).logs.aside())
+        Ok(self.broker(grant).replicas.strays(&self.image()))
     }
 
     /// Removes the named stray log, unless it may still be needed.
@@ -87,6 +87,12 @@ fn is_needed(
         return Some("this broker has not received the topic metadata yet".to_owned());
     }
     let (topic_id, index) = partition?;
+    if let Some(deleted) = image.undelete.topics.get(&topic_id) {
+        return Some(format!(
+            "its deleted topic can still be restored. Run `ottla topics purge {}` to free the space",
+            deleted.topic.name
+        ));
+    }
     let tp = TopicPartition::new(topic_id, index);
     let (topic, partition) = (image.topics.get(&tp.topic_id)?, image.partition(tp)?);
     let is_replicated = reason == StrayReason::Reassigned || partition.isr.len() == partition.replicas.len();

@@ -120,10 +120,23 @@ impl CallerScopedBrokerService {
         request: GroupRequest,
     ) -> GroupReply {
         let broker = self.broker(grant);
+        // A consumer may know of a restored topic before this broker does, and would reset its position.
+        if names_restorable_topic(&broker.images.current(), &request)
+            && broker.controller.current_image().await.is_err()
+        {
+            return request.refused(caller.api_version, ErrorCode::CoordinatorLoadInProgress);
+        }
         let fetch = || broker.groups.call(caller.clone(), request.clone());
         let fetched = fetch_after_deletions(&broker.images, fetch).await;
         fetched.unwrap_or_else(|error| request.refused(caller.api_version, error))
     }
+}
+
+/// Whether an offset fetch names a topic that is absent but can be restored.
+fn names_restorable_topic(image: &ClusterImage, request: &GroupRequest) -> bool {
+    let is_restorable =
+        |name: &str| image.undelete.named(name).next().is_some() && image.topic(name).is_none();
+    matches!(request, GroupRequest::FetchOffsets { group, .. } if group.topics.iter().flatten().any(|topic| is_restorable(&topic.name)))
 }
 
 /// Runs `fetch`. If it returns offsets of a topic that is deleted in metadata that was received but not applied yet,

@@ -8,6 +8,7 @@ mod empty;
 pub(crate) mod stats;
 pub(crate) mod topic_ids;
 pub(crate) mod topic_ref;
+mod undelete;
 
 use std::collections::BTreeMap;
 

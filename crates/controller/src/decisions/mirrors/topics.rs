@@ -44,6 +44,7 @@ impl LinkDecision<'_> {
             None => {
                 // A broker that was down during a deletion would take its old log for a replica of the new topic.
                 let is_used = self.image().topics.contains_key(&source_id)
+                    || self.image().undelete.topics.contains_key(&source_id)
                     || self.image().deleted_topics.contains(source_id);
                 let id = if is_used {
                     (self.inputs.fresh_id)()

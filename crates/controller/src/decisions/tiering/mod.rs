@@ -123,6 +123,11 @@ fn register_store(image: &ClusterImage, change: &RegisterTierStore) -> ChangeRes
 /// Starts a scheduled purge, or ends a started one. Objects may be deleted only between the two.
 fn advance_purge(image: &ClusterImage, change: &TierPurgeRecord) -> ChangeResult {
     use TierPurgeState::{Ended, Scheduled, Started};
+    if let Some(owner) = image.undelete.owner_of(&change.directory) {
+        return Err(TieringError::Conflict(format!(
+            "the deleted topic {owner} can still be restored"
+        )));
+    }
     match (image.tiering.purges.get(&change.directory), change.state()) {
         (Some(Scheduled), Started) | (Some(Started), Ended) => {
             Ok(vec![tiering::purge_record(&change.directory, change.state())])

@@ -68,6 +68,13 @@ pub(super) fn restore_topic(
         let directory = directory.clone();
         inherited.push(InheritedTierDirectory { directory, owned });
     }
+    // The new topic may delete these objects, so their deleted owner can no longer be restored.
+    let owners = change
+        .directories
+        .iter()
+        .filter_map(|directory| image.undelete.owner_of(directory));
+    let owners: std::collections::BTreeSet<_> = owners.collect();
+    records.extend(owners.into_iter().map(metadata::undelete::purge_record));
     records.push(tiering::topic_record(id, &tiered.directory, &inherited));
     let mut manifests: Vec<_> = change.manifests.iter().collect();
     manifests.sort_unstable_by_key(|&(&index, _)| index);

@@ -38,6 +38,7 @@ pub(super) fn missing(
     let credentials = if fresh { credentials.records() } else { &[] };
     name.into_iter()
         .chain(levels.into_iter().flatten())
+        .chain(fresh.then(metadata::undelete::by_default_record))
         .chain(credentials.iter().cloned())
         .chain(
             imported

@@ -213,6 +213,19 @@ impl ActiveControllerState {
         self.take(records, CommitWaiter::Nobody);
     }
 
+    /// Purges the deleted topics whose period has ended by the cluster time, or whose space is needed.
+    pub(super) fn expire_deleted_topics(&mut self, now: MonotonicTime, wall_ms: i64) {
+        if self.speculative.undelete.topics.is_empty() {
+            return;
+        }
+        let cluster_ms = self.clocks.agreed_ms(&self.speculative, wall_ms, now);
+        let ControllerResult { records, reply } = decisions::expire_deleted_topics(self.view(), cluster_ms);
+        for (topic, reason) in reply {
+            tracing::info!(%topic, ?reason, "purging a deleted topic; it can no longer be restored");
+        }
+        self.take(records, CommitWaiter::Nobody);
+    }
+
     /// Moves replicas off brokers that are gone or drained, and balances the others. Returns the balancer's report.
     pub(super) fn balance(&mut self, now: MonotonicTime, seed: u64) -> BalancerStatus {
         let mut balancer = std::mem::take(&mut self.balancer);

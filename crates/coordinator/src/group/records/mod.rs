@@ -22,7 +22,7 @@ pub use consumer::{
     MemberSubscription, PartitionMetadata, ResolvedPattern, SupportedProtocol, TopicMetadata,
 };
 pub use group_metadata::{GroupMetadata, MemberMetadata};
-pub use offset_commit::{OffsetKey, OffsetValue};
+pub use offset_commit::{OffsetKey, OffsetValue, RetainedOffsetKey};
 pub use share::{ShareGroupChange, ShareGroupMetadata, ShareMember, ShareWindowRecord};
 
 pub use super::streams::records::StreamsGroupChange;
@@ -88,6 +88,8 @@ pub fn new_task_targets(records: &[CoordinatorRecord]) -> u64 {
 pub enum GroupStateChange {
     /// An offset was committed or, with `None`, deleted.
     Offset(OffsetKey, Option<OffsetValue>),
+    /// An offset of a deleted topic was kept for its restoration or, with `None`, dropped.
+    RetainedOffset(RetainedOffsetKey, Option<OffsetValue>),
     /// A classic group was stored or, with `None`, deleted.
     Classic(GroupId, Option<Arc<GroupMetadata>>),
     /// A record of a KIP-848 group was changed.
@@ -103,6 +105,7 @@ impl GroupStateChange {
     pub fn group(&self) -> &GroupId {
         match self {
             Self::Offset(key, _) => &key.group,
+            Self::RetainedOffset(key, _) => &key.group,
             Self::Classic(group, _)
             | Self::Consumer(group, _)
             | Self::Share(group, _)
@@ -120,6 +123,14 @@ impl GroupStateChange {
                 reader.end()?;
                 let value = value.map(OffsetValue::decode).transpose()?;
                 Ok(Self::Offset(key, value))
+            }
+            RetainedOffsetKey::VERSION => {
+                let key = RetainedOffsetKey::read(&mut reader)?;
+                reader.end()?;
+                Ok(Self::RetainedOffset(
+                    key,
+                    value.map(OffsetValue::decode).transpose()?,
+                ))
             }
             2 => {
                 let group = GroupId::from(reader.string()?);
@@ -157,6 +168,11 @@ impl GroupStateChange {
             Self::Offset(offset_key, value) => {
                 key.i16(1);
                 offset_key.write(&mut key);
+                value.as_ref().map(OffsetValue::encode)
+            }
+            Self::RetainedOffset(retained, value) => {
+                key.i16(RetainedOffsetKey::VERSION);
+                retained.write(&mut key);
                 value.as_ref().map(OffsetValue::encode)
             }
             Self::Classic(group, value) => {

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use protocol::{LeaderEpoch, Offset, PartitionIndex};
+use protocol::{LeaderEpoch, Offset, PartitionIndex, TopicId};
 
 use super::{super::ids::GroupId, RecordError};
 use crate::wire::{WireReader, WireWriter};
@@ -31,6 +31,35 @@ impl OffsetKey {
     pub(super) fn write(&self, writer: &mut WireWriter) {
         writer.string(self.group.as_str());
         writer.string(&self.topic);
+        writer.i32(self.partition.0);
+    }
+}
+
+/// The key of an offset in a deleted topic that can still be restored. Kafka has no such record.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct RetainedOffsetKey {
+    /// The group.
+    pub group: GroupId,
+    /// The topic's id, because its name may be reused.
+    pub topic: TopicId,
+    /// The partition index.
+    pub partition: PartitionIndex,
+}
+
+impl RetainedOffsetKey {
+    pub(super) const VERSION: i16 = 1020;
+
+    pub(super) fn read(reader: &mut WireReader<'_>) -> Result<Self, RecordError> {
+        Ok(Self {
+            group: reader.string()?.into(),
+            topic: TopicId(reader.uuid()?),
+            partition: PartitionIndex(reader.i32()?),
+        })
+    }
+
+    pub(super) fn write(&self, writer: &mut WireWriter) {
+        writer.string(self.group.as_str());
+        writer.uuid(self.topic.0);
         writer.i32(self.partition.0);
     }
 }

@@ -372,6 +372,30 @@ fn a_deleted_topic_loses_its_windows_but_its_successor_does_not() {
 }
 
 #[test]
+fn a_restorable_topic_keeps_its_windows_until_it_is_purged() {
+    let mut bench = bench_with(config());
+    alter(&mut bench, 40);
+    let topic = bench
+        .shard
+        .topics
+        .view
+        .topic_by_name("t")
+        .expect("it exists")
+        .clone();
+    let successor =
+        crate::group::TopicView::new(protocol::TopicId::random(), topic.name.clone(), topic.racks);
+    let purged = crate::group::TopicsView::default().with(successor);
+    let mut deleted = purged.clone();
+    deleted.restorable.insert(topic.id, topic.name);
+    bench.shard.topics_changed(deleted.into());
+    bench.pass(600_000);
+    assert_eq!(bench.shard.topics_deleted(bench.now, &["t"]).records, []);
+    bench.shard.topics_changed(purged.into());
+    let records = bench.shard.tick(bench.now).records;
+    assert!(matches!(&records[..], [record] if record.value.is_none()));
+}
+
+#[test]
 fn an_import_does_not_undo_local_progress() {
     let mut bench = bench_with(config());
     let import = |bench: &mut Bench, share_group, offset, rewind_before_ms| {

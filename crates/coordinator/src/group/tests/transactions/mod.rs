@@ -4,6 +4,7 @@
 //! workers and kills them at random. [`Violation`] lists the invariants, and [`DisabledRule`] disables a rule to show that the
 //! tests detect its absence. A seed determines each run. If a run fails, add its seed with a note on what it found.
 
+mod deleted_topics;
 mod fixture;
 mod lives;
 mod pipeline;

@@ -1,0 +1,219 @@
+//! Lists, restores and purges deleted topics. ACLs apply to the name that the topic had.
+
+use std::cmp::Reverse;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::future::join_all;
+use futures::{StreamExt, stream};
+use metadata::ClusterImage;
+use metadata::configs::undelete_period_ms;
+use metadata::undelete::RestorableTopic;
+use protocol::grpc::v1::alter_deleted_topic_request::Change;
+use protocol::grpc::v1::{
+    AlterDeletedTopicRequest, CheckDeletedReplicasRequest, CheckDeletedReplicasResponse, DeletedReplica,
+    DeletedTopicSummary, ListDeletedTopicsResponse, PurgeChange, UndeleteChange, UndeleteTopicRequest,
+};
+use protocol::{ApiKey, BrokerId, ErrorCode, LeaderEpoch, TopicId};
+use security::acl::Operation;
+use storage::StrayReason;
+use tokio::time::Instant;
+
+use crate::control_plane::controller_client::ControllerError;
+use crate::service::{AuthorizationGrant, CallerScopedBrokerService, not_allowed};
+
+/// How long a broker may take to open its replicas of one topic.
+const CHECK_TIMEOUT: Duration = Duration::from_secs(50);
+/// The most replicas that a broker opens at a time.
+const CONCURRENT_CHECKS: usize = 16;
+/// How long the controller waits for all brokers to apply a change.
+const APPLY_TIMEOUT_MS: u32 = 20_000;
+const CONTROLLER_TIMEOUT: Duration = Duration::from_secs(30);
+
+fn find(image: &ClusterImage, id: TopicId) -> Result<&Arc<RestorableTopic>, ControllerError> {
+    image
+        .undelete
+        .topics
+        .get(&id)
+        .ok_or_else(|| ControllerError::Rejected {
+            code: ErrorCode::UnknownTopicId,
+            message: format!("no deleted topic has the id {id}; it may have been restored or purged"),
+        })
+}
+
+impl CallerScopedBrokerService {
+    /// The image with everything that the controller has committed, so that a deletion at another broker is visible.
+    async fn committed_image(&self) -> Result<Arc<ClusterImage>, ControllerError> {
+        let image = self
+            .broker(AuthorizationGrant::FREE)
+            .controller
+            .current_image()
+            .await;
+        image.map_err(|error| ControllerError::Rejected {
+            code: ErrorCode::RequestTimedOut,
+            message: error.to_string(),
+        })
+    }
+
+    /// Authorizes an operation as CreateTopics and DeleteTopics do: on the cluster, or else on the name.
+    fn authorize_deleted(
+        &self,
+        deleted: &RestorableTopic,
+        operation: Operation,
+    ) -> Result<AuthorizationGrant, ControllerError> {
+        let view = self.view();
+        let grant = if view.may_with_cluster(operation) {
+            self.authorize_cluster(operation)
+        } else {
+            view.authorize_topic(deleted.topic.name.as_str(), operation)
+        };
+        grant.map_err(not_allowed)
+    }
+
+    /// The restorable topics that the caller may describe or delete.
+    pub(crate) fn deleted_topics(&self) -> ListDeletedTopicsResponse {
+        let (image, view) = (self.image(), self.view());
+        let sees_all = view.may_with_cluster(Operation::Delete);
+        let visible = image.undelete.topics.values().filter(|deleted| {
+            sees_all || view.may_with_topic(deleted.topic.name.as_str(), Operation::Describe)
+        });
+        let mut topics: Vec<_> = visible
+            .map(|deleted| DeletedTopicSummary {
+                name: deleted.topic.name.to_string(),
+                topic_id: deleted.topic.id.to_string(),
+                partitions: deleted.topic.partitions.len() as i32,
+                deleted_ms: deleted.deleted_ms,
+                name_in_use: image.topic_ids.contains_key(&deleted.topic.name),
+            })
+            .collect();
+        topics.sort_by_key(|topic| Reverse(topic.deleted_ms.unwrap_or(i64::MAX)));
+        let defaults = &self.broker(AuthorizationGrant::FREE).config.node_defaults;
+        ListDeletedTopicsResponse {
+            topics,
+            undelete_period_ms: undelete_period_ms(&image, defaults),
+        }
+    }
+
+    /// Restores a topic, and returns the partitions that may lack records. It needs Delete as well as Create, because
+    /// many producers may create topics, and they must not undo a deliberate deletion.
+    pub(crate) async fn undelete_topic(
+        &self,
+        id: TopicId,
+        request: &UndeleteTopicRequest,
+    ) -> Result<Vec<i32>, ControllerError> {
+        self.enforce_mutation_quota(ApiKey::CreateTopics)?;
+        let image = self.committed_image().await?;
+        let deleted = find(&image, id)?;
+        self.authorize_deleted(deleted, Operation::Create)?;
+        let grant = self.authorize_deleted(deleted, Operation::Delete)?;
+        let name = &deleted.topic.name;
+        self.audit_change("undelete topic", [name.as_str()]);
+        let brokers: Vec<BrokerId> = image.live_brokers().map(|broker| broker.id).collect();
+        let reports = join_all(brokers.into_iter().map(|broker| self.report_of(broker, id))).await;
+        let replaced = self
+            .image()
+            .topic_ids
+            .get(name)
+            .copied()
+            .filter(|_| request.replace);
+        let change = UndeleteChange {
+            reports: reports.into_iter().flatten().collect(),
+            replaced_topic_id: replaced.map(TopicId::to_vec).unwrap_or_default().into(),
+            accept_data_loss: request.accept_data_loss,
+        };
+        let incomplete = self.alter_deleted(grant, id, Change::Undelete(change)).await?;
+        self.charge_changes(deleted.topic.partitions.len());
+        Ok(incomplete)
+    }
+
+    async fn report_of(&self, broker: BrokerId, id: TopicId) -> Option<CheckDeletedReplicasResponse> {
+        let call = async {
+            let request = CheckDeletedReplicasRequest {
+                topic_id: id.to_string(),
+            };
+            self.peer(broker, CHECK_TIMEOUT)
+                .await?
+                .check_deleted_replicas(request)
+                .await
+        };
+        let report = call.await.inspect_err(|error| tracing::warn!(%broker, topic = %id, %error, "cannot check the replicas of a deleted topic"));
+        report.ok().map(tonic::Response::into_inner)
+    }
+
+    /// Makes a topic's deletion permanent. It succeeds if the topic is purged already.
+    pub(crate) async fn purge_deleted_topic(&self, id: TopicId) -> Result<(), ControllerError> {
+        let image = self.committed_image().await?;
+        if image.is_topic_deleted(id) {
+            return Ok(());
+        }
+        let deleted = find(&image, id)?;
+        let grant = self.authorize_deleted(deleted, Operation::Delete)?;
+        self.audit_change("purge deleted topic", [deleted.topic.name.as_str()]);
+        self.alter_deleted(grant, id, Change::Purge(PurgeChange {}))
+            .await
+            .map(drop)
+    }
+
+    async fn alter_deleted(
+        &self,
+        grant: AuthorizationGrant,
+        id: TopicId,
+        change: Change,
+    ) -> Result<Vec<i32>, ControllerError> {
+        let request = AlterDeletedTopicRequest {
+            topic_id: id.to_vec().into(),
+            change: Some(change),
+            timeout_ms: APPLY_TIMEOUT_MS,
+        };
+        let controller = &self.broker(grant).controller;
+        let reply = controller
+            .alter_deleted_topic(request, Instant::now() + CONTROLLER_TIMEOUT)
+            .await?;
+        Ok(reply.incomplete_partitions)
+    }
+
+    /// Opens this broker's replicas of a deleted topic, and reports what they contain.
+    pub(crate) async fn check_deleted_replicas(
+        &self,
+        id: TopicId,
+    ) -> Result<CheckDeletedReplicasResponse, ControllerError> {
+        let grant = self
+            .authorize_cluster(Operation::ClusterAction)
+            .map_err(not_allowed)?;
+        let (image, logs) = (self.committed_image().await?, &self.broker(grant).logs);
+        let mut report = CheckDeletedReplicasResponse {
+            broker_id: self.broker_id().get(),
+            broker_epoch: image
+                .brokers
+                .get(&self.broker_id())
+                .map_or(-1, |me| me.epoch.get()),
+            next_leader_epoch: find(&image, id)?.next_leader_epoch().get(),
+            ..CheckDeletedReplicasResponse::default()
+        };
+        let checks = stream::iter(logs.restorable_strays(id)).map(|(index, stray)| {
+            let logs = Arc::clone(logs);
+            tokio::task::spawn_blocking(move || {
+                let checked = logs.check_stray(&stray).inspect_err(|error| {
+                    tracing::warn!(dir = %stray.path.display(), %error, "cannot open the replica of a deleted topic");
+                });
+                Some((index, checked.ok()??, stray))
+            })
+        });
+        let checks: Vec<_> = checks.buffered(CONCURRENT_CHECKS).collect().await;
+        let mut open = BTreeSet::new();
+        for (index, checked, stray) in checks.into_iter().flatten().flatten() {
+            open.extend(checked.open_producers.iter().map(|producer| producer.get()));
+            report.replicas.push(DeletedReplica {
+                partition: index.get(),
+                directory_id: stray.directory.to_vec().into(),
+                last_epoch: LeaderEpoch::to_wire(checked.last_epoch),
+                log_end_offset: checked.log_end.get(),
+                intact: checked.is_intact,
+                was_serving: stray.reason == StrayReason::TopicDeleted,
+            });
+        }
+        report.open_producer_ids = open.into_iter().collect();
+        Ok(report)
+    }
+}

@@ -1,0 +1,92 @@
+//! Decides when a deleted topic is purged. Brokers never purge by themselves, so a topic that is listed as restorable has
+//! all of its replicas.
+
+use metadata::configs::undelete_period_ms;
+use metadata::undelete::{RestorableTopic, deletion_time_record, purge_record};
+use protocol::{BrokerId, DirectoryId, TopicName};
+
+use crate::decisions::{ControllerResult, DecisionContext};
+
+/// The most partitions that restorable topics may have together. It bounds the metadata under constant deletions.
+const MAX_PARTITIONS: usize = 200_000;
+/// A disk is low if less than this, and less than a twentieth of it, is free above its reserve.
+const LOW_BYTES: u64 = 2 << 30;
+
+/// Why the controller purged a deleted topic.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum PurgeReason {
+    /// `ottla.topic.undelete.ms` has passed.
+    Expired,
+    /// A disk of this broker that holds a replica is low or full.
+    LowDisk(BrokerId),
+    /// The restorable topics have too many partitions.
+    TooManyPartitions,
+}
+
+/// Records the time of new deletions, and purges topics. No period begins or ends while `cluster_ms` is unknown.
+///
+/// A full disk loses all of its deleted topics. A low disk loses the oldest one in each call, because that may be enough.
+pub fn expire_deleted_topics(
+    view: DecisionContext<'_>,
+    cluster_ms: Option<i64>,
+) -> ControllerResult<Vec<(TopicName, PurgeReason)>> {
+    let period_ms = undelete_period_ms(view.image, view.defaults);
+    let mut oldest_first: Vec<_> = view.image.undelete.topics.values().collect();
+    oldest_first.sort_by_key(|deleted| deleted.deleted_ms.unwrap_or(i64::MAX));
+    let mut partitions: usize = oldest_first
+        .iter()
+        .map(|deleted| deleted.topic.partitions.len())
+        .sum();
+    let mut low = low_disks(view);
+    let mut result = ControllerResult::unchanged(Vec::new());
+    for deleted in oldest_first {
+        let age_ms = cluster_ms
+            .zip(deleted.deleted_ms)
+            .map_or(0, |(now, then)| now.saturating_sub(then).max(0));
+        let reason = if age_ms >= period_ms {
+            Some(PurgeReason::Expired)
+        } else if partitions > MAX_PARTITIONS {
+            Some(PurgeReason::TooManyPartitions)
+        } else {
+            low.iter()
+                .find(|&&disk| is_on(view, deleted, disk))
+                .map(|&(broker, _)| PurgeReason::LowDisk(broker))
+        };
+        if let Some(reason) = reason {
+            partitions -= deleted.topic.partitions.len();
+            low.retain(|&disk| view.disks.full.contains(disk.0, disk.1) || !is_on(view, deleted, disk));
+            result.records.push(purge_record(deleted.topic.id));
+            result.reply.push((deleted.topic.name.clone(), reason));
+        } else if let (None, Some(now)) = (deleted.deleted_ms, cluster_ms) {
+            result.records.push(deletion_time_record(deleted.topic.id, now));
+        }
+    }
+    result
+}
+
+/// The low and full log directories. A fenced broker's last report may be outdated, and it would not apply a purge.
+fn low_disks(view: DecisionContext<'_>) -> Vec<(BrokerId, DirectoryId)> {
+    let brokers = view.image.live_brokers();
+    let all = brokers.flat_map(|broker| broker.log_dirs.iter().map(|&directory| (broker.id, directory)));
+    all.filter(|&(broker, directory)| {
+        let space = view.disks.space(broker, directory);
+        view.disks.full.contains(broker, directory)
+            || space.is_some_and(|space| space.usable < LOW_BYTES.min(space.total / 20))
+    })
+    .collect()
+}
+
+/// Whether the topic may have a replica in the directory.
+fn is_on(
+    view: DecisionContext<'_>,
+    deleted: &RestorableTopic,
+    (broker, directory): (BrokerId, DirectoryId),
+) -> bool {
+    let disk = view.disks.file_system(broker, directory);
+    let mut homes = deleted
+        .topic
+        .partitions
+        .values()
+        .filter_map(|partition| partition.directory_of(broker));
+    homes.any(|home| home.is_zero() || view.disks.file_system(broker, home) == disk)
+}

@@ -1,0 +1,271 @@
+//! Tests for restoring and purging deleted topics.
+
+#![allow(clippy::unwrap_used, reason = "a test that cannot go on fails here")]
+
+use controller::decisions::{self, PurgeReason};
+use metadata::{SnapshotReader, mirrors, snapshot_entries};
+use protocol::features::TOPIC_UNDELETE;
+use protocol::grpc::v1::alter_deleted_topic_request::Change;
+use protocol::grpc::v1::{
+    AlterDeletedTopicRequest, CheckDeletedReplicasResponse, DeletedReplica, DirectorySpace, Heartbeat,
+    MirrorLinkSettings, MirrorTopicState, MissedMarkerRecord, PurgeChange, UndeleteChange,
+};
+use protocol::{ClusterId, TopicPartition};
+
+use crate::cluster::{Cluster, b};
+use crate::tiering::delete;
+
+const HOUR_MS: i64 = 3_600_000;
+
+pub(crate) fn enable(cluster: &mut Cluster) {
+    cluster.finalize(TOPIC_UNDELETE);
+    cluster.commit_records(vec![metadata::undelete::by_default_record()]);
+}
+
+fn with_deleted_topic() -> (Cluster, TopicPartition) {
+    let mut cluster = Cluster::with_brokers(&[1, 2, 3], |_| "");
+    enable(&mut cluster);
+    let tp = cluster.create("t", &[1, 2, 3], &[("retention.ms", "7")]);
+    delete(&mut cluster, "t");
+    (cluster, tp)
+}
+
+fn alter(cluster: &mut Cluster, tp: TopicPartition, change: Change) -> Result<Vec<i32>, String> {
+    let request = AlterDeletedTopicRequest {
+        topic_id: tp.topic_id.to_vec().into(),
+        change: Some(change),
+        timeout_ms: 0,
+    };
+    let outcome = decisions::alter_deleted_topic(cluster.view(), &request).map_err(|error| error.message)?;
+    Ok(cluster.commit(outcome))
+}
+
+/// Restores a topic from intact replicas with the given brokers and log end offsets.
+pub(crate) fn undelete(
+    cluster: &mut Cluster,
+    tp: TopicPartition,
+    ends: &[(i32, i64)],
+    adjust: impl FnOnce(&mut UndeleteChange),
+) -> Result<Vec<i32>, String> {
+    let reports = ends
+        .iter()
+        .map(|&(broker_id, log_end_offset)| CheckDeletedReplicasResponse {
+            broker_id,
+            broker_epoch: cluster.epoch(broker_id).get(),
+            next_leader_epoch: cluster.image.undelete.topics[&tp.topic_id]
+                .next_leader_epoch()
+                .get(),
+            replicas: vec![DeletedReplica {
+                directory_id: cluster.image.brokers[&b(broker_id)].log_dirs[0].to_vec().into(),
+                log_end_offset,
+                intact: true,
+                was_serving: true,
+                ..DeletedReplica::default()
+            }],
+            open_producer_ids: Vec::new(),
+        });
+    let mut change = UndeleteChange {
+        reports: reports.collect(),
+        ..UndeleteChange::default()
+    };
+    adjust(&mut change);
+    alter(cluster, tp, Change::Undelete(change))
+}
+
+pub(crate) fn assert_survives_snapshot(cluster: &Cluster) {
+    let (header, entries) = snapshot_entries(&cluster.image);
+    let mut reader = SnapshotReader::new(&header).unwrap();
+    for entry in entries {
+        reader.entry(&entry).unwrap();
+    }
+    assert_eq!(reader.finish(), cluster.image);
+}
+
+fn expire(cluster: &mut Cluster, now_ms: Option<i64>) -> Vec<PurgeReason> {
+    let outcome = decisions::expire_deleted_topics(cluster.view(), now_ms);
+    cluster
+        .commit(outcome)
+        .into_iter()
+        .map(|(_, reason)| reason)
+        .collect()
+}
+
+#[test]
+fn an_upgraded_cluster_deletes_permanently_until_the_level_and_the_period_are_set() {
+    for (level, period, is_kept) in [
+        (TOPIC_UNDELETE - 1, "5", false),
+        (TOPIC_UNDELETE, "-1", false),
+        (TOPIC_UNDELETE, "5", true),
+    ] {
+        let mut cluster = Cluster::with_brokers(&[1], |_| "");
+        cluster.finalize(level);
+        cluster.defaults(&[("ottla.topic.undelete.ms", period)]);
+        let tp = cluster.create("t", &[1], &[]);
+        delete(&mut cluster, "t");
+        assert_eq!(cluster.image.is_topic_deleted(tp.topic_id), !is_kept);
+    }
+}
+
+#[test]
+fn only_the_longest_replicas_form_the_isr() {
+    let (mut cluster, tp) = with_deleted_topic();
+    let before = cluster.image.clone();
+    assert_eq!(
+        undelete(&mut cluster, tp, &[(1, 8), (2, 9), (3, 9)], |_| {}),
+        Ok(vec![])
+    );
+    assert_eq!(cluster.state(tp), (Some(2), vec![2, 3], vec![]));
+    assert!(cluster.image.continues(&before));
+    assert!(
+        alter(&mut cluster, tp, Change::Purge(PurgeChange {}))
+            .unwrap_err()
+            .contains("has been restored")
+    );
+}
+
+#[test]
+fn a_doubtful_replica_is_restored_only_if_the_loss_is_accepted() {
+    let doubts: [fn(&mut CheckDeletedReplicasResponse); 5] = [
+        |report| report.replicas.clear(),
+        |report| report.replicas[0].intact = false,
+        |report| report.replicas[0].was_serving = false,
+        |report| report.broker_epoch -= 1,
+        |report| report.next_leader_epoch -= 1,
+    ];
+    for doubt in doubts {
+        let (mut cluster, tp) = with_deleted_topic();
+        let mut attempt = |accept_data_loss| {
+            undelete(&mut cluster, tp, &[(1, 5), (2, 9)], |change| {
+                doubt(&mut change.reports[0]);
+                change.reports[1].replicas[0].intact = false;
+                change.accept_data_loss = accept_data_loss;
+            })
+        };
+        assert!(
+            attempt(false)
+                .unwrap_err()
+                .contains("broker 2 has lost records, broker 3 is down")
+        );
+        assert_eq!(attempt(true), Ok(vec![0]));
+        assert_eq!(cluster.state(tp), (Some(2), vec![2], vec![]));
+    }
+}
+
+#[test]
+fn a_reused_name_is_taken_only_from_the_named_topic() {
+    let (mut cluster, old) = with_deleted_topic();
+    let new = cluster.create("t", &[1], &[("segment.ms", "99999")]);
+    expire(&mut cluster, Some(1));
+    assert_survives_snapshot(&cluster);
+    assert!(
+        undelete(&mut cluster, old, &[(1, 9)], |_| {})
+            .unwrap_err()
+            .contains("--replace")
+    );
+    undelete(&mut cluster, old, &[(1, 9)], |change| {
+        change.replaced_topic_id = new.topic_id.to_vec().into()
+    })
+    .unwrap();
+    let configs = &cluster.image.configs[&metadata::ConfigResource::Topic("t".parse().unwrap())];
+    assert!(configs.keys().eq(["retention.ms"]));
+    assert!(cluster.image.undelete.topics.keys().eq([&new.topic_id]));
+}
+
+#[test]
+fn the_first_marker_of_each_open_transaction_is_kept() {
+    let (mut cluster, tp) = with_deleted_topic();
+    for (producer_id, committed) in [(7, false), (7, true), (8, true)] {
+        let marker = MissedMarkerRecord {
+            producer_id,
+            committed,
+            ..MissedMarkerRecord::default()
+        };
+        alter(&mut cluster, tp, Change::StoreMarker(marker)).unwrap();
+    }
+    undelete(&mut cluster, tp, &[(1, 9)], |change| {
+        change.reports[0].open_producer_ids = vec![7]
+    })
+    .unwrap();
+    let markers = cluster.image.undelete.markers[&tp.topic_id].values();
+    assert!(
+        markers
+            .map(|marker| (marker.producer_id, marker.committed))
+            .eq([(7, false)])
+    );
+    assert_survives_snapshot(&cluster);
+}
+
+#[test]
+fn a_mirror_returns_only_to_a_link_with_its_source() {
+    let (mut cluster, _) = with_deleted_topic();
+    let tp = cluster.create("m", &[1], &[]);
+    let link = |source| {
+        mirrors::link_record(
+            "east",
+            &MirrorLinkSettings::default(),
+            &ClusterId::new(source).unwrap(),
+            false,
+        )
+    };
+    let mirror = mirrors::MirrorTopic {
+        link: "east".to_owned(),
+        source_topic_id: tp.topic_id,
+        state: MirrorTopicState::Mirroring,
+        since_ms: 1,
+        demoted: false,
+        promotion: None,
+    };
+    cluster.commit_records(vec![link("source"), mirrors::topic_record(tp.topic_id, &mirror)]);
+    let before = cluster.image.mirrors.clone();
+    delete(&mut cluster, "m");
+    cluster.commit_records(vec![mirrors::remove_link_record("east"), link("other")]);
+    assert_survives_snapshot(&cluster);
+    assert!(
+        undelete(&mut cluster, tp, &[(1, 9)], |_| {})
+            .unwrap_err()
+            .contains("link east is gone")
+    );
+    cluster.commit_records(vec![mirrors::remove_link_record("east"), link("source")]);
+    undelete(&mut cluster, tp, &[(1, 9)], |_| {}).unwrap();
+    assert_eq!(cluster.image.mirrors, before);
+}
+
+#[test]
+fn the_period_runs_on_the_cluster_time() {
+    let (mut cluster, tp) = with_deleted_topic();
+    for now_ms in [None, Some(HOUR_MS), None, Some(0), Some(2 * HOUR_MS - 1)] {
+        assert_eq!(expire(&mut cluster, now_ms), []);
+    }
+    assert_eq!(expire(&mut cluster, Some(2 * HOUR_MS)), [PurgeReason::Expired]);
+    assert!(cluster.image.is_topic_deleted(tp.topic_id));
+}
+
+#[test]
+fn a_low_disk_loses_its_oldest_deleted_topic_and_a_full_one_all() {
+    let (mut cluster, oldest) = with_deleted_topic();
+    expire(&mut cluster, Some(1));
+    for (name, broker) in [("a", 1), ("b", 1), ("elsewhere", 2)] {
+        cluster.create(name, &[broker], &[]);
+        delete(&mut cluster, name);
+    }
+    let directories = cluster.image.brokers[&b(1)].log_dirs.clone();
+    let low = directories.iter().map(|id| DirectorySpace {
+        directory_id: id.to_vec().into(),
+        total_bytes: 1000,
+        usable_bytes: 49,
+        device: Some(1),
+        ..DirectorySpace::default()
+    });
+    let heartbeat = Heartbeat {
+        log_dir_space: low.collect(),
+        ..Heartbeat::default()
+    };
+    cluster
+        .disks
+        .on_heartbeat(b(1), &heartbeat, decisions::MonotonicTime(0));
+    assert_eq!(expire(&mut cluster, None), [PurgeReason::LowDisk(b(1))]);
+    assert!(cluster.image.is_topic_deleted(oldest.topic_id));
+    cluster.disks.full.notify(b(1), directories);
+    assert_eq!(expire(&mut cluster, None).len(), 2);
+    assert_eq!(cluster.image.undelete.named("elsewhere").count(), 1);
+}

@@ -1,0 +1,88 @@
+//! Applies the records of restorable topics to the cluster image.
+
+use std::sync::Arc;
+
+use imbl::OrdMap;
+use protocol::grpc::v1::{
+    MissedMarkerRecord, ReleaseTopicRecord, RetainTopicRecord, TopicDeletionTimeRecord,
+};
+use protocol::{LeaderEpoch, PartitionIndex, ProducerId, TopicId, TopicPartition};
+
+use super::RestorableTopic;
+use crate::image_apply::{RecordApplyResult, contradiction};
+use crate::{ClusterImage, ConfigResource, records};
+
+/// The entries of one topic's partitions.
+pub(super) fn of_topic<V: Clone>(map: &OrdMap<TopicPartition, V>, id: TopicId) -> OrdMap<TopicPartition, V> {
+    let [first, last] = [0, i32::MAX].map(|index| TopicPartition::new(id, PartitionIndex(index)));
+    map.range(first..=last)
+        .map(|(&tp, value)| (tp, value.clone()))
+        .collect()
+}
+
+impl ClusterImage {
+    pub(crate) fn retain_topic(&mut self, record: &RetainTopicRecord) -> RecordApplyResult {
+        let id = records::topic_id(&record.topic_id)?;
+        let Some(topic) = self.topics.get(&id).cloned() else {
+            return contradiction(format!("topic {id} does not exist"));
+        };
+        let name = topic.name.clone();
+        let configs = self.configs.get(&ConfigResource::Topic(name.clone()));
+        let deleted = RestorableTopic {
+            topic,
+            deleted_ms: None,
+            tiered: self.tiering.topics.get(&id).cloned(),
+            mirror: record.mirror.clone(),
+            elections: of_topic(&self.elections, id),
+            log_resets: of_topic(&self.log_resets, id),
+            origins: of_topic(&self.assignment_origins, id),
+            configs: configs.cloned().unwrap_or_default(),
+            is_read_only: self.mirrors.read_only_topics.contains(&id),
+        };
+        self.undelete.topics.insert(id, Arc::new(deleted));
+        self.undelete.by_name.entry(name).or_default().insert(id);
+        self.detach_topic(id)
+    }
+
+    pub(crate) fn set_deletion_time(&mut self, record: &TopicDeletionTimeRecord) -> RecordApplyResult {
+        let id = records::topic_id(&record.topic_id)?;
+        let Some(deleted) = self.undelete.topics.get_mut(&id) else {
+            return contradiction(format!("topic {id} is not restorable"));
+        };
+        Arc::make_mut(deleted).deleted_ms = Some(record.deleted_ms);
+        Ok(())
+    }
+
+    pub(crate) fn release_topic(&mut self, record: &ReleaseTopicRecord) -> RecordApplyResult {
+        let id = records::topic_id(&record.topic_id)?;
+        let Some(deleted) = self.undelete.topics.remove(&id) else {
+            return contradiction(format!("topic {id} is not restorable"));
+        };
+        let name = &deleted.topic.name;
+        if let Some(ids) = self.undelete.by_name.get_mut(name) {
+            ids.remove(&id);
+            if ids.is_empty() {
+                self.undelete.by_name.remove(name);
+            }
+        }
+        self.undelete.markers.remove(&id);
+        if !record.restored {
+            self.deleted_topics.insert(id);
+        }
+        Ok(())
+    }
+
+    pub(crate) fn add_missed_marker(&mut self, record: &MissedMarkerRecord) -> RecordApplyResult {
+        let id = records::topic_id(&record.topic_id)?;
+        let key = (
+            ProducerId(record.producer_id),
+            LeaderEpoch(record.before_leader_epoch),
+        );
+        self.undelete
+            .markers
+            .entry(id)
+            .or_default()
+            .insert(key, record.clone());
+        Ok(())
+    }
+}
