@@ -30,13 +30,15 @@ def wait_for_doctor(cluster, text):
 class ElectionTest(unittest.TestCase):
     def test_a_restored_leader_is_replaced_by_followers_without_a_high_watermark(self):
         with Cluster() as cluster:
-            topics = {"orders": "delete", "state": "compact"}
+            topics = {"orders": "delete", "state": "compact", "emptied": "delete"}
             for topic, policy in topics.items():
                 cluster.create(topic, [1, 2, 3], {"cleanup.policy": policy})
-            records = {"orders": cluster.fill("orders", 1), "state": []}
+            records = {"orders": cluster.fill("orders", 1), "state": [], "emptied": []}
             restore = snapshot(cluster, 1)
             for topic in topics:
                 records[topic] += cluster.fill(topic, 1)
+            cluster.ottla("topics", "delete-records", "emptied", "--partition", 0, "--before-offset", 50, "--yes")
+            records["emptied"] = []
             cluster.kill(2, 3)
             cluster.wait_for_state("orders", isr=[1])
             cluster.kill(1)
@@ -49,6 +51,7 @@ class ElectionTest(unittest.TestCase):
             for topic in topics:
                 cluster.wait_for_state(topic, isr=[1, 2, 3])
                 self.assertEqual(cluster.read(topic), records[topic])
+            self.assertEqual(cluster.list_offset("emptied", -1), 50)
 
     def test_a_replica_with_a_known_loss_waits_for_the_other(self):
         with Cluster(brokers=2) as cluster:

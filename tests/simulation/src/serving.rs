@@ -498,7 +498,7 @@ impl Broker {
                     && TruncationDecision::of(
                         &process.image,
                         tp,
-                        protocol::BrokerId(self.id),
+                        BrokerId(self.id),
                         now.last_epoch,
                         from < replica.state.high_watermark(),
                     ) == TruncationDecision::Refuse

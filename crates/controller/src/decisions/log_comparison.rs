@@ -226,6 +226,14 @@ fn epoch_before(log: &ReplicaLogOutline, end: i64) -> Option<LeaderEpoch> {
 
 /// Whether `log` has the records of `other` below `end`. Logs with the same epoch at one offset agree up to there.
 fn has_prefix(log: &ReplicaLogOutline, other: &ReplicaLogOutline, end: i64) -> bool {
-    let epochs = epoch_before(log, end).zip(epoch_before(other, end));
-    log.log_end >= end && epochs.is_none_or(|(own, others)| own == others)
+    log.log_end >= end
+        && match (epoch_before(log, end), epoch_before(other, end)) {
+            (Some(own), Some(others)) => own == others,
+            // The records that `log` has deleted were no newer than those that it still has.
+            (None, Some(others)) => log
+                .epochs
+                .last()
+                .is_none_or(|oldest| others.get() <= oldest.epoch),
+            (_, None) => true,
+        }
 }

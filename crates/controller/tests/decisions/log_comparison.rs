@@ -186,6 +186,20 @@ fn different_committed_records_need_an_unclean_election() {
 }
 
 #[test]
+fn deleted_records_do_not_stand_for_newer_ones_at_the_same_offsets() {
+    let trimmed = || log(&[(0, 30)], 40, 40);
+    assert_eq!(
+        Fixture::restarted("false").refuse([committed(15), trimmed(), trimmed()]),
+        Some(2)
+    );
+    let newer = log(&[(2, 10), (0, 0)], 15, 15);
+    assert_eq!(
+        Fixture::restarted("false").refuse([newer, trimmed(), trimmed()]),
+        None
+    );
+}
+
+#[test]
 fn nothing_is_recorded_before_the_feature_level() {
     let mut fixture = Fixture::stopped(REPLICA_REPAIR - 1, "false");
     fixture.restart_with_loss(1);

@@ -48,17 +48,31 @@ impl Partition {
                 self.core.lock().saved_as_stray = Some(Box::new((last_epoch, records)));
                 Ok(())
             }
-            TruncationDecision::Refuse => {
-                if self.shared.refusals.lock().insert(self.tp, leader_epoch) != Some(leader_epoch) {
-                    tracing::warn!(
-                        topic = %self.topic, partition = %self.tp.partition, %from, %end, %high_watermark,
-                        "the leader lacks records that may have been committed; asking the controller to compare the replicas"
-                    );
-                    self.shared.failures.send_modify(|count| *count += 1);
-                }
-                Err(ReplicationError::TruncationRefused { from })
-            }
+            TruncationDecision::Refuse => Err(self.refuse_truncation(leader_epoch, from)),
         }
+    }
+
+    /// Checks that a follower whose records are all deleted may go back to the offset `to`. Its fetch has no epoch, so
+    /// a leader with an older log would not notice, and would use the offsets again.
+    pub(super) fn check_rewind(&self, leader_epoch: LeaderEpoch, to: Offset) -> Result<(), ReplicationError> {
+        let (image, last_epoch) = (self.shared.image.load(), self.log().last_epoch());
+        match TruncationDecision::of(&image, self.tp, self.shared.broker, last_epoch, false) {
+            TruncationDecision::Refuse if last_epoch.is_some() => {
+                Err(self.refuse_truncation(leader_epoch, to))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    fn refuse_truncation(&self, leader_epoch: LeaderEpoch, from: Offset) -> ReplicationError {
+        if self.shared.refusals.lock().insert(self.tp, leader_epoch) != Some(leader_epoch) {
+            tracing::warn!(
+                topic = %self.topic, partition = %self.tp.partition, %from, end = %self.log().log_end_offset(),
+                "the leader lacks records that may have been committed; asking the controller to compare the replicas"
+            );
+            self.shared.failures.send_modify(|count| *count += 1);
+        }
+        ReplicationError::TruncationRefused { from }
     }
 
     /// Describes the log, or returns `None` if the replica has not taken its role in `leader_epoch`.

@@ -385,6 +385,9 @@ impl Partition {
             // This is the leader's log start offset, so the earlier records were deleted.
             None => leader_end,
         };
+        if start == end && target < end {
+            self.check_rewind(leader_epoch, target)?;
+        }
         self.release_diverged(leader_epoch, leader_lacks_from.max(start)..end)?;
         // Compaction has removed records in favour of later ones. If those are cut, the leader has records that
         // this log lacks. The gaps may be an earlier leader's too, anywhere below the high watermark.

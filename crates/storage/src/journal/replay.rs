@@ -72,7 +72,7 @@ struct Member {
 }
 
 /// What is known about a log directory before the replay.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct ReplayInputs {
     /// Whether all logs were closed cleanly.
     pub(crate) is_clean: bool,

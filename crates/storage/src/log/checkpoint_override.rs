@@ -325,7 +325,7 @@ mod tests {
         own.notify(dir.path(), bounds(70, 20), bounds(80, 20))
             .expect("tells");
         assert!(own.lacks_start(Offset(25)) && own.lacks_start(Offset(30)));
-        assert!(!own.lacks_start(Offset(20)) && !own.lacks_start(Offset(31)));
+        assert!(!own.lacks_start(Offset(20)) && own.lacks_start(Offset(31)));
         let settled = |given| LogOffsetsCheckpoint::open(dir.path(), given).expect("opens").1;
         for (given, settled_as) in [
             ((None, 0), (70, 20)),

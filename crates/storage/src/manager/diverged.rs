@@ -70,7 +70,7 @@ impl LogManager {
     }
 }
 
-/// Writes the log's batches in `range` to synced segment files in `dir`.
+/// Writes the log's intact batches in `range` to synced segment files in `dir`.
 fn copy_batches(log: &Log, range: Range<Offset>, dir: &Path) -> Result<(), StorageError> {
     let mut from = range.start;
     let mut segment: Option<(File, PathBuf, u64)> = None;
@@ -80,7 +80,14 @@ fn copy_batches(log: &Log, range: Range<Offset>, dir: &Path) -> Result<(), Stora
             upper: range.end,
             max_bytes: CHUNK_BYTES,
             min_one_batch: true,
-        })?;
+        });
+        let read = match read {
+            Err(StorageError::Damaged { end, .. }) if end > from => {
+                from = end;
+                continue;
+            }
+            read => read?,
+        };
         let Some(first) = read.first else { break };
         let (file, path, size) = match segment.take() {
             Some(open) => open,

@@ -468,6 +468,7 @@ fn a_missing_partition_does_not_block_another_topic_with_its_name() {
         if !known {
             // An earlier version does not write this file.
             fs::remove_file(dir.path().join(checkpoint::TOPIC_IDS)).expect("remove");
+            fs::remove_file(dir.path().join("topic-id-checkpoint.checked")).expect("remove");
         }
 
         // The topic was deleted and recreated meanwhile.

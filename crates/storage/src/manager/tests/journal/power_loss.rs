@@ -430,7 +430,12 @@ fn a_replay_repairs_a_failed_sync_and_may_itself_be_interrupted() {
         world.step(|world| {
             let dir = world.root.join("a");
             let logs = [0, 2].into_iter().map(|index| dir.join(format!("t-{index}")));
-            assert!(replay::replay(&dir, logs, false).expect("replays").bytes > 0);
+            assert!(
+                replay::replay(&dir, logs, crate::journal::replay::ReplayInputs::default())
+                    .expect("replays")
+                    .bytes
+                    > 0
+            );
             assert_eq!(ending_with(&dir, JOURNAL), 0);
         });
         world.lose_power("the replay");
