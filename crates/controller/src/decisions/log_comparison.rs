@@ -188,12 +188,6 @@ fn compare(view: DecisionContext<'_>, logs: &ReportedLogs, tp: TopicPartition) -
             .with_state(|state| state.has_conflict = has_conflict)
             .record(eligible);
     };
-    for &(id, _) in all
-        .iter()
-        .filter(|(_, log)| !has_prefix(log, elected, elected.log_end))
-    {
-        change = change.without_lost(id);
-    }
     change
         .with_state(|state| state.compared = all.iter().map(|&(id, _)| id).collect())
         .electing(ElectionMode::Compared {
