@@ -72,6 +72,11 @@ pub enum FollowerFetchError {
         "the follower's log start offset is higher than the leader's; retry after the leader has applied retention"
     )]
     RetentionPending,
+    /// The follower must discard records, but the leader first checks whether they repair a damaged range of its own.
+    #[error(
+        "the follower may have records that are damaged on the leader; retry after the leader has read them"
+    )]
+    RepairPending,
     /// The follower is in the ELR, and its log starts later than the leader's. It must leave the ELR before its log is
     /// copied again from the leader, because it could otherwise be elected while its log is empty.
     #[error(
@@ -92,7 +97,7 @@ impl FollowerFetchError {
             Self::StaleBrokerEpoch { .. } => ErrorCode::StaleBrokerEpoch,
             Self::IncompleteLog => ErrorCode::IneligibleReplica,
             Self::Tiered => ErrorCode::OffsetMovedToTieredStorage,
-            Self::RetentionPending => ErrorCode::OffsetNotAvailable,
+            Self::RetentionPending | Self::RepairPending => ErrorCode::OffsetNotAvailable,
             Self::OutOfRange { .. } => ErrorCode::OffsetOutOfRange,
         }
     }
@@ -124,9 +129,15 @@ pub enum PartitionReadError {
     /// The records are only in tiered storage, which could not be read.
     #[error("the records could not be read from tiered storage")]
     RemoteStorage,
-    /// The log is corrupt.
-    #[error("the log is corrupt")]
-    Corrupt,
+    /// The records are damaged on this replica, and an intact copy may exist.
+    #[error("the records are damaged on this replica, and are being repaired")]
+    Repairing,
+    /// The records are damaged, and no intact copy was found.
+    #[error("the records before offset {end} are damaged, and no intact copy was found")]
+    Corrupt {
+        /// The offset after the damaged range.
+        end: Offset,
+    },
     /// The disk queue is full. A retry may succeed.
     #[error("the disk queue is full: too many disk operations are waiting")]
     Busy,
@@ -139,8 +150,8 @@ impl PartitionReadError {
             Self::Role(role) => role.code(),
             Self::OutOfRange { .. } => ErrorCode::OffsetOutOfRange,
             Self::NotAvailable => ErrorCode::OffsetNotAvailable,
-            Self::Storage | Self::RemoteStorage => ErrorCode::KafkaStorageError,
-            Self::Corrupt => ErrorCode::CorruptMessage,
+            Self::Storage | Self::RemoteStorage | Self::Repairing => ErrorCode::KafkaStorageError,
+            Self::Corrupt { .. } => ErrorCode::CorruptMessage,
             Self::Busy => ErrorCode::RequestTimedOut,
         }
     }

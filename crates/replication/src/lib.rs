@@ -26,7 +26,9 @@ mod manager;
 pub mod metric_names;
 mod partition;
 mod remote;
+mod repair;
 pub mod replica_removal;
+mod scrub;
 mod shared;
 mod state;
 pub mod streams;
@@ -55,6 +57,8 @@ pub use partition::{
     TIERED_SEGMENT_BYTES, TieredOutcomes, TrafficCounters, TrafficCounts,
 };
 pub use remote::{RemoteLogReader, RemoteReadFailed, TieredEnd, TieredEndSource};
+pub use repair::{RepairService, RepairState, ReplicaDamage, ReplicaIntegrity, SkipError};
+pub use scrub::{ScrubStatus, VerifiedRange};
 pub use shared::LeadershipLease;
 pub use state::{
     BrokerLookup, EpochLookup, FollowerProgress, FollowerState, IsrState, LeaderState, LogView,

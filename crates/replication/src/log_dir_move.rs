@@ -118,11 +118,11 @@ impl From<AppendError> for LogDirMoveError {
 }
 
 impl LogDirMoveError {
-    /// Whether a retry may succeed: disk space or file descriptors ran out, or the current log was truncated during the
-    /// read.
+    /// Whether a retry may succeed: disk space or file descriptors ran out, the current log was truncated during the
+    /// read, or a damaged range awaits its repair.
     pub(crate) fn is_retriable(&self) -> bool {
         match self {
-            Self::Storage(StorageError::OffsetOutOfRange { .. }) => true,
+            Self::Storage(StorageError::OffsetOutOfRange { .. } | StorageError::Damaged { .. }) => true,
             Self::Storage(error) => error.is_exhaustion(),
             Self::Full(_) => true,
             Self::Append(_) | Self::Stuck => false,
@@ -159,9 +159,24 @@ fn copy(
 ) -> Result<FutureLogCopyProgress, LogDirMoveError> {
     // Read up to the current end offset, so that the copy catches up even with continuous writes.
     let upper = current.log_end_offset();
+    // A skipped range stays listed, so that the new log is not taken for an intact copy of it.
+    let skipped = current
+        .damaged_ranges()
+        .into_iter()
+        .find(|range| range.skipped && range.end > from);
+    let read_until = skipped.as_ref().map_or(upper, |range| {
+        if range.start <= from {
+            range.end
+        } else {
+            range.start
+        }
+    });
+    let skipped = skipped
+        .filter(|range| range.start <= from)
+        .map(|range| (current.epochs_between(from, range.end), range));
     let read = current.read(ReadRequest {
         from,
-        upper,
+        upper: read_until,
         max_bytes: CHUNK,
         min_one_batch: true,
     });
@@ -172,7 +187,17 @@ fn copy(
     let read = read?;
     let whole_chunk = read.next_offset < upper && !read.bytes.is_empty();
     let bytes = read.bytes.len() as u64;
-    if !read.bytes.is_empty() {
+    if let Some((epochs, range)) = skipped {
+        let end = range.end;
+        future.append_damaged_range(
+            storage::DamagedRange {
+                skipped: false,
+                ..range
+            },
+            &epochs,
+        )?;
+        future.copy_skipped(from, end, &read.bytes)?;
+    } else if !read.bytes.is_empty() {
         let appended = append_following(future, from, read.bytes)?;
         // The future log has no readers yet, so its completed transactions can be treated as committed.
         future.last_stable_offset(appended.next_offset);

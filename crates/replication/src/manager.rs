@@ -2,9 +2,11 @@
 //! periodic work.
 
 mod directories;
+mod integrity;
 mod log_reports;
 mod maintenance;
 mod moves;
+mod reassigned;
 mod reconcile;
 mod unassigned;
 
@@ -19,7 +21,7 @@ use metadata::{ClusterImage, configs::NodeDefaults};
 use parking_lot::{Mutex, RwLock};
 use protocol::{BrokerEpoch, BrokerId, DirectoryId, ErrorCode, TopicPartition};
 use storage::{LogManager, hints::PersistentHighWatermarkCache};
-use tokio::sync::Notify;
+use tokio::sync::{Notify, watch};
 use tokio_util::sync::CancellationToken;
 
 use crate::{
@@ -75,7 +77,9 @@ pub struct ReplicaManager {
     earlier_assignment: Mutex<HashSet<(DirectoryId, TopicPartition)>>,
     moves: moves::LogDirMoves,
     stop: CancellationToken,
-    ticking: Mutex<Option<tokio::task::JoinHandle<()>>>,
+    /// The sorted names of the reassigned strays that are removed once the remaining replicas are verified.
+    reassigned: watch::Sender<Vec<String>>,
+    tasks: Mutex<Vec<tokio::task::JoinHandle<()>>>,
 }
 
 impl std::fmt::Debug for ReplicaManager {
@@ -124,7 +128,8 @@ impl ReplicaManager {
             earlier_assignment: Mutex::default(),
             moves: moves::LogDirMoves::new(directories),
             stop: CancellationToken::new(),
-            ticking: Mutex::default(),
+            reassigned: watch::Sender::default(),
+            tasks: Mutex::default(),
         });
         let directory_changed = Arc::new(Notify::new());
         let notifier = Arc::clone(&directory_changed);
@@ -137,7 +142,7 @@ impl ReplicaManager {
             directory_changed,
             manager.stop.clone(),
         ));
-        *manager.ticking.lock() = Some(ticking);
+        manager.tasks.lock().push(ticking);
         Ok(manager)
     }
 
@@ -248,11 +253,12 @@ impl ReplicaManager {
     /// open, because the log manager closes them.
     pub async fn shutdown(&self) {
         self.stop.cancel();
-        let ticking = self.ticking.lock().take();
-        if let Some(ticking) = ticking
-            && ticking.await.is_err()
-        {
-            tracing::error!("the replica manager's maintenance task panicked");
+        self.shared.repair.stop.cancel();
+        let tasks = std::mem::take(&mut *self.tasks.lock());
+        for task in tasks {
+            if task.await.is_err() {
+                tracing::error!("a background task of the replica manager panicked");
+            }
         }
         self.end_all_moves().await;
         // Wait for an image that is being applied. No image is applied after this.

@@ -26,6 +26,20 @@ pub const THROTTLED_BYTES_OUT: &str = "ottla_leader_replication_bytes_total";
 pub const THROTTLED_BYTES_IN: &str = "ottla_follower_replication_bytes_total";
 /// Counter: reads and appends that were rejected because the disk queue was full.
 pub const DISK_BUSY: &str = "ottla_disk_busy_total";
+/// Gauge: damaged ranges that are neither repaired nor skipped.
+pub const DAMAGED_RANGES: &str = "ottla_replica_damaged_ranges";
+/// Gauge: damaged ranges of which no intact copy was found.
+pub const UNREPAIRABLE_RANGES: &str = "ottla_replica_unrepairable_ranges";
+/// Counter: damaged ranges, or parts of them, that were repaired.
+pub const REPAIRS: &str = "ottla_replica_repairs_total";
+/// Counter: bytes that repairs have fetched and written.
+pub const REPAIR_BYTES: &str = "ottla_replica_repair_bytes_total";
+/// Counter: bytes that the scrubber has verified.
+pub const SCRUB_BYTES: &str = "ottla_scrub_bytes_total";
+/// Counter: complete passes of the scrubber over all replicas.
+pub const SCRUB_PASSES: &str = "ottla_scrub_passes_total";
+/// Gauge: time since the last complete scrub pass, or since the start if there was none.
+pub const SCRUB_AGE: &str = "ottla_scrub_last_pass_age_seconds";
 
 /// Registers the description of each metric with the recorder.
 pub fn describe() {
@@ -54,7 +68,31 @@ pub fn describe() {
         "Bytes received by throttled replicas that are not in sync"
     );
     metrics::describe_counter!(DISK_BUSY, "Requests rejected because the disk queue was full");
+    metrics::describe_gauge!(
+        DAMAGED_RANGES,
+        "Damaged ranges that are neither repaired nor skipped"
+    );
+    metrics::describe_gauge!(
+        UNREPAIRABLE_RANGES,
+        "Damaged ranges of which no intact copy was found"
+    );
+    metrics::describe_counter!(REPAIRS, "Damaged ranges, or parts of them, that were repaired");
+    metrics::describe_counter!(REPAIR_BYTES, "Bytes that repairs have fetched and written");
+    metrics::describe_counter!(SCRUB_BYTES, "Bytes that the scrubber has verified");
+    metrics::describe_counter!(SCRUB_PASSES, "Complete passes of the scrubber over all replicas");
+    metrics::describe_gauge!(
+        SCRUB_AGE,
+        "Time since the last complete scrub pass, or since the start if there was none"
+    );
     // Alerts look for an increase, and Prometheus sees none in a series that begins at 1.
-    metrics::counter!(ISR_SHRINKS).increment(0);
-    metrics::counter!(DISK_BUSY).increment(0);
+    for counter in [
+        ISR_SHRINKS,
+        DISK_BUSY,
+        REPAIRS,
+        REPAIR_BYTES,
+        SCRUB_BYTES,
+        SCRUB_PASSES,
+    ] {
+        metrics::counter!(counter).increment(0);
+    }
 }

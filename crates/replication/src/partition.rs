@@ -16,6 +16,7 @@
 
 mod append;
 mod cleanup;
+mod damage;
 mod delete;
 mod disk_space;
 mod divergence;
@@ -62,6 +63,7 @@ use crate::{
     disk::{BlockingMode, SerialExecutor},
     listeners::{ListenerSubscription, ProgressChangeKind, ProgressListeners},
     metric_names,
+    repair::RepairTracker,
     shared::SharedReplicaContext,
     waiters::{CompletedProduceResponse, ProduceWaiters},
 };
@@ -79,6 +81,7 @@ pub struct Partition {
     core: Mutex<PartitionMutableState>,
     listeners: Arc<ProgressListeners>,
     traffic: TrafficCounters,
+    pub(crate) repair: RepairTracker,
     me: Weak<Self>,
 }
 
@@ -307,6 +310,7 @@ impl Partition {
             }),
             listeners: Arc::default(),
             traffic: TrafficCounters::default(),
+            repair: RepairTracker::default(),
             me: Weak::clone(me),
             log: ArcSwap::new(log),
         })
@@ -332,7 +336,11 @@ impl Partition {
         self.log.load_full()
     }
 
-    fn this(&self) -> Arc<Self> {
+    pub(crate) fn shared(&self) -> &Arc<SharedReplicaContext> {
+        &self.shared
+    }
+
+    pub(crate) fn this(&self) -> Arc<Self> {
         self.me
             .upgrade()
             .expect("a partition lives in an Arc, and `self` keeps it alive")
@@ -411,6 +419,7 @@ impl Partition {
     /// Runs the periodic work: the follower lag check, retries and time-based flushes.
     pub(crate) fn tick(&self) {
         self.storage_failed_if_dead();
+        self.repair_if_damaged();
         let mut after = ActionsAfterUnlock::default();
         let proposes = {
             let mut core = self.core.lock();

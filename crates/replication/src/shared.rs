@@ -18,6 +18,8 @@ use crate::{
     disk::{DiskQueueFull, DiskThreadPool},
     partition::TailCacheMemoryBudget,
     remote::SharedTierContext,
+    repair::SharedRepairContext,
+    scrub::ScrubControl,
     throttles::ReplicationThrottles,
 };
 
@@ -49,6 +51,8 @@ pub(crate) struct SharedReplicaContext {
     /// The latest metadata image that was passed to the replica manager.
     pub(crate) image: ArcSwap<ClusterImage>,
     pub(crate) tier: SharedTierContext,
+    pub(crate) repair: SharedRepairContext,
+    pub(crate) scrub: ScrubControl,
     my_epoch: AtomicI64,
     leases_ended: AtomicU64,
     followers: OnceLock<Weak<dyn ReplicaFetcher>>,
@@ -89,6 +93,8 @@ impl SharedReplicaContext {
             follower_cache_bytes: AtomicU64::new(u64::MAX),
             image: ArcSwap::default(),
             tier: SharedTierContext::default(),
+            repair: SharedRepairContext::default(),
+            scrub: ScrubControl::default(),
             my_epoch: AtomicI64::new(-1),
             leases_ended: AtomicU64::new(0),
             followers: OnceLock::new(),

@@ -380,7 +380,7 @@ async fn cached_batches_equal_those_in_the_log() {
 }
 
 #[tokio::test]
-async fn a_damaged_replica_is_never_served_and_is_rebuilt() {
+async fn a_damaged_leader_returns_a_retriable_error_and_stays_writable() {
     let (one, two, tp) = pair(&[ONE, TWO]).await;
     append(&one.partition(tp), &["a", "b"], Acks::Leader)
         .await
@@ -398,19 +398,19 @@ async fn a_damaged_replica_is_never_served_and_is_rebuilt() {
     one.catch_up().await;
     assert_eq!(
         two.partition(tp).read(read_from(0)).await.unwrap_err(),
-        PartitionReadError::Corrupt
+        PartitionReadError::Repairing
     );
-    assert_eq!(two.manager.failed_replicas(), [tp]);
-    assert!(two.partition(tp).following().is_none());
-
-    // The controller removes it from the ISR, and it is rebuilt from an empty log.
-    one.cluster.elect(tp, ONE, &[ONE]);
-    one.catch_up().await;
-    two.catch_up().await;
     assert!(two.manager.failed_replicas().is_empty());
-    assert_eq!(two.partition(tp).offsets().log_end, Offset(0));
-    replicate(&one, &two, tp).await;
-    join_isr(&one, &two, tp).await;
+    append(&two.partition(tp), &["c"], Acks::Leader).await.unwrap();
+    replicate(&two, &one, tp).await;
+    assert!(
+        !two.partition(tp)
+            .read(read_from(2))
+            .await
+            .unwrap()
+            .records
+            .is_empty()
+    );
     one.stop().await;
     two.stop().await;
 }

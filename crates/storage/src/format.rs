@@ -22,6 +22,7 @@ pub mod meta_properties;
 pub mod partition_metadata;
 pub mod producer_snapshot;
 pub(crate) mod properties;
+pub mod scrub_checkpoint;
 
 use std::path::{Path, PathBuf};
 

@@ -60,7 +60,7 @@ pub use new_logs::LogCreationRequest;
 pub use startup::StartupReport;
 pub(crate) use startup::in_parallel;
 pub use stray_check::CheckedStray;
-pub use strays::{RemoveStrayError, StrayLog, StrayReason};
+pub use strays::{RemoveStrayError, StrayBatches, StrayLog, StrayReason};
 
 use background::BackgroundThread;
 use cleaner::CleanerThreads;

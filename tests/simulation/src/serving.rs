@@ -511,6 +511,7 @@ impl Broker {
             }
             FollowerTruncation::Restart { log_start } => log_start,
             FollowerTruncation::LeaveElr => unreachable!("the leader's retention check always succeeds"),
+            FollowerTruncation::StepOverDamage => unreachable!("the simulation has no damaged ranges"),
             FollowerTruncation::SkipTiered => unreachable!("the simulation has no tiered topics"),
         };
         context.checker.counts.truncations += u64::from(target < log.end());

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use replication::streams::{FetcherManager, LeaderService, LocalBroker};
-use replication::{ReplicaFetcher, ReplicaManager, ReplicaManagerConfig};
+use replication::{RepairService, ReplicaFetcher, ReplicaManager, ReplicaManagerConfig};
 use storage::LogManager;
 use storage::hints::PersistentHighWatermarkCache;
 use tiering::{TieredStorage, TieredStorageDependencies};
@@ -25,6 +25,7 @@ pub(super) struct ReplicationComponents {
     pub(super) manager: Arc<ReplicaManager>,
     pub(super) fetchers: Arc<FetcherManager>,
     pub(super) leaders: LeaderService,
+    pub(super) repairs: RepairService,
     pub(super) tiering: Arc<TieredStorage>,
 }
 
@@ -47,12 +48,14 @@ impl ReplicationComponents {
         let fetchers = Arc::new(FetcherManager::new(Arc::clone(&local), manager.clone()));
         let followers: Arc<dyn ReplicaFetcher> = fetchers.clone();
         manager.set_fetcher(&followers);
+        let repairs = manager.start_repairs(Arc::clone(&local));
         let leaders = LeaderService::new(local, manager.clone(), base.stop.child_token());
         Ok(Self {
             tiering: start_tiering(base, logs, &manager).await?,
             manager,
             fetchers,
             leaders,
+            repairs,
         })
     }
 }

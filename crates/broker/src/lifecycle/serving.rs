@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use axum::Router;
+use replication::RepairService;
 use replication::streams::{LeaderService, replication_server};
 use security::Principal;
 use security::acl::Operation;
@@ -55,6 +56,7 @@ impl ListenerContext {
         ports: BoundPorts,
         base: &CoreBrokerComponents,
         leaders: LeaderService,
+        repairs: RepairService,
     ) -> Result<RunningListeners, StartError> {
         let stop_clients = base.stop.child_token();
         let clients = ports
@@ -85,7 +87,7 @@ impl ListenerContext {
                 stop,
             ))
         };
-        let nodes = self.node_services(base, leaders);
+        let nodes = self.node_services(base, leaders, repairs);
         let internal_server = serve(port, shared, Some(nodes), base.stop.child_token());
         for (port, services) in served {
             client_servers.push(serve(port, Some(services), None, stop_clients.clone()));
@@ -121,7 +123,12 @@ impl ListenerContext {
         }))
     }
 
-    fn node_services(&self, base: &CoreBrokerComponents, leaders: LeaderService) -> InterNodeServices {
+    fn node_services(
+        &self,
+        base: &CoreBrokerComponents,
+        leaders: LeaderService,
+        repairs: RepairService,
+    ) -> InterNodeServices {
         let identity = || Arc::clone(&base.identity);
         let metadata = || Arc::clone(&base.metadata);
         let admin = AdminService::new(Arc::clone(&self.context), INTERNAL_PORT);
@@ -131,6 +138,7 @@ impl ListenerContext {
             Some(metadata()),
         ))
         .add_service(replication_server(leaders))
+        .add_service(repairs.into_server())
         .add_service(peers::admin::server(admin, identity()))
         .add_service(InterBrokerForwardingService::server(
             identity(),

@@ -171,7 +171,7 @@ impl Broker {
             Arc::clone(&context),
             base.stop.child_token(),
         ));
-        let ports = serving.start(ports, &base, replicas.leaders)?;
+        let ports = serving.start(ports, &base, replicas.leaders, replicas.repairs)?;
         // A weak reference avoids a cycle, because the replicas own the logs.
         let bounds = Arc::downgrade(&replicas.manager);
         disks

@@ -209,7 +209,7 @@ impl SharePartition {
             ) => {
                 return Ok(None);
             }
-            Err(PartitionReadError::Corrupt) => return Err(ErrorCode::CorruptMessage),
+            Err(PartitionReadError::Corrupt { .. }) => return Err(ErrorCode::CorruptMessage),
             // Share consumers treat most other codes as fatal.
             Err(_) => return self.check_open().and(Err(ErrorCode::KafkaStorageError)),
         };

@@ -18,11 +18,8 @@ use super::shard::{CoordinatorShard, LogRecord};
 const READ_BYTES: usize = 4 << 20;
 /// How long to wait for the existing log to be committed before the load fails.
 const COMMIT_WAIT_TIMEOUT: Duration = Duration::from_secs(30);
-/// The number of consecutive attempts to read a damaged batch before it is skipped. Retries are needed because the log
-/// remembers only a few damaged positions, and other readers use it too.
-const MAX_READ_ATTEMPTS: u32 = 16;
-/// The delay before a read is retried.
-const READ_RETRY_DELAY: Duration = Duration::from_millis(10);
+/// The delay before a range that is being repaired is read again.
+const READ_RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// Why a coordinator failed to load its state from a partition of `__consumer_offsets` or `__transaction_state`.
 #[derive(Debug, thiserror::Error)]
@@ -71,8 +68,7 @@ pub(super) struct LoadedShard<S> {
 /// Waits until the current log is committed, and then replays it. Records that an earlier leader appended but did not
 /// commit have then either been committed by this leader or been truncated.
 ///
-/// Only damaged data is skipped, and it is logged with its offset. Any other failure fails the load. Damaged data is
-/// not skipped if another replica may have an intact copy.
+/// The load waits for the repair of a damaged range. It passes over the range only if no intact copy exists.
 pub(super) async fn load<S: CoordinatorShard>(
     partition: &Arc<Partition>,
     epoch: LeaderEpoch,
@@ -92,7 +88,6 @@ pub(super) async fn load<S: CoordinatorShard>(
         skipped: 0,
     };
     let mut from = partition.offsets().log_start;
-    let mut tries = FailedReadCount::default();
     while from < end {
         let read = ClientReadRequest {
             from,
@@ -105,21 +100,18 @@ pub(super) async fn load<S: CoordinatorShard>(
         };
         let batches = match partition.read(read).await {
             Ok(read) if !read.records.is_empty() => read.records,
-            // The data is corrupt, or the read returned nothing although batches exist before the end.
-            Ok(_) | Err(PartitionReadError::Corrupt) => {
-                let next = offset_after_corruption(partition, tries.requested(from)).await?;
-                tries.found(from, next);
-                if next > from {
-                    loaded.skipped += 1;
-                    tracing::error!(
-                        partition = %partition.tp().partition, %from, up_to = %next,
-                        "skipping damaged batches of {}; their records are lost", S::TOPIC
-                    );
-                    from = next;
-                    tokio::task::yield_now().await;
-                } else {
-                    tokio::time::sleep(READ_RETRY_DELAY).await;
-                }
+            Ok(_) => return Err(PartitionReadError::Storage.into()),
+            Err(PartitionReadError::Repairing) => {
+                tokio::time::sleep(READ_RETRY_DELAY).await;
+                continue;
+            }
+            Err(PartitionReadError::Corrupt { end: next }) if next > from => {
+                loaded.skipped += 1;
+                tracing::error!(
+                    partition = %partition.tp().partition, %from, up_to = %next,
+                    "loading {} without a damaged range, because no intact copy was found", S::TOPIC
+                );
+                from = next;
                 continue;
             }
             Err(PartitionReadError::Role(_)) => return Err(LoadError::Lost),
@@ -131,7 +123,6 @@ pub(super) async fn load<S: CoordinatorShard>(
             }
             Err(rejected) => return Err(rejected.into()),
         };
-        tries = FailedReadCount::default();
         let partition = Arc::clone(partition);
         let replayed = tokio::task::spawn_blocking(move || {
             let mut loaded = loaded;
@@ -147,41 +138,6 @@ pub(super) async fn load<S: CoordinatorShard>(
     loaded.shard.replayed_until(loaded.end);
     loaded.shard.loaded(clock.now());
     Ok(loaded)
-}
-
-/// The number of consecutive failed reads at one offset while a coordinator loads its partition. The offset is skipped
-/// after a fixed number of attempts, which guarantees that loading terminates.
-#[derive(Debug, Default)]
-struct FailedReadCount(u32);
-
-impl FailedReadCount {
-    /// Returns the offset from which to search for an intact batch after a read at `from` failed.
-    fn requested(&self, from: Offset) -> Offset {
-        if self.0 < MAX_READ_ATTEMPTS {
-            from
-        } else {
-            from.next()
-        }
-    }
-
-    /// Records that the search for an intact batch, after a failed read at `from`, found one at `next`. The count is
-    /// reset if the search advanced, and incremented otherwise.
-    fn found(&mut self, from: Offset, next: Offset) {
-        // The offset after a skipped one may belong to the same batch.
-        if next > self.requested(from) {
-            self.0 = 0;
-        } else {
-            self.0 = self.0.saturating_add(1);
-        }
-    }
-}
-
-async fn offset_after_corruption(partition: &Partition, from: Offset) -> Result<Offset, LoadError> {
-    match partition.offset_after_corruption(from).await {
-        Ok(next) => Ok(next),
-        Err(PartitionReadError::Role(_)) => Err(LoadError::Lost),
-        Err(rejected) => Err(rejected.into()),
-    }
 }
 
 fn uncommitted_error(partition: &Partition) -> LoadError {

@@ -36,6 +36,7 @@ mod partition_verification;
 mod replication_rates;
 mod resolve;
 mod schema_settings;
+mod scrub;
 mod share_settings;
 mod streams_settings;
 mod tier_settings;
@@ -74,6 +75,7 @@ pub use resolve::{ConfigSource, NodeDefaults, node_setting};
 pub use schema_settings::{
     SCHEMA_REGISTRY_KEY, SCHEMA_VALIDATION_KEYS, SCHEMAS_TOPIC, SubjectNameStrategy, is_registry_topic,
 };
+pub use scrub::ScrubSettings;
 pub use share_settings::{ShareBrokerSettings, ShareGroupSettings, ShareOffsetReset, accepts_dead_letters};
 pub use streams_settings::{StreamsBrokerSettings, StreamsGroupSettings};
 pub use tier_settings::{

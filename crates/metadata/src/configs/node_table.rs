@@ -1293,6 +1293,20 @@ pub static NODE_CONFIGS: &[ConfigDef] = &[
         "The path of a JAAS file with `KafkaServer` sections. By default, the file that \
          `-Djava.security.auth.login.config` names in `KAFKA_OPTS` is read. `sasl.jaas.config` takes precedence.",
     ),
+    live(
+        "ottla.scrub.bytes.per.second",
+        ConfigType::Long,
+        "4194304",
+        ValidValues::AtLeast(0),
+        "The rate at which a broker reads its replicas in the background to find damage. 0 disables the scrubber.",
+    ),
+    live(
+        "ottla.scrub.interval.ms",
+        ConfigType::Long,
+        "30000",
+        ValidValues::AtLeast(100),
+        "The minimum time between the starts of two passes of the scrubber over a broker's replicas.",
+    ),
     fixed(
         "ottla.single.broker",
         ConfigType::Boolean,

@@ -15,7 +15,7 @@ use tokio::time::MissedTickBehavior;
 use tokio_util::sync::CancellationToken;
 
 use super::{HostedReplica, ReplicaManager};
-use crate::{metric_names, partition::ReplicaCounts, sweep::TICK};
+use crate::{metric_names, partition::ReplicaCounts, shared::SharedReplicaContext, sweep::TICK};
 
 /// The number of maintenance ticks between two saves of the high watermarks to disk.
 const TICKS_PER_SAVE: u32 = 10;
@@ -106,6 +106,13 @@ impl ReplicaManager {
         metrics::gauge!(metric_names::UNDER_MIN_ISR).set(counts.under_min_isr as f64);
         metrics::gauge!(metric_names::AT_MIN_ISR).set(counts.at_min_isr as f64);
         metrics::gauge!(metric_names::OFFLINE_REPLICAS).set(counts.offline as f64);
+        metrics::gauge!(metric_names::DAMAGED_RANGES).set(counts.damaged_ranges as f64);
+        metrics::gauge!(metric_names::UNREPAIRABLE_RANGES).set(counts.unrepairable_ranges as f64);
+        let scrub_age_ms = match self.scrub_status().last_pass_ms {
+            Some(ended_ms) => SharedReplicaContext::wall_clock_ms().abs_diff(ended_ms),
+            None => self.shared.now().0,
+        };
+        metrics::gauge!(metric_names::SCRUB_AGE).set(Duration::from_millis(scrub_age_ms).as_secs_f64());
     }
 
     /// Returns the high watermarks that have changed since they were last saved.

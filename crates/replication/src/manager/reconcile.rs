@@ -15,7 +15,7 @@ use futures::StreamExt as _;
 use metadata::{
     ClusterImage, ConfigResource, PartitionRegistration, Topic,
     configs::{
-        CleanerSettings, ReplicationThrottleRates, ThrottleSide, TopicSettings, disk_reserve,
+        CleanerSettings, ReplicationThrottleRates, ScrubSettings, ThrottleSide, TopicSettings, disk_reserve,
         follower_cache_bytes, followers_skip_tiered_records, is_throttled, journal_bytes,
         min_insync_replicas, move_bytes_per_second, remote_fetch_wait_ms,
     },
@@ -130,6 +130,9 @@ impl ReplicaManager {
         }
         self.remove_obsolete_strays(&newer).await;
         self.reconcile_replicas(&wanted, &newer, my_epoch, lease).await;
+        self.shared
+            .scrub
+            .configure(ScrubSettings::resolve(&newer, &self.node_defaults));
     }
 
     /// Calls [`ReplicaManager::reconcile_replica`] for each partition, and resolves each topic's configuration only once.

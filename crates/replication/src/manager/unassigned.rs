@@ -115,13 +115,21 @@ impl ReplicaManager {
         let (log, reset) = (logs.get(tp), image.log_resets.get(&tp).copied());
         // A log that did not open has an unknown epoch, so it may predate a recovery.
         let was_assigned = was_assigned && (log.is_some() || reset.is_none());
+        let is_empty = log
+            .as_ref()
+            .is_some_and(|log| log.log_start_offset() == log.log_end_offset());
         let copy = LocalReplicaCopy {
             partition: tp,
             was_assigned,
             last_epoch: log.and_then(|log| log.latest_epoch()),
         };
         let superseded = is_superseded(reset, copy.last_epoch);
-        let decision = decide_copy(image, self.shared.broker, copy);
+        let decision = match decide_copy(image, self.shared.broker, copy) {
+            ReplicaRemovalDecision::ReplicatedElsewhere if self.verifies_reassignments() && !is_empty => {
+                ReplicaRemovalDecision::KeepAsStray
+            }
+            decision => decision,
+        };
         let is_reassigned = was_assigned && image.partition(tp).is_some();
         let released = self.shared.run_for_metadata(move || {
             if let Some(hints) = hints
@@ -135,7 +143,7 @@ impl ReplicaManager {
             } else if superseded {
                 keep_superseded(&logs, tp)
             } else if is_reassigned {
-                tracing::info!(%tp, "the replica was reassigned; it is kept until the other replicas are in sync");
+                tracing::info!(%tp, "the replica was reassigned; it is kept until the other replicas are in sync and verified");
                 logs.mark_reassigned(tp)
             } else {
                 tracing::warn!(%tp, "the metadata does not assign this replica to the broker; keeping it on disk \
@@ -182,6 +190,10 @@ impl ReplicaManager {
                 ReplicaRemovalDecision::ReplicatedElsewhere => moved.push(log.name),
                 ReplicaRemovalDecision::Assigned | ReplicaRemovalDecision::KeepAsStray => {}
             }
+        }
+        if self.verifies_reassignments() {
+            moved.sort_unstable();
+            self.reassigned.send_replace(std::mem::take(&mut moved));
         }
         if deleted_topics.is_empty() && moved.is_empty() {
             return;

@@ -79,7 +79,7 @@ impl Partition {
         if target > log.log_start_offset()
             && let Err(error) = log.advance_log_start(target)
         {
-            return Err(self.map_read_error(target, &error, true));
+            return Err(self.map_read_error(target, &error));
         }
         Ok(log.log_start_offset())
     }

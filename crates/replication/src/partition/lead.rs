@@ -78,6 +78,11 @@ impl Partition {
             verdict = Err(FollowerFetchError::RetentionPending);
         }
         match verdict {
+            Ok(FollowerFetchDecision::Diverged { end_offset, .. })
+                if self.may_repair_from(from, end_offset.max(position.log_start)..position.log_end) =>
+            {
+                Err(FollowerFetchError::RepairPending)
+            }
             // The records were evicted after the check above.
             Err(FollowerFetchError::OutOfRange { .. })
                 if self.follower_skips_to_tiered_end(position.log_end) =>
@@ -130,6 +135,12 @@ impl Partition {
                 ..nothing
             });
         }
+        // A read passes over a skipped range, but the follower must store it. On this error it calls `describe_gap`.
+        let upper = match self.next_damaged_range(from) {
+            Some(damaged) if damaged.start <= from => return Err(ErrorCode::CorruptMessage),
+            Some(damaged) => upper.min(damaged.start),
+            None => upper,
+        };
         let read = ReadRequest {
             from,
             upper,
@@ -144,7 +155,7 @@ impl Partition {
             {
                 Err(ErrorCode::OffsetMovedToTieredStorage)
             }
-            Ok(Ok(Err(error))) => Err(self.map_read_error(from, &error, false).code()),
+            Ok(Ok(Err(error))) => Err(self.map_read_error(from, &error).code()),
             Ok(Ok(Ok(outcome))) => Ok(BatchesForFollower {
                 base: outcome.first.unwrap_or(from),
                 next: outcome.next_offset,

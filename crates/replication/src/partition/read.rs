@@ -12,7 +12,7 @@ use super::{
     Partition,
     read_guard::{LogTruncated, TruncationGuard},
 };
-use crate::{PartitionReadError, RoleError};
+use crate::{PartitionReadError, RepairState, RoleError};
 
 /// A consumer's isolation level.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -102,8 +102,6 @@ struct ValidatedRead {
     read: ReadRequest,
     isolation: FetchIsolation,
     read_guard: TruncationGuard,
-    /// Whether this is the partition's only replica.
-    sole: bool,
     /// The partition's pointer, if the records are only in tiered storage.
     remote: Option<TierPointer>,
 }
@@ -128,6 +126,16 @@ impl Partition {
     /// Reads records on a disk thread. If there are no records yet, it returns an empty result without disk I/O. Use
     /// [`Partition::subscribe_high_watermark`] to learn when to retry.
     pub async fn read(&self, request: ClientReadRequest) -> Result<FetchedRecords, PartitionReadError> {
+        match self.read_once(request).await {
+            Err(PartitionReadError::Repairing) => {
+                self.wait_for_repair(request.from).await;
+                self.read_once(request).await
+            }
+            outcome => outcome,
+        }
+    }
+
+    async fn read_once(&self, request: ClientReadRequest) -> Result<FetchedRecords, PartitionReadError> {
         let (mut found, allowed) = self.allow(request)?;
         if let Some(allowed) = allowed {
             let ReadCommittedResult { read, aborted } = match &allowed.remote {
@@ -156,6 +164,20 @@ impl Partition {
 
     /// Like [`Partition::fetch`], and also tells whether the records are being downloaded from tiered storage.
     pub async fn try_fetch(
+        &self,
+        request: ClientReadRequest,
+        transfer: TransferMode,
+    ) -> Result<FetchAttempt, PartitionReadError> {
+        match self.fetch_once(request, transfer).await {
+            Err(PartitionReadError::Repairing) => {
+                self.wait_for_repair(request.from).await;
+                self.fetch_once(request, transfer).await
+            }
+            outcome => outcome,
+        }
+    }
+
+    async fn fetch_once(
         &self,
         request: ClientReadRequest,
         transfer: TransferMode,
@@ -243,10 +265,6 @@ impl Partition {
             log_start_offset: view.start,
             diverging_epoch: requested.and_then(|requested| self.diverges(requested, request.from)),
         };
-        let sole = core
-            .state
-            .leader()
-            .is_ok_and(|leader| leader.replicas().len() == 1);
         let upper = match request.isolation {
             FetchIsolation::ReadUncommitted => committed,
             FetchIsolation::ReadCommitted => stable,
@@ -262,7 +280,6 @@ impl Partition {
             },
             isolation: request.isolation,
             read_guard,
-            sole,
             remote,
         };
         Ok((found, (has_records && wants_records).then_some(allowed)))
@@ -288,7 +305,6 @@ impl Partition {
             read,
             isolation,
             read_guard,
-            sole,
             ..
         } = allowed;
         let reading = self.read_guarded(read_guard, move |log| match isolation {
@@ -299,7 +315,7 @@ impl Partition {
             }),
         });
         let outcome = reading.await.map_err(|_busy| PartitionReadError::Busy)??;
-        outcome.map_err(|error| self.map_read_error(read.from, &error, sole))
+        outcome.map_err(|error| self.map_read_error(read.from, &error))
     }
 
     /// Returns the in-sync followers that can serve a consumer at offset `from`, each with its durable offset. The list
@@ -317,26 +333,6 @@ impl Partition {
             .collect()
     }
 
-    /// Returns the offset at which to resume after a read at `from` hit corrupt data or returned nothing. That is the
-    /// next intact batch or the log end offset, as found by [`Log::offset_after_corruption`]. Only a leader that is the
-    /// partition's sole replica may skip data. Otherwise another replica can repair the damage.
-    pub async fn offset_after_corruption(&self, from: Offset) -> Result<Offset, PartitionReadError> {
-        let read_guard = {
-            let core = self.core.lock();
-            if core.state.leader()?.replicas().len() != 1 {
-                return Err(PartitionReadError::Corrupt);
-            }
-            self.read_guard()
-        };
-        match self
-            .read_guarded(read_guard, move |log| log.offset_after_corruption(from))
-            .await
-        {
-            Err(_busy) => Err(PartitionReadError::Busy),
-            Ok(found) => found?.map_err(|error| self.map_read_error(from, &error, true)),
-        }
-    }
-
     /// Returns the point at which this log diverges from a client's history, which ends at offset `from` with leader
     /// epoch `requested`. Call it under the partition's state lock, so that the result matches the role that was
     /// checked.
@@ -345,14 +341,8 @@ impl Partition {
         (epoch < requested || end_offset < from).then_some(EpochEndOffset { epoch, end_offset })
     }
 
-    /// Maps a storage error to a read error. Corruption takes the replica offline if another replica can rebuild it. A
-    /// sole replica stays online to serve its intact records.
-    pub(super) fn map_read_error(
-        &self,
-        from: Offset,
-        error: &StorageError,
-        sole: bool,
-    ) -> PartitionReadError {
+    /// Maps a storage error to a read error, and starts the repair of a damaged range.
+    pub(crate) fn map_read_error(&self, from: Offset, error: &StorageError) -> PartitionReadError {
         match error {
             // The records were evicted during the read. A consumer must retry, and not reset its offset.
             StorageError::OffsetOutOfRange { log_start, .. }
@@ -370,12 +360,12 @@ impl Partition {
                 log_start: *log_start,
                 end: *log_end,
             },
-            StorageError::Corrupt { .. } => {
-                tracing::error!(topic = %self.topic, partition = %self.tp.partition, %error, "the log is corrupt");
-                if !sole {
-                    self.storage_failed();
+            &StorageError::Damaged { start, end, .. } => {
+                self.repair_if_damaged();
+                match self.repair_state(start..end) {
+                    RepairState::NoIntactCopy => PartitionReadError::Corrupt { end },
+                    _ => PartitionReadError::Repairing,
                 }
-                PartitionReadError::Corrupt
             }
             other => {
                 tracing::error!(topic = %self.topic, partition = %self.tp.partition, error = %other, "read failed");
@@ -466,7 +456,7 @@ impl Partition {
             Err(_busy) => Err(PartitionReadError::Busy),
             Ok(found) => match found? {
                 Ok(found) => Ok(found.filter(|found| found.offset < end)),
-                Err(error) => Err(self.map_read_error(end, &error, true)),
+                Err(error) => Err(self.map_read_error(end, &error)),
             },
         }
     }

@@ -14,7 +14,7 @@ use crate::disk::DiskQueueFull;
 /// Detects whether a log was truncated after a read was validated. It holds the log and its generation (truncation
 /// counter) at that time.
 #[derive(Debug)]
-pub(super) struct TruncationGuard {
+pub(crate) struct TruncationGuard {
     log: Arc<Log>,
     generation: u64,
 }
@@ -30,19 +30,19 @@ impl TruncationGuard {
 
 /// The log was truncated after a read was validated. Only followers truncate, so the replica's role has changed too.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct LogTruncated;
+pub(crate) struct LogTruncated;
 
 impl Partition {
     /// Returns a guard that detects a truncation during a read. Take it under the partition's state lock, together with
     /// the offsets that validate the read. The records below those offsets stay the same until the log is truncated.
-    pub(super) fn read_guard(&self) -> TruncationGuard {
+    pub(crate) fn read_guard(&self) -> TruncationGuard {
         let log = self.log.load_full();
         let generation = log.generation();
         TruncationGuard { log, generation }
     }
 
     /// Runs a read on a disk thread. The result is discarded if the log was truncated after the guard was taken.
-    pub(super) async fn read_guarded<T: Send + 'static>(
+    pub(crate) async fn read_guarded<T: Send + 'static>(
         &self,
         read_guard: TruncationGuard,
         read: impl FnOnce(&Log) -> T + Send + 'static,

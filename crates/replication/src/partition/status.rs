@@ -3,7 +3,7 @@
 use protocol::{BrokerId, LeaderEpoch, Offset, TopicName, TopicPartition};
 
 use super::{Partition, PartitionMutableState};
-use crate::Role;
+use crate::{RepairState, Role};
 
 /// A consistent snapshot of a replica's offsets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -68,6 +68,8 @@ pub(crate) struct ReplicaCounts {
     pub(crate) under_min_isr: usize,
     pub(crate) at_min_isr: usize,
     pub(crate) offline: usize,
+    pub(crate) damaged_ranges: usize,
+    pub(crate) unrepairable_ranges: usize,
 }
 
 impl PartitionMutableState {
@@ -86,9 +88,13 @@ impl PartitionMutableState {
 }
 
 impl Partition {
-    /// Adds the replica to `counts`. Unlike [`Partition::status`] it does not look at the log, and allocates nothing.
+    /// Adds the replica to `counts`. Unlike [`Partition::status`] it allocates nothing for an intact replica.
     pub(crate) fn count_in(&self, counts: &mut ReplicaCounts) {
         self.core.lock().count_in(counts);
+        for damage in self.integrity().damaged {
+            counts.damaged_ranges += usize::from(damage.state != RepairState::Skipped);
+            counts.unrepairable_ranges += usize::from(damage.state == RepairState::NoIntactCopy);
+        }
     }
 
     /// Returns the high watermark to save to disk for use after a restart, if it has changed since the last call.

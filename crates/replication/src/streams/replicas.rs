@@ -162,6 +162,7 @@ impl FollowerPartitions for ReplicaManager {
                     replica.restart_at(work.leader_epoch, log_start).await
                 }
                 FollowerTruncation::LeaveElr => replica.leave_elr(work.leader_epoch).await,
+                FollowerTruncation::StepOverDamage => replica.step_over_damage(work.leader_epoch).await,
                 FollowerTruncation::SkipTiered => replica.skip_tiered(work.leader_epoch).await,
             };
             if let Err(error) = &outcome {

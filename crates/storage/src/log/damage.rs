@@ -29,13 +29,6 @@ impl Log {
             .ranges(self.log_start_offset()..self.log_end_offset())
     }
 
-    /// The end of the damaged range that holds `from`, or `from` if there is none.
-    pub fn offset_after_corruption(&self, from: Offset) -> Result<Offset, StorageError> {
-        self.check_failure()?;
-        let entry = self.files.damage.first_in(from..from.next());
-        Ok(entry.map_or(from, |entry| entry.offsets.end))
-    }
-
     /// Limits a read to the offsets before the next damaged range. Fails if it starts in one. Not blocking.
     pub(super) fn stop_at_damage(&self, mut request: ReadRequest) -> Result<ReadRequest, StorageError> {
         match self.files.damage.first_in(request.from..request.upper) {

@@ -43,6 +43,20 @@ impl Log {
     /// batches that another replica has there. Offsets that they lack count as compacted. Batches from `end` on are
     /// ignored.
     pub fn repair(&self, start: Offset, end: Offset, batches: Bytes) -> Result<(), StorageError> {
+        self.replace_damaged(start..end, &batches, false)
+    }
+
+    /// Like [`Log::skip_damaged`], with the batches that took the range's place when another replica skipped it.
+    pub fn copy_skipped(&self, start: Offset, end: Offset, batches: &[u8]) -> Result<(), StorageError> {
+        self.replace_damaged(start..end, batches, true)
+    }
+
+    fn replace_damaged(
+        &self,
+        Range { start, end }: Range<Offset>,
+        batches: &[u8],
+        is_skip: bool,
+    ) -> Result<(), StorageError> {
         let structure = self.structure.lock();
         self.check_open()?;
         if Self::is_replaced(&self.segment_at(start).0)? {
@@ -63,7 +77,7 @@ impl Log {
         let mut offsets = start..end;
         if start <= self.log_start_offset() {
             // The log may start inside a batch, and nobody needs the batches before that one.
-            let first = BatchHeader::parse(&batches)
+            let first = BatchHeader::parse(batches)
                 .ok()
                 .filter(|first| first.last_offset() >= start);
             let is_missing = self.segment_at(start).0.size() == 0;
@@ -72,13 +86,18 @@ impl Log {
                 .map_or(start, |first| first.base_offset);
             offsets.start = entry.offsets.start.min(first.max(Offset::ZERO));
         }
-        let replacement = self.validate(&entry, offsets, &batches)?;
+        let replacement = self.validate(&entry, offsets, batches)?;
+        if is_skip {
+            self.segment_at(start)
+                .0
+                .keep_damaged_bytes(entry.offsets.start, entry.bytes.clone())?;
+        }
         if entry.is_skipped {
             entry = self.unskip(&entry, &replacement.offsets)?;
         } else if replacement.offsets.start < entry.offsets.start {
             entry = self.lower_first_segment(&structure, entry, replacement.offsets.start)?;
         }
-        self.replace_range(&structure, entry, &replacement, false)
+        self.replace_range(&structure, entry, &replacement, is_skip)
             .inspect_err(|error| self.note_error(error))
     }
 

@@ -6,6 +6,10 @@
 //! assigns the replica again, the directory is renamed back. Otherwise [`LogManager::aside`] lists it until
 //! [`LogManager::topic_deleted`] or [`LogManager::remove_stray`] removes it.
 
+mod read;
+
+pub use read::StrayBatches;
+
 use std::{
     fmt, fs,
     os::unix::fs::MetadataExt,
@@ -100,8 +104,10 @@ impl fmt::Display for StrayReason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::UnknownToMetadata => "the metadata did not have the replica on this broker",
-            Self::Reassigned => "the replica was reassigned, and the other replicas are not all in sync yet",
             Self::TopicDeleted => "its topic was deleted",
+            Self::Reassigned => {
+                "the replica was reassigned, and the other replicas are not all in sync and verified yet"
+            }
             Self::Unidentified => "its topic id is unknown",
             Self::NameTaken => "another topic's replica took its name",
             Self::InOtherDirectory => "the metadata did not have the replica in this log directory",

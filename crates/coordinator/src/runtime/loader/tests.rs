@@ -184,24 +184,6 @@ async fn overlapping_multi_record_batches_do_not_block_loading() {
     broker.stop().await;
 }
 
-#[test]
-fn a_batch_that_stays_unreadable_is_skipped() {
-    // The search always finds the batch with these offsets, which looks intact on its own.
-    let batch = 10..1000;
-    let (mut from, mut tries, mut turns) = (Offset(batch.start), FailedReadCount::default(), 0);
-    while from < Offset(batch.end) {
-        let next = tries.requested(from);
-        tries.found(from, next);
-        assert!(next >= from);
-        from = next;
-        turns += 1;
-    }
-    assert_eq!(turns, i64::from(MAX_READ_ATTEMPTS) + batch.end - batch.start);
-    // After that batch, the retry count is reset.
-    tries.found(from, Offset(batch.end + 10));
-    assert_eq!(tries.requested(from), from);
-}
-
 #[tokio::test]
 async fn an_undecodable_record_is_skipped_and_all_others_load() {
     let (broker, partition) = sole_leader(3).await;
@@ -233,9 +215,13 @@ async fn damage_is_not_skipped_if_another_replica_exists() {
     replicate(&one, &two, tp).await;
     let (path, positions) = file_of(&one, &partition);
     overwrite(&path, positions[2] + 70, 0xff);
-    let outcome = load_now(&partition).await.map(|loaded| groups(&loaded));
-    assert!(outcome.is_err(), "{outcome:?}");
-    assert!(partition.leading().is_err(), "the replica is given up");
+    let is_waiting =
+        |damage: &replication::ReplicaDamage| matches!(damage.state, replication::RepairState::Waiting(_));
+    tokio::select! {
+        _ = load_now(&partition) => panic!("the load did not wait for the other replica"),
+        () = eventually("a failed repair", || partition.integrity().damaged.iter().any(is_waiting)) => {}
+    }
+    assert!(partition.is_leader());
     for broker in [one, two] {
         broker.stop().await;
     }

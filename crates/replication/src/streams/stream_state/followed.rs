@@ -163,6 +163,11 @@ impl FollowedPartition {
             PartitionUpdateBody::Closed(ErrorCode::OffsetMovedToTieredStorage) => {
                 return Err(ActionAfterPendingAppends::Repair(FollowerTruncation::SkipTiered));
             }
+            PartitionUpdateBody::Closed(ErrorCode::CorruptMessage) => {
+                return Err(ActionAfterPendingAppends::Repair(
+                    FollowerTruncation::StepOverDamage,
+                ));
+            }
             PartitionUpdateBody::Closed(_) => return Err(ActionAfterPendingAppends::Backoff),
             &PartitionUpdateBody::Diverged { epoch, end_offset } => {
                 // A truncation that changed nothing would get the same response forever.

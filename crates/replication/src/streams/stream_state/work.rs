@@ -97,6 +97,8 @@ pub enum FollowerTruncation {
     LeaveElr,
     /// Empty the log and restart it after the records that are in tiered storage, provided that it still ends below them.
     SkipTiered,
+    /// Continue the log after a damaged range that the leader could not repair.
+    StepOverDamage,
 }
 
 /// A request to append batches to a follower's log. Without batches, it only applies the leader's offsets.

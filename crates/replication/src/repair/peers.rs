@@ -1,0 +1,131 @@
+//! The client side of the `Repair` service.
+
+use std::collections::HashMap;
+use std::ops::Range;
+use std::sync::Arc;
+use std::time::Duration;
+
+use metadata::ClusterImage;
+use parking_lot::Mutex;
+use protocol::grpc::v1::repair_client::RepairClient;
+use protocol::grpc::v1::{
+    RepairCopy, RepairGapReply, RepairGapRequest, RepairReadRequest, RepairScrubReply, RepairScrubRequest,
+};
+use protocol::{BrokerId, LeaderEpoch, Offset, TopicPartition};
+use tonic::transport::Channel;
+use tonic::{Code, Response, Status};
+use transport::Dialer;
+
+use crate::streams::{LocalBroker, wire::partition_to_wire};
+
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
+/// The interval and the timeout of the pings that detect an unresponsive broker during a call.
+const KEEP_ALIVE: Duration = Duration::from_secs(3);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// Why a call to another broker failed. The text follows "broker N".
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum PeerError {
+    #[error("is not running")]
+    NotRunning,
+    #[error("runs an older release, which cannot supply single ranges")]
+    OlderRelease,
+    #[error("cannot be used: {0}")]
+    Failed(String),
+}
+
+/// The connections to other brokers. They are separate from the replication streams, which a repair must not delay.
+pub(crate) struct RepairPeers {
+    local: Arc<dyn LocalBroker>,
+    channels: Mutex<HashMap<BrokerId, (String, Channel)>>,
+}
+
+impl RepairPeers {
+    pub(crate) fn new(local: Arc<dyn LocalBroker>) -> Self {
+        Self {
+            local,
+            channels: Mutex::default(),
+        }
+    }
+
+    pub(super) async fn read_range(
+        &self,
+        image: &ClusterImage,
+        broker: BrokerId,
+        tp: TopicPartition,
+        range: &Range<Offset>,
+    ) -> Result<Vec<RepairCopy>, PeerError> {
+        let request = RepairReadRequest {
+            hello: Some(self.local.hello(broker)),
+            partition: Some(partition_to_wire(tp)),
+            start_offset: range.start.get(),
+            end_offset: range.end.get(),
+        };
+        Ok(response(self.client(image, broker)?.read_range(request))
+            .await?
+            .copies)
+    }
+
+    pub(crate) async fn describe_gap(
+        &self,
+        image: &ClusterImage,
+        (leader, epoch): (BrokerId, LeaderEpoch),
+        tp: TopicPartition,
+        start: Offset,
+    ) -> Result<RepairGapReply, PeerError> {
+        let request = RepairGapRequest {
+            hello: Some(self.local.hello(leader)),
+            partition: Some(partition_to_wire(tp)),
+            leader_epoch: epoch.get(),
+            start_offset: start.get(),
+        };
+        response(self.client(image, leader)?.describe_gap(request)).await
+    }
+
+    pub(crate) async fn scrub(
+        &self,
+        image: &ClusterImage,
+        broker: BrokerId,
+        tp: TopicPartition,
+        start: Offset,
+        end: Option<Offset>,
+    ) -> Result<RepairScrubReply, PeerError> {
+        let request = RepairScrubRequest {
+            hello: Some(self.local.hello(broker)),
+            partition: Some(partition_to_wire(tp)),
+            start_offset: start.get(),
+            end_offset: end.map(Offset::get),
+        };
+        response(self.client(image, broker)?.scrub(request)).await
+    }
+
+    fn client(&self, image: &ClusterImage, broker: BrokerId) -> Result<RepairClient<Channel>, PeerError> {
+        let registration = image.brokers.get(&broker).filter(|known| !known.fenced);
+        let address = &registration.ok_or(PeerError::NotRunning)?.internal_address;
+        let mut channels = self.channels.lock();
+        let channel = match channels.get(&broker) {
+            Some((known, channel)) if known == address => channel.clone(),
+            _ => {
+                let endpoint = Dialer::endpoint(address)
+                    .map_err(|error| PeerError::Failed(format!("invalid address {address:?}: {error}")))?
+                    .connect_timeout(CONNECT_TIMEOUT)
+                    .http2_keep_alive_interval(KEEP_ALIVE)
+                    .keep_alive_timeout(KEEP_ALIVE);
+                let channel = self.local.dialer().connect_lazy(&endpoint);
+                channels.insert(broker, (address.clone(), channel.clone()));
+                channel
+            }
+        };
+        // One batch may be as large as `max.message.bytes` ever was.
+        Ok(RepairClient::new(channel).max_decoding_message_size(i32::MAX as usize))
+    }
+}
+
+async fn response<T>(call: impl Future<Output = Result<Response<T>, Status>>) -> Result<T, PeerError> {
+    match tokio::time::timeout(REQUEST_TIMEOUT, call).await {
+        Ok(Ok(response)) => Ok(response.into_inner()),
+        Ok(Err(status)) if status.code() == Code::Unimplemented => Err(PeerError::OlderRelease),
+        Ok(Err(status)) => Err(PeerError::Failed(status.message().to_owned())),
+        Err(_) => Err(PeerError::Failed("the request timed out".to_owned())),
+    }
+}

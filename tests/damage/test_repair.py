@@ -1,0 +1,163 @@
+"""Damaged ranges are repaired in place from any intact copy, and cost only their own records if there is none."""
+
+import shutil
+import unittest
+
+from confluent_kafka import Consumer, TopicPartition
+from fixture import TIMEOUT, Cluster, decode, flip_bit, wait_for
+
+CORRUPT_MESSAGE = 2
+KAFKA_STORAGE_ERROR = 56
+
+
+def damage(cluster, broker, topic, text):
+    """Flips a bit in the first stored occurrence of the text."""
+    segment = next(path for path in cluster.segments(broker, topic) if text in path.read_bytes())
+    flip_bit(segment, segment.read_bytes().index(text))
+
+
+def metric(cluster, broker, name):
+    lines = (cluster.http_get(broker, "/metrics") or "").splitlines()
+    return sum(float(line.split()[-1]) for line in lines if line.startswith(name))
+
+
+class RepairTest(unittest.TestCase):
+    """The scrubber is off, so that each test decides who finds the damage."""
+
+    @classmethod
+    def setUpClass(cls):
+        cluster = Cluster(settings={"ottla.scrub.bytes.per.second": 0, "log.cleaner.backoff.ms": 200})
+        cluster.settings["ottla.tier.url"] = cluster.root / "tier"
+        (cluster.root / "tier").mkdir()
+        cls.cluster = cls.enterClassContext(cluster)
+
+    def create(self, topic, replicas, configs=None):
+        self.topic = topic
+        self.cluster.create(topic, replicas, configs)
+        self.records = self.cluster.fill(topic)
+        self.original = self.cluster.stored_bytes(replicas[0], topic)
+        self.cluster.fetch_errors.clear()
+
+    def damage(self, broker, offset):
+        damage(self.cluster, broker, self.topic, self.records[offset].value)
+
+    def wait_until_intact(self, *brokers):
+        wait_for("identical replicas", lambda: all(self.cluster.stored_bytes(b, self.topic) == self.original for b in brokers))
+
+    def wait_for_error(self, offset, code):
+        wait_for(f"error {code}", lambda: (result := self.cluster.fetch(self.topic, offset)) and result.error_code == code)
+
+    def reassign(self, *replicas):
+        self.cluster.ottla("partitions", "reassign", "--topic", self.topic, "--partition", 0, "--to", ",".join(map(str, replicas)))
+        self.cluster.wait_for_state(self.topic, replicas=list(replicas), isr=sorted(replicas))
+
+    def restart(self, *brokers):
+        self.cluster.start(*brokers)
+        self.cluster.wait_until_ready(*brokers)
+
+    def test_a_consumer_starts_a_repair_of_only_the_damaged_batch(self):
+        self.create("flipped", [1, 2, 3])
+        before = metric(self.cluster, 1, "ottla_replica_repair_bytes_total")
+        self.damage(1, 75)
+        self.assertEqual(self.cluster.read(self.topic), self.records)
+        self.assertNotIn(CORRUPT_MESSAGE, self.cluster.fetch_errors)
+        self.wait_until_intact(1)
+        self.assertEqual(metric(self.cluster, 1, "ottla_replica_repair_bytes_total") - before, len(self.original) / 20)
+        self.assertEqual(self.cluster.state(self.topic).leader, 1)
+
+    def test_a_removed_segment_is_assembled_from_two_damaged_followers(self):
+        self.create("removed", [1, 2, 3])
+        self.damage(2, 65)
+        self.damage(3, 85)
+        self.cluster.segments(1, self.topic)[1].unlink()
+        self.assertEqual(self.cluster.read(self.topic), self.records)
+        self.cluster.ottla("partitions", "verify", self.topic, check=False)
+        self.wait_until_intact(1, 2, 3)
+
+    def test_a_replaced_disk_is_rebuilt_from_two_damaged_replicas(self):
+        self.create("rebuilt", [1, 2, 3])
+        self.damage(1, 25)
+        self.damage(2, 125)
+        self.cluster.stop(3)
+        shutil.rmtree(self.cluster.home(3))
+        self.restart(3)
+        self.wait_until_intact(1, 3)
+        self.cluster.wait_for_state(self.topic, leader=1, isr=[1, 2, 3])
+
+    def test_the_cleaner_of_a_follower_starts_a_repair(self):
+        self.create("cleaned", [1, 2, 3])
+        self.damage(3, 25)
+        self.cluster.ottla("configs", "alter", "--topic", self.topic, "--set", "cleanup.policy=compact")
+        wait_for("the repair", lambda: decode(self.cluster.stored_bytes(3, self.topic))[0] == self.records)
+
+    def test_a_reassignment_keeps_the_last_intact_copy_until_it_has_been_used(self):
+        self.create("shrunk", [1, 2])
+        self.damage(2, 25)
+        self.cluster.segments(2, self.topic)[2].unlink()
+        self.reassign(2)
+        wait_for("the old copy's removal", lambda: all(p.name.endswith("-delete") for p in self.cluster.home(1).glob("shrunk-0*")))
+        self.assertEqual(self.cluster.stored_bytes(2, self.topic), self.original)
+
+    def test_a_range_that_a_new_replica_stepped_over_is_repaired_when_its_copy_returns(self):
+        self.create("returned", [1, 2], {"min.insync.replicas": 1})
+        self.cluster.stop(2)
+        self.damage(1, 25)
+        self.cluster.ottla("partitions", "reassign", "--topic", self.topic, "--partition", 0, "--to", "1,2,3")
+        self.cluster.wait_for_state(self.topic, isr=[1, 3])
+        self.wait_for_error(20, KAFKA_STORAGE_ERROR)
+        self.restart(2)
+        self.wait_until_intact(1, 3)
+        self.assertNotIn(CORRUPT_MESSAGE, self.cluster.fetch_errors)
+
+    def test_without_an_intact_copy_only_the_batch_is_lost_and_can_be_skipped(self):
+        self.create("lost", [1])
+        self.damage(1, 25)
+        self.reassign(2, 1)
+        self.records += self.cluster.produce(self.topic, [(b"key", b"later")])
+        self.wait_for_error(20, CORRUPT_MESSAGE)
+        self.assertEqual(self.cluster.read(self.topic, 30), self.records[30:])
+        self.cluster.ottla("partitions", "skip-damaged", self.topic, "--partition", 0, "--yes")
+        remaining = self.records[:20] + self.records[30:]
+        self.assertEqual(self.cluster.read(self.topic), remaining)
+        self.cluster.elect_preferred(self.topic)
+        self.assertEqual(self.cluster.read(self.topic), remaining)
+        self.reassign(3, 2, 1)
+        self.cluster.elect_preferred(self.topic)
+        self.assertEqual(self.cluster.read(self.topic), remaining)
+
+    def test_a_sole_replica_is_repaired_from_the_object_store(self):
+        self.create("tiered", [1], {"remote.storage.enable": "true"})
+        store, value = self.cluster.root / "tier", self.records[25].value
+        wait_for("the upload", lambda: any(value in p.read_bytes() for p in store.rglob("*") if "#" not in p.name and p.is_file()))
+        self.damage(1, 25)
+        self.cluster.ottla("partitions", "verify", self.topic, check=False)
+        self.wait_until_intact(1)
+
+    def test_a_new_coordinator_repairs_its_log_before_it_serves(self):
+        def consumer():
+            client = Consumer({"bootstrap.servers": self.cluster.bootstrap, "group.id": "billing", "log_level": 0})
+            self.addCleanup(client.close)
+            return client
+
+        self.create("consumed", [1, 2, 3])
+        consumer().commit(offsets=[TopicPartition(self.topic, 0, 42)], asynchronous=False)
+        self.cluster.wait_for_state("__consumer_offsets", isr=[1, 2, 3])
+        state = self.cluster.state("__consumer_offsets")
+        successor = next(broker for broker in state.replicas if broker != state.leader)
+        damage(self.cluster, successor, "__consumer_offsets", b"consumed")
+        self.cluster.stop(state.leader)
+        self.addCleanup(self.restart, state.leader)
+        self.assertEqual(consumer().committed([TopicPartition(self.topic, 0)], TIMEOUT)[0].offset, 42)
+        self.assertEqual(self.cluster.state("__consumer_offsets").leader, successor)
+
+
+class ScrubberTest(unittest.TestCase):
+    def test_three_differently_damaged_replicas_become_identical_without_a_reader(self):
+        with Cluster(settings={"ottla.scrub.interval.ms": 300}) as cluster:
+            cluster.create("orders", [1, 2, 3])
+            records = cluster.fill("orders")
+            original = cluster.stored_bytes(1, "orders")
+            for broker, offset in [(1, 5), (2, 15), (3, 195)]:
+                damage(cluster, broker, "orders", records[offset].value)
+            wait_for("identical replicas", lambda: all(cluster.stored_bytes(b, "orders") == original for b in cluster.brokers))
+            wait_for("the metrics", lambda: all(metric(cluster, b, "ottla_replica_repairs_total") == 1 for b in cluster.brokers))
