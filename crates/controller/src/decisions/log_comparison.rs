@@ -182,7 +182,7 @@ fn compare(view: DecisionContext<'_>, logs: &ReportedLogs, tp: TopicPartition) -
     for &(id, _) in &incomplete {
         change = change.without_lost(id).with_incomplete(id);
     }
-    let Some((leader, elected)) = clean.or(unclean) else {
+    let Some((leader, _)) = clean.or(unclean) else {
         let has_conflict = complete.is_empty() && !all.is_empty();
         return change
             .with_state(|state| state.has_conflict = has_conflict)
