@@ -215,7 +215,7 @@ impl Log {
     }
 
     /// A counter of the truncations and of the changes to the damaged ranges, which both invalidate a compaction.
-    fn rewrite_count(&self) -> u64 {
+    pub(crate) fn rewrite_count(&self) -> u64 {
         self.generation() + self.files.damage.changes()
     }
 

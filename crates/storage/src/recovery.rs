@@ -131,7 +131,10 @@ impl LogRecovery {
                 self.write_snapshot(&segment)?;
             }
             let next_base = segments.get(at + 1).map(|next| next.base());
-            let walk = self.walk(&segment, next_base, &mut latest)?;
+            // An unsynced or empty next segment may be one whose removal the crash has undone.
+            let has_later_batches = segments[at + 1..].iter().any(|later| later.size() > 0);
+            let end = next_base.filter(|&next| self.is_synced(next) && has_later_batches);
+            let walk = self.walk(&segment, next_base, end, &mut latest)?;
             if matches!(walk.end, SegmentScanOutcome::EpochsOutdated) {
                 return Ok(None);
             }
@@ -285,12 +288,12 @@ impl LogRecovery {
         &mut self,
         segment: &Segment,
         next_base: Option<Offset>,
+        end: Option<Offset>,
         latest: &mut Option<LeaderEpoch>,
     ) -> Result<SegmentScan, StorageError> {
         let file = segment.file()?;
         let expected = SegmentExpectations {
-            // An unsynced next segment may be one whose removal the crash has undone.
-            end: next_base.filter(|&next| self.is_synced(next)),
+            end,
             epochs: self.verified_epochs.clone(),
             synced_below: self.synced_below.unwrap_or(Offset::ZERO),
             ..segment.expectations()

@@ -196,7 +196,7 @@ impl<'a> VerifyingScanner<'a> {
         let (expected, found) = (self.next, header.base_offset);
         if found > expected {
             let cause = CorruptionKind::WrongOffset { expected, found };
-            let following = self.scanner.header_at(after)?.map(|next| next.base_offset);
+            let following = self.following(&header, after)?.map(|next| next.base_offset);
             if let Some(following) = following.filter(|&next| expected < next && next < header.next_offset())
             {
                 // Unless this batch fits exactly before the next, either base offset may be the wrong one.
@@ -280,13 +280,23 @@ impl<'a> VerifyingScanner<'a> {
         }
     }
 
+    /// The header at `after`, where this batch ends, unless it is known to be damaged.
+    fn following(&self, header: &BatchHeader, after: u64) -> io::Result<Option<BatchHeader>> {
+        let is_damaged = self
+            .expected
+            .damaged
+            .iter()
+            .any(|range| range.start == header.next_offset());
+        Ok(self.scanner.header_at(after)?.filter(|_| !is_damaged))
+    }
+
     /// The next batch's epoch, if it shows that this batch's is too high. Every later batch would otherwise look damaged.
     fn contradicting_epoch(&self, header: &BatchHeader, after: u64) -> io::Result<Option<LeaderEpoch>> {
         let epoch = Some(header.leader_epoch);
         if epoch == self.latest_epoch || epoch == self.expected.epochs.epoch_at(header.last_offset()) {
             return Ok(None);
         }
-        let following = self.scanner.header_at(after)?.map(|next| next.leader_epoch);
+        let following = self.following(header, after)?.map(|next| next.leader_epoch);
         Ok(following.filter(|_| self.latest_epoch <= following && following < epoch))
     }
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use protocol::{LeaderEpoch, Offset};
-use replication::{ClientReadRequest, FetchIsolation, LeaderLogView, Partition};
+use replication::{LeaderLogView, Partition};
 use storage::format::TransactionIndexEntry;
 use storage::{Log, ProducerState, ReadRequest, SegmentSpan, StorageError};
 use tokio::runtime::Handle;
@@ -121,19 +121,6 @@ impl LeaderLog for ReplicaLog {
         let read = self
             .guarded(&Handle::current(), move |log| log.read(request))
             .await?;
-        if let Err(StorageError::Corrupt { .. }) = &read {
-            // A consumer's read takes a corrupt replica offline if another one can replace it and upload the records.
-            let as_consumer = ClientReadRequest {
-                from: range.start,
-                max_bytes: READ_BYTES,
-                min_one_batch: true,
-                isolation: FetchIsolation::ReadUncommitted,
-                current_leader_epoch: Some(self.began.leader_epoch),
-                last_fetched_epoch: None,
-                from_follower_ok: false,
-            };
-            let _ = self.partition.read(as_consumer).await;
-        }
         read.map(|read| read.bytes).map_err(log_error)
     }
 

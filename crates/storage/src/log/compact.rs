@@ -174,11 +174,14 @@ impl Log {
         Ok(dirtiness.with_removal(removal, expired_below, &self.config()))
     }
 
+    /// Fails if the log has a damaged range. It may hide a marker, a tombstone, or a value that a tombstone must delete.
+    pub(crate) fn check_undamaged(&self) -> Result<(), StorageError> {
+        let entry = self.files.damage.first_in(Offset::ZERO..self.log_end_offset());
+        entry.map_or(Ok(()), |entry| Err(self.damaged(&entry)))
+    }
+
     fn dirtiness_at(&self, generation: u64, stable: Offset, now_ms: i64) -> Result<DirtyStats, StorageError> {
-        // A damaged range may hide a marker, a tombstone, or the value that a tombstone has yet to delete.
-        if let Some(entry) = self.files.damage.first_in(Offset::ZERO..self.log_end_offset()) {
-            return Err(self.damaged(&entry));
-        }
+        self.check_undamaged()?;
         let config = self.config();
         let segments = self.segments.load_full();
         let (active, sealed) = segments.split_last().expect("a log has an active segment");
@@ -236,7 +239,10 @@ impl Log {
                 CompactError::Storage(error) => {
                     let changes = self.files.damage.changes();
                     match self.locate_damage(&self.structure.lock(), &error, changes) {
-                        Ok(true) => CompactError::Interrupted,
+                        Ok(true) => self
+                            .check_undamaged()
+                            .err()
+                            .map_or(CompactError::Interrupted, Into::into),
                         located => located.err().unwrap_or(error).into(),
                     }
                 }

@@ -14,10 +14,9 @@ use crate::test_support::{
     TestLog, batch, lead, read_all, sequenced, small, synced_below, try_lead, try_read,
 };
 
-/// After a power loss, one old segment that retention deleted may reappear, with a gap from there to the log end. A
-/// read in the gap returns nothing, as at the log end, until a record is appended.
+/// A power loss during retention may bring back the oldest segment, but the log start offset was stored before.
 #[test]
-fn a_trailing_gap_is_skipped_once_later_records_exist() {
+fn a_gap_below_the_log_start_offset_is_not_damage() {
     let log = TestLog::new(small());
     for sequence in 0..40 {
         lead(&log, sequenced(1, 0, sequence), 0);
@@ -33,18 +32,20 @@ fn a_trailing_gap_is_skipped_once_later_records_exist() {
         deleted.len() > 1 && *active == Offset(40),
         "{oldest} {deleted:?} {active}"
     );
-    for base in deleted {
-        fs::remove_file(FileKind::Log.path(&dir, *base)).expect("remove");
-    }
+    let path = FileKind::Log.path(&dir, *oldest);
+    let bytes = fs::read(&path).expect("read");
+    log.advance_log_start(*active).expect("delete");
+    fs::write(&path, bytes).expect("write");
     drop(log.log);
     let (log, report) = Log::open(&dir, small(), synced_below(40)).expect("opens");
     assert!(!report.lost);
     assert_eq!(log.log_end_offset(), Offset(40));
-    let within = deleted[1].0;
-    let read = try_read(&log, within, i64::MAX, 1 << 20).expect("read");
-    assert_eq!((read.first, read.next_offset.0), (None, within));
+    assert_eq!(
+        (log.log_start_offset(), log.damaged_ranges()),
+        (Offset(40), vec![])
+    );
     lead(&log, sequenced(1, 0, 40), 0);
-    let read = try_read(&log, within, i64::MAX, 1 << 20).expect("read");
+    let read = try_read(&log, 40, i64::MAX, 1 << 20).expect("read");
     assert_eq!((read.first, read.next_offset.0), (Some(Offset(40)), 41));
 }
 

@@ -17,7 +17,7 @@ use protocol::{
 
 use super::{Log, damage::StructureGuard};
 use crate::damaged_ranges::{DamageEntry, DamagedRange};
-use crate::error::StorageError;
+use crate::error::{CorruptionKind, StorageError};
 use crate::format::{FileKind, MAX_RELATIVE};
 use crate::fs::disk;
 
@@ -318,6 +318,8 @@ impl Log {
         // The invalid bytes belong to the first part of the range that stays damaged.
         let old = match (start == entry.offsets.start, end == entry.offsets.end) {
             (true, true) => entry.bytes.clone(),
+            // The rest of an older copy would look intact.
+            (true, false) if entry.cause == CorruptionKind::OlderCopy.to_string() => entry.bytes.clone(),
             (true, false) => entry.bytes.start..entry.bytes.end.min(entry.bytes.start + len),
             (false, _) => entry.bytes.end..entry.bytes.end,
         };

@@ -129,12 +129,12 @@ impl LogRefAndTruncationCount {
     fn of(log: &Arc<Log>) -> Self {
         Self {
             log: Arc::downgrade(log),
-            generation: log.generation(),
+            generation: log.rewrite_count(),
         }
     }
 
     fn is(&self, log: &Arc<Log>) -> bool {
-        Weak::as_ptr(&self.log) == Arc::as_ptr(log) && self.generation == log.generation()
+        Weak::as_ptr(&self.log) == Arc::as_ptr(log) && self.generation == log.rewrite_count()
     }
 }
 
@@ -300,19 +300,24 @@ impl LogManager {
     fn put_off(
         &self,
         partition: TopicPartition,
-        log: &Log,
+        log: &Arc<Log>,
         subject: LogRefAndTruncationCount,
         error: &CompactError,
     ) {
         let dir = log.dir();
         let mut state = self.cleaners.state.lock();
         match error {
-            // The log was truncated or is closing, or has already reported its own failure or damage.
+            // The log was truncated or is closing, or has already reported its own failure.
             CompactError::Interrupted
-            | CompactError::Storage(
-                StorageError::Closed { .. } | StorageError::Failed { .. } | StorageError::Damaged { .. },
-            ) => {
+            | CompactError::Storage(StorageError::Closed { .. } | StorageError::Failed { .. }) => {
                 tracing::debug!(log = %dir.display(), %error, "compaction was interrupted");
+            }
+            CompactError::Storage(StorageError::Damaged { .. }) => {
+                // Finding the damage has changed the log's count, and so will its repair.
+                let subject = LogRefAndTruncationCount::of(log);
+                if log.check_undamaged().is_err() {
+                    state.uncleanable.insert(partition, (subject, error.to_string()));
+                }
             }
             CompactError::Storage(StorageError::Corrupt { .. })
             | CompactError::Records { .. }

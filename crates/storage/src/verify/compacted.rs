@@ -145,12 +145,16 @@ impl CompactedLayoutChecker {
         }
     }
 
+    /// Whether compaction wrote a segment of this size that ends at `end`.
+    pub(crate) fn describes(&self, end: Offset, size: u64) -> bool {
+        self.blocks
+            .last()
+            .is_some_and(|last| (last.end, last.end_position) == (end, size))
+    }
+
     /// The damage in a segment of `size` bytes from `base` to `end`, once all its batches were added.
     pub(crate) fn damage(&self, (base, end): (Offset, Offset), size: u64) -> Vec<SegmentDamage> {
-        let is_same_file = self
-            .blocks
-            .last()
-            .is_some_and(|last| (last.end, last.end_position) == (end, size));
+        let is_same_file = self.describes(end, size);
         if self.has_more_records && (self.has_other_batches || !is_same_file) {
             let cause = CorruptionKind::OlderCopy;
             return vec![SegmentDamage {

@@ -454,7 +454,10 @@ fn compaction_never_hides_corruption() {
         fs::write(&path, &bytes).expect("write");
         let refused = try_compact(&log, 100, 0, 1 << 20);
         assert!(
-            matches!(refused, Err(CompactError::Interrupted)),
+            matches!(
+                refused,
+                Err(CompactError::Storage(crate::StorageError::Damaged { .. }))
+            ),
             "{at}: {refused:?}"
         );
         assert_eq!(log.damaged_ranges()[0].start.0, at as i64 / 74);

@@ -4,6 +4,8 @@ use protocol::Offset;
 
 use super::StructureGuard;
 use crate::error::StorageError;
+use crate::format::{DAMAGED_EXTENSION, FileKind};
+use crate::fs::disk;
 use crate::log::Log;
 
 impl Log {
@@ -30,6 +32,7 @@ impl Log {
                 || self.files.damage.first_in(offset..end).is_some()
                 || (segment.listed_end().is_some() && !segment.seems_to_end_at(end)?);
             if is_suspect {
+                self.unlist_merged_segments(&structure, offset)?;
                 if !(is_from_kafka && self.close_imported_gap(&structure, offset, orphans)?) {
                     self.inspect(&structure, offset)?;
                     self.restore_boundary(&structure, offset, orphans)?;
@@ -42,6 +45,37 @@ impl Log {
             }
             offset = self.segment_at(offset).1;
         }
+        Ok(())
+    }
+
+    /// Renames the segments that compaction has merged into the one at `base`, if a restored backup has brought them
+    /// back. Their values would outlive their tombstones.
+    fn unlist_merged_segments(
+        &self,
+        _structure: &StructureGuard<'_>,
+        base: Offset,
+    ) -> Result<(), StorageError> {
+        let (segment, mut list) = (self.segment_at(base).0, self.segments.load().to_vec());
+        let is_merged_up_to = |&end: &Offset| {
+            end <= self.active_base_offset() && segment.compacted_layout().describes(end, segment.size())
+        };
+        let Some(end) = segment.stored_end()?.filter(is_merged_up_to) else {
+            return Ok(());
+        };
+        for merged in list.extract_if(.., |other| base < other.base() && other.base() < end) {
+            let path = merged.path(FileKind::Log);
+            tracing::warn!(segment = %path.display(), "compaction has replaced this segment; renaming it to .damaged");
+            merged.close();
+            disk::rename(&path, &path.with_extension(DAMAGED_EXTENSION))?;
+            FileKind::ALL
+                .into_iter()
+                .try_for_each(|kind| disk::remove(&merged.path(kind)))?;
+            self.writer
+                .lock()
+                .unsynced
+                .retain(|other| other.id() != merged.id());
+        }
+        self.segments.store(list.into());
         Ok(())
     }
 

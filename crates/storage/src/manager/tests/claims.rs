@@ -245,7 +245,7 @@ fn the_other_copy_stays_in_place_if_the_named_one_is_damaged() {
     let segment = ground.at("a/orders-0/00000000000000000000.log");
     let mut bytes = fs::read(&segment).expect("read");
     bytes[16] = 9;
-    fs::write(&segment, bytes).expect("damage below the recovery point");
+    fs::write(segment.with_extension("log.swap"), bytes).expect("a compaction that cannot be completed");
     let (ground, report) = ground.restart();
     assert_eq!(report.failed.len(), 1);
     for _ in 0..2 {

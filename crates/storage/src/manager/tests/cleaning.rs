@@ -99,16 +99,19 @@ fn an_uncleanable_log_is_reported_and_blocks_no_other() {
     let bad = dirty_log(&manager, damaged);
     let path = bad.dir().join("00000000000000000000.log");
     let mut bytes = fs::read(&path).expect("read");
+    let intact = bytes.clone();
     bytes[65] ^= 1;
     fs::write(&path, &bytes).expect("write");
     let good = dirty_log(&manager, sound);
     manager.background(|_| Some(committed_below(4))).expect("threads");
     wait_until("the damage is told", || {
         let told = manager.uncleanable();
-        told.len() == 1 && told[0].0 == damaged && told[0].1.contains("CRC")
+        told.len() == 1 && told[0].0 == damaged && told[0].1.contains("damaged")
     });
     wait_until("the other is compacted", || records_in(&good) == 1);
     assert_eq!(fs::read(&path).expect("read"), bytes);
+    bad.repair(Offset(0), Offset(1), intact.into()).expect("repair");
+    wait_until("the repaired log is compacted", || records_in(&bad) == 1);
     manager.close(None);
 }
 

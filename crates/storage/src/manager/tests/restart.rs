@@ -150,7 +150,7 @@ fn only_a_damaged_replica_is_offline_until_it_is_rebuilt() {
     let segment = dir.path().join("orders-1/00000000000000000000.log");
     let mut bytes = fs::read(&segment).expect("read");
     bytes[16] = 9;
-    fs::write(&segment, bytes).expect("damage below the recovery point");
+    fs::write(segment.with_extension("log.swap"), bytes).expect("a compaction that cannot be completed");
 
     let (manager, report) = open(dir.path());
     assert_eq!(report.failed.len(), 1);

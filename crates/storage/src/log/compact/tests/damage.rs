@@ -71,3 +71,19 @@ fn a_batch_that_the_source_has_compacted_away_becomes_a_gap() {
     repair_from(&log, &source);
     assert_eq!(compacted(&log), [0, 4, 7]);
 }
+
+#[test]
+fn a_merged_segment_that_comes_back_is_not_read() {
+    let log = overwritten();
+    for value in ["old", "new"] {
+        put(&log, "d", Some(value));
+        log.roll(0).unwrap();
+    }
+    log.flush().unwrap();
+    let path = FileKind::Log.path(&log.dir(), Offset(8));
+    let merged = fs::read(&path).unwrap();
+    assert_eq!(compacted(&log), [0, 4, 7, 9]);
+    let expected = batches(&log);
+    fs::write(&path, merged).unwrap();
+    assert_eq!(batches(&log.reopen(synced_below(10)).0), expected);
+}
