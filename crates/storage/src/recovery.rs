@@ -19,7 +19,7 @@ use protocol::{
 use crate::damaged_ranges::DamageEntry;
 use crate::error::{CorruptionKind, StorageError};
 use crate::format::epochs::EpochCache;
-use crate::format::{FileKind, MAX_RELATIVE, TransactionIndexEntry};
+use crate::format::{DAMAGED_EXTENSION, FileKind, MAX_RELATIVE, TransactionIndexEntry};
 use crate::fs::disk;
 use crate::index::SegmentIndexes;
 use crate::log::loss;
@@ -409,12 +409,17 @@ impl LogRecovery {
         let cut = segment.size() - valid + later.iter().map(|segment| segment.size()).sum::<u64>();
         tracing::warn!(segment = %path.display(), position = valid, bytes = cut, torn, %damage,
             "truncating the invalid end of the log");
-        if self.is_synced(next) {
+        if !torn && self.notes_losses {
             segment.keep_damaged_bytes(next, valid..segment.size())?;
         }
         self.removed |= !later.is_empty();
         for segment in later.iter().rev() {
             segment.close();
+            if self.notes_losses && segment.size() > 0 {
+                // The recovery point may be out of date, so these batches may have been acknowledged.
+                let path = segment.path(FileKind::Log);
+                disk::rename(&path, &path.with_extension(DAMAGED_EXTENSION))?;
+            }
             for kind in FileKind::ALL {
                 let path = segment.path(kind);
                 disk::remove(&path)?;

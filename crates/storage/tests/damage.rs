@@ -219,6 +219,9 @@ fn corruption_drops_the_later_segments_and_is_reported_as_loss() {
     assert!(report.lost);
     assert_eq!(log.log_end_offset(), Offset(base));
     assert_eq!(segment_files(&log).len(), 2);
+    for (path, bytes) in [(path, bytes)].iter().chain(&files[2..]) {
+        assert_eq!(&fs::read(path.with_extension("damaged")).expect("kept"), bytes);
+    }
     assert_eq!(
         read_all(&log, 0, 1 << 20).last().map(|last| last.1),
         Some(base - 1)
