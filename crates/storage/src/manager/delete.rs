@@ -10,6 +10,10 @@ use super::strays::{StrayReason, note_reason};
 use super::{HostedLog, LogManager, MonotonicClock, OfflineReplica};
 use crate::error::StorageError;
 use crate::format::checkpoint::PartitionName;
+use crate::log::Log;
+
+/// The size below which rebuilding a log's indexes and producer state costs less than storing them.
+const CHEAP_RECOVERY_BYTES: u64 = 1 << 20;
 
 /// Whether a replica that is taken out of service is deleted or kept.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -21,6 +25,23 @@ pub(super) enum ReplicaDisposal {
 }
 
 impl ReplicaDisposal {
+    /// Closes the log. A stray is flushed first, unless the log has failed.
+    fn close(self, log: &Log) -> Result<(), StorageError> {
+        let is_kept = self != Self::Deleted && !log.has_failed();
+        if is_kept
+            && self == Self::Aside(StrayReason::TopicDeleted)
+            && log.size_bytes() < CHEAP_RECOVERY_BYTES
+        {
+            // A clean close takes several syncs, and a deletion may close thousands of logs that are never opened again.
+            if log.recovery_point() < log.log_end_offset() {
+                log.flush()?;
+            }
+            log.leave_or_freeze_journal();
+            return log.close(false);
+        }
+        log.close(is_kept)
+    }
+
     pub(super) fn suffix(self) -> DirectorySuffix {
         match self {
             Self::Deleted => DirectorySuffix::Delete,
@@ -163,8 +184,7 @@ impl LogManager {
         home.detach_renamed(name);
         tracing::info!(%partition, to = %to.display(), "put aside");
         if let ReplicaCopy::Open(hosted) = claim
-            // A stray is flushed on close, unless the log has failed.
-            && let Err(error) = hosted.log.close(disposition != ReplicaDisposal::Deleted && !hosted.log.has_failed())
+            && let Err(error) = disposition.close(&hosted.log)
         {
             tracing::warn!(log = %to.display(), %error, "cannot close a stray or deleted log");
             // A stray may be restored, so it must keep the records that are only in the journal.
