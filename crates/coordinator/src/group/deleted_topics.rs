@@ -27,19 +27,19 @@ pub(super) struct DeletedTopicOffsets {
     purged: BTreeSet<TopicId>,
     /// The existing topics whose restoration this shard has seen.
     restored: BTreeSet<TopicId>,
-    /// The offsets of transactions that were open at the deletion.
-    pending: BTreeMap<ProducerId, Vec<(RetainedOffsetKey, OffsetValue)>>,
-    /// The offsets of those that have committed since.
-    committed: Vec<(RetainedOffsetKey, OffsetValue)>,
+    /// The offsets of transactions that were open at the deletion, each with its outcome once that is known.
+    pending: BTreeMap<RetainedOffsetKey, (OffsetValue, Option<TransactionOutcome>)>,
     is_due: bool,
 }
 
 impl DeletedTopicOffsets {
     pub(super) fn apply(&mut self, key: RetainedOffsetKey, value: Option<OffsetValue>) {
-        match value {
-            Some(value) => self.retained.insert(key, value),
-            None => self.retained.remove(&key),
-        };
+        match (key.transaction_of, value) {
+            (None, Some(value)) => drop(self.retained.insert(key, value)),
+            (None, None) => drop(self.retained.remove(&key)),
+            (Some(_), Some(value)) => drop(self.pending.insert(key, (value, None))),
+            (Some(_), None) => drop(self.pending.remove(&key)),
+        }
     }
 
     /// Topics may have been restored or purged while the partition had no coordinator.
@@ -96,12 +96,12 @@ impl DeletedTopicOffsets {
     }
 
     pub(super) fn transaction_ended(&mut self, producer: ProducerId, end: TransactionOutcome) {
-        if let Some(offsets) = self
+        let own = self
             .pending
-            .remove(&producer)
-            .filter(|_| end == TransactionOutcome::Commit)
-        {
-            self.committed.extend(offsets);
+            .iter_mut()
+            .filter(|(key, _)| key.transaction_of == Some(producer));
+        for (_, (_, outcome)) in own {
+            outcome.get_or_insert(end);
             self.is_due = true;
         }
     }
@@ -116,8 +116,7 @@ impl DeletedTopicOffsets {
     pub(super) fn is_restoring(&self, view: &TopicsView, group: &str) -> bool {
         let is_awaited =
             |key: &RetainedOffsetKey| key.group.as_str() == group && view.topic_by_id(key.topic).is_some();
-        let mut transactional = self.pending.values().flatten().chain(&self.committed);
-        transactional.any(|(key, _)| is_awaited(key)) || self.is_due && self.retained.keys().any(is_awaited)
+        self.pending.keys().any(is_awaited) || self.is_due && self.retained.keys().any(is_awaited)
     }
 }
 
@@ -152,32 +151,38 @@ impl GroupShard {
         let vacated = std::mem::take(&mut self.deleted.vacated);
         let mut changes = Vec::new();
         for (group, entry) in &self.groups {
-            let key = |name: &str, partition| {
+            let key = |name: &str, partition, transaction_of| {
                 vacated.get(name).map(|&topic| RetainedOffsetKey {
                     group: group.clone(),
                     topic,
                     partition,
+                    transaction_of,
                 })
             };
             changes.extend(entry.offsets.iter().filter_map(|(name, partition, value)| {
                 Some(GroupStateChange::RetainedOffset(
-                    key(name, partition)?,
+                    key(name, partition, None)?,
                     Some(value.clone()),
                 ))
             }));
-            for open in entry.offsets.waiting().snapshot() {
-                if let Some(offset) = key(&open.topic, open.partition).zip(open.value) {
-                    self.deleted
-                        .pending
-                        .entry(open.producer)
-                        .or_default()
-                        .push(offset);
-                }
-            }
+            changes.extend(entry.offsets.waiting().snapshot().into_iter().filter_map(|open| {
+                let key = key(&open.topic, open.partition, Some(open.producer))?;
+                Some(GroupStateChange::RetainedOffset(key, Some(open.value?)))
+            }));
             changes.extend(entry.offsets.deletion(group, |name| vacated.contains_key(name)));
         }
-        let committed = self.deleted.committed.drain(..);
-        changes.extend(committed.map(|(key, value)| GroupStateChange::RetainedOffset(key, Some(value))));
+        for (key, (value, outcome)) in &self.deleted.pending {
+            if *outcome == Some(TransactionOutcome::Commit) {
+                let committed = RetainedOffsetKey {
+                    transaction_of: None,
+                    ..key.clone()
+                };
+                changes.push(GroupStateChange::RetainedOffset(committed, Some(value.clone())));
+            }
+            if outcome.is_some() {
+                changes.push(GroupStateChange::RetainedOffset(key.clone(), None));
+            }
+        }
         changes
     }
 

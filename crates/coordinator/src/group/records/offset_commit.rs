@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use protocol::{LeaderEpoch, Offset, PartitionIndex, TopicId};
+use protocol::{LeaderEpoch, Offset, PartitionIndex, ProducerId, TopicId};
 
 use super::{super::ids::GroupId, RecordError};
 use crate::wire::{WireReader, WireWriter};
@@ -44,6 +44,8 @@ pub struct RetainedOffsetKey {
     pub topic: TopicId,
     /// The partition index.
     pub partition: PartitionIndex,
+    /// The producer whose open transaction contains the offset, or `None` for a committed offset.
+    pub transaction_of: Option<ProducerId>,
 }
 
 impl RetainedOffsetKey {
@@ -54,6 +56,7 @@ impl RetainedOffsetKey {
             group: reader.string()?.into(),
             topic: TopicId(reader.uuid()?),
             partition: PartitionIndex(reader.i32()?),
+            transaction_of: Some(reader.i64()?).filter(|&id| id >= 0).map(ProducerId),
         })
     }
 
@@ -61,6 +64,7 @@ impl RetainedOffsetKey {
         writer.string(self.group.as_str());
         writer.uuid(self.topic.0);
         writer.i32(self.partition.0);
+        writer.i64(self.transaction_of.map_or(-1, ProducerId::get));
     }
 }
 

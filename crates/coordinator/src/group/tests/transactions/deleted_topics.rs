@@ -96,7 +96,10 @@ fn a_transaction_that_ends_after_the_deletion_decides_the_restored_offset() {
         let fixture = &mut at_offset_5();
         fixture.commit_as(PRODUCER, commit_in_transaction("g", "t", 9));
         assert_eq!(offset_with(fixture, None, &[1]), None);
+        fixture.fail_over(Markers::Read);
         fixture.mark(PRODUCER, end);
+        fixture.mark(PRODUCER, TransactionOutcome::Commit);
+        fixture.fail_over(Markers::Read);
         assert_eq!(offset_with(fixture, None, &[1]), None);
         assert_eq!(offset_with(fixture, Some(1), &[]), Some(expected));
     }
