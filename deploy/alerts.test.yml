@@ -454,3 +454,22 @@ tests:
       - {series: 'ottla_group_lag_seconds{job="a", instance="b1"}', values: 9000-60x70}
     promql_expr_test:
       - {expr: *firing, eval_time: 30m, exp_samples: []}
+
+  - name: a repair, damage without an intact copy, and a scrubber that has stopped
+    interval: 1m
+    input_series:
+      - *controller
+      - *broker
+      - {series: 'ottla_replica_repairs_total{job="a", instance="b1"}', values: 0x4 1x65}
+      - {series: 'ottla_replica_damaged_ranges{job="a", instance="b1"}', values: 0x29 1x9 0x30}
+      - {series: 'ottla_replica_unrepairable_ranges{job="a", instance="b1"}', values: 0x29 1x9 0x30}
+      - {series: 'ottla_scrub_last_pass_age_seconds{job="a", instance="b1"}', values: 1206600+60x70}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 6m, exp_samples: [{labels: '{alertname="ReplicaDamaged"}', value: 1}]}
+      - {expr: *firing, eval_time: 25m, exp_samples: []}
+      - expr: *firing
+        eval_time: 31m
+        exp_samples:
+          - {labels: '{alertname="RecordsUnreadable"}', value: 1}
+          - {labels: '{alertname="ReplicaDamaged"}', value: 1}
+      - {expr: *firing, eval_time: 55m, exp_samples: [{labels: '{alertname="ScrubberOverdue"}', value: 1}]}

@@ -142,6 +142,28 @@ groups:
           summary: "{{ $value }} partitions are not led by their preferred replica."
           runbook: docs/operations.md#leadersimbalanced
 
+      - alert: RecordsUnreadable
+        expr: ottla_replica_unrepairable_ranges > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $value }} damaged ranges on {{ $labels.instance }} have no intact copy. Consumers stop at them."
+          runbook: docs/operations.md#recordsunreadable
+
+      - alert: ReplicaDamaged
+        # Most repairs end between two scrapes, so the counter is their only trace.
+        expr: ottla_replica_damaged_ranges > 0 or increase(ottla_replica_repairs_total[15m]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has a damaged replica, or has just repaired one."
+          runbook: docs/operations.md#replicadamaged
+
+      - alert: ScrubberOverdue
+        expr: ottla_scrub_last_pass_age_seconds > 14 * 86400
+        labels: {severity: warning}
+        annotations:
+          summary: "The scrubber of {{ $labels.instance }} has not completed a pass for two weeks."
+          runbook: docs/operations.md#scrubberoverdue
+
       - alert: LogNotCleaned
         expr: ottla_log_cleaner_uncleanable_partitions > 0
         labels: {severity: warning}

@@ -1,10 +1,10 @@
 // Written by console/build.mjs: the pages' files, each with its path below the broker's address.
 &[
     ConsoleFile {
-        path: "console/app-WUDA2WTV.js",
+        path: "console/app-DHPHMRWZ.js",
         media_type: "text/javascript; charset=utf-8",
         caching: CachePolicy::Forever,
-        content: include_bytes!("app-WUDA2WTV.js"),
+        content: include_bytes!("app-DHPHMRWZ.js"),
     },
     ConsoleFile {
         path: "console/chunk-INX62LK3.js",

@@ -144,6 +144,7 @@ test("a broker that is down is blamed only for what it causes", () => {
     fencedBrokers: [2, 3],
     blamedBrokers: [2],
     notes: [],
+    integrity: [],
     activeController: 101,
     brokers: 3,
     topics: 1,

@@ -1,4 +1,4 @@
-// Everything without a mouse: a topic is found, made, written to, read and deleted.
+// Everything without a mouse: a topic is found, made, written to, read, deleted and restored.
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { visit } from "./browser.mjs";
@@ -58,6 +58,10 @@ test("a topic's whole life by keys alone", async () => {
     await page.keyboard.press("Enter");
     await heading.getByText("Topics").waitFor();
     await page.getByText("Deleted topic by-keys").waitFor();
+
+    await page.getByRole("row", { name: "by-keys" }).getByRole("button", { name: "Restore…" }).press("Enter");
+    await page.getByRole("dialog").getByRole("button", { name: "Restore", exact: true }).press("Enter");
+    await page.getByRole("link", { name: "by-keys" }).waitFor();
   });
 });
 

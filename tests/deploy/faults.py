@@ -212,6 +212,22 @@ def compacted_segment_damaged(cluster: Cluster) -> None:
     cluster.ottla("configs alter --topic table --set cleanup.policy=compact")
 
 
+@fires("RecordsUnreadable", "ReplicaDamaged")
+def only_copy_damaged(cluster: Cluster) -> None:
+    cluster.ottla("topics create single --partitions 1 --replication-factor 1")
+    leader = cluster.first_partition("single")["leader"]
+    for _ in range(2):
+        _send(leader, _produce_request("single"))
+    with cluster.first_segment(leader, "single").open("r+b") as file:
+        file.seek(65)
+        file.write(b"?")
+
+
+@fires("ScrubberOverdue")
+def scrubber_disabled(cluster: Cluster) -> None:
+    cluster.ottla("configs alter --cluster --set ottla.scrub.bytes.per.second=0")
+
+
 @fires("DataLiesAside")
 def foreign_replica_restored(cluster: Cluster) -> None:
     cluster.stop(3)

@@ -11,13 +11,14 @@ from polling import page, until
 
 RULES = (Path(__file__).resolve().parents[2] / "deploy/alerts.yml").read_text()
 _PORT = 9090
-# Nothing but times: the last two are how long ago a restart may be, and how far a consumer may be behind.
+# Nothing but times: the last three are how long ago a restart or a scrubber pass may be, and how far a consumer may be behind.
 _SHORTER = {
     r"for: \w+": "for: 3s",
     r"\[(5|10)m\]": "[20s]",
     r"\[15m\]": "[1m]",
     "offset 1m": "offset 3s",
     "start_time_seconds < 600": "start_time_seconds < 10",
+    r"age_seconds > 14 \* 86400": "age_seconds > 45",
     "lag_seconds > 300": "lag_seconds > 5",
 }
 

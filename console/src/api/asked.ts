@@ -4,6 +4,7 @@ import { type PollState, usePoll } from "./poll.ts";
 import type {
   DescribeClusterResponse,
   DescribeHealthResponse,
+  ListDeletedTopicsResponse,
   ListGroupsResponse,
   ListTopicsResponse,
   TopicDescription,
@@ -30,6 +31,9 @@ export const useCluster = (): PollState<DescribeClusterResponse> =>
 
 export const useTopics = (): PollState<ListTopicsResponse> =>
   usePoll("topics", (signal) => call("ListTopics", { includeInternal: true, includeFigures: true }, { signal }));
+
+export const useDeletedTopics = (): PollState<ListDeletedTopicsResponse> =>
+  usePoll("topics/deleted", (signal) => call("ListDeletedTopics", {}, { signal }));
 
 export const useGroups = (): PollState<ListGroupsResponse> =>
   usePoll("groups", (signal) => call("ListGroups", {}, { signal }));

@@ -225,6 +225,10 @@ export interface AdminMethods {
   ListTopics: { request: ListTopicsRequest; response: ListTopicsResponse; kind: "single" };
   DescribeTopics: { request: DescribeTopicsRequest; response: DescribeTopicsResponse; kind: "single" };
   AdminDeleteTopics: { request: AdminDeleteTopicsRequest; response: AdminDeleteTopicsResponse; kind: "single" };
+  ListDeletedTopics: { request: ListDeletedTopicsRequest; response: ListDeletedTopicsResponse; kind: "single" };
+  UndeleteTopic: { request: UndeleteTopicRequest; response: UndeleteTopicResponse; kind: "single" };
+  PurgeDeletedTopic: { request: PurgeDeletedTopicRequest; response: PurgeDeletedTopicResponse; kind: "single" };
+  CheckDeletedReplicas: { request: CheckDeletedReplicasRequest; response: CheckDeletedReplicasResponse; kind: "single" };
   AddPartitions: { request: AddPartitionsRequest; response: AddPartitionsResponse; kind: "single" };
   EmptyTopic: { request: EmptyTopicRequest; response: EmptyTopicResponse; kind: "single" };
   DescribeActivity: { request: DescribeActivityRequest; response: DescribeActivityResponse; kind: "single" };
@@ -232,6 +236,8 @@ export interface AdminMethods {
   AdminAlterConfigs: { request: AdminAlterConfigsRequest; response: AdminAlterConfigsResponse; kind: "single" };
   AdminElectLeaders: { request: AdminElectLeadersRequest; response: AdminElectLeadersResponse; kind: "single" };
   AdminRecoverPartitions: { request: AdminRecoverPartitionsRequest; response: AdminRecoverPartitionsResponse; kind: "single" };
+  VerifyReplica: { request: VerifyReplicaRequest; response: VerifyReplicaResponse; kind: "single" };
+  SkipDamagedRecords: { request: SkipDamagedRecordsRequest; response: SkipDamagedRecordsResponse; kind: "single" };
   ListBrokers: { request: ListBrokersRequest; response: ListBrokersResponse; kind: "single" };
   ShutdownBroker: { request: ShutdownBrokerRequest; response: ShutdownBrokerResponse; kind: "single" };
   AdminUnregisterBroker: { request: AdminUnregisterBrokerRequest; response: AdminUnregisterBrokerResponse; kind: "single" };
@@ -305,6 +311,7 @@ export interface DescribeHealthResponse {
   unavailable: string[];
   notes: HealthProblem[];
   blamedBrokers: number[];
+  integrity: BrokerIntegrity[];
 }
 
 export interface HealthProblem {
@@ -564,6 +571,60 @@ export interface AdminDeleteTopicsRequest {
 
 export interface AdminDeleteTopicsResponse {
   topics: AdminTopicResult[];
+  restorableTopicIds: string[];
+  undeletePeriodMs: string;
+}
+
+export type ListDeletedTopicsRequest = Record<string, never>;
+
+export interface ListDeletedTopicsResponse {
+  topics: DeletedTopicSummary[];
+  undeletePeriodMs: string;
+}
+
+export interface DeletedTopicSummary {
+  name: string;
+  topicId: string;
+  partitions: number;
+  deletedMs?: string;
+  nameInUse: boolean;
+}
+
+export interface UndeleteTopicRequest {
+  topicId: string;
+  replace: boolean;
+  acceptDataLoss: boolean;
+}
+
+export interface UndeleteTopicResponse {
+  incompletePartitions: number[];
+}
+
+export interface PurgeDeletedTopicRequest {
+  topicId: string;
+}
+
+export type PurgeDeletedTopicResponse = Record<string, never>;
+
+export interface CheckDeletedReplicasRequest {
+  topicId: string;
+}
+
+export interface CheckDeletedReplicasResponse {
+  brokerId: number;
+  brokerEpoch: string;
+  nextLeaderEpoch: number;
+  replicas: DeletedReplica[];
+  openProducerIds: string[];
+}
+
+export interface DeletedReplica {
+  partition: number;
+  directoryId: string;
+  lastEpoch: number;
+  logEndOffset: string;
+  intact: boolean;
+  wasServing: boolean;
 }
 
 export interface AddPartitionsRequest {
@@ -670,6 +731,62 @@ export interface DescribeBrokerResponse {
   logDirectories: BrokerLogDirectory[];
   aside: AsideReplica[];
   sizes: ReplicaSize[];
+  integrity?: BrokerIntegrity;
+}
+
+export interface BrokerIntegrity {
+  brokerId: number;
+  damaged: DamagedOffsets[];
+  damagedRanges: number;
+  repairs: string;
+  scrubberEnabled: boolean;
+  lastPassAgeMs?: string;
+  replicasScrubbed: number;
+  replicasToScrub: number;
+}
+
+export type DamageState = "DAMAGE_STATE_UNSPECIFIED" | "DAMAGE_STATE_SKIPPED" | "DAMAGE_STATE_REPAIRING" | "DAMAGE_STATE_WAITING" | "DAMAGE_STATE_NO_INTACT_COPY";
+
+export interface DamagedOffsets {
+  topic: string;
+  partition: number;
+  startOffset: string;
+  endOffset: string;
+  cause: string;
+  state: DamageState;
+  waitingFor: string;
+}
+
+export interface VerifyReplicaRequest {
+  brokerId: number;
+  topicId: string;
+  partition: number;
+  startOffset: string;
+  endOffset: string;
+}
+
+export interface VerifyReplicaResponse {
+  nextOffset?: string;
+  bytes: string;
+  digest: string;
+  localStartOffset: string;
+  comparableFrom: string;
+  highWatermark: string;
+  logEndOffset: string;
+  damaged: DamagedOffsets[];
+  repairs: string;
+}
+
+export interface SkipDamagedRecordsRequest {
+  topicId: string;
+  partition: number;
+  startOffset: string;
+  endOffset: string;
+  force: boolean;
+}
+
+export interface SkipDamagedRecordsResponse {
+  skipped: DamagedOffsets[];
 }
 
 export interface ReplicaSize {

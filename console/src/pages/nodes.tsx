@@ -12,6 +12,7 @@ import { State } from "../parts/state.tsx";
 import { type Column, Table } from "../parts/table.tsx";
 import { Text } from "../parts/text.tsx";
 import { Moves } from "./balance.tsx";
+import { Integrity } from "./integrity.tsx";
 import { MirrorLinks } from "./mirror_links.tsx";
 import { TieredTopics } from "./tiered_topics.tsx";
 
@@ -111,6 +112,7 @@ export function Nodes() {
               rows={data.controllers}
               id={(node) => String(node.nodeId)}
             />
+            <Integrity />
           </>
         )}
       </DecodedRecord>

@@ -1,10 +1,10 @@
 import type { ComponentChildren } from "preact";
 import { useState } from "preact/hooks";
-import { useSession, useTopic } from "../api/asked.ts";
+import { useDeletedTopics, useSession, useTopic } from "../api/asked.ts";
 import { call, Failure, rejection } from "../api/client.ts";
 import { refresh } from "../api/poll.ts";
 import type { TopicDescription } from "../api/proto.ts";
-import { counted, ranges } from "../lib/format.ts";
+import { counted, duration, ranges } from "../lib/format.ts";
 import { go, type Query, to } from "../lib/route.ts";
 import { forgetLastSearch } from "../lib/use_search.ts";
 import { Configs } from "../parts/configs.tsx";
@@ -112,6 +112,8 @@ function Gone({ name }: { name: string }) {
 
 function Delete({ topic, partitions, close }: { topic: string; partitions: number | undefined; close: () => void }) {
   const [typed, type] = useState("");
+  const periodMs = Number(useDeletedTopics().data?.undeletePeriodMs ?? 0);
+  const isRestorable = periodMs > 0 && !["__consumer_offsets", "__transaction_state"].includes(topic);
   const run = async (): Promise<void> => {
     const { topics } = await call("AdminDeleteTopics", { names: [topic] }, { timeoutMs: 35_000 });
     const error = rejection(topics[0]?.error);
@@ -124,7 +126,7 @@ function Delete({ topic, partitions, close }: { topic: string; partitions: numbe
   return (
     <Dialog title={`Delete ${topic}`} close={close}>
       <Form
-        does="Delete permanently"
+        does={isRestorable ? "Delete topic" : "Delete permanently"}
         kind="danger"
         waits={typed === topic ? "" : "The name does not match yet"}
         run={run}
@@ -133,6 +135,8 @@ function Delete({ topic, partitions, close }: { topic: string; partitions: numbe
         <p>
           All records {partitions !== undefined && `in ${counted(partitions, "partition")} `}will be deleted from every
           broker.
+          {isRestorable &&
+            ` You can restore the topic on the Topics page within ${duration(periodMs / 1000)}, unless a disk runs low.`}
         </p>
         <Field name={`Type ${topic} to confirm`}>
           <input

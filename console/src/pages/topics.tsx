@@ -12,6 +12,7 @@ import { Command, DecodedRecord, Empty, Missing } from "../parts/notice.tsx";
 import { say } from "../parts/said.tsx";
 import { State, type Tone } from "../parts/state.tsx";
 import { type Column, Table } from "../parts/table.tsx";
+import { DeletedTopics } from "./deleted_topics.tsx";
 
 function Condition({ of }: { of: TopicSummary }) {
   const [tone, faults, words]: [Tone, number, string] =
@@ -139,6 +140,7 @@ export function Topics({ query }: { query: Query }) {
           );
         }}
       </DecodedRecord>
+      <DeletedTopics filter={wanted} />
       {query.new && !isReadOnly && <Create close={() => refine({ new: "" })} />}
     </>
   );

@@ -1,7 +1,9 @@
-//! `ottla partitions`: reassigns replicas, shows reassignment progress, and recovers offline partitions.
+//! `ottla partitions`: reassigns replicas, verifies them, and recovers offline or damaged partitions.
 
+mod damage;
 mod plan;
 mod recover;
+mod verify;
 
 use std::{collections::BTreeSet, path::PathBuf, process::ExitCode, time::Duration};
 
@@ -81,6 +83,15 @@ enum PartitionsCommand {
     /// replica. Shows the possible data loss first.
     #[command(after_help = "Example:\n  ottla partitions recover orders --partition 0")]
     Recover(recover::RecoverPartitionArgs),
+    /// Read every replica from its disk, repair any damage, and compare the replicas. Fails unless all are intact and equal.
+    #[command(after_help = "Example:\n  ottla partitions verify orders")]
+    Verify(verify::VerifyArgs),
+    /// List the damaged ranges that the brokers have found and not repaired.
+    #[command(after_help = "Example:\n  ottla partitions damage")]
+    Damage,
+    /// Accept the loss of records that no replica can read, so that consumers continue after them. Shows the loss first.
+    #[command(after_help = "Example:\n  ottla partitions skip-damaged orders --partition 0")]
+    SkipDamaged(damage::SkipDamagedArgs),
 }
 
 impl PartitionsArgs {
@@ -108,6 +119,9 @@ impl PartitionsArgs {
                 self.target
                     .run(async |client| alter(client, requested_changes, format).await)
             }
+            PartitionsCommand::Verify(command) => self.target.run(|client| command.run(client, format)),
+            PartitionsCommand::Damage => self.target.run(|client| damage::list(client, format)),
+            PartitionsCommand::SkipDamaged(command) => self.target.run(|client| command.run(client, format)),
             PartitionsCommand::Status { topics } => self
                 .target
                 .run(async |client| status(client, topics, format).await),

@@ -4,6 +4,7 @@
 
 mod causes;
 mod comparisons;
+mod damage;
 mod mirrors;
 mod partitions;
 mod placement;
@@ -19,9 +20,9 @@ use futures::future::join_all;
 use metadata::ClusterImage;
 use protocol::BrokerId;
 use protocol::grpc::v1::{
-    BrokerLogDirectory, DescribeBrokerRequest, DescribeHealthResponse, DescribeMirrorLinksRequest,
-    DescribeTieringRequest, DescribeTieringResponse, DiskUse, HealthLevel, HealthProblem,
-    MirrorLinkDescription, TopicFigures,
+    BrokerIntegrity, BrokerLogDirectory, DescribeBrokerRequest, DescribeHealthResponse,
+    DescribeMirrorLinksRequest, DescribeTieringRequest, DescribeTieringResponse, DiskUse, HealthLevel,
+    HealthProblem, MirrorLinkDescription, TopicFigures,
 };
 use security::acl::Operation;
 use tokio::time::{Instant, timeout};
@@ -70,7 +71,8 @@ async fn build_health_report(
             .await
             .map_err(|_| "the broker does not respond".to_owned());
         let described = described.and_then(|known| known.map_err(|status| status.message().to_owned()));
-        (id, described.map(|known| known.log_directories))
+        let integrity = described.as_ref().ok().and_then(|known| known.integrity.clone());
+        ((id, described.map(|known| known.log_directories)), integrity)
     });
     let tiering = async {
         if !service.uses_tiering(grant) {
@@ -91,6 +93,7 @@ async fn build_health_report(
         service.figures(ForwardingPolicy::Cluster),
         super::mirrors::describe(service, DescribeMirrorLinksRequest::default()),
     );
+    let (disks, integrity): (_, Vec<_>) = disks.into_iter().unzip();
     let quorum = quorum.ok();
     let leader = quorum.as_ref().map(|quorum| BrokerId(quorum.leader_id));
     let voters = quorum.iter().flat_map(|quorum| &quorum.voters);
@@ -100,6 +103,7 @@ async fn build_health_report(
         voters: voters.map(|voter| BrokerId(voter.node_id)).collect(),
         configured_voters: service.configured_voters(),
         disks,
+        integrity: integrity.into_iter().flatten().collect(),
         traffic: figures.total(),
         tiering,
         links: links.map(|described| described.links).unwrap_or_default(),
@@ -116,6 +120,7 @@ struct HealthReportInputs<'a> {
     /// How many voters this broker's `controller.quorum.voters` lists.
     configured_voters: usize,
     disks: LogDirsByBroker,
+    integrity: Vec<BrokerIntegrity>,
     traffic: TopicFigures,
     links: Vec<MirrorLinkDescription>,
     tiering: DescribeTieringResponse,
@@ -224,6 +229,7 @@ impl HealthReportInputs<'_> {
         let (mut notes, warnings): (Vec<_>, Vec<_>) = placement
             .chain(partitions::throttled_moves(image, &causes))
             .chain(self.links.iter().filter_map(mirrors::of_link))
+            .chain(damage::problems(&self.integrity))
             .chain(tiering::problems(&self.tiering))
             .chain(mirrors::read_only_topics(image))
             .partition(|found| found.level() == HealthLevel::Ok);
@@ -275,6 +281,7 @@ impl HealthReportInputs<'_> {
             unavailable,
             problems,
             notes,
+            integrity: self.integrity.clone(),
             blamed_brokers: found.blamed.iter().map(|id| id.get()).collect(),
         };
         health.summary = summary(&health);

@@ -38,6 +38,7 @@ pub(super) async fn describe_broker(
             .into_iter()
             .find(|broker| broker.broker_id == id.get()),
         log_directories: directories.iter().map(log_directory).collect(),
+        integrity: Some(service.integrity().map_err(denied)?),
         sizes: sizes(&directories, &request.sizes_of),
         aside: service
             .stray_series()

@@ -19,7 +19,7 @@ use std::{collections::HashSet, sync::Arc, time::Duration};
 
 use metadata::{ClusterImage, ConfigResource};
 use protocol::{
-    BrokerId, ErrorCode, TopicId, TopicName,
+    BrokerId, ErrorCode, PartitionIndex, TopicId, TopicName, TopicPartition,
     grpc::v1::{
         AbortTransactionRequest, AbortTransactionResponse, AddAclsRequest, AddAclsResponse,
         AddControllerRequest, AddControllerResponse, AddPartitionsRequest, AddPartitionsResponse,
@@ -60,7 +60,9 @@ use protocol::{
         RestoreGroupOffsetsRequest, RestoreGroupOffsetsResponse, RestoreTopicRequest, RestoreTopicResponse,
         ResyncMirrorRequest, ResyncMirrorResponse, SetPasswordRequest, SetPasswordResponse,
         SetTopicsReadOnlyRequest, SetTopicsReadOnlyResponse, ShutdownBrokerRequest, ShutdownBrokerResponse,
-        TopicRef, UndeleteTopicRequest, UndeleteTopicResponse, UnregisterBrokerRequest, admin_server::Admin,
+        SkipDamagedRecordsRequest, SkipDamagedRecordsResponse, TopicRef, UndeleteTopicRequest,
+        UndeleteTopicResponse, UnregisterBrokerRequest, VerifyReplicaRequest, VerifyReplicaResponse,
+        admin_server::Admin,
     },
 };
 use security::acl::Operation;
@@ -406,6 +408,32 @@ impl Admin for AdminService {
         let (service, id) = (self.service(&request), topic_id(&request.get_ref().topic_id)?);
         let report = service.check_deleted_replicas(id).await;
         report.map(Response::new).map_err(|error| status(&error))
+    }
+
+    async fn verify_replica(
+        &self,
+        request: Request<VerifyReplicaRequest>,
+    ) -> Result<Response<VerifyReplicaResponse>, Status> {
+        let (service, forwarding) = (self.service(&request), self.reach(&request));
+        let request = request.into_inner();
+        let tp = TopicPartition::new(topic_id(&request.topic_id)?, PartitionIndex(request.partition));
+        service
+            .verify_replica(tp, request, forwarding)
+            .await
+            .map(Response::new)
+    }
+
+    async fn skip_damaged_records(
+        &self,
+        request: Request<SkipDamagedRecordsRequest>,
+    ) -> Result<Response<SkipDamagedRecordsResponse>, Status> {
+        let (service, forwarding) = (self.service(&request), self.reach(&request));
+        let request = request.into_inner();
+        let tp = TopicPartition::new(topic_id(&request.topic_id)?, PartitionIndex(request.partition));
+        service
+            .skip_damaged_records(tp, request, forwarding)
+            .await
+            .map(Response::new)
     }
 
     async fn add_partitions(

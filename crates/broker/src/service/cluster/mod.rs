@@ -3,6 +3,7 @@
 pub(crate) mod changes;
 pub(crate) mod coordinators;
 pub(crate) mod diagnosis;
+mod integrity;
 pub(crate) mod log_directories;
 pub(crate) mod mirrors;
 pub(crate) mod peer;

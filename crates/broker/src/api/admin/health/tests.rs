@@ -64,6 +64,7 @@ fn disk(usable_bytes: u64, offline: &str) -> BrokerLogDirectory {
 
 fn validate(image: &ClusterImage, disks: LogDirsByBroker) -> DescribeHealthResponse {
     let seen = HealthReportInputs {
+        integrity: Vec::new(),
         image,
         controller: Some(BrokerId(1)),
         voters: [101, 102, 103].map(BrokerId).into(),

@@ -32,6 +32,7 @@ pub(super) fn validate(cluster: &CollectedClusterDiagnostics, report: &mut Docto
             "fenced-broker" => report.add(fenced(cluster, problem)),
             "shared-rack" if is_reported_as_stuck(cluster, problem) => {}
             "shared-rack" => report.add(finding(CheckKind::Rack, problem)),
+            "damaged-replica" => report.add(finding(CheckKind::Damage, problem)),
             "voters" => report.add(finding(CheckKind::Quorum, problem)),
             "mirror-link" => report.add(finding(CheckKind::Mirror, problem)),
             "tiered-storage" => report.add(finding(CheckKind::Tier, problem)),
@@ -41,6 +42,7 @@ pub(super) fn validate(cluster: &CollectedClusterDiagnostics, report: &mut Docto
     }
     report.notes.extend(health.notes.iter().map(|note| {
         let check = match note.kind.as_str() {
+            "damaged-replica" => CheckKind::Damage,
             "voters" => CheckKind::Quorum,
             "shared-rack" => CheckKind::Rack,
             "mirror-link" => CheckKind::Mirror,

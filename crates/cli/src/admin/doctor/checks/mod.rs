@@ -7,6 +7,7 @@ mod health;
 mod names;
 mod peers;
 mod resources;
+mod scrubber;
 mod security;
 mod share_groups;
 #[cfg(test)]
@@ -29,6 +30,7 @@ pub(super) fn validate(seen: &CollectedDiagnostics) -> DoctorReport {
             // Runs after the other checks, because it omits problems that they report more precisely.
             health::validate(cluster, &mut report);
             balance::check(cluster, &mut report);
+            scrubber::check(cluster, &mut report);
             share_groups::check(cluster, &mut report);
             for (id, diagnosis) in &cluster.diagnoses {
                 match diagnosis {

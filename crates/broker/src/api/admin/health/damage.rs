@@ -1,0 +1,52 @@
+//! Damaged ranges that are not repaired.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use protocol::grpc::v1::{BrokerIntegrity, DamageState, DamagedOffsets, HealthLevel, HealthProblem};
+
+use super::{argument, list, named, problem};
+
+/// One problem for each partition and state of repair. Skipped ranges are notes.
+pub(super) fn problems(brokers: &[BrokerIntegrity]) -> Vec<HealthProblem> {
+    let mut grouped = BTreeMap::<_, (&DamagedOffsets, BTreeSet<i32>, BTreeSet<(i64, i64)>)>::new();
+    for broker in brokers {
+        for range in &broker.damaged {
+            let group = grouped.entry((&range.topic, range.partition, range.state));
+            let (_, holders, ranges) = group.or_insert_with(|| (range, BTreeSet::new(), BTreeSet::new()));
+            holders.insert(broker.broker_id);
+            ranges.insert((range.start_offset, range.end_offset - 1));
+        }
+    }
+    let problems = grouped.into_values().map(|(first, holders, ranges)| {
+        let DamagedOffsets { topic, partition, cause, waiting_for, .. } = first;
+        let (level, state, advice) = match first.state() {
+            DamageState::NoIntactCopy => (
+                HealthLevel::Critical,
+                "No replica has an intact copy".to_owned(),
+                format!(
+                    "Consumers stop there. To accept the loss, run `ottla partitions skip-damaged --partition {partition} {}`.",
+                    argument(topic)
+                ),
+            ),
+            DamageState::Waiting => (
+                HealthLevel::Warning,
+                format!("The repair is waiting: {waiting_for}"),
+                "Fix that, and the repair continues by itself.".to_owned(),
+            ),
+            DamageState::Repairing | DamageState::Unspecified => (
+                HealthLevel::Warning,
+                "They are being repaired".to_owned(),
+                "Check the disk if damage recurs.".to_owned(),
+            ),
+            DamageState::Skipped => (
+                HealthLevel::Ok,
+                "An operator has skipped them".to_owned(),
+                "Consumers do not get these records. This note ends when retention deletes the range.".to_owned(),
+            ),
+        };
+        let offsets = list(ranges.iter().map(|(first, last)| format!("{first} to {last}")));
+        let sentence = format!("Offsets {offsets} of {topic}-{partition} are damaged on {} ({cause}). {state}.", named("broker", holders));
+        HealthProblem { topic: topic.clone(), partitions: vec![*partition], ..problem(level, "damaged-replica", sentence, advice) }
+    });
+    problems.collect()
+}

@@ -1,0 +1,191 @@
+//! Reports damaged replicas, verifies replicas on demand, and skips ranges that cannot be repaired.
+
+use std::cmp::Reverse;
+use std::sync::Arc;
+use std::time::Duration;
+
+use protocol::grpc::v1::{
+    BrokerIntegrity, DamageState, DamagedOffsets, SkipDamagedRecordsRequest, SkipDamagedRecordsResponse,
+    VerifyReplicaRequest, VerifyReplicaResponse,
+};
+use protocol::{BrokerId, ErrorCode, Offset, TopicPartition};
+use replication::{Partition, RepairState, ReplicaDamage};
+use security::acl::Operation;
+use tonic::Status;
+
+use crate::control_plane::clock::wall_ms;
+use crate::service::{AuthorizationGrant, CallerScopedBrokerService, ForwardingPolicy};
+
+/// The most damaged ranges in one response.
+const MAX_RANGES: usize = 100;
+/// The bytes that one call verifies.
+const VERIFY_BYTES: u64 = 16 << 20;
+/// The timeout of a forwarded call, which may wait for a repair.
+const FORWARD_TIMEOUT: Duration = Duration::from_secs(80);
+
+fn to_wire(replica: &Partition, ReplicaDamage { range, state }: ReplicaDamage) -> DamagedOffsets {
+    let (state, waiting_for) = match state {
+        RepairState::Skipped => (DamageState::Skipped, String::new()),
+        RepairState::Repairing => (DamageState::Repairing, String::new()),
+        RepairState::Waiting(reason) => (DamageState::Waiting, reason),
+        RepairState::NoIntactCopy => (DamageState::NoIntactCopy, String::new()),
+    };
+    DamagedOffsets {
+        topic: replica.topic().to_string(),
+        partition: replica.tp().partition.get(),
+        start_offset: range.start.get(),
+        end_offset: range.end.get(),
+        cause: range.cause,
+        state: state.into(),
+        waiting_for,
+    }
+}
+
+fn most_severe(mut ranges: Vec<DamagedOffsets>) -> Vec<DamagedOffsets> {
+    ranges.sort_by_cached_key(|range| (Reverse(range.state), range.topic.clone(), range.partition));
+    ranges.truncate(MAX_RANGES);
+    ranges
+}
+
+fn denied(code: ErrorCode) -> Status {
+    Status::permission_denied(format!("{code}: not authorized"))
+}
+
+impl CallerScopedBrokerService {
+    /// This broker's damaged ranges, repairs and scrubber.
+    pub(crate) fn integrity(&self) -> Result<BrokerIntegrity, ErrorCode> {
+        let replicas = &self.broker(self.authorize_cluster(Operation::Describe)?).replicas;
+        let (mut damaged, mut repairs) = (Vec::new(), 0);
+        for replica in replicas.partitions() {
+            let integrity = replica.integrity();
+            repairs += integrity.repairs;
+            damaged.extend(
+                integrity
+                    .damaged
+                    .into_iter()
+                    .map(|damage| to_wire(&replica, damage)),
+            );
+        }
+        let scrub = replicas.scrub_status();
+        Ok(BrokerIntegrity {
+            broker_id: self.broker_id().get(),
+            damaged_ranges: damaged
+                .iter()
+                .filter(|range| range.state() != DamageState::Skipped)
+                .count() as u32,
+            damaged: most_severe(damaged),
+            repairs,
+            scrubber_enabled: scrub.is_enabled,
+            last_pass_age_ms: scrub
+                .last_pass_ms
+                .map(|then| wall_ms().saturating_sub(then).max(0)),
+            replicas_scrubbed: scrub.replicas_done as u32,
+            replicas_to_scrub: scrub.replicas_total as u32,
+        })
+    }
+
+    fn online_replica(
+        &self,
+        grant: AuthorizationGrant,
+        tp: TopicPartition,
+    ) -> Result<Arc<Partition>, Status> {
+        self.broker(grant).replicas.partition(tp).map_err(|code| {
+            Status::failed_precondition(format!(
+                "{code}: broker {} has no online replica of the partition",
+                self.broker_id()
+            ))
+        })
+    }
+
+    /// Verifies a part of a replica on the broker that the request names. Its reads are not throttled, so it needs Alter.
+    pub(crate) async fn verify_replica(
+        &self,
+        tp: TopicPartition,
+        request: VerifyReplicaRequest,
+        forwarding: ForwardingPolicy,
+    ) -> Result<VerifyReplicaResponse, Status> {
+        let grant = self.authorize_cluster(Operation::Alter).map_err(denied)?;
+        let broker = BrokerId(request.broker_id);
+        if broker != self.broker_id() && forwarding == ForwardingPolicy::Cluster {
+            return Ok(self
+                .peer(broker, FORWARD_TIMEOUT)
+                .await?
+                .verify_replica(request)
+                .await?
+                .into_inner());
+        }
+        let replica = self.online_replica(grant, tp)?;
+        let end = Offset(request.end_offset).min(replica.offsets().log_end);
+        let verified = replica
+            .verify(Offset(request.start_offset.max(0)), end, VERIFY_BYTES)
+            .await;
+        let verified = verified.map_err(|error| Status::unavailable(error.to_string()))?;
+        let (offsets, integrity) = (replica.offsets(), replica.integrity());
+        Ok(VerifyReplicaResponse {
+            next_offset: verified.next.map(Offset::get),
+            bytes: verified.bytes,
+            digest: verified.digest,
+            local_start_offset: replica.log().log_start_offset().get(),
+            comparable_from: replica.comparable_from().get(),
+            high_watermark: offsets.high_watermark.get(),
+            log_end_offset: offsets.log_end.get(),
+            damaged: most_severe(
+                integrity
+                    .damaged
+                    .into_iter()
+                    .map(|damage| to_wire(&replica, damage))
+                    .collect(),
+            ),
+            repairs: integrity.repairs,
+        })
+    }
+
+    /// Has the partition's leader skip what it cannot repair in a range.
+    pub(crate) async fn skip_damaged_records(
+        &self,
+        tp: TopicPartition,
+        request: SkipDamagedRecordsRequest,
+        forwarding: ForwardingPolicy,
+    ) -> Result<SkipDamagedRecordsResponse, Status> {
+        let grant = self.authorize_cluster(Operation::Alter).map_err(denied)?;
+        let image = self.image();
+        let found = image.topics.get(&tp.topic_id).zip(image.partition(tp));
+        let (topic, partition) =
+            found.ok_or_else(|| Status::not_found(format!("partition {tp} does not exist")))?;
+        self.view()
+            .authorize_topic(topic.name.as_str(), Operation::Delete)
+            .map_err(denied)?;
+        let (start, end) = (Offset(request.start_offset), Offset(request.end_offset));
+        self.audit_change(
+            "skip damaged records",
+            [format!("{}-{} {start}..{end}", topic.name, tp.partition).as_str()],
+        );
+        if let Some(leader) = partition
+            .leader
+            .filter(|&leader| leader != self.broker_id() && forwarding == ForwardingPolicy::Cluster)
+        {
+            return Ok(self
+                .peer(leader, FORWARD_TIMEOUT)
+                .await?
+                .skip_damaged_records(request)
+                .await?
+                .into_inner());
+        }
+        let replica = self.online_replica(grant, tp)?;
+        let skipped = replica.skip_damaged(start, end, request.force).await;
+        let skipped =
+            skipped.map_err(|error| Status::failed_precondition(format!("{}: {error}", error.code())))?;
+        let describe = |range| {
+            to_wire(
+                &replica,
+                ReplicaDamage {
+                    range,
+                    state: RepairState::Skipped,
+                },
+            )
+        };
+        Ok(SkipDamagedRecordsResponse {
+            skipped: skipped.into_iter().map(describe).collect(),
+        })
+    }
+}
