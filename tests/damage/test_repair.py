@@ -3,8 +3,9 @@
 import shutil
 import unittest
 
-from confluent_kafka import Consumer, TopicPartition
-from fixture import TIMEOUT, Cluster, decode, flip_bit, wait_for
+from confluent_kafka import Consumer, Producer, TopicPartition
+from fixture import TIMEOUT, Cluster, decode, flip_bit, stored_batches, wait_for
+from kafka.protocol.admin import AlterReplicaLogDirsRequest
 
 CORRUPT_MESSAGE = 2
 KAFKA_STORAGE_ERROR = 56
@@ -26,7 +27,7 @@ class RepairTest(unittest.TestCase):
 
     @classmethod
     def setUpClass(cls):
-        cluster = Cluster(settings={"ottla.scrub.bytes.per.second": 0, "log.cleaner.backoff.ms": 200})
+        cluster = Cluster(disks=2, settings={"ottla.scrub.bytes.per.second": 0, "log.cleaner.backoff.ms": 200})
         cluster.settings["ottla.tier.url"] = cluster.root / "tier"
         (cluster.root / "tier").mkdir()
         cls.cluster = cls.enterClassContext(cluster)
@@ -95,7 +96,7 @@ class RepairTest(unittest.TestCase):
         self.damage(2, 25)
         self.cluster.segments(2, self.topic)[2].unlink()
         self.reassign(2)
-        wait_for("the old copy's removal", lambda: all(p.name.endswith("-delete") for p in self.cluster.home(1).glob("shrunk-0*")))
+        wait_for("the old copy's removal", lambda: all(p.name.endswith("-delete") for p in self.cluster.home(1).glob("*/shrunk-0*")))
         self.assertEqual(self.cluster.stored_bytes(2, self.topic), self.original)
 
     def test_a_range_that_a_new_replica_stepped_over_is_repaired_when_its_copy_returns(self):
@@ -105,6 +106,8 @@ class RepairTest(unittest.TestCase):
         self.cluster.ottla("partitions", "reassign", "--topic", self.topic, "--partition", 0, "--to", "1,2,3")
         self.cluster.wait_for_state(self.topic, isr=[1, 3])
         self.wait_for_error(20, KAFKA_STORAGE_ERROR)
+        refused = self.cluster.ottla("partitions", "skip-damaged", self.topic, "--partition", 0, "--yes", check=False)
+        self.assertIn("an intact copy may still exist", refused.stderr)
         self.restart(2)
         self.wait_until_intact(1, 3)
         self.assertNotIn(CORRUPT_MESSAGE, self.cluster.fetch_errors)
@@ -124,6 +127,31 @@ class RepairTest(unittest.TestCase):
         self.reassign(3, 2, 1)
         self.cluster.elect_preferred(self.topic)
         self.assertEqual(self.cluster.read(self.topic), remaining)
+
+    def test_a_skipped_commit_marker_keeps_its_outcome_on_new_replicas_and_disks(self):
+        cluster, self.topic = self.cluster, "committed"
+        cluster.create(self.topic, [1])
+        producer = Producer({"bootstrap.servers": cluster.bootstrap, "transactional.id": "writer", "log_level": 0})
+        producer.init_transactions(TIMEOUT)
+        for end_transaction in (producer.commit_transaction, producer.abort_transaction):
+            producer.begin_transaction()
+            producer.produce(self.topic, b"value")
+            producer.flush(TIMEOUT)
+            end_transaction(TIMEOUT)
+        wait_for("both markers", lambda: cluster.list_offset(self.topic, -1) == 4)
+        (segment,) = cluster.segments(1, self.topic)
+        flip_bit(segment, stored_batches(segment)[1].position + 70)
+        self.reassign(2, 1)
+        target = next(path for path in cluster.log_dirs(1) if path not in segment.parents)
+        cluster.request(1, AlterReplicaLogDirsRequest(version=1, dirs=[(str(target), [(self.topic, [0])])]))
+        cluster.ottla("partitions", "skip-damaged", self.topic, "--partition", 0, "--yes")
+        wait_for("the move", lambda: cluster.replica_dir(1, self.topic).parent == target)
+        self.original = cluster.stored_bytes(1, self.topic)
+        self.wait_until_intact(2)
+        cluster.elect_preferred(self.topic)
+        self.wait_for_error(0, 0)
+        fetches = [cluster.fetch(self.topic, offset, read_committed=True) for offset in (0, 2)]
+        self.assertEqual({aborted.first_offset for fetch in fetches for aborted in fetch.aborted_transactions or []}, {2})
 
     def test_a_sole_replica_is_repaired_from_the_object_store(self):
         self.create("tiered", [1], {"remote.storage.enable": "true"})

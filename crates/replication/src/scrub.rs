@@ -172,6 +172,10 @@ impl Scrubber {
     }
 
     async fn store_checkpoint(&mut self) {
+        // The path of an offline directory may be an empty mount point.
+        if self.shared.logs.online_directories().first() != self.shared.logs.directories().first() {
+            return;
+        }
         let checkpoint = self.checkpoint;
         if std::mem::replace(&mut self.stored, (checkpoint, Instant::now())).0 == checkpoint {
             return;

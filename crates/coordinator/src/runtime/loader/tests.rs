@@ -179,7 +179,7 @@ async fn overlapping_multi_record_batches_do_not_block_loading() {
     // The fourth batch claims to start at offset 3.
     overwrite(&path, positions[3] + 7, 3);
     let loaded = load_now(&partition).await.expect("loads");
-    let gone: Vec<_> = (10..20).collect();
+    let gone: Vec<_> = (15..20).collect();
     assert_eq!(groups(&loaded), all_but(25, &gone));
     broker.stop().await;
 }
