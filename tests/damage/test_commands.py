@@ -94,5 +94,8 @@ class Commands(unittest.TestCase):
             self.cluster.ottla("acls", "add", "--principal=User:ANONYMOUS", "--operation=read", "--topic=secret")
             refused = self.cluster.ottla("partitions", "skip-damaged", "secret", "--partition=0", "--yes", check=False)
             self.assertIn("TOPIC_AUTHORIZATION_FAILED", refused.stderr)
-            self.cluster.ottla("acls", "add", "--principal=User:admin", "--operation=alter", "--cluster")
+            self.cluster.settings["allow.everyone.if.no.acl.found"] = "false"
+            self.cluster.stop(1)
+            self.cluster.start(1)
+            self.cluster.wait_until_ready(1)
             self.assert_verified("secret", 1, "incomplete", "CLUSTER_AUTHORIZATION_FAILED")

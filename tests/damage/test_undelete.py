@@ -4,9 +4,14 @@ import json
 import shutil
 import unittest
 
-from confluent_kafka import OFFSET_INVALID, Consumer, KafkaError, Producer, TopicPartition
+from confluent_kafka import (
+    OFFSET_INVALID,
+    Consumer,
+    KafkaError,
+    Producer,
+    TopicPartition,
+)
 from confluent_kafka.admin import AdminClient
-
 from fixture import TIMEOUT, Cluster, wait_for
 
 
