@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Lints the Python and shell files that scripts/lint-exempt.txt does not list: shellcheck, ruff, and mypy for Python that is not
-# a test. Also checks the Go load generator. Installs each tool when there is a file for it.
+# a test. Installs each tool when there is a file for it.
 #
 #   scripts/lint.sh
 set -euo pipefail
@@ -20,8 +20,7 @@ shellcheck "${shell_files[@]}"
 
 mapfile -t python_files < <(files_to_lint py)
 if [ ${#python_files[@]} -gt 0 ]; then
-  require python3
-  python3 -c 'import ensurepip, venv' 2>/dev/null || require python3-venv
+  require python3 python3-venv
   venv=${CARGO_TARGET_DIR:-target}/linters
   if ! cmp -s scripts/lint-requirements.txt "$venv/installed.txt"; then
     python3 -m venv --clear "$venv"
@@ -37,13 +36,4 @@ if [ ${#python_files[@]} -gt 0 ]; then
   fi
 fi
 
-require go
-unformatted=$(gofmt -l bench/keyed-load)
-if [ -n "$unformatted" ]; then
-  echo "lint: run gofmt -w on $unformatted" >&2
-  exit 1
-fi
-again go -C bench/keyed-load mod download
-# -trimpath shares the build cache with the client tests, which use the same franz-go.
-go -C bench/keyed-load vet -trimpath .
 echo "lint: ok (${#shell_files[@]} shell and ${#python_files[@]} Python files)"

@@ -3,15 +3,28 @@
 
 # The oldest Java that runs Apache Kafka's own tools.
 java_needed=17
+ottla_source=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)
+rust_needed=$(sed -n 's/^rust-version = "\(.*\)"/\1/p' "$ottla_source/Cargo.toml")
+go_needed=1.24
+node_needed=20.19
+python_needed=3.11
+# The Rust release whose clippy, rustdoc and rustfmt the code satisfies. Other releases have other lints.
+lint_toolchain=1.95
+last_release=665a7520
+# Tools from conda-forge are installed here, and replace older ones.
+conda_tools=${CARGO_TARGET_DIR:-$ottla_source/target}/tools
+# Debian keeps the KDC's programs in /usr/sbin, which is not on an ordinary user's PATH.
+[[ $PATH == "$conda_tools/bin:"* ]] || PATH=$conda_tools/bin:$PATH:/usr/sbin:/sbin
 
 # The Debian package that has each program.
 package_of() {
   case "$1" in
-    cc) echo gcc ;;
+    cc) echo gcc libc6-dev ;;
+    c++) echo g++ ;;
     java) echo default-jre-headless ;;
     javac) echo default-jdk-headless ;;
     go) echo golang-go ;;
-    node) echo nodejs ;;
+    node) echo nodejs npm ;;
     mvn) echo maven ;;
     krb5kdc) echo krb5-kdc ;;
     kadmin.local) echo krb5-admin-server ;;
@@ -30,25 +43,77 @@ package_of() {
   esac
 }
 
-# Java's major version, 1 for those before 9, 0 where it says none.
-java_version() {
-  local version
-  version=$(java -version 2>&1 | sed -n 's/.* version "\([0-9]*\).*/\1/p' | head -n 1)
-  echo "${version:-0}"
+# version_at_least MINIMUM COMMAND…: compares the first version number that the command prints.
+version_at_least() {
+  local output
+  output=$(env -u JAVA_TOOL_OPTIONS -u JDK_JAVA_OPTIONS "${@:2}" 2>/dev/null) && [[ $output =~ [0-9]+(\.[0-9]+)* ]] &&
+    printf '%s\n' "$1" "${BASH_REMATCH[0]}" | sort --version-sort --check=quiet
 }
 
 # Whether a program is there, in a version that will do. A builtin of this shell is none that others can start.
 has() {
-  if [ "$1" = libssl-dev ]; then
-    pkg-config --exists openssl 2>/dev/null
-    return
-  fi
-  if [ "$1" = libsasl2-modules-gssapi-mit ]; then
-    compgen -G '/usr/lib*/sasl2/libgssapiv2.so*' >/dev/null || compgen -G '/usr/lib/*/sasl2/libgssapiv2.so*' >/dev/null
-    return
-  fi
-  type -P "$1" >/dev/null || return 1
-  [ "$1" != java ] || [ "$(java_version)" -ge $java_needed ]
+  case $1 in
+    libssl-dev) pkg-config --exists openssl 2>/dev/null ;;
+    zlib1g-dev) pkg-config --exists zlib 2>/dev/null ;;
+    libsasl2-modules-gssapi-mit)
+      compgen -G '/usr/lib*/sasl2/libgssapiv2.so*' >/dev/null || compgen -G '/usr/lib/*/sasl2/libgssapiv2.so*' >/dev/null
+      ;;
+    cargo) version_at_least "$rust_needed" cargo --version ;;
+    clippy) cargo clippy --version >/dev/null 2>&1 ;;
+    rustfmt) cargo fmt --version >/dev/null 2>&1 ;;
+    java | javac) version_at_least $java_needed "$1" --version ;;
+    go) version_at_least $go_needed go version ;;
+    node) version_at_least $node_needed node --version && has npm ;;
+    python3) version_at_least $python_needed python3 --version ;;
+    python3-venv) python3 -c 'import ensurepip, venv' 2>/dev/null ;;
+    chromium) type -P "${CHROMIUM:-chromium}" >/dev/null ;;
+    root) [ "$(id -u)" -eq 0 ] ;;
+    history) git -C "$ottla_source" cat-file -e "$last_release" 2>/dev/null ;;
+    *) type -P "$1" >/dev/null ;;
+  esac
+}
+
+# Whether Debian's packages have a version of the tool that is new enough.
+debian_supplies() {
+  case $1 in
+    go | node) version_at_least 13 cat /etc/debian_version ;;
+    cargo | clippy | rustfmt | rustup | cargo-fuzz | weed | helm | root | history) false ;;
+  esac
+}
+
+# How to get a tool that these scripts could not install.
+advice_for() {
+  case $1 in
+    cargo) echo "Rust $rust_needed or newer (https://rustup.rs)" ;;
+    rustup) echo "rustup (https://rustup.rs)" ;;
+    clippy | rustfmt) echo "$1 (rustup component add $1)" ;;
+    cargo-fuzz) echo "cargo-fuzz (cargo install cargo-fuzz; rustup toolchain install nightly)" ;;
+    java | javac) echo "$1 $java_needed or newer, first on the PATH" ;;
+    python3) echo "Python $python_needed or newer, first on the PATH" ;;
+    go) echo "Go $go_needed or newer (https://go.dev/dl/), or micromamba to install it" ;;
+    node) echo "Node.js $node_needed or newer with npm (https://nodejs.org), or micromamba to install it" ;;
+    weed) echo "weed (https://github.com/seaweedfs/seaweedfs), or micromamba to install it" ;;
+    helm) echo "helm (https://helm.sh/docs/intro/install/), or micromamba to install it" ;;
+    root) echo "root (run the suite with sudo)" ;;
+    history) echo "a git clone that has commit $last_release" ;;
+    *) echo "$1" ;;
+  esac
+}
+
+# Installs a tool that Debian lacks, if micromamba is there and conda-forge has the tool.
+install_from_conda() {
+  local package programs=("$1") program
+  case $1 in
+    go) package="go-nocgo>=$go_needed" programs+=(gofmt) ;;
+    node) package="nodejs>=$node_needed" programs+=(npm) ;;
+    weed) package=seaweedfs ;;
+    helm) package=kubernetes-helm ;;
+    *) return 1 ;;
+  esac
+  has micromamba && again micromamba create --quiet -y -p "$conda_tools/$1" -c conda-forge "$package" >&2 || return
+  mkdir -p "$conda_tools/bin"
+  for program in "${programs[@]}"; do ln -sf "../$1/bin/$program" "$conda_tools/bin/"; done
+  hash -r
 }
 
 # again COMMAND…: what needs the network is tried three times, with pauses.
@@ -62,18 +127,18 @@ again() {
   "$@"
 }
 
-# Whether this user may install packages.
+# Whether this user may install packages. At a terminal, sudo may ask for a password.
 may_install() {
-  type -P apt-get >/dev/null && { [ "$(id -u)" -eq 0 ] || sudo -n true 2>/dev/null; }
+  type -P apt-get >/dev/null && { [ "$(id -u)" -eq 0 ] || sudo -n true 2>/dev/null || { [ -t 0 ] && has sudo && sudo -v; }; }
 }
 
 # install_packages PACKAGE…, with the lists of packages that are there, or new ones. Another installation may be under way.
 install_packages() {
   local apt=(env DEBIAN_FRONTEND=noninteractive apt-get -qq -o DPkg::Lock::Timeout=300)
   [ "$(id -u)" -eq 0 ] || apt=(sudo -n "${apt[@]}")
-  "${apt[@]}" install -y "$@" >/dev/null 2>&1 </dev/null && return
+  "${apt[@]}" install -y --no-install-recommends "$@" >/dev/null 2>&1 </dev/null && return
   "${apt[@]}" update >/dev/null </dev/null
-  "${apt[@]}" install -y "$@" >/dev/null </dev/null
+  "${apt[@]}" install -y --no-install-recommends "$@" >/dev/null </dev/null
 }
 
 # unpack_prometheus FOLDER: `prometheus` and `promtool` of Debian's packages; from Debian 13 on they are two.
@@ -110,29 +175,55 @@ require_prometheus() {
 # shellcheck disable=SC2034
 as_tested=(--workspace --features tokio/test-util)
 
-# require PROGRAM…
-require() {
-  local program missing=() packages=()
-  # Whoever builds needs OpenSSL's headers, for librdkafka.
-  [[ " $* " != *" cargo "* ]] || set -- "$@" pkg-config libssl-dev
-  for program in "$@"; do
-    has "$program" || missing+=("$program")
+# install_available TOOL…: installs the missing tools that Debian or conda-forge has. If this user cannot install Debian's
+# packages, prints one command for all of them and exits.
+install_available() {
+  local tool packages=() others=()
+  # librdkafka is built from source.
+  [[ " $* " != *" cargo "* ]] || set -- "$@" cc c++ make pkg-config libssl-dev zlib1g-dev
+  for tool in $(printf '%s\n' "$@" | sort -u); do
+    if has "$tool"; then
+      continue
+    elif debian_supplies "$tool"; then
+      packages+=($(package_of "$tool"))
+    else
+      others+=("$tool")
+    fi
   done
-  [ ${#missing[@]} -eq 0 ] && return
-  for program in "${missing[@]}"; do
-    if [ "$program" = cargo ]; then
-      echo "missing: a Rust toolchain (cargo), 1.88 or newer: https://rustup.rs" >&2
+  if [ ${#packages[@]} -gt 0 ]; then
+    echo "missing packages: ${packages[*]}" >&2
+    if ! { may_install && echo "installing them…" >&2 && again install_packages "${packages[@]}"; }; then
+      echo "They could not be installed. On Debian, run this command as root, and then start again:" >&2
+      echo "  apt-get update && apt-get install --no-install-recommends ${packages[*]}" >&2
+      [[ " ${others[*]} " != *" cargo "* ]] || echo "You also need $(advice_for cargo)." >&2
       exit 2
     fi
-    packages+=("$(package_of "$program")")
-  done
-  echo "installing ${packages[*]}…" >&2
-  if ! may_install || ! again install_packages "${packages[@]}"; then
-    echo "missing: ${missing[*]} (Debian: apt-get install ${packages[*]}), and it cannot be installed from here" >&2
-    exit 2
   fi
-  if [[ " ${missing[*]} " == *" java "* ]] && ! has java; then
-    echo "java here is version $(java_version): Apache Kafka's tools need $java_needed or newer" >&2
-    exit 2
+  for tool in "${others[@]}"; do install_from_conda "$tool" || true; done
+}
+
+# missing_tools TOOL…: prints a line of advice for each tool that is missing or too old.
+missing_tools() {
+  local tool
+  for tool in "$@"; do has "$tool" || advice_for "$tool"; done
+}
+
+# require TOOL…
+require() {
+  local missing
+  install_available "$@"
+  mapfile -t missing < <(missing_tools "$@")
+  [ ${#missing[@]} -gt 0 ] || return 0
+  printf 'missing: %s\n' "${missing[@]}" >&2
+  exit 2
+}
+
+# Exports OTTLA_BIN. If it is not set, it names a fresh development build.
+require_ottla() {
+  if [ -z "${OTTLA_BIN:-}" ]; then
+    require cargo
+    cargo build --quiet --manifest-path "$ottla_source/Cargo.toml" "${as_tested[@]}" --bin ottla --locked >&2
+    OTTLA_BIN=${CARGO_TARGET_DIR:-$ottla_source/target}/debug/ottla
   fi
+  export OTTLA_BIN
 }

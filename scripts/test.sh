@@ -1,18 +1,62 @@
 #!/usr/bin/env bash
-# Installs what the tests need and runs them: formatting, lints, documentation, every crate's tests, and real clients, a
-# browser and faults against real processes. docs/internals/testing.md lists the suites that it leaves out.
+# Installs what the tests need, runs them, and prints a summary.
 #
-#   scripts/test.sh
+#   scripts/test.sh                  the default suites
+#   scripts/test.sh --full           also the long suites, and those that need root or Docker
+#   scripts/test.sh [--full] NAME…   only these suites
+#   scripts/test.sh --list           the names of all suites
 #
-# The property tests try the same histories each time, and coordinators die at the same moments, so that what passes here
-# passes elsewhere. For others:
-#
-#   PROPTEST_RNG_SEED=$RANDOM PROPTEST_CASES=2000 cargo test -p storage
-#   tests/clients/run.sh
+# A suite is skipped if it needs a tool that Debian does not supply. With --strict, which CI uses, that is a failure, and so
+# are the lints of any Rust version. Random tests use fixed seeds: set PROPTEST_RNG_SEED and CLIENTS_SEED for others.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 . scripts/requirements.sh
-require cargo cc make kcat kill faketime node npm openssl java
+. scripts/suites.sh
+
+full=false
+strict=false
+selected=()
+for argument in "$@"; do
+  case $argument in
+    --full) full=true ;;
+    --strict) strict=true ;;
+    --list)
+      for name in "${suites[@]}"; do printf '%-16s %-8s %s\n' "$name" "${suite_set[$name]}" "${suite_description[$name]}"; done
+      exit
+      ;;
+    -* | "") sed -n '2,10s/^# \{0,1\}//p' scripts/test.sh >&2 && exit 2 ;;
+    *)
+      [ -n "${suite_set[$argument]:-}" ] || { echo "test: unknown suite \"$argument\"; --list prints the names" >&2 && exit 2; }
+      selected+=("$argument")
+      ;;
+  esac
+done
+if [ ${#selected[@]} -eq 0 ]; then
+  for name in "${suites[@]}"; do
+    if $full || [ "${suite_set[$name]}" = default ]; then selected+=("$name"); fi
+  done
+fi
+
+# A suite that will be skipped needs none of its packages.
+needed=(cargo)
+for name in "${selected[@]}"; do
+  for tool in ${suite_tools[$name]}; do
+    debian_supplies "$tool" || has "$tool" || install_from_conda "$tool" || continue 2
+  done
+  needed+=(${suite_tools[$name]})
+done
+require $(printf '%s\n' "${needed[@]}" | sort -u)
+declare -A result
+for name in "${selected[@]}"; do
+  missing=$(missing_tools ${suite_tools[$name]})
+  [ -n "$missing" ] || continue
+  result[$name]="skipped (${suite_description[$name]}): needs ${missing//$'\n'/; and }"
+  echo "test: $name is ${result[$name]}" >&2
+done
+if $strict && [ -n "${result[*]}" ]; then
+  echo "test: --strict allows no skipped suite" >&2
+  exit 1
+fi
 
 export PROPTEST_RNG_SEED="${PROPTEST_RNG_SEED:-1}"
 export CLIENTS_SEED="${CLIENTS_SEED:-1}"
@@ -28,70 +72,55 @@ if [ "$first_port" -lt 32768 ]; then
     "its port, which is below 32768, in use" >&2
 fi
 
-step() {
-  echo
-  echo "== $* ($(date +%T))"
+work=$(mktemp -d)
+# Background jobs ignore Ctrl-C.
+end_process_tree() {
+  local child children
+  children=$(cat /proc/"$1"/task/*/children 2>/dev/null) || true
+  kill "$1" 2>/dev/null || true
+  for child in $children; do end_process_tree "$child"; done
 }
-step formatting
-cargo fmt --all --check
-step lints
-scripts/lint.sh
-step "the console's pages: types, lints, tests, and that dist/ is what they make"
-(cd console && again npm ci --silent && npm run --silent check)
-(cd tests/console && ../../console/node_modules/.bin/biome lint --error-on-warnings .)
-step "the benchmark's tables"
-python3 -B -m unittest --quiet bench.compare.headline.test_report
-step "alert rules"
-deploy/check.sh rules
-step "tests of every crate"
-# In two halves at a time: many of them wait for most of their time.
-cargo test --workspace --locked --no-run
-later=$(mktemp)
-cargo test --workspace --locked --test '[!a-g]*' >"$later" 2>&1 &
-half=$!
-# Who interrupts this script means both.
-trap 'pkill -P "$half" || true; kill "$half" || true; rm -f "$later"' EXIT
+end_jobs() {
+  local job
+  for job in $(jobs -p); do end_process_tree "$job"; done
+}
+trap 'end_jobs; rm -rf "$work"' EXIT
 trap 'exit 1' INT TERM
-status=0
-cargo test --workspace --locked --lib --bins --test '[a-g]*' || status=$?
-wait "$half" || status=$?
-trap - EXIT INT TERM
-cat "$later"
-rm -f "$later"
-[ "$status" -eq 0 ] || exit "$status"
-step "tiered storage on an S3 server"
-scripts/with-s3.sh cargo test --workspace --locked --test replicas_move -- --ignored tiered_storage
-# The next suites mostly wait, so clippy and rustdoc use the idle CPU time. Cargo locks its directory meanwhile, which is why the
-# suites are given the binaries that the tests have built.
-built=${OTTLA_BIN:-${CARGO_TARGET_DIR:-$PWD/target}/debug/ottla}
-STORAGE_TESTS_BIN=$(cargo test --workspace --locked --lib --no-run --color never 2>&1 | sed -n 's/.*(\(.*\/storage-[0-9a-f]*\))$/\1/p')
-export STORAGE_TESTS_BIN
-lint_output=$(mktemp)
-(
-  nice -n 19 cargo clippy --workspace --all-targets --locked -- -D warnings
-  RUSTDOCFLAGS="-D warnings" nice -n 19 cargo doc "${as_tested[@]}" --no-deps --locked --quiet
-  nice -n 19 cargo test --workspace --locked --doc
-) >"$lint_output" 2>&1 &
-lints=$!
-trap 'pkill -P "$lints" || true; rm -f "$lint_output"' EXIT
-trap 'exit 1' INT TERM
-step "stock clients: confluent-kafka, kafka-python, aiokafka, kcat, Apache Kafka's Java tools"
-OTTLA_BIN=$built tests/clients/run.sh
-step "the console in a browser"
-OTTLA_BIN=$built tests/console/run.sh --short
-step "a running cluster, restarted node by node"
-OTTLA_BIN=$built tests/upgrade/run.sh
-step "the main job, small"
-OTTLA_BIN=$built scripts/demo.sh --test
-step "clippy and documentation"
-wait "$lints" || status=$?
-trap - EXIT INT TERM
-cat "$lint_output"
-rm -f "$lint_output"
-[ "$status" -eq 0 ] || exit "$status"
-step "faults, a short run"
-scripts/chaos.sh --debug --seconds 30 --seed 1
-step "faults: a loss that the checker must notice"
-scripts/chaos.sh --debug --control
-echo
-echo "test: all passed"
+
+# Runs a suite until its first failing command, and stores the result. `set -e` would have no effect in a condition.
+run_suite() {
+  local started=$SECONDS outcome=passed
+  printf '\n== %s: %s (%s)\n' "$1" "${suite_description[$1]}" "$(date +%T)"
+  set +e
+  (
+    set -e
+    trap end_jobs EXIT
+    "suite_${1//-/_}"
+  )
+  [ $? -eq 0 ] || outcome=FAILED
+  set -e
+  echo "$outcome in $((SECONDS - started)) s" >"$work/$1.result"
+}
+
+for name in "${selected[@]}"; do
+  [ -z "${result[$name]:-}" ] || continue
+  if [ "$name" = clippy ] && [ -e "$work/storage-tests" ]; then
+    # The next suites mostly wait, so clippy and rustdoc use the idle CPU time. Cargo locks its directory meanwhile, which is why
+    # the suites are given the binaries that the tests have built.
+    STORAGE_TESTS_BIN=$(cat "$work/storage-tests")
+    export STORAGE_TESTS_BIN OTTLA_BIN=${OTTLA_BIN:-${CARGO_TARGET_DIR:-$PWD/target}/debug/ottla}
+    run_suite clippy >"$work/clippy.log" 2>&1 &
+  else
+    run_suite "$name"
+  fi
+done
+wait
+[ ! -e "$work/clippy.log" ] || cat "$work/clippy.log"
+
+printf '\n== summary\n'
+for name in "${selected[@]}"; do
+  printf '%-16s %s\n' "$name" "${result[$name]:-$(cat "$work/$name.result" || echo FAILED)}"
+done | tee "$work/summary"
+count() { grep -cE "^[^ ]+ +$1" "$work/summary" || true; }
+echo "test: $(count passed) passed, $(count FAILED) failed, $(count skipped) skipped"
+[ "$(count FAILED)" -eq 0 ]

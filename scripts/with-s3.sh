@@ -10,14 +10,7 @@ set -euo pipefail
 root=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)
 # shellcheck source=/dev/null
 . "$root/scripts/requirements.sh"
-require curl
-
-installed=${CARGO_TARGET_DIR:-$root/target}/seaweedfs
-PATH=$PATH:$installed/bin
-if ! has weed && ! { has micromamba && again micromamba create --quiet -y -p "$installed" -c conda-forge seaweedfs >&2; }; then
-  echo "missing: weed (https://github.com/seaweedfs/seaweedfs), or micromamba to install it" >&2
-  exit 2
-fi
+require curl weed
 
 # Whether no socket uses the eight ports from $1 on.
 are_free() {

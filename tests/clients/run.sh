@@ -16,9 +16,7 @@ set -euo pipefail
 root=$(cd "$(dirname "${BASH_SOURCE[0]}")/../.." && pwd)
 cd "$root"
 . scripts/requirements.sh
-# Debian keeps the KDC's programs there.
-PATH="$PATH:/usr/sbin"
-require cargo cc make kcat java javac mvn go krb5kdc kadmin.local libsasl2-modules-gssapi-mit
+require cargo cc make kcat java javac mvn krb5kdc kadmin.local libsasl2-modules-gssapi-mit
 . tests/clients/venv.sh
 clients=$venv
 target="${CARGO_TARGET_DIR:-$root/target}"
@@ -40,7 +38,13 @@ if [ -n "$(find tests/clients/java -newer "$JAVA_PROGRAMS/built" 2>&1)" ]; then
   javac --release 17 -d "$JAVA_PROGRAMS" -cp "$KAFKA_JARS/*" tests/clients/java/src/*.java
   touch "$JAVA_PROGRAMS/built"
 fi
-(cd tests/clients/go && again go build -trimpath -o "$FRANZ_GO" .)
+install_available go
+if has go; then
+  (cd tests/clients/go && again go build -trimpath -o "$FRANZ_GO" .)
+else
+  echo "clients: the cases with franz-go are skipped; they need $(advice_for go)" >&2
+  unset FRANZ_GO
+fi
 
 if [ -z "${OTTLA_BIN:-}" ]; then
   cargo build --quiet "${as_tested[@]}" --bin ottla --locked

@@ -233,6 +233,8 @@ class LoginTest(unittest.TestCase):
 
     def _franz_go(self, mechanism: str, secret: str) -> running.Running:
         """Writes until its input ends, and then says how many records those were."""
+        if "FRANZ_GO" not in os.environ:
+            self.skipTest("Go is missing")
         told = {"bootstrap": self.cluster.bootstrap, "topic": _TOPIC, "mechanism": mechanism, "ca": self.ca}
         words = [f"{name}={value}" for name, value in {**told, "user": "alice", "secret": secret}.items()]
         return running.Running([os.environ["FRANZ_GO"], "login", *words])
@@ -310,6 +312,7 @@ class LoginTest(unittest.TestCase):
             if error:
                 errors.append(error)
 
+        franz_go = self._franz_go("SCRAM-SHA-256", _PASSWORD)
         settings = [self._librdkafka("SCRAM-SHA-512"), self._librdkafka("PLAIN"), self._tokens()]
         producers = [Producer({**one, "error_cb": report, "linger.ms": 0}) for one in settings]
         java = java_tools.Running(
@@ -317,7 +320,6 @@ class LoginTest(unittest.TestCase):
             "--bootstrap-server", self.cluster.bootstrap, "--topic", _TOPIC, "--throughput", "100",
             config=self._java_login("SCRAM-SHA-256", _PASSWORD),
         )  # fmt: skip
-        franz_go = self._franz_go("SCRAM-SHA-256", _PASSWORD)
         before = self._logins()
 
         def send(producers: list[Producer] = producers) -> None:

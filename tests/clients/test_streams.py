@@ -27,7 +27,6 @@ _WORDS = [f"word{number}" for number in range(12)]
 _LINES_EACH = 300
 
 
-@unittest.skipUnless(os.environ.get("CLIENTS_FULL"), "only in the full form: tests/clients/run.sh --full")
 class StreamsTest(WaitingTest):
     def setUp(self) -> None:
         self.stage = self.enterContext(Stage(on_kafka=PLACE == "kafka"))
@@ -73,6 +72,14 @@ class StreamsTest(WaitingTest):
 
         self.wait_until(lambda: self.counted() >= count, what)
 
+    def test_one_instance_counts_words(self) -> None:
+        instance = self.start("only")
+        self.write()
+        self.wait_for(self.expected.total(), instance)
+        counts = self.stage.read_by_key(_OUTPUT, _PARTITIONS)
+        self.assertEqual(counts, {word: [str(n + 1) for n in range(total)] for word, total in self.expected.items()})
+
+    @unittest.skipUnless(os.environ.get("CLIENTS_FULL"), "only in the full form: tests/clients/run.sh --full")
     def test_words_are_counted_once(self) -> None:
         first, second = self.start("first"), self.start("second")
         self.write()

@@ -12,6 +12,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 from transaction_scenarios import every_row, played, quick_rows
 from transaction_stage import PLACE, Stage
+from transactional_programs import FRANZ_GO
 
 _ONLY = os.environ.get("CLIENTS_ONLY")
 _FULL = bool(os.environ.get("CLIENTS_FULL"))
@@ -22,6 +23,7 @@ class TransactionsTest(unittest.TestCase):
     def test_every_row(self) -> None:
         rows = every_row() if _FULL or _ONLY else quick_rows()
         rows = [row for row in rows if re.search(_ONLY or "", str(row))]
+        rows = [row for row in rows if row.kind.client != FRANZ_GO or "FRANZ_GO" in os.environ]
         problems = []
         with Stage(on_kafka=PLACE == "kafka") as stage, ThreadPoolExecutor(_SIDE_BY_SIDE) as pool:
             for problem, evidence in pool.map(lambda row: played(row, stage), rows):

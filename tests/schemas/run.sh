@@ -6,17 +6,21 @@
 #   tests/schemas/run.sh confluent CHECKOUT   the registry tests of confluent-kafka-python
 #   tests/schemas/run.sh karapace CHECKOUT    the registry tests of Karapace
 #
-# OTTLA_BIN names the binary. PYTHON names an interpreter that has pytest and the check's packages:
-# `confluent-kafka[avro,json,protobuf]` and trivup, or Karapace's own dependencies on Python 3.12.
+# OTTLA_BIN names a binary to use instead of a development build. For the last two checks, PYTHON names an interpreter that has
+# pytest and their packages: `confluent-kafka[avro,json,protobuf]` and trivup, or Karapace's own dependencies on Python 3.12.
 set -euo pipefail
 root=$(cd "$(dirname "${BASH_SOURCE[0]}")/../.." && pwd)
 check=${1:?name a check: serializers, lookup, confluent or karapace}
-python=${PYTHON:-python3}
-export OTTLA_BIN=${OTTLA_BIN:?name the ottla binary in OTTLA_BIN}
+# shellcheck source=/dev/null
+. "$root/scripts/requirements.sh"
+# shellcheck source=/dev/null
+. "$root/tests/clients/venv.sh"
+python=${PYTHON:-${venv:?}/bin/python}
+require_ottla
 
 work=$(mktemp -d)
 trap '"$root/scripts/stop-cluster.sh" --data "$work/data" || true; rm -rf "$work"' EXIT
-port=$(node "$root/tests/console/free_ports.mjs")
+port=$(PYTHONPATH=$root/tests/clients "$python" -B -c 'import own_cluster; print(own_cluster.free_base_port())')
 "$root/scripts/start-cluster.sh" --controllers 1 --data "$work/data" --base-port "$port" >/dev/null
 export CLUSTER_DATA=$work/data CLUSTER_PORT=$port PYTHONDONTWRITEBYTECODE=1
 export BROKERS=127.0.0.1:$port SR_URL=http://127.0.0.1:$((port + 1))

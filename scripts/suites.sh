@@ -1,0 +1,189 @@
+# shellcheck shell=bash disable=SC2034,SC2154  # It shares variables with scripts/test.sh and scripts/requirements.sh.
+# The suites of scripts/test.sh, in the order in which they run.
+
+suites=()
+declare -A suite_set suite_tools suite_description
+
+# suite NAME default|full TOOLS DESCRIPTION: declares the suite that the function suite_NAME runs. TOOLS lists everything that
+# its scripts require, so that one check at the start finds all that is missing.
+suite() {
+  suites+=("$1")
+  suite_set[$1]=$2 suite_tools[$1]=$3 suite_description[$1]=$4
+}
+
+python_tools="python3 python3-venv"
+client_tools="$python_tools kcat openssl java javac mvn krb5kdc kadmin.local libsasl2-modules-gssapi-mit"
+
+# Whether the findings of rustfmt, clippy and rustdoc fail the run.
+enforces_rust_lints() {
+  if $strict || [[ $(rustc --version) == "rustc $lint_toolchain."* ]]; then return; fi
+  echo "The code is linted with Rust $lint_toolchain, so the findings of $(rustc --version) are only warnings."
+  return 1
+}
+
+suite format default rustfmt "Rust formatting"
+suite_format() { cargo fmt --all --check || ! enforces_rust_lints; }
+
+suite scripts default "shellcheck $python_tools" "shell and Python lints, and the benchmark's tables"
+suite_scripts() {
+  scripts/lint.sh
+  python3 -B -m unittest --quiet bench.compare.headline.test_report
+}
+
+suite go default go "Go lints, and franz-go for the client tests"
+suite_go() {
+  gofmt -d bench/keyed-load | diff /dev/null -
+  again go -C bench/keyed-load mod download
+  # -trimpath shares the build cache with the client tests, which use the same franz-go.
+  go -C bench/keyed-load vet -trimpath .
+  again go -C tests/clients/go build -trimpath -o /dev/null .
+}
+
+suite console default node "the console's types, lints, unit tests and built files"
+suite_console() {
+  cd console || return
+  again npm ci --silent
+  npm run --silent check
+  cd ../tests/console || return
+  ../../console/node_modules/.bin/biome lint --error-on-warnings .
+}
+
+suite alert-rules default "" "the alert rules and the dashboard's queries"
+suite_alert_rules() { deploy/check.sh rules; }
+
+suite rust default "kcat kill faketime openssl java" "the tests of every crate"
+suite_rust() {
+  local status=0 cargo_test=(cargo test --workspace --locked --no-fail-fast)
+  "${cargo_test[@]}" --no-run
+  "${cargo_test[@]}" --lib --no-run --color never 2>&1 | sed -n 's/.*(\(.*\/storage-[0-9a-f]*\))$/\1/p' >"$work/storage-tests"
+  # Two halves run at a time, because many tests mostly wait.
+  "${cargo_test[@]}" --test '[!a-g]*' >"$work/second-half" 2>&1 &
+  "${cargo_test[@]}" --lib --bins --test '[a-g]*' || status=$?
+  wait $! || status=$?
+  cat "$work/second-half"
+  "${cargo_test[@]}" --doc
+  return $status
+}
+
+suite s3 default "weed curl" "tiered storage on an S3 server"
+suite_s3() { scripts/with-s3.sh cargo test --workspace --locked --test tiered_storage -- --ignored; }
+
+suite clippy default clippy "clippy and rustdoc"
+suite_clippy() {
+  local level=--cap-lints=warn
+  if enforces_rust_lints; then level=--deny=warnings; fi
+  nice -n 19 cargo clippy --workspace --all-targets --locked -- $level
+  RUSTDOCFLAGS=$level nice -n 19 cargo doc "${as_tested[@]}" --no-deps --locked --quiet
+}
+
+suite clients default "$client_tools" "stock clients, Kafka's tools, Kafka Streams and a mirror link from Kafka"
+suite_clients() { tests/clients/run.sh; }
+
+suite serializers default "$python_tools" "the stock Avro, Protobuf and JSON Schema serializers"
+suite_serializers() { tests/schemas/run.sh serializers; }
+
+suite browser default "node chromium kill" "the console in a browser"
+suite_browser() { tests/console/run.sh --short; }
+
+suite restart default kcat "a rolling restart under load"
+suite_restart() { tests/upgrade/run.sh; }
+
+suite demo default kcat "the README's demo"
+suite_demo() { scripts/demo.sh --test; }
+
+suite damage default "$python_tools" "damaged files, and a sample of the damage matrix"
+suite_damage() {
+  tests/damage/run.sh
+  tests/damage/run.sh matrix --rounds 2 --cases 40
+}
+
+suite chaos default "" "30 seconds of faults, and a loss that the checker must notice"
+suite_chaos() {
+  scripts/chaos.sh --debug --seconds 30 --seed 1
+  scripts/chaos.sh --debug --control
+}
+
+suite clients-full full "go $client_tools" "every client scenario, and the comparisons with Kafka"
+suite_clients_full() {
+  tests/clients/run.sh --full
+  tests/clients/run.sh --script tests/clients/mirror_settings.py
+}
+
+suite browser-full full "node chromium kill" "every page of the console in a browser"
+suite_browser_full() { tests/console/run.sh --full; }
+
+suite queues full "$client_tools" "share groups and streams groups with killed clients and brokers"
+suite_queues() {
+  local scenario
+  for scenario in api_versions administration share streams; do tests/queues/run.sh $scenario; done
+}
+
+suite migration full "$client_tools" "imports, exports and mirror links with real Kafka clusters"
+suite_migration() { tests/migration/run.sh; }
+
+suite upgrade full "history kcat" "a rolling upgrade from the last release, and back"
+suite_upgrade() {
+  local source=${CARGO_TARGET_DIR:-$PWD/target}/release-$last_release
+  mkdir -p "$source"
+  git archive "$last_release" | tar -x -C "$source"
+  cargo build --locked --manifest-path "$source/Cargo.toml" --target-dir "$source/target" --package ottla
+  tests/upgrade/run.sh --from "$source/target/debug/ottla"
+}
+
+suite damage-full full "$python_tools" "the whole damage matrix"
+suite_damage_full() { tests/damage/run.sh matrix; }
+
+suite simulation full "" "thousands of seeds of the simulations"
+suite_simulation() {
+  cargo run --release --locked --package simulation -- --seeds 4000
+  cargo run --release --locked --package simulation -- --transactions --seeds 10000
+}
+
+suite chaos-full full "strace faketime" "two minutes of each set of faults"
+suite_chaos_full() {
+  local deck
+  for deck in usual slow operator moving voters healing; do env -u OTTLA_BIN scripts/chaos.sh --deck $deck --minutes 2 --seed 1; done
+}
+
+suite chaos-tiered full "weed curl" "two minutes of faults with an object store"
+suite_chaos_tiered() { env -u OTTLA_BIN scripts/chaos.sh --deck tiered --minutes 2 --seed 1; }
+
+suite power-loss full "root losetup mkfs.ext4 mkfs.xfs $python_tools" "power losses on ext4 and XFS"
+suite_power_loss() {
+  env -u OTTLA_BIN tests/power-loss/run.sh
+  env -u OTTLA_BIN tests/power-loss/journal.sh
+}
+
+suite alerts full "root ip strace faketime $python_tools" "each alert with a real fault and Prometheus"
+suite_alerts() { tests/deploy/run.sh alerts; }
+
+suite chart full "root helm ip $python_tools" "the Helm chart"
+suite_chart() {
+  deploy/check.sh chart
+  tests/deploy/run.sh chart
+}
+
+suite packages full "root debootstrap ip lintian systemd-analyze git strip dpkg-deb" "the .deb, the tarball and cargo install"
+suite_packages() {
+  local method
+  for method in deb tarball cargo; do tests/deploy/packages.sh $method; done
+}
+
+suite images full "root docker docker-compose ip iptables kcat curl readelf busybox nc.openbsd javac mvn $python_tools" \
+  "both images with Compose and Testcontainers"
+suite_images() { deploy/test.sh; }
+
+suite fuzz full "rustup cargo-fuzz" "one minute of each fuzz target"
+suite_fuzz() {
+  local targets target corpora
+  targets=$(cargo +nightly fuzz list)
+  for target in $targets; do
+    corpora=("fuzz/grown/$target")
+    mkdir -p "${corpora[0]}"
+    [ ! -d "fuzz/corpus/$target" ] || corpora+=("fuzz/corpus/$target")
+    cargo +nightly fuzz run "$target" "${corpora[@]}" -- -max_total_time=60
+  done
+}
+
+suite minimum-rust full rustup "the oldest supported Rust compiles everything"
+suite_minimum_rust() { rustup run --install "$rust_needed" cargo check --workspace --all-targets --locked; }
