@@ -10,7 +10,9 @@ mod client;
 mod cluster;
 mod commands;
 mod dev_node;
+pub mod kafka_requests;
 pub mod server_node;
+pub mod share_member;
 
 pub use batches::{batch, batch_with, records_of};
 pub use client::{Client, frame, text, topic_name};

@@ -3,7 +3,7 @@
 use protocol::ErrorCode;
 
 use super::*;
-use crate::kafka_requests::delete_records;
+use harness::kafka_requests::delete_records;
 
 #[test]
 fn deletions_reach_the_store_and_spare_unknown_objects() {

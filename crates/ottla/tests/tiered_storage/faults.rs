@@ -3,7 +3,7 @@
 use protocol::ErrorCode;
 
 use super::*;
-use crate::kafka_requests::{fetch_once, leader};
+use harness::kafka_requests::{fetch_once, leader};
 
 /// Waits until a fetch fails with the retriable error. No other error is allowed, because it would reset consumers.
 fn expect_storage_error(cluster: &Cluster, offset: i64) {

@@ -10,8 +10,8 @@ use protocol::grpc::v1::records_client::RecordsClient;
 use protocol::grpc::v1::{EarliestOffset, FetchRequest, IsolationLevel};
 
 use super::*;
-use crate::kafka_requests::leader;
-use crate::share_groups::member::{Member, configure_group};
+use harness::kafka_requests::leader;
+use harness::share_member::{Member, configure_group};
 
 /// The offsets that the gRPC API returns with `read_committed`.
 fn grpc_offsets(broker: SocketAddr, start: Start) -> Vec<i64> {

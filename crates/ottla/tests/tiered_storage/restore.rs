@@ -1,7 +1,7 @@
 //! Topics and clusters are restored from the store alone.
 
 use super::*;
-use crate::kafka_requests::{commit, committed, delete_records};
+use harness::kafka_requests::{commit, committed, delete_records};
 
 /// Waits until a backup contains `text`.
 fn wait_for_backup(store: &FolderStore, text: &str) {

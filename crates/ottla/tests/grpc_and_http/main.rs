@@ -1,6 +1,6 @@
 //! Tests the gRPC records API against three brokers of the real binary. Every broker serves every call, streams survive
 //! leader failures, and rejections carry Kafka's error codes. Also tests the requests that brokers forward for Kafka
-//! clients.
+//! clients, group administration, the console's calls and the schema registry.
 
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails here")]
 
@@ -8,6 +8,7 @@ mod calls;
 mod cluster;
 mod console;
 mod failover;
+mod group_outages;
 mod kafka_offsets;
 mod quotas;
 mod refusals;

@@ -1,7 +1,5 @@
 //! Replacing controllers while a producer writes, and recovering the quorum after most controllers are lost.
 
-#![allow(clippy::unwrap_used, reason = "a panic fails the test")]
-
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread;
 

@@ -3,11 +3,6 @@
 
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails here")]
 
-mod kafka_requests;
-mod mirror_links;
-mod share_groups;
-mod tiered_storage;
-
 use std::{
     collections::BTreeSet,
     fs,

@@ -1,7 +1,5 @@
 //! Checks that a running node exports the metrics that the alert rules and the dashboard use.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on fails here")]
-
 use std::{
     collections::{BTreeMap, BTreeSet},
     io::Write,
@@ -14,8 +12,8 @@ use broker::metric_names;
 use harness::{DevNode, server_node::ottla};
 use regex::Regex;
 
-const RULES: &str = include_str!("../../../deploy/alerts.yml");
-const DASHBOARD: &str = include_str!("../../../deploy/monitoring/dashboard.json");
+const RULES: &str = include_str!("../../../../deploy/alerts.yml");
+const DASHBOARD: &str = include_str!("../../../../deploy/monitoring/dashboard.json");
 
 /// Series that appear only with a fault, a certificate, a mirror link or a measured group. `tests/deploy/run.sh alerts` covers them.
 const CONDITIONAL: [&str; 8] = [

@@ -4,8 +4,6 @@
 //! The disk is a tmpfs that only the broker's process sees. If the machine does not allow that,
 //! `crates/replication/tests/full_disks.rs` still tests the rules for reserved disk space.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on fails here")]
-
 use std::{
     fs::{self, File},
     io::Write,

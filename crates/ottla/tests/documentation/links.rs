@@ -1,7 +1,5 @@
 //! Checks that the pages, headings, files, metrics, alerts and messages that the manual refers to exist.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on fails here")]
-
 use std::{
     collections::BTreeSet,
     fs,

@@ -1,7 +1,5 @@
 //! `ottla quorum recover` after controllers were lost, restored from a backup, or recovered more than once.
 
-#![allow(clippy::unwrap_used, reason = "a panic fails the test")]
-
 use std::fs;
 use std::process::Command;
 

@@ -1,12 +1,6 @@
 //! Group administration over gRPC while brokers are down. Every broker still describes and lists groups, and a
 //! non-idempotent call is applied at most once.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on fails here")]
-
-#[allow(dead_code, reason = "records over gRPC use the rest")]
-#[path = "grpc_records/cluster.rs"]
-mod cluster;
-
 use std::time::Duration;
 
 use protocol::ErrorCode;
@@ -17,7 +11,7 @@ use protocol::grpc::v1::{
 };
 use tokio::time::{Instant, sleep};
 
-use cluster::{Cluster, TIMEOUT, run, to, value};
+use crate::cluster::{Cluster, TIMEOUT, run, to, value};
 
 const PAUSE: Duration = Duration::from_millis(50);
 

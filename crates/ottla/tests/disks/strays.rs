@@ -1,8 +1,6 @@
 //! A replica directory that is not in the metadata becomes a stray replica. It is listed, and can be removed only by
 //! its exact name.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on fails here")]
-
 use std::{
     fs,
     process::Output,

@@ -1,11 +1,13 @@
 //! Mirror links between two clusters of real processes.
 
+#![allow(clippy::unwrap_used, reason = "a panic fails the test")]
+
 use std::fs;
 
 use harness::{Cluster, attempt, batch, free_port, http_get, records_of, wait_until};
 use protocol::ErrorCode;
 
-use crate::kafka_requests::{
+use harness::kafka_requests::{
     Producer, TOPIC, commit, committed, delete_records, fetch, heartbeat, leader, produce,
 };
 

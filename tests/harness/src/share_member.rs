@@ -1,6 +1,6 @@
 //! A share consumer of partition 0 that sends single requests.
 
-use harness::{Client, Cluster, text, topic_name, wait_until};
+use crate::{Client, Cluster, text, topic_name, wait_until};
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use kafka_protocol::messages::{MetadataRequest, ShareGroupHeartbeatRequest};
 use protocol::ErrorCode;
@@ -11,14 +11,18 @@ use protocol::messages::share_fetch_response::{PartitionData, ShareFetchResponse
 
 use crate::kafka_requests::{TOPIC, Target, call, leader};
 
-pub(crate) const GROUP: &str = "workers";
-pub(crate) const ACCEPT: i8 = 1;
-pub(crate) const REJECT: i8 = 3;
+/// The share group of all members.
+pub const GROUP: &str = "workers";
+/// The acknowledgement type of a processed record.
+pub const ACCEPT: i8 = 1;
+/// The acknowledgement type of a record that must not be delivered again.
+pub const REJECT: i8 = 3;
 
 /// First offsets, last offsets and delivery counts.
-pub(crate) type Ranges = Vec<(i64, i64, i16)>;
+pub type Ranges = Vec<(i64, i64, i16)>;
 
-pub(crate) fn heartbeat(cluster: &Cluster, member: &str, epoch: i32) {
+/// Sends a ShareGroupHeartbeat, which must succeed.
+pub fn heartbeat(cluster: &Cluster, member: &str, epoch: i32) {
     let request = ShareGroupHeartbeatRequest::default()
         .with_group_id(text(GROUP).into())
         .with_member_id(text(member))
@@ -30,7 +34,8 @@ pub(crate) fn heartbeat(cluster: &Cluster, member: &str, epoch: i32) {
     assert_eq!(response.error_code, 0);
 }
 
-pub(crate) fn configure_group(cluster: &Cluster, settings: &[&str]) {
+/// Changes the group's configuration. Each setting is `key=value`.
+pub fn configure_group(cluster: &Cluster, settings: &[&str]) {
     cluster.run(&format!(
         "configs alter --group {GROUP} --set {}",
         settings.join(" --set ")
@@ -38,14 +43,17 @@ pub(crate) fn configure_group(cluster: &Cluster, settings: &[&str]) {
 }
 
 /// A member with a connection to the partition's leader.
-pub(crate) struct Member {
-    pub(crate) client: Client,
+#[derive(Debug)]
+pub struct Member {
+    /// The connection.
+    pub client: Client,
     /// The next request.
-    pub(crate) request: ShareFetchRequest,
+    pub request: ShareFetchRequest,
 }
 
 impl Member {
-    pub(crate) fn join(cluster: &Cluster, id: &str) -> Self {
+    /// Joins the group, and connects to the leader.
+    pub fn join(cluster: &Cluster, id: &str) -> Self {
         heartbeat(cluster, id, 0);
         let topic = MetadataRequestTopic::default().with_name(Some(topic_name(TOPIC)));
         let metadata = MetadataRequest::default().with_topics(Some(vec![topic]));
@@ -69,11 +77,8 @@ impl Member {
         }
     }
 
-    pub(crate) fn send(
-        &mut self,
-        max_records: i32,
-        acknowledgements: &[(i64, i64, i8)],
-    ) -> ShareFetchResponse {
+    /// Sends the next ShareFetch request.
+    pub fn send(&mut self, max_records: i32, acknowledgements: &[(i64, i64, i8)]) -> ShareFetchResponse {
         let batches =
             acknowledgements
                 .iter()
@@ -97,7 +102,7 @@ impl Member {
     }
 
     /// Fetches once.
-    pub(crate) fn poll(&mut self, max_records: i32) -> Ranges {
+    pub fn poll(&mut self, max_records: i32) -> Ranges {
         let acquired = self.partition(max_records, &[]).acquired_records.into_iter();
         acquired
             .map(|range| (range.first_offset, range.last_offset, range.delivery_count))
@@ -105,7 +110,7 @@ impl Member {
     }
 
     /// Fetches until there are records.
-    pub(crate) fn fetch(&mut self, max_records: i32) -> Ranges {
+    pub fn fetch(&mut self, max_records: i32) -> Ranges {
         let mut ranges = Ranges::new();
         wait_until("records are delivered", || {
             ranges = self.poll(max_records);
@@ -114,7 +119,8 @@ impl Member {
         ranges
     }
 
-    pub(crate) fn acknowledge(&mut self, acknowledgements: &[(i64, i64, i8)]) -> ErrorCode {
+    /// Each acknowledgement is a first offset, a last offset and a type.
+    pub fn acknowledge(&mut self, acknowledgements: &[(i64, i64, i8)]) -> ErrorCode {
         ErrorCode::from_code(self.partition(0, acknowledgements).acknowledge_error_code).unwrap()
     }
 }

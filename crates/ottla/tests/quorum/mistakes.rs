@@ -1,8 +1,6 @@
 //! Common mistakes with controllers: edited voter lists, reformatted disks, another cluster at a voter's address, and a
 //! process without file descriptors. Nothing is lost, and each rejection names the next step.
 
-#![allow(clippy::unwrap_used, reason = "a panic fails the test")]
-
 use std::fs;
 
 use harness::server_node::{Descriptors, ottla};

@@ -1,5 +1,7 @@
 //! Tiered storage on clusters of real processes. The store is a folder, except in `s3`.
 
+#![allow(clippy::unwrap_used, reason = "a panic fails the test")]
+
 mod compaction;
 mod deletion;
 mod faults;
@@ -15,7 +17,7 @@ use harness::{Cluster, attempt, batch, records_of, wait_until};
 use serde_json::Value;
 use tempfile::TempDir;
 
-use crate::kafka_requests::{Producer, TOPIC, fetch, list_offset, produce};
+use harness::kafka_requests::{Producer, TOPIC, fetch, list_offset, produce};
 
 /// The special timestamps of ListOffsets.
 const LATEST: i64 = -1;

@@ -1,12 +1,12 @@
 //! Share consumption on real processes: sessions, failover, transactions and dead letters.
 
-pub(crate) mod member;
+#![allow(clippy::unwrap_used, reason = "a panic fails the test")]
 
 use harness::{Cluster, batch, http_get, wait_until};
 use protocol::ErrorCode;
 
-use self::member::{ACCEPT, GROUP, Member, REJECT, configure_group, heartbeat};
-use crate::kafka_requests::{Producer, TOPIC, delete_records, leader, produce};
+use harness::kafka_requests::{Producer, TOPIC, delete_records, leader, produce};
+use harness::share_member::{ACCEPT, GROUP, Member, REJECT, configure_group, heartbeat};
 
 fn start(ids: &[i32]) -> Cluster {
     let replicas = (ids.len() - 1).to_string();

@@ -1,8 +1,6 @@
 //! A follower that cannot append leaves the ISR at once, so producers do not wait for it, and later rejoins on its own.
 //! The test exhausts its file descriptors, which needs no separate disk. A full disk is reported in the same way.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on fails here")]
-
 use std::{
     fs,
     io::Write,

@@ -1,6 +1,6 @@
 //! Checks that `docs/configuration.md` and `docs/protocol-support.md` match the tables in the code.
 //!
-//! `OTTLA_WRITE_DOCS=1 cargo test -p ottla --test generated_docs` regenerates an outdated page.
+//! `OTTLA_WRITE_DOCS=1 cargo test -p ottla --test documentation` regenerates an outdated page.
 
 use std::{env, fmt::Write, fs, path::Path};
 
@@ -93,7 +93,7 @@ fn check(name: &str, current: &str) {
     assert!(
         found == current,
         "docs/{name} is not current from line {} on; OTTLA_WRITE_DOCS=1 cargo test -p ottla --test \
-         generated_docs writes it",
+         documentation writes it",
         differs + 1
     );
 }

@@ -3,8 +3,8 @@
 use std::io::Write;
 use std::net::{SocketAddr, TcpStream};
 
+use crate::{Client, Cluster, batch_with, records_of, text, topic_name, wait_until};
 use bytes::Bytes;
-use harness::{Client, Cluster, batch_with, records_of, text, topic_name, wait_until};
 use kafka_protocol::messages::add_partitions_to_txn_request::AddPartitionsToTxnTopic;
 use kafka_protocol::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
@@ -24,15 +24,19 @@ use protocol::ErrorCode;
 use protocol::batch::BatchBuilder;
 use protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic};
 
-pub(super) const TOPIC: &str = "orders";
+/// The topic of all requests.
+pub const TOPIC: &str = "orders";
 const TRANSACTIONAL_ID: &str = "payments";
 const TRANSACTIONAL: i16 = 0x10;
 
 /// The broker that a request goes to.
-#[derive(Clone, Copy)]
-pub(super) enum Target<'a> {
+#[derive(Clone, Copy, Debug)]
+pub enum Target<'a> {
+    /// The leader of this partition.
     Leader(i32),
+    /// The coordinator of this group.
     Group(&'a str),
+    /// The coordinator of the transactional [`Producer`].
     Transaction,
 }
 
@@ -73,7 +77,7 @@ fn locate(cluster: &Cluster, target: Target<'_>) -> Option<i32> {
 }
 
 /// Sends a request until its response has no retriable error.
-pub(super) fn call<R: Request>(
+pub fn call<R: Request>(
     cluster: &Cluster,
     target: Target<'_>,
     version: i16,
@@ -98,12 +102,13 @@ fn result(code: i16) -> Result<(), ErrorCode> {
         .map_or(Ok(()), |code| Err(ErrorCode::from_code(code).unwrap()))
 }
 
-pub(super) fn leader(cluster: &Cluster, partition: i32) -> i32 {
+/// Waits until the partition has a leader, and returns its id.
+pub fn leader(cluster: &Cluster, partition: i32) -> i32 {
     locate(cluster, Target::Leader(partition)).unwrap()
 }
 
 /// Appends one batch with `acks=all`, and returns its offset.
-pub(super) fn produce(cluster: &Cluster, partition: i32, batch: &Bytes) -> Result<i64, ErrorCode> {
+pub fn produce(cluster: &Cluster, partition: i32, batch: &Bytes) -> Result<i64, ErrorCode> {
     let is_transactional = records_of(batch)[0].0.is_transactional();
     let data = PartitionProduceData::default()
         .with_index(partition)
@@ -124,14 +129,14 @@ pub(super) fn produce(cluster: &Cluster, partition: i32, batch: &Bytes) -> Resul
 }
 
 /// Fetches with `read_committed`.
-pub(super) fn fetch(cluster: &Cluster, partition: i32, offset: i64) -> PartitionData {
+pub fn fetch(cluster: &Cluster, partition: i32, offset: i64) -> PartitionData {
     fetch_with(cluster, partition, offset, |response| {
         response.responses[0].partitions[0].error_code
     })
 }
 
 /// Like [`fetch`], but also returns a retriable error.
-pub(super) fn fetch_once(cluster: &Cluster, partition: i32, offset: i64) -> PartitionData {
+pub fn fetch_once(cluster: &Cluster, partition: i32, offset: i64) -> PartitionData {
     fetch_with(cluster, partition, offset, |_| 0)
 }
 
@@ -157,7 +162,7 @@ fn fetch_with(
 }
 
 /// The offset of partition 0 for a timestamp, or for one of the negative values with a special meaning.
-pub(super) fn list_offset(cluster: &Cluster, timestamp: i64) -> i64 {
+pub fn list_offset(cluster: &Cluster, timestamp: i64) -> i64 {
     let request = ListOffsetsRequest {
         replica_id: -1,
         topics: vec![ListOffsetsTopic {
@@ -176,7 +181,8 @@ pub(super) fn list_offset(cluster: &Cluster, timestamp: i64) -> i64 {
     response.topics[0].partitions[0].offset
 }
 
-pub(super) fn delete_records(cluster: &Cluster, partition: i32, offset: i64) -> Result<(), ErrorCode> {
+/// Raises the log start offset.
+pub fn delete_records(cluster: &Cluster, partition: i32, offset: i64) -> Result<(), ErrorCode> {
     let deleted = DeleteRecordsPartition::default()
         .with_partition_index(partition)
         .with_offset(offset);
@@ -193,7 +199,7 @@ pub(super) fn delete_records(cluster: &Cluster, partition: i32, offset: i64) -> 
 }
 
 /// Commits an offset of partition 0 from outside the group.
-pub(super) fn commit(cluster: &Cluster, group: &str, offset: i64) {
+pub fn commit(cluster: &Cluster, group: &str, offset: i64) {
     let partition = OffsetCommitRequestPartition::default().with_committed_offset(offset);
     let topic = OffsetCommitRequestTopic::default()
         .with_name(topic_name(TOPIC))
@@ -208,7 +214,7 @@ pub(super) fn commit(cluster: &Cluster, group: &str, offset: i64) {
 }
 
 /// The group's first committed offset.
-pub(super) fn committed(cluster: &Cluster, group: &str) -> Option<i64> {
+pub fn committed(cluster: &Cluster, group: &str) -> Option<i64> {
     let request = OffsetFetchRequest::default()
         .with_group_id(text(group).into())
         .with_topics(None);
@@ -219,7 +225,7 @@ pub(super) fn committed(cluster: &Cluster, group: &str) -> Option<i64> {
 }
 
 /// Sends a KIP-848 heartbeat in `epoch`, and returns the member's epoch.
-pub(super) fn heartbeat(cluster: &Cluster, group: &str, epoch: i32) -> Result<i32, ErrorCode> {
+pub fn heartbeat(cluster: &Cluster, group: &str, epoch: i32) -> Result<i32, ErrorCode> {
     let request = ConsumerGroupHeartbeatRequest::default()
         .with_group_id(text(group).into())
         .with_member_id(text("member"))
@@ -234,10 +240,12 @@ pub(super) fn heartbeat(cluster: &Cluster, group: &str, epoch: i32) -> Result<i3
 }
 
 /// An idempotent or transactional producer that writes to partition 0.
-pub(super) struct Producer(pub(super) BatchBuilder);
+#[derive(Debug)]
+pub struct Producer(pub BatchBuilder);
 
 impl Producer {
-    pub(super) fn new(cluster: &Cluster, is_transactional: bool) -> Self {
+    /// Gets a producer id from the cluster.
+    pub fn new(cluster: &Cluster, is_transactional: bool) -> Self {
         let id = is_transactional.then(|| text(TRANSACTIONAL_ID).into());
         let request = InitProducerIdRequest::default()
             .with_transactional_id(id)
@@ -259,14 +267,14 @@ impl Producer {
     }
 
     /// The producer's next batch, of one record.
-    pub(super) fn next_batch(&mut self, value: &[u8]) -> Bytes {
+    pub fn next_batch(&mut self, value: &[u8]) -> Bytes {
         let batch = batch_with(&self.0, &[value]);
         self.0.base_sequence += 1;
         batch
     }
 
     /// Adds the partition to the transaction, and appends a record.
-    pub(super) fn send_in_transaction(&mut self, cluster: &Cluster, value: &[u8]) -> Result<i64, ErrorCode> {
+    pub fn send_in_transaction(&mut self, cluster: &Cluster, value: &[u8]) -> Result<i64, ErrorCode> {
         let topic = AddPartitionsToTxnTopic::default()
             .with_name(topic_name(TOPIC))
             .with_partitions(vec![0]);
@@ -283,7 +291,7 @@ impl Producer {
     }
 
     /// Ends the transaction, and waits until the partition has its marker.
-    pub(super) fn end_transaction(&self, cluster: &Cluster, commits: bool) {
+    pub fn end_transaction(&self, cluster: &Cluster, commits: bool) {
         let request = EndTxnRequest::default()
             .with_transactional_id(text(TRANSACTIONAL_ID).into())
             .with_producer_id(self.0.producer_id.into())
