@@ -88,6 +88,9 @@ suite_browser() { tests/console/run.sh --short; }
 suite restart default kcat "a rolling restart under load"
 suite_restart() { tests/upgrade/run.sh; }
 
+suite released-data default "$python_tools" "the log directories, bucket and schemas of the last release"
+suite_released_data() { tests/upgrade/data.sh; }
+
 suite demo default kcat "the README's demo"
 suite_demo() { scripts/demo.sh --test; }
 
