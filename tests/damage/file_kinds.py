@@ -1,0 +1,77 @@
+"""The kinds of files in a node's directories, and the kinds of damage."""
+
+import re
+import shutil
+
+from fixture import flip_bit, stored_batches
+
+# Numbers and ids in names are replaced by `*`. The matrix fails on a file that is not listed here.
+REPLICA_FILES = {
+    "*.log", "*.index", "*.timeindex", "*.txnindex", "*.summary", "*.snapshot", "*.journal-token",
+    "leader-epoch-checkpoint", "partition.metadata", "log-checkpoint", "removal-checkpoint",
+    "log-checkpoint.checked", "removal-checkpoint.checked", "journal-owner", "log-summary", "*.compacted",
+}  # fmt: skip
+BROKER_FILES = {
+    ".lock", "meta.properties", "recovery-point-offset-checkpoint", "log-start-offset-checkpoint", "cleaner-offset-checkpoint",
+    "topic-id-checkpoint", "*.journal", "*.journal-files", "clean-shutdown", "closed-segments", "last-boot", "last-broker-epoch",
+    "registering", "applied-metadata", "last-metadata", "accepted-recovery", "quorum-voters",
+    "hints/conf", "hints/db", "hints/snap.*", "scrub-progress", "recovery-point-offset-checkpoint.checked",
+    "log-start-offset-checkpoint.checked", "cleaner-offset-checkpoint.checked", "topic-id-checkpoint.checked",
+}  # fmt: skip
+METADATA_LOG_FILES = {
+    ".lock", "quorum-state", "*.log", "*.index", "*.timeindex", "*.summary", "*.snapshot", "*.checkpoint",
+    "leader-epoch-checkpoint", "log-checkpoint", "log-checkpoint.checked", "log-summary",
+}  # fmt: skip
+CONTROLLER_FILES = {"meta.properties", *(f"__cluster_metadata-0/{kind}" for kind in METADATA_LOG_FILES)}
+# Files that are being written or removed. No start reads them.
+TEMPORARY = re.compile(r"\.(tmp|deleted|cleaned|swap|generating)$")
+
+DAMAGE = ("flipped", "truncated", "emptied", "removed", "older")
+# A random bit would rarely hit the fields of a batch header that the checksum does not cover.
+HEADER_FIELDS = {"flipped-offset": range(5, 8), "flipped-length": range(10, 12), "flipped-epoch": range(15, 16)}
+
+
+def files_by_kind(directory, known, excluded=()):
+    """The files below a directory, without its `excluded` subdirectories. Each kind's files are sorted by name."""
+    found = {}
+    entries = [entry for entry in directory.iterdir() if entry.name not in excluded]
+    for path in sorted(path for entry in entries for path in (entry, *entry.rglob("*")) if path.is_file()):
+        if not TEMPORARY.search(path.name):
+            kind = re.sub(r"\b[0-9a-fA-F]{8}[0-9a-fA-F-]*\b", "*", str(path.relative_to(directory)))
+            if kind not in known:
+                raise LookupError(f"{path} is of the unknown kind {kind}; add it to tests/damage/file_kinds.py")
+            found.setdefault(kind, []).append(path)
+    return found
+
+
+def damage_kinds(file_kind):
+    return (*DAMAGE, *HEADER_FIELDS) if file_kind.endswith("*.log") else DAMAGE
+
+
+def apply_damage(path, damage, older_copy, chance):
+    """Describes what was done. Returns None if the damage would not change this file."""
+    content = path.read_bytes()
+    # Preallocated files end in zeroes, where damage has no effect.
+    used = len(content.rstrip(b"\0")) or len(content)
+    if damage == "removed":
+        path.unlink()
+        return f"removed {path.name}"
+    if damage == "older":
+        if not older_copy.exists() or older_copy.read_bytes() == content:
+            return None
+        shutil.copyfile(older_copy, path)
+        return f"restored an older {path.name}"
+    if not used:
+        return None
+    if damage in ("truncated", "emptied"):
+        size = chance.randrange(used) if damage == "truncated" else 0
+        with open(path, "r+b") as file:
+            file.truncate(size)
+        return f"truncated {path.name} from {used} to {size} bytes"
+    position, bit = chance.randrange(used), chance.randrange(8)
+    if damage in HEADER_FIELDS:
+        if not (batches := stored_batches(path)):
+            return None
+        position = chance.choice(batches).position + chance.choice(HEADER_FIELDS[damage])
+    flip_bit(path, position, 1 << bit)
+    return f"flipped bit {bit} of byte {position} in {path.name}"
