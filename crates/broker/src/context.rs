@@ -58,7 +58,7 @@ pub struct BrokerContext {
     /// Changes the schema registry while this broker leads `_schemas`.
     pub(crate) schema_writer: Arc<SchemaWriter>,
     /// The mirror links.
-    pub(crate) mirrors: Arc<MirrorManager>,
+    pub mirrors: Arc<MirrorManager>,
     /// Tiered storage.
     pub(crate) tiering: Arc<tiering::TieredStorage>,
     /// Connections to the inter-broker listeners of other brokers.
@@ -76,7 +76,7 @@ pub struct BrokerContext {
     /// Consumers' incremental fetch sessions.
     pub(crate) fetch_sessions: FetchSessionCache,
     /// Share sessions, and share groups' windows in the partitions that this broker leads.
-    pub(crate) share: SharePartitionManager,
+    pub share: SharePartitionManager,
     /// Cached topic statistics and cluster health.
     pub(crate) figures: BrokerStatsCache,
     /// The data that this broker collects about itself for `ottla doctor`.

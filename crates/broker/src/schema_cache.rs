@@ -24,7 +24,7 @@ pub(crate) struct RegistrySnapshot {
 
 /// The latest snapshot of the registry, and the means to get a current one.
 #[derive(Debug)]
-pub(crate) struct SchemaCache {
+pub struct SchemaCache {
     latest: watch::Sender<Arc<RegistrySnapshot>>,
     refresh_requested: Notify,
     /// The reason why the last attempt to read `_schemas` failed, if it did.

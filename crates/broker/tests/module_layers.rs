@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use regex::Regex;
 
 /// From the lowest layer to the highest, as listed in `src/lib.rs`.
-const LAYERS: [&[&str]; 11] = [
+const LAYERS: [&[&str]; 9] = [
     &["config", "metric_names"],
     &["control_plane"],
     &["peers"],
@@ -18,8 +18,6 @@ const LAYERS: [&[&str]; 11] = [
     &["context"],
     &["relay"],
     &["service"],
-    &["api"],
-    &["lifecycle"],
 ];
 
 fn files(path: PathBuf) -> Vec<PathBuf> {

@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use metadata::ClusterImage;
 use metadata::configs::NodeDefaults;
 use protocol::grpc::v1::QuorumVoter;
@@ -113,7 +114,15 @@ impl Controller {
     /// Starts a controller on its formatted directory. The caller must serve [`ControllerHandle::routes`] on the
     /// controller listener immediately. The controller runs until `stop` is cancelled; then await
     /// [`ControllerHandle::stopped`].
-    pub async fn start(
+    pub fn start(
+        config: ControllerConfig,
+        stop: CancellationToken,
+    ) -> BoxFuture<'static, Result<ControllerHandle, StartError>> {
+        // An `async fn` is compiled in the crate that polls it. The box keeps all of Raft out of the binary's crate.
+        Box::pin(Self::start_components(config, stop))
+    }
+
+    async fn start_components(
         config: ControllerConfig,
         stop: CancellationToken,
     ) -> Result<ControllerHandle, StartError> {

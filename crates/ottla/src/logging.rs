@@ -12,14 +12,35 @@ use cli::printable::printable;
 /// Turns logging on for a server. `OTTLA_LOG` takes filter directives such as
 /// `info,controller=debug`.
 pub(crate) fn init() {
-    let filter =
-        EnvFilter::try_from_env("OTTLA_LOG").unwrap_or_else(|_| EnvFilter::new("info,openraft=error"));
+    let filter = std::env::var("OTTLA_LOG")
+        .ok()
+        .and_then(|directives| EnvFilter::try_new(with_current_targets(&directives)).ok())
+        .unwrap_or_else(|| EnvFilter::new("info,openraft=error"));
     tracing_subscriber::fmt()
         .fmt_fields(ControlCharEscapingFormatter)
         .with_env_filter(filter)
         .with_writer(std::io::stderr)
         .with_ansi(std::io::stderr().is_terminal())
         .init();
+}
+
+/// Translates the targets of released versions, in which the broker was one crate. `broker` matches all of its crates.
+fn with_current_targets(directives: &str) -> String {
+    let translate = |directive: &str| match directive.strip_prefix("broker::api") {
+        Some(level) if !level.starts_with("::") => format!("broker_api{level},broker_kafka{level}"),
+        _ => directive
+            .replace("broker::api::kafka", "broker_kafka")
+            .replace("broker::api", "broker_api")
+            .replace("broker::lifecycle", "broker_lifecycle"),
+    };
+    // Of two directives for one target, the later wins, so the general one goes first.
+    let mut directives: Vec<_> = directives.split(',').collect();
+    directives.sort_by_key(|directive| directive.starts_with("broker::api::"));
+    directives
+        .into_iter()
+        .map(translate)
+        .collect::<Vec<_>>()
+        .join(",")
 }
 
 /// The default format with control characters escaped, so that a name which a client chose cannot forge a log line.
@@ -36,6 +57,16 @@ impl<'writer> FormatFields<'writer> for ControlCharEscapingFormatter {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn filters_for_released_versions_still_match() {
+        assert_eq!(
+            with_current_targets(
+                "info,broker::api::kafka=trace,broker::api=warn,broker::lifecycle::start=off"
+            ),
+            "info,broker_api=warn,broker_kafka=warn,broker_lifecycle::start=off,broker_kafka=trace"
+        );
+    }
 
     #[test]
     fn an_event_is_one_line_whatever_its_fields_contain() {

@@ -80,6 +80,8 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "coordinator",
             "controller",
             "broker",
+            "broker-kafka",
+            "broker-lifecycle",
             "server",
             "cli",
             "import",
@@ -88,6 +90,9 @@ const ALLOWED: &[(&str, &[&str])] = &[
         ],
     ),
 ];
+
+/// Each of these crates may use the one before it, and all that one may use.
+const BROKER_LAYERS: [&str; 4] = ["broker", "broker-api", "broker-kafka", "broker-lifecycle"];
 
 /// Crates under `tests/` and `bench/` may use any crate of the product; no product crate may use them, except for
 /// `harness` in tests.
@@ -111,7 +116,13 @@ fn crates_depend_only_on_lower_layers() {
         .iter()
         .filter_map(|package| package["name"].as_str())
         .collect();
-    let allowed: BTreeMap<&str, &[&str]> = ALLOWED.iter().copied().collect();
+    let mut allowed: BTreeMap<_, _> = ALLOWED
+        .iter()
+        .map(|&(name, below)| (name, below.to_vec()))
+        .collect();
+    for pair in BROKER_LAYERS.windows(2) {
+        allowed.insert(pair[1], [&allowed[pair[0]][..], &pair[..1]].concat());
+    }
     let mut seen = 0;
     for package in packages {
         let name = package["name"].as_str().expect("a name");
@@ -132,5 +143,5 @@ fn crates_depend_only_on_lower_layers() {
             }
         }
     }
-    assert_eq!(seen, ALLOWED.len(), "every crate of the house is there");
+    assert_eq!(seen, allowed.len(), "every crate of the house is there");
 }

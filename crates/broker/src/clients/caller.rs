@@ -13,11 +13,11 @@ use tonic::Request;
 use crate::peers::admin;
 
 /// The listener name that is shown for requests which arrive on the inter-broker listener.
-pub(crate) const INTERNAL_PORT: &str = "the internal port";
+pub const INTERNAL_PORT: &str = "the internal port";
 
 /// The sender of one request.
 #[derive(Clone, Debug)]
-pub(crate) struct Caller {
+pub struct Caller {
     /// State shared by all requests on the connection.
     pub(crate) connection: Arc<ClientConnection>,
     /// The unauthenticated client id, or empty if the client sent none.
@@ -28,7 +28,7 @@ pub(crate) struct Caller {
 
 /// How to handle mutations from a client that exceeds its controller mutation quota (KIP-599).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum QuotaViolationPolicy {
+pub enum QuotaViolationPolicy {
     /// Reject the mutations with `THROTTLING_QUOTA_EXCEEDED`.
     Reject,
     /// Apply the mutations and then throttle the client, because its request version predates
@@ -38,7 +38,7 @@ pub(crate) enum QuotaViolationPolicy {
 
 /// The connection on which requests arrive.
 #[derive(Clone, Debug)]
-pub(crate) struct ClientConnection {
+pub struct ClientConnection {
     /// The listener's name. Responses advertise this listener's addresses.
     pub(crate) listener: Arc<str>,
     /// The client's address.
@@ -79,7 +79,7 @@ pub(crate) fn printable(text: &str) -> String {
 
 /// The authenticated identity of a caller.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum CallerIdentity {
+pub enum CallerIdentity {
     /// A client with this principal. An unauthenticated client is `User:ANONYMOUS`.
     Client(Principal),
     /// Another broker of this cluster, which forwards a client's request.
@@ -88,7 +88,7 @@ pub(crate) enum CallerIdentity {
 
 impl Caller {
     /// The sender of a gRPC request to `listener`.
-    pub(crate) fn over_grpc<T>(request: &Request<T>, listener: &Arc<str>) -> Self {
+    pub fn over_grpc<T>(request: &Request<T>, listener: &Arc<str>) -> Self {
         let program = request.metadata().get("user-agent");
         let program = program
             .and_then(|program| program.to_str().ok())
@@ -110,7 +110,7 @@ impl Caller {
     }
 
     /// Creates the caller for a request that broker `id` sent to the inter-broker listener.
-    pub(crate) fn broker<T>(id: BrokerId, request: &Request<T>) -> Self {
+    pub fn broker<T>(id: BrokerId, request: &Request<T>) -> Self {
         Self {
             connection: Arc::new(ClientConnection {
                 listener: Arc::from(INTERNAL_PORT),

@@ -19,7 +19,7 @@ pub struct ClientQuotas {
 
 /// The resources that one request consumed, for quota accounting.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct RequestQuotaUsage {
+pub struct RequestQuotaUsage {
     pub(crate) api: ApiKey,
     pub(crate) request_bytes: usize,
     /// The response size, or `None` if there is no response (acks=0).

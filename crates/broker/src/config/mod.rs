@@ -3,7 +3,7 @@
 //! The binary builds it from the properties file, the environment and the command line, using the table in
 //! `metadata::configs`. This crate does not parse properties.
 
-pub(crate) mod advertised_host;
+pub mod advertised_host;
 mod console;
 
 use std::collections::BTreeMap;

@@ -19,7 +19,7 @@ use crate::control_plane::session::MetadataStore;
 /// The gRPC service through which `ottla quorum recover` reads the metadata that this broker has applied, in order to
 /// rebuild a lost controller quorum.
 #[derive(Debug)]
-pub(crate) struct MetadataImageExportService {
+pub struct MetadataImageExportService {
     identity: Arc<NodeIdentity>,
     store: Arc<MetadataStore>,
 }

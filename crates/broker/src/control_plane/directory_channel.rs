@@ -17,7 +17,7 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Sends replicas' log directory assignments to the active controller through `AssignDirectories`.
 #[derive(Debug)]
-pub(crate) struct AssignReplicasToDirsSender {
+pub struct AssignReplicasToDirsSender {
     broker_id: BrokerId,
     broker_epoch: watch::Receiver<Option<BrokerEpoch>>,
     controller: ControllerClient,

@@ -32,7 +32,7 @@ const RECORD_OVERHEAD: usize = 32;
 
 /// Changes the schema registry while this broker leads `_schemas`.
 #[derive(Debug)]
-pub(crate) struct SchemaWriter {
+pub struct SchemaWriter {
     cache: Arc<SchemaCache>,
     images: MetadataImageStore,
     replicas: Arc<ReplicaManager>,

@@ -14,7 +14,7 @@ use crate::metric_names;
 const INTERVAL: Duration = Duration::from_secs(10);
 
 /// Periodically updates the transaction coordinator's metrics, until `stop` is cancelled.
-pub(crate) async fn measure_transactions(
+pub async fn measure_transactions(
     transactions: TransactionCoordinator,
     clock: ClusterClock,
     stop: CancellationToken,

@@ -48,7 +48,7 @@ impl MirrorManager {
     }
 
     /// Reads the source's cluster id and topics, and creates the link.
-    pub(crate) async fn create_link(
+    pub async fn create_link(
         &self,
         request: CreateMirrorLinkRequest,
     ) -> OperationResult<CreateMirrorLinkResponse> {
@@ -86,7 +86,7 @@ impl MirrorManager {
         })
     }
 
-    pub(crate) async fn alter_link(&self, request: &AlterMirrorLinkRequest) -> OperationResult<()> {
+    pub async fn alter_link(&self, request: &AlterMirrorLinkRequest) -> OperationResult<()> {
         let change = Change::AlterLink(AlterLinkChange {
             paused: request.paused,
             bytes_per_second: request.bytes_per_second,
@@ -95,7 +95,7 @@ impl MirrorManager {
     }
 
     /// The names of a link's topics that deleting it with its topics would delete.
-    pub(crate) fn unpromoted_topics(&self, link: &str) -> Vec<String> {
+    pub fn unpromoted_topics(&self, link: &str) -> Vec<String> {
         let image = self.image();
         let topics = image
             .mirrors
@@ -107,7 +107,7 @@ impl MirrorManager {
         names.into_iter().collect()
     }
 
-    pub(crate) async fn delete_link(
+    pub async fn delete_link(
         &self,
         request: &DeleteMirrorLinkRequest,
     ) -> OperationResult<DeleteMirrorLinkResponse> {
@@ -124,10 +124,7 @@ impl MirrorManager {
     }
 
     /// Describes the requested links. A link that does not exist is left out.
-    pub(crate) async fn describe_links(
-        &self,
-        request: &DescribeMirrorLinksRequest,
-    ) -> DescribeMirrorLinksResponse {
+    pub async fn describe_links(&self, request: &DescribeMirrorLinksRequest) -> DescribeMirrorLinksResponse {
         let image = &*self.image();
         let mut links = Vec::new();
         for (name, link) in &image.mirrors.links {
@@ -158,7 +155,7 @@ impl MirrorManager {
     }
 
     /// Starts the truncations that the leaders of failed partitions propose.
-    pub(crate) async fn resync(&self, request: &ResyncMirrorRequest) -> OperationResult<Vec<MirrorResync>> {
+    pub async fn resync(&self, request: &ResyncMirrorRequest) -> OperationResult<Vec<MirrorResync>> {
         let pattern = NamePattern::new("topics", &request.topics)?;
         if self.running_link(&request.name)?.paused {
             let why = format!(
@@ -205,10 +202,7 @@ impl MirrorManager {
     }
 
     /// Demotes the local topics of which the link's source has promoted copies.
-    pub(crate) async fn demote_topics(
-        &self,
-        request: &DemoteTopicsRequest,
-    ) -> OperationResult<Vec<KafkaError>> {
+    pub async fn demote_topics(&self, request: &DemoteTopicsRequest) -> OperationResult<Vec<KafkaError>> {
         let image = self.image();
         let plans: Vec<_> = request
             .topics
@@ -237,7 +231,7 @@ impl MirrorManager {
         Ok(results.collect())
     }
 
-    pub(crate) async fn set_read_only(
+    pub async fn set_read_only(
         &self,
         request: &SetTopicsReadOnlyRequest,
     ) -> OperationResult<Vec<KafkaError>> {

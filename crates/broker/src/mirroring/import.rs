@@ -34,7 +34,7 @@ pub(crate) type ImportErrors = Vec<(String, ErrorCode)>;
 
 impl MirrorManager {
     /// Runs an import at this broker's coordinators.
-    pub(crate) async fn import_here(&self, request: RelayImportRequest) -> RelayImportReply {
+    pub async fn import_here(&self, request: RelayImportRequest) -> RelayImportReply {
         let code = |error: ErrorCode| i32::from(error.code());
         let groups: Vec<_> = request
             .groups

@@ -28,7 +28,7 @@ const METRICS_INTERVAL: Duration = Duration::from_secs(5);
 
 impl MirrorManager {
     /// Reports the link's partitions that this broker leads, and the producers in those of `producer_topics`.
-    pub(crate) fn inspect(&self, name: &str, producer_topics: &BTreeSet<TopicId>) -> RelayInspectMirrorReply {
+    pub fn inspect(&self, name: &str, producer_topics: &BTreeSet<TopicId>) -> RelayInspectMirrorReply {
         let Some(link) = self.links.lock().get(name).cloned() else {
             return RelayInspectMirrorReply::default();
         };

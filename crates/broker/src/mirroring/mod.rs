@@ -45,7 +45,7 @@ const RECORDS_PER_REQUEST: usize = 10_000;
 
 /// The components that mirror links use.
 #[derive(Debug)]
-pub(crate) struct MirrorDependencies {
+pub struct MirrorDependencies {
     pub(crate) node_id: BrokerId,
     pub(crate) images: MetadataImageStore,
     pub(crate) replicas: Arc<ReplicaManager>,
@@ -58,14 +58,14 @@ pub(crate) struct MirrorDependencies {
 
 /// This broker's part in all mirror links.
 #[derive(Debug)]
-pub(crate) struct MirrorManager {
+pub struct MirrorManager {
     broker: MirrorDependencies,
     links: Mutex<BTreeMap<String, Arc<RunningLink>>>,
 }
 
 /// Why an operation on a mirror link failed.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum MirrorOperationError {
+pub enum MirrorOperationError {
     #[error("mirror link {0:?} does not exist; `ottla mirror list` shows the links")]
     UnknownLink(String),
     #[error(transparent)]

@@ -40,10 +40,7 @@ struct PromotionAttempt<'a> {
 
 impl MirrorManager {
     /// Promotes the selected topics if nothing blocks that, and otherwise lists the blockers.
-    pub(crate) async fn promote(
-        &self,
-        request: &PromoteMirrorRequest,
-    ) -> OperationResult<PromoteMirrorResponse> {
+    pub async fn promote(&self, request: &PromoteMirrorRequest) -> OperationResult<PromoteMirrorResponse> {
         let link = self.running_link(&request.name)?;
         let mut attempt = PromotionAttempt {
             manager: self,

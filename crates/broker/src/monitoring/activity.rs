@@ -33,7 +33,7 @@ struct IntervalActivity {
 
 /// The activity of the last hour.
 #[derive(Debug, Default)]
-pub(crate) struct ActivityHistory(Mutex<VecDeque<IntervalActivity>>);
+pub struct ActivityHistory(Mutex<VecDeque<IntervalActivity>>);
 
 /// Adds the figures of `more` to `sum`.
 pub(crate) fn add_sample(sum: &mut ActivitySample, more: &ActivitySample) {

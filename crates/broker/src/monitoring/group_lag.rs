@@ -26,7 +26,7 @@ use crate::metric_names;
 use assigned::EndOffsetsAtAssignment;
 use coordinator::group::{GROUP_STATES, GroupLag, GroupShard};
 use history::GroupLagMeasurement;
-pub(crate) use history::LagHistory;
+pub use history::LagHistory;
 use server::http::{RemovableMetricSeries, label_value};
 use unread::FirstUnconsumedOffsetCache;
 
@@ -41,7 +41,7 @@ type TopicNameAndPartition = (Arc<str>, i32);
 type CommittedPosition = (TopicNameAndPartition, Option<i64>);
 
 /// The broker components that a lag measurement uses.
-pub(crate) struct LagMeasurementDependencies<'a, F> {
+pub struct LagMeasurementDependencies<'a, F> {
     pub(crate) groups: &'a GroupCoordinator,
     pub(crate) clock: &'a ClusterClock,
     pub(crate) history: &'a LagHistory,

@@ -19,7 +19,7 @@ const OTHER: &str = "(other)";
 
 /// Collects the bytes and records produced to and fetched from this broker's replicas, by topic, for `/metrics`.
 #[derive(Debug)]
-pub(crate) struct TopicTraffic {
+pub struct TopicTraffic {
     replicas: Arc<ReplicaManager>,
     totals: Mutex<TrafficTotals>,
 }

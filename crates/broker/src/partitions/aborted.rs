@@ -8,7 +8,7 @@ use replication::AbortedTransaction;
 
 /// Tracks the aborted transactions of one read while its batches are processed in order.
 #[derive(Debug)]
-pub(crate) struct AbortedTransactionFilter {
+pub struct AbortedTransactionFilter {
     /// The transactions that have not started yet, sorted by first offset.
     ahead: VecDeque<AbortedTransaction>,
     /// The producers whose current transaction is aborted.
@@ -17,7 +17,7 @@ pub(crate) struct AbortedTransactionFilter {
 
 impl AbortedTransactionFilter {
     /// Creates the tracker from the leader's list of aborted transactions, sorted by first offset.
-    pub(crate) fn new(transactions: Vec<AbortedTransaction>) -> Self {
+    pub fn new(transactions: Vec<AbortedTransaction>) -> Self {
         Self {
             ahead: transactions.into(),
             producers: HashSet::new(),
@@ -25,7 +25,7 @@ impl AbortedTransactionFilter {
     }
 
     /// Whether the next batch belongs to an aborted transaction.
-    pub(crate) fn hides(&mut self, header: &BatchHeader) -> bool {
+    pub fn hides(&mut self, header: &BatchHeader) -> bool {
         let has_begun = |transaction: &AbortedTransaction| transaction.first_offset < header.next_offset();
         while self.ahead.front().is_some_and(has_begun) {
             let begun = self.ahead.pop_front();

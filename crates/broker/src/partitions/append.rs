@@ -47,15 +47,15 @@ pub(crate) struct AppendOptions {
 
 /// Why a batch was not appended, or not acknowledged.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct AppendError {
-    pub(crate) error: ErrorCode,
-    pub(crate) message: String,
+pub struct AppendError {
+    pub error: ErrorCode,
+    pub message: String,
     /// Errors of individual records (KIP-467), by index in the batch.
-    pub(crate) faults: Vec<(i32, String)>,
+    pub faults: Vec<(i32, String)>,
 }
 
 impl AppendError {
-    pub(crate) fn new(error: ErrorCode, message: impl Into<String>) -> Self {
+    pub fn new(error: ErrorCode, message: impl Into<String>) -> Self {
         Self {
             error,
             message: message.into(),
@@ -126,7 +126,7 @@ impl ValidatedBatch {
 
 /// Validates produced batches and queues them on local replicas.
 #[derive(Debug)]
-pub(crate) struct ProduceAppender {
+pub struct ProduceAppender {
     config: Arc<BrokerConfig>,
     replicas: Arc<ReplicaManager>,
     clock: ClusterClock,

@@ -4,7 +4,7 @@ use protocol::{LeaderEpoch, Offset, PartitionIndex, TopicId};
 
 /// How the client named the topic.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(crate) enum TopicRef {
+pub enum TopicRef {
     /// By name, which may be invalid.
     Name(String),
     /// By id, which may be zero.
@@ -13,14 +13,14 @@ pub(crate) enum TopicRef {
 
 /// The partitions to fetch from one topic.
 #[derive(Debug)]
-pub(crate) struct FetchTopic {
+pub struct FetchTopic {
     pub(crate) topic: TopicRef,
     pub(crate) partitions: Vec<FetchPartition>,
 }
 
 /// The fetch parameters for one partition.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct FetchPartition {
+pub struct FetchPartition {
     pub(crate) partition: PartitionIndex,
     pub(crate) from: Offset,
     pub(crate) max_bytes: usize,

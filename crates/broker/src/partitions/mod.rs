@@ -1,11 +1,11 @@
 //! Produce and fetch operations on local partitions, shared by all client protocols.
 
-pub(crate) mod aborted;
-pub(crate) mod append;
+pub mod aborted;
+pub mod append;
 mod change_queue;
-pub(crate) mod fetch_request;
-pub(crate) mod fetch_session;
-pub(crate) mod read;
+pub mod fetch_request;
+pub mod fetch_session;
+pub mod read;
 mod schema_validation;
 pub(crate) mod settings_cache;
 pub mod validation;

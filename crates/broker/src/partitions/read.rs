@@ -26,7 +26,7 @@ const HOLDING: Duration = Duration::from_secs(1);
 
 /// One partition to read.
 #[derive(Debug)]
-pub(crate) struct PartitionFetchParams {
+pub struct PartitionFetchParams {
     pub(crate) replica: Result<Arc<Partition>, ErrorCode>,
     pub(crate) from: Offset,
     pub(crate) max_bytes: usize,
@@ -65,7 +65,7 @@ impl PartitionFetchParams {
 
 /// The fetch result for one partition.
 #[derive(Debug)]
-pub(crate) struct PartitionReadResult {
+pub struct PartitionReadResult {
     pub(crate) found: Result<FetchedRecords<Records>, ErrorCode>,
     /// The replica that the client should fetch from instead.
     pub(crate) preferred_replica: Option<BrokerId>,
@@ -97,20 +97,20 @@ pub(crate) enum ConsumerReadReplicaPolicy {
 
 /// Limits shared by all partitions of a fetch.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct FetchLimits {
-    pub(crate) isolation: FetchIsolation,
+pub struct FetchLimits {
+    pub isolation: FetchIsolation,
     /// The fetch waits for this many bytes, until `wait_until`.
-    pub(crate) min_bytes: usize,
+    pub min_bytes: usize,
     /// The maximum total size in bytes. The first batch is returned even if it is larger.
-    pub(crate) max_bytes: usize,
+    pub max_bytes: usize,
     /// The deadline, or `None` to respond immediately.
-    pub(crate) wait_until: Option<Instant>,
+    pub wait_until: Option<Instant>,
 }
 
 /// Reads the partitions in order, up to the size limit. Waits for `min_bytes` unless a partition has an error, a
 /// diverging epoch or a redirect. An empty request returns immediately. Copied records count against `memory` until the
 /// caller drops them.
-pub(crate) async fn read(
+pub async fn read(
     wanted: &[PartitionFetchParams],
     limits: FetchLimits,
     memory: &ClientMemoryPool,

@@ -44,7 +44,7 @@ pub(crate) type PeerAdminClient = AdminClient<InterceptedService<Channel, Broker
 
 /// An interceptor that identifies this broker in each call.
 #[derive(Clone, Debug)]
-pub(crate) enum BrokerIdentityInterceptor {
+pub enum BrokerIdentityInterceptor {
     Hello(BinaryMetadataValue),
     LegacyHeader,
 }
@@ -75,7 +75,7 @@ pub(crate) fn peer_of<T>(request: &Request<T>) -> Option<BrokerId> {
 }
 
 /// Whether another broker forwarded the request on behalf of a client. Such a request is never forwarded again.
-pub(crate) fn is_forwarded<T>(request: &Request<T>, image: &ClusterImage) -> bool {
+pub fn is_forwarded<T>(request: &Request<T>, image: &ClusterImage) -> bool {
     peer_of(request).is_some()
         || (has_first_release(image) && request.metadata().contains_key(FORWARDED_HEADER))
 }
@@ -87,7 +87,7 @@ fn has_first_release(image: &ClusterImage) -> bool {
 }
 
 /// The admin service for the inter-broker listener. It accepts only calls that identify a node of this cluster.
-pub(crate) fn server<A: Admin>(
+pub fn server<A: Admin>(
     admin: A,
     identity: Arc<NodeIdentity>,
 ) -> InterceptedService<AdminServer<A>, impl Interceptor + Clone> {

@@ -25,7 +25,7 @@ const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The connections to other brokers. Clones share them.
 #[derive(Clone, Debug)]
-pub(crate) struct PeerConnections {
+pub struct PeerConnections {
     pub(crate) identity: Arc<NodeIdentity>,
     pub(crate) images: MetadataImageStore,
     /// Each broker's channel, with the address that it was opened for.

@@ -1,7 +1,7 @@
 //! Connections to the inter-broker listeners of other brokers.
 
-pub(crate) mod admin;
+pub mod admin;
 mod connections;
 pub mod shutdown;
 
-pub(crate) use connections::PeerConnections;
+pub use connections::PeerConnections;

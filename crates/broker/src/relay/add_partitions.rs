@@ -24,7 +24,7 @@ const METADATA_WAIT: Duration = Duration::from_millis(500);
 
 /// A request to verify or add the partitions that a producer writes to for the first time in a transaction.
 #[derive(Clone, Debug)]
-pub(crate) struct AddOrVerifyPartitions {
+pub struct AddOrVerifyPartitions {
     pub(crate) transactional_id: TransactionalId,
     pub(crate) producer: ProducerIdAndEpoch,
     /// The partitions to add or verify. A consumer group is represented by its partition of `__consumer_offsets`.
@@ -43,7 +43,7 @@ pub(crate) struct AddOrVerifyPartitions {
 ///
 /// Take the transaction verification guards of all partitions before this call. Otherwise a transaction that ends
 /// during the call goes unnoticed. The call is idempotent.
-pub(crate) async fn join(
+pub async fn join(
     broker: &BrokerContext,
     requested: AddOrVerifyPartitions,
 ) -> Result<TransactionPartitions, ErrorCode> {
@@ -81,7 +81,7 @@ async fn call_coordinator_once(
 
 /// Adds or verifies a transaction's partitions on this broker, as the transaction's coordinator. The errors are the
 /// coordinator's own, not yet converted for a Produce response.
-pub(crate) async fn add_or_verify_locally(
+pub async fn add_or_verify_locally(
     broker: &BrokerContext,
     requested: AddOrVerifyPartitions,
 ) -> Result<TransactionPartitions, ErrorCode> {

@@ -19,7 +19,7 @@ use crate::{
 const DOWNLOAD_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(5);
 
 /// Appends one batch and waits as `acks` requires. With acks=0, it waits until the batch is in the local log.
-pub(crate) async fn append(
+pub async fn append(
     broker: &BrokerContext,
     tp: TopicPartition,
     batch: Bytes,
@@ -53,7 +53,7 @@ pub(crate) async fn append(
     })
 }
 
-pub(crate) async fn read(
+pub async fn read(
     broker: &BrokerContext,
     reads: &[PartitionReadRequest],
     limits: FetchLimits,

@@ -7,11 +7,11 @@
 //! Only group requests are retried here. For appends and reads, the caller decides whether a retry is safe.
 
 mod add_partitions;
-pub(crate) mod local;
+pub mod local;
 mod markers;
-pub(crate) mod share;
-pub(crate) mod transactions;
-pub(crate) mod wire;
+pub mod share;
+pub mod transactions;
+pub mod wire;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -28,9 +28,9 @@ use crate::{
     partitions::{append::AppendError, read::FetchLimits},
 };
 
-pub(crate) use add_partitions::{AddOrVerifyPartitions, add_or_verify_locally, join};
-pub(crate) use markers::{write_markers, write_markers_locally};
-pub(crate) use wire::{acks, code_of, isolation, kafka_error};
+pub use add_partitions::{AddOrVerifyPartitions, add_or_verify_locally, join};
+pub use markers::{write_markers, write_markers_locally};
+pub use wire::{acks, code_of, isolation, kafka_error};
 
 /// The time that this broker waits beyond the timeout that it sends to another broker, so that the other broker's own
 /// timeout error arrives first.
@@ -46,19 +46,19 @@ pub(crate) struct LeaderAndCoordinatorRouter {
 
 /// A batch that was written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct AppendedBatch {
-    pub(crate) base_offset: Offset,
+pub struct AppendedBatch {
+    pub base_offset: Offset,
     /// The leader's timestamp in milliseconds since the Unix epoch, if the topic uses `LogAppendTime`.
-    pub(crate) log_append_time: Option<i64>,
+    pub log_append_time: Option<i64>,
 }
 
 /// One partition to read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct PartitionReadRequest {
-    pub(crate) tp: TopicPartition,
-    pub(crate) from: Offset,
+pub struct PartitionReadRequest {
+    pub tp: TopicPartition,
+    pub from: Offset,
     /// The leader epoch of the last record that the reader has, with which the leader detects log divergence.
-    pub(crate) last_epoch: Option<LeaderEpoch>,
+    pub last_epoch: Option<LeaderEpoch>,
 }
 
 impl LeaderAndCoordinatorRouter {

@@ -65,7 +65,7 @@ impl PeerConnections {
 
     /// Writes markers on `leader`, waiting until `deadline`. The stream yields each result with its marker's index. A
     /// marker that gets no result has an unknown outcome.
-    pub(crate) fn write_markers(
+    pub fn write_markers(
         &self,
         leader: BrokerId,
         ends: &[(TopicPartition, EndTransaction)],
@@ -119,7 +119,7 @@ fn marker_result(result: RelayMarkerResult) -> (usize, Result<(), ErrorCode>) {
 
 /// Handles another broker's request to add or verify a transaction's partitions at this broker's transaction
 /// coordinator.
-pub(crate) async fn join(
+pub async fn join(
     broker: &BrokerContext,
     request: &RelayJoinTransactionRequest,
 ) -> Result<RelayJoinTransactionReply, Status> {
@@ -148,7 +148,7 @@ pub(crate) async fn join(
 }
 
 /// Writes markers as the partitions' leader, and streams each result as soon as it is known.
-pub(crate) fn write_markers(
+pub fn write_markers(
     broker: &Arc<BrokerContext>,
     markers: &[RelayMarker],
     deadline: Instant,

@@ -11,7 +11,7 @@ use replication::{AbortedTransaction, Acks, EpochEndOffset, FetchIsolation, Fetc
 use super::{AppendedBatch, PartitionReadRequest};
 use crate::partitions::append::AppendError;
 
-pub(crate) fn kafka_error(code: ErrorCode, message: impl Into<String>) -> KafkaError {
+pub fn kafka_error(code: ErrorCode, message: impl Into<String>) -> KafkaError {
     KafkaError {
         code: code.code().into(),
         message: message.into(),
@@ -19,14 +19,14 @@ pub(crate) fn kafka_error(code: ErrorCode, message: impl Into<String>) -> KafkaE
 }
 
 /// The code of another broker's error. An unknown code becomes `UNKNOWN_SERVER_ERROR`.
-pub(crate) fn code_of(error: &KafkaError) -> ErrorCode {
+pub fn code_of(error: &KafkaError) -> ErrorCode {
     i16::try_from(error.code)
         .ok()
         .and_then(ErrorCode::from_code)
         .unwrap_or(ErrorCode::UnknownServerError)
 }
 
-pub(crate) fn acks(acks: WireAcks) -> Acks {
+pub fn acks(acks: WireAcks) -> Acks {
     match acks {
         WireAcks::All => Acks::All,
         WireAcks::Leader => Acks::Leader,
@@ -34,10 +34,7 @@ pub(crate) fn acks(acks: WireAcks) -> Acks {
     }
 }
 
-pub(crate) fn topic_partition(
-    topic_id: &[u8],
-    partition: i32,
-) -> Result<protocol::TopicPartition, tonic::Status> {
+pub fn topic_partition(topic_id: &[u8], partition: i32) -> Result<protocol::TopicPartition, tonic::Status> {
     let id = protocol::TopicId::from_slice(topic_id)
         .ok_or_else(|| tonic::Status::invalid_argument("invalid topic id"))?;
     Ok(protocol::TopicPartition::new(
@@ -54,7 +51,7 @@ pub(crate) fn acks_to_wire(acks: Acks) -> WireAcks {
     }
 }
 
-pub(crate) fn isolation(level: IsolationLevel) -> FetchIsolation {
+pub fn isolation(level: IsolationLevel) -> FetchIsolation {
     match level {
         IsolationLevel::ReadUncommitted => FetchIsolation::ReadUncommitted,
         IsolationLevel::ReadCommitted => FetchIsolation::ReadCommitted,
@@ -68,7 +65,7 @@ pub(crate) fn isolation_to_wire(isolation: FetchIsolation) -> IsolationLevel {
     }
 }
 
-pub(crate) fn fault_to_wire((index, message): (i32, String)) -> RelayRecordFault {
+pub fn fault_to_wire((index, message): (i32, String)) -> RelayRecordFault {
     RelayRecordFault { index, message }
 }
 
@@ -99,7 +96,7 @@ pub(crate) fn read_to_wire(read: &PartitionReadRequest) -> RelayPartitionRead {
     }
 }
 
-pub(crate) fn records_to_wire(found: Result<FetchedRecords, ErrorCode>) -> RelayPartitionRecords {
+pub fn records_to_wire(found: Result<FetchedRecords, ErrorCode>) -> RelayPartitionRecords {
     match found {
         Ok(found) => RelayPartitionRecords {
             error: 0,

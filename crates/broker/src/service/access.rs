@@ -25,7 +25,7 @@ const MAX_NAMES: usize = 100;
 /// The broker's operations, each authorized and charged to quotas for one client. Request handlers reach the broker
 /// only through this type. Clones act for the same client.
 #[derive(Clone, Debug)]
-pub(crate) struct CallerScopedBrokerService {
+pub struct CallerScopedBrokerService {
     broker: Arc<BrokerContext>,
     caller_authorizer: CallerAuthorizer,
 }
@@ -41,7 +41,7 @@ struct CallerAuthorizer {
 
 /// Proof that the caller is authorized for an operation.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct AuthorizationGrant(());
+pub struct AuthorizationGrant(());
 
 impl AuthorizationGrant {
     /// An authorization grant that needs no ACL check. It is for operations open to every client, such as reading this
@@ -51,14 +51,14 @@ impl AuthorizationGrant {
 
 /// A topic on which the caller is authorized for the requested operation.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct AuthorizedTopic<'a> {
+pub struct AuthorizedTopic<'a> {
     topic: &'a Arc<Topic>,
-    pub(crate) grant: AuthorizationGrant,
+    pub grant: AuthorizationGrant,
 }
 
 impl<'a> AuthorizedTopic<'a> {
     /// The topic, borrowed for the lifetime of the metadata view.
-    pub(crate) fn topic(self) -> &'a Arc<Topic> {
+    pub fn topic(self) -> &'a Arc<Topic> {
         self.topic
     }
 }
@@ -72,7 +72,7 @@ impl Deref for AuthorizedTopic<'_> {
 }
 
 impl CallerScopedBrokerService {
-    pub(crate) fn new(broker: Arc<BrokerContext>, caller: Caller) -> Self {
+    pub fn new(broker: Arc<BrokerContext>, caller: Caller) -> Self {
         let authorizer = broker.config.authorizer.clone();
         let caller_authorizer = CallerAuthorizer {
             authorizer,
@@ -86,7 +86,7 @@ impl CallerScopedBrokerService {
     }
 
     /// Reports denied permissions to the request's [`MissingPermission`] extension, if it has one.
-    pub(crate) fn notifying<T>(mut self, request: &tonic::Request<T>) -> Self {
+    pub fn notifying<T>(mut self, request: &tonic::Request<T>) -> Self {
         self.caller_authorizer.missing_permission = request.extensions().get::<MissingPermission>().cloned();
         self
     }
@@ -101,12 +101,12 @@ impl CallerScopedBrokerService {
     }
 
     /// The current metadata image, filtered by the caller's permissions. It is empty until the first metadata arrives.
-    pub(crate) fn view(&self) -> AuthorizedMetadataView {
+    pub fn view(&self) -> AuthorizedMetadataView {
         self.view_of(self.broker.images.current())
     }
 
     /// The caller's view of the given metadata image, filtered by its permissions.
-    pub(crate) fn view_of(&self, image: Arc<ClusterImage>) -> AuthorizedMetadataView {
+    pub fn view_of(&self, image: Arc<ClusterImage>) -> AuthorizedMetadataView {
         let caller_authorizer = self.caller_authorizer.clone();
         AuthorizedMetadataView {
             image,
@@ -130,7 +130,7 @@ impl CallerScopedBrokerService {
     }
 
     /// Authorizes an operation on the cluster.
-    pub(crate) fn authorize_cluster(&self, operation: Operation) -> Result<AuthorizationGrant, ErrorCode> {
+    pub fn authorize_cluster(&self, operation: Operation) -> Result<AuthorizationGrant, ErrorCode> {
         self.authorize(operation, THE_CLUSTER)
     }
 
@@ -247,7 +247,7 @@ const fn rejection(resource_type: ResourceType) -> ErrorCode {
 
 /// The cluster metadata at one offset, as visible to one caller. All checks on one view use the same ACLs.
 #[derive(Clone, Debug)]
-pub(crate) struct AuthorizedMetadataView {
+pub struct AuthorizedMetadataView {
     image: Arc<ClusterImage>,
     caller_authorizer: CallerAuthorizer,
 }
@@ -257,11 +257,7 @@ impl AuthorizedMetadataView {
     ///
     /// A name is authorized before the lookup, so an unauthorized caller cannot tell whether the topic exists. Topic
     /// ids are random, so reporting an unknown id reveals nothing.
-    pub(crate) fn topic(
-        &self,
-        topic: &TopicRef,
-        operation: Operation,
-    ) -> Result<AuthorizedTopic<'_>, ErrorCode> {
+    pub fn topic(&self, topic: &TopicRef, operation: Operation) -> Result<AuthorizedTopic<'_>, ErrorCode> {
         match topic {
             TopicRef::Name(name) => {
                 let grant = self.authorize_topic(name, operation)?;
@@ -277,26 +273,18 @@ impl AuthorizedMetadataView {
     }
 
     /// Authorizes an operation on a topic name, whether or not the topic exists.
-    pub(crate) fn authorize_topic(
-        &self,
-        name: &str,
-        operation: Operation,
-    ) -> Result<AuthorizationGrant, ErrorCode> {
+    pub fn authorize_topic(&self, name: &str, operation: Operation) -> Result<AuthorizationGrant, ErrorCode> {
         let resource = of(ResourceType::Topic, name);
         self.caller_authorizer.authorize(&self.image, operation, resource)
     }
 
     /// Like [`Self::topic`], but takes a topic name.
-    pub(crate) fn topic_named(
-        &self,
-        name: &str,
-        operation: Operation,
-    ) -> Result<AuthorizedTopic<'_>, ErrorCode> {
+    pub fn topic_named(&self, name: &str, operation: Operation) -> Result<AuthorizedTopic<'_>, ErrorCode> {
         self.topic(&TopicRef::Name(name.to_owned()), operation)
     }
 
     /// Every topic that the caller may see.
-    pub(crate) fn topics(&self) -> impl Iterator<Item = &Arc<Topic>> {
+    pub fn topics(&self) -> impl Iterator<Item = &Arc<Topic>> {
         self.image
             .topics
             .values()
@@ -304,7 +292,7 @@ impl AuthorizedMetadataView {
     }
 
     /// A topic's configuration overrides, if the caller may describe them.
-    pub(crate) fn configs_of(&self, topic: &Topic) -> Option<&OrdMap<String, String>> {
+    pub fn configs_of(&self, topic: &Topic) -> Option<&OrdMap<String, String>> {
         if !self.may_with_topic(topic.name.as_str(), Operation::DescribeConfigs) {
             return None;
         }
@@ -346,14 +334,14 @@ impl AuthorizedMetadataView {
     }
 
     /// The complete metadata image, not filtered by ACLs, including all topics and their configurations.
-    pub(crate) fn whole(&self, _: AuthorizationGrant) -> &Arc<ClusterImage> {
+    pub fn whole(&self, _: AuthorizationGrant) -> &Arc<ClusterImage> {
         &self.image
     }
 }
 
 /// The cluster's brokers, id and feature levels, without any topic data.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct ClusterNodesView<'a>(&'a ClusterImage);
+pub struct ClusterNodesView<'a>(&'a ClusterImage);
 
 impl<'a> ClusterNodesView<'a> {
     /// The broker of this id, fenced or not.
@@ -362,7 +350,7 @@ impl<'a> ClusterNodesView<'a> {
     }
 
     /// Every registered broker.
-    pub(crate) fn all(self) -> impl Iterator<Item = &'a Arc<BrokerRegistration>> {
+    pub fn all(self) -> impl Iterator<Item = &'a Arc<BrokerRegistration>> {
         self.0.brokers.values()
     }
 
@@ -377,12 +365,12 @@ impl<'a> ClusterNodesView<'a> {
     }
 
     /// The cluster id, once it is known.
-    pub(crate) fn cluster_id(self) -> Option<&'a protocol::ClusterId> {
+    pub fn cluster_id(self) -> Option<&'a protocol::ClusterId> {
         self.0.cluster_id.as_ref()
     }
 
     /// The finalized feature levels, and the metadata log offset at which they were read.
-    pub(crate) fn features(
+    pub fn features(
         self,
     ) -> (
         Option<protocol::Offset>,
@@ -392,10 +380,9 @@ impl<'a> ClusterNodesView<'a> {
     }
 }
 
-#[cfg(test)]
 impl AuthorizedMetadataView {
     /// Creates a view of a metadata image without an authorizer, for tests.
-    pub(crate) fn open(image: ClusterImage) -> Self {
+    pub fn open(image: ClusterImage) -> Self {
         let connection = crate::clients::caller::ClientConnection {
             listener: Arc::from("PLAINTEXT"),
             address: ([127, 0, 0, 1], 1).into(),

@@ -3,7 +3,7 @@
 /// Whether a request may be forwarded, if it must be handled by one particular broker or needs results from every
 /// broker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum ForwardingPolicy {
+pub enum ForwardingPolicy {
     /// This broker finds the responsible brokers and forwards the request to them.
     Cluster,
     /// The request was already forwarded. It is handled locally or fails, which prevents forwarding loops.

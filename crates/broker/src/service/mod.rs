@@ -8,38 +8,39 @@ mod authorization;
 mod cluster;
 mod forwarding;
 mod groups;
+pub mod grpc_status;
 mod records;
-pub(crate) mod schemas;
+pub mod schemas;
 mod share_consumption;
 mod telemetry;
 mod topics;
 mod transaction_admin;
 mod transactions;
 
-pub(crate) use access::{
+pub use access::{
     AuthorizationGrant, AuthorizedMetadataView, AuthorizedTopic, CallerScopedBrokerService, ClusterNodesView,
 };
-pub(crate) use authorization::credentials::ScramCredentialInfo;
-pub(crate) use authorization::delegation_tokens::TokenWithHmac;
-pub(crate) use authorization::missing_permission::MissingPermission;
-pub(crate) use authorization::quotas::{QuotaFilter, QuotaFilterComponent, QuotaFilterStrictness};
-pub(crate) use cluster::NoMetadataYet;
+pub use authorization::credentials::ScramCredentialInfo;
+pub use authorization::delegation_tokens::TokenWithHmac;
+pub use authorization::missing_permission::MissingPermission;
+pub use authorization::quotas::{QuotaFilter, QuotaFilterComponent, QuotaFilterStrictness};
+pub use cluster::NoMetadataYet;
 use cluster::changes::not_allowed;
-pub(crate) use cluster::coordinators::CoordinatorType;
-pub(crate) use cluster::log_directories::RemoveStrayLogError;
-pub(crate) use cluster::restore::RestoreOperationError;
-pub(crate) use forwarding::ForwardingPolicy;
+pub use cluster::coordinators::CoordinatorType;
+pub use cluster::log_directories::RemoveStrayLogError;
+pub use cluster::restore::RestoreOperationError;
+pub use forwarding::ForwardingPolicy;
 pub(crate) use groups::mismatch;
-pub(crate) use records::fetch::FetchOptions;
-pub(crate) use records::offset_search::{FoundOffset, OffsetSpec};
-pub(crate) use records::partition_offsets::LeaderOffsetLookup;
-pub(crate) use records::produce::{
+pub use records::fetch::FetchOptions;
+pub use records::offset_search::{FoundOffset, OffsetSpec};
+pub use records::partition_offsets::LeaderOffsetLookup;
+pub use records::produce::{
     CooperativeYieldBudget, PartitionRecordsToProduce, ProduceOptions, ProducerTransaction,
 };
-pub(crate) use share_consumption::{ShareFetchParams, SharePartitionResult, ShareRequest, ShareResponse};
-pub(crate) use topics::configs::DescribeConfigsError;
-pub(crate) use topics::topic_ids::TopicNames;
-pub(crate) use topics::topic_ref::TopicRef;
-pub(crate) use transaction_admin::{MetadataFreshnessCheckMethod, TransactionAdmin};
-pub(crate) use transactions::hanging_monitor;
-pub(crate) use transactions::markers::WriteTxnMarkersRequestEntry;
+pub use share_consumption::{ShareFetchParams, SharePartitionResult, ShareRequest, ShareResponse};
+pub use topics::configs::DescribeConfigsError;
+pub use topics::topic_ids::TopicNames;
+pub use topics::topic_ref::TopicRef;
+pub use transaction_admin::{MetadataFreshnessCheckMethod, TransactionAdmin};
+pub use transactions::hanging_monitor;
+pub use transactions::markers::WriteTxnMarkersRequestEntry;

@@ -26,7 +26,7 @@ const MAX_MEMBER_ID: usize = 36;
 
 /// The part that ShareFetch and ShareAcknowledge have in common.
 #[derive(Debug)]
-pub(crate) struct ShareRequest<'a> {
+pub struct ShareRequest<'a> {
     pub(crate) group: &'a str,
     pub(crate) member: &'a str,
     pub(crate) epoch: i32,
@@ -35,7 +35,7 @@ pub(crate) struct ShareRequest<'a> {
 
 /// The rest of a ShareFetch.
 #[derive(Debug)]
-pub(crate) struct ShareFetchParams<'a> {
+pub struct ShareFetchParams<'a> {
     pub(crate) added: Vec<TopicPartition>,
     pub(crate) forgotten: Vec<TopicPartition>,
     pub(crate) limits: ShareFetchLimits,
@@ -44,7 +44,7 @@ pub(crate) struct ShareFetchParams<'a> {
 
 /// The result for one partition.
 #[derive(Debug, Default)]
-pub(crate) struct SharePartitionResult {
+pub struct SharePartitionResult {
     pub(crate) acknowledge_error: Option<ShareError>,
     pub(crate) fetch_error: Option<ErrorCode>,
     pub(crate) delivery: Delivery,
@@ -52,7 +52,7 @@ pub(crate) struct SharePartitionResult {
 
 /// The partitions that have something to report.
 #[derive(Debug, Default)]
-pub(crate) struct ShareResponse {
+pub struct ShareResponse {
     pub(crate) lock_duration_ms: i32,
     pub(crate) partitions: BTreeMap<TopicPartition, SharePartitionResult>,
 }

@@ -51,7 +51,7 @@ impl CallerScopedBrokerService {
     }
 
     /// Lists the subscriptions and the clients that push metrics, on this broker or on all.
-    pub(crate) async fn describe_client_metrics(
+    pub async fn describe_client_metrics(
         &self,
         request: DescribeClientMetricsRequest,
         forwarding: ForwardingPolicy,

@@ -11,12 +11,11 @@ const MAX_RANGES: usize = 1 << 20;
 type AcknowledgementBatch<'a> = (i64, i64, &'a [i8]);
 
 /// Each partition's ascending and disjoint acknowledgements, or why they are malformed.
-pub(crate) type AcknowledgementsByPartition =
-    BTreeMap<TopicPartition, Result<Vec<Acknowledgement>, ShareError>>;
+pub type AcknowledgementsByPartition = BTreeMap<TopicPartition, Result<Vec<Acknowledgement>, ShareError>>;
 
 /// What a consumer did with a record. The numbers are Kafka's.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum AcknowledgeType {
+pub enum AcknowledgeType {
     /// The offset has no record.
     Gap = 0,
     Accept = 1,
@@ -43,7 +42,7 @@ impl AcknowledgeType {
 
 /// Consecutive offsets, both ends inclusive, that are acknowledged in the same way.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Acknowledgement {
+pub struct Acknowledgement {
     pub(crate) first: i64,
     pub(crate) last: i64,
     pub(crate) kind: AcknowledgeType,
@@ -51,7 +50,7 @@ pub(crate) struct Acknowledgement {
 
 /// An error code, and the message that a share response carries with it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct ShareError {
+pub struct ShareError {
     pub(crate) code: ErrorCode,
     pub(crate) message: Option<String>,
 }
@@ -74,7 +73,7 @@ impl From<ErrorCode> for ShareError {
 }
 
 /// Validates the batches of a request. `may_renew` is its `IsRenewAck`.
-pub(crate) fn parse_acknowledgements(
+pub fn parse_acknowledgements(
     batches: BTreeMap<TopicPartition, Vec<AcknowledgementBatch<'_>>>,
     may_renew: bool,
 ) -> AcknowledgementsByPartition {

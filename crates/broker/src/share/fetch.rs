@@ -17,7 +17,7 @@ use crate::metric_names;
 
 /// One partition of a fetch.
 #[derive(Debug)]
-pub(crate) struct ShareFetchTarget {
+pub struct ShareFetchTarget {
     pub(crate) tp: TopicPartition,
     pub(crate) partition: Result<AttachedPartition, ErrorCode>,
     /// The error in the session's previous response. Only a different one ends the wait, so a client cannot spin.
@@ -49,7 +49,7 @@ impl ShareFetchTarget {
 
 /// The limits of a fetch.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct ShareFetchLimits {
+pub struct ShareFetchLimits {
     pub(crate) budget: FetchBudget,
     /// The fetch acquires nothing until this many bytes are available or `deadline` has passed, so its locks do not age
     /// while it waits.
@@ -96,7 +96,7 @@ impl Drop for WaitRegistration<'_> {
 }
 
 /// Fills in the deliveries and errors of `targets`, taking records in their order.
-pub(crate) async fn fetch(
+pub async fn fetch(
     session: &ShareSession,
     targets: &mut [ShareFetchTarget],
     mut limits: ShareFetchLimits,

@@ -19,7 +19,7 @@ use crate::control_plane::session::MetadataImageStore;
 
 /// A share group's settings in one metadata image.
 #[derive(Debug)]
-pub(crate) struct ResolvedShareSettings {
+pub struct ResolvedShareSettings {
     pub(crate) configured: ShareGroupSettings,
     pub(crate) rules: DeliveryRules,
     pub(crate) isolation: FetchIsolation,

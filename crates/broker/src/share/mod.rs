@@ -27,17 +27,17 @@ use protocol::{ErrorCode, TopicPartition};
 use replication::Partition;
 use tokio_util::sync::CancellationToken;
 
-pub(crate) use self::acknowledgements::{
+pub use self::acknowledgements::{
     AcknowledgeType, Acknowledgement, AcknowledgementsByPartition, ShareError, parse_acknowledgements,
 };
 pub(crate) use self::delivery::Delivery;
-pub(crate) use self::fetch::{ShareFetchLimits, fetch};
+pub use self::fetch::{ShareFetchLimits, fetch};
 pub(crate) use self::group::ShareGroup;
 use self::group::ShareSettingsCache;
 pub(crate) use self::partition::SharePartition;
 use self::session::ShareSessions;
-pub(crate) use self::session::{ConnectionShareSessions, FINAL_EPOCH, INITIAL_EPOCH, ShareSession};
-pub(crate) use self::window::{DeadLetterRange, FetchBudget};
+pub use self::session::{ConnectionShareSessions, FINAL_EPOCH, INITIAL_EPOCH, ShareSession};
+pub use self::window::{DeadLetterRange, FetchBudget};
 use crate::config::BrokerConfig;
 use crate::control_plane::session::MetadataImageStore;
 
@@ -49,7 +49,7 @@ struct GroupPartitions {
 
 /// The share sessions of a broker, and the windows in the partitions that it leads.
 #[derive(Debug)]
-pub(crate) struct SharePartitionManager {
+pub struct SharePartitionManager {
     config: Arc<BrokerConfig>,
     images: MetadataImageStore,
     pub(crate) sessions: Arc<ShareSessions>,
@@ -167,7 +167,7 @@ impl SharePartitionManager {
     }
 
     /// The state of a group's windows on this broker.
-    pub(crate) fn inspect(&self, group: &str) -> Vec<ShareWindowStatus> {
+    pub fn inspect(&self, group: &str) -> Vec<ShareWindowStatus> {
         let partitions = self.partitions_of(group);
         partitions
             .iter()

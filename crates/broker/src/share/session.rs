@@ -16,9 +16,9 @@ use super::partition::SharePartition;
 use crate::metric_names;
 
 /// The session epoch that opens a session.
-pub(crate) const INITIAL_EPOCH: i32 = 0;
+pub const INITIAL_EPOCH: i32 = 0;
 /// The session epoch that closes a session.
-pub(crate) const FINAL_EPOCH: i32 = -1;
+pub const FINAL_EPOCH: i32 = -1;
 
 /// The maximum number of partitions in one session, and in all sessions of a broker.
 const MAX_SESSION_PARTITIONS: usize = 20_000;
@@ -61,7 +61,7 @@ struct SessionState {
 
 /// One member's share session.
 #[derive(Debug)]
-pub(crate) struct ShareSession {
+pub struct ShareSession {
     pub(crate) member: Arc<str>,
     pub(crate) settings: ShareSettingsCache,
     /// Cancelled when the session is closed or replaced.
@@ -291,7 +291,7 @@ impl ShareSession {
 
 /// The share sessions that a connection has opened. Dropping it closes them.
 #[derive(Debug, Default)]
-pub(crate) struct ConnectionShareSessions(Mutex<Vec<Weak<ShareSession>>>);
+pub struct ConnectionShareSessions(Mutex<Vec<Weak<ShareSession>>>);
 
 impl Drop for ConnectionShareSessions {
     fn drop(&mut self) {

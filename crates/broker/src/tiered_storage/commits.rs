@@ -33,7 +33,7 @@ type QueuedChange = (TieringChange, oneshot::Sender<Result<(), CommitError>>);
 
 /// The broker's [`TierController`].
 #[derive(Debug)]
-pub(crate) struct ControllerTierChannel {
+pub struct ControllerTierChannel {
     replicas: Arc<ReplicaManager>,
     changes: mpsc::Sender<QueuedChange>,
 }

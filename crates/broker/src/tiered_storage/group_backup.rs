@@ -22,7 +22,7 @@ use crate::coordinators::GroupCoordinator;
 const POLL: Duration = Duration::from_secs(1);
 
 /// Writes each `__consumer_offsets` partition's offsets once per task interval, if they have changed.
-pub(crate) async fn back_up_groups(
+pub async fn back_up_groups(
     tiering: Arc<TieredStorage>,
     groups: GroupCoordinator,
     images: MetadataImageStore,

@@ -4,6 +4,6 @@ mod commits;
 mod group_backup;
 mod tiered_end;
 
-pub(crate) use commits::ControllerTierChannel;
-pub(crate) use group_backup::back_up_groups;
-pub(crate) use tiered_end::LeaderTieredEnds;
+pub use commits::ControllerTierChannel;
+pub use group_backup::back_up_groups;
+pub use tiered_end::LeaderTieredEnds;

@@ -9,8 +9,8 @@ use regex::Regex;
 
 /// The source paths that contain recommended commands, relative to `crates/`.
 const SOURCES: [&str; 6] = [
-    "broker/src/api/admin/health.rs",
-    "broker/src/api/admin/health",
+    "broker-api/src/admin/health.rs",
+    "broker-api/src/admin/health",
     "../console/src/pages",
     "controller/src/decisions/balancer/report.rs",
     "cli/src/admin/doctor/checks",

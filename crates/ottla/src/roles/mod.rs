@@ -10,7 +10,7 @@ mod started_line;
 use std::process::ExitCode;
 
 use anyhow::Context;
-use broker::lifecycle::Broker;
+use broker_lifecycle::Broker;
 use protocol::IncarnationId;
 use server::http;
 use server::listener::watch_certificate;

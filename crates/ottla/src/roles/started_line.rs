@@ -1,6 +1,6 @@
 //! The log line that Testcontainers and start scripts wait for in a Kafka container.
 
-use broker::lifecycle::Broker;
+use broker_lifecycle::Broker;
 use cli::printable::eprint_line;
 
 /// Prints the "Ottla is ready" line once the broker serves clients. The line bypasses the `OTTLA_LOG` filter, because

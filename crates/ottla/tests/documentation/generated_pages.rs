@@ -4,7 +4,7 @@
 
 use std::{env, fmt::Write, fs, path::Path};
 
-use broker::api::kafka::api::APIS;
+use broker_kafka::api::APIS;
 
 const CONFIGURATION: &str = "\
 # Configuration

@@ -165,7 +165,7 @@ fn an_unauthorized_client_learns_nothing_from_any_api() {
     let mut failures = Vec::new();
     for api in admin.call(4, &versions).api_keys {
         // Apache Kafka has APIs that Ottla does not serve.
-        let Some(served) = broker::api::kafka::api::find(api.api_key) else {
+        let Some(served) = broker_kafka::api::find(api.api_key) else {
             continue;
         };
         let key = served.key;

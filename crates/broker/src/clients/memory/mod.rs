@@ -18,7 +18,7 @@ pub(crate) use available::usual;
 use crate::metric_names;
 
 /// The granularity, in bytes, with which client memory is accounted.
-pub(crate) const PAGE: usize = 64 << 10;
+pub const PAGE: usize = 64 << 10;
 
 /// The response size that is allowed however little memory is free: one batch of the default `max.message.bytes`.
 pub(crate) const SMALLEST_RESPONSE: usize = 1 << 20;
@@ -38,14 +38,14 @@ const MEASUREMENT_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The memory budget that a broker's clients share. Clones share the budget.
 #[derive(Clone, Debug)]
-pub(crate) struct ClientMemoryPool {
+pub struct ClientMemoryPool {
     free: Arc<Semaphore>,
     pages: usize,
 }
 
 /// A memory reservation, released on drop.
 #[derive(Debug, Default)]
-pub(crate) struct MemoryReservation(Option<OwnedSemaphorePermit>);
+pub struct MemoryReservation(Option<OwnedSemaphorePermit>);
 
 impl ClientMemoryPool {
     /// Creates a budget of `bytes` for all clients together.

@@ -24,7 +24,7 @@ use server::http::MetricsCollector;
 use tokio::sync::Semaphore;
 use uuid::Uuid;
 
-pub(crate) use self::otlp::ACCEPTED_COMPRESSION;
+pub use self::otlp::ACCEPTED_COMPRESSION;
 pub(crate) use self::registry::ClientSubscription;
 use self::registry::{ClientIdentity, InstanceRegistry};
 use super::caller::Caller;
@@ -33,7 +33,7 @@ use crate::metric_names;
 
 /// The content of a PushTelemetry request.
 #[derive(Clone, Debug)]
-pub(crate) struct TelemetryPush {
+pub struct TelemetryPush {
     pub(crate) instance_id: Uuid,
     pub(crate) subscription_id: i32,
     /// Whether this is the client's last push.
@@ -45,7 +45,7 @@ pub(crate) struct TelemetryPush {
 
 /// This broker's client telemetry. Clones share the state.
 #[derive(Clone, Debug)]
-pub(crate) struct ClientTelemetry(Arc<TelemetryState>);
+pub struct ClientTelemetry(Arc<TelemetryState>);
 
 #[derive(Debug)]
 struct TelemetryState {

@@ -14,7 +14,7 @@ use protocol::records::{self, DecompressionLimits};
 use crate::clients::caller::printable;
 
 /// Kafka's codes of the accepted compression types in order of preference: Zstandard, LZ4, gzip and Snappy.
-pub(crate) const ACCEPTED_COMPRESSION: [i8; 4] = [4, 3, 1, 2];
+pub const ACCEPTED_COMPRESSION: [i8; 4] = [4, 3, 1, 2];
 /// The limit for a decompressed payload, unless `telemetry.max.bytes` is higher.
 pub const MAX_DECOMPRESSED_BYTES: usize = 4 << 20;
 /// The limit for the memory that a decoded payload's lists use. An empty element takes only two bytes on the wire.

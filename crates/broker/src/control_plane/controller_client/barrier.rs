@@ -24,7 +24,7 @@ const BACKOFF: Duration = Duration::from_millis(100);
 /// The broker could not confirm in time that its metadata is current.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("this broker cannot confirm that its metadata is current; retry in a moment")]
-pub(crate) struct MetadataReadBarrierTimeout;
+pub struct MetadataReadBarrierTimeout;
 
 /// Fetches the committed metadata offset from the active controller, so that a read can wait until this broker has
 /// caught up. Concurrent callers share one request.

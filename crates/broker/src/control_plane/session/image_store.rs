@@ -147,12 +147,12 @@ impl MetadataImageStore {
 
     /// Whether the metadata is stale: a permission or credential may have been revoked more than a session timeout ago
     /// without the revocation being in effect on this broker.
-    pub(crate) fn is_stale(&self) -> bool {
+    pub fn is_stale(&self) -> bool {
         self.fresh_until().is_none()
     }
 
     /// Waits until the metadata image [is stale](Self::is_stale).
-    pub(crate) async fn until_stale(&self) {
+    pub async fn until_stale(&self) {
         while let Some(deadline) = self.fresh_until() {
             tokio::time::sleep_until(deadline).await;
         }

@@ -28,7 +28,7 @@ use growth::DiskGrowthTracker;
 /// Collects the facts about this broker that `ottla doctor` checks, such as disk usage, certificates and connections to
 /// other nodes.
 #[derive(Debug)]
-pub(crate) struct BrokerDiagnostics {
+pub struct BrokerDiagnostics {
     config: Arc<BrokerConfig>,
     images: MetadataImageStore,
     replicas: Arc<ReplicaManager>,

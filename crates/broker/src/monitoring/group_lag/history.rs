@@ -39,7 +39,7 @@ pub(super) struct GroupLagMeasurement {
 
 /// The lag samples of the last hour for each group that this broker coordinates. Clones share the state.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct LagHistory(Arc<Mutex<BTreeMap<String, GroupHistory>>>);
+pub struct LagHistory(Arc<Mutex<BTreeMap<String, GroupHistory>>>);
 
 /// The lag history of one group.
 #[derive(Debug, Default)]

@@ -19,7 +19,7 @@ pub(crate) use shared::CachedResult;
 
 /// The most recently computed topic statistics and cluster health, each cached for one second.
 #[derive(Debug, Default)]
-pub(crate) struct BrokerStatsCache {
+pub struct BrokerStatsCache {
     rates: Mutex<TrafficRateTracker<TopicName>>,
     /// Statistics of the partitions that this broker leads.
     pub(crate) here: CachedResult<TopicStatsByName>,
@@ -30,10 +30,10 @@ pub(crate) struct BrokerStatsCache {
 
 /// Topic statistics by topic name.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct TopicStatsByName {
-    pub(crate) topics: HashMap<String, TopicFigures>,
+pub struct TopicStatsByName {
+    pub topics: HashMap<String, TopicFigures>,
     /// Brokers that did not report their statistics, with the reason.
-    pub(crate) unavailable: Vec<String>,
+    pub unavailable: Vec<String>,
 }
 
 impl BrokerStatsCache {
@@ -82,7 +82,7 @@ impl TopicStatsByName {
     }
 
     /// The sum over all topics.
-    pub(crate) fn total(&self) -> TopicFigures {
+    pub fn total(&self) -> TopicFigures {
         let mut total = Self::default();
         for figures in self.topics.values() {
             total.add(String::new(), figures);

@@ -30,7 +30,7 @@ const MAINTENANCE_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The session fields of a fetch request, and the partitions that it lists.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct FetchSessionRequest<'a> {
+pub struct FetchSessionRequest<'a> {
     pub(crate) id: i32,
     pub(crate) epoch: i32,
     pub(crate) uses_topic_ids: bool,
@@ -40,7 +40,7 @@ pub(crate) struct FetchSessionRequest<'a> {
 
 /// How a fetch request is served.
 #[derive(Debug)]
-pub(crate) enum FetchSessionUse {
+pub enum FetchSessionUse {
     /// As a full fetch without a session.
     Sessionless,
     /// From a new or existing session, to which the request has been applied.
@@ -51,7 +51,7 @@ pub(crate) enum FetchSessionUse {
 
 /// The fetch sessions of one broker. Clones share them.
 #[derive(Clone, Debug)]
-pub(crate) struct FetchSessionCache(Arc<Mutex<SessionTable>>);
+pub struct FetchSessionCache(Arc<Mutex<SessionTable>>);
 
 #[derive(Debug, Default)]
 struct SessionTable {
@@ -323,7 +323,7 @@ impl FetchSessionCache {
 
 /// One request's exclusive use of a session. Dropping it returns the session to the cache.
 #[derive(Debug)]
-pub(crate) struct FetchSessionLease {
+pub struct FetchSessionLease {
     cache: FetchSessionCache,
     id: i32,
     is_new: bool,
@@ -371,7 +371,7 @@ impl Drop for FetchSessionLease {
 
 /// Identifies the session of a response that has not been sent yet.
 #[derive(Clone, Debug)]
-pub(crate) struct FetchSessionReceipt {
+pub struct FetchSessionReceipt {
     cache: FetchSessionCache,
     id: i32,
     is_new: bool,

@@ -24,7 +24,7 @@ use protocol::{BrokerId, ErrorCode, Offset, PartitionIndex, TopicId, TopicPartit
 use replication::{FetchIsolation, FetchedRecords, ListenerSubscription, Partition};
 use storage::{Records, TransferMode};
 
-pub(crate) use cache::{
+pub use cache::{
     FetchSessionCache, FetchSessionLease, FetchSessionReceipt, FetchSessionRequest, FetchSessionUse,
 };
 
@@ -81,7 +81,7 @@ pub(crate) struct ReplicaSelectionInputs {
 
 /// The partitions that a request removes from its session.
 #[derive(Debug)]
-pub(crate) struct ForgottenTopic {
+pub struct ForgottenTopic {
     pub(crate) topic: TopicRef,
     pub(crate) partitions: Vec<PartitionIndex>,
 }
@@ -96,7 +96,7 @@ pub(crate) struct SessionReadResult {
 
 /// One consumer's partitions on this broker.
 #[derive(Debug, Default)]
-pub(crate) struct FetchSession {
+pub struct FetchSession {
     topics: HashMap<Arc<TopicRef>, SessionTopic>,
     /// The partitions, by their slot in `changes`.
     slots: Vec<Option<SessionPartition>>,

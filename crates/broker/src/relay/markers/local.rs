@@ -42,7 +42,7 @@ async fn is_still_mirror(broker: &BrokerContext, tp: TopicPartition) -> bool {
 }
 
 /// Runs [`write_marker_locally`] for many partitions concurrently, and yields each result with its index as it completes.
-pub(crate) fn write_markers_locally(
+pub fn write_markers_locally(
     broker: &Arc<BrokerContext>,
     ends: Vec<(TopicPartition, EndTransaction)>,
     deadline: Instant,

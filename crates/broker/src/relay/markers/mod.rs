@@ -11,5 +11,5 @@ mod pending;
 mod tests;
 mod writer;
 
-pub(crate) use local::write_markers_locally;
-pub(crate) use writer::write_markers;
+pub use local::write_markers_locally;
+pub use writer::write_markers;

@@ -43,7 +43,7 @@ enum MarkerWriterEvent {
 type MarkerEventSender = mpsc::UnboundedSender<MarkerWriterEvent>;
 
 /// Writes markers until `stop`. The next coordinator reissues the commands for any that remain unwritten.
-pub(crate) async fn write_markers(
+pub async fn write_markers(
     broker: Arc<BrokerContext>,
     mut orders: WriteTxnMarkersCommandQueue,
     stop: CancellationToken,

@@ -12,7 +12,7 @@ use protocol::grpc::v1::{RelayInspectShareWindowsRequest, ShareWindowStatus};
 use protocol::{BrokerId, ErrorCode, TopicPartition};
 use tokio::time::{sleep, timeout};
 
-pub(crate) use self::store::sync_locally;
+pub use self::store::sync_locally;
 use super::LeaderAndCoordinatorRouter;
 use crate::context::BrokerContext;
 use crate::share::{ShareGroup, SharePartition};

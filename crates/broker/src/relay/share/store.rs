@@ -137,7 +137,7 @@ async fn call_coordinator(
 }
 
 /// Passes a leader's operations to this broker's group coordinator.
-pub(crate) async fn sync_locally(
+pub async fn sync_locally(
     broker: &BrokerContext,
     group: String,
     operations: Vec<ShareWindowOperation>,

@@ -15,25 +15,25 @@ use crate::service::{CallerScopedBrokerService, not_allowed};
 
 /// An authorization decision and its reason.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct AuthorizationExplanation {
+pub struct AuthorizationExplanation {
     /// Whether the operation is allowed.
-    pub(crate) is_allowed: bool,
+    pub is_allowed: bool,
     /// A readable reason for the decision.
-    pub(crate) reason: &'static str,
+    pub reason: &'static str,
     /// The deciding ACL, or `None` if no ACL decided.
-    pub(crate) acl: Option<AclBinding>,
+    pub acl: Option<AclBinding>,
 }
 
 impl CallerScopedBrokerService {
     /// All ACLs.
-    pub(crate) fn acls(&self) -> Result<AclSet, ControllerError> {
+    pub fn acls(&self) -> Result<AclSet, ControllerError> {
         let grant = self.authorize_cluster(Operation::Describe).map_err(not_allowed)?;
         self.authorizer(grant)?;
         Ok(self.view().whole(grant).acls.clone())
     }
 
     /// Creates ACLs. Returns one result per ACL, in request order.
-    pub(crate) async fn create_acls(
+    pub async fn create_acls(
         &self,
         mut request: CreateAclsRequest,
         deadline: Instant,
@@ -48,7 +48,7 @@ impl CallerScopedBrokerService {
     }
 
     /// Deletes ACLs. Returns the ACLs that each filter removed, in request order.
-    pub(crate) async fn delete_acls(
+    pub async fn delete_acls(
         &self,
         mut request: DeleteAclsRequest,
         deadline: Instant,
@@ -66,7 +66,7 @@ impl CallerScopedBrokerService {
     }
 
     /// Explains whether `client` may perform `operation` on `resource`, using this broker's settings and ACLs.
-    pub(crate) fn explain(
+    pub fn explain(
         &self,
         client: AclSubject<'_>,
         operation: Operation,

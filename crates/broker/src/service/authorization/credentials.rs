@@ -21,25 +21,25 @@ use crate::service::{CallerScopedBrokerService, not_allowed};
 
 /// A snapshot of the users that have SCRAM credentials.
 #[derive(Clone, Debug)]
-pub(crate) struct ScramUsers(Arc<ClusterImage>);
+pub struct ScramUsers(Arc<ClusterImage>);
 
 /// The public parameters of one SCRAM credential.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct ScramCredentialInfo {
-    pub(crate) mechanism: ScramMechanism,
+pub struct ScramCredentialInfo {
+    pub mechanism: ScramMechanism,
     /// The iteration count of the password hash.
-    pub(crate) iterations: u32,
+    pub iterations: u32,
 }
 
 impl ScramUsers {
     /// All user names, sorted.
-    pub(crate) fn names(&self) -> BTreeSet<&str> {
+    pub fn names(&self) -> BTreeSet<&str> {
         let users = self.0.scram_credentials.keys();
         users.map(|(user, _)| user.as_str()).collect()
     }
 
     /// The user's credentials. Empty for an unknown user.
-    pub(crate) fn logins(&self, user: &str) -> Vec<ScramCredentialInfo> {
+    pub fn logins(&self, user: &str) -> Vec<ScramCredentialInfo> {
         let login = |mechanism| {
             let credential = self.0.scram_credentials.get(&(user.to_owned(), mechanism))?;
             Some(ScramCredentialInfo {
@@ -53,7 +53,7 @@ impl ScramUsers {
 
 impl CallerScopedBrokerService {
     /// The users that have SCRAM credentials.
-    pub(crate) fn scram_users(&self) -> Result<ScramUsers, ControllerError> {
+    pub fn scram_users(&self) -> Result<ScramUsers, ControllerError> {
         let grant = self.authorize_cluster(Operation::Describe).map_err(not_allowed)?;
         Ok(self.all_scram_users(grant))
     }
@@ -94,7 +94,7 @@ impl CallerScopedBrokerService {
     }
 
     /// Sets `credentials`, and deletes the user's other credentials for the mechanisms in `replaced`.
-    pub(crate) async fn replace_scram_credentials(
+    pub async fn replace_scram_credentials(
         &self,
         user: &str,
         credentials: BTreeMap<ScramMechanism, ScramCredential>,

@@ -22,7 +22,7 @@ use crate::service::access::AuthorizationGrant;
 const VISIBLE_TIMEOUT_MS: u32 = 5_000;
 
 /// A token with its HMAC. It has no `Debug`, because the HMAC is a password.
-pub(crate) struct TokenWithHmac {
+pub struct TokenWithHmac {
     pub(crate) token: Arc<DelegationToken>,
     pub(crate) hmac: Vec<u8>,
 }

@@ -7,7 +7,7 @@ use security::acl::{AclResource, Operation};
 /// Holds the first permission that was denied during a request. The service fills it in if the request carries it as an
 /// extension.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct MissingPermission(Arc<OnceLock<String>>);
+pub struct MissingPermission(Arc<OnceLock<String>>);
 
 impl MissingPermission {
     pub(in crate::service) fn notify(&self, operation: Operation, resource: AclResource<'_>) {
@@ -17,7 +17,7 @@ impl MissingPermission {
     }
 
     /// The denied permission as text, such as `ALTER on TOPIC orders`.
-    pub(crate) fn description(&self) -> Option<&str> {
+    pub fn description(&self) -> Option<&str> {
         self.0.get().map(String::as_str)
     }
 }

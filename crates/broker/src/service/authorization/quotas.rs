@@ -10,7 +10,7 @@ use crate::service::{CallerScopedBrokerService, not_allowed};
 
 /// A filter condition on one component (user, client id or IP address) of a quota entity.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum QuotaFilterComponent {
+pub enum QuotaFilterComponent {
     /// The component has exactly this name.
     Is(QuotaEntityName),
     /// The component is present, with any name.
@@ -19,7 +19,7 @@ pub(crate) enum QuotaFilterComponent {
 
 /// Whether a matching entity may have components that the filter does not name.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) enum QuotaFilterStrictness {
+pub enum QuotaFilterStrictness {
     #[default]
     May,
     MustNot,
@@ -27,16 +27,16 @@ pub(crate) enum QuotaFilterStrictness {
 
 /// A filter for quota entities. A component that is `None` has no condition of its own.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct QuotaFilter {
-    pub(crate) user: Option<QuotaFilterComponent>,
-    pub(crate) client_id: Option<QuotaFilterComponent>,
-    pub(crate) ip: Option<QuotaFilterComponent>,
-    pub(crate) others: QuotaFilterStrictness,
+pub struct QuotaFilter {
+    pub user: Option<QuotaFilterComponent>,
+    pub client_id: Option<QuotaFilterComponent>,
+    pub ip: Option<QuotaFilterComponent>,
+    pub others: QuotaFilterStrictness,
 }
 
 impl QuotaFilter {
     /// Whether the entity matches the filter.
-    pub(crate) fn matches(&self, entity: &QuotaEntity) -> bool {
+    pub fn matches(&self, entity: &QuotaEntity) -> bool {
         let parts = [
             (&self.user, &entity.user),
             (&self.client_id, &entity.client_id),
@@ -53,7 +53,7 @@ impl QuotaFilter {
 
 impl CallerScopedBrokerService {
     /// All quotas.
-    pub(crate) fn client_quotas(&self) -> Result<QuotaSet, ControllerError> {
+    pub fn client_quotas(&self) -> Result<QuotaSet, ControllerError> {
         let grant = self
             .authorize_cluster(Operation::DescribeConfigs)
             .map_err(not_allowed)?;
@@ -61,7 +61,7 @@ impl CallerScopedBrokerService {
     }
 
     /// Changes quotas. Returns one result per entry, in request order.
-    pub(crate) async fn alter_client_quotas(
+    pub async fn alter_client_quotas(
         &self,
         request: AlterClientQuotasRequest,
         deadline: Instant,

@@ -89,7 +89,7 @@ impl CallerScopedBrokerService {
         quotas.charge_changes(self.caller(), partitions);
     }
 
-    pub(crate) async fn create_topics(
+    pub async fn create_topics(
         &self,
         mut request: CreateTopicsRequest,
         deadline: Instant,
@@ -134,7 +134,7 @@ impl CallerScopedBrokerService {
         Ok(reply)
     }
 
-    pub(crate) async fn delete_topics(
+    pub async fn delete_topics(
         &self,
         mut request: DeleteTopicsRequest,
         deadline: Instant,
@@ -160,7 +160,7 @@ impl CallerScopedBrokerService {
         Ok(reply)
     }
 
-    pub(crate) async fn create_partitions(
+    pub async fn create_partitions(
         &self,
         mut request: CreatePartitionsRequest,
         deadline: Instant,
@@ -206,7 +206,7 @@ impl CallerScopedBrokerService {
         Ok(reply)
     }
 
-    pub(crate) async fn alter_configs(
+    pub async fn alter_configs(
         &self,
         mut request: AlterConfigsRequest,
         deadline: Instant,
@@ -303,7 +303,7 @@ impl CallerScopedBrokerService {
     }
 
     /// Elects leaders. An empty partition list means all partitions.
-    pub(crate) async fn elect_leaders(
+    pub async fn elect_leaders(
         &self,
         request: ElectLeadersRequest,
         deadline: Instant,
@@ -317,7 +317,7 @@ impl CallerScopedBrokerService {
 
     /// Restores leaderless partitions that have no complete replica available, by electing the replicas that an
     /// operator has chosen. Records may be lost.
-    pub(crate) async fn recover_partitions(
+    pub async fn recover_partitions(
         &self,
         request: RecoverPartitionsRequest,
         deadline: Instant,
@@ -339,7 +339,7 @@ impl CallerScopedBrokerService {
     }
 
     /// Starts or cancels partition reassignments.
-    pub(crate) async fn alter_reassignments(
+    pub async fn alter_reassignments(
         &self,
         request: AlterPartitionReassignmentsRequest,
         deadline: Instant,
@@ -358,7 +358,7 @@ impl CallerScopedBrokerService {
     }
 
     /// Starts or stops draining a broker, which moves all its replicas to other brokers.
-    pub(crate) async fn drain_broker(
+    pub async fn drain_broker(
         &self,
         request: DrainBrokerRequest,
         deadline: Instant,
@@ -369,7 +369,7 @@ impl CallerScopedBrokerService {
         controller.drain_broker(request, deadline).await
     }
 
-    pub(crate) async fn unregister_broker(
+    pub async fn unregister_broker(
         &self,
         request: UnregisterBrokerRequest,
         deadline: Instant,
@@ -380,7 +380,7 @@ impl CallerScopedBrokerService {
         controller.unregister_broker(request, deadline).await
     }
 
-    pub(crate) async fn update_features(
+    pub async fn update_features(
         &self,
         request: UpdateFeaturesRequest,
         deadline: Instant,

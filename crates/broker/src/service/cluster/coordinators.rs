@@ -21,7 +21,7 @@ const DISCONNECTED_BROKER_BACKOFF: Duration = Duration::from_secs(3);
 
 /// Whether a coordinator lookup is for a consumer group or a transactional id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum CoordinatorType {
+pub enum CoordinatorType {
     Group,
     Transaction,
 }

@@ -11,7 +11,7 @@ use crate::service::access::AuthorizationGrant;
 impl CallerScopedBrokerService {
     /// Describes the caller's listener. No permission is needed, because Metadata and SaslHandshake give every Kafka
     /// client this information.
-    pub(crate) fn describe_listener(&self) -> Result<DescribeListenerResponse, Status> {
+    pub fn describe_listener(&self) -> Result<DescribeListenerResponse, Status> {
         let mut listeners = self.broker(AuthorizationGrant::FREE).config.listeners.iter();
         let listener = listeners.find(|listener| listener.name == self.listener());
         let listener = listener.ok_or_else(|| {
@@ -46,7 +46,7 @@ impl CallerScopedBrokerService {
     }
 
     /// How many voters this broker's `controller.quorum.voters` lists.
-    pub(crate) fn configured_voters(&self) -> usize {
+    pub fn configured_voters(&self) -> usize {
         let listed = self
             .broker(AuthorizationGrant::FREE)
             .config
@@ -57,7 +57,7 @@ impl CallerScopedBrokerService {
 
     /// Returns the facts about this broker that `ottla doctor` checks. The result is identical for all callers that may
     /// describe the cluster, so pass it through [`Self::hide_share_windows`].
-    pub(crate) async fn diagnose(&self, grant: AuthorizationGrant) -> Result<DiagnoseBrokerResponse, Status> {
+    pub async fn diagnose(&self, grant: AuthorizationGrant) -> Result<DiagnoseBrokerResponse, Status> {
         Ok(DiagnoseBrokerResponse {
             stalled_share_windows: self.stalled_share_windows(grant),
             ..self.broker(grant).diagnostics.diagnose().await?

@@ -14,7 +14,7 @@ use crate::service::CallerScopedBrokerService;
 
 /// Why a stray log (a partition directory that the metadata no longer assigns here) was not deleted.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum RemoveStrayLogError {
+pub enum RemoveStrayLogError {
     #[error("not authorized")]
     NotAllowed,
     #[error("{name} stays: {why}")]
@@ -27,7 +27,7 @@ pub(crate) enum RemoveStrayLogError {
 
 impl CallerScopedBrokerService {
     /// This broker's log directories, with the logs in each.
-    pub(crate) async fn log_directories(&self) -> Result<Vec<LogDirectory>, ErrorCode> {
+    pub async fn log_directories(&self) -> Result<Vec<LogDirectory>, ErrorCode> {
         let grant = self.authorize_cluster(Operation::Describe)?;
         self.broker(grant).replicas.log_directories().await
     }
@@ -53,13 +53,13 @@ impl CallerScopedBrokerService {
     }
 
     /// The stray logs in all directories.
-    pub(crate) fn stray_series(&self) -> Result<Vec<StrayLog>, ErrorCode> {
+    pub fn stray_series(&self) -> Result<Vec<StrayLog>, ErrorCode> {
         let grant = self.authorize_cluster(Operation::Describe)?;
         Ok(self.broker(grant).replicas.strays(&self.image()))
     }
 
     /// Removes the named stray log, unless it may still be needed.
-    pub(crate) async fn remove_stray(&self, name: String) -> Result<StrayLog, RemoveStrayLogError> {
+    pub async fn remove_stray(&self, name: String) -> Result<StrayLog, RemoveStrayLogError> {
         let grant = self.authorize_cluster(Operation::Alter);
         let grant = grant.map_err(|_| RemoveStrayLogError::NotAllowed)?;
         self.audit_change("remove stray replica", [name.as_str()]);

@@ -13,14 +13,14 @@ use crate::service::CallerScopedBrokerService;
 
 impl CallerScopedBrokerService {
     /// Gives access to the mirror links, in order to describe them.
-    pub(crate) fn mirrors_to_describe(&self) -> Result<&Arc<MirrorManager>, ErrorCode> {
+    pub fn mirrors_to_describe(&self) -> Result<&Arc<MirrorManager>, ErrorCode> {
         let grant = self.authorize_cluster(Operation::Describe)?;
         Ok(&self.broker(grant).mirrors)
     }
 
     /// Gives access to the mirror links for a change to `subjects`, and writes it to the audit log unless it is only
     /// validated.
-    pub(crate) fn mirrors_to_change<'a>(
+    pub fn mirrors_to_change<'a>(
         &self,
         operation: &'static str,
         subjects: impl IntoIterator<Item = &'a str>,

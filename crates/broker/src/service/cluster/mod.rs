@@ -33,7 +33,7 @@ use crate::control_plane::session::MetadataImageStore;
     "this broker has no metadata yet, because it has not reached an active controller since it started. Check \
      that a majority of controller.quorum.voters is running, or use another broker"
 )]
-pub(crate) struct NoMetadataYet;
+pub struct NoMetadataYet;
 
 /// The current metadata image, or an error if no metadata has arrived yet.
 fn known_image(images: &MetadataImageStore) -> Result<Arc<ClusterImage>, NoMetadataYet> {
@@ -46,7 +46,7 @@ fn known_image(images: &MetadataImageStore) -> Result<Arc<ClusterImage>, NoMetad
 
 impl CallerScopedBrokerService {
     /// This broker's id.
-    pub(crate) fn broker_id(&self) -> BrokerId {
+    pub fn broker_id(&self) -> BrokerId {
         self.broker(AuthorizationGrant::FREE).config.node_id
     }
 
@@ -61,7 +61,7 @@ impl CallerScopedBrokerService {
     }
 
     /// The current metadata image, filtered by the caller's permissions, or an error if no metadata has arrived yet.
-    pub(crate) fn known_view(&self) -> Result<AuthorizedMetadataView, NoMetadataYet> {
+    pub fn known_view(&self) -> Result<AuthorizedMetadataView, NoMetadataYet> {
         known_image(&self.broker(AuthorizationGrant::FREE).images).map(|image| self.view_of(image))
     }
 
@@ -119,10 +119,7 @@ impl CallerScopedBrokerService {
     }
 
     /// Describes the controllers and their positions in the metadata log.
-    pub(crate) async fn describe_quorum(
-        &self,
-        deadline: Instant,
-    ) -> Result<DescribeQuorumReply, ControllerError> {
+    pub async fn describe_quorum(&self, deadline: Instant) -> Result<DescribeQuorumReply, ControllerError> {
         let grant = self.authorize_cluster(Operation::Describe).map_err(not_allowed)?;
         let controller = &self.broker(grant).controller;
         controller
@@ -131,10 +128,7 @@ impl CallerScopedBrokerService {
     }
     /// Describes the reassignments that the controller makes automatically to replace lost replicas, drain brokers and
     /// balance load.
-    pub(crate) async fn describe_balance(
-        &self,
-        deadline: Instant,
-    ) -> Result<DescribeBalanceReply, ControllerError> {
+    pub async fn describe_balance(&self, deadline: Instant) -> Result<DescribeBalanceReply, ControllerError> {
         let grant = self.authorize_cluster(Operation::Describe).map_err(not_allowed)?;
         let controller = &self.broker(grant).controller;
         controller

@@ -12,7 +12,7 @@ use crate::service::access::AuthorizationGrant;
 
 impl CallerScopedBrokerService {
     /// An admin client for broker `id`, with `timeout` as its request timeout. An error means that nothing was sent.
-    pub(crate) async fn peer(&self, id: BrokerId, timeout: Duration) -> Result<PeerAdminClient, Status> {
+    pub async fn peer(&self, id: BrokerId, timeout: Duration) -> Result<PeerAdminClient, Status> {
         // The request was authorized here, and the other broker trusts this one.
         self.broker(AuthorizationGrant::FREE)
             .peers
@@ -21,7 +21,7 @@ impl CallerScopedBrokerService {
     }
 
     /// Starts the controlled shutdown of this or another broker.
-    pub(crate) async fn shut_down_broker(&self, id: BrokerId) -> Result<(), Status> {
+    pub async fn shut_down_broker(&self, id: BrokerId) -> Result<(), Status> {
         let allowed = self.authorize_cluster(Operation::Alter);
         let grant = allowed.map_err(|_| Status::permission_denied("not authorized to shut down brokers"))?;
         if id == self.broker_id() {

@@ -23,7 +23,7 @@ const SHUTDOWN_CHECK_TIMEOUT: Duration = Duration::from_secs(8);
 
 impl CallerScopedBrokerService {
     /// Adds a controller to the quorum. If `cluster_id` is given, it must match this cluster.
-    pub(crate) async fn add_voter(
+    pub async fn add_voter(
         &self,
         cluster_id: Option<&str>,
         request: AddVoterRequest,
@@ -36,7 +36,7 @@ impl CallerScopedBrokerService {
     }
 
     /// Removes a controller from the quorum. If `cluster_id` is given, it must match this cluster.
-    pub(crate) async fn remove_voter(
+    pub async fn remove_voter(
         &self,
         cluster_id: Option<&str>,
         request: RemoveVoterRequest,

@@ -32,7 +32,7 @@ const MAX_FAILURES: usize = 100;
 
 /// Why a restore failed. Repeating it is safe.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum RestoreOperationError {
+pub enum RestoreOperationError {
     #[error(transparent)]
     Backup(#[from] RestoreError),
     #[error(transparent)]
@@ -59,15 +59,12 @@ impl CallerScopedBrokerService {
     }
 
     /// Lists the clusters that have a backup in this broker's store.
-    pub(crate) async fn list_tier_backups(&self) -> RestoreResult<Vec<TierBackup>> {
+    pub async fn list_tier_backups(&self) -> RestoreResult<Vec<TierBackup>> {
         Ok(self.backups()?.0.list_backups().await?)
     }
 
     /// Creates a topic from a backup. A topic that was not tiered is created empty, unless it exists.
-    pub(crate) async fn restore_topic(
-        &self,
-        request: &RestoreTopicRequest,
-    ) -> RestoreResult<RestoreTopicResponse> {
+    pub async fn restore_topic(&self, request: &RestoreTopicRequest) -> RestoreResult<RestoreTopicResponse> {
         let (tiering, grant) = self.backups()?;
         // Every broker must be able to read the manifests that this one finds.
         tiering.check_store().map_err(RestoreOperationError::Rejected)?;
@@ -108,10 +105,7 @@ impl CallerScopedBrokerService {
     }
 
     /// Adds a backup's ACLs and quotas, with the checks and permissions of adding them by hand.
-    pub(crate) async fn restore_access_rules(
-        &self,
-        source: &str,
-    ) -> RestoreResult<RestoreAccessRulesResponse> {
+    pub async fn restore_access_rules(&self, source: &str) -> RestoreResult<RestoreAccessRulesResponse> {
         let backup = self.backups()?.0.cluster_backup(source).await?;
         for acls in backup.acls.chunks(CHANGES_PER_REQUEST) {
             let request = CreateAclsRequest {
@@ -154,7 +148,7 @@ impl CallerScopedBrokerService {
     }
 
     /// Commits a backup's offsets of the given topics, lowered to the restored end offsets.
-    pub(crate) async fn restore_group_offsets(
+    pub async fn restore_group_offsets(
         &self,
         request: &RestoreGroupOffsetsRequest,
     ) -> RestoreResult<RestoreGroupOffsetsResponse> {
@@ -229,7 +223,7 @@ impl CallerScopedBrokerService {
     }
 
     /// Lets a restored topic delete the objects that it was restored from.
-    pub(crate) async fn adopt_tiered_objects(&self, topic: String) -> RestoreResult<()> {
+    pub async fn adopt_tiered_objects(&self, topic: String) -> RestoreResult<()> {
         let (tiering, _) = self.backups()?;
         self.audit_change("adopt tiered objects", [topic.as_str()]);
         Ok(tiering.alter(Change::AdoptTopic(topic)).await?)

@@ -15,14 +15,14 @@ const TIMEOUT: Duration = Duration::from_secs(3);
 
 impl CallerScopedBrokerService {
     /// Whether this broker has an object store, or the cluster has registered one.
-    pub(crate) fn uses_tiering(&self, grant: AuthorizationGrant) -> bool {
+    pub fn uses_tiering(&self, grant: AuthorizationGrant) -> bool {
         let (broker, image) = (self.broker(grant), self.image());
         image.metadata_version() >= TIERED_STORAGE
             && (broker.tiering.has_store() || image.tiering.store.is_some())
     }
 
     /// Describes the tiered topics and the brokers' access to the store. `grant` is for describing the cluster.
-    pub(crate) async fn describe_tiering(
+    pub async fn describe_tiering(
         &self,
         grant: AuthorizationGrant,
         request: DescribeTieringRequest,

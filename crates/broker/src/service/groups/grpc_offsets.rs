@@ -39,7 +39,7 @@ const QUOTED_CHARS: usize = 100;
 
 impl CallerScopedBrokerService {
     /// Commits offsets at the group's coordinator. An error applies to the whole call.
-    pub(crate) async fn commit(
+    pub async fn commit(
         &self,
         mut request: CommitRequest,
         deadline: Instant,
@@ -128,7 +128,7 @@ impl CallerScopedBrokerService {
     }
 
     /// Fetches committed offsets from the group's coordinator. An error applies to the whole call.
-    pub(crate) async fn committed(
+    pub async fn committed(
         &self,
         request: CommittedRequest,
         deadline: Instant,
@@ -236,7 +236,7 @@ fn after_unknown_outcome(
 
 impl CallerScopedBrokerService {
     /// Commits offsets on the local coordinator.
-    pub(crate) async fn commit_here(&self, request: &CommitRequest) -> Result<CommitResponse, KafkaError> {
+    pub async fn commit_here(&self, request: &CommitRequest) -> Result<CommitResponse, KafkaError> {
         check_commit(request)?;
         let named = request.offsets.iter();
         let named = named.map(|offset| (offset.topic.as_str(), offset.partition));
@@ -310,10 +310,7 @@ impl CallerScopedBrokerService {
     }
 
     /// Fetches committed offsets from the local coordinator.
-    pub(crate) async fn committed_here(
-        &self,
-        request: &CommittedRequest,
-    ) -> Result<CommittedResponse, KafkaError> {
+    pub async fn committed_here(&self, request: &CommittedRequest) -> Result<CommittedResponse, KafkaError> {
         check_committed(request)?;
         // To return whole topics, fetch all offsets and filter them.
         let everything =

@@ -63,7 +63,7 @@ impl GroupAdminCall for DescribeLagCall {
 
 impl CallerScopedBrokerService {
     /// Describes a group's lag.
-    pub(crate) async fn describe_group_lag(
+    pub async fn describe_group_lag(
         &self,
         request: DescribeGroupLagRequest,
         forwarding: ForwardingPolicy,

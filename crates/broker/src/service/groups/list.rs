@@ -76,7 +76,7 @@ impl ListGroupsResponses {
 
 impl CallerScopedBrokerService {
     /// Lists the groups that match the filters. Fails if a filter names an unknown state or type.
-    pub(crate) async fn list_groups(
+    pub async fn list_groups(
         &self,
         request: ListGroupsRequest,
         forwarding: ForwardingPolicy,

@@ -141,7 +141,7 @@ impl CallerScopedBrokerService {
     }
 
     /// Describes a group, with the end offsets of its partitions.
-    pub(crate) async fn describe_group(
+    pub async fn describe_group(
         &self,
         request: DescribeGroupRequest,
         forwarding: ForwardingPolicy,
@@ -182,7 +182,7 @@ impl CallerScopedBrokerService {
     }
 
     /// Resets a group's committed offsets, or previews the reset.
-    pub(crate) async fn reset_group_offsets(
+    pub async fn reset_group_offsets(
         &self,
         mut request: ResetGroupOffsetsRequest,
         forwarding: ForwardingPolicy,
@@ -226,7 +226,7 @@ impl CallerScopedBrokerService {
     }
 
     /// Deletes groups that have no members.
-    pub(crate) async fn delete_groups(
+    pub async fn delete_groups(
         &self,
         request: AdminDeleteGroupsRequest,
         forwarding: ForwardingPolicy,

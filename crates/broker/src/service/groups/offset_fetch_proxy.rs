@@ -123,7 +123,7 @@ fn to_client_result(
 
 impl CallerScopedBrokerService {
     /// Serves an offset fetch proxied by another broker. Fails if the response would be too large.
-    pub(crate) async fn fetch_offsets_for_peer(
+    pub async fn fetch_offsets_for_peer(
         &self,
         request: RelayFetchOffsetsRequest,
     ) -> Result<RelayFetchOffsetsReply, Status> {

@@ -154,7 +154,7 @@ impl CallerScopedBrokerService {
     }
 
     /// Removes the windows whose group or topic the caller may not describe.
-    pub(crate) fn hide_share_windows(&self, windows: &mut Vec<StalledShareWindow>) {
+    pub fn hide_share_windows(&self, windows: &mut Vec<StalledShareWindow>) {
         let view = self.view();
         windows.retain(|window| {
             view.may_with_group(&window.group_id, Operation::Describe)

@@ -15,7 +15,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 impl CallerScopedBrokerService {
     /// Waits until the caller is within this quota.
-    pub(crate) async fn wait_for_quota(&self, key: QuotaKey) {
+    pub async fn wait_for_quota(&self, key: QuotaKey) {
         loop {
             let wait = self.charge_quota(key, 0);
             if wait.is_zero() {
@@ -26,7 +26,7 @@ impl CallerScopedBrokerService {
     }
 
     /// Charges bytes that the caller wrote or read. Returns the remaining throttle time.
-    pub(crate) fn charge_quota(&self, key: QuotaKey, bytes: usize) -> Duration {
+    pub fn charge_quota(&self, key: QuotaKey, bytes: usize) -> Duration {
         let quotas = &self.broker(AuthorizationGrant::FREE).quotas;
         quotas.charge_bytes(key, self.caller(), bytes)
     }

@@ -24,7 +24,7 @@ use crate::service::{AuthorizedMetadataView, CallerScopedBrokerService, TopicRef
 
 /// Options that apply to all partitions of a request.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct FetchOptions<'a> {
+pub struct FetchOptions<'a> {
     pub(crate) limits: FetchLimits,
     pub(crate) transfer: TransferMode,
     /// Whether the client supports Zstandard (KIP-110).

@@ -20,7 +20,7 @@ use crate::service::access::AuthorizationGrant;
 
 impl CallerScopedBrokerService {
     /// Appends one batch on `leader`. The caller must already be authorized for the topic. See [`LeaderAndCoordinatorRouter::append`].
-    pub(crate) async fn append_at(
+    pub async fn append_at(
         &self,
         grant: AuthorizationGrant,
         leader: BrokerId,
@@ -34,7 +34,7 @@ impl CallerScopedBrokerService {
     }
 
     /// Reads from `leader` and returns one result per read, in order. The bytes count against the caller's quota.
-    pub(crate) async fn read_at(
+    pub async fn read_at(
         &self,
         grant: AuthorizationGrant,
         leader: BrokerId,
@@ -49,12 +49,12 @@ impl CallerScopedBrokerService {
     }
 
     /// Subscribes to metadata images, for streams that re-evaluate their state on each change.
-    pub(crate) fn images(&self) -> watch::Receiver<Arc<ClusterImage>> {
+    pub fn images(&self) -> watch::Receiver<Arc<ClusterImage>> {
         self.broker(AuthorizationGrant::FREE).images.subscribe()
     }
 
     /// The effective configuration of a topic.
-    pub(crate) fn topic_settings(&self, topic: &TopicName) -> TopicSettings {
+    pub fn topic_settings(&self, topic: &TopicName) -> TopicSettings {
         TopicSettings::resolve(
             &self.image(),
             topic,
@@ -63,12 +63,12 @@ impl CallerScopedBrokerService {
     }
 
     /// The timestamp for records that have none, in milliseconds since the Unix epoch.
-    pub(crate) fn stamp_ms(&self) -> i64 {
+    pub fn stamp_ms(&self) -> i64 {
         self.broker(AuthorizationGrant::FREE).clock.stamp_ms()
     }
 
     /// The record validator, which has a thread pool for expensive work.
-    pub(crate) fn validator(&self) -> &BatchValidator {
+    pub fn validator(&self) -> &BatchValidator {
         &self.broker(AuthorizationGrant::FREE).appender.validator
     }
 }

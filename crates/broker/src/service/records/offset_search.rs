@@ -13,7 +13,7 @@ use crate::service::{CallerScopedBrokerService, TopicRef};
 
 /// The offset to look up.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum OffsetSpec {
+pub enum OffsetSpec {
     /// The log start offset.
     Earliest,
     /// The first offset in the leader's local log.
@@ -34,7 +34,7 @@ pub(crate) enum OffsetSpec {
 
 /// The result of an offset lookup.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct FoundOffset {
+pub struct FoundOffset {
     pub(crate) offset: Offset,
     /// The record's timestamp, for lookups by time.
     pub(crate) timestamp: Option<i64>,

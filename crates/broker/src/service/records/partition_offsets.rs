@@ -30,7 +30,7 @@ const PAUSE: Duration = Duration::from_millis(100);
 
 impl CallerScopedBrokerService {
     /// Authorizes each query and runs it at its partition's leader.
-    pub(crate) async fn find_offsets(
+    pub async fn find_offsets(
         &self,
         queries: Vec<OffsetQuery>,
         forwarding: ForwardingPolicy,
@@ -60,7 +60,7 @@ impl CallerScopedBrokerService {
 
 /// Sends offset queries to partition leaders.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct LeaderOffsetLookup<'a>(pub(crate) &'a BrokerContext);
+pub struct LeaderOffsetLookup<'a>(pub(crate) &'a BrokerContext);
 
 impl LeaderOffsetLookup<'_> {
     /// Runs each query at its partition's leader, with retries.

@@ -26,7 +26,7 @@ const TURN_BYTES: usize = 64 << 10;
 
 /// Options shared by all batches of a request.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct ProduceOptions {
+pub struct ProduceOptions {
     pub(crate) acks: Acks,
     /// Whether the client supports Zstandard (KIP-110).
     pub(crate) zstd: bool,
@@ -34,7 +34,7 @@ pub(crate) struct ProduceOptions {
 
 /// The records for one partition, which must form exactly one batch.
 #[derive(Clone, Debug)]
-pub(crate) struct PartitionRecordsToProduce<'a> {
+pub struct PartitionRecordsToProduce<'a> {
     pub(crate) topic: &'a TopicRef,
     pub(crate) partition: PartitionIndex,
     pub(crate) records: Option<Bytes>,
@@ -42,7 +42,7 @@ pub(crate) struct PartitionRecordsToProduce<'a> {
 
 /// The transaction that a produce request belongs to.
 #[derive(Clone, Debug)]
-pub(crate) struct ProducerTransaction {
+pub struct ProducerTransaction {
     pub(crate) transactional_id: TransactionalId,
     /// The transaction protocol version (KIP-890). In V1 the client adds partitions to the transaction beforehand. In
     /// V2 its batches add them implicitly.
@@ -51,7 +51,7 @@ pub(crate) struct ProducerTransaction {
 
 /// Yields to other tasks periodically while a large request is processed.
 #[derive(Debug, Default)]
-pub(crate) struct CooperativeYieldBudget {
+pub struct CooperativeYieldBudget {
     looked_at: usize,
 }
 

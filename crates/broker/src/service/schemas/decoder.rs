@@ -15,14 +15,14 @@ const REFRESH_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Decodes the records of one topic for one caller.
 #[derive(Debug)]
-pub(crate) struct RecordDecoder {
+pub struct RecordDecoder {
     service: CallerScopedBrokerService,
     topic: String,
 }
 
 impl CallerScopedBrokerService {
     /// Creates a decoder for a topic that the caller may read.
-    pub(crate) fn record_decoder(&self, _: AuthorizationGrant, topic: &str) -> RecordDecoder {
+    pub fn record_decoder(&self, _: AuthorizationGrant, topic: &str) -> RecordDecoder {
         RecordDecoder {
             service: self.clone(),
             topic: topic.to_owned(),
@@ -32,7 +32,7 @@ impl CallerScopedBrokerService {
 
 impl RecordDecoder {
     /// Learns the schemas of the records that have been produced so far.
-    pub(crate) async fn refresh(&self) {
+    pub async fn refresh(&self) {
         let broker = self.service.broker(AuthorizationGrant::FREE);
         if broker.images.current().topic(SCHEMAS_TOPIC).is_some() {
             // A record whose schema is still missing says so.
@@ -41,7 +41,7 @@ impl RecordDecoder {
     }
 
     /// Decodes a key or a value, or returns `None` if it names no schema. It may take long enough to need a blocking thread.
-    pub(crate) fn decode(
+    pub fn decode(
         &self,
         part: RecordPart,
         payload: &[u8],

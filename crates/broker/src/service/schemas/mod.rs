@@ -2,7 +2,7 @@
 //! `_schemas`.
 
 mod decoder;
-pub(crate) mod follower;
+pub mod follower;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,7 +16,7 @@ use schemas::{RegistryError, RegistryErrorCode};
 use security::acl::Operation;
 use tokio::time::{Instant, sleep, timeout_at};
 
-pub(crate) use decoder::RecordDecoder;
+pub use decoder::RecordDecoder;
 
 use super::{AuthorizationGrant, AuthorizedMetadataView, CallerScopedBrokerService};
 use crate::context::BrokerContext;
@@ -33,11 +33,11 @@ const MARGIN: Duration = Duration::from_millis(500);
 
 /// A request to the registry's REST API, as it arrived.
 #[derive(Clone, Debug)]
-pub(crate) struct RawSchemaRequest {
-    pub(crate) method: String,
+pub struct RawSchemaRequest {
+    pub method: String,
     /// The path and the query.
-    pub(crate) target: String,
-    pub(crate) body: Bytes,
+    pub target: String,
+    pub body: Bytes,
 }
 
 fn plan(
@@ -54,7 +54,7 @@ fn may_read(view: &AuthorizedMetadataView, subject: &str) -> bool {
 
 impl CallerScopedBrokerService {
     /// Parses a request, on a blocking thread if it has a body.
-    pub(crate) async fn parse_schema_request(
+    pub async fn parse_schema_request(
         &self,
         raw: &RawSchemaRequest,
     ) -> Result<Arc<RestRequest>, RegistryError> {
@@ -107,7 +107,7 @@ impl CallerScopedBrokerService {
     ///
     /// While `_schemas` has no leader, this broker's copy still answers the requests that succeed on it. An error is
     /// returned only from a current copy, because a client takes "not found" as final.
-    pub(crate) async fn serve_schema_request(
+    pub async fn serve_schema_request(
         &self,
         request: Arc<RestRequest>,
         raw: RawSchemaRequest,
@@ -160,7 +160,7 @@ impl CallerScopedBrokerService {
     }
 
     /// Makes a change that another broker has authorized, if this broker leads `_schemas`.
-    pub(crate) async fn change_schemas_here(
+    pub async fn change_schemas_here(
         &self,
         raw: RawSchemaRequest,
         deadline: Instant,

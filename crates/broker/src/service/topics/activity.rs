@@ -17,7 +17,7 @@ const TIMEOUT: Duration = Duration::from_secs(3);
 
 impl CallerScopedBrokerService {
     /// The activity of a topic, or of the cluster if the name is empty.
-    pub(crate) async fn describe_activity(
+    pub async fn describe_activity(
         &self,
         topic: String,
         forwarding: ForwardingPolicy,

@@ -26,7 +26,7 @@ const FETCH_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The partitions of a request whose existence this broker could not confirm with the controller, by topic.
 #[derive(Debug, Default)]
-pub(crate) struct PartitionsMissingFromStaleMetadata(BTreeMap<String, BTreeSet<i32>>);
+pub struct PartitionsMissingFromStaleMetadata(BTreeMap<String, BTreeSet<i32>>);
 
 impl PartitionsMissingFromStaleMetadata {
     /// Catches up with the controller's metadata if `in_doubt` lists any partitions, that is, partitions that may not
@@ -60,13 +60,13 @@ impl PartitionsMissingFromStaleMetadata {
 
     /// Returns an error if this broker could not confirm with the controller whether one of the partitions exists. This
     /// is for requests that succeed or fail as a whole.
-    pub(crate) fn check_all(&self) -> Result<(), MetadataReadBarrierTimeout> {
+    pub fn check_all(&self) -> Result<(), MetadataReadBarrierTimeout> {
         self.0.is_empty().then_some(()).ok_or(MetadataReadBarrierTimeout)
     }
 
     /// Replaces UNKNOWN_TOPIC_OR_PARTITION with an error that clients retry, if this broker could not confirm that the
     /// partition is absent.
-    pub(crate) fn make_retriable(&self, topic: &str, partition: i32, error: &mut Option<KafkaError>) {
+    pub fn make_retriable(&self, topic: &str, partition: i32, error: &mut Option<KafkaError>) {
         let unknown = i32::from(ErrorCode::UnknownTopicOrPartition.code());
         if self.contains(topic, partition) && error.as_ref().is_some_and(|error| error.code == unknown) {
             *error = Some(MetadataReadBarrierTimeout.into());
@@ -101,7 +101,7 @@ impl CallerScopedBrokerService {
 
     /// Brings this broker's metadata up to date if one of `partitions` is unknown or about to change, so that a later
     /// lookup can safely report it as absent. To check a whole topic, pass its partition 0.
-    pub(crate) async fn confirm_partitions(
+    pub async fn confirm_partitions(
         &self,
         mut partitions: Vec<(&str, i32)>,
     ) -> PartitionsMissingFromStaleMetadata {

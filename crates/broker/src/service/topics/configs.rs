@@ -9,7 +9,7 @@ use crate::service::CallerScopedBrokerService;
 
 /// Why this broker cannot describe a resource's configuration.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum DescribeConfigsError {
+pub enum DescribeConfigsError {
     #[error("topic {0} does not exist")]
     NoSuchTopic(TopicName),
     #[error("not authorized")]
@@ -21,7 +21,7 @@ pub(crate) enum DescribeConfigsError {
 
 impl CallerScopedBrokerService {
     /// A resource's effective configuration, from this broker's metadata image and static configuration.
-    pub(crate) fn describe_configs(
+    pub fn describe_configs(
         &self,
         resource: &ConfigResource,
     ) -> Result<Vec<DescribedConfig>, DescribeConfigsError> {

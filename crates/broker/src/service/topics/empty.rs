@@ -28,7 +28,7 @@ fn failed(partition: PartitionIndex, code: ErrorCode, why: impl Into<String>) ->
 
 impl CallerScopedBrokerService {
     /// Deletes the committed records of every partition, or only of those that this broker leads.
-    pub(crate) async fn empty_topic(
+    pub async fn empty_topic(
         &self,
         name: String,
         forwarding: ForwardingPolicy,

@@ -5,7 +5,7 @@ pub(crate) mod auto_create;
 pub(crate) mod catch_up;
 pub(crate) mod configs;
 mod empty;
-pub(crate) mod stats;
+pub mod stats;
 pub(crate) mod topic_ids;
 pub(crate) mod topic_ref;
 mod undelete;
@@ -21,7 +21,7 @@ use super::access::AuthorizationGrant;
 impl CallerScopedBrokerService {
     /// Creates the missing topics that have valid names, if `auto.create.topics.enable` is set. Returns the errors by
     /// topic name. Created topics are already in this broker's metadata image on return.
-    pub(crate) async fn create_missing_topics<'a>(
+    pub async fn create_missing_topics<'a>(
         &self,
         names: impl Iterator<Item = &'a str>,
     ) -> BTreeMap<String, ErrorCode> {

@@ -20,7 +20,7 @@ const TIMEOUT: Duration = Duration::from_secs(3);
 impl CallerScopedBrokerService {
     /// Statistics for all topics, or only for partitions that this broker leads. The result is unfiltered, so remove
     /// topics that the client may not describe before returning it.
-    pub(crate) async fn figures(&self, forwarding: ForwardingPolicy) -> Arc<TopicStatsByName> {
+    pub async fn figures(&self, forwarding: ForwardingPolicy) -> Arc<TopicStatsByName> {
         let broker = self.broker(AuthorizationGrant::FREE);
         match forwarding {
             ForwardingPolicy::LocalOnly => broker.figures.here.get(async { measure_here(broker) }).await,
@@ -29,7 +29,7 @@ impl CallerScopedBrokerService {
     }
 
     /// The cluster's health, computed by `look`. All callers that may describe the cluster share the result.
-    pub(crate) async fn health(
+    pub async fn health(
         &self,
         _: AuthorizationGrant,
         look: impl Future<Output = Result<DescribeHealthResponse, Status>>,

@@ -14,7 +14,7 @@ use crate::service::CallerScopedBrokerService;
 use crate::service::access::AuthorizationGrant;
 
 /// The names of those requested topic ids that exist. They are not authorized, so they must not reach the client.
-pub(crate) type TopicNames = HashMap<TopicId, TopicName>;
+pub type TopicNames = HashMap<TopicId, TopicName>;
 
 impl CallerScopedBrokerService {
     /// Resolves the topic ids of an offset commit, if the caller may commit for the group.

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use metadata::{ClusterImage, Topic};
 use protocol::{ErrorCode, TopicName};
 
-pub(crate) use crate::partitions::fetch_request::TopicRef;
+pub use crate::partitions::fetch_request::TopicRef;
 
 impl TopicRef {
     /// Looks up the topic without authorization. An unknown topic gives the same error as in Kafka.

@@ -23,7 +23,7 @@ const SKIP_CONTROLLER_CHECK_HEADER: &str = "ottla-heartbeats-suffice";
 /// How a broker checks that its metadata names the current transaction coordinators, before it reports a transaction
 /// list as complete.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum MetadataFreshnessCheckMethod {
+pub enum MetadataFreshnessCheckMethod {
     /// Check that the metadata is current with a request to the controller. This is for callers that act on a
     /// transaction's absence from the list.
     Controller,
@@ -34,7 +34,7 @@ pub(crate) enum MetadataFreshnessCheckMethod {
 
 impl MetadataFreshnessCheckMethod {
     /// Returns how the request's sender requires this broker to check that its metadata is current.
-    pub(crate) fn of_request(forwarding: ForwardingPolicy, headers: &MetadataMap) -> Self {
+    pub fn of_request(forwarding: ForwardingPolicy, headers: &MetadataMap) -> Self {
         if forwarding == ForwardingPolicy::LocalOnly && !headers.contains_key(SKIP_CONTROLLER_CHECK_HEADER) {
             Self::Controller
         } else {

@@ -20,7 +20,7 @@ use security::acl::Operation;
 
 use tonic::Status;
 
-pub(crate) use self::list::MetadataFreshnessCheckMethod;
+pub use self::list::MetadataFreshnessCheckMethod;
 use super::{CallerScopedBrokerService, ForwardingPolicy};
 use crate::context::BrokerContext;
 use crate::relay::kafka_error;
@@ -34,11 +34,11 @@ const PAUSE: Duration = Duration::from_millis(100);
 
 /// Runs transaction operations across all brokers.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct TransactionAdmin<'a>(pub(crate) &'a Arc<BrokerContext>);
+pub struct TransactionAdmin<'a>(pub(crate) &'a Arc<BrokerContext>);
 
 impl CallerScopedBrokerService {
     /// Lists the transactional ids that match the filters. Fails if a filter names an unknown state.
-    pub(crate) async fn list_every_transaction(
+    pub async fn list_every_transaction(
         &self,
         request: ListTransactionsRequest,
         forwarding: ForwardingPolicy,
@@ -51,7 +51,7 @@ impl CallerScopedBrokerService {
     }
 
     /// Describes a transactional id at its coordinator.
-    pub(crate) async fn find_transaction(
+    pub async fn find_transaction(
         &self,
         id: &str,
         forwarding: ForwardingPolicy,
@@ -76,7 +76,7 @@ impl CallerScopedBrokerService {
 
     /// Finds hanging transactions. With [`ForwardingPolicy::LocalOnly`], returns the open transactions in partitions that
     /// this broker leads, without checking with coordinators.
-    pub(crate) async fn find_hanging_transactions(
+    pub async fn find_hanging_transactions(
         &self,
         request: FindHangingTransactionsRequest,
         forwarding: ForwardingPolicy,
@@ -87,7 +87,7 @@ impl CallerScopedBrokerService {
     }
 
     /// Aborts a transaction and waits for completion.
-    pub(crate) async fn abort_transaction(
+    pub async fn abort_transaction(
         &self,
         request: AbortTransactionRequest,
         forwarding: ForwardingPolicy,

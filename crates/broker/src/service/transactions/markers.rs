@@ -14,7 +14,7 @@ use crate::service::{CallerScopedBrokerService, TopicRef};
 /// A transaction marker for one partition that a client requested with WriteTxnMarkers, usually to abort a hanging
 /// transaction.
 #[derive(Clone, Debug)]
-pub(crate) struct WriteTxnMarkersRequestEntry {
+pub struct WriteTxnMarkersRequestEntry {
     pub(crate) topic: TopicRef,
     pub(crate) partition: PartitionIndex,
     pub(crate) end: EndTransaction,

@@ -1,6 +1,6 @@
 //! Producer requests to the transaction coordinator.
 
-pub(crate) mod hanging_monitor;
+pub mod hanging_monitor;
 pub(crate) mod markers;
 pub(crate) mod offsets;
 pub(crate) mod views;

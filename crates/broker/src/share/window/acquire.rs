@@ -28,7 +28,7 @@ pub(in crate::share) struct LogExtent {
 
 /// What a fetch may still acquire, over all of its partitions.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct FetchBudget {
+pub struct FetchBudget {
     pub(crate) records: i64,
     pub(crate) bytes: usize,
     /// Whether `records` is a strict limit (KIP-1206). Otherwise it is rounded up to the end of a batch.
@@ -45,10 +45,10 @@ impl FetchBudget {
 
 /// Offsets that a fetch has locked. Both ends are inclusive.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct AcquiredRange {
-    pub(crate) first: i64,
-    pub(crate) last: i64,
-    pub(crate) delivery_count: i16,
+pub struct AcquiredRange {
+    pub first: i64,
+    pub last: i64,
+    pub delivery_count: i16,
 }
 
 /// The outcome of [`ShareWindow::acquire`].

@@ -16,7 +16,7 @@ use protocol::grpc::v1::{
     OldestShareRecord, ShareRange, ShareRecordState, ShareWindowStatus, StoredShareWindow,
 };
 
-pub(crate) use self::acquire::{AcquiredRange, FetchBudget};
+pub use self::acquire::{AcquiredRange, FetchBudget};
 pub(super) use self::acquire::{LogBatch, LogExtent};
 use super::acknowledgements::{AcknowledgeType, Acknowledgement, ShareError};
 
@@ -101,7 +101,7 @@ struct Span {
 
 /// Records that wait for the dead-letter topic. Both ends are inclusive.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct DeadLetterRange {
+pub struct DeadLetterRange {
     pub(crate) first: i64,
     pub(crate) last: i64,
     pub(crate) delivery_count: i16,

@@ -1,0 +1,246 @@
+//! ACL administration over gRPC. The messages use names instead of Kafka's numeric codes.
+
+use std::net::{IpAddr, Ipv4Addr};
+
+use metadata::access::{acl_from_wire, acl_to_wire, filter_to_wire};
+use protocol::ErrorCode;
+use protocol::grpc::v1::{
+    AddAclsRequest, AddAclsResponse, AdminAcl, AdminAclFilter, CreateAclsRequest, DeleteAclsRequest,
+    ExplainAccessRequest, ExplainAccessResponse, KafkaError, ListAclsRequest, ListAclsResponse,
+    RemoveAclsRequest, RemoveAclsResponse,
+};
+use security::Principal;
+use security::acl::{
+    ANY_HOST, AclBinding, AclFilter, AclResource, AclSubject, Operation, PatternFilter, PatternType,
+    Permission, ResourceType,
+};
+use tonic::Status;
+
+use super::{refused, status, timeout};
+use broker::control_plane::controller_client::ControllerError;
+use broker::service::CallerScopedBrokerService;
+
+/// Lists the ACLs that match the request's filter.
+pub(super) fn list(
+    service: &CallerScopedBrokerService,
+    request: ListAclsRequest,
+) -> Result<ListAclsResponse, Status> {
+    let filter = filter(request.filter.unwrap_or_default())?;
+    let acls = match service.acls() {
+        Ok(acls) => acls,
+        Err(error) => {
+            return Ok(ListAclsResponse {
+                error: Some(to_response_error(&error)?),
+                acls: Vec::new(),
+            });
+        }
+    };
+    let matching = acls.iter().filter(|acl| filter.matches(acl));
+    Ok(ListAclsResponse {
+        error: None,
+        acls: matching.map(|acl| to_admin_acl(&acl)).collect(),
+    })
+}
+
+/// Adds ACLs. Each one succeeds or fails independently.
+pub(super) async fn add(
+    service: &CallerScopedBrokerService,
+    request: AddAclsRequest,
+) -> Result<AddAclsResponse, Status> {
+    let acls = request.acls.into_iter().map(binding);
+    let acls = acls.map(|acl| acl.map(|acl| acl_to_wire(&acl)));
+    let (timeout_ms, deadline) = timeout(None);
+    let create = CreateAclsRequest {
+        acls: acls.collect::<Result<_, Status>>()?,
+        timeout_ms,
+        policy: None,
+    };
+    let (error, results) = match service.create_acls(create, deadline).await {
+        Ok(results) => (None, results),
+        Err(error) => (Some(to_response_error(&error)?), Vec::new()),
+    };
+    Ok(AddAclsResponse { error, results })
+}
+
+/// Removes the ACLs that match the request's filter.
+pub(super) async fn remove(
+    service: &CallerScopedBrokerService,
+    request: RemoveAclsRequest,
+) -> Result<RemoveAclsResponse, Status> {
+    let filter = filter(request.filter.unwrap_or_default())?;
+    let (timeout_ms, deadline) = timeout(None);
+    let delete = DeleteAclsRequest {
+        filters: vec![filter_to_wire(&filter)],
+        timeout_ms,
+        policy: None,
+    };
+    let removed = match service.delete_acls(delete, deadline).await {
+        Ok(removed) => removed.into_iter().next().unwrap_or_default(),
+        Err(error) => {
+            return Ok(RemoveAclsResponse {
+                error: Some(to_response_error(&error)?),
+                removed: Vec::new(),
+            });
+        }
+    };
+    let acls = removed.acls.iter().map(acl_from_wire);
+    let acls = acls.collect::<Result<Vec<_>, _>>().map_err(Status::internal)?;
+    Ok(RemoveAclsResponse {
+        error: removed.error,
+        removed: acls.iter().map(to_admin_acl).collect(),
+    })
+}
+
+/// Explains whether a principal may perform an operation, and why.
+pub(super) fn explain(
+    service: &CallerScopedBrokerService,
+    request: &ExplainAccessRequest,
+) -> Result<ExplainAccessResponse, Status> {
+    let principal = principal(&request.principal)?;
+    let address = match request.host.as_str() {
+        "" => Ipv4Addr::LOCALHOST.into(),
+        host => address(host)?,
+    };
+    let client = AclSubject {
+        principal: &principal,
+        address,
+    };
+    let resource = AclResource {
+        resource_type: resource_type(&request.resource_type)?,
+        name: &request.resource_name,
+    };
+    match service.explain(client, operation(&request.operation)?, resource) {
+        Ok(explained) => Ok(ExplainAccessResponse {
+            error: None,
+            allowed: explained.is_allowed,
+            reason: explained.reason.to_owned(),
+            acl: explained.acl.as_ref().map(to_admin_acl),
+        }),
+        Err(error) => Ok(ExplainAccessResponse {
+            error: Some(to_response_error(&error)?),
+            ..ExplainAccessResponse::default()
+        }),
+    }
+}
+
+/// Maps `SECURITY_DISABLED` to an error in the response body, and any other error to a gRPC status.
+fn to_response_error(error: &ControllerError) -> Result<KafkaError, Status> {
+    match error.code() {
+        code @ ErrorCode::SecurityDisabled => Ok(refused(code, error.to_string())),
+        _ => Err(status(error)),
+    }
+}
+
+fn to_admin_acl(acl: &AclBinding) -> AdminAcl {
+    AdminAcl {
+        resource_type: acl.resource_type.to_string(),
+        pattern_type: acl.pattern_type.to_string(),
+        resource_name: acl.resource_name.clone(),
+        principal: acl.principal.to_string(),
+        host: acl.host.clone(),
+        operation: acl.operation.to_string(),
+        permission: acl.permission.to_string(),
+    }
+}
+
+fn binding(acl: AdminAcl) -> Result<AclBinding, Status> {
+    let or = |text: String, otherwise: &str| {
+        if text.is_empty() {
+            otherwise.to_owned()
+        } else {
+            text
+        }
+    };
+    Ok(AclBinding {
+        resource_type: resource_type(&acl.resource_type)?,
+        pattern_type: pattern_type(&or(acl.pattern_type, PatternType::Literal.as_str()))?,
+        resource_name: acl.resource_name,
+        principal: principal(&acl.principal)?,
+        host: or(acl.host, ANY_HOST),
+        operation: operation(&acl.operation)?,
+        permission: permission(&or(acl.permission, Permission::Allow.as_str()))?,
+    })
+}
+
+fn filter(filter: AdminAclFilter) -> Result<AclFilter, Status> {
+    fn parse_if_not_empty<T>(text: &str, read: fn(&str) -> Result<T, Status>) -> Result<Option<T>, Status> {
+        (!text.is_empty()).then(|| read(text)).transpose()
+    }
+    let some = |text: String| Some(text).filter(|text| !text.is_empty());
+    Ok(AclFilter {
+        resource_type: parse_if_not_empty(&filter.resource_type, resource_type)?,
+        pattern: match filter.pattern_type.as_str() {
+            "" => PatternFilter::Any,
+            word if word.eq_ignore_ascii_case("match") => PatternFilter::Match,
+            word => PatternFilter::Exactly(pattern_type(word)?),
+        },
+        resource_name: some(filter.resource_name),
+        principal: some(filter.principal),
+        host: some(filter.host),
+        operation: parse_if_not_empty(&filter.operation, operation)?,
+        permission: parse_if_not_empty(&filter.permission, permission)?,
+    })
+}
+
+fn principal(text: &str) -> Result<Principal, Status> {
+    Principal::parse(text).map_err(|error| Status::invalid_argument(error.to_string()))
+}
+
+fn address(text: &str) -> Result<IpAddr, Status> {
+    text.parse()
+        .map_err(|_| Status::invalid_argument(format!("{text:?} is not an IP address")))
+}
+
+/// Defines parsers for enum names. Their errors list the valid names.
+macro_rules! words {
+    ($($name:ident: $word:ty, $what:literal;)*) => {
+        $(fn $name(text: &str) -> Result<$word, Status> {
+            <$word>::from_text(text).ok_or_else(|| {
+                let known: Vec<_> = <$word>::ALL_WORDS.iter().map(|word| word.as_str()).collect();
+                let known = known.join(", ");
+                Status::invalid_argument(format!("{text:?} is not a valid ACL {}; expected one of {known}", $what))
+            })
+        })*
+    };
+}
+
+words! {
+    resource_type: ResourceType, "resource type";
+    pattern_type: PatternType, "pattern type";
+    operation: Operation, "operation";
+    permission: Permission, "permission";
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn omitted_fields_default_in_an_acl_and_match_anything_in_a_filter() {
+        let acl = AdminAcl {
+            resource_type: "topic".to_owned(),
+            resource_name: "orders".to_owned(),
+            principal: "User:alice".to_owned(),
+            operation: "describe-configs".to_owned(),
+            ..AdminAcl::default()
+        };
+        let added = binding(acl.clone()).expect("words");
+        let expected = "ALLOW User:alice DESCRIBE_CONFIGS on TOPIC \"orders\" (LITERAL) from *";
+        assert_eq!(added.to_string(), expected);
+        assert_eq!(binding(to_admin_acl(&added)).expect("our own words"), added);
+        assert_eq!(
+            filter(AdminAclFilter::default()).expect("nothing"),
+            AclFilter::ALL
+        );
+
+        let wrong = AdminAcl {
+            operation: "look".to_owned(),
+            ..acl
+        };
+        let refused = binding(wrong).expect_err("no operation");
+        assert!(
+            refused.message().contains("\"look\"") && refused.message().contains("DESCRIBE"),
+            "{refused}"
+        );
+    }
+}

@@ -1,0 +1,168 @@
+//! Describes a broker's log directories and removes stray logs by name.
+//!
+//! Only the broker that owns a directory can inspect it, so other brokers forward the call.
+
+use std::collections::HashSet;
+
+use protocol::grpc::v1::{
+    AsideReplica, AssignedTopic, BrokerLogDirectory, DescribeBrokerRequest, DescribeBrokerResponse,
+    RemoveAsideReplicaRequest, RemoveAsideReplicaResponse, ReplicaSize,
+};
+use protocol::{BrokerId, ErrorCode, LeaderEpoch, PartitionIndex};
+use replication::LogDirectory;
+use security::acl::Operation;
+use storage::{RemoveStrayError, StrayLog};
+use tonic::{Code, Status};
+
+use super::{QUERY_TIMEOUT, denied, describe};
+use broker::service::{CallerScopedBrokerService, ForwardingPolicy, RemoveStrayLogError};
+
+/// Describes a broker and its log directories.
+pub(super) async fn describe_broker(
+    service: &CallerScopedBrokerService,
+    request: DescribeBrokerRequest,
+    forwarding: ForwardingPolicy,
+) -> Result<DescribeBrokerResponse, Status> {
+    let id = BrokerId(request.broker_id);
+    service.authorize_cluster(Operation::Describe).map_err(denied)?;
+    if !targets_this_broker(service, id, forwarding)? {
+        let mut peer = service.peer(id, QUERY_TIMEOUT).await?;
+        let described = peer.describe_broker(request).await;
+        return Ok(described.map_err(|status| of_peer(id, &status))?.into_inner());
+    }
+    let directories = service.log_directories().await.map_err(|error| {
+        Status::unavailable(format!("broker {id} cannot inspect its log directories: {error}"))
+    })?;
+    Ok(DescribeBrokerResponse {
+        broker: describe::brokers(&*super::whole(service)?)
+            .into_iter()
+            .find(|broker| broker.broker_id == id.get()),
+        log_directories: directories.iter().map(log_directory).collect(),
+        integrity: Some(service.integrity().map_err(denied)?),
+        sizes: sizes(&directories, &request.sizes_of),
+        aside: service
+            .stray_series()
+            .map_err(denied)?
+            .iter()
+            .map(stray_replica_to_wire)
+            .collect(),
+    })
+}
+
+/// The sizes of the named replicas that are on this broker.
+fn sizes(directories: &[LogDirectory], named: &[AssignedTopic]) -> Vec<ReplicaSize> {
+    let named: HashSet<(&str, i32)> = named
+        .iter()
+        .flat_map(|topic| {
+            topic
+                .partitions
+                .iter()
+                .map(|&index| (topic.topic.as_str(), index))
+        })
+        .collect();
+    if named.is_empty() {
+        return Vec::new();
+    }
+    let logs = directories.iter().flat_map(|directory| {
+        let lacks_room = directory.full.is_some();
+        directory.logs.iter().map(move |log| (log, lacks_room))
+    });
+    let sizes = logs.filter(|(log, _)| !log.is_future);
+    let sizes = sizes.map(|(log, lacks_room)| ReplicaSize {
+        topic: log.topic.to_string(),
+        partition: log.partition.partition.get(),
+        size_bytes: log.size_bytes,
+        log_start_offset: Some(log.log_start.get()),
+        log_end_offset: Some(log.log_end.get()),
+        last_epoch: log.last_epoch.map(LeaderEpoch::get),
+        lacks_room,
+    });
+    sizes
+        .filter(|size| named.contains(&(size.topic.as_str(), size.partition)))
+        .collect()
+}
+
+/// Deletes a stray log (a partition directory that the metadata no longer assigns here) by name, unless its data may
+/// still be needed.
+pub(super) async fn remove_stray(
+    service: &CallerScopedBrokerService,
+    request: RemoveAsideReplicaRequest,
+    forwarding: ForwardingPolicy,
+) -> Result<RemoveAsideReplicaResponse, Status> {
+    let id = BrokerId(request.broker_id);
+    service.authorize_cluster(Operation::Alter).map_err(denied)?;
+    if !targets_this_broker(service, id, forwarding)? {
+        let mut peer = service.peer(id, QUERY_TIMEOUT).await?;
+        let removed = peer.remove_aside_replica(request).await;
+        return Ok(removed.map_err(|status| of_peer(id, &status))?.into_inner());
+    }
+    match service.remove_stray(request.name).await {
+        Ok(log) => Ok(RemoveAsideReplicaResponse {
+            removed: Some(stray_replica_to_wire(&log)),
+        }),
+        Err(RemoveStrayLogError::NotAllowed) => Err(denied(ErrorCode::ClusterAuthorizationFailed)),
+        Err(error @ RemoveStrayLogError::Needed { .. }) => {
+            Err(Status::failed_precondition(error.to_string()))
+        }
+        Err(error @ RemoveStrayLogError::Refused(RemoveStrayError::Unknown(_))) => Err(Status::not_found(
+            format!("{error}: `ottla brokers describe {id}` lists the names of its stray replicas"),
+        )),
+        Err(error @ RemoveStrayLogError::Refused(RemoveStrayError::Storage(_))) => {
+            Err(Status::unavailable(error.to_string()))
+        }
+        Err(error @ RemoveStrayLogError::Panicked(_)) => Err(Status::internal(error.to_string())),
+    }
+}
+
+/// Whether the request names this broker as its target. Fails if a forwarded request reached the wrong broker.
+pub(super) fn targets_this_broker(
+    service: &CallerScopedBrokerService,
+    id: BrokerId,
+    forwarding: ForwardingPolicy,
+) -> Result<bool, Status> {
+    let me = service.broker_id();
+    if id != me && forwarding == ForwardingPolicy::LocalOnly {
+        let why = format!(
+            "the request was meant for broker {id} but reached broker {me}; check the brokers' advertised addresses"
+        );
+        return Err(Status::failed_precondition(why));
+    }
+    Ok(id == me)
+}
+
+/// Maps the error of a call that was forwarded to another broker to a status for the client.
+fn of_peer(id: BrokerId, status: &Status) -> Status {
+    match status.code() {
+        Code::Unimplemented => Status::unimplemented(format!(
+            "broker {id} runs an older release that cannot list its log directories; upgrade it"
+        )),
+        code => Status::new(code, status.message()),
+    }
+}
+
+fn log_directory(found: &LogDirectory) -> BrokerLogDirectory {
+    let space = found.space.as_ref();
+    BrokerLogDirectory {
+        path: found.path.display().to_string(),
+        offline: space.err().cloned().unwrap_or_default(),
+        replicas: u32::try_from(found.logs.len()).unwrap_or(u32::MAX),
+        replica_bytes: found.logs.iter().map(|log| log.size_bytes).sum(),
+        total_bytes: space.map_or(0, |space| space.total_bytes),
+        usable_bytes: space.map_or(0, |space| space.usable_bytes),
+        full: found.full.as_ref().map(ToString::to_string).unwrap_or_default(),
+    }
+}
+
+fn stray_replica_to_wire(log: &StrayLog) -> AsideReplica {
+    AsideReplica {
+        name: log.name.clone(),
+        path: log.path.display().to_string(),
+        topic: log.topic.as_ref().map(ToString::to_string).unwrap_or_default(),
+        partition: log.partition.map(PartitionIndex::get),
+        topic_id: log.topic_id.map(|id| id.to_string()).unwrap_or_default(),
+        size_bytes: log.bytes,
+        since_ms: log.since_ms,
+        reason: log.reason.code().to_owned(),
+        explanation: log.reason.to_string(),
+    }
+}

@@ -1,0 +1,148 @@
+//! Alters and lists partition reassignments, whether started by an operator, a drain or the balancer.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use metadata::{ClusterImage, PartitionRegistration};
+use protocol::grpc::v1::{
+    AdminAlterReassignmentsRequest, AlterPartitionReassignmentsRequest, AlterReassignment, AssignedTopic,
+    BrokerIds, DescribeBrokerRequest, ListReassignmentsRequest, ListReassignmentsResponse, PartitionRef,
+    PartitionTarget, Reassignment, ReplicaSize,
+};
+use protocol::{BrokerId, TopicPartition};
+use tonic::Status;
+
+use super::log_directories::describe_broker;
+use broker::service::{CallerScopedBrokerService, ForwardingPolicy};
+
+/// The timeout for fetching replica sizes from a broker.
+const REPLICA_SIZES_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// Converts the request to the controller's format.
+pub(super) fn to_controller(request: AdminAlterReassignmentsRequest) -> AlterPartitionReassignmentsRequest {
+    let requested_change = |target: PartitionTarget| AlterReassignment {
+        partition: Some(PartitionRef {
+            name: target.topic,
+            partition: target.partition,
+            ..PartitionRef::default()
+        }),
+        target: (!target.replicas.is_empty()).then_some(BrokerIds { ids: target.replicas }),
+        // A controller that does not know `unpin` rejects -1; it would take 0 for a cancellation.
+        replication_factor: if target.unpin {
+            -1
+        } else {
+            target.replication_factor.unwrap_or(0)
+        },
+        unpin: target.unpin,
+    };
+    AlterPartitionReassignmentsRequest {
+        partitions: request.partitions.into_iter().map(requested_change).collect(),
+        allow_replication_factor_change: request.allow_replication_factor_change,
+    }
+}
+
+/// Lists ongoing reassignments, with their progress if the brokers report it.
+pub(super) async fn list(
+    service: &CallerScopedBrokerService,
+    image: &ClusterImage,
+    request: ListReassignmentsRequest,
+) -> ListReassignmentsResponse {
+    let is_wanted =
+        |name: &str| request.topics.is_empty() || request.topics.iter().any(|topic| topic == name);
+    let under_way: Vec<_> = image
+        .reassigned
+        .iter()
+        .filter_map(|&tp| {
+            Some((
+                tp,
+                image.topics.get(&tp.topic_id)?.name.as_str(),
+                &**image.partition(tp)?,
+            ))
+        })
+        .filter(|(_, name, _)| is_wanted(name))
+        .collect();
+    let sizes = sizes(service, &under_way).await;
+    let ids = |ids: &[BrokerId]| ids.iter().map(|id| id.get()).collect();
+    let reassignments = under_way.iter().map(|&(tp, name, partition)| {
+        let reported = |id: BrokerId| sizes.get(&(id, name.to_owned(), tp.partition.get()));
+        let size = |id: BrokerId| reported(id).map(|reported| reported.size_bytes);
+        let lacks_room = |id: &&BrokerId| reported(**id).is_some_and(|reported| reported.lacks_room);
+        let waiting = partition
+            .adding
+            .iter()
+            .filter(|id| !partition.isr.contains(id))
+            .filter(lacks_room);
+        let copies = partition
+            .adding
+            .iter()
+            .filter(|id| !partition.removing.contains(id));
+        Reassignment {
+            topic: name.to_owned(),
+            partition: tp.partition.get(),
+            target: ids(&partition.target()),
+            adding: ids(&partition.adding),
+            removing: ids(&partition.removing),
+            leader_bytes: partition.leader.and_then(size),
+            copied_bytes: copies.map(|&id| size(id)).sum(),
+            lack_room: waiting.map(|id| id.get()).collect(),
+        }
+    });
+    ListReassignmentsResponse {
+        reassignments: reassignments.collect(),
+    }
+}
+
+/// Replica sizes by broker, topic and partition.
+type ReplicaSizes = BTreeMap<(BrokerId, String, i32), ReplicaSize>;
+
+/// Fetches the log sizes of the partitions being reassigned, concurrently from their leaders and from the brokers that
+/// are gaining a replica. Brokers that do not respond are omitted.
+async fn sizes(
+    service: &CallerScopedBrokerService,
+    under_way: &[(TopicPartition, &str, &PartitionRegistration)],
+) -> ReplicaSizes {
+    let mut requested: BTreeMap<BrokerId, BTreeMap<&str, BTreeSet<i32>>> = BTreeMap::new();
+    for &(tp, name, partition) in under_way {
+        for &id in partition.leader.iter().chain(&partition.adding) {
+            let topics = requested.entry(id).or_default();
+            topics.entry(name).or_default().insert(tp.partition.get());
+        }
+    }
+    let requests = requested.into_iter().map(|(id, topics)| async move {
+        let topic = |(topic, partitions): (&str, BTreeSet<i32>)| AssignedTopic {
+            topic: topic.to_owned(),
+            partitions: partitions.into_iter().collect(),
+        };
+        let request = DescribeBrokerRequest {
+            broker_id: id.get(),
+            sizes_of: topics.into_iter().map(topic).collect(),
+        };
+        let response = tokio::time::timeout(
+            REPLICA_SIZES_TIMEOUT,
+            describe_broker(service, request, ForwardingPolicy::Cluster),
+        )
+        .await;
+        match response {
+            Ok(Ok(described)) => described.sizes.into_iter().map(|size| (id, size)).collect(),
+            Ok(Err(_)) | Err(_) => Vec::new(),
+        }
+    });
+    let reported: Vec<Vec<(BrokerId, ReplicaSize)>> = futures::future::join_all(requests).await;
+    let entry = |(id, size): (BrokerId, ReplicaSize)| ((id, size.topic.clone(), size.partition), size);
+    reported.into_iter().flatten().map(entry).collect()
+}
+
+/// Rejects the whole reassignment request if a partition has an explicit replica list and also a replication factor or
+/// `unpin`, which hands the placement back to automatic balancing.
+pub(super) fn check(request: &AdminAlterReassignmentsRequest) -> Result<(), Status> {
+    let ambiguous = |target: &&PartitionTarget| {
+        !target.replicas.is_empty() && (target.replication_factor.is_some() || target.unpin)
+    };
+    match request.partitions.iter().find(ambiguous) {
+        Some(target) => Err(Status::invalid_argument(format!(
+            "partition {} of {} has both a replica list and a replication factor or `unpin`; give only one of them",
+            target.partition, target.topic
+        ))),
+        None => Ok(()),
+    }
+}

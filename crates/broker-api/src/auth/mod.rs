@@ -1,0 +1,17 @@
+//! Authentication on SASL listeners over Kafka, gRPC and HTTP, and the lifetime of a login and its permissions.
+//!
+//! `security::sasl` implements the message exchanges. This module performs the lookups that they need.
+
+mod expiry;
+mod https;
+mod interrupt;
+mod kerberos;
+mod provider_keys;
+mod scram_exchanges;
+mod stale;
+mod verifier;
+mod web;
+
+pub use stale::{StaleMetadataError, StaleMetadataGuard};
+pub use verifier::CredentialVerifier;
+pub(crate) use web::{authenticated, protect_during_startup};

@@ -1,0 +1,11 @@
+//! A broker's gRPC and HTTP APIs, and the authentication of its clients.
+//!
+//! Each API decodes a request, calls [`broker::service`] and encodes the response. `broker_kafka` does so for Kafka's protocol.
+
+pub mod admin;
+pub mod auth;
+pub mod console;
+pub mod grpc_routes;
+pub mod records;
+mod relay;
+pub mod schema_registry;

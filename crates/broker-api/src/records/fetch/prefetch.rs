@@ -1,0 +1,92 @@
+//! Broker-wide limits on the read-ahead memory and concurrent decoding of fetch streams.
+
+use std::sync::Arc;
+
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+
+use broker::partitions::validation::BatchValidator;
+
+/// The maximum bytes of batches that are being read or waiting to be sent, across all streams.
+const MAX_PREFETCH_BYTES: usize = 256 << 20;
+
+/// The broker-wide memory budget for records that gRPC fetch streams have read but not sent yet. Clones share the
+/// budget.
+#[derive(Clone, Debug)]
+pub(in crate::records) struct PrefetchBudget {
+    /// The remaining read-ahead memory, as one semaphore permit per byte.
+    bytes: Arc<Semaphore>,
+    /// Limits how many batches are decoded concurrently. It is separate from the limit for produce validation, so that
+    /// decoding does not delay Kafka producers.
+    pub(super) decoding: BatchValidator,
+}
+
+/// Read-ahead memory that a fetch stream has reserved. It is released on drop.
+#[derive(Debug)]
+pub(super) struct PrefetchReservation {
+    /// The permits for the reserved bytes. `None` only if the semaphore is closed, which never happens and would merely
+    /// lift the limit.
+    permit: Option<OwnedSemaphorePermit>,
+    /// Whether the stream had to wait for this memory, which means that other streams compete for it.
+    pub(super) waited: bool,
+}
+
+impl PrefetchBudget {
+    pub(in crate::records) fn new() -> Self {
+        Self::of(MAX_PREFETCH_BYTES)
+    }
+
+    fn of(bytes: usize) -> Self {
+        Self {
+            bytes: Arc::new(Semaphore::new(bytes)),
+            decoding: BatchValidator::new(),
+        }
+    }
+
+    /// Reserves `bytes`, capped at the whole budget. Waiters are served in FIFO order.
+    pub(super) async fn take(&self, bytes: usize) -> PrefetchReservation {
+        let permits = bytes.clamp(1, MAX_PREFETCH_BYTES) as u32;
+        if let Ok(permit) = Arc::clone(&self.bytes).try_acquire_many_owned(permits) {
+            return PrefetchReservation {
+                permit: Some(permit),
+                waited: false,
+            };
+        }
+        PrefetchReservation {
+            permit: Arc::clone(&self.bytes).acquire_many_owned(permits).await.ok(),
+            waited: true,
+        }
+    }
+}
+
+impl PrefetchReservation {
+    /// Releases the part of the reservation above `bytes`.
+    pub(super) fn shrink_to(&mut self, bytes: usize) {
+        if let Some(permit) = &mut self.permit {
+            let surplus = permit.num_permits().saturating_sub(bytes);
+            drop(permit.split(surplus));
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn unused_reserved_memory_is_released_to_other_streams() {
+        let ahead = PrefetchBudget::of(100);
+        let mut first = ahead.take(80).await;
+        assert!(!first.waited);
+        let second = ahead.take(50);
+        tokio::pin!(second);
+        assert!(
+            futures::poll!(second.as_mut()).is_pending(),
+            "80 and 50 are too many"
+        );
+        first.shrink_to(50);
+        let second = second.await;
+        assert!(second.waited);
+        drop((first, second));
+        assert_eq!(ahead.bytes.available_permits(), 100);
+    }
+}

@@ -1,0 +1,426 @@
+//! The Search call: scans a topic for matching records, and streams the matches and its progress.
+//!
+//! Each round scans the next range of every partition and sends the matches in timestamp order. A topic's newest
+//! records therefore arrive immediately, however large it is, and a client can resume where the last round ended. There
+//! is no read-ahead: a round starts when the client has accepted the previous response.
+
+mod merge;
+mod ranges;
+mod scan;
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::thread::available_parallelism;
+use std::time::Duration;
+
+use futures::{StreamExt, TryStreamExt, stream};
+use metadata::Topic;
+use prost::Message;
+use protocol::grpc::v1::offset_query::At;
+use protocol::grpc::v1::{
+    EarliestOffset, FoundRecord, LatestOffset, OffsetAnswer, OffsetQuery, SearchEnd, SearchOrder,
+    SearchProgress, SearchRequest, SearchResponse,
+};
+use protocol::{ErrorCode, Offset, PartitionIndex, TopicId, TopicPartition};
+use replication::FetchIsolation;
+use security::acl::Operation;
+use security::quota::QuotaKey;
+use tokio::sync::{Semaphore, mpsc};
+use tokio::time::Instant;
+use tokio_stream::wrappers::ReceiverStream;
+use tokio_util::sync::CancellationToken;
+use tonic::{Request, Status};
+
+use super::{RecordsService, deadline, fetch, isolation, known, leaders, status};
+use crate::records::selection::RecordSelection;
+use broker::service::{CallerScopedBrokerService, TopicRef};
+use merge::{PartitionMatches, merge};
+use ranges::{AdaptiveOffsetsPerScan, OffsetRange, ResultOrder};
+use scan::{RangeMatches, SearchCriteria, SearchScanCounters};
+
+/// The default and maximum number of matching records that a search returns.
+const RECORDS: (u32, u32) = (50, 1000);
+/// The default and maximum number of bytes that a search returns for each key and value.
+const MAX_RETURNED_FIELD_BYTES: (u32, u32) = (4096, 1 << 20);
+/// The maximum number of bytes that one search call reads, and its maximum duration.
+const BUDGET: (u64, Duration) = (1 << 30, Duration::from_secs(60));
+/// The number of offsets per partition that a search with a filter scans first. Later scans adapt their size to the
+/// record size.
+const INITIAL_SCAN_OFFSETS: i64 = 1000;
+/// The maximum number of record searches that may scan logs at the same time on one broker.
+const MAX_CONCURRENT_SCANS: usize = 4;
+/// The number of partitions that one search scans concurrently.
+const MAX_CONCURRENT_PARTITIONS: usize = 4;
+/// The size limit of one read. A larger batch is still read.
+const READ_BYTES: usize = 1 << 20;
+/// The maximum bytes of matching records that a search buffers before it sends them. It then resumes scanning where it
+/// stopped.
+const MAX_BUFFERED_MATCH_BYTES: usize = 32 << 20;
+/// The maximum bytes of records in one response, unless a single record is larger.
+const RESPONSE_BYTES: usize = 1 << 20;
+
+/// The limits shared by all searches on a broker. Clones share them.
+#[derive(Clone, Debug)]
+pub(super) struct RecordSearchLimits {
+    rounds: Arc<Semaphore>,
+    /// Limits scanning to half of the CPUs, leaving the rest for producers and consumers.
+    scan_permits: Arc<Semaphore>,
+}
+
+impl RecordSearchLimits {
+    pub(super) fn new() -> Self {
+        let half = available_parallelism().map_or(1, |all| all.get().div_ceil(2));
+        Self {
+            rounds: Arc::new(Semaphore::new(MAX_CONCURRENT_SCANS)),
+            scan_permits: Arc::new(Semaphore::new(half)),
+        }
+    }
+}
+
+/// The state of one search.
+struct RecordSearch {
+    service: CallerScopedBrokerService,
+    searches: RecordSearchLimits,
+    topic: TopicId,
+    wanted: Arc<SearchCriteria>,
+    isolation: FetchIsolation,
+    left: Vec<OffsetRange>,
+    pace: AdaptiveOffsetsPerScan,
+    limit: usize,
+    progress: SearchProgress,
+    began: Instant,
+}
+
+impl RecordsService {
+    /// Starts a record search, and returns its response stream once the offset ranges to search are resolved.
+    pub(super) async fn begin_search(
+        &self,
+        request: Request<SearchRequest>,
+    ) -> Result<ReceiverStream<Result<SearchResponse, Status>>, Status> {
+        let deadline = deadline::of_attempt(None, deadline::of_client(request.metadata()));
+        let service = self.service(&request);
+        let request = request.into_inner();
+        let last = request.ranges.iter().map(|range| range.partition).max();
+        let view = fetch::confirmed_view(&service, &request.topic, last).await?;
+        let topic = fetch::topic_to_read(&view, &request.topic)?;
+        let decoder = request
+            .decode
+            .then(|| service.record_decoder(topic.grant, &request.topic));
+        let selection = RecordSelection::new(&request.filter, decoder)?;
+        let order = match known(SearchOrder::try_from(request.order), "order")? {
+            SearchOrder::NewestFirst => ResultOrder::NewestFirst,
+            SearchOrder::OldestFirst => ResultOrder::OldestFirst,
+        };
+        let left = find_ranges(&service, &request, &topic, deadline).await?;
+        selection.refresh().await;
+        let limit = request.limit.unwrap_or(RECORDS.0).clamp(1, RECORDS.1) as usize;
+        let first = if request.filter.trim().is_empty() {
+            limit as i64
+        } else {
+            INITIAL_SCAN_OFFSETS
+        };
+        let cut_to = request
+            .cut_to_bytes
+            .unwrap_or(MAX_RETURNED_FIELD_BYTES.0)
+            .min(MAX_RETURNED_FIELD_BYTES.1) as usize;
+        let wanted = SearchCriteria {
+            selection,
+            order,
+            from_ms: request.from_timestamp_ms.unwrap_or(i64::MIN),
+            until_ms: request.until_timestamp_ms.unwrap_or(i64::MAX),
+            // Each partition buffers at least one record, so this bounds the total.
+            cut_to: cut_to.min(MAX_BUFFERED_MATCH_BYTES / left.len().max(1)),
+        };
+        let search = RecordSearch {
+            service,
+            searches: self.searches.clone(),
+            topic: topic.id,
+            wanted: Arc::new(wanted),
+            isolation: isolation(request.isolation)?,
+            progress: SearchProgress {
+                total: left.iter().map(|range| range.offsets()).sum(),
+                ..SearchProgress::default()
+            },
+            left,
+            pace: AdaptiveOffsetsPerScan::new(first),
+            limit,
+            began: Instant::now(),
+        };
+        let (out, stream) = mpsc::channel(1);
+        tokio::spawn(search.run(out, self.stop.clone()));
+        Ok(ReceiverStream::new(stream))
+    }
+}
+
+impl RecordSearch {
+    /// Runs until the search ends, the client disconnects or the broker stops.
+    async fn run(mut self, out: mpsc::Sender<Result<SearchResponse, Status>>, stop: CancellationToken) {
+        let failure = tokio::select! {
+            () = out.closed() => return,
+            () = stop.cancelled() => Status::unavailable("this broker is shutting down; continue the search on another \
+             broker, with the offset ranges in the last response's \
+             `remaining` field"),
+            outcome = self.search(&out) => match outcome {
+                Ok(()) => return,
+                Err(failure) => failure,
+            },
+        };
+        // The client may already have disconnected.
+        let _ = out.send(Err(failure)).await;
+    }
+
+    async fn search(&mut self, out: &mpsc::Sender<Result<SearchResponse, Status>>) -> Result<(), Status> {
+        loop {
+            let (records, end) = self.round().await?;
+            let mut responses = responses(records);
+            self.progress.end = end.into();
+            responses
+                .last_mut()
+                .expect("a response always exists, at least to report progress")
+                .progress = Some(self.progress.clone());
+            for response in responses {
+                if out.send(Ok(response)).await.is_err() {
+                    return Ok(());
+                }
+            }
+            if end != SearchEnd::Searching {
+                return Ok(());
+            }
+        }
+    }
+
+    /// Runs one scan pass of the search: reads the next offset range of each partition, and returns the matching
+    /// records.
+    async fn round(&mut self) -> Result<(Vec<FoundRecord>, SearchEnd), Status> {
+        self.service.wait_for_quota(QuotaKey::ConsumerByteRate).await;
+        // The semaphore is never closed.
+        let _turn = self.searches.rounds.acquire().await;
+        let order = self.wanted.order;
+        let missing = self.limit - self.progress.found as usize;
+        let room = MAX_BUFFERED_MATCH_BYTES / self.left.len().max(1);
+        let parts = self.left.iter().map(|left| {
+            let part = left.next_part(order, self.pace.offsets());
+            (*left, RangeMatches::new(order, part, missing, room))
+        });
+        let this = &*self;
+        let scans = stream::iter(parts.collect::<Vec<_>>()).map(|(left, part)| this.scan_range(left, part));
+        let scans: Vec<(PartitionMatches, SearchScanCounters)> =
+            scans.buffered(MAX_CONCURRENT_PARTITIONS).try_collect().await?;
+        let mut cost = SearchScanCounters::default();
+        let found = scans.into_iter().map(|(found, part)| {
+            cost.bytes += part.bytes;
+            cost.offsets += part.offsets;
+            cost.unreadable += part.unreadable;
+            found
+        });
+        let (records, left) = merge(order, found.collect(), missing);
+        self.left = left;
+        self.pace = self.pace.after(cost.bytes, cost.offsets, self.left.len());
+        self.progress.scanned_bytes += cost.bytes;
+        self.progress.unreadable_batches += cost.unreadable;
+        self.progress.found += records.len() as u64;
+        let remaining: u64 = self.left.iter().map(|range| range.offsets()).sum();
+        self.progress.scanned = self.progress.total - remaining;
+        self.progress.remaining = self.left.iter().copied().map(Into::into).collect();
+        let end = if self.left.is_empty() {
+            SearchEnd::AllSearched
+        } else if self.progress.found as usize >= self.limit {
+            SearchEnd::LimitReached
+        } else if self.progress.scanned_bytes >= BUDGET.0 || self.began.elapsed() >= BUDGET.1 {
+            SearchEnd::BudgetSpent
+        } else {
+            SearchEnd::Searching
+        };
+        let records = records.into_iter().map(|(part, record)| FoundRecord {
+            partition: part.partition.get(),
+            record: Some(record),
+        });
+        Ok((records.collect(), end))
+    }
+
+    async fn scan_range(
+        &self,
+        left: OffsetRange,
+        mut gathered: RangeMatches,
+    ) -> Result<(PartitionMatches, SearchScanCounters), Status> {
+        let tp = TopicPartition::new(self.topic, left.partition);
+        let mut reached = i64::MIN;
+        while let Some(next) = gathered.next(reached) {
+            // ACLs can change and the topic can be deleted while a search runs.
+            let view = self.service.known_view()?;
+            let topic = view.topic(&TopicRef::Id(self.topic), Operation::Read);
+            let grant = topic
+                .map_err(|error| {
+                    status::refused(
+                        error,
+                        "the topic is no longer readable: it was deleted, or the caller lost READ permission",
+                    )
+                })?
+                .grant;
+            let read = leaders::ReadFromLeaderParams {
+                tp,
+                from: Offset(next),
+                isolation: self.isolation,
+                max_bytes: READ_BYTES,
+            };
+            let read = match leaders::read(&self.service, grant, read).await {
+                Ok(read) => read,
+                // Retention has deleted these offsets in the meantime.
+                Err(ErrorCode::OffsetOutOfRange) => match self.first_offset(&view, tp).await? {
+                    first if first > next => {
+                        reached = first;
+                        continue;
+                    }
+                    _ => break,
+                },
+                Err(error) => {
+                    let why = format!("partition {} cannot be read at offset {next}", tp.partition);
+                    return Err(status::refused(error, why));
+                }
+            };
+            if read.records.is_empty() {
+                break;
+            }
+            let wanted = Arc::clone(&self.wanted);
+            let place = Arc::clone(&self.searches.scan_permits).acquire_owned().await;
+            let scan_permits = tokio::task::spawn_blocking(move || {
+                let reached = gathered.scan_batches(read, &wanted);
+                drop(place);
+                (gathered, reached)
+            });
+            let scans = scan_permits
+                .await
+                .map_err(|panic| Status::internal(panic.to_string()))?;
+            gathered = scans.0;
+            let at = scans.1.map_err(|error| {
+                let why = format!("partition {} after offset {next}: {error}", tp.partition);
+                status::refused(ErrorCode::CorruptMessage, why)
+            })?;
+            reached = at.max(next + 1);
+        }
+        let cost = gathered.cost;
+        let (part, records) = gathered.into_found();
+        Ok((PartitionMatches { left, part, records }, cost))
+    }
+
+    async fn first_offset(
+        &self,
+        view: &broker::service::AuthorizedMetadataView,
+        tp: TopicPartition,
+    ) -> Result<i64, Status> {
+        let topic = view.topic(&TopicRef::Id(tp.topic_id), Operation::Read);
+        let topic = topic.map_err(|error| {
+            status::refused(
+                error,
+                "the topic is no longer readable: it was deleted, or the caller lost READ permission",
+            )
+        })?;
+        let query = OffsetQuery {
+            topic: topic.name.to_string(),
+            partition: tp.partition.get(),
+            at: Some(At::Earliest(EarliestOffset {})),
+            read_committed: false,
+            first_record_from: None,
+        };
+        let deadline = Instant::now() + deadline::DEFAULT;
+        let responses = fetch::find(&self.service, vec![query], deadline).await?;
+        Ok(responses
+            .first()
+            .and_then(|response| response.offset)
+            .unwrap_or_default())
+    }
+}
+
+/// Resolves the request's ranges and timestamps to offset ranges at the partitions' leaders.
+async fn find_ranges(
+    service: &CallerScopedBrokerService,
+    request: &SearchRequest,
+    topic: &Topic,
+    deadline: Instant,
+) -> Result<Vec<OffsetRange>, Status> {
+    let all = |partition: PartitionIndex| (partition, 0, i64::MAX);
+    let mut requested = Vec::new();
+    let mut seen = BTreeSet::new();
+    for range in &request.ranges {
+        let partition = PartitionIndex(range.partition);
+        if !topic.partitions.contains_key(&partition) {
+            let why = format!("topic {} has no partition {partition}", topic.name);
+            return Err(status::refused(ErrorCode::UnknownTopicOrPartition, why));
+        }
+        if !seen.insert(partition) {
+            let why = format!("partition {partition} is requested twice");
+            return Err(status::refused(ErrorCode::InvalidRequest, why));
+        }
+        let (_, from, until) = all(partition);
+        requested.push((
+            partition,
+            range.from_offset.unwrap_or(from),
+            range.until_offset.unwrap_or(until),
+        ));
+    }
+    if requested.is_empty() {
+        requested.extend(topic.partitions.keys().map(|&partition| all(partition)));
+    }
+    let times = [request.from_timestamp_ms, request.until_timestamp_ms];
+    let ats = [
+        Some(At::Earliest(EarliestOffset {})),
+        Some(At::Latest(LatestOffset {})),
+    ];
+    let ats: Vec<At> = ats
+        .into_iter()
+        .chain(times.map(|time| time.map(At::TimestampMs)))
+        .flatten()
+        .collect();
+    let read_committed = isolation(request.isolation)? == FetchIsolation::ReadCommitted;
+    let queries = requested.iter().flat_map(|(partition, ..)| {
+        ats.iter().map(|&at| OffsetQuery {
+            topic: request.topic.clone(),
+            partition: partition.get(),
+            at: Some(at),
+            read_committed,
+            first_record_from: None,
+        })
+    });
+    let responses = fetch::find(service, queries.collect(), deadline).await?;
+    let ranges = requested.into_iter().zip(responses.chunks(ats.len()));
+    let ranges = ranges.map(|((partition, from, until), known)| {
+        let offset = |response: Option<&OffsetAnswer>| response.and_then(|response| response.offset);
+        let (first, end) = (
+            offset(known.first()).unwrap_or(0),
+            offset(known.get(1)).unwrap_or(0),
+        );
+        let mut by_time = known.iter().skip(2);
+        // If no record is at or after the timestamp, use the end offset.
+        let mut at = |time: Option<i64>, otherwise| match time {
+            Some(_) => offset(by_time.next()).unwrap_or(end),
+            None => otherwise,
+        };
+        let (earliest, latest) = (at(times[0], first), at(times[1], end));
+        OffsetRange {
+            partition,
+            from: from.max(first).max(earliest),
+            until: until.min(end).min(latest),
+        }
+    });
+    Ok(ranges.filter(|range| range.offsets() > 0).collect())
+}
+
+/// Splits records into size-limited responses. Always returns at least one.
+fn responses(records: Vec<FoundRecord>) -> Vec<SearchResponse> {
+    let mut responses = vec![SearchResponse::default()];
+    let mut bytes = 0;
+    for record in records {
+        let size = record.encoded_len();
+        if bytes > 0 && bytes + size > RESPONSE_BYTES {
+            responses.push(SearchResponse::default());
+            bytes = 0;
+        }
+        bytes += size;
+        responses
+            .last_mut()
+            .expect("the collection is not empty")
+            .records
+            .push(record);
+    }
+    responses
+}

@@ -1,0 +1,269 @@
+//! Scans the batches in one offset range for matching records.
+
+use std::collections::VecDeque;
+
+use bytes::Bytes;
+use protocol::batch::{BatchHeader, BatchIterator};
+use protocol::grpc::v1::FetchedRecord;
+use replication::FetchedRecords;
+
+use super::super::fetch::{BatchDecodeError, open_walk};
+use super::ranges::{OffsetRange, ResultOrder};
+use crate::records::selection::RecordSelection;
+use broker::partitions::aborted::AbortedTransactionFilter;
+
+/// The filter, time range and truncation length of a record search.
+#[derive(Debug)]
+pub(super) struct SearchCriteria {
+    pub(super) selection: RecordSelection,
+    pub(super) order: ResultOrder,
+    /// Milliseconds since the Unix epoch.
+    pub(super) from_ms: i64,
+    pub(super) until_ms: i64,
+    /// The maximum number of bytes returned for each key and value of a matching record.
+    pub(super) cut_to: usize,
+}
+
+/// The matches collected from one offset range.
+#[derive(Debug)]
+pub(super) struct RangeMatches {
+    order: ResultOrder,
+    /// The range to scan. It shrinks if there are too many matches.
+    part: OffsetRange,
+    /// The maximum number of records and bytes to keep.
+    limit: (usize, usize),
+    /// The matches, in offset order.
+    records: VecDeque<FetchedRecord>,
+    bytes: usize,
+    pub(super) cost: SearchScanCounters,
+}
+
+/// The amount of data that a search has read while scanning for matches.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) struct SearchScanCounters {
+    pub(super) bytes: u64,
+    pub(super) offsets: u64,
+    /// The number of batches that are corrupt or have an oversized record.
+    pub(super) unreadable: u64,
+}
+
+impl RangeMatches {
+    pub(super) fn new(order: ResultOrder, part: OffsetRange, records: usize, bytes: usize) -> Self {
+        Self {
+            order,
+            part,
+            limit: (records.max(1), bytes),
+            records: VecDeque::new(),
+            bytes: 0,
+            cost: SearchScanCounters::default(),
+        }
+    }
+
+    /// The next offset to read, or `None` if the range is finished.
+    pub(super) fn next(&self, reached: i64) -> Option<i64> {
+        (reached < self.part.until).then_some(reached.max(self.part.from))
+    }
+
+    /// The scanned range and its matches, in the requested order.
+    pub(super) fn into_found(self) -> (OffsetRange, VecDeque<FetchedRecord>) {
+        let records = match self.order {
+            ResultOrder::NewestFirst => self.records.into_iter().rev().collect(),
+            ResultOrder::OldestFirst => self.records,
+        };
+        (self.part, records)
+    }
+
+    /// Adds a matching record. If that exceeds the record or byte limit, the matches that come last in the requested
+    /// order are dropped, and the scanned offset range shrinks to exclude them.
+    fn keep(&mut self, record: FetchedRecord) {
+        let size = |record: &FetchedRecord| {
+            let headers = record.headers.iter();
+            let headers: usize = headers
+                .map(|header| 64 + header.key.len() + of(header.value.as_ref()))
+                .sum();
+            let decoded = [&record.decoded_key, &record.decoded_value].into_iter().flatten();
+            let decoded: usize = decoded.map(prost::Message::encoded_len).sum();
+            size_of::<FetchedRecord>()
+                + of(record.key.as_ref())
+                + of(record.value.as_ref())
+                + headers
+                + decoded
+        };
+        self.bytes += size(&record);
+        let offset = record.offset;
+        self.records.push_back(record);
+        let is_full = |this: &Self| this.records.len() >= this.limit.0 || this.bytes >= this.limit.1;
+        match self.order {
+            ResultOrder::OldestFirst if is_full(self) => self.part.until = offset + 1,
+            ResultOrder::OldestFirst => {}
+            ResultOrder::NewestFirst => {
+                while self.records.len() > 1
+                    && (self.records.len() > self.limit.0 || self.bytes > self.limit.1)
+                {
+                    let dropped = self.records.pop_front();
+                    self.bytes -= dropped.as_ref().map_or(0, size);
+                    self.part.from = self.records.front().map_or(self.part.from, |first| first.offset);
+                }
+            }
+        }
+    }
+
+    /// Scans fetched batches and returns the next offset. Fails if the batch framing is corrupt.
+    pub(super) fn scan_batches(
+        &mut self,
+        read: FetchedRecords,
+        wanted: &SearchCriteria,
+    ) -> Result<i64, BatchDecodeError> {
+        let mut next = self.part.from;
+        let mut aborted = AbortedTransactionFilter::new(read.aborted);
+        for batch in BatchIterator::new(read.records) {
+            let (header, batch) = batch?;
+            if header.base_offset.get() >= self.part.until {
+                return Ok(self.part.until);
+            }
+            next = header.next_offset().get();
+            self.cost.bytes += batch.len() as u64;
+            self.cost.offsets += (next - header.base_offset.get()) as u64;
+            if !aborted.hides(&header) && self.scan_batch(&header, &batch, wanted).is_err() {
+                self.cost.unreadable += 1;
+            }
+        }
+        Ok(next)
+    }
+
+    fn scan_batch(
+        &mut self,
+        header: &BatchHeader,
+        batch: &Bytes,
+        wanted: &SearchCriteria,
+    ) -> Result<(), BatchDecodeError> {
+        let (_, Some(mut walk)) = open_walk(batch)? else {
+            return Ok(());
+        };
+        while let Some(view) = walk.next_record()? {
+            let offset = header.base_offset.get() + i64::from(view.offset_delta);
+            if offset >= self.part.until {
+                return Ok(());
+            }
+            let timestamp_ms = super::super::fetch::timestamp(header, &view);
+            if offset < self.part.from || !(wanted.from_ms..wanted.until_ms).contains(&timestamp_ms) {
+                continue;
+            }
+            let (partition, cut_to) = (self.part.partition, Some(wanted.cut_to));
+            if let Some(record) = wanted
+                .selection
+                .select(partition, header, &view, walk.record(), cut_to)
+            {
+                self.keep(record);
+            }
+        }
+        Ok(())
+    }
+}
+
+fn of(bytes: Option<&Bytes>) -> usize {
+    bytes.map_or(0, Bytes::len)
+}
+
+#[cfg(test)]
+mod tests {
+    use protocol::batch::BatchBuilder;
+    use protocol::{Offset, PartitionIndex};
+
+    use super::*;
+
+    fn part(from: i64, until: i64) -> OffsetRange {
+        OffsetRange {
+            partition: PartitionIndex(0),
+            from,
+            until,
+        }
+    }
+
+    /// Ten batches of ten records, whose values are their offsets; the third is damaged.
+    fn log() -> FetchedRecords {
+        let mut bytes = Vec::new();
+        for base in (0..100).step_by(10) {
+            let values: Vec<String> = (base..base + 10).map(|offset| format!("v{offset:02}")).collect();
+            let records: Vec<_> = values
+                .iter()
+                .map(|value| (None, Some(value.as_bytes())))
+                .collect();
+            let builder = BatchBuilder {
+                base_offset: Offset(base),
+                ..BatchBuilder::default()
+            };
+            let mut batch = builder.build_records(&records);
+            if base == 20 {
+                let last = batch.len() - 1;
+                batch[last] = 0x7F;
+            }
+            bytes.extend(batch);
+        }
+        FetchedRecords {
+            records: bytes.into(),
+            high_watermark: Some(Offset(100)),
+            last_stable_offset: Some(Offset(100)),
+            aborted: Vec::new(),
+            log_start_offset: Offset(0),
+            diverging_epoch: None,
+        }
+    }
+
+    fn search(
+        filter: &str,
+        order: ResultOrder,
+        within: OffsetRange,
+        limit: usize,
+    ) -> (OffsetRange, Vec<i64>, SearchScanCounters) {
+        let wanted = SearchCriteria {
+            selection: RecordSelection::new(filter, None).expect("a filter"),
+            order,
+            from_ms: i64::MIN,
+            until_ms: i64::MAX,
+            cut_to: 2,
+        };
+        let mut gathered = RangeMatches::new(order, within, limit, 1 << 20);
+        let reached = gathered.scan_batches(log(), &wanted).expect("sound framing");
+        assert_eq!(gathered.next(reached), None);
+        let cost = gathered.cost;
+        let (part, records) = gathered.into_found();
+        for record in &records {
+            assert_eq!(
+                (record.value.as_deref().map(<[u8]>::len), record.value_bytes),
+                (Some(2), Some(3))
+            );
+        }
+        (part, records.iter().map(|record| record.offset).collect(), cost)
+    }
+
+    #[test]
+    fn matches_are_ordered_and_the_scanned_range_is_reported() {
+        let (newest, oldest) = (ResultOrder::NewestFirst, ResultOrder::OldestFirst);
+        let found = |filter, order, within, limit| {
+            let (part, offsets, _) = search(filter, order, within, limit);
+            ((part.from, part.until), offsets)
+        };
+        assert_eq!(
+            found("v4", newest, part(0, 100), 3),
+            ((47, 100), vec![49, 48, 47])
+        );
+        assert_eq!(found("v4", oldest, part(0, 100), 3), ((0, 43), vec![40, 41, 42]));
+        assert_eq!(
+            found("v4", newest, part(0, 45), 9),
+            ((0, 45), vec![44, 43, 42, 41, 40])
+        );
+        assert_eq!(
+            found("v4", oldest, part(47, 100), 9),
+            ((47, 100), vec![47, 48, 49])
+        );
+        assert_eq!(found("none", newest, part(0, 100), 3), ((0, 100), vec![]));
+    }
+
+    #[test]
+    fn corrupt_batches_are_counted_and_skipped() {
+        let (_, offsets, cost) = search("value ~ ^v.9$", ResultOrder::OldestFirst, part(0, 100), 100);
+        assert_eq!(offsets, [9, 19, 39, 49, 59, 69, 79, 89, 99]);
+        assert_eq!((cost.offsets, cost.unreadable), (100, 1));
+    }
+}

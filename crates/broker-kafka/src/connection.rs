@@ -1,0 +1,410 @@
+//! A client connection: one task that reads frames, starts requests and writes responses in order.
+//!
+//! As in Kafka, requests are handled one at a time. The exception is consecutive Produce requests, which queue their
+//! appends in order and wait for their acknowledgements concurrently.
+
+use std::{collections::VecDeque, future::poll_fn, net::SocketAddr, sync::Arc, time::Duration};
+
+use futures::{
+    StreamExt,
+    future::{BoxFuture, OptionFuture},
+};
+use kafka_protocol::protocol::StrBytes;
+use protocol::ApiKey;
+use security::Principal;
+use storage::TransferMode;
+use tokio::time::{Instant, sleep_until, timeout_at};
+use tokio_util::sync::CancellationToken;
+
+use super::dispatch::{
+    FatalRequestError, RequestOrUnsupportedApiVersions, ResponseFuture, ValidatedRequestFrame,
+};
+use super::frame::FrameError;
+use super::frames::{FrameReader, RequestFrame};
+use super::handlers::api_versions;
+use super::login::{SaslAuthenticator, SaslLoginError};
+use super::request::ConnectionState;
+use super::response_writer::ResponseWriter;
+use super::throttle::ThrottledRequest;
+use super::{EncodedResponse, RequestContext, dispatch, throttle};
+use broker::clients::caller::{Caller, CallerIdentity, ClientConnection, QuotaViolationPolicy};
+use broker::clients::memory::MemoryReservation;
+use broker::clients::quotas::{ClientQuotas, RequestQuotaUsage};
+use broker::context::BrokerContext;
+use broker::metric_names;
+use broker::service::CallerScopedBrokerService;
+use broker_api::auth::{CredentialVerifier, StaleMetadataError, StaleMetadataGuard};
+use server::listener::SniffedStream;
+use server::log_limiter::LogRateLimiter;
+
+/// The maximum number of Produce requests per connection that wait for acknowledgements concurrently.
+const PIPELINE: usize = 64;
+
+/// The byte limit for pipelined Produce requests. A connection holds at most this much memory plus two requests of the
+/// maximum size.
+const PIPELINE_BYTES: usize = 32 << 20;
+
+/// A connection's listener and client details.
+#[derive(Clone, Debug)]
+pub(crate) struct ConnectionInfo {
+    /// The listener's name.
+    pub(crate) listener: Arc<str>,
+    /// The client's address.
+    pub(crate) peer: SocketAddr,
+    /// The principal of the client certificate, or `User:ANONYMOUS` without one.
+    pub(crate) principal: Principal,
+    /// Verifies credentials, if the listener requires SASL.
+    pub(crate) verifier: Option<Arc<CredentialVerifier>>,
+    /// Rate-limits warnings about closed connections.
+    pub(crate) log_limiter: LogRateLimiter,
+}
+
+/// Why a connection ended.
+#[derive(Debug, thiserror::Error)]
+enum DisconnectReason {
+    #[error(transparent)]
+    Frame(#[from] FrameError),
+    #[error(transparent)]
+    Refused(#[from] FatalRequestError),
+    #[error("failed to write the response: {0}")]
+    Write(std::io::Error),
+    #[error("the client is not reading its responses")]
+    Unread,
+    #[error("the connection was idle, or a response was unfinished, for longer than connections.max.idle.ms")]
+    Idle,
+    #[error("the request handler closed the connection")]
+    Handler,
+    #[error(transparent)]
+    Login(#[from] SaslLoginError),
+    #[error("the client did not re-authenticate before its session expired")]
+    Expired,
+    #[error(transparent)]
+    Stale(#[from] StaleMetadataError),
+}
+
+impl From<std::io::Error> for DisconnectReason {
+    fn from(error: std::io::Error) -> Self {
+        match error.kind() {
+            std::io::ErrorKind::TimedOut => Self::Unread,
+            _ => Self::Write(error),
+        }
+    }
+}
+
+/// Serves a connection until the client disconnects, violates the protocol or idles, or `stop` is cancelled. Requests
+/// already read get their responses before it stops.
+pub(crate) async fn serve(
+    stream: SniffedStream,
+    broker: Arc<BrokerContext>,
+    info: ConnectionInfo,
+    stop: CancellationToken,
+) {
+    let (peer, log_limiter) = (info.peer, info.log_limiter.clone());
+    match run(stream, broker, info, stop).await {
+        Ok(()) => tracing::debug!(%peer, "connection closed by client"),
+        Err(DisconnectReason::Login(
+            error @ (SaslLoginError::Disconnected | SaslLoginError::ConnectionFailed(_)),
+        )) => {
+            tracing::debug!(%peer, %error, "connection closed");
+        }
+        Err(DisconnectReason::Frame(FrameError::Io(error)) | DisconnectReason::Write(error)) => {
+            tracing::debug!(%peer, %error, "connection broke");
+        }
+        Err(DisconnectReason::Idle) => tracing::debug!(%peer, "idle connection closed"),
+        Err(error) => match log_limiter.may_log() {
+            Some(turn) => tracing::warn!(%peer, %error, "connection closed{turn}"),
+            None => tracing::debug!(%peer, %error, "connection closed"),
+        },
+    }
+}
+
+async fn run(
+    stream: SniffedStream,
+    broker: Arc<BrokerContext>,
+    info: ConnectionInfo,
+    stop: CancellationToken,
+) -> Result<(), DisconnectReason> {
+    let idle = broker.config.connections.idle;
+    let stale = StaleMetadataGuard::new(&broker, info.verifier.as_deref());
+    stale.check_login()?;
+    let mut principal = info.principal;
+    let mut client = Arc::new(ClientConnection {
+        listener: Arc::clone(&info.listener),
+        address: info.peer,
+        identity: CallerIdentity::Client(principal.clone()),
+        is_token_login: false,
+        software: Arc::default(),
+    });
+    let transfer = stream
+        .plain_socket()
+        .map_or(TransferMode::Copy, |_| TransferMode::ZeroCopy);
+    let bulk = broker.replicas.bulk_queue();
+    let writer = ResponseWriter::new(&broker.memory, bulk);
+    let largest = broker.config.socket_request_max_bytes;
+    let mut frames = FrameReader::new(stream, largest, broker.memory.clone(), bulk.clone());
+    let mut authenticator = info
+        .verifier
+        .map(|verifier| SaslAuthenticator::new(verifier, info.peer.ip(), largest, idle));
+    if let Some(authenticator) = &mut authenticator {
+        let nobody = Arc::clone(&client);
+        let versions = |checked| response(&broker, &nobody, checked);
+        let login = authenticator.log_in(None, &mut frames, versions);
+        let Some(logged_in) = stop.run_until_cancelled(login).await.transpose()? else {
+            return Ok(());
+        };
+        principal = logged_in;
+        Arc::make_mut(&mut client).identity = CallerIdentity::Client(principal.clone());
+        Arc::make_mut(&mut client).is_token_login = authenticator.is_token_login();
+    }
+    let connection = Arc::default();
+    // Only the oldest request is polled. Later appends proceed independently, and responses stay in order.
+    let mut in_flight: VecDeque<InFlightRequest> = VecDeque::new();
+    let mut bytes_in_flight = 0;
+    let mut only_produce = true;
+    // At most one request is starting at a time, so appends follow arrival order. Nothing is read meanwhile, so a
+    // received batch is appended even if the client has disconnected.
+    let mut starting: Option<InOrderRequestDispatchFuture> = None;
+    let mut held: Option<RequestOrUnsupportedApiVersions> = None;
+    let mut memory = MemoryReservation::default();
+    let mut deadline = Instant::now() + idle;
+    // A client over its quota gets the response immediately, and its connection is then muted (KIP-219).
+    let mut muted_until: Option<Instant> = None;
+
+    loop {
+        let may_start = |next: &mut RequestOrUnsupportedApiVersions| match next {
+            RequestOrUnsupportedApiVersions::UnknownApiVersions { .. } => true,
+            RequestOrUnsupportedApiVersions::Request(next) => {
+                in_flight.is_empty()
+                    || (only_produce
+                        && next.api.key == ApiKey::Produce
+                        && in_flight.len() < PIPELINE
+                        && bytes_in_flight + next.body.len() <= PIPELINE_BYTES)
+            }
+        };
+        if let Some(next) = held.take_if(may_start) {
+            stale.check(&principal)?;
+            let again = authenticator.as_mut();
+            let again = again.and_then(|authenticator| {
+                authenticator
+                    .starts_reauthentication(&next)
+                    .then_some(authenticator)
+            });
+            match (next, again) {
+                (RequestOrUnsupportedApiVersions::Request(checked), Some(authenticator)) => {
+                    let versions = |checked| response(&broker, &client, checked);
+                    let login = authenticator.log_in(Some(checked), &mut frames, versions);
+                    if stop.run_until_cancelled(login).await.transpose()?.is_none() {
+                        return Ok(());
+                    }
+                    Arc::make_mut(&mut client).is_token_login = authenticator.is_token_login();
+                    deadline = Instant::now() + idle;
+                }
+                (RequestOrUnsupportedApiVersions::Request(checked), None) => {
+                    only_produce = checked.api.key == ApiKey::Produce;
+                    let memory = std::mem::take(&mut memory);
+                    let connection = Arc::clone(&connection);
+                    starting = Some(start(&broker, &client, checked, memory, transfer, connection)?);
+                }
+                (RequestOrUnsupportedApiVersions::UnknownApiVersions { correlation_id }, _) => {
+                    let response =
+                        api_versions::unsupported(correlation_id).map_err(FatalRequestError::from)?;
+                    in_flight.push_back(Box::pin(std::future::ready((0, Ok(Some(response).into())))));
+                }
+            }
+        }
+        let responded = in_flight.is_empty();
+        tokio::select! {
+            biased;
+            Some((bytes, served)) = OptionFuture::from(in_flight.front_mut()) => {
+                in_flight.pop_front();
+                bytes_in_flight -= bytes;
+                let RequestOutcome { response, wait } = served?;
+                if !only_produce {
+                    // A long poll may have begun before the metadata became stale.
+                    stale.check(&principal)?;
+                }
+                if !wait.is_zero() {
+                    muted_until = muted_until.max(Some(Instant::now() + wait));
+                }
+                if let Some(response) = response {
+                    let close = response.close;
+                    let writing = writer.write(frames.stream(), response);
+                    timeout_at(Instant::now() + idle, writing).await.map_err(|_| DisconnectReason::Idle)??;
+                    if close {
+                        return Err(DisconnectReason::Handler);
+                    }
+                }
+                deadline = Instant::now() + idle;
+            }
+            Some(started) = OptionFuture::from(starting.as_mut()) => {
+                starting = None;
+                let (bytes, pending) = started?;
+                bytes_in_flight += bytes;
+                in_flight.push_back(pending);
+            }
+            () = stop.cancelled(), if held.is_none() && starting.is_none() && responded => {
+                return Ok(());
+            }
+            () = sleep_until(muted_until.unwrap_or(deadline)), if muted_until.is_some() => {
+                muted_until = None;
+                deadline = Instant::now() + idle;
+            }
+            frame = timeout_at(deadline, frames.next()),
+                if held.is_none() && starting.is_none() && muted_until.is_none() =>
+            {
+                let frame = match frame {
+                    Err(_) if responded => return Err(DisconnectReason::Idle),
+                    // A connection with a request in flight, such as a long poll, is not idle.
+                    Err(_) => {
+                        deadline = Instant::now() + idle;
+                        continue;
+                    }
+                    Ok(None) => return Ok(()),
+                    Ok(Some(frame)) => frame?,
+                };
+                let RequestFrame { bytes: frame, held: needs } = frame;
+                memory = needs;
+                deadline = Instant::now() + idle;
+                metrics::counter!(metric_names::BYTES_IN).increment(frame.len() as u64 + 4);
+                let next = dispatch::classify(&frame)?;
+                if !next.is(ApiKey::SaslHandshake) && authenticator.as_ref().is_some_and(SaslAuthenticator::is_expired) {
+                    return Err(DisconnectReason::Expired);
+                }
+                held = Some(next);
+            }
+        }
+    }
+}
+
+/// A future for a request that is being handled. It resolves to the request's size in bytes and its outcome.
+type InFlightRequest = BoxFuture<'static, (usize, Result<RequestOutcome, FatalRequestError>)>;
+
+/// The result of handling a request: the response to send, if any, and the throttle time.
+struct RequestOutcome {
+    response: Option<EncodedResponse>,
+    /// The throttle time for exceeding a quota.
+    wait: Duration,
+}
+
+impl From<Option<EncodedResponse>> for RequestOutcome {
+    fn from(response: Option<EncodedResponse>) -> Self {
+        let wait = Duration::ZERO;
+        Self { response, wait }
+    }
+}
+
+/// The part of handling a request that must finish before the connection's next request starts, such as queueing a
+/// Produce request's appends. It resolves to the request's size and the future of its response.
+type InOrderRequestDispatchFuture = BoxFuture<'static, Result<(usize, InFlightRequest), FatalRequestError>>;
+
+/// Starts a request, which holds `memory` until its response is ready. The returned future records request metrics.
+fn start(
+    broker: &Arc<BrokerContext>,
+    client: &Arc<ClientConnection>,
+    checked: ValidatedRequestFrame,
+    memory: MemoryReservation,
+    transfer: TransferMode,
+    connection: Arc<ConnectionState>,
+) -> Result<InOrderRequestDispatchFuture, FatalRequestError> {
+    let ValidatedRequestFrame {
+        api,
+        version,
+        correlation_id,
+        client_id,
+        body,
+    } = checked;
+    let caller = Caller {
+        connection: Arc::clone(client),
+        client_id: StrBytes::from_string(client_id.unwrap_or_default()),
+        quota_policy: quota_policy(api.key, version),
+    };
+    let request = RequestContext {
+        service: CallerScopedBrokerService::new(Arc::clone(broker), caller.clone()),
+        key: api.key,
+        transfer,
+        connection,
+        version,
+        correlation_id,
+    };
+    let responded = ThrottledRequest {
+        api: api.key,
+        version,
+        correlation_id,
+    };
+    let broker = Arc::clone(broker);
+    let (bytes, began) = (body.len(), std::time::Instant::now());
+    let starting = dispatch::begin(api, request, body)?;
+    Ok(Box::pin(async move {
+        let pending = starting.await?;
+        let measured: InFlightRequest = Box::pin(async move {
+            let served = if broker.quotas.are_set() {
+                within_quotas(&broker.quotas, &caller, responded, bytes, pending).await
+            } else {
+                pending.await.map(RequestOutcome::from)
+            };
+            let api = api.name();
+            metrics::counter!(metric_names::REQUESTS, "request" => api).increment(1);
+            metrics::histogram!(metric_names::REQUEST_SECONDS, "request" => api)
+                .record(began.elapsed().as_secs_f64());
+            drop(memory);
+            (bytes, served)
+        });
+        Ok((bytes, measured))
+    }))
+}
+
+/// Chooses how a request that exceeds the controller mutation quota is handled. Only request versions that support
+/// `THROTTLING_QUOTA_EXCEEDED` are rejected with it (KIP-599); older ones are throttled.
+fn quota_policy(api: ApiKey, version: i16) -> QuotaViolationPolicy {
+    match (api, version) {
+        (ApiKey::CreateTopics, ..6) | (ApiKey::DeleteTopics, ..5) | (ApiKey::CreatePartitions, ..3) => {
+            QuotaViolationPolicy::Delay
+        }
+        _ => QuotaViolationPolicy::Reject,
+    }
+}
+
+/// Awaits the response and charges the request to the client's quotas.
+async fn within_quotas(
+    quotas: &ClientQuotas,
+    caller: &Caller,
+    responded: ThrottledRequest,
+    request_bytes: usize,
+    mut pending: ResponseFuture,
+) -> Result<RequestOutcome, FatalRequestError> {
+    let mut busy = Duration::ZERO;
+    let mutation_throttle_time = quotas.mutation_throttle_time(caller, responded.api);
+    let response = poll_fn(|context| {
+        let began = std::time::Instant::now();
+        let polled = pending.as_mut().poll(context);
+        busy += began.elapsed();
+        polled
+    })
+    .await?;
+    let given = quotas.settle(
+        caller,
+        RequestQuotaUsage {
+            api: responded.api,
+            request_bytes,
+            response_bytes: response.as_ref().map(EncodedResponse::size),
+            busy,
+            mutation_throttle_time,
+        },
+    );
+    let response = response.map(|response| throttle::notify(responded, response, given));
+    Ok(RequestOutcome {
+        response: response.transpose()?,
+        wait: given.wait(),
+    })
+}
+
+/// Handles one request to completion, for use when no other request is in flight on the connection.
+async fn response(
+    broker: &Arc<BrokerContext>,
+    client: &Arc<ClientConnection>,
+    checked: ValidatedRequestFrame,
+) -> Result<Option<EncodedResponse>, FatalRequestError> {
+    let (memory, connection) = (MemoryReservation::default(), Arc::default());
+    let (_, pending) = start(broker, client, checked, memory, TransferMode::Copy, connection)?.await?;
+    Ok(pending.await.1?.response)
+}

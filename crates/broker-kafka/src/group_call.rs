@@ -1,0 +1,42 @@
+//! Helpers shared by the group request handlers.
+
+use std::collections::HashSet;
+use std::hash::Hash;
+
+use coordinator::group::{GroupReply, GroupRequest};
+use futures::StreamExt;
+
+use super::RequestContext;
+use broker::service;
+
+/// The maximum number of concurrent coordinator calls for one request.
+const MAX_CONCURRENT_CALLS: usize = 32;
+
+/// Runs calls for many groups and returns the results in order. Concurrency is limited, so that one client cannot fill
+/// the request queue of a coordinator partition.
+pub(super) async fn each<T>(calls: impl Iterator<Item = impl Future<Output = T>>) -> Vec<T> {
+    futures::stream::iter(calls)
+        .buffered(MAX_CONCURRENT_CALLS)
+        .collect()
+        .await
+}
+
+/// Removes repeated entries. Otherwise a small request could have a large group described many times.
+pub(super) fn distinct<T: Clone + Eq + Hash>(mut groups: Vec<T>) -> impl Iterator<Item = T> {
+    let mut named = HashSet::new();
+    groups.retain(|group| named.insert(group.clone()));
+    groups.into_iter()
+}
+
+/// Sends a request to the local group coordinator.
+pub(super) async fn ask(request: &RequestContext, requested: GroupRequest) -> GroupReply {
+    request
+        .service
+        .call_group_coordinator(request.version, requested)
+        .await
+}
+
+/// The error code for a coordinator reply of the wrong type.
+pub(super) fn mismatch(reply: &GroupReply) -> i16 {
+    service::mismatch(reply).code()
+}

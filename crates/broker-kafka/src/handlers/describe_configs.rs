@@ -1,0 +1,90 @@
+//! DescribeConfigs (key 32), versions 1–4: the effective configuration of a topic, broker or group, with each value's
+//! source.
+//!
+//! Any broker describes topics, groups and the cluster-wide default from its metadata image and its own static
+//! configuration. As in Kafka, a broker's configuration must be requested from that broker.
+
+use kafka_protocol::{
+    messages::{
+        ApiKey, DescribeConfigsRequest, DescribeConfigsResponse,
+        describe_configs_request::DescribeConfigsResource,
+        describe_configs_response::{
+            DescribeConfigsResourceResult, DescribeConfigsResult, DescribeConfigsSynonym,
+        },
+    },
+    protocol::StrBytes,
+};
+use protocol::ErrorCode;
+
+use crate::api::KafkaApi;
+use crate::dispatch::run;
+use crate::{RequestContext, admin, config_resource};
+use broker::service::DescribeConfigsError;
+
+pub(crate) const API: KafkaApi = KafkaApi::new(ApiKey::DescribeConfigs, 1, 4, |request, body| {
+    run(request, body, handle)
+});
+
+async fn handle(request: RequestContext, message: DescribeConfigsRequest) -> DescribeConfigsResponse {
+    let (synonyms, documentation) = (
+        message.include_synonyms,
+        message.include_documentation && request.version >= 3,
+    );
+    let results = message.resources.into_iter().map(|resource| {
+        let result = DescribeConfigsResult::default()
+            .with_resource_type(resource.resource_type)
+            .with_resource_name(resource.resource_name.clone());
+        match describe(&request, &resource, synonyms, documentation) {
+            Ok(configs) => result.with_configs(configs),
+            Err((code, message)) => {
+                let (code, text) = admin::rejection(code, message);
+                result.with_error_code(code).with_error_message(text)
+            }
+        }
+    });
+    DescribeConfigsResponse::default().with_results(results.collect())
+}
+
+fn describe(
+    request: &RequestContext,
+    wanted: &DescribeConfigsResource,
+    synonyms: bool,
+    documentation: bool,
+) -> Result<Vec<DescribeConfigsResourceResult>, (ErrorCode, String)> {
+    let resource = config_resource::parse(wanted.resource_type, &wanted.resource_name)?;
+    let configs = request.service.describe_configs(&resource).map_err(|error| {
+        let code = match error {
+            DescribeConfigsError::NoSuchTopic(_) => ErrorCode::UnknownTopicOrPartition,
+            DescribeConfigsError::OtherBroker { .. } => ErrorCode::InvalidRequest,
+            DescribeConfigsError::Refused(rejected) => rejected,
+        };
+        (code, error.to_string())
+    })?;
+    // A null or empty key list means all keys.
+    let keys = wanted.configuration_keys.as_ref().filter(|keys| !keys.is_empty());
+    Ok(configs
+        .into_iter()
+        .filter(|config| keys.is_none_or(|keys| keys.iter().any(|key| key.as_str() == config.name)))
+        .map(|config| {
+            let mut result = DescribeConfigsResourceResult::default()
+                .with_name(StrBytes::from_static_str(config.name))
+                .with_value(config.value.clone().map(StrBytes::from_string))
+                .with_read_only(config.read_only)
+                .with_config_source(config.source as i8)
+                .with_is_sensitive(config.sensitive);
+            if synonyms {
+                let synonyms = config.synonyms.iter().map(|synonym| {
+                    DescribeConfigsSynonym::default()
+                        .with_name(StrBytes::from_static_str(synonym.name))
+                        .with_value(Some(StrBytes::from_string(synonym.value.clone())))
+                        .with_source(synonym.source as i8)
+                });
+                result = result.with_synonyms(synonyms.collect());
+            }
+            if request.version >= 3 {
+                result = result.with_config_type(config.kind as i8);
+            }
+            result.with_documentation(documentation.then(|| StrBytes::from_static_str(config.doc)))
+        })
+        .collect())
+}

@@ -1,0 +1,135 @@
+//! FindCoordinator (key 10), versions 0–6: finds the coordinator of a group or transactional id, or of several from
+//! version 4.
+//!
+//! The first group lookup creates `__consumer_offsets`, and the first transactional id lookup creates
+//! `__transaction_state`.
+
+use kafka_protocol::{
+    messages::{
+        ApiKey, BrokerId as WireBrokerId, FindCoordinatorRequest, FindCoordinatorResponse,
+        find_coordinator_response::Coordinator,
+    },
+    protocol::StrBytes,
+};
+use metadata::ClusterImage;
+use protocol::ErrorCode;
+
+use crate::api::KafkaApi;
+use crate::cluster_view::NodeAddress;
+use crate::dispatch::run;
+use crate::{RequestContext, cluster_view};
+use broker::service::{CallerScopedBrokerService, CoordinatorType};
+
+pub(crate) const API: KafkaApi = KafkaApi::new(ApiKey::FindCoordinator, 0, 6, |request, body| {
+    run(request, body, handle)
+});
+
+/// The error code and client message for a failed lookup.
+type FindCoordinatorError = (ErrorCode, String);
+
+async fn handle(request: RequestContext, message: FindCoordinatorRequest) -> FindCoordinatorResponse {
+    // Do this once for all keys, because a failing topic creation is slow.
+    let found = match message.key_type {
+        0 => Ok(CoordinatorType::Group),
+        1 => Ok(CoordinatorType::Transaction),
+        _ => Err((
+            ErrorCode::InvalidRequest,
+            String::from("The key type is neither group (0) nor transaction (1)."),
+        )),
+    };
+    let found = match found {
+        Ok(of) => request.service.coordinators(of).await.map(|image| (of, image)),
+        Err(rejected) => Err(rejected),
+    };
+    let find = |key: &str| {
+        let (of, image) = found.as_ref().map_err(Clone::clone)?;
+        address(&request.service, *of, image, key)
+    };
+    response(request.version, message, find)
+}
+
+fn response(
+    version: i16,
+    message: FindCoordinatorRequest,
+    find: impl Fn(&str) -> Result<NodeAddress, FindCoordinatorError>,
+) -> FindCoordinatorResponse {
+    if version < 4 {
+        let found = find(&message.key);
+        let one = coordinator(message.key, found);
+        return FindCoordinatorResponse::default()
+            .with_error_code(one.error_code)
+            .with_error_message(one.error_message.filter(|_| version >= 1))
+            .with_node_id(one.node_id)
+            .with_host(one.host)
+            .with_port(one.port);
+    }
+    let coordinators = message.coordinator_keys.into_iter().map(|key| {
+        let found = find(&key);
+        coordinator(key, found)
+    });
+    FindCoordinatorResponse::default().with_coordinators(coordinators.collect())
+}
+
+fn address(
+    service: &CallerScopedBrokerService,
+    of: CoordinatorType,
+    image: &ClusterImage,
+    key: &str,
+) -> Result<NodeAddress, FindCoordinatorError> {
+    let (id, listener) = (service.locate(of, image, key)?, service.listener());
+    service
+        .view()
+        .nodes()
+        .get(id)
+        .and_then(|broker| cluster_view::address(broker, listener))
+        .ok_or_else(|| {
+            let why = format!("broker {id} is the coordinator of {key}, but has no listener {listener}");
+            (ErrorCode::CoordinatorNotAvailable, why)
+        })
+}
+
+fn coordinator(key: StrBytes, found: Result<NodeAddress, FindCoordinatorError>) -> Coordinator {
+    let response = Coordinator::default().with_key(key);
+    match found {
+        Ok(node) => response
+            .with_node_id(WireBrokerId(node.id.get()))
+            .with_host(StrBytes::from_string(node.host))
+            .with_port(i32::from(node.port)),
+        Err((error, why)) => response
+            .with_node_id(WireBrokerId(-1))
+            .with_port(-1)
+            .with_error_code(error.code())
+            .with_error_message(Some(StrBytes::from_string(why))),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_key_gets_its_own_result() {
+        let find = |key: &str| match key {
+            "a" => Err((ErrorCode::CoordinatorNotAvailable, String::from("no leader"))),
+            _ => Ok(NodeAddress {
+                id: protocol::BrokerId(2),
+                host: String::from("localhost"),
+                port: 9093,
+                rack: None,
+            }),
+        };
+        let keys = ["a", "b"].map(StrBytes::from_static_str);
+        let message = FindCoordinatorRequest::default()
+            .with_key(StrBytes::from_static_str("b"))
+            .with_coordinator_keys(keys.into());
+        let many = response(6, message.clone(), find).coordinators;
+        let told: Vec<_> = many
+            .iter()
+            .map(|one| (&*one.key, one.error_code, one.node_id.0))
+            .collect();
+        let unavailable = ErrorCode::CoordinatorNotAvailable.code();
+        assert_eq!(told, [("a", unavailable, -1), ("b", 0, 2)]);
+        let one = response(3, message, find);
+        assert_eq!((one.error_code, one.node_id.0, one.port), (0, 2, 9093));
+    }
+}

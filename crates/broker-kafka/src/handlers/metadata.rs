@@ -1,0 +1,178 @@
+//! Metadata (key 3), versions 0–13: describes brokers, topics, partitions and leaders from this broker's metadata
+//! image.
+//!
+//! If `auto.create.topics.enable` and the request allow it, a missing topic is created, and the response waits briefly
+//! until this broker has applied it. The reported controller is a live broker, because any broker forwards admin
+//! requests.
+
+use std::collections::BTreeMap;
+
+use ::metadata::{PartitionRegistration, Topic};
+use kafka_protocol::{
+    messages::{
+        ApiKey, BrokerId as WireBrokerId, MetadataRequest, MetadataResponse, TopicName as WireTopicName,
+        metadata_response::{MetadataResponseBroker, MetadataResponsePartition, MetadataResponseTopic},
+    },
+    protocol::StrBytes,
+};
+use protocol::{BrokerId, ErrorCode, PartitionIndex, TopicId, TopicName};
+use security::acl::Operation;
+
+use crate::api::KafkaApi;
+use crate::dispatch::run;
+use crate::{RequestContext, authorized_operations, cluster_view, known_codes};
+use broker::service::{AuthorizedMetadataView, AuthorizedTopic, TopicRef};
+
+pub(crate) const API: KafkaApi = KafkaApi::new(ApiKey::Metadata, 0, 13, |request, body| {
+    run(request, body, handle)
+});
+
+async fn handle(request: RequestContext, message: MetadataRequest) -> MetadataResponse {
+    let wanted = wanted(&request, &message);
+    // Before version 4, clients cannot opt out of topic creation.
+    let may_create = request.version < 4 || message.allow_auto_topic_creation;
+    let mut creation_errors = BTreeMap::new();
+    if let (Some(wanted), true) = (&wanted, may_create) {
+        let names = wanted.iter().filter_map(|wanted| match wanted {
+            TopicRef::Name(name) => Some(name.as_str()),
+            TopicRef::Id(_) => None,
+        });
+        creation_errors = request.service.create_missing_topics(names).await;
+    }
+    let view = request.service.view_after_elections(wanted.as_deref()).await;
+    let with_operations = message.include_topic_authorized_operations && request.version >= 8;
+    let topics = match wanted {
+        None => view
+            .topics()
+            .map(|topic| describe(&request, &view, topic))
+            .collect(),
+        Some(wanted) => wanted
+            .iter()
+            .map(|wanted| match look_up(&view, wanted) {
+                Ok(topic) => describe(&request, &view, &topic),
+                Err(error) => absent(&request, wanted, &creation_errors, error),
+            })
+            .collect::<Vec<_>>(),
+    };
+    let topics = topics
+        .into_iter()
+        .map(|topic| {
+            let operations = match &topic.name {
+                Some(name) if with_operations && topic.error_code == 0 => {
+                    authorized_operations::of_topic(&view, name)
+                }
+                _ => authorized_operations::NOT_REQUESTED,
+            };
+            topic.with_topic_authorized_operations(operations)
+        })
+        .collect();
+    let nodes = cluster_view::live_nodes(view.nodes(), request.service.listener());
+    let controller = cluster_view::advertised_controller_id(
+        view.nodes(),
+        request.service.listener(),
+        request.service.broker_id(),
+    );
+    let brokers = nodes.into_iter().map(|node| {
+        MetadataResponseBroker::default()
+            .with_node_id(WireBrokerId(node.id.get()))
+            .with_host(StrBytes::from_string(node.host))
+            .with_port(i32::from(node.port))
+            .with_rack(node.rack.map(StrBytes::from_string))
+    });
+    let cluster_operations =
+        if message.include_cluster_authorized_operations && (8..=10).contains(&request.version) {
+            authorized_operations::of_cluster(&view)
+        } else {
+            authorized_operations::NOT_REQUESTED
+        };
+    MetadataResponse::default()
+        .with_brokers(brokers.collect())
+        .with_cluster_id(
+            view.nodes()
+                .cluster_id()
+                .map(|id| StrBytes::from_string(id.to_string())),
+        )
+        .with_controller_id(WireBrokerId(controller.map_or(-1, BrokerId::get)))
+        .with_cluster_authorized_operations(cluster_operations)
+        .with_topics(topics)
+}
+
+/// The requested topics, or `None` for all. Version 0 requests all topics with an empty list, later versions with null.
+fn wanted(request: &RequestContext, message: &MetadataRequest) -> Option<Vec<TopicRef>> {
+    let topics = message.topics.as_ref()?;
+    if topics.is_empty() && request.version == 0 {
+        return None;
+    }
+    Some(
+        topics
+            .iter()
+            .map(|topic| match &topic.name {
+                Some(name) => TopicRef::Name(name.to_string()),
+                None => TopicRef::Id(TopicId(topic.topic_id)),
+            })
+            .collect(),
+    )
+}
+
+fn look_up<'a>(
+    view: &'a AuthorizedMetadataView,
+    wanted: &TopicRef,
+) -> Result<AuthorizedTopic<'a>, ErrorCode> {
+    if let TopicRef::Name(name) = wanted {
+        TopicName::new(name).map_err(|_| ErrorCode::InvalidTopicException)?;
+    }
+    view.topic(wanted, Operation::Describe)
+}
+
+fn absent(
+    request: &RequestContext,
+    wanted: &TopicRef,
+    creation_errors: &BTreeMap<String, ErrorCode>,
+    error: ErrorCode,
+) -> MetadataResponseTopic {
+    match wanted {
+        TopicRef::Name(name) => {
+            let error = creation_errors.get(name).copied().unwrap_or(error);
+            MetadataResponseTopic::default()
+                .with_error_code(error.code())
+                .with_name(Some(WireTopicName(StrBytes::from_string(name.clone()))))
+        }
+        TopicRef::Id(id) => MetadataResponseTopic::default()
+            .with_error_code(error.code())
+            .with_topic_id(id.0)
+            // Null names are allowed from version 12 on.
+            .with_name((request.version < 12).then(WireTopicName::default)),
+    }
+}
+
+fn describe(request: &RequestContext, view: &AuthorizedMetadataView, topic: &Topic) -> MetadataResponseTopic {
+    let partitions = topic
+        .partitions
+        .iter()
+        .map(|(index, partition)| describe_partition(request, view, *index, partition))
+        .collect();
+    MetadataResponseTopic::default()
+        .with_name(Some(WireTopicName(StrBytes::from_string(topic.name.to_string()))))
+        .with_topic_id(topic.id.0)
+        .with_is_internal(topic.name.is_internal())
+        .with_partitions(partitions)
+}
+
+fn describe_partition(
+    request: &RequestContext,
+    view: &AuthorizedMetadataView,
+    index: PartitionIndex,
+    partition: &PartitionRegistration,
+) -> MetadataResponsePartition {
+    let seen = cluster_view::partition(view.nodes(), request.service.listener(), partition);
+    let error = seen.leader.err().unwrap_or(ErrorCode::None);
+    let error = known_codes::for_version(request.key, request.version, error);
+    MetadataResponsePartition::default()
+        .with_error_code(error.code())
+        .with_partition_index(index.get())
+        .with_leader_id(seen.wire_leader())
+        .with_leader_epoch(partition.leader_epoch.get())
+        .with_replica_nodes(cluster_view::wire_ids(&partition.replicas))
+        .with_isr_nodes(cluster_view::wire_ids(&partition.isr))
+        .with_offline_replicas(cluster_view::wire_ids(&seen.offline_replicas))
+}

@@ -1,0 +1,47 @@
+//! Serves the Kafka protocol on the client port, once the broker is ready.
+
+use std::sync::Arc;
+
+use futures::FutureExt;
+use futures::future::BoxFuture;
+use tokio::sync::watch;
+use tokio_util::sync::CancellationToken;
+use tracing::debug;
+
+use crate::connection;
+use crate::connection::ConnectionInfo;
+use broker::context::BrokerContext;
+use broker_api::auth::CredentialVerifier;
+use server::listener::{KafkaService, Peer, SniffedStream};
+use server::log_limiter::LogRateLimiter;
+
+/// Serves the Kafka connections of one listener.
+#[derive(Debug)]
+pub struct KafkaConnectionHandler {
+    pub listener: Arc<str>,
+    pub context: Arc<BrokerContext>,
+    /// The verifier of SASL credentials. `None` if the listener does not use SASL.
+    pub verifier: Option<Arc<CredentialVerifier>>,
+    /// Limits log lines about connections that the broker closes.
+    pub log_limiter: LogRateLimiter,
+    /// Whether the broker has become ready since it started. Until then connections are closed immediately, so that
+    /// clients try another broker.
+    pub open: watch::Receiver<bool>,
+}
+
+impl KafkaService for KafkaConnectionHandler {
+    fn serve(&self, stream: SniffedStream, peer: Peer, stop: CancellationToken) -> BoxFuture<'static, ()> {
+        if !*self.open.borrow() {
+            debug!(peer = %peer.address, "connection closed: the broker is still starting");
+            return futures::future::ready(()).boxed();
+        }
+        let info = ConnectionInfo {
+            listener: Arc::clone(&self.listener),
+            peer: peer.address,
+            principal: peer.principal,
+            verifier: self.verifier.clone(),
+            log_limiter: self.log_limiter.clone(),
+        };
+        connection::serve(stream, Arc::clone(&self.context), info, stop).boxed()
+    }
+}

@@ -1,0 +1,114 @@
+//! The request context passed to handlers, and the encoded response.
+
+use std::sync::Arc;
+
+use bytes::{BufMut, Bytes, BytesMut};
+use kafka_protocol::protocol::{Encodable, HeaderVersion};
+use parking_lot::Mutex;
+use protocol::ApiKey;
+use storage::{FileRange, TransferMode};
+
+use super::rejected_batches::RejectedProduceBatches;
+use broker::partitions::fetch_session::FetchSessionReceipt;
+use broker::service::CallerScopedBrokerService;
+use broker::share::ConnectionShareSessions;
+
+/// The context that a handler receives with the decoded request.
+#[derive(Clone, Debug)]
+pub(crate) struct RequestContext {
+    /// The broker's operations, authorized for the client that sent the request.
+    pub(crate) service: CallerScopedBrokerService,
+    /// The API.
+    pub(crate) key: ApiKey,
+    /// The API version that the client chose.
+    pub(crate) version: i16,
+    /// The request's correlation id, which the response echoes.
+    pub(crate) correlation_id: i32,
+    /// Whether fetched records are copied through memory or sent from segment files with `sendfile` on this connection.
+    pub(crate) transfer: TransferMode,
+    pub(crate) connection: Arc<ConnectionState>,
+}
+
+/// The state that the requests of one connection share. It is dropped when the connection closes.
+#[derive(Debug, Default)]
+pub(crate) struct ConnectionState {
+    /// The batches that failed with a retriable error.
+    pub(crate) rejected_batches: Mutex<RejectedProduceBatches>,
+    pub(crate) share_sessions: ConnectionShareSessions,
+}
+
+/// An encoded response, including its length prefix. Record batches are separate chunks, so that they are written
+/// without another copy.
+#[derive(Debug, Default)]
+pub(crate) struct EncodedResponse {
+    /// The in-memory chunks, in order.
+    pub(crate) chunks: Vec<Bytes>,
+    /// The record ranges that are sent directly from segment files, in order. Each has the index of the in-memory chunk
+    /// that it precedes.
+    pub(crate) files: Vec<(usize, FileRange)>,
+    /// Whether to close the connection after writing the response.
+    pub(crate) close: bool,
+    /// The session of a Fetch response, which must be told if a quota withholds the response.
+    pub(crate) fetch_session: Option<FetchSessionReceipt>,
+}
+
+impl EncodedResponse {
+    /// The total size in bytes.
+    pub(crate) fn size(&self) -> usize {
+        let in_files = self.files.iter().map(|(_, range)| range.remaining());
+        self.chunks.iter().map(Bytes::len).chain(in_files).sum()
+    }
+}
+
+/// A response could not be encoded in the request's version. This is a bug in the handler.
+#[derive(Debug, thiserror::Error)]
+#[error("the response cannot be encoded in version {version}: {reason}")]
+pub(crate) struct EncodeError {
+    /// The request's version.
+    pub(crate) version: i16,
+    /// The codec's error message.
+    pub(crate) reason: String,
+}
+
+impl RequestContext {
+    /// Encodes `message` as the response, in the request's version.
+    pub(crate) fn response<M: Encodable + HeaderVersion>(
+        &self,
+        message: &M,
+    ) -> Result<EncodedResponse, EncodeError> {
+        encode(
+            self.correlation_id,
+            self.version,
+            M::header_version(self.version),
+            message,
+        )
+    }
+}
+
+/// Frames `message` as length, correlation id, empty tagged fields (in flexible header versions) and body.
+pub(crate) fn encode<M: Encodable>(
+    correlation_id: i32,
+    version: i16,
+    header_version: i16,
+    message: &M,
+) -> Result<EncodedResponse, EncodeError> {
+    let mut bytes = BytesMut::with_capacity(256);
+    bytes.put_i32(0);
+    bytes.put_i32(correlation_id);
+    if header_version >= 1 {
+        bytes.put_u8(0);
+    }
+    message.encode(&mut bytes, version).map_err(|error| EncodeError {
+        version,
+        reason: error.to_string(),
+    })?;
+    let length = i32::try_from(bytes.len() - 4).map_err(|_| EncodeError {
+        version,
+        reason: format!("a response of {} bytes is too large", bytes.len()),
+    })?;
+    bytes[..4].copy_from_slice(&length.to_be_bytes());
+    Ok(EncodedResponse {
+        chunks: vec![bytes.freeze()],
+        ..EncodedResponse::default()
+    })
+}

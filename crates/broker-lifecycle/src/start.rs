@@ -1,0 +1,452 @@
+//! Broker startup: creates the components in dependency order.
+
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+
+use metrics_exporter_prometheus::PrometheusHandle;
+use protocol::{BrokerEpoch, DirectoryId, IncarnationId};
+use storage::OpenError;
+use storage::format::meta_properties::MetaPropertiesError;
+use storage::fs::descriptors;
+use tokio::sync::watch;
+use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
+use transport::TlsError;
+
+use super::Broker;
+use super::disks::{OpenedLogDirs, known_cluster, record_registration};
+use super::monitors::{measure_lag, sample_activity, sample_disks};
+use super::ports::BoundPorts;
+use super::readiness::{StartupReplicaCatchUpState, follow_initial_sync};
+use super::reconciler::ReplicaReconciler;
+use super::recovered::FailedReplicas;
+use super::replicas::ReplicationComponents;
+use super::serving::ListenerContext;
+use super::startup_ports::StartupHealthServer;
+use broker::clients::memory;
+use broker::clients::memory::ClientMemoryPool;
+use broker::clients::quotas::ClientQuotas;
+use broker::clients::telemetry::ClientTelemetry;
+use broker::config::BrokerConfig;
+use broker::context::BrokerContext;
+use broker::control_plane::clock::ClusterClock;
+use broker::control_plane::controller_client::{ControllerClient, ControllerLocator};
+use broker::control_plane::identity::NodeIdentity;
+use broker::control_plane::producer_ids::ProducerIdAllocator;
+use broker::control_plane::session;
+use broker::control_plane::session::{
+    BrokerRegistrationInfo, MetadataImageStore, MetadataStore, SessionDependencies, SessionHandle,
+    SessionStatus, SessionTimings,
+};
+use broker::coordinators::schema_writer::SchemaWriter;
+use broker::coordinators::{
+    GroupCoordinator, GroupCoordinatorDependencies, TransactionCoordinator,
+    TransactionCoordinatorDependencies, measure_transactions,
+};
+use broker::metric_names;
+use broker::mirroring::{MirrorDependencies, MirrorManager};
+use broker::monitoring::activity::ActivityHistory;
+use broker::monitoring::diagnosis::BrokerDiagnostics;
+use broker::monitoring::group_lag::LagHistory;
+use broker::monitoring::stats::BrokerStatsCache;
+use broker::monitoring::stray_logs;
+use broker::monitoring::topic_traffic::TopicTraffic;
+use broker::partitions::append::ProduceAppender;
+use broker::partitions::fetch_session::FetchSessionCache;
+use broker::peers::PeerConnections;
+use broker::peers::shutdown::BrokerShutdownRequester;
+use broker::relay::write_markers;
+use broker::schema_cache::SchemaCache;
+use broker::service::hanging_monitor;
+use broker::service::schemas::follower;
+use broker::share::SharePartitionManager;
+use broker::tiered_storage::back_up_groups;
+use server::http;
+use server::http::{MetricsPage, RemovableMetricSeries};
+use server::listener::BindError;
+
+/// Why a broker could not start.
+#[derive(Debug, thiserror::Error)]
+pub enum StartError {
+    /// A port could not be bound.
+    #[error(transparent)]
+    Bind(#[from] BindError),
+    /// A listener's keys or certificates cannot be used.
+    #[error("listener {listener}: {source}")]
+    Tls {
+        /// The listener's name.
+        listener: String,
+        /// The TLS error.
+        #[source]
+        source: TlsError,
+    },
+    /// A SASL listener cannot verify logins, for example because it has no keys for OAuth tokens.
+    #[error("listener {listener}: {why}")]
+    Login {
+        /// The listener's name.
+        listener: String,
+        /// The reason why the listener cannot verify logins.
+        why: String,
+    },
+    /// The log directories could not be opened, or are not this broker's.
+    #[error(transparent)]
+    Logs(#[from] OpenError),
+    /// A log directory's identity could not be read.
+    #[error(transparent)]
+    Identity(#[from] MetaPropertiesError),
+    /// The object store's configuration is invalid.
+    #[error(transparent)]
+    Tiering(#[from] tiering::StartError),
+    /// A thread could not be spawned, or a socket's address could not be read.
+    #[error("operating system error: {0}")]
+    System(#[from] std::io::Error),
+    /// The compiled-in service descriptors are inconsistent.
+    #[error("service descriptors: {0}")]
+    Reflection(#[from] tonic_reflection::server::Error),
+    /// Opening the logs ended in a panic.
+    #[error("opening the log directories failed: {0}")]
+    Panicked(#[from] tokio::task::JoinError),
+}
+
+/// The components that the rest of the broker depends on.
+pub(super) struct CoreBrokerComponents {
+    pub(super) config: Arc<BrokerConfig>,
+    pub(super) identity: Arc<NodeIdentity>,
+    pub(super) locator: ControllerLocator,
+    pub(super) images: MetadataImageStore,
+    pub(super) metadata: Arc<MetadataStore>,
+    pub(super) controller: ControllerClient,
+    pub(super) broker_epoch: watch::Receiver<Option<BrokerEpoch>>,
+    pub(super) clock: ClusterClock,
+    pub(super) started: Instant,
+    /// The token that stops the background tasks which must keep running until the logs are closed.
+    pub(super) stop: CancellationToken,
+}
+
+impl Broker {
+    /// Starts a broker. Returns once its ports are bound, its logs are open and it has begun to connect to the
+    /// controller. `incarnation` identifies the process, and is shared with any controller in it. `metrics` renders the
+    /// process's metrics.
+    pub async fn start(
+        config: BrokerConfig,
+        incarnation: IncarnationId,
+        metrics: PrometheusHandle,
+    ) -> Result<Self, StartError> {
+        let started = Instant::now();
+        metric_names::describe();
+        let config = Arc::new(config);
+        let ports = BoundPorts::bind(&config).await?;
+        let cluster_id = known_cluster(&config).await?;
+        let identity_with = |directory| {
+            NodeIdentity::new(config.node_id, directory, incarnation, cluster_id.clone())
+                .dialing(config.node_security.dialer())
+        };
+        let early = StartupHealthServer::new(metrics.clone(), identity_with(DirectoryId::ZERO));
+        ports.serve_early(&early, &config)?;
+
+        let clock = ClusterClock::new();
+        let disks = OpenedLogDirs::open(&config, cluster_id.clone(), clock.clone(), incarnation).await?;
+        let identity = Arc::new(identity_with(disks.first_directory()));
+        let (epoch, broker_epoch) = watch::channel(None);
+        let base = CoreBrokerComponents::new(config, identity, (broker_epoch, &disks), clock, started);
+        let replicas = ReplicationComponents::open(&base, &disks.logs).await?;
+        let session = base.join_cluster(&disks, &replicas, &ports, epoch);
+        let shutdown_requested = CancellationToken::new();
+        let context = base.coordinate(&disks, &replicas, &ports, &shutdown_requested);
+
+        // The real servers take over the ports from here.
+        drop(early);
+        let open = watch::Sender::new(false);
+        let serving = ListenerContext {
+            metrics: base.measure(&context, metrics),
+            status: session.status(),
+            open: open.subscribe(),
+            initial_sync: base.watch_initial_sync(&context, open.subscribe()),
+            context: Arc::clone(&context),
+        };
+        base.run_maintenance(&disks);
+        tokio::spawn(follow_status(
+            open,
+            session.status(),
+            Arc::clone(&context),
+            base.stop.child_token(),
+        ));
+        let ports = serving.start(ports, &base, replicas.leaders, replicas.repairs)?;
+        // A weak reference avoids a cycle, because the replicas own the logs.
+        let bounds = Arc::downgrade(&replicas.manager);
+        disks
+            .logs
+            .background(move |tp| bounds.upgrade()?.cleanup_bounds(tp))?;
+        Ok(Self {
+            context,
+            session,
+            logs: disks.logs,
+            replicas: replicas.manager,
+            fetchers: replicas.fetchers,
+            ports,
+            shutdown_requested,
+            stop: base.stop.drop_guard(),
+        })
+    }
+}
+
+impl CoreBrokerComponents {
+    fn new(
+        config: Arc<BrokerConfig>,
+        identity: Arc<NodeIdentity>,
+        (broker_epoch, disks): (watch::Receiver<Option<BrokerEpoch>>, &OpenedLogDirs),
+        clock: ClusterClock,
+        started: Instant,
+    ) -> Self {
+        let voters = Arc::clone(disks.memory.voters());
+        let locator =
+            ControllerLocator::with_voter_cache(Arc::clone(&identity), config.controllers.clone(), voters);
+        let images = MetadataImageStore::new();
+        Self {
+            controller: ControllerClient::new(locator.clone(), images.clone()),
+            config,
+            identity,
+            locator,
+            images,
+            metadata: Arc::clone(disks.memory.metadata()),
+            broker_epoch,
+            clock,
+            started,
+            stop: CancellationToken::new(),
+        }
+    }
+
+    /// Starts the session with the active controller. `epoch` receives the broker epoch of each registration.
+    fn join_cluster(
+        &self,
+        disks: &OpenedLogDirs,
+        replicas: &ReplicationComponents,
+        ports: &BoundPorts,
+        epoch: watch::Sender<Option<BrokerEpoch>>,
+    ) -> SessionHandle {
+        let reconciler = ReplicaReconciler {
+            identity: Arc::clone(&self.identity),
+            logs: Arc::clone(&disks.logs),
+            replicas: Arc::clone(&replicas.manager),
+            clock: self.clock.clone(),
+            failed_once: FailedReplicas::default(),
+            directories_named: AtomicBool::new(false),
+            memory: Arc::clone(&disks.memory),
+        };
+        let parts = SessionDependencies {
+            identity: Arc::clone(&self.identity),
+            registration_info: self.registration_info(disks, ports),
+            timings: SessionTimings {
+                heartbeat: self.config.heartbeat_interval,
+                timeout: self.config.session_timeout,
+            },
+            locator: self.locator.clone(),
+            images: self.images.clone(),
+            consumer: Arc::new(reconciler),
+            broker_epoch: epoch,
+            store: Arc::clone(&self.metadata),
+        };
+        session::start(parts, self.stop.child_token())
+    }
+
+    /// The details that the broker sends when it registers.
+    fn registration_info(&self, disks: &OpenedLogDirs, ports: &BoundPorts) -> BrokerRegistrationInfo {
+        let (config, report) = (&self.config, &disks.report);
+        let log_dirs = disks.logs.online_directories();
+        BrokerRegistrationInfo {
+            listeners: ports.advertised(&config.advertised),
+            internal_address: ports.internal_address(&config.internal_advertised),
+            rack: config.rack.clone(),
+            log_dir_epochs: disks.memory.epochs_of(&log_dirs),
+            log_dir_runs: disks.memory.runs_of(&log_dirs),
+            may_not_record_epoch: disks.memory.may_not_record_epoch(),
+            log_dirs,
+            unusable_log_dirs: disks.logs.unusable_directories(),
+            max_replicas: descriptors::raise_limit()
+                .map(|limit| u32::try_from(descriptors::room_for_replicas(limit)).unwrap_or(u32::MAX)),
+            may_have_lost_data: !report.clean && !report.same_boot,
+            static_flush_messages: config
+                .node_defaults
+                .value("log.flush.interval.messages")
+                .and_then(|value| value.trim().parse().ok()),
+            damaged: report.damaged.clone(),
+        }
+    }
+
+    /// Starts the coordinators and assembles the context that request handlers use.
+    fn coordinate(
+        &self,
+        disks: &OpenedLogDirs,
+        replicas: &ReplicationComponents,
+        ports: &BoundPorts,
+        shutdown_requested: &CancellationToken,
+    ) -> Arc<BrokerContext> {
+        let groups = GroupCoordinatorDependencies {
+            images: self.images.clone(),
+            replicas: Arc::clone(&replicas.manager),
+            controller: self.controller.clone(),
+            settings: self.config.groups.clone(),
+            clock: self.clock.clone(),
+            started: self.started,
+        };
+        let schemas = Arc::new(SchemaCache::new());
+        let schema_writer = Arc::new(SchemaWriter::new(Arc::clone(&schemas), &groups));
+        let transactions = TransactionCoordinatorDependencies {
+            images: self.images.clone(),
+            replicas: Arc::clone(&replicas.manager),
+            controller: self.controller.clone(),
+            settings: self.config.transactions.clone(),
+            clock: self.clock.clone(),
+            started: self.started,
+        };
+        let (transactions, marker_orders) =
+            TransactionCoordinator::start(transactions, self.stop.child_token());
+        let (me, peers) = (
+            self.config.node_id,
+            PeerConnections::new(Arc::clone(&self.identity), self.images.clone()),
+        );
+        let client_memory = self.config.client_memory_bytes.unwrap_or_else(memory::usual);
+        let groups = GroupCoordinator::start(groups, self.stop.child_token());
+        let mirrors = MirrorDependencies {
+            node_id: me,
+            images: self.images.clone(),
+            replicas: Arc::clone(&replicas.manager),
+            controller: self.controller.clone(),
+            peers: peers.clone(),
+            groups: groups.clone(),
+            transactions: transactions.clone(),
+            node_defaults: self.config.node_defaults.clone(),
+        };
+        let tiering = Arc::clone(&replicas.tiering);
+        if tiering.has_store() {
+            let (images, config) = (self.images.clone(), Arc::clone(&self.config));
+            let backups = back_up_groups(Arc::clone(&tiering), groups.clone(), images, config);
+            tokio::spawn(self.stop.child_token().run_until_cancelled_owned(backups));
+        }
+        let context = Arc::new(BrokerContext {
+            tiering,
+            shutdown: BrokerShutdownRequester::new(me, peers.clone(), shutdown_requested.clone()),
+            mirrors: MirrorManager::start(mirrors, self.stop.child_token()),
+            groups,
+            transactions,
+            peers,
+            producer_ids: ProducerIdAllocator::start(me, self.broker_epoch.clone(), self.controller.clone()),
+            config: Arc::clone(&self.config),
+            quotas: ClientQuotas::new(self.images.clone()),
+            telemetry: ClientTelemetry::new(self.images.clone(), self.config.telemetry_max_bytes),
+            memory: ClientMemoryPool::new(client_memory),
+            fetch_sessions: FetchSessionCache::new(self.config.fetch_session_slots, client_memory / 4),
+            share: SharePartitionManager::new(
+                Arc::clone(&self.config),
+                self.images.clone(),
+                self.stop.child_token(),
+            ),
+            figures: BrokerStatsCache::default(),
+            diagnostics: BrokerDiagnostics::new(
+                Arc::clone(&self.config),
+                self.images.clone(),
+                Arc::clone(&replicas.manager),
+                Arc::clone(&self.identity),
+                self.locator.clone(),
+                ports.client_tls(),
+            ),
+            lag_history: LagHistory::default(),
+            activity: ActivityHistory::default(),
+            schemas: Arc::clone(&schemas),
+            schema_writer,
+            images: self.images.clone(),
+            logs: Arc::clone(&disks.logs),
+            replicas: Arc::clone(&replicas.manager),
+            lost_leaders: replicas.fetchers.lost_leaders(),
+            appender: ProduceAppender::new(
+                Arc::clone(&self.config),
+                Arc::clone(&replicas.manager),
+                self.clock.clone(),
+                schemas,
+            ),
+            controller: self.controller.clone(),
+            broker_epoch: self.broker_epoch.clone(),
+            clock: self.clock.clone(),
+            started: self.started,
+        });
+        let markers = write_markers(Arc::clone(&context), marker_orders, self.stop.child_token());
+        tokio::spawn(markers);
+        let following = follower::follow(Arc::clone(&context));
+        tokio::spawn(self.stop.child_token().run_until_cancelled_owned(following));
+        context
+    }
+
+    /// Starts the tasks that periodically sample metrics, and returns the `/metrics` page.
+    fn measure(&self, context: &Arc<BrokerContext>, metrics: PrometheusHandle) -> MetricsPage {
+        let (lags, stray_series) = (RemovableMetricSeries::default(), RemovableMetricSeries::default());
+        let (broker, stop) = (|| Arc::clone(context), || self.stop.child_token());
+        tokio::spawn(http::run_maintenance(metrics.clone(), stop()));
+        tokio::spawn(context.memory.clone().measure(stop()));
+        tokio::spawn(context.fetch_sessions.clone().maintain(stop()));
+        let (transactions, clock) = (context.transactions.clone(), context.clock.clone());
+        tokio::spawn(measure_transactions(transactions, clock, stop()));
+        tokio::spawn(hanging_monitor::watch(broker(), stop()));
+        tokio::spawn(measure_lag(broker(), lags.clone(), stop()));
+        tokio::spawn(sample_disks(broker(), stop()));
+        tokio::spawn(stop().run_until_cancelled_owned(sample_activity(broker())));
+        let replicas = Arc::clone(&context.replicas);
+        tokio::spawn(stray_logs::show(replicas, stray_series.clone(), stop()));
+        let traffic = TopicTraffic::new(Arc::clone(&context.replicas));
+        MetricsPage::from(metrics)
+            .with(lags)
+            .with(stray_series)
+            .with(traffic)
+            .with(context.telemetry.clone())
+    }
+
+    /// Starts tracking whether this broker's replicas have rejoined the ISR since startup, and subscribes to the
+    /// result.
+    fn watch_initial_sync(
+        &self,
+        context: &Arc<BrokerContext>,
+        open: watch::Receiver<bool>,
+    ) -> watch::Receiver<StartupReplicaCatchUpState> {
+        let (sync, watched) = watch::channel(StartupReplicaCatchUpState::NotStarted);
+        let following = follow_initial_sync(Arc::clone(context), open, sync);
+        tokio::spawn(self.stop.child_token().run_until_cancelled_owned(following));
+        watched
+    }
+
+    /// Starts the background tasks that keep the metadata and registration state in the log directories up to date.
+    fn run_maintenance(&self, disks: &OpenedLogDirs) {
+        let registered = self.broker_epoch.clone();
+        let stored = record_registration(Arc::clone(&disks.logs), registered, self.stop.child_token());
+        tokio::spawn(stored);
+        let memory = Arc::clone(&disks.memory);
+        tokio::spawn(memory.run_maintenance(self.stop.child_token()));
+    }
+}
+
+/// Follows the status of the controller session: lets clients connect when the broker first becomes ready, and updates
+/// the broker's status gauges.
+async fn follow_status(
+    open: watch::Sender<bool>,
+    mut status: watch::Receiver<SessionStatus>,
+    context: Arc<BrokerContext>,
+    stop: CancellationToken,
+) {
+    let mut images = context.images.subscribe();
+    loop {
+        let ready = status.borrow_and_update().is_ready();
+        metrics::gauge!(metric_names::BROKER_READY).set(f64::from(u8::from(ready)));
+        let offset = images.borrow_and_update().offset;
+        metrics::gauge!(metric_names::METADATA_APPLIED_OFFSET)
+            .set(offset.map_or(-1.0, |offset| offset.get() as f64));
+        if ready && !open.send_replace(true) {
+            tracing::info!(
+                after_ms = context.started.elapsed().as_millis() as u64,
+                "broker is ready"
+            );
+        }
+        tokio::select! {
+            () = stop.cancelled() => return,
+            changed = status.changed() => if changed.is_err() { return },
+            changed = images.changed() => if changed.is_err() { return },
+        }
+    }
+}
