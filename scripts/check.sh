@@ -29,11 +29,11 @@ changed=$( (git diff --name-only HEAD; git diff --name-only 'HEAD~1' 2>/dev/null
   sed -n 's#^crates/\([^/]*\)/.*#\1#p; s#^proto/.*#protocol#p' | sort -u)
 # Each crate's tests run for a change in what it is built on too.
 packages=()
-for crate in protocol security metadata transport storage replication coordinator controller server cli broker ottla; do
+for crate in protocol security metadata transport storage replication coordinator controller server cli broker broker-{api,kafka,lifecycle} ottla; do
   case " $changed " in *protocol*) affected=all ;; esac
   if [ "${1:-}" = --all ] || [ "${affected:-}" = all ] || grep -qx "$crate" <<<"$changed"; then
     packages+=(--package "$crate")
-    case $crate in security | metadata | transport | storage | server | cli) affected=all ;; esac
+    case $crate in security | metadata | transport | storage | server | cli | broker*) affected=all ;; esac
   fi
 done
 if [ ${#packages[@]} -gt 0 ]; then

@@ -2,11 +2,11 @@
 # The main job, shown: starts a replicated cluster, streams a real file through it with acks=all from a
 # stock Kafka client (kcat), kills the leader with -9 half-way, reads everything back and compares.
 #
-#   scripts/demo.sh [--data DIR] [--base-port P] [--secure] [--debug] [--test]
+#   scripts/demo.sh [--data DIR] [--base-port P] [--secure] [--debug | --release] [--test]
 #
 # The file is this repository's own text, 120,000 lines of it. The cluster is left running. --test takes free
-# ports, the development build and a temporary folder, and stops the cluster at the end. With --secure, nodes and
-# clients speak TLS and show certificates.
+# ports and a temporary folder, and stops the cluster at the end. With --secure, nodes and clients speak TLS and show
+# certificates. The default is the development build, which the tests share. --release uses the optimised one.
 set -euo pipefail
 root=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)
 cd "$root"
@@ -16,22 +16,24 @@ data="$root/data"
 base_port=9092
 test_run=false
 certificates=
+profile=debug
 extra=()
 while [ $# -gt 0 ]; do
   case "$1" in
     --data) data=${2:?--data needs a folder}; shift 2 ;;
     --base-port) base_port=${2:?--base-port needs a port}; shift 2 ;;
-    --debug | --secure) extra+=("$1"); shift ;;
+    --debug | --release) profile=${1#--}; shift ;;
+    --secure) extra+=("$1"); shift ;;
     --test) test_run=true; shift ;;
     *) sed -n '2,9s/^# \{0,1\}//p' "${BASH_SOURCE[0]}" >&2; exit 2 ;;
   esac
 done
 require cargo cc make kcat
+[ "$profile" = release ] || extra+=(--debug)
 
 work=$(mktemp -d)
 if $test_run; then
   data="$work/data"
-  extra+=(--debug)
   # All three port ranges stay below the one that Linux hands out to clients (32768 and up).
   is_taken() { (: <"/dev/tcp/127.0.0.1/$1") 2>/dev/null; }
   are_free() {
@@ -69,7 +71,6 @@ data=$(cd "$data" && pwd)
 if [ -n "${OTTLA_BIN:-}" ]; then
   ottla=$OTTLA_BIN
 else
-  case " ${extra[*]-} " in *" --debug "*) profile=debug ;; *) profile=release ;; esac
   ottla="${CARGO_TARGET_DIR:-$root/target}/$profile/ottla"
 fi
 if [[ " ${extra[*]-} " == *" --secure "* ]]; then
@@ -170,5 +171,9 @@ if ! $test_run; then
   [ -z "$certificates" ] || echo "  export KCAT_CONFIG=$KCAT_CONFIG OTTLA_COMMAND_CONFIG=$OTTLA_COMMAND_CONFIG"
   echo "  echo hello | kcat -P -b $bootstrap -t $topic -X acks=all"
   echo "  kcat -C -b $bootstrap -t $topic -o -5 -e"
+  echo "  $ottla topics list -b $bootstrap"
   echo "  scripts/stop-cluster.sh --data $data"
+  if [ "$profile" = debug ] && [ -z "${OTTLA_BIN:-}" ]; then
+    echo "This is an unoptimised build. To measure speed, stop the cluster and run the demo again with --release."
+  fi
 fi

@@ -58,19 +58,22 @@ fi
 if [ -n "${OTTLA_BIN:-}" ]; then
   ottla=$OTTLA_BIN
 else
+  . "$root/scripts/requirements.sh"
+  require cargo
   build=(cargo build --manifest-path "$root/Cargo.toml" --locked)
   if [ "$profile" = release ]; then
     build+=(--release --package ottla)
   else
-    . "$root/scripts/requirements.sh"
     build+=("${as_tested[@]}" --bin ottla)
   fi
   target=${CARGO_TARGET_DIR:-$root/target}
   ottla="$target/$profile/ottla"
   if [ -x "$ottla" ]; then
     echo "building ottla ($profile)…" >&2
+  elif [ "$profile" = release ]; then
+    echo "building ottla (release). This happens once, and takes about 20 minutes on two cores; --debug is quicker." >&2
   else
-    echo "building ottla ($profile). This happens once, and takes up to 15 minutes on two cores." >&2
+    echo "building ottla (debug, not optimised). This happens once, and takes about 8 minutes on two cores." >&2
   fi
   "${build[@]}" >&2
 fi
