@@ -22,12 +22,3 @@ pub(crate) fn name_of(names: &TopicNames, id: Uuid) -> Option<WireTopicName> {
     Some(WireTopicName(name.to_string().into()))
 }
 
-impl TopicRef {
-    /// The topic id for the response. Zero if the client used a name.
-    pub(crate) fn wire_id(&self) -> Uuid {
-        match self {
-            Self::Name(_) => Uuid::nil(),
-            Self::Id(id) => id.0,
-        }
-    }
-}

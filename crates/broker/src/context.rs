@@ -72,7 +72,7 @@ pub struct BrokerContext {
     /// The metrics that clients push to this broker.
     pub(crate) telemetry: ClientTelemetry,
     /// The memory budget for client requests and responses.
-    pub(crate) memory: ClientMemoryPool,
+    pub memory: ClientMemoryPool,
     /// Consumers' incremental fetch sessions.
     pub(crate) fetch_sessions: FetchSessionCache,
     /// Share sessions, and share groups' windows in the partitions that this broker leads.

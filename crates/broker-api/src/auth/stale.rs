@@ -73,7 +73,7 @@ pub struct StaleMetadataGuard {
 impl StaleMetadataGuard {
     /// Creates a listener's guard, which rejects requests while the broker's ACLs and users may be out of date.
     /// `verifier` is the listener's credential verifier if it uses SASL.
-    pub(crate) fn new(broker: &BrokerContext, verifier: Option<&CredentialVerifier>) -> Self {
+    pub fn new(broker: &BrokerContext, verifier: Option<&CredentialVerifier>) -> Self {
         Self {
             images: broker.images.clone(),
             authorizer: broker.config.authorizer.clone(),
@@ -83,12 +83,12 @@ impl StaleMetadataGuard {
 
     /// Fails if logins depend on metadata that is stale. It is called before a Kafka login, because clients treat a
     /// failed login as fatal.
-    pub(crate) fn check_login(&self) -> Result<(), StaleMetadataError> {
+    pub fn check_login(&self) -> Result<(), StaleMetadataError> {
         self.check_if(self.uses_cluster_users)
     }
 
     /// Fails if a Kafka request by `principal` depends on users or ACLs in stale metadata.
-    pub(crate) fn check(&self, principal: &Principal) -> Result<(), StaleMetadataError> {
+    pub fn check(&self, principal: &Principal) -> Result<(), StaleMetadataError> {
         self.check_if(self.uses_cluster_users || self.uses_acls(principal))
     }
 

@@ -75,7 +75,7 @@ impl CredentialVerifier {
         })
     }
 
-    pub(crate) fn settings(&self) -> &Arc<SaslSettings> {
+    pub fn settings(&self) -> &Arc<SaslSettings> {
         &self.settings
     }
 
@@ -84,12 +84,12 @@ impl CredentialVerifier {
     }
 
     /// Delays the response to a failed login, whatever the cause, to slow down guessing.
-    pub(crate) async fn delay_rejection(&self, address: IpAddr) {
+    pub async fn delay_rejection(&self, address: IpAddr) {
         let delay = self.settings.failure_delay;
         sleep(self.failures.note(address, delay, Instant::now())).await;
     }
 
-    pub(crate) async fn resolve_lookup(&self, lookup: CredentialLookupRequest) -> CredentialLookupResult {
+    pub async fn resolve_lookup(&self, lookup: CredentialLookupRequest) -> CredentialLookupResult {
         match lookup {
             CredentialLookupRequest::Credential { user, mechanism } => CredentialLookupResult::Credential {
                 credential: scram::credential_for(&self.images.current().scram_credentials, &user, mechanism),
@@ -112,7 +112,7 @@ impl CredentialVerifier {
     }
 
     /// The delegation token with this id and its remaining lifetime, or the reason why it is not valid now.
-    pub(crate) fn valid_delegation_token(
+    pub fn valid_delegation_token(
         &self,
         id: &str,
     ) -> Result<(Arc<DelegationToken>, Duration), &'static str> {

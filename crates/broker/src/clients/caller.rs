@@ -44,9 +44,9 @@ pub struct ClientConnection {
     /// The client's address.
     pub(crate) address: SocketAddr,
     /// The authenticated identity.
-    pub(crate) identity: CallerIdentity,
+    pub identity: CallerIdentity,
     /// Whether the client logged in with a delegation token.
-    pub(crate) is_token_login: bool,
+    pub is_token_login: bool,
     /// The client's software, once ApiVersions has named it.
     pub(crate) software: Arc<OnceLock<ClientSoftware>>,
 }

@@ -40,7 +40,7 @@ impl ClientQuotas {
     }
 
     /// Whether any quota is set. If not, usage need not be tracked.
-    pub(crate) fn are_set(&self) -> bool {
+    pub fn are_set(&self) -> bool {
         !self.images.current().client_quotas.is_empty()
     }
 
@@ -54,7 +54,7 @@ impl ClientQuotas {
 
     /// Charges a request's usage to the caller's quotas. Returns whether the response may be sent now, and the throttle
     /// time.
-    pub(crate) fn settle(&self, caller: &Caller, used: RequestQuotaUsage) -> ThrottleDecision {
+    pub fn settle(&self, caller: &Caller, used: RequestQuotaUsage) -> ThrottleDecision {
         let now = Instant::now();
         let mut waits = vec![self.charge_time(caller, used, now)];
         let mut given = ThrottleDecision::Now(Duration::ZERO);
@@ -116,7 +116,7 @@ impl ClientQuotas {
 
     /// The time until the caller's controller mutation quota allows it to create or delete partitions again. It is zero
     /// if `wants` is an API that does neither.
-    pub(crate) fn mutation_throttle_time(&self, caller: &Caller, wants: ApiKey) -> Duration {
+    pub fn mutation_throttle_time(&self, caller: &Caller, wants: ApiKey) -> Duration {
         let counts = [
             ApiKey::CreateTopics,
             ApiKey::DeleteTopics,

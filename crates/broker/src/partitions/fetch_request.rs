@@ -21,7 +21,7 @@ pub struct FetchTopic {
 /// The fetch parameters for one partition.
 #[derive(Clone, Copy, Debug)]
 pub struct FetchPartition {
-    pub(crate) partition: PartitionIndex,
+    pub partition: PartitionIndex,
     pub(crate) from: Offset,
     pub(crate) max_bytes: usize,
     /// The leader epoch that the client believes is current (KIP-320).

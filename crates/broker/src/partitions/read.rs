@@ -66,9 +66,9 @@ impl PartitionFetchParams {
 /// The fetch result for one partition.
 #[derive(Debug)]
 pub struct PartitionReadResult {
-    pub(crate) found: Result<FetchedRecords<Records>, ErrorCode>,
+    pub found: Result<FetchedRecords<Records>, ErrorCode>,
     /// The replica that the client should fetch from instead.
-    pub(crate) preferred_replica: Option<BrokerId>,
+    pub preferred_replica: Option<BrokerId>,
 }
 
 impl PartitionReadResult {

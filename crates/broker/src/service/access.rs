@@ -115,7 +115,7 @@ impl CallerScopedBrokerService {
     }
 
     /// Whether there is an authorizer.
-    pub(crate) fn has_authorizer(&self) -> bool {
+    pub fn has_authorizer(&self) -> bool {
         self.caller_authorizer.authorizer.is_some()
     }
 
@@ -135,7 +135,7 @@ impl CallerScopedBrokerService {
     }
 
     /// Authorizes an operation on a group.
-    pub(crate) fn authorize_group(
+    pub fn authorize_group(
         &self,
         operation: Operation,
         group: &str,
@@ -144,7 +144,7 @@ impl CallerScopedBrokerService {
     }
 
     /// Authorizes an operation on a transactional id.
-    pub(crate) fn authorize_transactional_id(
+    pub fn authorize_transactional_id(
         &self,
         operation: Operation,
         id: &str,
@@ -300,7 +300,7 @@ impl AuthorizedMetadataView {
     }
 
     /// Whether an operation is allowed on a topic name, whether or not the topic exists. Writes no audit line.
-    pub(crate) fn may_with_topic(&self, name: &str, operation: Operation) -> bool {
+    pub fn may_with_topic(&self, name: &str, operation: Operation) -> bool {
         let resource = of(ResourceType::Topic, name);
         self.caller_authorizer.may(&self.image, operation, resource)
     }
@@ -312,7 +312,7 @@ impl AuthorizedMetadataView {
     }
 
     /// Whether an operation is allowed on a group.
-    pub(crate) fn may_with_group(&self, group: &str, operation: Operation) -> bool {
+    pub fn may_with_group(&self, group: &str, operation: Operation) -> bool {
         let resource = of(ResourceType::Group, group);
         self.caller_authorizer.may(&self.image, operation, resource)
     }
@@ -324,12 +324,12 @@ impl AuthorizedMetadataView {
     }
 
     /// Whether an operation is allowed on the cluster.
-    pub(crate) fn may_with_cluster(&self, operation: Operation) -> bool {
+    pub fn may_with_cluster(&self, operation: Operation) -> bool {
         self.caller_authorizer.may(&self.image, operation, THE_CLUSTER)
     }
 
     /// The broker list, which every client may see.
-    pub(crate) fn nodes(&self) -> ClusterNodesView<'_> {
+    pub fn nodes(&self) -> ClusterNodesView<'_> {
         ClusterNodesView(&self.image)
     }
 
@@ -345,7 +345,7 @@ pub struct ClusterNodesView<'a>(&'a ClusterImage);
 
 impl<'a> ClusterNodesView<'a> {
     /// The broker of this id, fenced or not.
-    pub(crate) fn get(self, id: BrokerId) -> Option<&'a Arc<BrokerRegistration>> {
+    pub fn get(self, id: BrokerId) -> Option<&'a Arc<BrokerRegistration>> {
         self.0.brokers.get(&id)
     }
 
@@ -355,12 +355,12 @@ impl<'a> ClusterNodesView<'a> {
     }
 
     /// The unfenced brokers.
-    pub(crate) fn live(self) -> impl Iterator<Item = &'a Arc<BrokerRegistration>> {
+    pub fn live(self) -> impl Iterator<Item = &'a Arc<BrokerRegistration>> {
         self.0.live_brokers()
     }
 
     /// Whether a broker's replica of the partition is offline.
-    pub(crate) fn is_replica_offline(self, partition: &PartitionRegistration, broker: BrokerId) -> bool {
+    pub fn is_replica_offline(self, partition: &PartitionRegistration, broker: BrokerId) -> bool {
         self.0.is_replica_offline(partition, broker)
     }
 

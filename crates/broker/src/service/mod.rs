@@ -30,7 +30,7 @@ pub use cluster::coordinators::CoordinatorType;
 pub use cluster::log_directories::RemoveStrayLogError;
 pub use cluster::restore::RestoreOperationError;
 pub use forwarding::ForwardingPolicy;
-pub(crate) use groups::mismatch;
+pub use groups::mismatch;
 pub use records::fetch::FetchOptions;
 pub use records::offset_search::{FoundOffset, OffsetSpec};
 pub use records::partition_offsets::LeaderOffsetLookup;

@@ -45,16 +45,16 @@ pub struct ShareFetchParams<'a> {
 /// The result for one partition.
 #[derive(Debug, Default)]
 pub struct SharePartitionResult {
-    pub(crate) acknowledge_error: Option<ShareError>,
-    pub(crate) fetch_error: Option<ErrorCode>,
-    pub(crate) delivery: Delivery,
+    pub acknowledge_error: Option<ShareError>,
+    pub fetch_error: Option<ErrorCode>,
+    pub delivery: Delivery,
 }
 
 /// The partitions that have something to report.
 #[derive(Debug, Default)]
 pub struct ShareResponse {
-    pub(crate) lock_duration_ms: i32,
-    pub(crate) partitions: BTreeMap<TopicPartition, SharePartitionResult>,
+    pub lock_duration_ms: i32,
+    pub partitions: BTreeMap<TopicPartition, SharePartitionResult>,
 }
 
 /// Authorizes reads, with one check for each run of partitions of the same topic.
@@ -82,7 +82,7 @@ impl TopicReadCheck {
 impl CallerScopedBrokerService {
     /// Applies a request's acknowledgements, and then acquires records. A fetch with acknowledgements does not wait for
     /// records, so their confirmation is not delayed.
-    pub(crate) async fn share_fetch(
+    pub async fn share_fetch(
         &self,
         request: ShareRequest<'_>,
         params: ShareFetchParams<'_>,
@@ -143,7 +143,7 @@ impl CallerScopedBrokerService {
     }
 
     /// Applies acknowledgements, and returns once the group's coordinator has committed them.
-    pub(crate) async fn share_acknowledge(
+    pub async fn share_acknowledge(
         &self,
         request: ShareRequest<'_>,
     ) -> Result<ShareResponse, ShareError> {

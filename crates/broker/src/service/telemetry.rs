@@ -20,7 +20,7 @@ const PEER_TIMEOUT: Duration = Duration::from_secs(5);
 
 impl CallerScopedBrokerService {
     /// Records the software that the connection's first ApiVersions request names (KIP-511).
-    pub(crate) fn set_client_software(&self, name: &str, version: &str) {
+    pub fn set_client_software(&self, name: &str, version: &str) {
         self.caller()
             .connection
             .software
@@ -28,7 +28,7 @@ impl CallerScopedBrokerService {
     }
 
     /// Returns the caller's instance id, which is new if `instance_id` is nil, its subscription and `telemetry.max.bytes`.
-    pub(crate) fn telemetry_subscription(
+    pub fn telemetry_subscription(
         &self,
         instance_id: Uuid,
     ) -> Result<(Uuid, ClientSubscription, usize), ErrorCode> {
@@ -43,7 +43,7 @@ impl CallerScopedBrokerService {
     }
 
     /// Stores the caller's metrics in place of its previous ones.
-    pub(crate) async fn push_telemetry(&self, push: TelemetryPush) -> Result<(), ErrorCode> {
+    pub async fn push_telemetry(&self, push: TelemetryPush) -> Result<(), ErrorCode> {
         self.broker(AuthorizationGrant::FREE)
             .telemetry
             .push(push, self.caller())

@@ -51,8 +51,8 @@ pub struct Acknowledgement {
 /// An error code, and the message that a share response carries with it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ShareError {
-    pub(crate) code: ErrorCode,
-    pub(crate) message: Option<String>,
+    pub code: ErrorCode,
+    pub message: Option<String>,
 }
 
 impl ShareError {
@@ -61,7 +61,7 @@ impl ShareError {
         Self { code, message }
     }
 
-    pub(crate) fn invalid_request(message: impl Into<String>) -> Self {
+    pub fn invalid_request(message: impl Into<String>) -> Self {
         Self::new(ErrorCode::InvalidRequest, message)
     }
 }

@@ -33,14 +33,14 @@ pub(super) struct CachedRead {
 
 /// The records that a fetch has acquired in one partition.
 #[derive(Debug, Default)]
-pub(crate) struct Delivery {
+pub struct Delivery {
     /// Whole batches, in order.
-    pub(crate) chunks: Vec<Bytes>,
-    pub(crate) acquired: Vec<AcquiredRange>,
+    pub chunks: Vec<Bytes>,
+    pub acquired: Vec<AcquiredRange>,
 }
 
 impl Delivery {
-    pub(crate) fn size(&self) -> usize {
+    pub fn size(&self) -> usize {
         self.chunks.iter().map(Bytes::len).sum()
     }
 

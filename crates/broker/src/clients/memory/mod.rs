@@ -79,13 +79,13 @@ impl ClientMemoryPool {
 
     /// Reserves memory for a request, waiting in FIFO order. A request that is larger than the budget reserves all of
     /// it.
-    pub(crate) async fn for_request(self, bytes: usize) -> MemoryReservation {
+    pub async fn for_request(self, bytes: usize) -> MemoryReservation {
         self.take(bytes).await
     }
 
     /// How long a client that holds reserved memory may currently stall before it is disconnected. The time shrinks as
     /// free memory runs low.
-    pub(crate) fn timeout(&self) -> Duration {
+    pub fn timeout(&self) -> Duration {
         stall_timeout(self.free.available_permits(), self.pages)
     }
 

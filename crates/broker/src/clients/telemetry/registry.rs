@@ -63,13 +63,13 @@ impl ClientIdentity {
 
 /// The union of the subscriptions that match one client.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct ClientSubscription {
+pub struct ClientSubscription {
     /// A checksum of the other fields and the instance id. Every broker computes the same one. A client from which no
     /// metrics are requested gets 0, because librdkafka writes a line to the application's log for any other id.
-    pub(crate) id: i32,
-    pub(crate) interval_ms: i32,
+    pub id: i32,
+    pub interval_ms: i32,
     /// The requested prefixes, sorted, or only `*`.
-    pub(crate) metrics: Vec<String>,
+    pub metrics: Vec<String>,
 }
 
 impl ClientSubscription {

@@ -333,7 +333,7 @@ pub struct FetchSessionLease {
 
 impl FetchSessionLease {
     /// The receipt that accompanies this request's response.
-    pub(crate) fn receipt(&self) -> FetchSessionReceipt {
+    pub fn receipt(&self) -> FetchSessionReceipt {
         FetchSessionReceipt {
             cache: self.cache.clone(),
             id: self.id,
@@ -379,14 +379,14 @@ pub struct FetchSessionReceipt {
 }
 
 impl FetchSessionReceipt {
-    pub(crate) fn id(&self) -> i32 {
+    pub fn id(&self) -> i32 {
         self.id
     }
 
     /// Records that the client gets an empty response instead, so that the next one repeats this one's contents. A new
     /// session is closed, because its first response must list every partition. Returns the receipt for the empty
     /// response, if that continues the session.
-    pub(crate) fn withhold(self) -> Option<Self> {
+    pub fn withhold(self) -> Option<Self> {
         let mut removed = RemovedSessions::new();
         let mut table = self.cache.0.lock();
         if let Some(cached) = table.get_same(self.id, &self.changes) {

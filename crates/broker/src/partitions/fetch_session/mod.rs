@@ -88,10 +88,10 @@ pub struct ForgottenTopic {
 
 /// A partition that belongs in the response.
 #[derive(Debug)]
-pub(crate) struct SessionReadResult {
-    pub(crate) topic: Arc<TopicRef>,
-    pub(crate) partition: PartitionIndex,
-    pub(crate) result: PartitionReadResult,
+pub struct SessionReadResult {
+    pub topic: Arc<TopicRef>,
+    pub partition: PartitionIndex,
+    pub result: PartitionReadResult,
 }
 
 /// One consumer's partitions on this broker.

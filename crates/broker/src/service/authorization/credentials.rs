@@ -63,7 +63,7 @@ impl CallerScopedBrokerService {
     }
 
     /// Sets and removes credentials. Returns one result per user.
-    pub(crate) async fn alter_scram_credentials(
+    pub async fn alter_scram_credentials(
         &self,
         mut request: AlterScramCredentialsRequest,
         deadline: Instant,

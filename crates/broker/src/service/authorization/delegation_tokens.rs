@@ -58,7 +58,7 @@ impl CallerScopedBrokerService {
     }
 
     /// Creates a token for `owner`, or for the caller. Principals are written as `Type:name`.
-    pub(crate) async fn create_delegation_token(
+    pub async fn create_delegation_token(
         &self,
         owner: Option<String>,
         renewers: Vec<String>,
@@ -101,7 +101,7 @@ impl CallerScopedBrokerService {
 
     /// Renews or expires the token that has this HMAC, and returns its new expiry time. The controller checks that the
     /// caller is the token's owner, its requester or a renewer.
-    pub(crate) async fn change_token_expiry(
+    pub async fn change_token_expiry(
         &self,
         hmac: &[u8],
         change: Change,
@@ -123,7 +123,7 @@ impl CallerScopedBrokerService {
     }
 
     /// The tokens that the caller may see. With `principals`, only those that one of them owns, requested or may renew.
-    pub(crate) fn describe_delegation_tokens(
+    pub fn describe_delegation_tokens(
         &self,
         principals: Option<&std::collections::HashSet<String>>,
     ) -> Result<Vec<TokenWithHmac>, ErrorCode> {

@@ -30,7 +30,7 @@ impl CallerScopedBrokerService {
     /// Returns a metadata image in which all coordinators of a type can be [located](Self::locate). The first request
     /// creates their internal topic, which may take seconds. Clients ask after losing a coordinator, so if this broker
     /// has lost its connection to that coordinator too, this waits briefly for its successor.
-    pub(crate) async fn coordinators(
+    pub async fn coordinators(
         &self,
         of: CoordinatorType,
     ) -> Result<Arc<ClusterImage>, (ErrorCode, String)> {
@@ -58,7 +58,7 @@ impl CallerScopedBrokerService {
 
     /// The coordinator of `key`. A broker that appears to be down is not returned, because librdkafka (2.16) waits for
     /// it for up to the transaction timeout, even after learning of its successor.
-    pub(crate) fn locate(
+    pub fn locate(
         &self,
         of: CoordinatorType,
         image: &ClusterImage,

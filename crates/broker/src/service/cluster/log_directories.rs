@@ -34,7 +34,7 @@ impl CallerScopedBrokerService {
 
     /// Starts moving a replica to another directory. If the replica is not on this broker, the directory is remembered
     /// as its preferred one, and the result is `REPLICA_NOT_AVAILABLE`.
-    pub(crate) async fn move_replica(
+    pub async fn move_replica(
         &self,
         topic: &TopicName,
         partition: PartitionIndex,

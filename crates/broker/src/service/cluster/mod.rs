@@ -51,7 +51,7 @@ impl CallerScopedBrokerService {
     }
 
     /// The caller's listener. Responses advertise this listener's addresses.
-    pub(crate) fn listener(&self) -> &str {
+    pub fn listener(&self) -> &str {
         &self.caller().connection.listener
     }
 
@@ -72,7 +72,7 @@ impl CallerScopedBrokerService {
     /// election, for at most [`replication::streams::LOST_FOR`]. The client has often just lost that leader too, and a
     /// new one is elected within tens of milliseconds. Returning the dead leader would delay the client until its next
     /// refresh, by a second or more.
-    pub(crate) async fn view_after_elections(
+    pub async fn view_after_elections(
         &self,
         requested: Option<&[TopicRef]>,
     ) -> AuthorizedMetadataView {
@@ -112,7 +112,7 @@ impl CallerScopedBrokerService {
     }
 
     /// The maximum number of partitions in one DescribeTopicPartitions response.
-    pub(crate) fn max_partitions_described(&self) -> usize {
+    pub fn max_partitions_described(&self) -> usize {
         self.broker(AuthorizationGrant::FREE)
             .config
             .max_partitions_described

@@ -49,7 +49,7 @@ impl CallerScopedBrokerService {
     }
 
     /// Removes a controller from the quorum by its node id alone. As in Kafka, the active controller is refused.
-    pub(crate) async fn unregister_controller(
+    pub async fn unregister_controller(
         &self,
         node_id: i32,
         deadline: Instant,

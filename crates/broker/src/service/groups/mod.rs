@@ -48,10 +48,10 @@ const PAUSE: Duration = Duration::from_millis(100);
 
 /// The groups that this broker coordinates.
 #[derive(Debug, Default)]
-pub(crate) struct LocallyCoordinatedGroups {
-    pub(crate) groups: Vec<ListedGroup>,
+pub struct LocallyCoordinatedGroups {
+    pub groups: Vec<ListedGroup>,
     /// The reasons why the list is incomplete, such as a `__consumer_offsets` partition that is still loading.
-    pub(crate) errors: Vec<ErrorCode>,
+    pub errors: Vec<ErrorCode>,
 }
 
 impl CallerScopedBrokerService {
@@ -79,7 +79,7 @@ impl CallerScopedBrokerService {
     }
 
     /// Authorizes a request and sends it to the local group coordinator. `api_version` is the request's API version.
-    pub(crate) async fn call_group_coordinator(
+    pub async fn call_group_coordinator(
         &self,
         api_version: i16,
         requested: GroupRequest,
@@ -114,7 +114,7 @@ impl CallerScopedBrokerService {
     }
 
     /// Lists the groups that this broker coordinates and that match the filters.
-    pub(crate) async fn groups_here(
+    pub async fn groups_here(
         &self,
         api_version: i16,
         filters: ListGroupsRequest,
@@ -252,7 +252,7 @@ impl CallerScopedBrokerService {
 impl AuthorizedMetadataView {
     /// Whether the caller may read members' subscription patterns and their assignors' user data. Both can spell out the
     /// names of topics, and cannot be checked topic by topic.
-    pub(crate) fn may_see_opaque_subscriptions(&self) -> bool {
+    pub fn may_see_opaque_subscriptions(&self) -> bool {
         self.may_with_cluster(Operation::Describe)
     }
 }
@@ -297,7 +297,7 @@ fn required_operation(requested: &GroupRequest) -> Operation {
 }
 
 /// Logs a coordinator reply of the wrong type, which is a bug, and returns the error for the client.
-pub(crate) fn mismatch(reply: &GroupReply) -> ErrorCode {
+pub fn mismatch(reply: &GroupReply) -> ErrorCode {
     tracing::error!(
         ?reply,
         "the group coordinator returned an unexpected response type"

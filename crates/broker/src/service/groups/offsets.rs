@@ -30,7 +30,7 @@ use crate::service::{AuthorizedMetadataView, CallerScopedBrokerService};
 
 impl CallerScopedBrokerService {
     /// Commits offsets. The response lists every topic and partition in request order.
-    pub(crate) async fn commit_offsets(
+    pub async fn commit_offsets(
         &self,
         api_version: i16,
         mut request: OffsetCommitRequest,
@@ -82,7 +82,7 @@ impl CallerScopedBrokerService {
     }
 
     /// Deletes a group's committed offsets for partitions that it is not subscribed to.
-    pub(crate) async fn delete_offsets(
+    pub async fn delete_offsets(
         &self,
         api_version: i16,
         mut request: OffsetDeleteRequest,
@@ -143,7 +143,7 @@ impl CallerScopedBrokerService {
 
     /// Fetches a group's committed offsets. If this broker is not the coordinator and `relay_until` is set, the request
     /// is proxied, with retries until that time.
-    pub(crate) async fn fetch_offsets(
+    pub async fn fetch_offsets(
         &self,
         api_version: i16,
         mut group: OffsetFetchRequestGroup,

@@ -20,7 +20,7 @@ use crate::service::{CallerScopedBrokerService, ForwardingPolicy};
 
 impl CallerScopedBrokerService {
     /// Returns the start offsets of a share group that this broker coordinates. They are not filtered by topic ACLs.
-    pub(crate) async fn share_offsets(&self, group: &str) -> Result<Vec<ShareOffset>, ErrorCode> {
+    pub async fn share_offsets(&self, group: &str) -> Result<Vec<ShareOffset>, ErrorCode> {
         let request = GroupRequest::DescribeShareOffsets(StrBytes::from_string(group.to_owned()).into());
         match self.call_group_coordinator(0, request).await {
             GroupReply::DescribeShareOffsets(offsets) => offsets,
@@ -29,7 +29,7 @@ impl CallerScopedBrokerService {
     }
 
     /// Returns the end offset of each partition, or `None` if its leader did not respond.
-    pub(crate) async fn share_end_offsets(&self, offsets: &[ShareOffset]) -> Vec<Option<i64>> {
+    pub async fn share_end_offsets(&self, offsets: &[ShareOffset]) -> Vec<Option<i64>> {
         let queries = offsets.iter().map(|offset| OffsetQuery {
             topic: offset.topic.to_string(),
             partition: offset.partition.partition.get(),
@@ -43,7 +43,7 @@ impl CallerScopedBrokerService {
     }
 
     /// Sets start offsets in the topics that the caller may read.
-    pub(crate) async fn alter_share_offsets(
+    pub async fn alter_share_offsets(
         &self,
         mut request: AlterShareGroupOffsetsRequest,
     ) -> AlterShareGroupOffsetsResponse {
@@ -80,7 +80,7 @@ impl CallerScopedBrokerService {
     }
 
     /// Deletes the start offsets in the topics that the caller may read.
-    pub(crate) async fn delete_share_offsets(
+    pub async fn delete_share_offsets(
         &self,
         mut request: DeleteShareGroupOffsetsRequest,
     ) -> DeleteShareGroupOffsetsResponse {

@@ -25,7 +25,7 @@ const REPORTED_ERRORS: usize = 3;
 impl CallerScopedBrokerService {
     /// Handles a StreamsGroupHeartbeat request. If internal topics are missing, it creates them, and adds any failure to
     /// the response's status.
-    pub(crate) async fn streams_heartbeat(
+    pub async fn streams_heartbeat(
         &self,
         api_version: i16,
         body: StreamsGroupHeartbeatRequest,

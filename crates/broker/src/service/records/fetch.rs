@@ -36,7 +36,7 @@ pub struct FetchOptions<'a> {
 impl CallerScopedBrokerService {
     /// Reads each partition, and waits if too little data is available. Returns one result per partition, in request
     /// order. The total size is capped at what the caller's quota allows in one response.
-    pub(crate) async fn fetch(
+    pub async fn fetch(
         &self,
         topics: &[FetchTopic],
         options: FetchOptions<'_>,
@@ -51,13 +51,13 @@ impl CallerScopedBrokerService {
     }
 
     /// Opens, continues or closes one of the caller's fetch sessions.
-    pub(crate) fn begin_fetch(&self, request: FetchSessionRequest<'_>) -> Result<FetchSessionUse, ErrorCode> {
+    pub fn begin_fetch(&self, request: FetchSessionRequest<'_>) -> Result<FetchSessionUse, ErrorCode> {
         let sessions = &self.broker(AuthorizationGrant::FREE).fetch_sessions;
         sessions.begin(request, &self.caller().connection.identity, Instant::now())
     }
 
     /// Like [`Self::fetch`] for the partitions of a session. Returns only those that have something to report.
-    pub(crate) async fn fetch_in_session(
+    pub async fn fetch_in_session(
         &self,
         mut session: FetchSessionLease,
         options: FetchOptions<'_>,

@@ -35,10 +35,10 @@ pub enum OffsetSpec {
 /// The result of an offset lookup.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FoundOffset {
-    pub(crate) offset: Offset,
+    pub offset: Offset,
     /// The record's timestamp, for lookups by time.
-    pub(crate) timestamp: Option<i64>,
-    pub(crate) epoch: Option<LeaderEpoch>,
+    pub timestamp: Option<i64>,
+    pub epoch: Option<LeaderEpoch>,
 }
 
 impl From<TimestampedOffset> for FoundOffset {
@@ -55,7 +55,7 @@ impl CallerScopedBrokerService {
     /// Looks up an offset. Returns `None` if no record matches. `current` is the leader epoch that the caller believes
     /// is current. A search of a tiered partition by timestamp ends `timeout` after `began`, or else after
     /// `remote.list.offsets.request.timeout.ms`.
-    pub(crate) async fn find_offset(
+    pub async fn find_offset(
         &self,
         topic: &TopicRef,
         partition: PartitionIndex,

@@ -14,7 +14,7 @@ impl CallerScopedBrokerService {
     /// Deletes the records before `up_to`, or all committed records, and returns the new log start offset. Waits until
     /// every live replica has deleted them, so that a failover cannot bring them back. After REQUEST_TIMED_OUT the
     /// deletion still takes effect.
-    pub(crate) async fn delete_records(
+    pub async fn delete_records(
         &self,
         topic: &TopicRef,
         partition: PartitionIndex,
@@ -72,7 +72,7 @@ impl CallerScopedBrokerService {
 
     /// The end offset of `epoch` in the leader's log. `current` is the leader epoch that the caller believes is
     /// current.
-    pub(crate) async fn end_of_epoch(
+    pub async fn end_of_epoch(
         &self,
         topic: &TopicRef,
         partition: PartitionIndex,

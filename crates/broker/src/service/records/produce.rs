@@ -77,7 +77,7 @@ struct PendingTransactionalBatch {
 
 impl CallerScopedBrokerService {
     /// Validates the records and queues the append. Appends happen in the order in which these calls complete.
-    pub(crate) async fn produce(
+    pub async fn produce(
         &self,
         produced: PartitionRecordsToProduce<'_>,
         options: ProduceOptions,
@@ -98,7 +98,7 @@ impl CallerScopedBrokerService {
     }
 
     /// Like [`CallerScopedBrokerService::produce`], for all batches of a transactional request. Returns one result per batch, in order.
-    pub(crate) async fn produce_in_transaction(
+    pub async fn produce_in_transaction(
         &self,
         transaction: ProducerTransaction,
         produced: Vec<PartitionRecordsToProduce<'_>>,

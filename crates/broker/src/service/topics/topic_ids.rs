@@ -18,7 +18,7 @@ pub type TopicNames = HashMap<TopicId, TopicName>;
 
 impl CallerScopedBrokerService {
     /// Resolves the topic ids of an offset commit, if the caller may commit for the group.
-    pub(crate) async fn topic_names_for_commit(
+    pub async fn topic_names_for_commit(
         &self,
         transactional_id: Option<&str>,
         group: &str,
@@ -37,7 +37,7 @@ impl CallerScopedBrokerService {
 
     /// Resolves topic ids. Fails with the retriable COORDINATOR_LOAD_IN_PROGRESS if one is unknown or being deleted, and
     /// the controller cannot confirm that.
-    pub(crate) async fn topic_names(&self, ids: &[TopicId]) -> Result<TopicNames, ErrorCode> {
+    pub async fn topic_names(&self, ids: &[TopicId]) -> Result<TopicNames, ErrorCode> {
         let images = &self.broker(AuthorizationGrant::FREE).images;
         let (applied, received) = (images.current(), images.received());
         let exists = |id| applied.topics.contains_key(id) && received.topics.contains_key(id);
@@ -48,7 +48,7 @@ impl CallerScopedBrokerService {
     }
 
     /// The id of each of these topics, which the caller must already be authorized to describe; `None` for a deleted one.
-    pub(crate) async fn topic_ids(&self, names: &[&str]) -> Result<Vec<Option<TopicId>>, ErrorCode> {
+    pub async fn topic_ids(&self, names: &[&str]) -> Result<Vec<Option<TopicId>>, ErrorCode> {
         let mut image = self.broker(AuthorizationGrant::FREE).images.current();
         if names.iter().any(|name| image.topic(name).is_none()) {
             image = self.caught_up_image().await?;

@@ -8,6 +8,14 @@ use protocol::{ErrorCode, TopicName};
 pub use crate::partitions::fetch_request::TopicRef;
 
 impl TopicRef {
+    /// The topic id for the response. Zero if the client used a name.
+    pub fn wire_id(&self) -> uuid::Uuid {
+        match self {
+            Self::Name(_) => uuid::Uuid::nil(),
+            Self::Id(id) => id.0,
+        }
+    }
+
     /// Looks up the topic without authorization. An unknown topic gives the same error as in Kafka.
     pub(in crate::service) fn look_up<'a>(
         &self,

@@ -72,7 +72,7 @@ impl CallerScopedBrokerService {
     }
 
     /// The restorable topics that the caller may describe or delete.
-    pub(crate) fn deleted_topics(&self) -> ListDeletedTopicsResponse {
+    pub fn deleted_topics(&self) -> ListDeletedTopicsResponse {
         let (image, view) = (self.image(), self.view());
         let sees_all = view.may_with_cluster(Operation::Delete);
         let visible = image.undelete.topics.values().filter(|deleted| {
@@ -97,7 +97,7 @@ impl CallerScopedBrokerService {
 
     /// Restores a topic, and returns the partitions that may lack records. It needs Delete as well as Create, because
     /// many producers may create topics, and they must not undo a deliberate deletion.
-    pub(crate) async fn undelete_topic(
+    pub async fn undelete_topic(
         &self,
         id: TopicId,
         request: &UndeleteTopicRequest,
@@ -142,7 +142,7 @@ impl CallerScopedBrokerService {
     }
 
     /// Makes a topic's deletion permanent. It succeeds if the topic is purged already.
-    pub(crate) async fn purge_deleted_topic(&self, id: TopicId) -> Result<(), ControllerError> {
+    pub async fn purge_deleted_topic(&self, id: TopicId) -> Result<(), ControllerError> {
         let image = self.committed_image().await?;
         if image.is_topic_deleted(id) {
             return Ok(());
@@ -174,7 +174,7 @@ impl CallerScopedBrokerService {
     }
 
     /// Opens this broker's replicas of a deleted topic, and reports what they contain.
-    pub(crate) async fn check_deleted_replicas(
+    pub async fn check_deleted_replicas(
         &self,
         id: TopicId,
     ) -> Result<CheckDeletedReplicasResponse, ControllerError> {

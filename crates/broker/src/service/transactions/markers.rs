@@ -22,13 +22,13 @@ pub struct WriteTxnMarkersRequestEntry {
 
 impl CallerScopedBrokerService {
     /// The timestamp for new markers.
-    pub(crate) fn timestamp(&self) -> i64 {
+    pub fn timestamp(&self) -> i64 {
         self.broker(AuthorizationGrant::FREE).clock.stamp_ms()
     }
 
     /// Writes markers to partitions that this broker leads, waiting until `deadline`. Returns one result per marker, in
     /// order.
-    pub(crate) async fn write_markers(
+    pub async fn write_markers(
         &self,
         markers: Vec<WriteTxnMarkersRequestEntry>,
         deadline: Instant,

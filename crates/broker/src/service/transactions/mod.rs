@@ -21,7 +21,7 @@ use crate::relay::{AddOrVerifyPartitions, add_or_verify_locally};
 
 impl CallerScopedBrokerService {
     /// Allocates a new producer id. The caller needs Write on some topic, or `IdempotentWrite` on the cluster.
-    pub(crate) async fn fresh_producer_id(&self) -> Result<ProducerId, ErrorCode> {
+    pub async fn fresh_producer_id(&self) -> Result<ProducerId, ErrorCode> {
         let grant = if self.may_with_some_topic(Operation::Write) {
             AuthorizationGrant::FREE
         } else {
@@ -36,7 +36,7 @@ impl CallerScopedBrokerService {
 
     /// Returns the producer id and epoch for a transactional id. `current` is the client's previous id and epoch
     /// (KIP-360). Without it, the client fences the previous producer.
-    pub(crate) async fn initialize_producer(
+    pub async fn initialize_producer(
         &self,
         transactional_id: TransactionalId,
         timeout_ms: i32,
@@ -54,7 +54,7 @@ impl CallerScopedBrokerService {
     }
 
     /// Adds partitions to a producer's transaction. The partitions must exist.
-    pub(crate) async fn add_to_transaction(
+    pub async fn add_to_transaction(
         &self,
         transactional_id: TransactionalId,
         producer: ProducerIdAndEpoch,
@@ -72,7 +72,7 @@ impl CallerScopedBrokerService {
     }
 
     /// Adds or verifies a transaction's partitions on behalf of their leader. Returns those that are not in it.
-    pub(crate) async fn add_or_verify_partitions(
+    pub async fn add_or_verify_partitions(
         &self,
         grant: AuthorizationGrant,
         requested: AddOrVerifyPartitions,
@@ -82,7 +82,7 @@ impl CallerScopedBrokerService {
     }
 
     /// Adds a group's `__consumer_offsets` partition to a transaction, so that the producer can commit offsets for it.
-    pub(crate) async fn add_group_to_transaction(
+    pub async fn add_group_to_transaction(
         &self,
         transactional_id: TransactionalId,
         producer: ProducerIdAndEpoch,
@@ -106,7 +106,7 @@ impl CallerScopedBrokerService {
     }
 
     /// Commits or aborts a transaction. Returns the producer id and epoch that the client must use next.
-    pub(crate) async fn end_transaction(
+    pub async fn end_transaction(
         &self,
         transactional_id: TransactionalId,
         producer: ProducerIdAndEpoch,

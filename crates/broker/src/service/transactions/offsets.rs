@@ -25,7 +25,7 @@ use crate::service::{CallerScopedBrokerService, mismatch};
 impl CallerScopedBrokerService {
     /// Commits offsets that take effect when the producer's transaction commits. The response lists every topic and
     /// partition in request order.
-    pub(crate) async fn commit_offsets_in_transaction(
+    pub async fn commit_offsets_in_transaction(
         &self,
         api_version: i16,
         version: TransactionVersion,

@@ -10,7 +10,7 @@ use crate::service::access::AuthorizationGrant;
 
 impl CallerScopedBrokerService {
     /// Describes a transactional id, if this broker coordinates it.
-    pub(crate) async fn describe_transaction(
+    pub async fn describe_transaction(
         &self,
         transactional_id: &str,
     ) -> Result<TransactionView, ErrorCode> {
@@ -27,7 +27,7 @@ impl CallerScopedBrokerService {
     }
 
     /// Lists the transactional ids that this broker coordinates and that match the filter.
-    pub(crate) async fn list_transactions(
+    pub async fn list_transactions(
         &self,
         filter: ListFilter,
     ) -> Result<Vec<ListedTransaction>, ErrorCode> {
@@ -45,7 +45,7 @@ impl CallerScopedBrokerService {
     }
 
     /// A partition's producer state, if this broker leads it.
-    pub(crate) fn producers(
+    pub fn producers(
         &self,
         topic: &str,
         partition: PartitionIndex,
