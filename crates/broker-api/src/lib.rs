@@ -2,6 +2,11 @@
 //!
 //! Each API decodes a request, calls [`broker::service`] and encodes the response. `broker_kafka` does so for Kafka's protocol.
 
+#![allow(
+    missing_docs,
+    reason = "many items are public only for the other crates of the broker"
+)]
+
 pub mod admin;
 pub mod auth;
 pub mod console;

@@ -68,7 +68,7 @@ pub struct SchemaRegistryApi {
 }
 
 impl SchemaRegistryApi {
-    pub(crate) fn new(
+    pub fn new(
         broker: Arc<BrokerContext>,
         listener: &str,
         rights: ConsoleRights,
@@ -84,7 +84,7 @@ impl SchemaRegistryApi {
     }
 
     /// Adds the registry's routes to the console's. Both use `/`, where a request for JSON is the registry's.
-    pub(crate) fn beside(self, console: Router) -> Router {
+    pub fn beside(self, console: Router) -> Router {
         let console = if console.has_routes() {
             console
         } else {

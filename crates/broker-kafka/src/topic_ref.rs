@@ -21,4 +21,3 @@ pub(crate) fn name_of(names: &TopicNames, id: Uuid) -> Option<WireTopicName> {
     let name = names.get(&TopicId(id))?;
     Some(WireTopicName(name.to_string().into()))
 }
-

@@ -44,7 +44,7 @@ pub struct BrokerContext {
     /// The partition leaders to which this broker's replication streams recently broke.
     pub lost_leaders: DisconnectedLeaders,
     /// Validates and appends produced batches.
-    pub(crate) appender: ProduceAppender,
+    pub appender: ProduceAppender,
     /// The client for the active controller.
     pub controller: ControllerClient,
     /// Ids for idempotent producers.
@@ -54,37 +54,37 @@ pub struct BrokerContext {
     /// The transaction coordinator, which also locates transactional ids on other brokers.
     pub transactions: TransactionCoordinator,
     /// This broker's copy of the schema registry.
-    pub(crate) schemas: Arc<SchemaCache>,
+    pub schemas: Arc<SchemaCache>,
     /// Changes the schema registry while this broker leads `_schemas`.
-    pub(crate) schema_writer: Arc<SchemaWriter>,
+    pub schema_writer: Arc<SchemaWriter>,
     /// The mirror links.
     pub mirrors: Arc<MirrorManager>,
     /// Tiered storage.
-    pub(crate) tiering: Arc<tiering::TieredStorage>,
+    pub tiering: Arc<tiering::TieredStorage>,
     /// Connections to the inter-broker listeners of other brokers.
-    pub(crate) peers: PeerConnections,
+    pub peers: PeerConnections,
     /// Shuts down this broker or another one on request.
-    pub(crate) shutdown: BrokerShutdownRequester,
+    pub shutdown: BrokerShutdownRequester,
     /// The broker epoch of the current registration with the controller. `None` before the first registration.
     pub broker_epoch: watch::Receiver<Option<BrokerEpoch>>,
     /// Client quotas.
     pub quotas: ClientQuotas,
     /// The metrics that clients push to this broker.
-    pub(crate) telemetry: ClientTelemetry,
+    pub telemetry: ClientTelemetry,
     /// The memory budget for client requests and responses.
     pub memory: ClientMemoryPool,
     /// Consumers' incremental fetch sessions.
-    pub(crate) fetch_sessions: FetchSessionCache,
+    pub fetch_sessions: FetchSessionCache,
     /// Share sessions, and share groups' windows in the partitions that this broker leads.
     pub share: SharePartitionManager,
     /// Cached topic statistics and cluster health.
-    pub(crate) figures: BrokerStatsCache,
+    pub figures: BrokerStatsCache,
     /// The data that this broker collects about itself for `ottla doctor`.
-    pub(crate) diagnostics: BrokerDiagnostics,
+    pub diagnostics: BrokerDiagnostics,
     /// The lag history of the groups that this broker coordinates.
-    pub(crate) lag_history: LagHistory,
+    pub lag_history: LagHistory,
     /// This broker's share of the cluster's throughput and lag over the last hour.
-    pub(crate) activity: ActivityHistory,
+    pub activity: ActivityHistory,
     /// The local wall clock, checked against the time that a majority of the cluster's nodes report.
     pub clock: ClusterClock,
     /// When the broker started.

@@ -18,6 +18,11 @@
 //! 8. `control_plane`
 //! 9. `config`, `metric_names`
 
+#![allow(
+    missing_docs,
+    reason = "many items are public only for the other crates of the broker"
+)]
+
 pub mod clients;
 pub mod config;
 pub mod context;

@@ -35,7 +35,7 @@ pub struct SchemaCache {
 }
 
 impl SchemaCache {
-    pub(crate) fn new() -> Self {
+    pub fn new() -> Self {
         Self {
             latest: watch::Sender::default(),
             refresh_requested: Notify::new(),

@@ -9,8 +9,7 @@ use protocol::grpc::v1::{
 use security::acl::Operation;
 use tonic::Status;
 
-use super::{denied, status};
-use broker::mirroring::MirrorOperationError;
+use super::denied;
 use broker::service::CallerScopedBrokerService;
 
 pub(super) async fn create(

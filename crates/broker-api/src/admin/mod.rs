@@ -77,7 +77,6 @@ use broker::relay::kafka_error;
 use broker::service::grpc_status::{denied, status};
 use broker::service::{
     CallerScopedBrokerService, DescribeConfigsError, ForwardingPolicy, MetadataFreshnessCheckMethod,
-    NoMetadataYet, RestoreOperationError,
 };
 
 /// The timeout for an admin operation that changes metadata, if the caller gives none.

@@ -16,7 +16,7 @@ static REPLAY_CACHE: LazyLock<Mutex<ReplayCache>> = LazyLock::new(Mutex::default
 
 /// Why a keytab file cannot be used.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum KeytabFileError {
+pub enum KeytabFileError {
     #[error(transparent)]
     Io(#[from] io::Error),
     #[error("the file is larger than 1 MiB")]

@@ -14,4 +14,4 @@ mod web;
 
 pub use stale::{StaleMetadataError, StaleMetadataGuard};
 pub use verifier::CredentialVerifier;
-pub(crate) use web::{authenticated, protect_during_startup};
+pub use web::{authenticated, protect_during_startup};

@@ -27,7 +27,7 @@ const MAX_BYTES: usize = 1 << 20;
 /// ones.
 #[derive(Debug, thiserror::Error)]
 #[error("sasl.oauthbearer.jwks.endpoint.url={url}: {why}")]
-pub(crate) struct JwksUnavailable {
+pub struct JwksUnavailable {
     url: String,
     why: JwksLoadError,
 }

@@ -93,7 +93,7 @@ impl StaleMetadataGuard {
     }
 
     /// Checks every request to `router`, and ends its streams when the metadata becomes stale.
-    pub(crate) fn protect(self, router: Router) -> Router {
+    pub fn protect(self, router: Router) -> Router {
         if self.authorizer.is_none() && !self.uses_cluster_users {
             return router;
         }

@@ -28,7 +28,7 @@ const NONCE: usize = 24;
 
 /// Why a listener cannot verify logins.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum VerifierSetupError {
+pub enum VerifierSetupError {
     #[error(transparent)]
     Jwks(#[from] JwksUnavailable),
     #[error("cannot use the keytab {}: {}", .0.display(), .1)]
@@ -52,7 +52,7 @@ pub struct CredentialVerifier {
 impl CredentialVerifier {
     /// Creates the verifier. Fails if OAUTHBEARER is configured with an invalid key URL or an unusable key file, or if
     /// the Kerberos keytab is unusable.
-    pub(crate) fn new(
+    pub fn new(
         settings: SaslSettings,
         images: MetadataImageStore,
         delegation_token_key: Option<DelegationTokenKey>,
@@ -112,10 +112,7 @@ impl CredentialVerifier {
     }
 
     /// The delegation token with this id and its remaining lifetime, or the reason why it is not valid now.
-    pub fn valid_delegation_token(
-        &self,
-        id: &str,
-    ) -> Result<(Arc<DelegationToken>, Duration), &'static str> {
+    pub fn valid_delegation_token(&self, id: &str) -> Result<(Arc<DelegationToken>, Duration), &'static str> {
         let image = self.images.current();
         let token = image
             .delegation_tokens

@@ -35,7 +35,7 @@ const UNAUTHENTICATED_PATHS: [&str; 3] = ["/livez", "/readyz", "/grpc.health.v1.
 const MAX_CACHED_PASSWORDS: usize = 10_000;
 
 /// Requires authentication for `router`. Handlers find the caller's [`Principal`] in the request's extensions.
-pub(crate) fn authenticated(router: Router, verifier: Arc<CredentialVerifier>) -> Router {
+pub fn authenticated(router: Router, verifier: Arc<CredentialVerifier>) -> Router {
     let authenticator = Arc::new(HttpAuthenticator {
         passwords: PasswordCache::new(),
         exchanges: Mutex::new(ScramExchanges::new()),
@@ -47,7 +47,7 @@ pub(crate) fn authenticated(router: Router, verifier: Arc<CredentialVerifier>) -
 
 /// Rejects the requests that a client port cannot serve while the broker is opening its logs: all gRPC calls, and with
 /// `requires_login` also the pages that need one. The status is UNAVAILABLE, so that clients try another broker.
-pub(crate) fn protect_during_startup(router: Router, requires_login: bool) -> Router {
+pub fn protect_during_startup(router: Router, requires_login: bool) -> Router {
     router.layer(from_fn(move |request: Request, next: Next| async move {
         if !interrupt::is_grpc(request.headers()) && (!requires_login || is_open(&request)) {
             return next.run(request).await;

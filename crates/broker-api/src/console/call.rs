@@ -48,7 +48,7 @@ pub struct JsonApiState {
 }
 
 impl JsonApiState {
-    pub(crate) fn new() -> Self {
+    pub fn new() -> Self {
         Self {
             reading: Arc::new(Semaphore::new(MAX_CONCURRENT_BODY_READS)),
             transcoder: JsonTranscoder::new(),

@@ -30,17 +30,17 @@ pub use session::{ConsoleBrokerInfo, ConsoleLoginMethod};
 #[derive(Clone, Debug)]
 pub struct Console {
     /// The same services that gRPC clients call.
-    pub(crate) grpc: Routes,
-    pub(crate) rights: ConsoleRights,
+    pub grpc: Routes,
+    pub rights: ConsoleRights,
     /// The host names that browsers may use for this broker.
-    pub(crate) names: AllowedHostNames,
-    pub(crate) about: ConsoleBrokerInfo,
-    pub(crate) calls: JsonApiState,
+    pub names: AllowedHostNames,
+    pub about: ConsoleBrokerInfo,
+    pub calls: JsonApiState,
 }
 
 impl Console {
     /// The HTTP routes for the console's pages and JSON API. Empty if the console is disabled.
-    pub(crate) fn router(self) -> Router {
+    pub fn router(self) -> Router {
         if self.rights.is_disabled() {
             return Router::new();
         }

@@ -19,8 +19,8 @@ pub enum AuthorizationMode {
 /// enforced.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ConsoleRights {
-    pub(crate) access: ConsoleAccess,
-    pub(crate) validated: AuthorizationMode,
+    pub access: ConsoleAccess,
+    pub validated: AuthorizationMode,
 }
 
 /// The access level, read-only or full, that the console grants one client.

@@ -40,8 +40,8 @@ impl ConsoleLoginMethod {
 /// The details about this broker that `GET /api/session` reports to the console.
 #[derive(Clone, Debug)]
 pub struct ConsoleBrokerInfo {
-    pub(crate) identity: Arc<NodeIdentity>,
-    pub(crate) login: ConsoleLoginMethod,
+    pub identity: Arc<NodeIdentity>,
+    pub login: ConsoleLoginMethod,
 }
 
 #[derive(Serialize)]

@@ -85,11 +85,7 @@ pub struct RecordsService {
 }
 
 impl RecordsService {
-    pub(crate) fn new(
-        broker: Arc<BrokerContext>,
-        open: watch::Receiver<bool>,
-        stop: CancellationToken,
-    ) -> Self {
+    pub fn new(broker: Arc<BrokerContext>, open: watch::Receiver<bool>, stop: CancellationToken) -> Self {
         Self {
             producers: IdempotentProducerPool::new(broker.producer_ids.clone()),
             broker,
@@ -104,7 +100,7 @@ impl RecordsService {
     }
 
     /// A clone of the service for the named listener.
-    pub(crate) fn on(&self, listener: &str) -> Self {
+    pub fn on(&self, listener: &str) -> Self {
         Self {
             listener: Arc::from(listener),
             ..self.clone()

@@ -19,11 +19,11 @@ pub const INTERNAL_PORT: &str = "the internal port";
 #[derive(Clone, Debug)]
 pub struct Caller {
     /// State shared by all requests on the connection.
-    pub(crate) connection: Arc<ClientConnection>,
+    pub connection: Arc<ClientConnection>,
     /// The unauthenticated client id, or empty if the client sent none.
-    pub(crate) client_id: StrBytes,
+    pub client_id: StrBytes,
     /// How the caller's topic and partition changes are handled while it exceeds its controller mutation quota.
-    pub(crate) quota_policy: QuotaViolationPolicy,
+    pub quota_policy: QuotaViolationPolicy,
 }
 
 /// How to handle mutations from a client that exceeds its controller mutation quota (KIP-599).
@@ -40,20 +40,20 @@ pub enum QuotaViolationPolicy {
 #[derive(Clone, Debug)]
 pub struct ClientConnection {
     /// The listener's name. Responses advertise this listener's addresses.
-    pub(crate) listener: Arc<str>,
+    pub listener: Arc<str>,
     /// The client's address.
-    pub(crate) address: SocketAddr,
+    pub address: SocketAddr,
     /// The authenticated identity.
     pub identity: CallerIdentity,
     /// Whether the client logged in with a delegation token.
     pub is_token_login: bool,
     /// The client's software, once ApiVersions has named it.
-    pub(crate) software: Arc<OnceLock<ClientSoftware>>,
+    pub software: Arc<OnceLock<ClientSoftware>>,
 }
 
 /// The name and version of a client library (KIP-511).
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct ClientSoftware {
+pub struct ClientSoftware {
     pub(crate) name: String,
     pub(crate) version: String,
 }

@@ -20,19 +20,19 @@ pub struct ClientQuotas {
 /// The resources that one request consumed, for quota accounting.
 #[derive(Clone, Copy, Debug)]
 pub struct RequestQuotaUsage {
-    pub(crate) api: ApiKey,
-    pub(crate) request_bytes: usize,
+    pub api: ApiKey,
+    pub request_bytes: usize,
     /// The response size, or `None` if there is no response (acks=0).
-    pub(crate) response_bytes: Option<usize>,
+    pub response_bytes: Option<usize>,
     /// The thread time spent on the request.
-    pub(crate) busy: Duration,
+    pub busy: Duration,
     /// The throttle time that the caller already owed to its controller mutation quota when the request arrived. See
     /// [`ClientQuotas::mutation_throttle_time`].
-    pub(crate) mutation_throttle_time: Duration,
+    pub mutation_throttle_time: Duration,
 }
 
 impl ClientQuotas {
-    pub(crate) fn new(images: MetadataImageStore) -> Self {
+    pub fn new(images: MetadataImageStore) -> Self {
         Self {
             images,
             usage: Mutex::default(),

@@ -11,7 +11,7 @@ pub(crate) fn falls_back_to_localhost(endpoint: &Endpoint, without_host: &[Strin
 }
 
 /// Logs the advertised host of each listener for which the configuration names none.
-pub(crate) fn log_defaults(config: &BrokerConfig) {
+pub fn log_defaults(config: &BrokerConfig) {
     for endpoint in &config.advertised {
         let Endpoint {
             listener, host, port, ..

@@ -25,10 +25,7 @@ pub struct MetadataImageExportService {
 }
 
 impl MetadataImageExportService {
-    pub(crate) fn server(
-        identity: Arc<NodeIdentity>,
-        store: Arc<MetadataStore>,
-    ) -> AppliedMetadataServer<Self> {
+    pub fn server(identity: Arc<NodeIdentity>, store: Arc<MetadataStore>) -> AppliedMetadataServer<Self> {
         AppliedMetadataServer::new(Self { identity, store })
     }
 

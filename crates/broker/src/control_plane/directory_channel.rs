@@ -25,7 +25,7 @@ pub struct AssignReplicasToDirsSender {
 
 impl AssignReplicasToDirsSender {
     /// Creates the channel for this broker's replicas.
-    pub(crate) fn new(
+    pub fn new(
         broker_id: BrokerId,
         broker_epoch: watch::Receiver<Option<BrokerEpoch>>,
         controller: ControllerClient,

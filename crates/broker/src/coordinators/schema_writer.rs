@@ -69,7 +69,7 @@ fn writable_topic(image: &ClusterImage) -> Result<&Arc<Topic>, RegistryError> {
 
 impl SchemaWriter {
     /// Creates the writer. `_schemas` gets the replication factor of the groups' offsets topic.
-    pub(crate) fn new(cache: Arc<SchemaCache>, parts: &GroupCoordinatorDependencies) -> Self {
+    pub fn new(cache: Arc<SchemaCache>, parts: &GroupCoordinatorDependencies) -> Self {
         let configs = [
             ("cleanup.policy", "compact"),
             ("unclean.leader.election.enable", "false"),

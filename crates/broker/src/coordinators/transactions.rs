@@ -61,7 +61,7 @@ pub struct TransactionCoordinator {
 impl TransactionCoordinator {
     /// Starts the transaction coordinator, which runs until `stop` is cancelled. The caller must write the transaction
     /// markers that the returned queue requests, or transactions never complete.
-    pub(crate) fn start(
+    pub fn start(
         parts: TransactionCoordinatorDependencies,
         stop: CancellationToken,
     ) -> (Self, WriteTxnMarkersCommandQueue) {

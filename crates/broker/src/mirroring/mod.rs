@@ -46,14 +46,14 @@ const RECORDS_PER_REQUEST: usize = 10_000;
 /// The components that mirror links use.
 #[derive(Debug)]
 pub struct MirrorDependencies {
-    pub(crate) node_id: BrokerId,
-    pub(crate) images: MetadataImageStore,
-    pub(crate) replicas: Arc<ReplicaManager>,
-    pub(crate) controller: ControllerClient,
-    pub(crate) peers: PeerConnections,
-    pub(crate) groups: GroupCoordinator,
-    pub(crate) transactions: TransactionCoordinator,
-    pub(crate) node_defaults: metadata::configs::NodeDefaults,
+    pub node_id: BrokerId,
+    pub images: MetadataImageStore,
+    pub replicas: Arc<ReplicaManager>,
+    pub controller: ControllerClient,
+    pub peers: PeerConnections,
+    pub groups: GroupCoordinator,
+    pub transactions: TransactionCoordinator,
+    pub node_defaults: metadata::configs::NodeDefaults,
 }
 
 /// This broker's part in all mirror links.
@@ -86,7 +86,7 @@ type OperationResult<T> = Result<T, MirrorOperationError>;
 
 impl MirrorManager {
     /// Starts running the links in the metadata, until `stop` is cancelled.
-    pub(crate) fn start(broker: MirrorDependencies, stop: CancellationToken) -> Arc<Self> {
+    pub fn start(broker: MirrorDependencies, stop: CancellationToken) -> Arc<Self> {
         let manager = Arc::new(Self {
             broker,
             links: Mutex::default(),

@@ -45,7 +45,7 @@ pub(crate) fn add_sample(sum: &mut ActivitySample, more: &ActivitySample) {
 
 impl ActivityHistory {
     /// Takes a sample at the end of each interval, forever.
-    pub(crate) async fn sample(&self, replicas: &ReplicaManager, lags: &LagHistory, clock: &ClusterClock) {
+    pub async fn sample(&self, replicas: &ReplicaManager, lags: &LagHistory, clock: &ClusterClock) {
         let (mut before, mut since) = (HashMap::<TopicPartition, TrafficCounts>::new(), Instant::now());
         loop {
             // The extra second skips a boundary that a timer has woken just short of.

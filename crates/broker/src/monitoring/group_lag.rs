@@ -41,17 +41,18 @@ type TopicNameAndPartition = (Arc<str>, i32);
 type CommittedPosition = (TopicNameAndPartition, Option<i64>);
 
 /// The broker components that a lag measurement uses.
+#[expect(missing_debug_implementations, reason = "it holds a closure")]
 pub struct LagMeasurementDependencies<'a, F> {
-    pub(crate) groups: &'a GroupCoordinator,
-    pub(crate) clock: &'a ClusterClock,
-    pub(crate) history: &'a LagHistory,
+    pub groups: &'a GroupCoordinator,
+    pub clock: &'a ClusterClock,
+    pub history: &'a LagHistory,
     /// Looks up offsets at the partitions' leaders, and returns one result per query.
-    pub(crate) find_offsets: F,
+    pub find_offsets: F,
 }
 
 /// Periodically measures consumer lag until `stop` is cancelled, and publishes each result to the metric series
 /// `shown`.
-pub(crate) async fn measure<F, R>(
+pub async fn measure<F, R>(
     sources: LagMeasurementDependencies<'_, F>,
     shown: RemovableMetricSeries,
     stop: CancellationToken,

@@ -17,11 +17,7 @@ use server::http::{RemovableMetricSeries, label_value};
 const INTERVAL: Duration = Duration::from_secs(5);
 
 /// Refreshes `shown` with the current stray replicas until `stop` is cancelled.
-pub(crate) async fn show(
-    replicas: Arc<ReplicaManager>,
-    shown: RemovableMetricSeries,
-    stop: CancellationToken,
-) {
+pub async fn show(replicas: Arc<ReplicaManager>, shown: RemovableMetricSeries, stop: CancellationToken) {
     let mut clock = tokio::time::interval(INTERVAL);
     loop {
         tokio::select! {

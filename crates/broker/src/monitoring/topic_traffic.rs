@@ -25,7 +25,7 @@ pub struct TopicTraffic {
 }
 
 impl TopicTraffic {
-    pub(crate) fn new(replicas: Arc<ReplicaManager>) -> Self {
+    pub fn new(replicas: Arc<ReplicaManager>) -> Self {
         Self {
             replicas,
             totals: Mutex::default(),

@@ -136,7 +136,7 @@ pub struct ProduceAppender {
 }
 
 impl ProduceAppender {
-    pub(crate) fn new(
+    pub fn new(
         config: Arc<BrokerConfig>,
         replicas: Arc<ReplicaManager>,
         clock: ClusterClock,

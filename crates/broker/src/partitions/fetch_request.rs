@@ -14,18 +14,18 @@ pub enum TopicRef {
 /// The partitions to fetch from one topic.
 #[derive(Debug)]
 pub struct FetchTopic {
-    pub(crate) topic: TopicRef,
-    pub(crate) partitions: Vec<FetchPartition>,
+    pub topic: TopicRef,
+    pub partitions: Vec<FetchPartition>,
 }
 
 /// The fetch parameters for one partition.
 #[derive(Clone, Copy, Debug)]
 pub struct FetchPartition {
     pub partition: PartitionIndex,
-    pub(crate) from: Offset,
-    pub(crate) max_bytes: usize,
+    pub from: Offset,
+    pub max_bytes: usize,
     /// The leader epoch that the client believes is current (KIP-320).
-    pub(crate) current_leader_epoch: Option<LeaderEpoch>,
+    pub current_leader_epoch: Option<LeaderEpoch>,
     /// The epoch of the last record that the client has.
-    pub(crate) last_fetched_epoch: Option<LeaderEpoch>,
+    pub last_fetched_epoch: Option<LeaderEpoch>,
 }

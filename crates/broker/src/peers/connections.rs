@@ -33,7 +33,7 @@ pub struct PeerConnections {
 }
 
 impl PeerConnections {
-    pub(crate) fn new(identity: Arc<NodeIdentity>, images: MetadataImageStore) -> Self {
+    pub fn new(identity: Arc<NodeIdentity>, images: MetadataImageStore) -> Self {
         Self {
             identity,
             images,

@@ -24,7 +24,7 @@ pub struct BrokerShutdownRequester {
 
 impl BrokerShutdownRequester {
     /// Creates the handle for broker `me`, which shuts down when `requested` is cancelled.
-    pub(crate) fn new(me: BrokerId, peers: PeerConnections, requested: CancellationToken) -> Self {
+    pub fn new(me: BrokerId, peers: PeerConnections, requested: CancellationToken) -> Self {
         Self { me, peers, requested }
     }
 

@@ -25,16 +25,16 @@ const METADATA_WAIT: Duration = Duration::from_millis(500);
 /// A request to verify or add the partitions that a producer writes to for the first time in a transaction.
 #[derive(Clone, Debug)]
 pub struct AddOrVerifyPartitions {
-    pub(crate) transactional_id: TransactionalId,
-    pub(crate) producer: ProducerIdAndEpoch,
+    pub transactional_id: TransactionalId,
+    pub producer: ProducerIdAndEpoch,
     /// The partitions to add or verify. A consumer group is represented by its partition of `__consumer_offsets`.
-    pub(crate) partitions: TransactionPartitions,
+    pub partitions: TransactionPartitions,
     /// The ids of the partitions' topics, as known to the requesting broker. Empty if that broker runs a release that
     /// does not send them.
-    pub(crate) topic_ids: BTreeSet<TopicId>,
+    pub topic_ids: BTreeSet<TopicId>,
     /// The transaction protocol version (KIP-890). Under V1 the producer has already added the partitions, so they are
     /// only verified. Under V2 this request adds them.
-    pub(crate) version: TransactionVersion,
+    pub version: TransactionVersion,
 }
 
 /// Asks the transaction's coordinator, local or remote, to add or verify partitions, and returns those that do not

@@ -27,19 +27,19 @@ const MAX_MEMBER_ID: usize = 36;
 /// The part that ShareFetch and ShareAcknowledge have in common.
 #[derive(Debug)]
 pub struct ShareRequest<'a> {
-    pub(crate) group: &'a str,
-    pub(crate) member: &'a str,
-    pub(crate) epoch: i32,
-    pub(crate) acknowledgements: AcknowledgementsByPartition,
+    pub group: &'a str,
+    pub member: &'a str,
+    pub epoch: i32,
+    pub acknowledgements: AcknowledgementsByPartition,
 }
 
 /// The rest of a ShareFetch.
 #[derive(Debug)]
 pub struct ShareFetchParams<'a> {
-    pub(crate) added: Vec<TopicPartition>,
-    pub(crate) forgotten: Vec<TopicPartition>,
-    pub(crate) limits: ShareFetchLimits,
-    pub(crate) connection: &'a ConnectionShareSessions,
+    pub added: Vec<TopicPartition>,
+    pub forgotten: Vec<TopicPartition>,
+    pub limits: ShareFetchLimits,
+    pub connection: &'a ConnectionShareSessions,
 }
 
 /// The result for one partition.
@@ -143,10 +143,7 @@ impl CallerScopedBrokerService {
     }
 
     /// Applies acknowledgements, and returns once the group's coordinator has committed them.
-    pub async fn share_acknowledge(
-        &self,
-        request: ShareRequest<'_>,
-    ) -> Result<ShareResponse, ShareError> {
+    pub async fn share_acknowledge(&self, request: ShareRequest<'_>) -> Result<ShareResponse, ShareError> {
         let grant = self.admit_share_request(&request)?;
         if request.epoch == INITIAL_EPOCH {
             return Err(ShareError::new(

@@ -50,11 +50,11 @@ impl ShareFetchTarget {
 /// The limits of a fetch.
 #[derive(Clone, Copy, Debug)]
 pub struct ShareFetchLimits {
-    pub(crate) budget: FetchBudget,
+    pub budget: FetchBudget,
     /// The fetch acquires nothing until this many bytes are available or `deadline` has passed, so its locks do not age
     /// while it waits.
-    pub(crate) min_bytes: u64,
-    pub(crate) deadline: Instant,
+    pub min_bytes: u64,
+    pub deadline: Instant,
 }
 
 /// A fetch's places in the queues of its partitions.

@@ -59,11 +59,7 @@ pub struct SharePartitionManager {
 }
 
 impl SharePartitionManager {
-    pub(crate) fn new(
-        config: Arc<BrokerConfig>,
-        images: MetadataImageStore,
-        stop: CancellationToken,
-    ) -> Self {
+    pub fn new(config: Arc<BrokerConfig>, images: MetadataImageStore, stop: CancellationToken) -> Self {
         Self {
             sessions: Arc::new(ShareSessions::new(config.groups.share.max_share_sessions)),
             config,

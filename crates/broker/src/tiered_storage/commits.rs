@@ -40,7 +40,7 @@ pub struct ControllerTierChannel {
 
 impl ControllerTierChannel {
     /// Starts the task that sends the changes, until `stop` is cancelled.
-    pub(crate) fn start(
+    pub fn start(
         replicas: Arc<ReplicaManager>,
         broker_epoch: watch::Receiver<Option<BrokerEpoch>>,
         controller: ControllerClient,

@@ -15,7 +15,7 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The broker's [`TieredEndSource`].
 #[derive(Debug)]
-pub struct LeaderTieredEnds(pub(crate) PeerConnections);
+pub struct LeaderTieredEnds(pub PeerConnections);
 
 impl TieredEndSource for LeaderTieredEnds {
     fn tiered_end(

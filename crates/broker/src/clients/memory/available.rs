@@ -12,7 +12,7 @@ const MAX_DEFAULT_BUDGET: u64 = 512 << 20;
 
 /// The default memory budget for client requests and responses, in bytes: a quarter of the available memory, but at
 /// most [`MAX_DEFAULT_BUDGET`].
-pub(crate) fn usual() -> usize {
+pub fn usual() -> usize {
     (usable() / 4).min(MAX_DEFAULT_BUDGET) as usize
 }
 

@@ -13,7 +13,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{interval, timeout};
 use tokio_util::sync::CancellationToken;
 
-pub(crate) use available::usual;
+pub use available::usual;
 
 use crate::metric_names;
 
@@ -49,7 +49,7 @@ pub struct MemoryReservation(Option<OwnedSemaphorePermit>);
 
 impl ClientMemoryPool {
     /// Creates a budget of `bytes` for all clients together.
-    pub(crate) fn new(bytes: usize) -> Self {
+    pub fn new(bytes: usize) -> Self {
         let pages = (bytes / PAGE).clamp(
             SMALLEST_RESPONSE / PAGE,
             Semaphore::MAX_PERMITS.min(u32::MAX as usize),
@@ -66,7 +66,7 @@ impl ClientMemoryPool {
     }
 
     /// Exports the reserved bytes as a metric until `stop`.
-    pub(crate) async fn measure(self, stop: CancellationToken) {
+    pub async fn measure(self, stop: CancellationToken) {
         let show = async {
             let mut ticks = interval(MEASUREMENT_INTERVAL);
             loop {

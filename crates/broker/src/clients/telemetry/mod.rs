@@ -34,13 +34,13 @@ use crate::metric_names;
 /// The content of a PushTelemetry request.
 #[derive(Clone, Debug)]
 pub struct TelemetryPush {
-    pub(crate) instance_id: Uuid,
-    pub(crate) subscription_id: i32,
+    pub instance_id: Uuid,
+    pub subscription_id: i32,
     /// Whether this is the client's last push.
-    pub(crate) is_terminating: bool,
+    pub is_terminating: bool,
     /// Kafka's code for the payload's compression.
-    pub(crate) compression: i8,
-    pub(crate) payload: Bytes,
+    pub compression: i8,
+    pub payload: Bytes,
 }
 
 /// This broker's client telemetry. Clones share the state.
@@ -66,7 +66,7 @@ struct CompiledSubscriptions {
 
 impl ClientTelemetry {
     /// `max_bytes` is `telemetry.max.bytes`.
-    pub(crate) fn new(images: MetadataImageStore, max_bytes: usize) -> Self {
+    pub fn new(images: MetadataImageStore, max_bytes: usize) -> Self {
         Self(Arc::new(TelemetryState {
             images,
             max_bytes,

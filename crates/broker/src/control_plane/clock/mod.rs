@@ -167,7 +167,7 @@ fn consequence(wall_ms: i64, ahead_ms: i64) -> &'static str {
 }
 
 /// This machine's clock, in milliseconds since 1970.
-pub(crate) fn wall_ms() -> i64 {
+pub fn wall_ms() -> i64 {
     let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     i64::try_from(since.as_millis()).unwrap_or(i64::MAX)
 }

@@ -43,7 +43,7 @@ pub struct BrokerDiagnostics {
 }
 
 impl BrokerDiagnostics {
-    pub(crate) fn new(
+    pub fn new(
         config: Arc<BrokerConfig>,
         images: MetadataImageStore,
         replicas: Arc<ReplicaManager>,
@@ -150,7 +150,7 @@ impl BrokerDiagnostics {
 
     /// Samples the size of each log directory until `stop` is cancelled. It uses the retention check interval, because
     /// logs only grow between retention checks.
-    pub(crate) async fn sample_disks(&self, stop: CancellationToken) {
+    pub async fn sample_disks(&self, stop: CancellationToken) {
         let interval = self.config.retention_check;
         while stop.run_until_cancelled(sleep(interval)).await.is_some() {
             // If the disk threads are too busy, skip this sample.

@@ -31,11 +31,11 @@ const MAINTENANCE_INTERVAL: Duration = Duration::from_secs(5);
 /// The session fields of a fetch request, and the partitions that it lists.
 #[derive(Clone, Copy, Debug)]
 pub struct FetchSessionRequest<'a> {
-    pub(crate) id: i32,
-    pub(crate) epoch: i32,
-    pub(crate) uses_topic_ids: bool,
-    pub(crate) topics: &'a [FetchTopic],
-    pub(crate) forgotten: &'a [ForgottenTopic],
+    pub id: i32,
+    pub epoch: i32,
+    pub uses_topic_ids: bool,
+    pub topics: &'a [FetchTopic],
+    pub forgotten: &'a [ForgottenTopic],
 }
 
 /// How a fetch request is served.
@@ -164,7 +164,7 @@ pub(super) fn next_epoch(epoch: i32) -> i32 {
 
 impl FetchSessionCache {
     /// Creates a cache of at most `max_sessions` sessions, which use at most `max_bytes` together.
-    pub(crate) fn new(max_sessions: usize, max_bytes: usize) -> Self {
+    pub fn new(max_sessions: usize, max_bytes: usize) -> Self {
         Self(Arc::new(Mutex::new(SessionTable {
             max_sessions,
             max_bytes,
@@ -308,7 +308,7 @@ impl FetchSessionCache {
     }
 
     /// Evicts unused sessions and exports the cache's metrics until `stop`.
-    pub(crate) async fn maintain(self, stop: CancellationToken) {
+    pub async fn maintain(self, stop: CancellationToken) {
         metrics::counter!(metric_names::FETCH_SESSION_EVICTIONS).increment(0);
         metrics::counter!(metric_names::FETCH_SESSIONS_DECLINED).increment(0);
         let mut ticks = interval(MAINTENANCE_INTERVAL);

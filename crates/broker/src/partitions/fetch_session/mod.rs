@@ -82,8 +82,8 @@ pub(crate) struct ReplicaSelectionInputs {
 /// The partitions that a request removes from its session.
 #[derive(Debug)]
 pub struct ForgottenTopic {
-    pub(crate) topic: TopicRef,
-    pub(crate) partitions: Vec<PartitionIndex>,
+    pub topic: TopicRef,
+    pub partitions: Vec<PartitionIndex>,
 }
 
 /// A partition that belongs in the response.

@@ -22,9 +22,10 @@ use crate::service::access::AuthorizationGrant;
 const VISIBLE_TIMEOUT_MS: u32 = 5_000;
 
 /// A token with its HMAC. It has no `Debug`, because the HMAC is a password.
+#[expect(missing_debug_implementations, reason = "the HMAC is a secret")]
 pub struct TokenWithHmac {
-    pub(crate) token: Arc<DelegationToken>,
-    pub(crate) hmac: Vec<u8>,
+    pub token: Arc<DelegationToken>,
+    pub hmac: Vec<u8>,
 }
 
 impl CallerScopedBrokerService {

@@ -5,4 +5,4 @@ pub(crate) mod acls;
 pub(crate) mod credentials;
 pub(crate) mod delegation_tokens;
 pub(crate) mod missing_permission;
-pub mod quotas;
+pub(crate) mod quotas;

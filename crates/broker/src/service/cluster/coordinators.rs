@@ -30,10 +30,7 @@ impl CallerScopedBrokerService {
     /// Returns a metadata image in which all coordinators of a type can be [located](Self::locate). The first request
     /// creates their internal topic, which may take seconds. Clients ask after losing a coordinator, so if this broker
     /// has lost its connection to that coordinator too, this waits briefly for its successor.
-    pub async fn coordinators(
-        &self,
-        of: CoordinatorType,
-    ) -> Result<Arc<ClusterImage>, (ErrorCode, String)> {
+    pub async fn coordinators(&self, of: CoordinatorType) -> Result<Arc<ClusterImage>, (ErrorCode, String)> {
         let topic = match of {
             CoordinatorType::Group => {
                 self.broker(AuthorizationGrant::FREE)
@@ -58,12 +55,7 @@ impl CallerScopedBrokerService {
 
     /// The coordinator of `key`. A broker that appears to be down is not returned, because librdkafka (2.16) waits for
     /// it for up to the transaction timeout, even after learning of its successor.
-    pub fn locate(
-        &self,
-        of: CoordinatorType,
-        image: &ClusterImage,
-        key: &str,
-    ) -> CoordinatorLookupResult {
+    pub fn locate(&self, of: CoordinatorType, image: &ClusterImage, key: &str) -> CoordinatorLookupResult {
         let requested = match of {
             CoordinatorType::Group => self.authorize_group(Operation::Describe, key),
             CoordinatorType::Transaction => self.authorize_transactional_id(Operation::Describe, key),

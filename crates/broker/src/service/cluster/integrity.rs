@@ -53,7 +53,7 @@ fn denied(code: ErrorCode) -> Status {
 
 impl CallerScopedBrokerService {
     /// This broker's damaged ranges, repairs and scrubber.
-    pub(crate) fn integrity(&self) -> Result<BrokerIntegrity, ErrorCode> {
+    pub fn integrity(&self) -> Result<BrokerIntegrity, ErrorCode> {
         let replicas = &self.broker(self.authorize_cluster(Operation::Describe)?).replicas;
         let (mut damaged, mut repairs) = (Vec::new(), 0);
         for replica in replicas.partitions() {
@@ -98,7 +98,7 @@ impl CallerScopedBrokerService {
     }
 
     /// Verifies a part of a replica on the broker that the request names. Its reads are not throttled, so it needs Alter.
-    pub(crate) async fn verify_replica(
+    pub async fn verify_replica(
         &self,
         tp: TopicPartition,
         request: VerifyReplicaRequest,
@@ -141,7 +141,7 @@ impl CallerScopedBrokerService {
     }
 
     /// Has the partition's leader skip what it cannot repair in a range.
-    pub(crate) async fn skip_damaged_records(
+    pub async fn skip_damaged_records(
         &self,
         tp: TopicPartition,
         request: SkipDamagedRecordsRequest,

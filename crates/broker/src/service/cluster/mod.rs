@@ -72,10 +72,7 @@ impl CallerScopedBrokerService {
     /// election, for at most [`replication::streams::LOST_FOR`]. The client has often just lost that leader too, and a
     /// new one is elected within tens of milliseconds. Returning the dead leader would delay the client until its next
     /// refresh, by a second or more.
-    pub async fn view_after_elections(
-        &self,
-        requested: Option<&[TopicRef]>,
-    ) -> AuthorizedMetadataView {
+    pub async fn view_after_elections(&self, requested: Option<&[TopicRef]>) -> AuthorizedMetadataView {
         self.view_of(self.image_after_elections(requested).await)
     }
 

@@ -79,11 +79,7 @@ impl CallerScopedBrokerService {
     }
 
     /// Authorizes a request and sends it to the local group coordinator. `api_version` is the request's API version.
-    pub async fn call_group_coordinator(
-        &self,
-        api_version: i16,
-        requested: GroupRequest,
-    ) -> GroupReply {
+    pub async fn call_group_coordinator(&self, api_version: i16, requested: GroupRequest) -> GroupReply {
         // The coordinator rejects requests without a group id.
         let named = requested.group_id().unwrap_or_default();
         let grant = match self.authorize_group(required_operation(&requested), named) {

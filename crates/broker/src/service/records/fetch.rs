@@ -25,22 +25,18 @@ use crate::service::{AuthorizedMetadataView, CallerScopedBrokerService, TopicRef
 /// Options that apply to all partitions of a request.
 #[derive(Clone, Copy, Debug)]
 pub struct FetchOptions<'a> {
-    pub(crate) limits: FetchLimits,
-    pub(crate) transfer: TransferMode,
+    pub limits: FetchLimits,
+    pub transfer: TransferMode,
     /// Whether the client supports Zstandard (KIP-110).
-    pub(crate) zstd: bool,
+    pub zstd: bool,
     /// The client's `client.rack`, which may be empty. `None` if the client does not support follower fetching.
-    pub(crate) rack: Option<&'a str>,
+    pub rack: Option<&'a str>,
 }
 
 impl CallerScopedBrokerService {
     /// Reads each partition, and waits if too little data is available. Returns one result per partition, in request
     /// order. The total size is capped at what the caller's quota allows in one response.
-    pub async fn fetch(
-        &self,
-        topics: &[FetchTopic],
-        options: FetchOptions<'_>,
-    ) -> Vec<PartitionReadResult> {
+    pub async fn fetch(&self, topics: &[FetchTopic], options: FetchOptions<'_>) -> Vec<PartitionReadResult> {
         let wanted = CallerFetchResolver::new(self, options).wanted(topics);
         let memory = &self.broker(AuthorizationGrant::FREE).memory;
         let found = read::read(&wanted, self.within_quota(options.limits), memory).await;

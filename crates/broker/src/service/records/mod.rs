@@ -6,5 +6,5 @@ pub(crate) mod fetch;
 pub(crate) mod forward;
 pub(crate) mod offset_search;
 pub(crate) mod partition_offsets;
-pub mod partitions;
+pub(crate) mod partitions;
 pub(crate) mod produce;

@@ -60,11 +60,11 @@ impl CallerScopedBrokerService {
 
 /// Sends offset queries to partition leaders.
 #[derive(Clone, Copy, Debug)]
-pub struct LeaderOffsetLookup<'a>(pub(crate) &'a BrokerContext);
+pub struct LeaderOffsetLookup<'a>(pub &'a BrokerContext);
 
 impl LeaderOffsetLookup<'_> {
     /// Runs each query at its partition's leader, with retries.
-    pub(crate) async fn find_offsets(
+    pub async fn find_offsets(
         self,
         queries: Vec<OffsetQuery>,
         forwarding: ForwardingPolicy,

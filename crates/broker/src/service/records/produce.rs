@@ -27,26 +27,26 @@ const TURN_BYTES: usize = 64 << 10;
 /// Options shared by all batches of a request.
 #[derive(Clone, Copy, Debug)]
 pub struct ProduceOptions {
-    pub(crate) acks: Acks,
+    pub acks: Acks,
     /// Whether the client supports Zstandard (KIP-110).
-    pub(crate) zstd: bool,
+    pub zstd: bool,
 }
 
 /// The records for one partition, which must form exactly one batch.
 #[derive(Clone, Debug)]
 pub struct PartitionRecordsToProduce<'a> {
-    pub(crate) topic: &'a TopicRef,
-    pub(crate) partition: PartitionIndex,
-    pub(crate) records: Option<Bytes>,
+    pub topic: &'a TopicRef,
+    pub partition: PartitionIndex,
+    pub records: Option<Bytes>,
 }
 
 /// The transaction that a produce request belongs to.
 #[derive(Clone, Debug)]
 pub struct ProducerTransaction {
-    pub(crate) transactional_id: TransactionalId,
+    pub transactional_id: TransactionalId,
     /// The transaction protocol version (KIP-890). In V1 the client adds partitions to the transaction beforehand. In
     /// V2 its batches add them implicitly.
-    pub(crate) version: TransactionVersion,
+    pub version: TransactionVersion,
 }
 
 /// Yields to other tasks periodically while a large request is processed.

@@ -42,7 +42,7 @@ struct SchemaLogReplay {
 }
 
 /// Keeps the broker's copy of the registry current, from the first time that it is needed.
-pub(crate) async fn follow(broker: Arc<BrokerContext>) {
+pub async fn follow(broker: Arc<BrokerContext>) {
     let cache = &broker.schemas;
     cache.refresh_requested().await;
     let (mut replay, mut is_requested) = (None, true);

@@ -5,7 +5,7 @@ pub(crate) mod auto_create;
 pub(crate) mod catch_up;
 pub(crate) mod configs;
 mod empty;
-pub mod stats;
+pub(crate) mod stats;
 pub(crate) mod topic_ids;
 pub(crate) mod topic_ref;
 mod undelete;

@@ -18,7 +18,7 @@ use crate::service::TransactionAdmin;
 const INTERVAL: Duration = Duration::from_secs(30);
 
 /// Periodically checks for hanging transactions and reports them, until `stop` is cancelled.
-pub(crate) async fn watch(broker: Arc<BrokerContext>, stop: CancellationToken) {
+pub async fn watch(broker: Arc<BrokerContext>, stop: CancellationToken) {
     let mut clock = tokio::time::interval(INTERVAL);
     clock.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let transactions = TransactionAdmin(&broker);

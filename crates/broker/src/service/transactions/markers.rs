@@ -15,9 +15,9 @@ use crate::service::{CallerScopedBrokerService, TopicRef};
 /// transaction.
 #[derive(Clone, Debug)]
 pub struct WriteTxnMarkersRequestEntry {
-    pub(crate) topic: TopicRef,
-    pub(crate) partition: PartitionIndex,
-    pub(crate) end: EndTransaction,
+    pub topic: TopicRef,
+    pub partition: PartitionIndex,
+    pub end: EndTransaction,
 }
 
 impl CallerScopedBrokerService {

@@ -10,10 +10,7 @@ use crate::service::access::AuthorizationGrant;
 
 impl CallerScopedBrokerService {
     /// Describes a transactional id, if this broker coordinates it.
-    pub async fn describe_transaction(
-        &self,
-        transactional_id: &str,
-    ) -> Result<TransactionView, ErrorCode> {
+    pub async fn describe_transaction(&self, transactional_id: &str) -> Result<TransactionView, ErrorCode> {
         let grant = self.authorize_transactional_id(Operation::Describe, transactional_id)?;
         let mut described = self.broker(grant).transactions.describe(transactional_id).await?;
         let view = self.view();
@@ -27,10 +24,7 @@ impl CallerScopedBrokerService {
     }
 
     /// Lists the transactional ids that this broker coordinates and that match the filter.
-    pub async fn list_transactions(
-        &self,
-        filter: ListFilter,
-    ) -> Result<Vec<ListedTransaction>, ErrorCode> {
+    pub async fn list_transactions(&self, filter: ListFilter) -> Result<Vec<ListedTransaction>, ErrorCode> {
         // Ids that the caller may not describe are omitted.
         let mut listed = self
             .broker(AuthorizationGrant::FREE)

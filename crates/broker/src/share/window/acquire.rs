@@ -29,12 +29,12 @@ pub(in crate::share) struct LogExtent {
 /// What a fetch may still acquire, over all of its partitions.
 #[derive(Clone, Copy, Debug)]
 pub struct FetchBudget {
-    pub(crate) records: i64,
-    pub(crate) bytes: usize,
+    pub records: i64,
+    pub bytes: usize,
     /// Whether `records` is a strict limit (KIP-1206). Otherwise it is rounded up to the end of a batch.
-    pub(crate) is_exact: bool,
+    pub is_exact: bool,
     /// Whether the fetch has records. Its first batch is returned whatever its size.
-    pub(crate) has_records: bool,
+    pub has_records: bool,
 }
 
 impl FetchBudget {

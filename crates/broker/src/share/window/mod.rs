@@ -16,7 +16,8 @@ use protocol::grpc::v1::{
     OldestShareRecord, ShareRange, ShareRecordState, ShareWindowStatus, StoredShareWindow,
 };
 
-pub use self::acquire::{AcquiredRange, FetchBudget};
+pub(crate) use self::acquire::AcquiredRange;
+pub use self::acquire::FetchBudget;
 pub(super) use self::acquire::{LogBatch, LogExtent};
 use super::acknowledgements::{AcknowledgeType, Acknowledgement, ShareError};
 
