@@ -75,6 +75,24 @@ class Undelete(unittest.TestCase):
             self.assertEqual(self.consume("orders", protocol), [b"unread"])
         self.assertIn("not among the deleted topics", self.refusal("undelete", "orders"))
 
+    def test_a_crash_before_the_checkpoint_that_follows_a_deletion(self):
+        cluster = self.cluster
+        cluster.create("crashed", [1])
+        cluster.stop(1)
+        checkpoints = {path: path.read_bytes() for path in cluster.home(1).glob("*-checkpoint*")}
+        cluster.start(1)
+        records = cluster.fill("crashed", 1)
+        self.delete("crashed")
+        wait_for("the stray", lambda: not cluster.replica_dir(1, "crashed").exists())
+        cluster.kill(1)
+        for path, contents in checkpoints.items():
+            path.write_bytes(contents)
+        cluster.start(1)
+        cluster.wait_until_ready(1)
+        self.assertEqual(list(cluster.home(1).glob("*.journal-kept")), [])
+        cluster.ottla("topics", "undelete", "crashed")
+        self.assertEqual(cluster.read("crashed"), records)
+
     def test_a_reused_name_with_a_broker_that_missed_the_deletion(self):
         cluster = self.cluster
         cluster.create("reused", [3, 1, 2])

@@ -56,13 +56,15 @@ pub(crate) fn store_unsynced(dir: &Path, topic_id: TopicId) -> Result<(), Storag
 
 /// Whether two ids differ in at most one character. Random ids never do, so both stand for the same topic.
 pub(crate) fn is_same_topic(a: TopicId, b: TopicId) -> bool {
+    // A character has six bits, so unrelated ids need not be formatted.
     a == b
-        || text(a)
-            .bytes()
-            .zip(text(b).bytes())
-            .filter(|(a, b)| a != b)
-            .count()
-            == 1
+        || (a.0.as_u128() ^ b.0.as_u128()).count_ones() <= 6
+            && text(a)
+                .bytes()
+                .zip(text(b).bytes())
+                .filter(|(a, b)| a != b)
+                .count()
+                == 1
 }
 
 fn text(topic_id: TopicId) -> String {

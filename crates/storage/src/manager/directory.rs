@@ -15,7 +15,7 @@ use protocol::{BrokerEpoch, BrokerId, ClusterId, DirectoryId, Offset, TopicId};
 use rustix::fs::{Access, FlockOperation, access, flock};
 
 use super::{
-    OpenError,
+    OpenError, StrayLog,
     names::{self, DirectorySuffix, LogDirEntry},
 };
 use crate::error::StorageError;
@@ -186,16 +186,25 @@ pub(super) struct DirectoryListing {
 }
 
 impl DirectoryListing {
-    /// Whether this broker deleted the partition (of this topic, if the id is known) after the last checkpoint. A stray
-    /// directory is no evidence of deletion: the replica may have been recreated and lost since, and a stray without a
-    /// topic id is itself a missing replica.
-    pub(super) fn was_deleted(&self, name: &PartitionName, topic_id: Option<TopicId>) -> bool {
-        self.suffixed.iter().any(|(suffix, path)| {
+    /// Whether this broker deleted the partition, or kept it as a stray, after the checkpoint that listed `offsets`.
+    /// A stray that would not be restored is no evidence, because the replica may have been recreated and lost since.
+    pub(super) fn was_released(&self, name: &PartitionName, offsets: PartitionOffsets) -> bool {
+        let is_meant = |found: TopicId| offsets.topic_id.is_none_or(|topic_id| topic_id == found);
+        let mut renamed = self.suffixed.iter().filter(|(_, path)| {
             let entry = path.file_name().and_then(|entry| entry.to_str());
-            let is_meant = |deleted| topic_id.is_none_or(|topic_id| topic_id == deleted);
-            *suffix == DirectorySuffix::Delete
-                && entry.is_some_and(|entry| names::is_suffixed_of(entry, name))
-                && partition_metadata::load(path).is_ok_and(|deleted| deleted.is_some_and(is_meant))
+            entry.is_some_and(|entry| names::is_suffixed_of(entry, name))
+        });
+        renamed.any(|(suffix, path)| match suffix {
+            DirectorySuffix::Delete => {
+                partition_metadata::load(path).is_ok_and(|deleted| deleted.is_some_and(is_meant))
+            }
+            DirectorySuffix::Stray => {
+                let stray = StrayLog::load(path, DirectoryId::ZERO);
+                stray.was_the_replica()
+                    && stray.topic_id.is_some_and(is_meant)
+                    && stray.log_end >= offsets.recovery_point
+            }
+            DirectorySuffix::New | DirectorySuffix::Future => false,
         })
     }
 }

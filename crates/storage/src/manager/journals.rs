@@ -59,7 +59,7 @@ impl DataDirectory {
         };
         let lacks_logs = checkpoints.recovery_points.keys().any(|name| {
             listing.partitions.binary_search(name).is_err()
-                && !listing.was_deleted(name, checkpoints.of(name).topic_id)
+                && !listing.was_released(name, checkpoints.of(name))
         });
         let run = || {
             let others = suffixed(DirectorySuffix::Stray).chain(suffixed(DirectorySuffix::Future));

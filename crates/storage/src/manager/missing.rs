@@ -21,7 +21,7 @@ impl DataDirectory {
                 continue;
             }
             let offsets = checkpoints.of(name);
-            if offsets.recovery_point.is_some() && !listing.was_deleted(name, offsets.topic_id) {
+            if offsets.recovery_point.is_some() && !listing.was_released(name, offsets) {
                 self.miss(name, offsets);
             } else {
                 // The next partition with this name must not inherit its offsets.

@@ -27,7 +27,7 @@ pub struct CheckedStray {
 impl LogManager {
     /// For each partition of a topic, the latest stray that was this broker's replica. Not blocking.
     pub fn restorable_strays(&self, topic: TopicId) -> BTreeMap<PartitionIndex, StrayLog> {
-        let oldest_first = self.strays_where(|log| log.topic_id == Some(topic) && log.was_the_replica());
+        let oldest_first = self.strays_where(|log| log.belongs_to(topic) && log.was_the_replica());
         oldest_first
             .into_iter()
             .filter_map(|log| Some((log.partition?, log)))

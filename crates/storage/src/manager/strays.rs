@@ -197,9 +197,15 @@ impl StrayLog {
     }
 
     fn is_of(&self, partition: TopicPartition, (topic, _): &PartitionName) -> bool {
-        self.topic_id == Some(partition.topic_id)
-            && self.partition == Some(partition.partition)
+        self.partition == Some(partition.partition)
             && self.topic.as_ref() == Some(topic)
+            && self.belongs_to(partition.topic_id)
+    }
+
+    /// Whether the directory has this topic id, or that id with one damaged character.
+    pub(super) fn belongs_to(&self, topic_id: TopicId) -> bool {
+        self.topic_id
+            .is_some_and(|found| partition_metadata::is_same_topic(found, topic_id))
     }
 
     /// Whether this directory was the broker's valid copy of the partition when it became stray, rather than a
@@ -472,6 +478,11 @@ impl LogManager {
         self.free_place(directory, name)?;
         if home.is_given_up(name) {
             self.checkpoint_directory(directory)?;
+        }
+        if log.topic_id != Some(partition.topic_id) && log.path.is_dir() {
+            tracing::warn!(%partition, dir = %log.path.display(), "correcting a damaged topic id from the metadata");
+            partition_metadata::store(&log.path, partition.topic_id)
+                .map_err(StorageError::io("write", &log.path))?;
         }
         let dir = home.partition_dir(name);
         match disk::rename_dir(&log.path, &dir) {
