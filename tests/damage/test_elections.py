@@ -74,6 +74,36 @@ class ElectionTest(unittest.TestCase):
             self.assertEqual(cluster.read("accepted"), records["accepted"][:50])
             self.assertEqual(stray_records(cluster, 2, "accepted"), records["accepted"][50:])
 
+    def test_a_loss_beyond_a_lagging_replica_is_reported_and_can_be_undone(self):
+        with Cluster(brokers=2) as cluster:
+            cluster.create("orders", [1, 2], {"min.insync.replicas": 1})
+            records = cluster.fill("orders", 2)
+            cluster.stop(2)
+            records += cluster.fill("orders", 1)
+            cluster.stop(1)
+            segment = cluster.segments(1, "orders")[-1]
+            moved = segment.rename(cluster.root / segment.name)
+            cluster.start(1, 2)
+            cluster.wait_for_state("orders", isr=[1, 2])
+            wait_for_doctor(cluster, "may have been lost on broker 1")
+            cluster.stop(1)
+            moved.rename(segment)
+            cluster.start(1)
+            cluster.wait_for_state("orders", isr=[1, 2])
+            self.assertEqual(cluster.read("orders"), records)
+
+    def test_the_metadata_corrects_a_topic_id_that_no_checkpoint_lists(self):
+        with Cluster(brokers=1) as cluster:
+            cluster.create("orders", [1])
+            records = cluster.fill("orders", 1)
+            cluster.kill(1)
+            path = cluster.replica_dir(1, "orders") / "partition.metadata"
+            text = path.read_text()
+            path.write_text(text[:-5] + ("B" if text[-5] == "C" else "C") + text[-4:])
+            cluster.start(1)
+            self.assertEqual(cluster.read("orders"), records)
+            self.assertEqual(path.read_text(), text)
+
     def test_an_operator_chooses_between_different_committed_records(self):
         with Cluster(brokers=2) as cluster:
             cluster.create("orders", [1, 2], {"min.insync.replicas": 1})

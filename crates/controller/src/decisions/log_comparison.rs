@@ -180,7 +180,11 @@ fn compare(view: DecisionContext<'_>, logs: &ReportedLogs, tp: TopicPartition) -
         .or_else(|| best(all.iter(), &state.incomplete))
         .filter(|_| unclean_leader_election(view.image, change.topic(), view.defaults));
     for &(id, _) in &incomplete {
-        change = change.without_lost(id).with_incomplete(id);
+        change = change.without_lost(id);
+        // A replica that only lagged has lost nothing.
+        if partition.elr.contains(&id) || complete.is_empty() {
+            change = change.with_incomplete(id);
+        }
     }
     let Some((leader, _)) = clean.or(unclean) else {
         let has_conflict = complete.is_empty() && !all.is_empty();
@@ -188,6 +192,10 @@ fn compare(view: DecisionContext<'_>, logs: &ReportedLogs, tp: TopicPartition) -
             .with_state(|state| state.has_conflict = has_conflict)
             .record(eligible);
     };
+    // Only a complete member proves that nothing is lost. The other replicas may have lagged.
+    if member.is_some() {
+        change = change.with_state(|state| state.incomplete.retain(|&id| id == leader));
+    }
     change
         .with_state(|state| state.compared = all.iter().map(|&(id, _)| id).collect())
         .electing(ElectionMode::Compared {

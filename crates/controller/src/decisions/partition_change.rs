@@ -408,18 +408,20 @@ impl<'a> PartitionChange<'a> {
                 state.unverified_epoch = epoch;
                 if std::mem::take(&mut state.is_comparing) {
                     state.has_conflict = false;
-                    state.incomplete.retain(|&id| id == leader);
                 } else {
                     state.compared.clear();
                 }
             }
             _ => {}
         }
+        state.incomplete.retain(|id| self.new.replicas.contains(id));
         if self.new.isr.len() == self.new.replicas.len() {
-            state.unverified_epoch = None;
+            // A replica whose missing files are put back must not truncate them.
+            if state.incomplete.is_empty() {
+                state.unverified_epoch = None;
+            }
             state.compared.clear();
         }
-        state.incomplete.retain(|id| self.new.replicas.contains(id));
         (state != self.view.image.election(self.tp)).then_some(state)
     }
 

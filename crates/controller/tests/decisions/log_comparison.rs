@@ -127,6 +127,9 @@ fn a_replica_with_a_known_loss_waits_for_every_other_copy() {
 
     assert_eq!(fixture.report(3, committed(40)), Some(3));
     fixture.cluster.set_isr(fixture.tp, &[1, 2, 3]);
+    assert_eq!(fixture.election().incomplete, [b(1)], "broker 3 may have lagged");
+    fixture.cluster.restart(1);
+    fixture.cluster.set_isr(fixture.tp, &[1, 2, 3]);
     assert!(fixture.cluster.image.elections.is_empty());
 }
 

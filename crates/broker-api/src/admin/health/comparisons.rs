@@ -82,7 +82,7 @@ impl Situation {
                 HealthLevel::Warning,
                 "records-lost",
                 format!(
-                    "The last records of {which} may have been lost on {brokers}, and no replica had a better copy."
+                    "The last records of {which} may have been lost on {brokers}, and no other replica is known to have them."
                 ),
                 "The broker's log names the missing files or offsets. If you have the files, stop the broker and put them \
                  back before clients write again. This warning ends when the broker restarts.",
