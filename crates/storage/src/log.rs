@@ -24,6 +24,7 @@ pub(crate) mod loss;
 mod open;
 pub(crate) mod page_cache;
 mod pending;
+mod placement;
 #[cfg(test)]
 mod power_loss_tests;
 mod read;
@@ -106,6 +107,8 @@ pub struct Log {
     producers: Mutex<ProducerState>,
     read_hints: Mutex<read::ReadPositionCache>,
     verified: Mutex<verified::ChecksumVerifiedRangeCache>,
+    /// The bytes of compacted segments whose base offsets were checked recently.
+    placed: Mutex<verified::ChecksumVerifiedRangeCache>,
     evicted: Mutex<page_cache::EvictionProgress>,
     /// Held for the duration of a flush, so that only one runs at a time. It is taken after the structure lock and
     /// before the writer lock.

@@ -199,8 +199,10 @@ impl<'a> VerifyingScanner<'a> {
             let following = self.following(&header, after)?.map(|next| next.base_offset);
             if let Some(following) = following.filter(|&next| expected < next && next < header.next_offset())
             {
-                // Unless this batch fits exactly before the next, either base offset may be the wrong one.
-                let fits = following.0 - expected.0 == header.next_offset().0 - found.0;
+                // Either base offset may be the wrong one, unless this batch fits exactly before the next. Where gaps
+                // are allowed, it may fit by chance. A next batch that has moved down then has a gap after it.
+                let fits = following.0 - expected.0 == header.next_offset().0 - found.0
+                    && (!self.expected.explains_gap(expected..found) || self.has_no_gap_after(after)?);
                 return self.invalid(position, after + u64::from(!fits), cause);
             }
             let synced = self.expected.synced_below;
@@ -288,6 +290,16 @@ impl<'a> VerifyingScanner<'a> {
             .iter()
             .any(|range| range.start == header.next_offset());
         Ok(self.scanner.header_at(after)?.filter(|_| !is_damaged))
+    }
+
+    /// Whether the batch at `position` is known to end where the next batch, or the end of the segment, is.
+    fn has_no_gap_after(&self, position: u64) -> io::Result<bool> {
+        let Some(header) = self.scanner.header_at(position)? else {
+            return Ok(false);
+        };
+        let next = self.scanner.header_at(position + header.size as u64)?;
+        let end = next.map(|next| next.base_offset).or(self.expected.end);
+        Ok(header.next_offset() == end.unwrap_or(self.expected.synced_below))
     }
 
     /// The next batch's epoch, if it shows that this batch's is too high. Every later batch would otherwise look damaged.

@@ -93,6 +93,8 @@ impl Partition {
         let epochs = std::iter::successors(epoch_before(core.end.get()), |later| {
             epoch_before(later.start_offset)
         });
+        // An epoch that the partition has not reached comes from a damaged batch, and would win every comparison.
+        let epochs = epochs.filter(|entry| entry.epoch <= leader_epoch.get());
         Some(ReplicaLogOutline {
             log_end: core.end.get(),
             high_watermark: core.state.high_watermark().get(),

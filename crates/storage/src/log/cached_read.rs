@@ -191,7 +191,12 @@ impl PreparedLogRead {
                 bytes.start = end;
             }
         }
-        if bytes.is_empty() || (ends_after_gap && !self.is_followed_in_order(file, bytes.end, next)) {
+        if bytes.is_empty()
+            || !self
+                .log
+                .is_placement_checked(&self.segment, self.generation, &bytes)
+            || (ends_after_gap && !self.is_followed_in_order(file, bytes.end, next))
+        {
             return None;
         }
         self.note_end(next, bytes.end);
@@ -256,7 +261,11 @@ impl PreparedLogRead {
                 ..
             } => {
                 let bytes = start + range.start as u64..start + range.end as u64;
-                if ends_after_gap && !self.is_followed_in_order(file, bytes.end, next) {
+                if !self
+                    .log
+                    .is_placement_checked(&self.segment, self.generation, &bytes)
+                    || (ends_after_gap && !self.is_followed_in_order(file, bytes.end, next))
+                {
                     return None;
                 }
                 self.note_end(next, bytes.end);

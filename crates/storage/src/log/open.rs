@@ -97,14 +97,8 @@ impl Log {
 
         let mut start = options.log_start_offset;
         // Missing files delete no records, so the offsets before the first segment are normally a damaged range. They
-        // are not if a reset or a deletion has come after the stored offset. Earlier versions, which wrote no summary,
-        // stored it only every few seconds.
-        let may_be_stale = summary.is_none() && !options.clean_shutdown && orphans.is_empty();
-        if options.is_alone
-            || may_be_stale
-            || options.recovery_point <= Some(start)
-            || last_deleted >= Some(start)
-        {
+        // are not if a reset or a deletion has come after the stored offset.
+        if options.is_alone || options.recovery_point <= Some(start) || last_deleted >= Some(start) {
             start = start.max(opened.segments[0].base());
         }
         if start > opened.tail.end {
@@ -170,6 +164,7 @@ impl Log {
             scrub_cursor: Mutex::default(),
             producers: Mutex::new(opened.producers),
             verified: Mutex::default(),
+            placed: Mutex::default(),
             evicted: Mutex::default(),
             read_hints: Mutex::default(),
             flushing: Mutex::new(()),

@@ -248,14 +248,16 @@ impl Log {
                     if ends_after_gap {
                         self.check_following(segment, &file, position + range.end as u64..size, next)?;
                     }
+                    let bytes = position + range.start as u64..position + range.end as u64;
+                    self.check_placement((segment, &file), generation, &bytes)?;
                     let hint = CachedReadPosition {
                         generation,
                         segment: segment.id(),
                         offset: next,
-                        position: position + range.end as u64,
+                        position: bytes.end,
                     };
                     self.read_hints.lock().note(request.from, hint);
-                    self.note_verified(segment, generation, position + range.start as u64..hint.position);
+                    self.note_verified(segment, generation, bytes);
                     return Ok(ReadOutcome {
                         bytes: Bytes::from(buffer).slice(range),
                         first: Some(first),

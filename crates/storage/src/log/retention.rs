@@ -238,7 +238,7 @@ impl Log {
         let Some((retention_ms, now_ms)) = retention_ms.zip(now_ms) else {
             return Ok(0);
         };
-        let mut expired = 0;
+        let (mut expired, mut follows_damage) = (0, false);
         for (i, segment) in segments.iter().enumerate() {
             let end = segments
                 .get(i + 1)
@@ -246,18 +246,24 @@ impl Log {
             if segment.base() == end || end > upper {
                 break;
             }
-            // The timestamps of a damaged range are unknown, so it expires with the next segment.
+            // The timestamps of a damaged range are unknown, but it was written before the next segment's file.
             if self.files.damage.first_in(segment.base()..end).is_some() {
+                let known = segment.newest().ok().flatten();
+                if known.is_some_and(|(newest, _)| now_ms.saturating_sub(newest) <= retention_ms) {
+                    break;
+                }
+                follows_damage = true;
                 continue;
             }
             let newest = match segment.newest()? {
+                Some((timestamp, _)) if follows_damage => timestamp.max(segment.modified_ms()?),
                 Some((timestamp, _)) => timestamp,
                 None => segment.modified_ms()?,
             };
             if now_ms.saturating_sub(newest) <= retention_ms {
                 break;
             }
-            expired = i + 1;
+            (expired, follows_damage) = (i + 1, false);
         }
         Ok(expired)
     }

@@ -39,7 +39,7 @@ struct ChecksumVerifiedRange {
 }
 
 impl ChecksumVerifiedRangeCache {
-    fn note(&mut self, of: SegmentIdAndGeneration, bytes: Range<u64>, now: Instant) {
+    pub(super) fn note(&mut self, of: SegmentIdAndGeneration, bytes: Range<u64>, now: Instant) {
         let grows = |run: &&mut ChecksumVerifiedRange| {
             run.of == of
                 && (run.bytes.start..=run.bytes.end).contains(&bytes.start)

@@ -8,6 +8,8 @@
 //! crc32c u32
 //! ```
 
+use std::ops::Range;
+
 use protocol::{Offset, batch::BatchHeader};
 
 use super::SegmentDamage;
@@ -118,6 +120,13 @@ impl CompactedLayoutChecker {
         }
     }
 
+    /// The bytes of the whole blocks that overlap `bytes`. A check of a part of the segment must cover them.
+    pub(crate) fn blocks_around(&self, bytes: &Range<u64>) -> Range<u64> {
+        let ends = || self.blocks.iter().map(|block| block.end_position);
+        let start = ends().rfind(|&end| end <= bytes.start).unwrap_or(0);
+        start..ends().find(|&end| end >= bytes.end).unwrap_or(bytes.end)
+    }
+
     /// Takes the next intact batch.
     pub(crate) fn add(&mut self, header: &BatchHeader, position: u64) {
         if self.blocks.is_empty() {
@@ -163,10 +172,15 @@ impl CompactedLayoutChecker {
                 cause,
             }];
         }
-        let shifted = self
-            .shifted
-            .iter()
-            .filter(|_| is_same_file && !self.has_other_batches);
+        if is_same_file {
+            self.shifted_blocks(base)
+        } else {
+            Vec::new()
+        }
+    }
+
+    /// The blocks so far that have the right batches at wrong offsets, in the segment at `base`.
+    pub(crate) fn shifted_blocks(&self, base: Offset) -> Vec<SegmentDamage> {
         let damage = |&at: &usize| {
             let previous = at.checked_sub(1).map(|at| self.blocks[at]);
             let (start, position) = previous.map_or((base, 0), |block| (block.end, block.end_position));
@@ -176,6 +190,6 @@ impl CompactedLayoutChecker {
                 cause: CorruptionKind::Shifted,
             }
         };
-        shifted.map(damage).collect()
+        self.shifted.iter().map(damage).collect()
     }
 }

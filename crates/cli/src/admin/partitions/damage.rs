@@ -141,6 +141,11 @@ impl SkipDamagedArgs {
         for range in &damaged {
             format.print_progress(format!("Consumers of {name} will not get {}.", describe(range)));
         }
+        if !damaged.is_empty() {
+            format.print_progress(format!(
+                "A transaction that was open there in {name} may count as aborted up to the range, even if it committed."
+            ));
+        }
         confirm(self.yes || damaged.is_empty())?;
         let mut skipped = Vec::new();
         // One call per range, so that damage which is found meanwhile is not skipped unconfirmed.

@@ -33,7 +33,7 @@ use crate::gradual_removal::GraduallyRemovedFile;
 use crate::index::SegmentIndexes;
 use crate::log::Log;
 use crate::segment::Segment;
-use crate::verify::ScanItem;
+use crate::verify::{ScanItem, compacted::CompactedLayoutChecker};
 
 /// The longest that a throttled cleaner sleeps before it checks whether it must stop.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
@@ -196,16 +196,29 @@ impl CompactionRun<'_> {
         let scanner = segment.scanner(&file, Some(*end), self.log.expected_epochs());
         let mut scanner = scanner.reading(self.resources.io_buffer);
         segment.seek(&mut scanner, from)?;
+        // A rewrite would make a batch that has moved inside a gap look right.
+        let mut layout = match scanner.position() {
+            0 => segment.compacted_layout(),
+            _ => CompactedLayoutChecker::default(),
+        };
         loop {
             let header = match scanner
                 .next_item_unless(&is_unwanted)
                 .map_err(|error| segment.read_error(error))?
             {
-                Some(ScanItem::Batch(header, _)) => header,
+                Some(ScanItem::Batch(header, position)) => {
+                    layout.add(&header, position);
+                    header
+                }
                 Some(ScanItem::Damage(damage)) => {
                     return Err(segment.corrupt(damage.bytes.start, damage.cause).into());
                 }
-                None => return Ok(()),
+                None => {
+                    let misplaced = layout.damage((segment.base(), *end), segment.size()).pop();
+                    return misplaced.map_or(Ok(()), |damage| {
+                        Err(segment.corrupt(damage.bytes.start, damage.cause).into())
+                    });
+                }
             };
             let batch = scanner.batch();
             self.pace(batch.len() as u64)?;

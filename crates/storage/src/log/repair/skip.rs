@@ -122,6 +122,8 @@ impl Log {
         }
         let mut markers = Vec::new();
         for (offset, (open, end)) in (part.start.0..part.end.0).map(Offset).zip(ended) {
+            tracing::warn!(log = %self.dir().display(), producer_id = %open.producer_id, first_offset = %open.first_offset, outcome = ?end,
+                "ending a transaction whose marker may be in the skipped range");
             let coordinator_epoch = producers
                 .get(open.producer_id)
                 .and_then(ProducerEntry::coordinator_epoch);
