@@ -48,8 +48,7 @@ impl Partition {
     /// Returns the offset from which neither retention nor this replica's cleaner has removed records.
     pub fn comparable_from(&self) -> Offset {
         let log = self.log();
-        log.log_start_offset()
-            .max(log.first_dirty_offset().unwrap_or(Offset::ZERO))
+        log.log_start_offset().max(log.possibly_compacted_below())
     }
 
     /// Like [`Partition::verify`] without a digest, which leaves the page cache alone.

@@ -106,6 +106,17 @@ impl Log {
         self.first_dirty.get()
     }
 
+    /// The offset below which this log's cleaner may have removed records. The first dirty offset is lower during a
+    /// compaction, and after a repair or a crash. Not blocking.
+    pub fn possibly_compacted_below(&self) -> Offset {
+        let first_dirty = self.first_dirty_offset().unwrap_or(Offset::ZERO);
+        if self.config.load().compact {
+            first_dirty.max(self.files.gaps_below().min(self.active_base_offset()))
+        } else {
+            first_dirty
+        }
+    }
+
     /// Restores [`Log::first_dirty_offset`] from the checkpoint file after the log is opened.
     ///
     /// If the log now ends below the checkpointed `offset`, it is treated as dirty from its start, because the records
