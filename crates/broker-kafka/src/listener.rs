@@ -18,7 +18,9 @@ use server::log_limiter::LogRateLimiter;
 /// Serves the Kafka connections of one listener.
 #[derive(Debug)]
 pub struct KafkaConnectionHandler {
+    /// The name of the listener.
     pub listener: Arc<str>,
+    /// The components that the handlers reach through the service layer.
     pub context: Arc<BrokerContext>,
     /// The verifier of SASL credentials. `None` if the listener does not use SASL.
     pub verifier: Option<Arc<CredentialVerifier>>,
