@@ -94,7 +94,7 @@ advice_for() {
     node) echo "Node.js $node_needed or newer with npm (https://nodejs.org), or micromamba to install it" ;;
     weed) echo "weed (https://github.com/seaweedfs/seaweedfs), or micromamba to install it" ;;
     helm) echo "helm (https://helm.sh/docs/intro/install/), or micromamba to install it" ;;
-    root) echo "root (run the suite with sudo)" ;;
+    root) echo 'root (sudo -E env "PATH=$PATH" "HOME=$HOME" CARGO_TARGET_DIR="$PWD/target/root" scripts/test.sh NAME)' ;;
     history) echo "a git clone that has commit $last_release" ;;
     *) echo "$1" ;;
   esac

@@ -5,14 +5,15 @@
 #
 #   scripts/rolling-restart.sh [--data DIR] [--binary FILE] [--set KEY=VALUE]…
 #
-# For clusters of scripts/start-cluster.sh. --binary is what the nodes run from then on (default: the release
-# build of this checkout, or $OTTLA_BIN). How to do the same elsewhere, and what ends an upgrade:
+# For clusters of scripts/start-cluster.sh. --binary is what the nodes run from then on (default: $OTTLA_BIN, or
+# this checkout's release build, or its development build). How to do the same elsewhere, and what ends an upgrade:
 # docs/upgrade.md.
 set -euo pipefail
 
 root=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)
 data="$root/data"
-ottla=${OTTLA_BIN:-${CARGO_TARGET_DIR:-$root/target}/release/ottla}
+target=${CARGO_TARGET_DIR:-$root/target}
+ottla=${OTTLA_BIN:-}
 settings=()
 while [ $# -gt 0 ]; do
   case "$1" in
@@ -26,6 +27,11 @@ fail() {
   echo "rolling-restart: $*" >&2
   exit 1
 }
+if [ -z "$ottla" ] && [ ! -x "$target/release/ottla" ] && [ -x "$target/debug/ottla" ]; then
+  ottla=$target/debug/ottla
+  echo "rolling-restart: there is no release build; using the unoptimised $ottla" >&2
+fi
+ottla=${ottla:-$target/release/ottla}
 [ -x "$ottla" ] || fail "$ottla is no program: build it, or name one with --binary"
 [ -d "$data/pids" ] || fail "no cluster in $data"
 data=$(cd "$data" && pwd)

@@ -12,7 +12,7 @@ suite() {
 }
 
 python_tools="python3 python3-venv"
-client_tools="$python_tools kcat openssl java javac mvn krb5kdc kadmin.local libsasl2-modules-gssapi-mit"
+client_tools="$python_tools kcat curl openssl java javac mvn krb5kdc kadmin.local libsasl2-modules-gssapi-mit"
 
 # Whether the findings of rustfmt, clippy and rustdoc fail the run.
 enforces_rust_lints() {
@@ -85,7 +85,7 @@ suite_serializers() { tests/schemas/run.sh serializers; }
 suite browser default "node chromium kill" "the console in a browser"
 suite_browser() { tests/console/run.sh --short; }
 
-suite restart default kcat "a rolling restart under load"
+suite restart default "kcat python3" "a rolling restart under load"
 suite_restart() { tests/upgrade/run.sh; }
 
 suite released-data default "$python_tools" "the log directories, bucket and schemas of the last release"
@@ -124,7 +124,7 @@ suite_queues() {
 suite migration full "$client_tools" "imports, exports and mirror links with real Kafka clusters"
 suite_migration() { tests/migration/run.sh; }
 
-suite upgrade full "history kcat" "a rolling upgrade from the last release, and back"
+suite upgrade full "history kcat python3" "a rolling upgrade from the last release, and back"
 suite_upgrade() {
   local source=${CARGO_TARGET_DIR:-$PWD/target}/release-$last_release
   mkdir -p "$source"

@@ -3,7 +3,7 @@
 #
 #   scripts/test.sh                  the default suites
 #   scripts/test.sh --full           also the long suites, and those that need root or Docker
-#   scripts/test.sh [--full] NAME…   only these suites
+#   scripts/test.sh [--full] NAME…   only these suites; exits 2 if one is skipped
 #   scripts/test.sh --list           the names of all suites
 #
 # A suite is skipped if it needs a tool that Debian does not supply. With --strict, which CI uses, that is a failure, and so
@@ -31,7 +31,8 @@ for argument in "$@"; do
       ;;
   esac
 done
-if [ ${#selected[@]} -eq 0 ]; then
+named=${#selected[@]}
+if [ "$named" -eq 0 ]; then
   for name in "${suites[@]}"; do
     if $full || [ "${suite_set[$name]}" = default ]; then selected+=("$name"); fi
   done
@@ -123,4 +124,5 @@ for name in "${selected[@]}"; do
 done | tee "$work/summary"
 count() { grep -cE "^[^ ]+ +$1" "$work/summary" || true; }
 echo "test: $(count passed) passed, $(count FAILED) failed, $(count skipped) skipped"
-[ "$(count FAILED)" -eq 0 ]
+[ "$(count FAILED)" -eq 0 ] || exit 1
+[ "$named" -eq 0 ] || [ "$(count skipped)" -eq 0 ] || exit 2

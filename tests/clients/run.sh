@@ -16,7 +16,7 @@ set -euo pipefail
 root=$(cd "$(dirname "${BASH_SOURCE[0]}")/../.." && pwd)
 cd "$root"
 . scripts/requirements.sh
-require cargo cc make kcat java javac mvn krb5kdc kadmin.local libsasl2-modules-gssapi-mit
+require cargo cc make kcat curl openssl java javac mvn krb5kdc kadmin.local libsasl2-modules-gssapi-mit
 . tests/clients/venv.sh
 clients=$venv
 target="${CARGO_TARGET_DIR:-$root/target}"

@@ -11,7 +11,7 @@ set -euo pipefail
 root=$(cd "$(dirname "${BASH_SOURCE[0]}")/../.." && pwd)
 cd "$root"
 . scripts/requirements.sh
-require node npm kill
+require node kill
 browser=${CHROMIUM:-$(type -P chromium || true)}
 if [ -z "$browser" ]; then
   require chromium

@@ -19,7 +19,7 @@ while [ $# -gt 0 ]; do
     *) sed -n '2,9s/^# \{0,1\}//p' "${BASH_SOURCE[0]}" >&2; exit 2 ;;
   esac
 done
-require cargo cc make kcat
+require cargo cc make kcat python3
 if [ -z "${OTTLA_BIN:-}" ]; then
   cargo build --quiet "${as_tested[@]}" --bin ottla --locked >&2
   OTTLA_BIN="${CARGO_TARGET_DIR:-$root/target}/debug/ottla"
