@@ -15,7 +15,14 @@ import sys
 from concurrent.futures import ThreadPoolExecutor
 from typing import NamedTuple
 
-from file_kinds import BROKER_FILES, CONTROLLER_FILES, REPLICA_FILES, apply_damage, damage_kinds, files_by_kind
+from file_kinds import (
+    BROKER_FILES,
+    CONTROLLER_FILES,
+    REPLICA_FILES,
+    apply_damage,
+    damage_kinds,
+    files_by_kind,
+)
 from fixture import Cluster, decode, poll, stored_batches, wait_for
 from workload import LOG_START, Workload, is_compacted, latest_values
 
