@@ -28,7 +28,7 @@ package_of() {
     mvn) echo maven ;;
     krb5kdc) echo krb5-kdc ;;
     kadmin.local) echo krb5-admin-server ;;
-    docker) echo docker.io ;;
+    docker) if version_at_least 13 cat /etc/debian_version; then echo docker.io docker-cli; else echo docker.io; fi ;;
     perf) echo linux-perf ;;
     ip) echo iproute2 ;;
     nc.openbsd) echo netcat-openbsd ;;

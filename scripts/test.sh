@@ -61,6 +61,7 @@ fi
 
 export PROPTEST_RNG_SEED="${PROPTEST_RNG_SEED:-1}"
 export CLIENTS_SEED="${CLIENTS_SEED:-1}"
+if $strict; then export STRICT_TESTS=1; fi
 
 # What may explain a failure later.
 descriptors=$(ulimit -Hn)

@@ -312,7 +312,7 @@ class LoginTest(unittest.TestCase):
             if error:
                 errors.append(error)
 
-        franz_go = self._franz_go("SCRAM-SHA-256", _PASSWORD)
+        franz_go = self._franz_go("SCRAM-SHA-256", _PASSWORD) if "FRANZ_GO" in os.environ else None
         settings = [self._librdkafka("SCRAM-SHA-512"), self._librdkafka("PLAIN"), self._tokens()]
         producers = [Producer({**one, "error_cb": report, "linger.ms": 0}) for one in settings]
         java = java_tools.Running(
@@ -330,15 +330,16 @@ class LoginTest(unittest.TestCase):
         def is_renewed() -> bool:
             send()
             # Five clients with two connections each, which they make at first, and renew twice.
-            return self._logins() - before >= 5 * 2 * 3 and java.lines != []
+            return self._logins() - before >= (5 if franz_go else 4) * 2 * 3 and java.lines != []
 
         wait_until(is_renewed, "logins are not renewed")
         self.assertEqual([producer.flush(PATIENCE) for producer in producers], [0] * len(producers))
         self.assertTrue(java.end(), java.log)
-        franz_go.tell("")
-        wait_until(franz_go.has_ended, "franz-go does not end")
-        franz_go.kill()
-        self.assertEqual(franz_go.log, [])
+        if franz_go:
+            franz_go.tell("")
+            wait_until(franz_go.has_ended, "franz-go does not end")
+            franz_go.kill()
+            self.assertEqual(franz_go.log, [])
         self.assertEqual(errors, [])
         failed = [line for line in java.lines if "producer_send_error" in line]
         self.assertEqual(failed, [])

@@ -110,6 +110,10 @@ fn a_full_disk_rejects_produce_requests_until_a_topic_is_deleted() {
         .status()
         .is_ok_and(|status| status.success())
     {
+        assert!(
+            std::env::var_os("STRICT_TESTS").is_none(),
+            "this test needs root to mount a tmpfs"
+        );
         eprintln!("not tested: this machine lets nobody mount a tmpfs in a namespace");
         return;
     }

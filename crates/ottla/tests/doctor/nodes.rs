@@ -189,6 +189,10 @@ fn a_filling_disk_is_reported() {
         .status()
         .is_ok_and(|status| status.success())
     {
+        assert!(
+            std::env::var_os("STRICT_TESTS").is_none(),
+            "this test needs root to mount a tmpfs"
+        );
         eprintln!("not tested: this machine lets nobody mount a tmpfs in a namespace");
         return;
     }
