@@ -207,6 +207,27 @@ class Undelete(unittest.TestCase):
         self.assertIn("ledger", self.deleted())
 
 
+class TieredStorage(unittest.TestCase):
+    def test_a_restore_from_the_store_does_not_purge_local_records(self):
+        cluster = Cluster(brokers=1, settings={"ottla.disk.reserve.bytes": 0})
+        cluster.settings["ottla.tier.url"] = store = cluster.root / "tier"
+        store.mkdir()
+
+        def is_listed_as_deleted():
+            return any(row["deleted"] for row in json.loads(cluster.ottla("tier", "backups", "--topics", "--output=json").stdout))
+
+        with cluster:
+            cluster.create("orders", [1], {"remote.storage.enable": "true"})
+            records = cluster.fill("orders")
+            wait_for("the backup", lambda: "orders" in cluster.ottla("tier", "backups", "--topics", check=False).stdout)
+            cluster.ottla("topics", "delete", "orders")
+            wait_for("the deletion in the backup", is_listed_as_deleted)
+            refusal = cluster.ottla("tier", "restore", "--topic", "orders", check=False).stderr
+            self.assertIn("topics undelete", refusal)
+            cluster.ottla(*refusal.split("`")[1].split()[1:])
+            self.assertEqual(cluster.read("orders"), records)
+
+
 class Authorization(unittest.TestCase):
     def test_restoring_needs_create_and_delete_on_the_name(self):
         settings = {

@@ -103,7 +103,7 @@ fn a_group_resumes_on_the_same_bytes_after_every_disk_is_deleted() {
 
     // A deleted topic can be restored until its objects are deleted.
     cluster.run("configs alter --cluster --set ottla.tier.delete.delay.ms=3600000");
-    cluster.run(&format!("topics delete {TOPIC}"));
+    cluster.run(&format!("topics delete --purge {TOPIC}"));
     wait_until("the backup lists the deleted topic", || {
         cluster
             .rows("tier backups --topics")

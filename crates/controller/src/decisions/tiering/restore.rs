@@ -53,6 +53,15 @@ pub(super) fn restore_topic(
                 "the records belong to topic {owner} of this cluster, whose retention would delete them"
             )));
         }
+        // The new topic could delete objects that the deleted one needs.
+        let deleted = image.undelete.owner_of(directory);
+        if let Some(deleted) = deleted.and_then(|owner| image.undelete.topics.get(&owner)) {
+            let (name, owner) = (&deleted.topic.name, deleted.topic.id);
+            return Err(TieringError::Conflict(format!(
+                "the deleted topic {name} can still be restored with the records that were not uploaded: run \
+                 `ottla topics undelete {name} --id {owner}`"
+            )));
+        }
         let owned = match image.tiering.purges.get(directory) {
             None => false,
             Some(TierPurgeState::Scheduled) => true,
@@ -68,13 +77,6 @@ pub(super) fn restore_topic(
         let directory = directory.clone();
         inherited.push(InheritedTierDirectory { directory, owned });
     }
-    // The new topic may delete these objects, so their deleted owner can no longer be restored.
-    let owners = change
-        .directories
-        .iter()
-        .filter_map(|directory| image.undelete.owner_of(directory));
-    let owners: std::collections::BTreeSet<_> = owners.collect();
-    records.extend(owners.into_iter().map(metadata::undelete::purge_record));
     records.push(tiering::topic_record(id, &tiered.directory, &inherited));
     let mut manifests: Vec<_> = change.manifests.iter().collect();
     manifests.sort_unstable_by_key(|&(&index, _)| index);
