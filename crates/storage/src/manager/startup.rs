@@ -14,13 +14,15 @@ use std::{
     },
 };
 
-use damage::{log_loss, remove_segment_list, rename_to_stray, restore_identity, return_identified};
+use damage::{
+    has_records, log_loss, remove_segment_list, rename_to_stray, restore_identity, return_identified,
+};
 use parking_lot::RwLock;
 use protocol::{BrokerEpoch, Offset, TopicPartition};
 
 use super::cleaner::CleanerThreads;
 use super::deletion_clock::wall_clock_ms;
-use super::directory::{CheckpointedOffsets, DataDirectory, DirectoryStartupState};
+use super::directory::{CheckpointedOffsets, DataDirectory, DirectoryStartupState, PartitionOffsets};
 use super::duplicate_replicas::ReplicaCopy;
 use super::names::DirectorySuffix;
 use super::retry::LogOpenRetryQueue;
@@ -307,6 +309,14 @@ impl LogManager {
                 // It could not be renamed, and may belong to any topic.
                 PartitionLoadResult::Unidentified(path) if *path == home.partition_dir(name) => {
                     home.miss(name, checkpoints.of(name));
+                }
+                // No checkpoint lists it yet. With a recovery point, it is still missing after the next restart.
+                PartitionLoadResult::Unidentified(path) if has_records(path) => {
+                    let offsets = PartitionOffsets {
+                        recovery_point: Some(Offset::ZERO),
+                        ..checkpoints.of(name)
+                    };
+                    home.miss(name, offsets);
                 }
                 PartitionLoadResult::Empty
                 | PartitionLoadResult::Unidentified(_)

@@ -7,7 +7,7 @@ use protocol::{Offset, TopicId};
 use super::PartitionLoadResult;
 use crate::format::checkpoint::PartitionName;
 use crate::format::partition_metadata;
-use crate::fs::durable_file::sync_dir;
+use crate::fs::{disk, durable_file::sync_dir};
 use crate::log::Log;
 use crate::manager::directory::{DataDirectory, DirectoryListing, PartitionOffsets};
 use crate::manager::names::{DirectorySuffix, suffixed_dir};
@@ -22,6 +22,20 @@ pub(super) fn log_loss((topic, partition): &PartitionName, log: &Log, recovery_p
         "records that were on disk are missing: the replica of {topic}-{partition} is damaged, and leaves the ISR \
          if another member is alive"
     );
+}
+
+/// Whether a partition directory has a segment that is not empty. What cannot be read may have records.
+pub(super) fn has_records(dir: &Path) -> bool {
+    let Ok(entries) = disk::list(dir) else {
+        return true;
+    };
+    entries.iter().any(|entry| {
+        entry
+            .path()
+            .extension()
+            .is_some_and(|extension| extension == "log")
+            && !entry.metadata().is_ok_and(|metadata| metadata.len() == 0)
+    })
 }
 
 /// Removes the list of segments that earlier versions wrote at a clean shutdown. Each log now checks its own segments.
