@@ -74,7 +74,54 @@ class ElectionTest(unittest.TestCase):
             self.assertEqual(cluster.read("accepted"), records["accepted"][:50])
             self.assertEqual(stray_records(cluster, 2, "accepted"), records["accepted"][50:])
 
-    def test_a_loss_beyond_a_lagging_replica_is_reported_and_can_be_undone(self):
+    def test_a_loss_beyond_a_lagging_replica_needs_the_files_or_an_operator(self):
+        with Cluster(brokers=2) as cluster:
+            records = {}
+            for topic in ("mended", "accepted", "unclean"):
+                cluster.create(topic, [1, 2], {"min.insync.replicas": 1, "unclean.leader.election.enable": str(topic == "unclean").lower()})
+                records[topic] = cluster.fill(topic, 2)
+            cluster.stop(2)
+            for topic in records:
+                records[topic] += cluster.fill(topic, 1)
+            cluster.stop(1)
+            segments = {topic: cluster.segments(1, topic)[-1] for topic in records}
+            for topic, segment in segments.items():
+                segment.rename(cluster.root / topic)
+            cluster.start(1)
+            cluster.wait_until_ready(1)
+            cluster.stop(1)
+            cluster.start(1, 2)
+            cluster.wait_for_state("unclean", isr=[1, 2])
+            wait_for_doctor(cluster, "put the missing files back")
+            cluster.ottla("partitions", "recover", "accepted", "--yes")
+            cluster.wait_for_state("accepted", isr=[1, 2])
+            self.assertEqual(cluster.read("accepted"), records["accepted"][:100])
+            self.assertEqual(cluster.state("mended").leader, -1)
+            cluster.stop(1)
+            (cluster.root / "mended").rename(segments["mended"])
+            cluster.start(1)
+            cluster.wait_for_state("mended", isr=[1, 2])
+            self.assertEqual(cluster.read("mended"), records["mended"])
+
+    def test_the_last_copy_stays_offline_without_a_topic_id(self):
+        with Cluster(brokers=1) as cluster:
+            cluster.create("orders", [1])
+            records = cluster.fill("orders", 1)
+            cluster.kill(1)
+            for checkpoint in cluster.home(1).glob("*-checkpoint*"):
+                checkpoint.unlink()
+            moved = (cluster.replica_dir(1, "orders") / "partition.metadata").rename(cluster.root / "partition.metadata")
+            for _ in range(2):
+                cluster.start(1)
+                cluster.wait_until_ready(1)
+                cluster.stop(1)
+                self.assertFalse(cluster.replica_dir(1, "orders").exists())
+            (stray,) = cluster.home(1).glob("orders-0.*-stray")
+            moved.rename(stray / moved.name)
+            cluster.start(1)
+            self.assertEqual(cluster.read("orders"), records)
+
+    def test_a_loss_of_unknown_extent_is_reported_and_can_be_undone(self):
         with Cluster(brokers=2) as cluster:
             cluster.create("orders", [1, 2], {"min.insync.replicas": 1})
             records = cluster.fill("orders", 2)
@@ -83,6 +130,7 @@ class ElectionTest(unittest.TestCase):
             cluster.stop(1)
             segment = cluster.segments(1, "orders")[-1]
             moved = segment.rename(cluster.root / segment.name)
+            shutil.rmtree(cluster.home(1) / "hints")
             cluster.start(1, 2)
             cluster.wait_for_state("orders", isr=[1, 2])
             wait_for_doctor(cluster, "may have been lost on broker 1")

@@ -155,8 +155,9 @@ fn compare(view: DecisionContext<'_>, logs: &ReportedLogs, tp: TopicPartition) -
     // An accepted loss voids what a replica knew to be committed before it.
     let is_void = |log: &ReplicaLogOutline| last_epoch(log) < state.unclean_epoch;
     let (complete, incomplete): (Vec<Candidate<'_>>, Vec<_>) = all.iter().copied().partition(|(_, log)| {
-        all.iter()
-            .all(|(_, other)| is_void(other) || has_prefix(log, other, other.high_watermark))
+        all.iter().all(|(_, other)| {
+            is_void(other) || has_prefix(log, other, other.high_watermark.min(other.log_end))
+        })
     });
     let member = best(
         complete.iter().filter(|(id, _)| partition.elr.contains(id)),
@@ -172,7 +173,11 @@ fn compare(view: DecisionContext<'_>, logs: &ReportedLogs, tp: TopicPartition) -
             best(complete.iter().filter(extends), &state.incomplete)
         }
         None if all.len() == registered_replicas(view, partition).count() => {
-            best(complete.iter(), &state.incomplete)
+            // A replica that lost committed records reports a high watermark beyond its log end.
+            best(complete.iter(), &state.incomplete).filter(|(_, log)| {
+                all.iter()
+                    .all(|(_, other)| is_void(other) || log.log_end >= other.high_watermark)
+            })
         }
         None => None,
     };

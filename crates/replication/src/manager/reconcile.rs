@@ -376,25 +376,24 @@ impl ReplicaManager {
                 }
                 log = logs.create(tp, &name, home, config.clone())?;
             }
-            let remembered = hints.and_then(|hints| match hints.get(tp) {
-                Ok(hint) => hint.and_then(|hint| hint.valid_for(&log)),
+            let saved = hints.and_then(|hints| match hints.get(tp) {
+                Ok(hint) => hint,
                 Err(error) => {
                     tracing::debug!(%tp, %error, "cannot read the saved high watermark");
                     None
                 }
             });
-            Ok::<(Arc<Log>, _), StorageError>((log, remembered))
+            Ok::<(Arc<Log>, _), StorageError>((log, saved))
         });
-        let (log, remembered) = opened.await.map_err(gone)??;
+        let (log, saved) = opened.await.map_err(gone)??;
+        let remembered = saved.and_then(|saved| saved.valid_for(&log));
+        let beyond_end = saved.and_then(|saved| saved.beyond(&log));
         let name = topic.name.clone();
-        Ok(Partition::new(
-            tp,
-            name,
-            log,
-            &self.shared,
-            self.lag_max,
-            remembered,
-        ))
+        let partition = Partition::new(tp, name, log, &self.shared, self.lag_max, remembered);
+        if let Some(offset) = beyond_end {
+            partition.set_saved_high_watermark(offset);
+        }
+        Ok(partition)
     }
 }
 

@@ -5,7 +5,7 @@ use std::ops::Range;
 use protocol::grpc::v1::{ReplicaLogEpoch, ReplicaLogOutline};
 use protocol::{LeaderEpoch, Offset};
 
-use super::Partition;
+use super::{Partition, PartitionMutableState};
 use crate::{ReplicationError, TruncationDecision};
 
 /// The most leader epochs that are reported for one log.
@@ -75,6 +75,25 @@ impl Partition {
         ReplicationError::TruncationRefused { from }
     }
 
+    /// Records the high watermark that was saved before the log was opened.
+    pub(crate) fn set_saved_high_watermark(&self, offset: Offset) {
+        self.core.lock().hinted = offset;
+    }
+
+    /// The saved high watermark, if this replica has lost records below it and no election has followed yet.
+    pub(super) fn lost_high_watermark(&self, core: &PartitionMutableState) -> Option<Offset> {
+        if core.hinted <= core.end {
+            return None;
+        }
+        let image = self.shared.image.load();
+        let election = image.election(self.tp);
+        // A mirror's leader copies missing records again.
+        let is_undecided = election.is_comparing
+            && election.incomplete.contains(&self.shared.broker)
+            && image.mirrors.unpromoted(self.tp.topic_id).is_none();
+        is_undecided.then_some(core.hinted)
+    }
+
     /// Describes the log, or returns `None` if the replica has not taken its role in `leader_epoch`.
     pub(crate) fn outline(&self, leader_epoch: LeaderEpoch) -> Option<ReplicaLogOutline> {
         let (core, log) = (self.core.lock(), self.log());
@@ -97,7 +116,10 @@ impl Partition {
         let epochs = epochs.filter(|entry| entry.epoch <= leader_epoch.get());
         Some(ReplicaLogOutline {
             log_end: core.end.get(),
-            high_watermark: core.state.high_watermark().get(),
+            high_watermark: self
+                .lost_high_watermark(&core)
+                .unwrap_or_else(|| core.state.high_watermark())
+                .get(),
             epochs: epochs.take(REPORTED_EPOCHS).collect(),
         })
     }

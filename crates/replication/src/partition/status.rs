@@ -100,6 +100,10 @@ impl Partition {
     /// Returns the high watermark to save to disk for use after a restart, if it has changed since the last call.
     pub(crate) fn take_hint(&self) -> Option<storage::hints::SavedHighWatermark> {
         let mut core = self.core.lock();
+        // The saved value is the only evidence of the loss after another restart.
+        if self.lost_high_watermark(&core).is_some() {
+            return None;
+        }
         let high_watermark = core.state.high_watermark();
         (std::mem::replace(&mut core.hinted, high_watermark) != high_watermark)
             .then(|| storage::hints::SavedHighWatermark::of(&self.log.load(), high_watermark))

@@ -74,7 +74,8 @@ impl Situation {
                     "Records of {which} are missing on {brokers}. No leader is elected while a better copy may exist."
                 ),
                 format!(
-                    "Bring all replicas online ({}), or accept the loss with `ottla partitions recover {topic}`.",
+                    "Bring all replicas online ({}). If none has the records, stop {brokers} and put the missing files \
+                     back, or accept the loss with `ottla partitions recover {topic}`.",
                     named("broker", replicas)
                 ),
             ),
