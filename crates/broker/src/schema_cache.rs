@@ -34,6 +34,12 @@ pub struct SchemaCache {
     workers: Arc<Semaphore>,
 }
 
+impl Default for SchemaCache {
+    fn default() -> Self {
+        Self::new()
+    }
+}
+
 impl SchemaCache {
     pub fn new() -> Self {
         Self {

@@ -47,6 +47,12 @@ pub struct JsonApiState {
     transcoder: JsonTranscoder,
 }
 
+impl Default for JsonApiState {
+    fn default() -> Self {
+        Self::new()
+    }
+}
+
 impl JsonApiState {
     pub fn new() -> Self {
         Self {

@@ -163,7 +163,7 @@ fn a_reused_name_is_taken_only_from_the_named_topic() {
             .contains("--replace")
     );
     undelete(&mut cluster, old, &[(1, 9)], |change| {
-        change.replaced_topic_id = new.topic_id.to_vec().into()
+        change.replaced_topic_id = new.topic_id.to_vec().into();
     })
     .unwrap();
     let configs = &cluster.image.configs[&metadata::ConfigResource::Topic("t".parse().unwrap())];
@@ -183,7 +183,7 @@ fn the_first_marker_of_each_open_transaction_is_kept() {
         alter(&mut cluster, tp, Change::StoreMarker(marker)).unwrap();
     }
     undelete(&mut cluster, tp, &[(1, 9)], |change| {
-        change.reports[0].open_producer_ids = vec![7]
+        change.reports[0].open_producer_ids = vec![7];
     })
     .unwrap();
     let markers = cluster.image.undelete.markers[&tp.topic_id].values();

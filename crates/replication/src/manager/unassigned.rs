@@ -100,10 +100,10 @@ impl ReplicaManager {
         match kept.await {
             Ok(Ok(())) => {}
             Ok(Err(error)) => {
-                tracing::error!(%tp, %error, "cannot rename the directory of a deleted topic's replica")
+                tracing::error!(%tp, %error, "cannot rename the directory of a deleted topic's replica");
             }
             Err(busy) => {
-                tracing::error!(%tp, %busy, "cannot rename the directory of a deleted topic's replica")
+                tracing::error!(%tp, %busy, "cannot rename the directory of a deleted topic's replica");
             }
         }
     }

@@ -87,7 +87,7 @@ mod tests {
         RepairCopy {
             is_intact: true,
             next_offset: 11,
-            batches: builder.build_records(&[(None, None)]).to_vec().into(),
+            batches: builder.build_records(&[(None, None)]).into(),
             ..Default::default()
         }
     }

@@ -61,7 +61,7 @@ impl ClientMemoryPool {
     }
 
     /// The number of bytes that are currently reserved.
-    pub(crate) fn held(&self) -> usize {
+    pub fn held(&self) -> usize {
         (self.pages - self.free.available_permits().min(self.pages)) * PAGE
     }
 

@@ -135,7 +135,7 @@ impl MetadataImageStore {
     /// Records the committed metadata offset from the controller's heartbeat response. Once this broker has applied the
     /// ACL and credential changes up to that offset, it may rely on its metadata for authorization until the time
     /// `until`.
-    pub(crate) fn confirm(&self, committed: Offset, until: Instant) {
+    pub fn confirm(&self, committed: Offset, until: Instant) {
         self.update_freshness(|freshness| freshness.on_response(committed, until, Instant::now()));
     }
 

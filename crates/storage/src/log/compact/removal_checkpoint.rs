@@ -67,7 +67,7 @@ impl TombstoneRemovalCheckpoint {
                 ..copy
             }
         });
-        let stored = parsed.unwrap_or(TombstoneRemovalCheckpointData {
+        let stored = parsed.unwrap_or_else(|| TombstoneRemovalCheckpointData {
             // If both files are damaged, any marker may be missing.
             removed_below: if found.exists() { log_end } else { Offset::ZERO },
             pending: None,

@@ -174,7 +174,7 @@ fn a_flip_in_any_field_costs_one_batch_until_it_is_repaired() {
             let case = format!("{broker:?}, batch {index}, byte {at}, mask {mask}");
             log = damage(log, broker, |log| {
                 edit(&segment(log, index / 5 * 10), |bytes| {
-                    bytes[index as usize % 5 * SIZE + at] ^= mask
+                    bytes[index as usize % 5 * SIZE + at] ^= mask;
                 });
                 let found = verify_closed_log(&log.dir(), Offset(0), Offset(40)).unwrap();
                 assert_eq!(found.map(|range| range.start.0), Some(2 * index), "{case}");
@@ -192,7 +192,7 @@ fn a_shifted_batch_is_found_where_gaps_are_allowed() {
         let log = damage(written(), Broker::Stopped, |log| {
             fs::remove_file(log.dir().join(LOG_SUMMARY_FILE)).unwrap();
             edit(&segment(log, index / 5 * 10), |bytes| {
-                bytes[index as usize % 5 * SIZE + 7] ^= mask
+                bytes[index as usize % 5 * SIZE + 7] ^= mask;
             });
         });
         assert_repaired(
@@ -218,9 +218,9 @@ fn missing_and_shortened_segments_are_found_at_every_start() {
         ),
         (
             |log| {
-                ["log", "index", "timeindex", "summary", "snapshot"]
-                    .into_iter()
-                    .for_each(|kind| fs::remove_file(segment(log, 20).with_extension(kind)).unwrap())
+                for kind in ["log", "index", "timeindex", "summary", "snapshot"] {
+                    fs::remove_file(segment(log, 20).with_extension(kind)).unwrap();
+                }
             },
             (20, 30),
         ),
@@ -249,7 +249,7 @@ fn missing_and_shortened_segments_are_found_at_every_start() {
         if broker != Broker::Running {
             assert_eq!(ranges(&log), [range], "{case}");
             log = damage(log, broker, |log| {
-                edit(&log.dir().join(DAMAGED_RANGES_FILE), |bytes| bytes[12] ^= 1)
+                edit(&log.dir().join(DAMAGED_RANGES_FILE), |bytes| bytes[12] ^= 1);
             });
             assert_eq!(ranges(&log), [range], "{case}");
         }
@@ -346,9 +346,9 @@ fn older_epochs_with_a_matching_summary_damage_no_batch() {
     let older = paths.map(|path| (fs::read(&path).unwrap(), path));
     lead(&log, [batch(1, 1), batch(1, 1)].concat().into(), 6);
     let log = damage(log, Broker::Stopped, |_| {
-        older
-            .iter()
-            .for_each(|(bytes, path)| fs::write(path, bytes).unwrap())
+        for (bytes, path) in &older {
+            fs::write(path, bytes).unwrap();
+        }
     });
     assert_eq!(
         (ranges(&log), log.epoch_start(LeaderEpoch(6))),
@@ -412,7 +412,7 @@ fn a_copy_steps_over_a_range_and_repairs_it_in_any_order() {
 #[test]
 fn a_repair_rejects_batches_that_do_not_fit() {
     let log = damage(written(), Broker::Running, |log| {
-        edit(&segment(log, 0), |bytes| bytes[SIZE + 70] ^= 1)
+        edit(&segment(log, 0), |bytes| bytes[SIZE + 70] ^= 1);
     });
     scrub(&log);
     let before = files(&log);
@@ -436,7 +436,7 @@ fn a_repair_rejects_batches_that_do_not_fit() {
 #[test]
 fn a_skipped_range_keeps_its_bytes_and_can_still_be_repaired() {
     let log = damage(written(), Broker::Killed, |log| {
-        edit(&segment(log, 30), |bytes| bytes[SIZE + 70] ^= 1)
+        edit(&segment(log, 30), |bytes| bytes[SIZE + 70] ^= 1);
     });
     let invalid = files(&log)[&Offset(30)][SIZE..2 * SIZE].to_vec();
     log.skip_damaged(Offset(0), Offset(40)).unwrap();
@@ -520,7 +520,7 @@ fn batches_inside_a_damaged_record_are_not_believed() {
         lead(&log, outer.into(), 0);
         lead(&log, batch(2, 10), 0);
         edit(&segment(&log, 0), |bytes| {
-            bytes[8..12].copy_from_slice(&(inner_at as u32 - 12).to_be_bytes())
+            bytes[8..12].copy_from_slice(&(inner_at as u32 - 12).to_be_bytes());
         });
         assert_eq!(readable(&log, 1), [(1, 2, 0)]);
     }

@@ -100,8 +100,7 @@ async fn without_a_controller_only_doubtful_partitions_fail_and_none_is_reported
     let doubtful = [("live", 1), ("re-created", 0), ("new", 0), ("absent", 0)];
     let unconfirmed = confirm([&[("live", 0)], &doubtful[..]].concat()).await;
     assert_eq!(unconfirmed.check("live", 0), Ok(()));
-    let status = tonic::Status::from(unconfirmed.check_all().expect_err("no controller"));
-    assert_eq!(status.code(), tonic::Code::Unavailable);
+    assert_eq!(unconfirmed.check_all(), Err(MetadataReadBarrierTimeout));
     for (topic, partition) in doubtful {
         let checked = unconfirmed.check(topic, partition);
         assert_eq!(checked, Err(ErrorCode::CoordinatorLoadInProgress), "{topic}");

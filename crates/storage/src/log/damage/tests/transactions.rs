@@ -86,7 +86,7 @@ fn assert_nothing_aborted_is_visible(log: &Log) {
 fn flip(log: TestLog, broker: Broker, offset: i64) -> TestLog {
     let position = try_read(&log, 0, offset, 1 << 20).unwrap().bytes.len();
     damage(log, broker, |log| {
-        edit(&segment(log, 0), |bytes| bytes[position + 69] ^= 1)
+        edit(&segment(log, 0), |bytes| bytes[position + 69] ^= 1);
     })
 }
 

@@ -431,7 +431,7 @@ fn a_replay_repairs_a_failed_sync_and_may_itself_be_interrupted() {
             let dir = world.root.join("a");
             let logs = [0, 2].into_iter().map(|index| dir.join(format!("t-{index}")));
             assert!(
-                replay::replay(&dir, logs, crate::journal::replay::ReplayInputs::default())
+                replay::replay(&dir, logs, replay::ReplayInputs::default())
                     .expect("replays")
                     .bytes
                     > 0
