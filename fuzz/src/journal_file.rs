@@ -20,8 +20,8 @@ const HEADER_LEN: usize = 36;
 const FILE_ID: u64 = 7;
 const TOKEN: u64 = 9;
 
-/// Prints and replays the journal that `data` describes. Neither panics, the journal is gone afterwards, and the log is
-/// readable or reported as corrupt.
+/// Prints and replays the journal that `data` describes. Neither panics, the journal is gone or marked as kept,
+/// and the log is readable or reported as corrupt.
 ///
 /// # Panics
 /// If that does not hold, or if temporary files cannot be written.
@@ -50,7 +50,11 @@ pub fn run(data: &[u8]) {
     };
     dump_segment(&journal, &options, &mut std::io::sink()).expect("any journal file can be printed");
     let manager = open();
-    assert!(!journal.exists(), "a replayed journal is removed");
+    let is_kept = fs::read_dir(dir.path())
+        .expect("the directory exists")
+        .flatten()
+        .any(|file| file.file_name().to_string_lossy().ends_with(".journal-kept"));
+    assert_eq!(journal.exists(), is_kept, "only a replayed journal is removed");
     if let Some(log) = manager.get(partition) {
         let read = log.read(ReadRequest {
             from: log.log_start_offset(),

@@ -220,7 +220,7 @@ fn a_directory_has_at_most_one_owner() {
 }
 
 #[test]
-fn a_restorable_topic_keeps_its_objects_until_a_restore_takes_them_over() {
+fn a_restorable_topic_keeps_its_objects_from_purges_and_restores() {
     let mut cluster = with_store();
     crate::undelete::enable(&mut cluster);
     let tp = cluster.create("t", &[1], &[ENABLE]);
@@ -236,6 +236,9 @@ fn a_restorable_topic_keeps_its_objects_until_a_restore_takes_them_over() {
     assert_eq!(cluster.image.tiering, before);
 
     delete(&mut cluster, "t");
-    assert_eq!(change(&mut cluster, restore("copy", directory)), ErrorCode::None);
-    assert!(cluster.image.is_topic_deleted(tp.topic_id));
+    assert_eq!(
+        change(&mut cluster, restore("copy", directory)),
+        ErrorCode::PolicyViolation
+    );
+    assert!(!cluster.image.is_topic_deleted(tp.topic_id));
 }
