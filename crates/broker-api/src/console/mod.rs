@@ -1,8 +1,8 @@
 //! The broker's web console: its static pages, and the gRPC API as JSON.
 //!
 //! A JSON call is converted to gRPC and passes through the same services with the same caller, so the same ACLs, limits
-//! and quotas apply. This module adds only what browsers need: an origin check ([`origin_check`]) and a check on who may make
-//! changes ([`rights`]).
+//! and quotas apply. This module adds only what browsers need: an origin check (`origin_check`) and a check on who may make
+//! changes (`rights`).
 
 mod call;
 mod download;

@@ -1,6 +1,6 @@
 //! Runs requests at partition leaders and coordinators, on this broker or on another one.
 //!
-//! [`LeaderAndCoordinatorRouter`] executes a client's request at the partition leader or group coordinator. Among Kafka requests only
+//! `LeaderAndCoordinatorRouter` executes a client's request at the partition leader or group coordinator. Among Kafka requests only
 //! OffsetFetch is relayed; for gRPC, all produce, fetch and commit calls are. The request runs locally or on another
 //! broker (`proto/ottla/v1/relay.proto`). That broker serves or rejects it but never forwards it, so calls cannot loop.
 //!

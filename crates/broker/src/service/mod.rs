@@ -1,7 +1,7 @@
 //! Client operations, shared by the Kafka protocol, the gRPC APIs and the console.
 //!
 //! A handler decodes a request, calls a [`CallerScopedBrokerService`] and encodes the response. It has no other access to the broker.
-//! Each service belongs to one [`Caller`], and authorizes every operation regardless of the API (see `access`).
+//! Each service belongs to one `Caller`, and authorizes every operation regardless of the API (see `access`).
 
 mod access;
 mod authorization;

@@ -11,7 +11,7 @@ const UNKNOWN: u64 = 2 << 30;
 const MAX_DEFAULT_BUDGET: u64 = 512 << 20;
 
 /// The default memory budget for client requests and responses, in bytes: a quarter of the available memory, but at
-/// most [`MAX_DEFAULT_BUDGET`].
+/// most `MAX_DEFAULT_BUDGET`.
 pub fn usual() -> usize {
     (usable() / 4).min(MAX_DEFAULT_BUDGET) as usize
 }

@@ -7,7 +7,7 @@
 //! - the request lists it,
 //! - its high watermark, log start offset or role has changed,
 //! - it had records, an error, a diverging epoch or a preferred read replica when it was last read, or
-//! - the [`FetchSessionRereadTriggers`] have changed in a way that affects it.
+//! - the `FetchSessionRereadTriggers` have changed in a way that affects it.
 //!
 //! A response counts as delivered only when the next request arrives, because a quota may still withhold it.
 

@@ -41,7 +41,7 @@ async fn is_still_mirror(broker: &BrokerContext, tp: TopicPartition) -> bool {
     image.is_ok_and(|image| image.mirrors.unpromoted(tp.topic_id).is_some())
 }
 
-/// Runs [`write_marker_locally`] for many partitions concurrently, and yields each result with its index as it completes.
+/// Runs `write_marker_locally` for many partitions concurrently, and yields each result with its index as it completes.
 pub fn write_markers_locally(
     broker: &Arc<BrokerContext>,
     ends: Vec<(TopicPartition, EndTransaction)>,

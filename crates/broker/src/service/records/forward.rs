@@ -19,7 +19,7 @@ use crate::service::CallerScopedBrokerService;
 use crate::service::access::AuthorizationGrant;
 
 impl CallerScopedBrokerService {
-    /// Appends one batch on `leader`. The caller must already be authorized for the topic. See [`LeaderAndCoordinatorRouter::append`].
+    /// Appends one batch on `leader`. The caller must already be authorized for the topic. See `LeaderAndCoordinatorRouter::append`.
     pub async fn append_at(
         &self,
         grant: AuthorizationGrant,
