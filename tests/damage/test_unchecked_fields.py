@@ -103,6 +103,9 @@ class UncheckedFieldsTest(unittest.TestCase):
         cluster.start(101, 1, 2)
         cluster.wait_until_ready(1, 2)
         records += cluster.produce("raised", [(b"key", b"later")])
+        # The scrubber is off. If the damaged replica is elected, only a read finds the damage.
+        self.assertTrue(cluster.read("raised") == records)
+        cluster.ottla("partitions", "verify", check=False)
         wait_for(
             "identical replicas",
             lambda: (
