@@ -92,9 +92,11 @@ impl AvroSchema {
                     match self.branch_for(branches, written) {
                         Some(branch) => pending.push((branch, writer_index, path)),
                         None => {
-                            let detail =
-                                format_args!("the reader's union has no branch for {}", written.name());
-                            found.add("MISSING_UNION_BRANCH", path, detail);
+                            found.add(
+                                "MISSING_UNION_BRANCH",
+                                path,
+                                format_args!("the reader's union has no branch for {}", written.name()),
+                            );
                         }
                     }
                 }

@@ -193,11 +193,14 @@ impl ProtobufComparison<'_> {
                 } else {
                     continue;
                 };
-                let detail = format_args!(
-                    "the writer can set it together with another member of the oneof {}",
-                    oneof.name()
+                self.found.add(
+                    rule,
+                    read.full_name(),
+                    format_args!(
+                        "the writer can set it together with another member of the oneof {}",
+                        oneof.name()
+                    ),
                 );
-                self.found.add(rule, read.full_name(), detail);
             }
         }
     }
