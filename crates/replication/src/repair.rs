@@ -1,6 +1,6 @@
 //! Repairs the damaged ranges of a replica in place, from other replicas, strays or the object store.
 //!
-//! Storage records a damaged range, whoever finds it. A replica that has one runs a task (`task`), which asks the other
+//! Storage records each damaged range that it detects. A replica that has one runs a task (`task`), which asks the other
 //! brokers (`peers`, `service`, `source`) and uses the first copy that agrees with its own log (`agreement`).
 
 mod agreement;
