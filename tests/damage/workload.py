@@ -10,7 +10,13 @@ from confluent_kafka import (
     Producer,
     TopicPartition,
 )
-from confluent_kafka.admin import AdminClient, NewTopic
+from confluent_kafka.admin import (
+    AdminClient,
+    AlterConfigOpType,
+    ConfigEntry,
+    ConfigResource,
+    NewTopic,
+)
 from fixture import HOUR_MS, TIMEOUT, Record, wait_for
 
 LOG_START = 4
@@ -95,6 +101,19 @@ class Workload:
         self._administer(lambda admin: admin.delete_records([TopicPartition(topic, 0, LOG_START) for topic in topics]))
         for topic in topics:
             self.acknowledged[topic] = [record for record in self.acknowledged[topic] if record.offset >= LOG_START]
+
+    def write_metadata_snapshot(self):
+        """Changes a topic's configuration until every controller has a snapshot, which takes 5,000 entries."""
+        self.cluster.create("reconfigured", [3])
+        admin = AdminClient(self._client_config())
+        for change in range(10_000):
+            if change % 100 == 0 and all(any(self.cluster.home(node).glob("*/*.checkpoint")) for node in self.cluster.controllers):
+                self._administer(lambda admin: admin.delete_topics(["reconfigured"]))
+                return
+            entry = ConfigEntry("retention.ms", str(HOUR_MS + change), incremental_operation=AlterConfigOpType.SET)
+            (future,) = admin.incremental_alter_configs([ConfigResource("topic", "reconfigured", incremental_configs=[entry])]).values()
+            future.exception(TIMEOUT)
+        raise AssertionError("a controller has written no snapshot")
 
     def wait_for_compaction(self, broker):
         topics = list(filter(is_compacted, self.topics))
