@@ -114,6 +114,8 @@ struct PartitionMutableState {
     /// The last epoch and the offsets of the records that were last copied to a stray, so that a retried truncation
     /// does not copy them again.
     saved_as_stray: Option<Box<(Option<LeaderEpoch>, std::ops::Range<Offset>)>>,
+    /// The last epoch in which this replica has led since its log was opened.
+    led_epoch: Option<LeaderEpoch>,
     /// The assignment that makes this replica the leader once its log agrees with tiered storage.
     awaiting_tier: Option<Box<RoleAssignment>>,
 }
@@ -306,6 +308,7 @@ impl Partition {
                 hinted: remembered.unwrap_or(Offset::ZERO),
                 retention_checked: None,
                 saved_as_stray: None,
+                led_epoch: None,
                 awaiting_tier: None,
             }),
             listeners: Arc::default(),

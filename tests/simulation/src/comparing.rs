@@ -50,6 +50,7 @@ fn outline(log: &Log, high_watermark: i64) -> ReplicaLogOutline {
         .rev()
         .filter(|(_, start)| *start < log.end());
     ReplicaLogOutline {
+        was_leader: false,
         log_end: log.end().get(),
         high_watermark,
         epochs: epochs

@@ -170,13 +170,29 @@ fn compare(view: DecisionContext<'_>, logs: &ReportedLogs, tp: TopicPartition) -
                 has_prefix(log, base, base.log_end)
                     && (partition.elr.contains(id) || log.log_end > base.log_end && !is_void(log))
             };
-            best(complete.iter().filter(extends), &state.incomplete)
+            // A restored leader may have taken writes with `acks=1` in the place of committed records.
+            let unverified = state
+                .unverified_epoch
+                .filter(|epoch| epoch.next() == partition.leader_epoch);
+            let was_overwritten = |(id, log): &&Candidate<'_>| {
+                !is_void(log)
+                    && !state.compared.contains(id)
+                    && unverified.is_some_and(|epoch| {
+                        complete
+                            .iter()
+                            .any(|(_, leader)| extends_inherited_log(log, leader, epoch))
+                    })
+            };
+            best(complete.iter().filter(was_overwritten), &state.incomplete)
+                .or_else(|| best(complete.iter().filter(extends), &state.incomplete))
         }
         None if all.len() == registered_replicas(view, partition).count() => {
             // A replica that lost committed records reports a high watermark beyond its log end.
             best(complete.iter(), &state.incomplete).filter(|(_, log)| {
-                all.iter()
-                    .all(|(_, other)| is_void(other) || log.log_end >= other.high_watermark)
+                all.iter().all(|(_, other)| {
+                    log.log_end >= other.high_watermark
+                        || is_void(other) && other.high_watermark <= other.log_end
+                })
             })
         }
         None => None,
@@ -219,6 +235,17 @@ fn best<'a: 'b, 'b>(
         .rev()
         .copied()
         .max_by_key(|(id, log)| (last_epoch(log), log.log_end, !incomplete.contains(id)))
+}
+
+/// Whether `log` extends the log with which `leader` began `epoch`, and all that `leader` has added since is uncommitted.
+fn extends_inherited_log(log: &ReplicaLogOutline, leader: &ReplicaLogOutline, epoch: LeaderEpoch) -> bool {
+    leader.was_leader
+        && last_epoch(log) < Some(epoch)
+        && leader.epochs.first().is_some_and(|own| {
+            own.epoch == epoch.get()
+                && (leader.high_watermark..log.log_end).contains(&own.start_offset)
+                && has_prefix(log, leader, own.start_offset)
+        })
 }
 
 fn last_epoch(log: &ReplicaLogOutline) -> Option<LeaderEpoch> {

@@ -26,6 +26,7 @@ fn log(epochs: &[(i32, i64)], high_watermark: i64, log_end: i64) -> ReplicaLogOu
         log_end,
         high_watermark,
         epochs: epochs.collect(),
+        was_leader: false,
     }
 }
 
@@ -165,6 +166,34 @@ fn an_uncommitted_tail_does_not_replace_newer_records() {
     ];
     assert_eq!(fixture.refuse(logs), Some(1));
     assert!(fixture.election().compared.contains(&b(2)));
+}
+
+#[test]
+fn uncommitted_writes_of_a_restarted_leader_do_not_replace_older_records() {
+    for (was_leader, high_watermark, elected) in [(true, 10, 2), (true, 11, 1), (false, 10, 1)] {
+        let mut fixture = Fixture::restarted("false");
+        let epoch = fixture.cluster.partition(fixture.tp).leader_epoch.get();
+        let restarted = ReplicaLogOutline {
+            was_leader,
+            ..log(&[(epoch, 10), (0, 0)], high_watermark, 11)
+        };
+        assert_eq!(
+            fixture.refuse([restarted, log(&[(0, 0)], 0, 40), committed(5)]),
+            Some(elected)
+        );
+    }
+}
+
+#[test]
+fn an_earlier_unclean_election_does_not_excuse_a_new_loss() {
+    let mut fixture = Fixture::stopped(REPLICA_REPAIR - 1, "false");
+    fixture.cluster.finalize(REPLICA_REPAIR);
+    fixture.restart_with_loss(1);
+    fixture.report(1, log(&[], 40, 0));
+    for id in [2, 3] {
+        fixture.cluster.restart(id);
+        assert_eq!(fixture.report(id, committed(30)), None);
+    }
 }
 
 #[test]

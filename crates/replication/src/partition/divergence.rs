@@ -80,9 +80,14 @@ impl Partition {
         self.core.lock().hinted = offset;
     }
 
-    /// The saved high watermark, if this replica has lost records below it and no election has followed yet.
+    /// The saved high watermark or recovery point, if this replica has lost records below it and no election has followed.
     pub(super) fn lost_high_watermark(&self, core: &PartitionMutableState) -> Option<Offset> {
-        if core.hinted <= core.end {
+        let known = self
+            .log
+            .load()
+            .lost_end_offset()
+            .map_or(core.hinted, |end| end.max(core.hinted));
+        if known <= core.end {
             return None;
         }
         let image = self.shared.image.load();
@@ -91,7 +96,7 @@ impl Partition {
         let is_undecided = election.is_comparing
             && election.incomplete.contains(&self.shared.broker)
             && image.mirrors.unpromoted(self.tp.topic_id).is_none();
-        is_undecided.then_some(core.hinted)
+        is_undecided.then_some(known)
     }
 
     /// Describes the log, or returns `None` if the replica has not taken its role in `leader_epoch`.
@@ -121,6 +126,7 @@ impl Partition {
                 .unwrap_or_else(|| core.state.high_watermark())
                 .get(),
             epochs: epochs.take(REPORTED_EPOCHS).collect(),
+            was_leader: core.led_epoch.is_some_and(|led| led.next() == leader_epoch),
         })
     }
 }

@@ -80,6 +80,9 @@ impl Partition {
                 core.state.set_write_access(role_assignment.access);
                 core.awaiting_tier = awaits_tier.then(|| Box::new(role_assignment.clone()));
             }
+            if let RoleTransition::BecameLeader { epoch, .. } = transition {
+                core.led_epoch = Some(epoch);
+            }
             if let RoleTransition::BecameFollower { .. } = transition {
                 core.fail_pending_requests(RoleError::NotLeader, &mut after);
             }

@@ -5,6 +5,8 @@
 
 use std::{path::Path, sync::atomic::Ordering};
 
+use protocol::Offset;
+
 use super::Log;
 use crate::error::StorageError;
 use crate::format::LOSS_FILE;
@@ -22,6 +24,12 @@ pub(super) fn is_noted(dir: &Path) -> Result<bool, StorageError> {
 }
 
 impl Log {
+    /// The recovery point, if the log ended below it when it was opened, and still ends there. Not blocking.
+    pub fn lost_end_offset(&self) -> Option<Offset> {
+        let (end, recovery_point) = self.opened_at;
+        (end < recovery_point && end == self.log_end_offset()).then_some(recovery_point)
+    }
+
     /// Removes the data-loss marker file once the loss in [`RecoveryReport::lost`](crate::RecoveryReport::lost) has
     /// been reported to the controller, so that the next open does not report it again.
     pub fn forget_loss(&self) -> Result<(), StorageError> {
