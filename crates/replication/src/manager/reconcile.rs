@@ -339,6 +339,10 @@ impl ReplicaManager {
         let name = topic.name.clone();
         let expendable = is_expendable(record, self.shared.broker);
         let home = record.directory_of(self.shared.broker);
+        // An operator elected this replica although its directory is missing.
+        let is_loss_accepted = record.leader == Some(self.shared.broker)
+            && home == Some(DirectoryId::ZERO)
+            && image.election(tp).unclean_epoch == Some(record.leader_epoch);
         let reset = image.log_resets.get(&tp).copied();
         let gone = |_| StorageError::Closed {
             path: self.shared.logs.first_dir().to_owned(),
@@ -361,7 +365,12 @@ impl ReplicaManager {
                 logs.cancel_move(tp)?;
             }
             let mut log = match logs.create(tp, &name, home, config.clone()) {
-                Err(StorageError::Failed { .. }) if expendable => {
+                Err(StorageError::Failed { path, .. })
+                    if expendable
+                        || is_loss_accepted
+                            && logs.directory_of(tp).is_some()
+                            && matches!(path.try_exists(), Ok(false)) =>
+                {
                     logs.mark_damaged(tp)?;
                     logs.create(tp, &name, home, config.clone())?
                 }
