@@ -187,10 +187,11 @@ impl Partition {
         if first_offset >= position.log_end {
             return Ok(None);
         }
-        let saved = self
-            .shared
-            .logs
-            .save_diverged(self.tp, first_offset..position.log_end);
+        let saved = self.shared.logs.save_diverged(
+            self.tp,
+            first_offset..position.log_end,
+            storage::StrayReason::Diverged,
+        );
         Ok(Some(SavedRecords {
             path: saved.map_err(|error| MirrorAppendError::Storage(error.to_string()))?,
             first_offset,
