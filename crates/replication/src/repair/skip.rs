@@ -1,10 +1,11 @@
 //! Lets an operator accept the loss of a range that cannot be repaired.
 
+use std::collections::HashMap;
 use std::ops::Range;
 use std::time::Duration;
 
 use protocol::features::REPLICA_REPAIR;
-use protocol::{ErrorCode, Offset};
+use protocol::{ErrorCode, Offset, ProducerId, batch::TransactionOutcome};
 use storage::DamagedRange;
 
 use super::RepairState;
@@ -46,12 +47,14 @@ impl SkipError {
 
 impl Partition {
     /// Tries to repair the leader's log, and then skips and returns what is still damaged from `start` up to `end`.
-    /// Unless `force` is set, nothing is skipped while a copy cannot be checked.
+    /// Unless `force` is set, nothing is skipped while a copy cannot be checked. `outcomes` decides the transactions
+    /// whose outcome is lost.
     pub async fn skip_damaged(
         &self,
         start: Offset,
         end: Offset,
         force: bool,
+        outcomes: HashMap<ProducerId, TransactionOutcome>,
     ) -> Result<Vec<DamagedRange>, SkipError> {
         let image = self.shared().image.load_full();
         if image.metadata_version() < REPLICA_REPAIR {
@@ -78,9 +81,12 @@ impl Partition {
             }
         }
         for &DamagedRange { start, end, .. } in &skipped {
-            self.change_damaged_ranges(move |log| log.skip_damaged(start, end))
-                .await
-                .map_err(SkipError::Storage)?;
+            let outcomes = outcomes.clone();
+            self.change_damaged_ranges(move |log| {
+                log.skip_damaged(start, end, &|id| outcomes.get(&id).copied())
+            })
+            .await
+            .map_err(SkipError::Storage)?;
         }
         if let (Ok(peers), Some(first)) = (self.shared().repair.peers(), skipped.first()) {
             // A scrub ends with a repair attempt, in which the follower sees the skipped ranges.

@@ -149,7 +149,7 @@ impl Log {
         }
         self.seal(&structure, &self.segment_at(offsets.start).0)?;
         if range.skipped {
-            self.skip_locked(&structure, offsets)?;
+            self.skip_locked(&structure, offsets, &|_| None)?;
         }
         Ok(())
     }

@@ -1,6 +1,7 @@
 //! Reports damaged replicas, verifies replicas on demand, and skips ranges that cannot be repaired.
 
 use std::cmp::Reverse;
+use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -8,7 +9,7 @@ use protocol::grpc::v1::{
     BrokerIntegrity, DamageState, DamagedOffsets, SkipDamagedRecordsRequest, SkipDamagedRecordsResponse,
     VerifyReplicaRequest, VerifyReplicaResponse,
 };
-use protocol::{BrokerId, ErrorCode, Offset, TopicPartition};
+use protocol::{BrokerId, ErrorCode, Offset, ProducerId, TopicPartition, batch::TransactionOutcome};
 use replication::{Partition, RepairState, ReplicaDamage};
 use security::acl::Operation;
 use tonic::Status;
@@ -45,6 +46,22 @@ fn most_severe(mut ranges: Vec<DamagedOffsets>) -> Vec<DamagedOffsets> {
     ranges.sort_by_cached_key(|range| (Reverse(range.state), range.topic.clone(), range.partition));
     ranges.truncate(MAX_RANGES);
     ranges
+}
+
+/// The outcomes that the operator has chosen.
+fn outcomes(request: &SkipDamagedRecordsRequest) -> Result<HashMap<ProducerId, TransactionOutcome>, Status> {
+    let commits = request.commit_producer_ids.iter();
+    let mut chosen: HashMap<_, _> = commits
+        .map(|&id| (ProducerId(id), TransactionOutcome::Commit))
+        .collect();
+    for &id in &request.abort_producer_ids {
+        if chosen.insert(ProducerId(id), TransactionOutcome::Abort) == Some(TransactionOutcome::Commit) {
+            return Err(Status::invalid_argument(format!(
+                "producer {id} cannot both commit and abort; choose one"
+            )));
+        }
+    }
+    Ok(chosen)
 }
 
 fn denied(code: ErrorCode) -> Status {
@@ -172,7 +189,9 @@ impl CallerScopedBrokerService {
                 .into_inner());
         }
         let replica = self.online_replica(grant, tp)?;
-        let skipped = replica.skip_damaged(start, end, request.force).await;
+        let skipped = replica
+            .skip_damaged(start, end, request.force, outcomes(&request)?)
+            .await;
         let skipped =
             skipped.map_err(|error| Status::failed_precondition(format!("{}: {error}", error.code())))?;
         let describe = |range| {

@@ -24,6 +24,12 @@ pub(super) struct SkipDamagedArgs {
     /// Skip the records even if a replica or the object store cannot be checked for an intact copy.
     #[arg(long)]
     force: bool,
+    /// Commit the open transactions of these producers, if their outcome was lost with the range.
+    #[arg(long, value_name = "PRODUCER_ID", value_delimiter = ',')]
+    commit: Vec<i64>,
+    /// Abort the open transactions of these producers, if their outcome was lost with the range.
+    #[arg(long, value_name = "PRODUCER_ID", value_delimiter = ',')]
+    abort: Vec<i64>,
     /// Accept the loss without a prompt.
     #[arg(long)]
     yes: bool,
@@ -141,11 +147,6 @@ impl SkipDamagedArgs {
         for range in &damaged {
             format.print_progress(format!("Consumers of {name} will not get {}.", describe(range)));
         }
-        if !damaged.is_empty() {
-            format.print_progress(format!(
-                "A transaction that was open there in {name} may count as aborted up to the range, even if it committed."
-            ));
-        }
         confirm(self.yes || damaged.is_empty())?;
         let mut skipped = Vec::new();
         // One call per range, so that damage which is found meanwhile is not skipped unconfirmed.
@@ -156,6 +157,8 @@ impl SkipDamagedArgs {
                 start_offset: range.start_offset,
                 end_offset: range.end_offset,
                 force: self.force,
+                commit_producer_ids: self.commit.clone(),
+                abort_producer_ids: self.abort.clone(),
             };
             let response = response_of(client.skip_damaged_records(request).await);
             let response = response.with_context(|| format!("stopped at offset {}", range.start_offset))?;

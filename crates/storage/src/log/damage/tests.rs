@@ -439,7 +439,7 @@ fn a_skipped_range_keeps_its_bytes_and_can_still_be_repaired() {
         edit(&segment(log, 30), |bytes| bytes[SIZE + 70] ^= 1);
     });
     let invalid = files(&log)[&Offset(30)][SIZE..2 * SIZE].to_vec();
-    log.skip_damaged(Offset(0), Offset(40)).unwrap();
+    log.skip_damaged(Offset(0), Offset(40), &|_| None).unwrap();
     let log = damage(log, Broker::Killed, |_| ());
     scrub(&log);
     assert!(matches!(

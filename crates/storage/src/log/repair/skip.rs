@@ -1,7 +1,7 @@
 //! Gives up a damaged range, which then reads, replicates and compacts like any other gap.
 //!
 //! The range may have held transaction markers. Without one, the producer's next marker would decide its transaction,
-//! and could commit aborted records. So markers take the range's place. An unknown outcome becomes an abort.
+//! and could commit aborted records. So markers take the range's place. The operator chooses an unknown outcome.
 
 use std::ops::Range;
 
@@ -19,10 +19,18 @@ use crate::verify::overlap;
 /// The producer id in a batch.
 const PRODUCER_ID: Range<usize> = 43..51;
 
+/// The operator's choice for a producer's transaction.
+type ChosenOutcomes<'a> = &'a dyn Fn(ProducerId) -> Option<TransactionOutcome>;
+
 impl Log {
     /// Accepts the loss of the damaged offsets in `start..end`, so that reads pass over them. Their bytes are kept in
-    /// `OFFSET.damaged` files.
-    pub fn skip_damaged(&self, start: Offset, end: Offset) -> Result<(), StorageError> {
+    /// `OFFSET.damaged` files. Fails if a transaction's outcome is lost and not `chosen`.
+    pub fn skip_damaged(
+        &self,
+        start: Offset,
+        end: Offset,
+        chosen: ChosenOutcomes<'_>,
+    ) -> Result<(), StorageError> {
         let structure = self.structure.lock();
         self.check_open()?;
         let start = if start <= self.log_start_offset() {
@@ -30,14 +38,14 @@ impl Log {
         } else {
             start
         };
-        self.skip_locked(&structure, start..end)
+        self.skip_locked(&structure, start..end, chosen)
     }
 
     /// Skips the ranges that are wholly below the log start offset. Nobody repairs them, but they would stop compaction.
     pub(in crate::log) fn skip_deleted_damage(&self) -> Result<(), StorageError> {
         let ends = self.files.damage.unreadable().into_iter().map(|range| range.end);
         match ends.filter(|&end| end <= self.log_start_offset()).max() {
-            Some(end) => self.skip_damaged(Offset::ZERO, end),
+            Some(end) => self.skip_damaged(Offset::ZERO, end, &|_| None),
             None => Ok(()),
         }
     }
@@ -46,6 +54,7 @@ impl Log {
         &self,
         structure: &StructureGuard<'_>,
         offsets: Range<Offset>,
+        chosen: ChosenOutcomes<'_>,
     ) -> Result<(), StorageError> {
         self.forget_removed_damage();
         let mut from = offsets.start;
@@ -56,7 +65,7 @@ impl Log {
                 self.inspect(structure, segment.base())?;
             }
             let part = entry.offsets.start.max(from)..entry.offsets.end.min(offsets.end);
-            let markers = self.locating_damage(structure, || self.markers_for(&entry, &part))?;
+            let markers = self.locating_damage(structure, || self.markers_for(&entry, &part, chosen))?;
             if self.files.damage.changes() != changes {
                 continue;
             }
@@ -70,17 +79,21 @@ impl Log {
     }
 
     /// The markers for the transactions that may have ended in `part` of a range.
-    fn markers_for(&self, entry: &DamageEntry, part: &Range<Offset>) -> Result<Vec<u8>, StorageError> {
+    fn markers_for(
+        &self,
+        entry: &DamageEntry,
+        part: &Range<Offset>,
+        chosen: ChosenOutcomes<'_>,
+    ) -> Result<Vec<u8>, StorageError> {
         let segment = self.segment_at(part.start).0;
         if !segment.may_hide_marker(entry)? {
             return Ok(Vec::new());
         }
         let producers = self.producers_as_of(part.start)?;
         let mut open: Vec<_> = producers.open_transactions().collect();
-        if let Some(id) = segment
-            .one_batch(entry)?
-            .and_then(|batch| producer_of(batch, &open))
-        {
+        let batch = segment.one_batch(entry)?;
+        let recovered = batch.clone().and_then(recover_marker);
+        if let Some(id) = recovered.map(|(id, _)| id).or_else(|| producer_of(batch?, &open)) {
             open.retain(|open| open.producer_id == id);
         }
         let segments = self.segments.load_full();
@@ -88,14 +101,27 @@ impl Log {
             segment.with_aborted(look)
         })?;
         let still_open = self.open_transactions();
-        let outcome = |open: &OpenTransaction| {
+        let mut unknown = Vec::new();
+        let mut outcome = |open: &OpenTransaction| {
             let is_same = |id, first_offset| id == open.producer_id && first_offset < part.start;
             match aborted
                 .iter()
                 .find(|abort| is_same(abort.producer_id, abort.first_offset))
             {
-                Some(abort) => (abort.last_offset < part.end).then_some(TransactionOutcome::Abort),
-                None if entry.unapplied_from.is_some() => Some(TransactionOutcome::Abort),
+                Some(abort) if abort.last_offset < part.end => Some(TransactionOutcome::Abort),
+                // State that was built without the range joins this transaction to the producer's next one.
+                _ if entry.unapplied_from.is_some() => {
+                    let end = recovered.map(|(_, end)| end).or_else(|| chosen(open.producer_id));
+                    // The outcome of deleted records does not matter.
+                    if end.is_none() && part.start > self.log_start_offset() {
+                        unknown.push(format!(
+                            "producer {} from offset {}",
+                            open.producer_id, open.first_offset
+                        ));
+                    }
+                    end.or(Some(TransactionOutcome::Abort))
+                }
+                Some(_) => None,
                 None if still_open
                     .iter()
                     .any(|now| is_same(now.producer_id, now.first_offset)) =>
@@ -119,6 +145,14 @@ impl Log {
             if part.end > self.log_start_offset() {
                 return Err(self.rejected(part.clone(), reason));
             }
+        }
+        if !unknown.is_empty() {
+            let reason = format!(
+                "the outcome of these transactions may be lost: {}; read their records with `ottla dump-log`, and add \
+                 --commit PRODUCER_ID or --abort PRODUCER_ID for each",
+                unknown.join(", ")
+            );
+            return Err(self.rejected(part.clone(), reason));
         }
         let mut markers = Vec::new();
         for (offset, (open, end)) in (part.start.0..part.end.0).map(Offset).zip(ended) {
@@ -171,6 +205,20 @@ impl Log {
         self.replace_entry(skipped, [entry.clone()])?;
         Ok(entry)
     }
+}
+
+/// The producer and the outcome of a marker that matches its checksum once at most one bit is corrected.
+fn recover_marker(mut batch: Vec<u8>) -> Option<(ProducerId, TransactionOutcome)> {
+    (0..batch.len() * 8).find_map(|bit| {
+        batch[bit / 8] ^= 1 << (bit % 8);
+        let header = BatchHeader::parse(&batch)
+            .ok()
+            .filter(|_| verify_crc(&batch).is_ok());
+        let found =
+            header.and_then(|header| Some((header.producer_id?, EndMarker::of(&header, &batch)?.end)));
+        batch[bit / 8] ^= 1 << (bit % 8);
+        found
+    })
 }
 
 /// The producer of a damaged batch, if it has one of the `open` transactions. The checksum shows whether the damage is

@@ -110,19 +110,20 @@ fn a_flipped_batch_decides_no_transaction() {
 }
 
 #[test]
-fn a_skipped_marker_keeps_a_known_outcome_and_aborts_otherwise() {
+fn a_skipped_marker_with_a_flipped_bit_keeps_its_outcome() {
     let cases = [
         (Broker::Running, 2, &COMMITTED[..]),
         (Broker::Running, 3, &COMMITTED),
         (Broker::Killed, 2, &COMMITTED),
         (Broker::Killed, 7, &COMMITTED),
-        (Broker::Killed, 8, &[1]),
+        (Broker::Killed, 8, &COMMITTED),
         (Broker::Killed, 6, &[1, 4]),
     ];
     for (broker, offset, expected) in cases {
         let log = flip(interleaved(&[]), broker, offset);
         scrub(&log);
-        log.skip_damaged(Offset(offset), Offset(offset + 1)).unwrap();
+        log.skip_damaged(Offset(offset), Offset(offset + 1), &|_| None)
+            .unwrap();
         let follower = TestLog::new(config());
         follower
             .append_as_follower(try_read(&log, 0, 9, 1 << 20).unwrap().bytes)
@@ -135,6 +136,30 @@ fn a_skipped_marker_keeps_a_known_outcome_and_aborts_otherwise() {
             );
         }
     }
+}
+
+#[test]
+fn a_lost_outcome_must_be_chosen() {
+    let log = damage(interleaved(&[2, 4]), Broker::Killed, |log| {
+        for extension in ["log", "txnindex"] {
+            fs::remove_file(segment(log, 2).with_extension(extension)).unwrap();
+        }
+        fs::remove_file(segment(log, 4).with_extension("snapshot")).unwrap();
+    });
+    let refused = log.skip_damaged(Offset(2), Offset(4), &|_| None).unwrap_err();
+    assert!(
+        refused.to_string().contains("producer 2 from offset 1"),
+        "{refused}"
+    );
+    let chosen = |id| {
+        Some(if id == ProducerId(2) {
+            TransactionOutcome::Commit
+        } else {
+            TransactionOutcome::Abort
+        })
+    };
+    log.skip_damaged(Offset(2), Offset(4), &chosen).unwrap();
+    assert_eq!(visible(&log), COMMITTED);
 }
 
 #[test]
