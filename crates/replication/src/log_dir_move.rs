@@ -164,15 +164,17 @@ fn copy(
         .damaged_ranges()
         .into_iter()
         .find(|range| range.skipped && range.end > from);
-    let read_until = skipped.as_ref().map_or(upper, |range| {
-        if range.start <= from {
-            range.end
-        } else {
-            range.start
-        }
-    });
+    // Compaction may have removed the batches before the range.
+    let is_at_range = match &skipped {
+        Some(range) => range.start <= from || !has_batch(current, from, range.start)?,
+        None => false,
+    };
+    let read_until =
+        skipped
+            .as_ref()
+            .map_or(upper, |range| if is_at_range { range.end } else { range.start });
     let skipped = skipped
-        .filter(|range| range.start <= from)
+        .filter(|_| is_at_range)
         .map(|range| (current.epochs_between(from, range.end), range));
     let read = current.read(ReadRequest {
         from,

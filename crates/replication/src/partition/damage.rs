@@ -61,15 +61,20 @@ impl Partition {
     }
 
     /// Describes the damaged range at `start` for a follower, once an attempt to repair it has failed.
-    pub(crate) fn describe_gap(
+    pub(crate) async fn describe_gap(
         &self,
         follower: BrokerId,
         epoch: LeaderEpoch,
         start: Offset,
     ) -> Result<RepairGapReply, PartitionReadError> {
-        let range = self
-            .next_damaged_range(start)
-            .filter(|range| range.start <= start);
+        let range = self.next_damaged_range(start);
+        if let Some(later) = range.as_ref().filter(|range| range.start > start) {
+            // Only offsets that compaction has removed may come before the range.
+            let before = self.read_for_repair(start..later.start).await?;
+            if !before.is_intact || !before.batches.is_empty() {
+                return Err(PartitionReadError::Repairing);
+            }
+        }
         let range = range
             .filter(|range| range.skipped || self.repair_state(start..range.end) != RepairState::Repairing)
             .ok_or(PartitionReadError::Repairing)?;

@@ -136,7 +136,8 @@ impl Partition {
             });
         }
         // A read passes over a skipped range, but the follower must store it. On this error it calls `describe_gap`.
-        let upper = match self.next_damaged_range(from) {
+        let damaged = self.next_damaged_range(from);
+        let upper = match &damaged {
             Some(damaged) if damaged.start <= from => return Err(ErrorCode::CorruptMessage),
             Some(damaged) => upper.min(damaged.start),
             None => upper,
@@ -156,6 +157,12 @@ impl Partition {
                 Err(ErrorCode::OffsetMovedToTieredStorage)
             }
             Ok(Ok(Err(error))) => Err(self.map_read_error(from, &error).code()),
+            // Compaction has removed the batches before the range.
+            Ok(Ok(Ok(outcome)))
+                if outcome.bytes.is_empty() && damaged.is_some_and(|range| range.start == upper) =>
+            {
+                Err(ErrorCode::CorruptMessage)
+            }
             Ok(Ok(Ok(outcome))) => Ok(BatchesForFollower {
                 base: outcome.first.unwrap_or(from),
                 next: outcome.next_offset,

@@ -104,7 +104,7 @@ impl Repair for RepairService {
             LeaderEpoch(request.leader_epoch),
             Offset(request.start_offset),
         );
-        gap.map(Response::new).map_err(unavailable)
+        gap.await.map(Response::new).map_err(unavailable)
     }
 
     async fn scrub(

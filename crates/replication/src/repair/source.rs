@@ -15,7 +15,7 @@ use crate::{Partition, PartitionReadError};
 
 impl Partition {
     /// Returns what this replica holds at the start of `range`, whatever its role.
-    pub(super) async fn read_for_repair(
+    pub(crate) async fn read_for_repair(
         &self,
         range: Range<Offset>,
     ) -> Result<RepairCopy, PartitionReadError> {

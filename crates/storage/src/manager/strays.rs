@@ -538,6 +538,7 @@ impl LogManager {
                 .is_some_and(|end| hosted.log.durable_offset() >= end);
             if home.id() != aside.directory
                 && has_all
+                && hosted.log.damaged_ranges().iter().all(|range| range.skipped)
                 && home.sync().is_ok()
                 && let Err(error) = self.discard_strays(&aside, false)
             {
