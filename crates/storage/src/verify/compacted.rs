@@ -127,6 +127,11 @@ impl CompactedLayoutChecker {
         start..ends().find(|&end| end >= bytes.end).unwrap_or(bytes.end)
     }
 
+    /// Whether the file was missing or damaged.
+    pub(crate) fn is_empty(&self) -> bool {
+        self.blocks.is_empty()
+    }
+
     /// Takes the next intact batch.
     pub(crate) fn add(&mut self, header: &BatchHeader, position: u64) {
         if self.blocks.is_empty() {

@@ -1,6 +1,6 @@
 //! Reads batches from a stray without opening or changing it. A stray may hold the last intact copy of a damaged range.
 
-use std::{fs, fs::File, io, ops::Range};
+use std::{fs, fs::File, io, ops::Range, path::Path};
 
 use bytes::Bytes;
 use protocol::{Offset, TopicPartition, batch::BatchHeader};
@@ -8,6 +8,7 @@ use protocol::{Offset, TopicPartition, batch::BatchHeader};
 use super::{LogManager, StrayLog, StrayReason};
 use crate::format::FileKind;
 use crate::scan::{BatchScanner, ScanError};
+use crate::verify::offline::{compacted_layout, stored_damaged_ranges};
 
 /// What a stray holds at the start of a range.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -53,7 +54,17 @@ impl StrayLog {
         let (batches, next) = match base {
             Some(base) => {
                 let file = File::open(FileKind::Log.path(&self.path, base))?;
-                read_segment(&file, base, &(range.start..segment_end), compacted_to, max_bytes)?
+                let unusable = unusable_ranges(&self.path, &file, base)?.into_iter();
+                match unusable
+                    .filter(|other| other.end > range.start)
+                    .min_by_key(|other| other.start)
+                {
+                    Some(first) if first.start <= range.start => (Vec::new(), first.end.min(range.end)),
+                    first => {
+                        let end = first.map_or(segment_end, |first| first.start.min(segment_end));
+                        read_segment(&file, base, &(range.start..end), compacted_to, max_bytes)?
+                    }
+                }
             }
             None => (Vec::new(), segment_end),
         };
@@ -63,6 +74,32 @@ impl StrayLog {
             compacted_to,
         })
     }
+}
+
+/// The ranges whose batches may have valid checksums without being the original ones: those that the replica had stored as
+/// damaged or skipped, and those that contradict the `.compacted` file of the segment at `base`.
+fn unusable_ranges(dir: &Path, file: &File, base: Offset) -> io::Result<Vec<Range<Offset>>> {
+    let stored = stored_damaged_ranges(dir).map_err(io::Error::other)?;
+    let (mut layout, size) = (
+        compacted_layout(&FileKind::Log.path(dir, base)),
+        file.metadata()?.len(),
+    );
+    let (mut scanner, mut end) = (BatchScanner::new(file, 0, size), base);
+    while !layout.is_empty()
+        && let Ok(Some((header, position))) = scanner.next_header()
+    {
+        layout.add(&header, position);
+        end = header.next_offset();
+    }
+    let misplaced = layout
+        .damage((base, end), size)
+        .into_iter()
+        .map(|damage| damage.offsets);
+    Ok(stored
+        .iter()
+        .map(|range| range.start..range.end)
+        .chain(misplaced)
+        .collect())
 }
 
 /// Returns the values of [`StrayBatches::batches`] and [`StrayBatches::next`] for one segment.
