@@ -222,8 +222,8 @@ fn on_replica_scrubbed(replica: Arc<Partition>) {
         .repair
         .last_scrub_ms
         .store(SharedReplicaContext::wall_clock_ms(), Ordering::Relaxed);
-    // Skipped ranges have no repair task, but a replica with an intact copy may have returned.
-    if !replica.needs_repair() && !replica.log().damaged_ranges().is_empty() {
+    // Skipped ranges and gaps have no repair task, but another replica may have the records.
+    if !replica.needs_repair() && replica.may_lack_records() {
         let stop = replica.shared().repair.stop.clone();
         tokio::spawn(async move { stop.run_until_cancelled(replica.repair_now()).await });
     }

@@ -19,6 +19,7 @@ mod damage;
 #[cfg(test)]
 mod file_cache_tests;
 mod file_range;
+mod gaps;
 mod journaled;
 pub(crate) mod loss;
 mod open;
@@ -102,6 +103,7 @@ pub struct Log {
     /// The contents of the `log-summary` file. The lock is held while the file is written.
     summary: Mutex<LogSummary>,
     scrub_cursor: Mutex<Option<Box<scrub::ScrubCursor>>>,
+    unexplained_gaps: Mutex<Vec<std::ops::Range<Offset>>>,
     /// Modified under the writer lock, except for expiration. This lock is held briefly and never during disk I/O, so
     /// reading the last stable offset does not wait for appends.
     producers: Mutex<ProducerState>,

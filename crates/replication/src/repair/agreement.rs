@@ -63,6 +63,33 @@ impl DamagedLog<'_> {
     }
 }
 
+/// Cuts a copy of the offsets from `start` on at its first gap, unless it shows signs of compaction. Its replica may have
+/// copied that gap from a broker with a missing segment.
+pub(super) fn cut_at_unexplained_gap(mut copy: RepairCopy, start: Offset) -> RepairCopy {
+    if !copy.is_intact || copy.compacted_offset > 0 {
+        return copy;
+    }
+    let (mut next, mut len, mut resume) = (start, 0, None);
+    for (header, _) in BatchIterator::new(copy.batches.clone()).map_while(Result::ok) {
+        if header.record_count <= header.last_offset_delta {
+            return copy;
+        }
+        if header.base_offset > next {
+            resume.get_or_insert(header.base_offset);
+        } else {
+            (next, len) = (header.next_offset(), len + header.size);
+        }
+    }
+    copy.batches.truncate(len);
+    copy.is_intact = len > 0;
+    copy.next_offset = if copy.is_intact {
+        next.get()
+    } else {
+        resume.map_or(copy.next_offset, Offset::get)
+    };
+    copy
+}
+
 #[cfg(test)]
 mod tests {
     use protocol::batch::BatchBuilder;
@@ -100,6 +127,18 @@ mod tests {
             !log().accepts(&copy(2), true),
             "an ISR member may not have truncated yet"
         );
+    }
+
+    #[test]
+    fn only_compaction_explains_a_gap_in_a_copy() {
+        assert_eq!(cut_at_unexplained_gap(copy(3), Offset(10)), copy(3));
+        let cut = cut_at_unexplained_gap(copy(3), Offset(5));
+        assert_eq!((cut.is_intact, cut.next_offset), (false, 10));
+        let compacted = RepairCopy {
+            compacted_offset: 11,
+            ..copy(3)
+        };
+        assert!(cut_at_unexplained_gap(compacted, Offset(5)).is_intact);
     }
 
     #[test]

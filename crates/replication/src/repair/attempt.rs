@@ -6,9 +6,9 @@ use std::sync::Arc;
 
 use metadata::{ClusterImage, PartitionRegistration};
 use protocol::grpc::v1::RepairCopy;
-use protocol::{BrokerId, Offset};
+use protocol::{BrokerId, Offset, batch::BatchHeader};
 
-use super::agreement::{DamagedLog, source_order};
+use super::agreement::{DamagedLog, cut_at_unexplained_gap, source_order};
 use super::source::read_strays;
 use super::{PeerError, RepairState};
 use crate::shared::SharedReplicaContext;
@@ -48,6 +48,11 @@ impl Partition {
             failed: HashMap::new(),
             consulted: HashSet::new(),
         };
+        for gap in self.log().unexplained_gaps() {
+            if attempt.check_gap(&gap).await {
+                self.log().forget_gap(&gap);
+            }
+        }
         let (mut from, mut unrepaired) = (Offset::ZERO, Vec::new());
         while let Some(damaged) = self.next_damaged_range(from) {
             let start = from.max(damaged.start);
@@ -85,6 +90,44 @@ impl Partition {
 }
 
 impl RepairAttempt<'_> {
+    fn may_be_compacted(&self) -> bool {
+        self.replica.log().has_signs_of_compaction() || self.replica.removed_below() > Offset::ZERO
+    }
+
+    /// Stores a gap as damaged if an uncompacted copy has records there. Returns `false` if that is still unknown.
+    async fn check_gap(&mut self, gap: &Range<Offset>) -> bool {
+        let (replica, mut is_known) = (self.replica, true);
+        let range = gap.start.max(replica.log().log_start_offset())..gap.end;
+        if range.is_empty() || self.may_be_compacted() {
+            return true;
+        }
+        let me = replica.shared().broker;
+        for broker in source_order(self.record, self.image.brokers.keys().copied(), me) {
+            let read = self.read(broker, &range).await;
+            is_known &= !matches!(read, Err(PeerError::Failed(_)));
+            let has_records = read.into_iter().flatten().any(|copy| {
+                let own = DamagedLog {
+                    range: range.clone(),
+                    epoch_at: &|offset| replica.log().epoch_at(offset),
+                    removed_below: Offset::ZERO,
+                    is_in_isr: self.record.isr.contains(&me),
+                };
+                copy.is_intact
+                    && copy.compacted_offset == 0
+                    && BatchHeader::parse(&copy.batches).is_ok_and(|first| first.record_count > 0)
+                    && own.accepts(&copy, self.record.isr.contains(&broker))
+            });
+            if has_records {
+                let gap = gap.clone();
+                return replica
+                    .change_damaged_ranges(move |log| log.mark_gap_damaged(gap))
+                    .await
+                    .is_ok();
+            }
+        }
+        is_known
+    }
+
     /// Repairs the start of `range` from the first usable copy, and returns the offset up to which it is repaired.
     async fn repair_start_of(&mut self, range: Range<Offset>) -> Result<Offset, MissingPart> {
         let mut missing = MissingPart {
@@ -108,7 +151,10 @@ impl RepairAttempt<'_> {
             if is_replica && copies.iter().all(|copy| copy.is_stray) {
                 missing.obstacle = Some(format!("the replica on broker {broker} is offline"));
             }
-            for copy in copies {
+            for mut copy in copies {
+                if !self.may_be_compacted() {
+                    copy = cut_at_unexplained_gap(copy, range.start);
+                }
                 if let Some(next) = self.use_copy(&range, copy, Some(broker), &mut missing).await {
                     return Ok(next);
                 }

@@ -127,7 +127,7 @@ impl Repair for RepairService {
         Ok(Response::new(RepairScrubReply {
             next_offset: verified.next.map(Offset::get),
             end_offset: end.get(),
-            is_damaged: replica.needs_repair(),
+            is_damaged: replica.needs_repair() || !replica.log().unexplained_gaps().is_empty(),
         }))
     }
 }

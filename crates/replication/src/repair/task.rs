@@ -72,9 +72,15 @@ impl Partition {
         self.repair_if_damaged();
     }
 
+    /// Whether the log has a damaged range, a skipped range or an unexplained gap.
+    pub(crate) fn may_lack_records(&self) -> bool {
+        let log = self.log();
+        !log.damaged_ranges().is_empty() || !log.unexplained_gaps().is_empty()
+    }
+
     /// Tries once to repair every damaged range, including skipped ones. [`Partition::integrity`] then has the outcome.
     pub async fn repair_now(&self) {
-        if self.log().damaged_ranges().is_empty() {
+        if !self.may_lack_records() {
             return;
         }
         let repairs = self.repairs();

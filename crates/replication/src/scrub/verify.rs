@@ -34,6 +34,7 @@ impl Partition {
         if self
             .next_damaged_range(from)
             .is_some_and(|range| range.start < end)
+            || !self.log().unexplained_gaps().is_empty()
         {
             self.repair_now().await;
         }

@@ -162,6 +162,7 @@ impl Log {
                 gaps_below: None,
             })),
             scrub_cursor: Mutex::default(),
+            unexplained_gaps: Mutex::default(),
             producers: Mutex::new(opened.producers),
             verified: Mutex::default(),
             placed: Mutex::default(),

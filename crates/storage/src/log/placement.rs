@@ -4,13 +4,43 @@
 
 use std::{fs::File, ops::Range, time::Instant};
 
+use protocol::Offset;
+
 use super::{Log, verified::SegmentIdAndGeneration};
+use crate::verify::compacted::CompactedLayoutWriter;
 use crate::{error::StorageError, scan::BatchScanner, segment::Segment};
 
 /// How many further reads of the same size a check covers, so that those need no disk thread.
 const READS_AHEAD: u64 = 4;
 
 impl Log {
+    /// Writes the `.compacted` file of a scrubbed segment that ends at `end`, if it has none. Its gaps may be a leader's,
+    /// Kafka's or an earlier version's.
+    pub(super) fn record_placement(&self, segment: &Segment, end: Offset) -> Result<(), StorageError> {
+        if !self.config.load().stores_gap_limit || !segment.compacted_layout().is_empty() {
+            return Ok(());
+        }
+        let version = || (self.rewrite_count(), self.files.damage.changes());
+        let (before, file) = (version(), segment.file()?);
+        let (mut scanner, mut layout) = (
+            BatchScanner::new(&file, 0, segment.size()),
+            CompactedLayoutWriter::default(),
+        );
+        while let Ok(Some((header, position))) = scanner.next_header() {
+            layout.add(&header, position);
+        }
+        let _structure = self.structure.lock();
+        self.check_open()?;
+        if version() == before
+            && scanner.position() == segment.size()
+            && segment.listed_end() == Some(end)
+            && self.files.damage.first_in(segment.base()..end).is_none()
+        {
+            segment.write_compacted_layout(&layout.into_bytes());
+        }
+        Ok(())
+    }
+
     /// Whether the batches in `bytes` need no [`Self::check_placement`]. Not blocking.
     pub(super) fn is_placement_checked(
         &self,

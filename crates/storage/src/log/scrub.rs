@@ -33,6 +33,7 @@ pub(super) struct ScrubCursor {
     /// The stored indexes of a sealed segment.
     indexes: Option<SegmentIndexes>,
     layout: CompactedLayoutChecker,
+    has_gaps: bool,
 }
 
 impl Log {
@@ -71,11 +72,11 @@ impl Log {
         let scanner = segment.scanner(&file, Some(end), self.expected_epochs());
         let mut scanner = scanner.reading(max_bytes.clamp(LOOKUP_BYTES, READ_BYTES));
         let cursor = self.scrub_cursor.lock().take();
-        let mut layout = CompactedLayoutChecker::default();
+        let (mut layout, mut has_gaps) = (CompactedLayoutChecker::default(), false);
         let mut indexes = match cursor.filter(|cursor| cursor.at == (segment.id(), rewrites, from)) {
             Some(cursor) => {
                 scanner.seek(from, cursor.position);
-                layout = cursor.layout;
+                (layout, has_gaps) = (cursor.layout, cursor.has_gaps);
                 cursor.indexes
             }
             None => {
@@ -95,6 +96,11 @@ impl Log {
             match scanner.next_item().map_err(|error| segment.read_error(error))? {
                 Some(ScanItem::Batch(header, position)) => {
                     layout.add(&header, position);
+                    has_gaps |= previous < header.base_offset;
+                    // An empty batch accounts for the offsets before it.
+                    if previous < header.base_offset && header.record_count > 0 {
+                        self.note_gap(previous..header.base_offset);
+                    }
                     is_surprising |= stored.iter().any(|range| range.start == header.base_offset);
                     if indexes
                         .take_if(|indexes| !indexes.agrees_with(previous, &header, position))
@@ -123,12 +129,16 @@ impl Log {
                 position,
                 indexes,
                 layout,
+                has_gaps,
             }));
         } else {
             if indexes.is_some_and(|indexes| !indexes.ends_below(end)) {
                 segment.rebuild_indexes()?;
             }
             self.scrub_derived_files(&segment)?;
+            if has_gaps && is_sealed {
+                self.record_placement(&segment, end)?;
+            }
         }
         Ok(ScrubProgress {
             next: (next < end || is_sealed).then_some(next),

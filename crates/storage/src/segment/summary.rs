@@ -96,6 +96,13 @@ impl Segment {
         offline::compacted_layout(&self.path(FileKind::Log))
     }
 
+    /// Errors are ignored, because the scrubber writes a missing file.
+    pub(crate) fn write_compacted_layout(&self, layout: &[u8]) {
+        if let Err(error) = std::fs::write(self.layout_path(), layout) {
+            tracing::debug!(path = %self.layout_path().display(), %error, "cannot write the segment's .compacted file");
+        }
+    }
+
     /// Removes the `.compacted` file of a segment that is removed, or gets batches that compaction did not write. Errors
     /// are ignored, because the change of the segment itself fails too.
     pub(crate) fn remove_compacted_layout(&self) {
@@ -160,8 +167,8 @@ impl Segment {
     /// Writes the `.summary` file of a segment whose index files compaction has just written, and its `.compacted`
     /// file if there is a `layout`.
     pub(crate) fn summarize_compacted(&self, layout: Option<&[u8]>) {
-        if let Some(Err(error)) = layout.map(|layout| std::fs::write(self.layout_path(), layout)) {
-            tracing::debug!(path = %self.layout_path().display(), %error, "cannot write the segment's .compacted file");
+        if let Some(layout) = layout {
+            self.write_compacted_layout(layout);
         }
         let aborted = read_if_present(&self.path(FileKind::TransactionIndex));
         if let (Ok(aborted), Ok(newest)) = (aborted, self.newest()) {

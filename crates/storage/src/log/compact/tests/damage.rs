@@ -87,3 +87,17 @@ fn a_merged_segment_that_comes_back_is_not_read() {
     fs::write(&path, merged).unwrap();
     assert_eq!(batches(&log.reopen(synced_below(10)).0), expected);
 }
+
+#[test]
+fn a_scrub_records_the_offsets_of_a_segment_without_a_compacted_file() {
+    let log = overwritten();
+    compacted(&log);
+    let path = FileKind::Log.path(&log.dir(), Offset(0));
+    fs::remove_file(path.with_extension("compacted")).unwrap();
+    scrub(&log);
+    let mut bytes = fs::read(&path).unwrap();
+    bytes[74 + 7] ^= 1;
+    fs::write(&path, bytes).unwrap();
+    scrub(&log);
+    assert_eq!(ranges(&log), [(1, 5)]);
+}
