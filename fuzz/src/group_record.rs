@@ -110,6 +110,7 @@ pub fn seeds() -> Vec<(String, Vec<u8>)> {
         metadata: "note".into(),
         commit_timestamp_ms: 1_600_000_000_000,
         expire_timestamp_ms: None,
+        topic_id: None,
     };
     let brief = OffsetValue {
         leader_epoch: None,

@@ -5,11 +5,13 @@
 //! Share groups' windows are keyed by topic id already, and only have to stay.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use protocol::{ProducerId, TopicId, TopicName, batch::TransactionOutcome};
 
 use super::{
     effects::GroupEventContext,
+    offsets::{GroupOffsets, tombstone},
     records::{GroupStateChange, OffsetKey, OffsetValue, RetainedOffsetKey},
     request::GroupCoordinatorResult,
     shard::{Group, GroupShard},
@@ -23,6 +25,10 @@ pub(super) struct DeletedTopicOffsets {
     retained: BTreeMap<RetainedOffsetKey, OffsetValue>,
     /// The names whose offsets belong to a topic that is gone, with that topic's id.
     vacated: BTreeMap<TopicName, TopicId>,
+    /// The topics that loaded offsets belong to and that the metadata does not list, with their names.
+    unknown: BTreeMap<TopicId, Arc<str>>,
+    /// The deleted topics whose offsets an earlier coordinator has left under their names.
+    missed: BTreeSet<TopicId>,
     /// The topics whose share group windows must be deleted.
     purged: BTreeSet<TopicId>,
     /// The existing topics whose restoration this shard has seen.
@@ -42,9 +48,19 @@ impl DeletedTopicOffsets {
         }
     }
 
-    /// Topics may have been restored or purged while the partition had no coordinator.
-    pub(super) fn loaded(&mut self) {
-        self.is_due |= !self.retained.is_empty();
+    /// Moves the topics that `view` shows to be deleted from `unknown` to `missed`. A topic's absence alone proves nothing.
+    fn resolve_unknown(&mut self, view: &TopicsView) {
+        self.unknown.retain(|&id, name| {
+            if view.topic_by_id(id).is_some() {
+                return false;
+            }
+            let is_deleted = view.restorable.contains_key(&id) || view.topic_by_name(name).is_some();
+            if is_deleted {
+                self.missed.insert(id);
+                self.is_due = true;
+            }
+            !is_deleted
+        });
     }
 
     /// Whether there may be records to write.
@@ -53,6 +69,7 @@ impl DeletedTopicOffsets {
     }
 
     pub(super) fn topics_changed(&mut self, old: &TopicsView, new: &TopicsView) {
+        self.resolve_unknown(new);
         let mut gone: Vec<_> = self
             .restored
             .iter()
@@ -112,6 +129,14 @@ impl DeletedTopicOffsets {
             .is_some_and(|topic| self.restored.contains(&topic.id))
     }
 
+    /// Whether one of the offsets belongs to a deleted topic, and is about to be moved.
+    pub(super) fn has_missed(&self, offsets: &GroupOffsets) -> bool {
+        !self.missed.is_empty()
+            && offsets
+                .iter()
+                .any(|(_, _, value)| value.topic_id.is_some_and(|id| self.missed.contains(&id)))
+    }
+
     /// Whether a group's offsets in a restored topic are not back yet. A consumer that found none would reset its position.
     pub(super) fn is_restoring(&self, view: &TopicsView, group: &str) -> bool {
         let is_awaited =
@@ -121,6 +146,25 @@ impl DeletedTopicOffsets {
 }
 
 impl GroupShard {
+    /// Topics may have been deleted, restored or purged while no coordinator could write. Call it after the replay.
+    pub(super) fn find_offsets_of_deleted_topics(&mut self) {
+        for entry in self.groups.values() {
+            let committed = entry
+                .offsets
+                .iter()
+                .filter_map(|(name, _, value)| Some((value.topic_id?, Arc::clone(name))));
+            let pending = entry
+                .offsets
+                .waiting()
+                .snapshot()
+                .into_iter()
+                .filter_map(|open| Some((open.value?.topic_id?, open.topic)));
+            self.deleted.unknown.extend(committed.chain(pending));
+        }
+        self.deleted.resolve_unknown(&self.topics.view);
+        self.deleted.is_due |= !self.deleted.retained.is_empty();
+    }
+
     /// Writes the moves that deletions, restorations and purges of topics require.
     pub(super) fn settle_deleted_topics(&mut self, now: EventTime, outcome: &mut GroupCoordinatorResult) {
         if !std::mem::take(&mut self.deleted.is_due) {
@@ -149,27 +193,44 @@ impl GroupShard {
     /// The changes that move offsets away from the names of deleted topics.
     fn retain_offsets(&mut self) -> Vec<GroupStateChange> {
         let vacated = std::mem::take(&mut self.deleted.vacated);
+        let missed = std::mem::take(&mut self.deleted.missed);
         let mut changes = Vec::new();
         for (group, entry) in &self.groups {
-            let key = |name: &str, partition, transaction_of| {
-                vacated.get(name).map(|&topic| RetainedOffsetKey {
-                    group: group.clone(),
-                    topic,
-                    partition,
-                    transaction_of,
-                })
-            };
-            changes.extend(entry.offsets.iter().filter_map(|(name, partition, value)| {
-                Some(GroupStateChange::RetainedOffset(
-                    key(name, partition, None)?,
-                    Some(value.clone()),
+            let pending = entry.offsets.waiting().snapshot();
+            let pending = pending.iter().filter_map(|open| {
+                Some((
+                    &open.topic,
+                    open.partition,
+                    open.value.as_ref()?,
+                    Some(open.producer),
                 ))
-            }));
-            changes.extend(entry.offsets.waiting().snapshot().into_iter().filter_map(|open| {
-                let key = key(&open.topic, open.partition, Some(open.producer))?;
-                Some(GroupStateChange::RetainedOffset(key, Some(open.value?)))
-            }));
-            changes.extend(entry.offsets.deletion(group, |name| vacated.contains_key(name)));
+            });
+            let committed = entry
+                .offsets
+                .iter()
+                .map(|(name, partition, value)| (name, partition, value, None));
+            let mut moved = BTreeSet::new();
+            for (name, partition, value, transaction_of) in committed.chain(pending) {
+                let owner = match vacated.get(&**name) {
+                    Some(&last_holder) => value.topic_id.or(Some(last_holder)),
+                    None => value.topic_id.filter(|id| missed.contains(id)),
+                };
+                if let Some(topic) = owner {
+                    let key = RetainedOffsetKey {
+                        group: group.clone(),
+                        topic,
+                        partition,
+                        transaction_of,
+                    };
+                    changes.push(GroupStateChange::RetainedOffset(key, Some(value.clone())));
+                    moved.insert((name, partition));
+                }
+            }
+            changes.extend(
+                moved
+                    .into_iter()
+                    .map(|(name, partition)| tombstone(group, name, partition)),
+            );
         }
         for (key, (value, outcome)) in &self.deleted.pending {
             if *outcome == Some(TransactionOutcome::Commit) {

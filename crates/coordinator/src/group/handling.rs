@@ -286,7 +286,7 @@ impl GroupRequestHandler<'_> {
         if let Err(error) = allowed {
             return fx.respond_now(token, replies::commit_error(body, error));
         }
-        let (changes, reply) = offsets::commit(&group_id.into(), fx.config, now, body);
+        let (changes, reply) = offsets::commit(&group_id.into(), fx.config, &fx.topics.view, now, body);
         let records: Vec<_> = changes.iter().map(GroupStateChange::encode).collect();
         let size: usize = records.iter().map(CoordinatorRecord::size).sum();
         if size > fx.config.max_records_bytes {
@@ -306,6 +306,11 @@ impl GroupRequestHandler<'_> {
             .shard
             .deleted
             .is_restoring(&self.shard.topics.view, &group.group_id)
+            || self
+                .shard
+                .groups
+                .get(group.group_id.as_str())
+                .is_some_and(|entry| self.shard.deleted.has_missed(&entry.offsets))
         {
             return self.respond_now(replies::fetch_error(group, ErrorCode::CoordinatorLoadInProgress));
         }

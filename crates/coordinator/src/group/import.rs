@@ -91,6 +91,7 @@ impl GroupRequestHandler<'_> {
                 metadata: new.metadata.as_str().into(),
                 commit_timestamp_ms: now.wall_ms,
                 expire_timestamp_ms: None,
+                topic_id: fx.topics.view.topic_by_name(&new.topic).map(|topic| topic.id),
             };
             GroupStateChange::Offset(key, Some(value))
         });

@@ -24,6 +24,7 @@ use super::{
     pending_offsets::PendingTransactionalOffsets,
     records::{GroupStateChange, OffsetKey, OffsetValue},
     request::{EventTime, GroupReply},
+    topics::TopicsView,
 };
 
 /// How OffsetFetch treats a partition that has a pending transactional offset.
@@ -242,7 +243,7 @@ fn fetched(index: i32, value: Option<&OffsetValue>) -> OffsetFetchResponsePartit
     }
 }
 
-fn tombstone(group: &GroupId, topic: &Arc<str>, partition: PartitionIndex) -> GroupStateChange {
+pub(super) fn tombstone(group: &GroupId, topic: &Arc<str>, partition: PartitionIndex) -> GroupStateChange {
     let key = OffsetKey {
         group: group.clone(),
         topic: topic.clone(),
@@ -263,6 +264,7 @@ struct PartitionOffsetCommit<'a> {
 struct CommitValidator<'a> {
     group: &'a GroupId,
     config: &'a GroupConfig,
+    view: &'a TopicsView,
     now: EventTime,
     /// The expiry time of the offsets, if the client set a retention time.
     expire_timestamp_ms: Option<i64>,
@@ -294,6 +296,11 @@ impl CommitValidator<'_> {
             metadata: metadata.into(),
             commit_timestamp_ms: self.now.wall_ms,
             expire_timestamp_ms: self.expire_timestamp_ms,
+            topic_id: self
+                .view
+                .topic_by_name(topic)
+                .filter(|_| self.expire_timestamp_ms.is_none())
+                .map(|topic| topic.id),
         };
         Ok(GroupStateChange::Offset(key, Some(value)))
     }
@@ -314,6 +321,7 @@ fn code_of(kept: Result<GroupStateChange, ErrorCode>, changes: &mut Vec<GroupSta
 pub(super) fn commit(
     group: &GroupId,
     config: &GroupConfig,
+    view: &TopicsView,
     now: EventTime,
     request: &OffsetCommitRequest,
 ) -> (Vec<GroupStateChange>, GroupReply) {
@@ -323,6 +331,7 @@ pub(super) fn commit(
     let validator = CommitValidator {
         group,
         config,
+        view,
         now,
         expire_timestamp_ms,
     };
@@ -356,12 +365,14 @@ pub(super) fn commit(
 /// transaction.
 pub(super) fn commit_in_transaction(
     config: &GroupConfig,
+    view: &TopicsView,
     now: EventTime,
     request: &TxnOffsetCommitRequest,
 ) -> (Vec<GroupStateChange>, GroupReply) {
     let validator = CommitValidator {
         group: &request.group_id.as_str().into(),
         config,
+        view,
         now,
         expire_timestamp_ms: None,
     };

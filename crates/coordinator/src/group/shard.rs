@@ -287,7 +287,7 @@ impl GroupShard {
     /// Starts the timers, including the members' session timers, after the `__consumer_offsets` partition has been
     /// replayed.
     pub fn loaded(&mut self, now: EventTime) {
-        self.deleted.loaded();
+        self.find_offsets_of_deleted_topics();
         // This produces no records or responses: replayed members have no parked requests, so no rebalance completes.
         let mut nothing = GroupCoordinatorResult::default();
         let mut fx = GroupEventContext::new(now, &self.config, &self.topics, &mut self.timers, &mut nothing);

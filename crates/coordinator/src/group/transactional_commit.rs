@@ -84,7 +84,7 @@ impl GroupRequestHandler<'_> {
         if let Err(error) = allowed {
             return fx.respond_now(token, replies::transactional_commit_error(body, error));
         }
-        let (changes, reply) = offsets::commit_in_transaction(fx.config, now, body);
+        let (changes, reply) = offsets::commit_in_transaction(fx.config, &fx.topics.view, now, body);
         let records: Vec<_> = changes.iter().map(GroupStateChange::encode).collect();
         let size: usize = records.iter().map(CoordinatorRecord::framed_size).sum();
         if size > fx.config.max_records_bytes {

@@ -251,6 +251,7 @@ fn markers_and_committed_offsets_lose_the_epochs_that_kafka_does_not_know() {
             metadata: "".into(),
             commit_timestamp_ms: 1,
             expire_timestamp_ms: None,
+            topic_id: None,
         };
         GroupStateChange::Offset(key, Some(value))
     };

@@ -8,6 +8,8 @@ use protocol::{LeaderEpoch, Offset, PartitionIndex, ProducerId, TopicId};
 use super::{super::ids::GroupId, RecordError};
 use crate::wire::{WireReader, WireWriter};
 
+const TOPIC_ID_TAG: u32 = 0;
+
 /// The key of a committed offset: the group, topic and partition.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct OffsetKey {
@@ -81,6 +83,8 @@ pub struct OffsetValue {
     pub commit_timestamp_ms: i64,
     /// The explicit expiry time, if the client set a retention time (OffsetCommit versions below 5).
     pub expire_timestamp_ms: Option<i64>,
+    /// The topic that had the name at the commit. Records of earlier releases, and those with an expiry time, lack it.
+    pub topic_id: Option<TopicId>,
 }
 
 impl OffsetValue {
@@ -104,7 +108,13 @@ impl OffsetValue {
         } else {
             None
         };
-        reader.tagged_fields()?;
+        let mut topic_id = None;
+        reader.known_tagged_fields(|tag, mut field| {
+            if tag == TOPIC_ID_TAG {
+                topic_id = Some(field.uuid()?).filter(|id| !id.is_nil()).map(TopicId);
+            }
+            Ok::<_, RecordError>(())
+        })?;
         reader.end()?;
         Ok(Self {
             offset,
@@ -112,14 +122,21 @@ impl OffsetValue {
             metadata,
             commit_timestamp_ms,
             expire_timestamp_ms,
+            topic_id,
         })
     }
 
     /// Encodes version 3, or version 1 if there is an expiry time. Only version 1 has that field, and it has no leader
-    /// epoch.
+    /// epoch. A topic id needs version 4.
     pub(super) fn encode(&self) -> Bytes {
         let mut writer = WireWriter::default();
-        writer.i16(if self.expire_timestamp_ms.is_some() { 1 } else { 3 });
+        let version = match (self.expire_timestamp_ms, self.topic_id) {
+            (Some(_), _) => 1,
+            (None, None) => 3,
+            (None, Some(_)) => 4,
+        };
+        writer.i16(version);
+        writer.flexible = version >= 4;
         writer.i64(self.offset.0);
         if self.expire_timestamp_ms.is_none() {
             writer.i32(LeaderEpoch::to_wire(self.leader_epoch));
@@ -128,6 +145,8 @@ impl OffsetValue {
         writer.i64(self.commit_timestamp_ms);
         if let Some(at) = self.expire_timestamp_ms {
             writer.i64(at);
+        } else if let Some(id) = self.topic_id {
+            writer.tagged_field(TOPIC_ID_TAG, |field| field.uuid(id.0));
         }
         writer.finish()
     }

@@ -30,6 +30,7 @@ fn offset_value() -> OffsetValue {
         metadata: "note".into(),
         commit_timestamp_ms: 0x0102_0304,
         expire_timestamp_ms: None,
+        topic_id: None,
     }
 }
 
@@ -85,7 +86,10 @@ fn every_version_of_a_committed_offset_is_read() {
                 b"\x01\0\x10",
                 [0xaa; 16]
             ],
-            offset_value(),
+            OffsetValue {
+                topic_id: Some(protocol::TopicId(uuid::Uuid::from_bytes([0xaa; 16]))),
+                ..offset_value()
+            },
         ),
     ];
     for (bytes, value) in cases {
@@ -298,6 +302,7 @@ proptest! {
             metadata: metadata.into(),
             commit_timestamp_ms: at,
             expire_timestamp_ms: expire,
+            topic_id: (expire.is_none() && at > 0).then_some(protocol::TopicId(uuid::Uuid::from_u128(7))),
         };
         let change = GroupStateChange::Offset(offset_key(), Some(value));
         let record = change.encode();

@@ -33,6 +33,7 @@ fn commit(group: usize) -> CoordinatorRecord {
         metadata: "".into(),
         commit_timestamp_ms: 1,
         expire_timestamp_ms: None,
+        topic_id: None,
     };
     GroupStateChange::Offset(key, Some(value)).encode()
 }

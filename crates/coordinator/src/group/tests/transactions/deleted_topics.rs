@@ -104,3 +104,17 @@ fn a_transaction_that_ends_after_the_deletion_decides_the_restored_offset() {
         assert_eq!(offset_with(fixture, Some(1), &[]), Some(expected));
     }
 }
+
+#[test]
+fn a_new_topic_inherits_no_offsets_after_a_deletion_that_no_coordinator_saw() {
+    for restorable in [&[][..], &[1]] {
+        let fixture = &mut at_offset_5();
+        fixture.fail_over(Markers::Read);
+        show(fixture, Some(2), restorable);
+        assert_ne!(fetch(fixture), Ok(Some(5)));
+        assert_eq!(offset_with(fixture, Some(2), restorable), None);
+        if !restorable.is_empty() {
+            assert_eq!(offset_with(fixture, Some(1), &[2]), Some(5));
+        }
+    }
+}
