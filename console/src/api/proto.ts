@@ -743,6 +743,7 @@ export interface BrokerIntegrity {
   lastPassAgeMs?: string;
   replicasScrubbed: number;
   replicasToScrub: number;
+  keptJournalFiles: string[];
 }
 
 export type DamageState = "DAMAGE_STATE_UNSPECIFIED" | "DAMAGE_STATE_SKIPPED" | "DAMAGE_STATE_REPAIRING" | "DAMAGE_STATE_WAITING" | "DAMAGE_STATE_NO_INTACT_COPY";
@@ -783,6 +784,8 @@ export interface SkipDamagedRecordsRequest {
   startOffset: string;
   endOffset: string;
   force: boolean;
+  commitProducerIds: string[];
+  abortProducerIds: string[];
 }
 
 export interface SkipDamagedRecordsResponse {

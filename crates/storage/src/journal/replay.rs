@@ -37,6 +37,8 @@ pub(crate) struct ReplayReport {
     pub(crate) bytes: u64,
     /// The offset below which each replayed log is now synced, by the log's directory.
     pub(crate) synced_below: HashMap<PathBuf, Offset>,
+    /// The files of the journals that could not be replayed completely.
+    pub(crate) kept: Vec<PathBuf>,
 }
 
 /// An entry and the place of its batches in the journal.
@@ -219,6 +221,7 @@ fn replay_one(
             "keeping a journal that could not be replayed completely; read it with `ottla dump-log`, and remove the \
              files if no records are missing"
         );
+        report.kept.extend(paths);
     }
     Ok(())
 }

@@ -58,6 +58,8 @@ pub(super) struct DataDirectory {
     new: bool,
     /// Declared before the lock file, so that its threads end before another process can use the directory.
     journal: JournalThreads,
+    /// The journal files that the startup could not replay completely.
+    pub(super) kept_journal_files: Mutex<Vec<PathBuf>>,
     /// The lock file, held while the directory is in use. The kernel releases the lock when the process ends.
     _lock: File,
     /// An open handle of the directory, used to detect by inode that it was replaced.
@@ -241,6 +243,7 @@ impl DataDirectory {
         let health = Arc::new(DirectoryHealth::new(path, Arc::clone(notifier)));
         Ok(Self {
             path: path.to_owned(),
+            kept_journal_files: Mutex::default(),
             journal: JournalThreads::new(Journal::new(path, Arc::clone(&health))?),
             identity: Mutex::new(identity),
             new,

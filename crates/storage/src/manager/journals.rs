@@ -1,6 +1,10 @@
 //! The manager's part in the [journals](crate::journal) of its log directories.
 
-use std::{io, path::Path, sync::Arc};
+use std::{
+    io,
+    path::{Path, PathBuf},
+    sync::Arc,
+};
 
 use super::directory::{CheckpointedOffsets, DataDirectory, DirectoryListing};
 use super::names::DirectorySuffix;
@@ -15,6 +19,15 @@ use crate::log::Log;
 const DISK_SHARE: u64 = 20;
 
 impl LogManager {
+    /// The journal files that the startup could not replay completely, and that still exist. Blocks only if there are any.
+    pub fn kept_journal_files(&self) -> Vec<PathBuf> {
+        let online = self.directories.iter().filter(|home| !home.is_offline());
+        online
+            .flat_map(|home| home.kept_journal_files.lock().clone())
+            .filter(|path| path.exists())
+            .collect()
+    }
+
     /// Limits the size of each log directory's journal, which also never takes more than 5% of its disk. Journals are
     /// disabled until this is called, and 0 disables them again. Older versions ignore journal files, so enable them only
     /// when a downgrade is no longer possible. Fails if a thread cannot be spawned.
@@ -86,6 +99,7 @@ impl DataDirectory {
                 }
             }
         }
+        *self.kept_journal_files.lock() = report.kept;
         Ok(report.bytes)
     }
 }

@@ -1,4 +1,4 @@
-//! Damaged ranges that are not repaired.
+//! Damaged ranges that are not repaired, and journals that were not replayed.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -18,13 +18,20 @@ pub(super) fn problems(brokers: &[BrokerIntegrity]) -> Vec<HealthProblem> {
         }
     }
     let problems = grouped.into_values().map(|(first, holders, ranges)| {
-        let DamagedOffsets { topic, partition, cause, waiting_for, .. } = first;
+        let DamagedOffsets {
+            topic,
+            partition,
+            cause,
+            waiting_for,
+            ..
+        } = first;
         let (level, state, advice) = match first.state() {
             DamageState::NoIntactCopy => (
                 HealthLevel::Critical,
                 "No replica has an intact copy".to_owned(),
                 format!(
-                    "Consumers stop there. To accept the loss, run `ottla partitions skip-damaged --partition {partition} {}`.",
+                    "{} To accept the loss, run `ottla partitions skip-damaged --partition {partition} {}`.",
+                    effect(topic),
                     argument(topic)
                 ),
             ),
@@ -41,12 +48,44 @@ pub(super) fn problems(brokers: &[BrokerIntegrity]) -> Vec<HealthProblem> {
             DamageState::Skipped => (
                 HealthLevel::Ok,
                 "An operator has skipped them".to_owned(),
-                "Consumers do not get these records. This note ends when retention deletes the range.".to_owned(),
+                "Consumers do not get these records. This note ends when retention deletes the range."
+                    .to_owned(),
             ),
         };
         let offsets = list(ranges.iter().map(|(first, last)| format!("{first} to {last}")));
-        let sentence = format!("Offsets {offsets} of {topic}-{partition} are damaged on {} ({cause}). {state}.", named("broker", holders));
-        HealthProblem { topic: topic.clone(), partitions: vec![*partition], ..problem(level, "damaged-replica", sentence, advice) }
+        let sentence = format!(
+            "Offsets {offsets} of {topic}-{partition} are damaged on {} ({cause}). {state}.",
+            named("broker", holders)
+        );
+        HealthProblem {
+            topic: topic.clone(),
+            partitions: vec![*partition],
+            ..problem(level, "damaged-replica", sentence, advice)
+        }
     });
-    problems.collect()
+    let with_journals = brokers
+        .iter()
+        .filter(|broker| !broker.kept_journal_files.is_empty());
+    problems.chain(with_journals.map(kept_journal)).collect()
+}
+
+fn effect(topic: &str) -> &'static str {
+    if [protocol::CONSUMER_OFFSETS, protocol::TRANSACTION_STATE].contains(&topic) {
+        "The partition's coordinator cannot load its state."
+    } else {
+        "Consumers stop there."
+    }
+}
+
+fn kept_journal(broker: &BrokerIntegrity) -> HealthProblem {
+    let files = list(broker.kept_journal_files.iter().cloned());
+    problem(
+        HealthLevel::Warning,
+        "kept-journal",
+        format!(
+            "Broker {} could not replay a journal completely, and keeps {files}.",
+            broker.broker_id
+        ),
+        "The files may hold acknowledged records. Read them with `ottla dump-log`, and remove them if no records are missing.",
+    )
 }

@@ -71,7 +71,8 @@ fn denied(code: ErrorCode) -> Status {
 impl CallerScopedBrokerService {
     /// This broker's damaged ranges, repairs and scrubber.
     pub fn integrity(&self) -> Result<BrokerIntegrity, ErrorCode> {
-        let replicas = &self.broker(self.authorize_cluster(Operation::Describe)?).replicas;
+        let broker = self.broker(self.authorize_cluster(Operation::Describe)?);
+        let replicas = &broker.replicas;
         let (mut damaged, mut repairs) = (Vec::new(), 0);
         for replica in replicas.partitions() {
             let integrity = replica.integrity();
@@ -98,6 +99,12 @@ impl CallerScopedBrokerService {
                 .map(|then| wall_ms().saturating_sub(then).max(0)),
             replicas_scrubbed: scrub.replicas_done as u32,
             replicas_to_scrub: scrub.replicas_total as u32,
+            kept_journal_files: broker
+                .logs
+                .kept_journal_files()
+                .iter()
+                .map(|path| path.display().to_string())
+                .collect(),
         })
     }
 
