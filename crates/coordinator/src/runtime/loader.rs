@@ -20,6 +20,8 @@ const READ_BYTES: usize = 4 << 20;
 const COMMIT_WAIT_TIMEOUT: Duration = Duration::from_secs(30);
 /// The delay before a range that is being repaired is read again.
 const READ_RETRY_DELAY: Duration = Duration::from_millis(100);
+/// The delay before a range without an intact copy is read again.
+const SKIP_RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// Why a coordinator failed to load its state from a partition of `__consumer_offsets` or `__transaction_state`.
 #[derive(Debug, thiserror::Error)]
@@ -68,7 +70,8 @@ pub(super) struct LoadedShard<S> {
 /// Waits until the current log is committed, and then replays it. Records that an earlier leader appended but did not
 /// commit have then either been committed by this leader or been truncated.
 ///
-/// The load waits for the repair of a damaged range. It passes over the range only if no intact copy exists.
+/// The load waits for the repair of a damaged range. Without an intact copy it waits for an operator to skip the range,
+/// because older offsets and transaction states would return. If the cluster cannot skip ranges yet, it passes over it.
 pub(super) async fn load<S: CoordinatorShard>(
     partition: &Arc<Partition>,
     epoch: LeaderEpoch,
@@ -103,6 +106,10 @@ pub(super) async fn load<S: CoordinatorShard>(
             Ok(_) => return Err(PartitionReadError::Storage.into()),
             Err(PartitionReadError::Repairing) => {
                 tokio::time::sleep(READ_RETRY_DELAY).await;
+                continue;
+            }
+            Err(PartitionReadError::Corrupt { .. }) if partition.can_skip_damaged() => {
+                tokio::time::sleep(SKIP_RETRY_DELAY).await;
                 continue;
             }
             Err(PartitionReadError::Corrupt { end: next }) if next > from => {

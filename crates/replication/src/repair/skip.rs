@@ -46,6 +46,11 @@ impl SkipError {
 }
 
 impl Partition {
+    /// Whether the cluster's `metadata.version` allows [`Partition::skip_damaged`].
+    pub fn can_skip_damaged(&self) -> bool {
+        self.shared().image.load().metadata_version() >= REPLICA_REPAIR
+    }
+
     /// Tries to repair the leader's log, and then skips and returns what is still damaged from `start` up to `end`.
     /// Unless `force` is set, nothing is skipped while a copy cannot be checked. `outcomes` decides the transactions
     /// whose outcome is lost.
