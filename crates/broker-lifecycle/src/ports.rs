@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use metadata::Endpoint;
 use protocol::grpc::v1::Listener;
+use security::Principal;
 use security::tls::ClientAuth;
 use tokio::net::TcpListener;
 use tracing::info;
@@ -16,8 +17,9 @@ use super::consoles::{self, SharedConsoleState};
 use super::startup_ports::StartupHealthServer;
 use broker::config::advertised_host;
 use broker::config::{BrokerConfig, HostPort, ListenerConfig};
+use broker::control_plane::identity::NodeIdentity;
 use server::listener;
-use server::listener::{InterNodeAccessPolicy, TlsMode, warn_of_exposure};
+use server::listener::{BrokerListenerAccess, InterNodeAccessPolicy, TlsMode, warn_of_exposure};
 
 /// A port that is bound and not served yet.
 pub(super) struct BoundPort {
@@ -83,7 +85,7 @@ impl BoundPorts {
         config: &BrokerConfig,
     ) -> Result<(), StartError> {
         let consoles = SharedConsoleState::new(config, early.identity());
-        let mut nodes = Some(early.node_services(node_policy(config)));
+        let mut nodes = Some(early.node_services(node_policy(config, &early.identity())));
         if let Some(port) = &self.internal {
             early.serve(port, None, nodes.take())?;
         }
@@ -152,8 +154,21 @@ fn with_port(address: &HostPort, bound: u16) -> HostPort {
 
 /// Which peers may use the inter-broker listener. The policy is built from the static configuration, without the users
 /// and ACLs in the cluster metadata.
-pub(super) fn node_policy(config: &BrokerConfig) -> InterNodeAccessPolicy {
+pub(super) fn node_policy(config: &BrokerConfig, identity: &NodeIdentity) -> InterNodeAccessPolicy {
+    let super_users = config
+        .node_defaults
+        .value("super.users")
+        .unwrap_or_default()
+        .split(';');
+    let access = BrokerListenerAccess {
+        serves_clients: config.shared_listener.is_some(),
+        super_users: super_users
+            .filter_map(|name| Principal::parse(name.trim()).ok())
+            .collect(),
+        controller: identity.controller(),
+    };
     InterNodeAccessPolicy::new(config.node_security.brokers.clone(), config.authorizer.clone())
+        .of_broker(access)
 }
 
 /// Whether every client of `listener` needs a certificate.

@@ -141,7 +141,7 @@ impl ListenerContext {
         let node = grpc_routes::add_forwarding(node, &self.context, identity());
         InterNodeServices {
             web: self.web(INTERNAL_PORT, node),
-            policy: node_policy(&base.config).following(base.images.clone()),
+            policy: node_policy(&base.config, &base.identity).following(base.images.clone()),
         }
     }
 

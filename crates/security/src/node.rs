@@ -19,6 +19,9 @@ use crate::scram::{
 use crate::tls::{PlaintextToTlsMigrationStage, TlsSettings};
 use crate::{Principal, Secret};
 
+/// The password that Bitnami's image gives every user for whom none is set.
+pub const BITNAMI_DEFAULT_PASSWORD: &str = "bitnami";
+
 /// A node's security settings for connections to and from other nodes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NodeSecuritySettings {

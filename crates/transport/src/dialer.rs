@@ -16,7 +16,7 @@ use tonic::transport::{Channel, Endpoint, Error};
 use tower::service_fn;
 
 use crate::last_read::{LastReadTime, ReadTrackingStream};
-use crate::{ClientTls, node_login};
+use crate::{ClientTls, ProcessSecret, node_login};
 
 /// How long a login may take, including the delay after a failure.
 const LOGIN_TIMEOUT: Duration = Duration::from_secs(10);
@@ -40,6 +40,7 @@ pub struct Dialer {
 pub(crate) struct OutgoingConnectionSecurity {
     pub(crate) tls: Option<Arc<ClientTls>>,
     pub(crate) login: Option<Arc<OutgoingSaslLogin>>,
+    pub(crate) secret: Option<Arc<ProcessSecret>>,
 }
 
 /// The SASL login that is performed on each new connection.
@@ -68,7 +69,11 @@ impl Dialer {
 
     const fn with_tls(tls: Option<Arc<ClientTls>>) -> Self {
         Self {
-            route: OutgoingConnectionSecurity { tls, login: None },
+            route: OutgoingConnectionSecurity {
+                tls,
+                login: None,
+                secret: None,
+            },
             by_role: None,
         }
     }
@@ -78,6 +83,13 @@ impl Dialer {
     pub fn with_login(mut self, login: InterNodeSaslCredentials) -> Self {
         self.route.login = Some(OutgoingSaslLogin::new(login, false));
         self
+    }
+
+    /// Sends `secret` with every call to a broker.
+    pub(crate) fn with_secret(&self, secret: ProcessSecret) -> Self {
+        let mut brokers = self.to_brokers().route;
+        brokers.secret = Some(Arc::new(secret));
+        Self::of_node(brokers, self.to_controllers().route)
     }
 
     pub(crate) fn of_node(
@@ -120,6 +132,7 @@ impl Dialer {
 
     /// Connects on the first call, and reconnects after a connection breaks.
     pub fn connect_lazy(&self, endpoint: &Endpoint) -> Channel {
+        let endpoint = self.route.identified(endpoint);
         if self.route.is_plain() {
             return endpoint.connect_lazy();
         }
@@ -129,6 +142,7 @@ impl Dialer {
 
     /// As [`Dialer::connect_lazy`], and records in `last_read` when bytes arrive.
     pub fn connect_lazy_monitored(&self, endpoint: &Endpoint, last_read: LastReadTime) -> Channel {
+        let endpoint = self.route.identified(endpoint);
         let route = self.route.clone();
         endpoint.connect_with_connector_lazy(service_fn(move |to| route.open(to, Some(last_read.clone()))))
     }
@@ -144,6 +158,7 @@ impl Dialer {
 
     /// Opens a gRPC channel and waits until it is connected.
     pub async fn connect(&self, endpoint: &Endpoint) -> Result<Channel, Error> {
+        let endpoint = self.route.identified(endpoint);
         if self.route.is_plain() {
             return endpoint.connect().await;
         }
@@ -154,6 +169,16 @@ impl Dialer {
 }
 
 impl OutgoingConnectionSecurity {
+    fn identified(&self, endpoint: &Endpoint) -> Endpoint {
+        let endpoint = endpoint.clone();
+        match &self.secret {
+            Some(secret) => endpoint
+                .user_agent(secret.user_agent())
+                .expect("hexadecimal digits are valid in a header"),
+            None => endpoint,
+        }
+    }
+
     fn is_plain(&self) -> bool {
         self.tls.is_none() && self.login.is_none()
     }

@@ -24,6 +24,7 @@ mod node_security;
 mod own_process;
 mod pem_export;
 mod problem;
+mod process_secret;
 mod rejected_client;
 mod renewable;
 mod server;
@@ -46,6 +47,7 @@ pub use node_security::{InterNodeListenerSecurity, NodeAuthentication, NodeSecur
 pub use own_process::own_process;
 pub use pem_export::{key_store_as_pem, trust_store_as_pem};
 pub use problem::CertificateProblem;
+pub use process_secret::ProcessSecret;
 pub use renewable::ReloadOutcome;
 pub use server::ServerTls;
 pub use store::{CertificateStoreError, StoreContents};

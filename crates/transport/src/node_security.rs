@@ -10,7 +10,9 @@ use security::node::{InterNodeLoginVerifier, NodeListenerSettings, NodeSecurityS
 use security::tls::{ClientAuth, NodeTlsSettings, PlaintextToTlsMigrationStage, TlsSettings, TrustStore};
 
 use crate::dialer::{OutgoingConnectionSecurity, OutgoingSaslLogin};
-use crate::{Certificate, CertificateProblem, ClientTls, Dialer, NODE_URI, NodeTls, ServerTls, TlsError};
+use crate::{
+    Certificate, CertificateProblem, ClientTls, Dialer, NODE_URI, NodeTls, ProcessSecret, ServerTls, TlsError,
+};
 
 /// The subject names of the CAs that `ottla certificates` and `ottla format-quorum` create.
 const OWN_AUTHORITIES: [&str; 2] = ["CN=Ottla CA", "CN=Ottla cluster CA"];
@@ -133,10 +135,12 @@ impl NodeSecurity {
         };
         let to_brokers = OutgoingConnectionSecurity {
             tls: brokers.client,
+            secret: None,
             login,
         };
         let to_controllers = OutgoingConnectionSecurity {
             tls: controllers.client,
+            secret: None,
             login: (settings.controllers.login.clone()).map(|login| OutgoingSaslLogin::new(login, false)),
         };
         Ok(Self {
@@ -144,6 +148,13 @@ impl NodeSecurity {
             controllers: with_users(controllers.listener, &settings.controllers, &[]),
             dialer: Dialer::of_node(to_brokers, to_controllers),
         })
+    }
+
+    /// Makes the node prove its incarnation to the brokers that it calls.
+    #[must_use]
+    pub fn with_process_secret(mut self, secret: ProcessSecret) -> Self {
+        self.dialer = self.dialer.with_secret(secret);
+        self
     }
 
     /// The dialer for other nodes. It connects to brokers unless [`Dialer::to_controllers`] is called.

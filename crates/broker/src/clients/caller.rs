@@ -8,6 +8,7 @@ use axum::extract::ConnectInfo;
 use kafka_protocol::protocol::StrBytes;
 use protocol::BrokerId;
 use security::Principal;
+use server::listener::NodeCallRights;
 use tonic::Request;
 
 use crate::peers::admin;
@@ -82,7 +83,7 @@ pub(crate) fn printable(text: &str) -> String {
 pub enum CallerIdentity {
     /// A client with this principal. An unauthenticated client is `User:ANONYMOUS`.
     Client(Principal),
-    /// Another broker of this cluster, which forwards a client's request.
+    /// Another broker of this cluster, which has authorized the client whose request it forwards.
     Broker(BrokerId),
 }
 
@@ -93,13 +94,15 @@ impl Caller {
         let program = program
             .and_then(|program| program.to_str().ok())
             .unwrap_or_default();
+        let rights = request.extensions().get::<NodeCallRights>();
+        let is_node = rights.is_some_and(|rights| rights.forwards_for_clients);
         Self {
             connection: Arc::new(ClientConnection {
                 listener: Arc::clone(listener),
                 address: peer_address(request),
                 is_token_login: false,
                 software: Arc::default(),
-                identity: admin::peer_of(request).map_or_else(
+                identity: admin::peer_of(request).filter(|_| is_node).map_or_else(
                     || CallerIdentity::Client(principal(request)),
                     CallerIdentity::Broker,
                 ),

@@ -11,6 +11,7 @@ use protocol::grpc::v1::applied_metadata_server::{AppliedMetadata, AppliedMetada
 use protocol::grpc::v1::{
     AcceptRecoveryRequest, AcceptRecoveryResponse, AppliedMetadataRequest, InternalHello, SnapshotChunk,
 };
+use server::listener::NodeCallRights;
 use tonic::{Request, Response, Status};
 
 use crate::control_plane::identity::NodeIdentity;
@@ -52,6 +53,13 @@ impl AppliedMetadata for MetadataImageExportService {
         let image = image.ok_or_else(|| {
             Status::not_found("this broker has no metadata yet: it has not received any from a controller")
         })?;
+        let rights = request.extensions().get::<NodeCallRights>();
+        if !(image.scram_credentials.is_empty() || rights.is_some_and(|rights| rights.reads_credentials)) {
+            return Err(Status::permission_denied(
+                "the metadata contains SCRAM keys, and clients can use this listener: call with this broker's own \
+                 login, or add the caller's principal to its super.users",
+            ));
+        }
         Ok(Response::new(iter(snapshot_chunks(&image)).map(Ok).boxed()))
     }
 

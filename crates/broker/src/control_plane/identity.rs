@@ -5,6 +5,7 @@ use std::sync::OnceLock;
 use protocol::grpc::v1::InternalHello;
 use protocol::hello::{HandshakeMismatch, LocalNodeIdentity};
 use protocol::{BrokerId, ClusterId, DirectoryId, IncarnationId};
+use tokio::sync::watch;
 use tonic::Status;
 use transport::{Dialer, NodeIdMismatch, check_caller};
 
@@ -16,6 +17,7 @@ pub struct NodeIdentity {
     incarnation: IncarnationId,
     cluster_id: OnceLock<ClusterId>,
     dialer: Dialer,
+    controller: watch::Sender<Option<IncarnationId>>,
 }
 
 /// Why a peer's handshake was rejected.
@@ -52,6 +54,7 @@ impl NodeIdentity {
             incarnation,
             cluster_id: cluster_id.map_or_else(OnceLock::new, OnceLock::from),
             dialer: Dialer::plain(),
+            controller: watch::Sender::new(None),
         }
     }
 
@@ -84,6 +87,15 @@ impl NodeIdentity {
     /// Adopts the quorum's cluster id. Returns `false` if this node belongs to another cluster.
     pub fn join_cluster(&self, cluster_id: ClusterId) -> bool {
         *self.cluster_id.get_or_init(|| cluster_id.clone()) == cluster_id
+    }
+
+    /// The process of the controller with which this broker registered last. The metadata lists only those of brokers.
+    pub fn controller(&self) -> watch::Receiver<Option<IncarnationId>> {
+        self.controller.subscribe()
+    }
+
+    pub(crate) fn set_controller(&self, incarnation: IncarnationId) {
+        self.controller.send_replace(Some(incarnation));
     }
 
     /// Builds the handshake for a peer. `expected` is the node id that the peer should have.

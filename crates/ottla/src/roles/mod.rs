@@ -11,11 +11,10 @@ use std::process::ExitCode;
 
 use anyhow::Context;
 use broker_lifecycle::Broker;
-use protocol::IncarnationId;
 use server::http;
 use server::listener::watch_certificate;
 use tokio_util::sync::CancellationToken;
-use transport::NodeSecurity;
+use transport::{NodeSecurity, ProcessSecret};
 
 use crate::config::NodeConfig;
 
@@ -59,9 +58,10 @@ async fn serve(node: NodeConfig) -> anyhow::Result<ExitCode> {
     let metrics = recorder.handle();
     metrics::set_global_recorder(recorder).map_err(|error| anyhow::anyhow!("{error}"))?;
     let ending = cli::signals::watch()?;
-    let incarnation = IncarnationId::random();
+    let secret = ProcessSecret::generate();
+    let incarnation = secret.incarnation();
 
-    let security = NodeSecurity::load(&node.node_security)?;
+    let security = NodeSecurity::load(&node.node_security)?.with_process_secret(secret);
     for (name, certificate) in security.certificates() {
         tokio::spawn(watch_certificate(
             name.into(),

@@ -7,6 +7,7 @@
 mod admission;
 mod bind;
 mod gate;
+mod node_calls;
 mod node_login;
 mod overflow;
 mod peer;
@@ -34,8 +35,9 @@ use tracing::{debug, warn};
 
 pub use bind::{BindError, bind};
 pub use gate::{ConnectionLimiter, ConnectionLimits, MetadataImageSource};
+pub use node_calls::NodeCallRights;
 pub use peer::Peer;
-pub use peer_policy::{InterNodeAccessPolicy, warn_of_exposure};
+pub use peer_policy::{BrokerListenerAccess, InterNodeAccessPolicy, warn_of_exposure};
 pub use routing::HELLO_HEADER;
 pub use sniffed::{MaybeTlsStream, RewoundStream, SniffedStream};
 pub use tls::{TlsMode, watch_certificate};

@@ -5,6 +5,8 @@
 //! | none | anyone |
 //! | node certificates | the holder of a certificate with a node URI |
 //! | client certificates, SASL | an authenticated principal with ClusterAction on the cluster |
+//!
+//! A broker's listener also applies the rules of `node_calls`.
 
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
@@ -16,24 +18,37 @@ use axum::response::IntoResponse;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use metadata::ClusterImage;
-use protocol::Offset;
+use protocol::{IncarnationId, Offset};
 use security::acl::{AclResource, AclSubject, Authorizer, CLUSTER, Operation, ResourceType};
-use security::node::InterNodeLoginVerifier;
+use security::node::{BITNAMI_DEFAULT_PASSWORD, InterNodeLoginVerifier};
 use security::sasl::PasswordCheckResult;
 use security::scram::ScramCredentials;
 use security::{Principal, Secret};
-use tokio::sync::Semaphore;
+use tokio::sync::{Semaphore, watch};
 use tonic::Status;
 use transport::{InterNodeListenerSecurity, NodeAuthentication, PeerCertificateIdentity};
 
+use super::node_calls::{CallerKind, NodeCallRights, may_be_broker};
 use super::{MetadataImageSource, Peer};
 use crate::login_failures::LoginFailures;
+
+/// What the policy of an inter-broker listener knows in addition to that of a controller listener.
+#[derive(Debug)]
+pub struct BrokerListenerAccess {
+    /// Whether the listener also serves clients.
+    pub serves_clients: bool,
+    /// `super.users`, which applies here even without an authorizer.
+    pub super_users: Vec<Principal>,
+    /// The process of the controller with which this broker registered last.
+    pub controller: watch::Receiver<Option<IncarnationId>>,
+}
 
 /// Decides which peers may call a listener's inter-node gRPC services, such as replication and the controller's.
 #[derive(Debug)]
 pub struct InterNodeAccessPolicy {
     pub(super) listener: InterNodeListenerSecurity,
     authorizer: Option<Arc<Authorizer>>,
+    broker: Option<BrokerListenerAccess>,
     images: Option<Box<dyn MetadataImageSource>>,
     /// The SCRAM users that are accepted during startup, and the offset that the metadata image must reach before its
     /// users replace them.
@@ -61,6 +76,11 @@ pub(super) enum InterNodeAccessError {
         "{0} is not allowed ClusterAction on the cluster: add the nodes' principals to super.users on every node"
     )]
     ClusterActionDenied(Principal),
+    #[error(
+        "{0} is not a registered node, and this listener also serves clients: if the caller is a controller or \
+         `ottla quorum recover`, give it a principal that is in this broker's super.users and has no default password"
+    )]
+    NotNode(Principal),
 }
 
 impl InterNodeAccessError {
@@ -69,9 +89,13 @@ impl InterNodeAccessError {
     pub(super) fn into_response(self, is_grpc: bool) -> Response<Body> {
         let text = self.to_string();
         match (is_grpc, self) {
-            (true, Self::ClusterActionDenied(_)) => Status::permission_denied(text).into_http(),
+            (true, Self::ClusterActionDenied(_) | Self::NotNode(_)) => {
+                Status::permission_denied(text).into_http()
+            }
             (true, _) => Status::unauthenticated(text).into_http(),
-            (false, Self::ClusterActionDenied(_)) => (StatusCode::FORBIDDEN, text + "\n").into_response(),
+            (false, Self::ClusterActionDenied(_) | Self::NotNode(_)) => {
+                (StatusCode::FORBIDDEN, text + "\n").into_response()
+            }
             (false, Self::NoLogin) => {
                 let challenge = [(header::WWW_AUTHENTICATE, "Basic realm=\"ottla\"")];
                 (StatusCode::UNAUTHORIZED, challenge, text + "\n").into_response()
@@ -87,12 +111,20 @@ impl InterNodeAccessPolicy {
         Self {
             listener,
             authorizer,
+            broker: None,
             images: None,
             startup_users: (ScramCredentials::new(), None),
             failures: LoginFailures::default(),
             login_hashing: Arc::new(Semaphore::new(1)),
             basic_hashing: Arc::new(Semaphore::new(1)),
         }
+    }
+
+    /// Makes this the policy of an inter-broker listener.
+    #[must_use]
+    pub fn of_broker(mut self, access: BrokerListenerAccess) -> Self {
+        self.broker = Some(access);
+        self
     }
 
     /// Takes users and ACLs from the cluster's metadata.
@@ -110,8 +142,59 @@ impl InterNodeAccessPolicy {
         self
     }
 
-    /// Checks that `peer` may call the gRPC services that are reserved for cluster nodes. `login` is its SASL
-    /// principal.
+    /// Checks that `peer` may call the gRPC method at `path`. `login` is its SASL principal, and `process` is the
+    /// incarnation whose secret it sent.
+    pub(super) fn check_call(
+        &self,
+        peer: &Peer,
+        login: Option<&Principal>,
+        process: Option<IncarnationId>,
+        path: &str,
+    ) -> Result<NodeCallRights, InterNodeAccessError> {
+        self.check_node(peer, login)?;
+        let Some(broker) = &self.broker else {
+            return Ok(CallerKind::Trusted.rights(true));
+        };
+        let principal = login.unwrap_or(&peer.principal);
+        let kind = self.classify(broker, peer, principal, process);
+        if broker.serves_clients && !kind.may_call(path, self.authorizer.is_some()) {
+            return Err(InterNodeAccessError::NotNode(principal.clone()));
+        }
+        // Every SASL listener may accept the cluster's users.
+        Ok(kind.rights(!broker.serves_clients && self.users().is_none()))
+    }
+
+    fn classify(
+        &self,
+        broker: &BrokerListenerAccess,
+        peer: &Peer,
+        principal: &Principal,
+        process: Option<IncarnationId>,
+    ) -> CallerKind {
+        let is_controller = process.is_some() && process == *broker.controller.borrow();
+        if is_controller || self.image().is_some_and(|image| may_be_broker(&image, process)) {
+            return CallerKind::Member;
+        }
+        let own_login = self.users().and_then(|users| users.own_login(principal));
+        if own_login.is_some_and(|login| login.password.expose() == BITNAMI_DEFAULT_PASSWORD) {
+            return CallerKind::Client;
+        }
+        let is_certified = self.listener.has_node_certificate()
+            && matches!(peer.membership, PeerCertificateIdentity::Node(_));
+        if is_certified || broker.super_users.contains(principal) {
+            CallerKind::Trusted
+        } else if !self.is_allowed(principal, peer.address, Operation::ClusterAction) {
+            CallerKind::Client
+        } else if own_login.is_some() || self.is_own_certificate(principal) {
+            CallerKind::NodePrincipal
+        } else if self.users().is_none() && self.is_allowed(principal, peer.address, Operation::Alter) {
+            CallerKind::Administrator
+        } else {
+            CallerKind::Replicator
+        }
+    }
+
+    /// Checks that `peer` has the credentials that the listener requires of nodes. `login` is its SASL principal.
     pub(super) fn check_node(
         &self,
         peer: &Peer,
@@ -123,7 +206,7 @@ impl InterNodeAccessPolicy {
             _ => {}
         }
         match self.authenticate(peer, login)? {
-            Some(principal) if !self.has_cluster_action(principal, peer.address) => {
+            Some(principal) if !self.is_allowed(principal, peer.address, Operation::ClusterAction) => {
                 Err(InterNodeAccessError::ClusterActionDenied(principal.clone()))
             }
             _ => Ok(()),
@@ -152,7 +235,8 @@ impl InterNodeAccessPolicy {
         self.listener.tls.is_some() && peer.membership == PeerCertificateIdentity::Plain
     }
 
-    fn has_cluster_action(&self, principal: &Principal, address: SocketAddr) -> bool {
+    /// Whether `principal` may perform `operation` on the cluster.
+    fn is_allowed(&self, principal: &Principal, address: SocketAddr, operation: Operation) -> bool {
         let Some(authorizer) = &self.authorizer else {
             return true;
         };
@@ -172,7 +256,7 @@ impl InterNodeAccessPolicy {
             resource_type: ResourceType::Cluster,
             name: CLUSTER,
         };
-        let decision = authorizer.decide(&image.acls, client, Operation::ClusterAction, cluster);
+        let decision = authorizer.decide(&image.acls, client, operation, cluster);
         decision.is_allowed()
     }
 

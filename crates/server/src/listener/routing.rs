@@ -15,10 +15,11 @@ use axum::response::IntoResponse;
 use hyper::body::Incoming;
 use hyper::service::Service;
 use hyper_util::service::TowerToHyperService;
+use protocol::IncarnationId;
 use security::Principal;
 use tonic::Status;
 use tracing::warn;
-use transport::PeerCertificateIdentity;
+use transport::{PeerCertificateIdentity, ProcessSecret};
 
 use super::admission::{ClientAdmissionError, ConnectionAdmission};
 use super::peer_policy::InterNodeAccessError;
@@ -30,6 +31,13 @@ pub const HELLO_HEADER: &str = "ottla-hello-bin";
 /// The gRPC services that clients may call. All of Ottla's other gRPC services are only for cluster nodes.
 const PUBLIC_SERVICES: [&str; 3] = ["Admin/", "Login/", "Records/"];
 
+/// The credentials and the method of an authorized call to a node service.
+struct NodeCall {
+    login: Option<Principal>,
+    process: Option<IncarnationId>,
+    path: String,
+}
+
 /// Routes the HTTP requests of one connection to either the client services or the inter-node services of its listener.
 pub(super) struct ConnectionRouter {
     port: Arc<ListenerState>,
@@ -37,9 +45,8 @@ pub(super) struct ConnectionRouter {
     /// The principal from the SASL login that a cluster node performs before HTTP/2 begins, if this connection had one.
     login: Option<Principal>,
     pub(super) admission: Arc<ConnectionAdmission>,
-    /// The SASL principal, if any, with which the connection was identified as coming from a cluster node. Unset until
-    /// then.
-    node_login: OnceLock<Option<Principal>>,
+    /// The call that made this a node's connection.
+    first_node_call: OnceLock<NodeCall>,
     /// Counts the connection in a metric if a node uses it without TLS.
     plain: OnceLock<PlaintextConnectionGaugeGuard>,
 }
@@ -56,7 +63,7 @@ impl ConnectionRouter {
             peer,
             login,
             admission,
-            node_login: OnceLock::new(),
+            first_node_call: OnceLock::new(),
             plain: OnceLock::new(),
         }
     }
@@ -72,10 +79,15 @@ impl ConnectionRouter {
         }
     }
 
-    /// Whether this is a cluster node's connection whose principal has since lost the ClusterAction permission.
+    /// Whether this is a cluster node's connection whose caller has since lost its rights.
     pub(super) fn is_revoked(&self) -> bool {
-        let both = self.port.services.nodes.as_ref().zip(self.node_login.get());
-        both.is_some_and(|(nodes, login)| nodes.policy.check_node(&self.peer, login.as_ref()).is_err())
+        let both = self.port.services.nodes.as_ref().zip(self.first_node_call.get());
+        both.is_some_and(|(nodes, call)| {
+            let checked = nodes
+                .policy
+                .check_call(&self.peer, call.login.as_ref(), call.process, &call.path);
+            checked.is_err()
+        })
     }
 
     /// Routes one request. Handlers find the peer's address ([`ConnectInfo`]) and [`Principal`] in the request's
@@ -119,6 +131,7 @@ impl ConnectionRouter {
                     .await
             }
         };
+        let process = take_process_secret(&mut request).map(|secret| secret.incarnation());
         let is_metrics = is_page(&request);
         let allowed = if is_metrics {
             policy.authenticate(peer, login.as_ref()).map(drop)
@@ -126,7 +139,10 @@ impl ConnectionRouter {
             if peer.membership == PeerCertificateIdentity::Plain {
                 self.plain.get_or_init(PlaintextConnectionGaugeGuard::new);
             }
-            policy.check_node(peer, login.as_ref())
+            let rights = policy.check_call(peer, login.as_ref(), process, request.uri().path());
+            rights.map(|rights| {
+                request.extensions_mut().insert(rights);
+            })
         };
         if let Err(denial) = allowed {
             if let Some(turn) = self.port.denials.may_log() {
@@ -139,7 +155,11 @@ impl ConnectionRouter {
             request.extensions_mut().insert(login.clone());
         }
         if !is_metrics && request.version() == Version::HTTP_2 && is_grpc(&request) {
-            self.node_login.get_or_init(|| login);
+            self.first_node_call.get_or_init(|| NodeCall {
+                login,
+                process,
+                path: request.uri().path().to_owned(),
+            });
             self.admission.become_node();
         }
         self.call(&nodes.web, request).await
@@ -150,6 +170,13 @@ impl ConnectionRouter {
         let response: Result<_, Infallible> = self.peer.membership.scope(call).await;
         response.unwrap_or_else(|never| match never {})
     }
+}
+
+/// Removes the caller's secret from the request, because handlers log the `user-agent` as the client id.
+fn take_process_secret<B>(request: &mut Request<B>) -> Option<ProcessSecret> {
+    let secret = ProcessSecret::from_user_agent(request.headers().get(header::USER_AGENT)?.to_str().ok()?)?;
+    request.headers_mut().remove(header::USER_AGENT);
+    Some(secret)
 }
 
 fn rejection(reason: ClientAdmissionError, is_grpc: bool) -> Response<Body> {

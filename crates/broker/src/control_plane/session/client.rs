@@ -5,10 +5,11 @@ use std::time::Duration;
 
 use protocol::grpc::v1::broker_message::Message as FromBroker;
 use protocol::grpc::v1::broker_session_client::BrokerSessionClient;
+use protocol::grpc::v1::controller_message::Message as FromController;
 use protocol::grpc::v1::{
     BrokerMessage, BrokerState, ControllerMessage, DamagedPartition, Heartbeat, QuorumVoter, Register,
 };
-use protocol::{BrokerEpoch, Offset, TopicPartition};
+use protocol::{BrokerEpoch, IncarnationId, Offset, TopicPartition};
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep_until, timeout};
@@ -482,7 +483,12 @@ impl ControllerSessionClient {
                 message = inbound.message() => {
                     received = Instant::now();
                     let step = match message {
-                        Ok(Some(message)) => session_protocol.on_message(message),
+                        Ok(Some(message)) => {
+                            if let Some(controller) = registering_controller(&message) {
+                                self.identity.set_controller(controller);
+                            }
+                            session_protocol.on_message(message)
+                        }
                         Ok(None) => Err(SessionEndReason::Broken(format!(
                             "controller {} closed the session", active.id
                         ))),
@@ -610,6 +616,14 @@ fn offer_image(
             .ready
             .send_replace(Some(MetadataImageWithBrokerEpoch { image, epoch }));
     }
+}
+
+/// The controller's process, if `message` confirms a registration.
+fn registering_controller(message: &ControllerMessage) -> Option<IncarnationId> {
+    let Some(FromController::Registered(registered)) = &message.message else {
+        return None;
+    };
+    IncarnationId::from_slice(&registered.controller.as_ref()?.incarnation_id)
 }
 
 /// The time at which the broker sent the heartbeat that `state` responds to. An older controller does not report it.
