@@ -147,8 +147,8 @@ fn read(
     texts: &TlsFileContents,
     host_check: HostCheck,
 ) -> Result<Arc<ClientConfig>, TlsError> {
-    let trust =
-        TrustAnchors::read(source, texts)?.ok_or_else(|| TlsError::NoCertificate(source.trust_place()))?;
+    let trust = TrustAnchors::read(source, texts, &[])?
+        .ok_or_else(|| TlsError::NoCertificate(source.trust_place()))?;
     grpc_config(
         trust,
         host_check,

@@ -41,7 +41,7 @@ pub fn trust_store_as_pem(store: &TrustStore, passwords: &StorePasswords) -> Res
         passwords: passwords.clone(),
         lenient_issuers: false,
     };
-    let trust = TrustAnchors::read(&source, &source.read()?)?;
+    let trust = TrustAnchors::read(&source, &source.read()?, &[])?;
     Ok(trust.map_or_else(String::new, |trust| encode(&trust.certificates)))
 }
 

@@ -45,6 +45,9 @@ pub enum CertificateProblem {
     /// An extended key usage is missing.
     #[error("lacks the extended key usage {0}: issue it again with that usage")]
     MissingUsage(&'static str),
+    /// The key usage does not allow signing a handshake.
+    #[error("lacks the key usage digitalSignature: issue it again with that usage")]
+    CannotSign,
     /// The certificate does not chain to a CA in the trust store.
     #[error(
         "is issued by {issuer:?}, which does not chain to a CA in {trust_store}: add the intermediate certificates to the key \

@@ -7,7 +7,7 @@ use rustls::Error;
 use rustls::pki_types::UnixTime;
 
 use crate::CertificateProblem;
-use crate::validation::{ServerOrClientUsage, check_dates, check_usage, describe, issuer};
+use crate::validation::{ServerOrClientUsage, check_dates, check_signing, check_usage, describe, issuer};
 
 tokio::task_local! {
     /// The reason why the client's certificate was rejected in the handshake that is being polled. It is passed
@@ -30,6 +30,7 @@ pub(crate) async fn explained<T>(handshake: impl Future<Output = io::Result<T>>)
 pub(crate) fn explain(error: &Error, leaf: &[u8], now: UnixTime, trust_store: &str) {
     let problem = check_dates(leaf, now.as_secs() as i64)
         .and_then(|()| check_usage(leaf, ServerOrClientUsage::Client))
+        .and_then(|()| check_signing(leaf))
         .err()
         .unwrap_or_else(|| CertificateProblem::of_chain(error, &issuer(leaf), trust_store.to_owned()));
     let explanation = format!("the peer's certificate {} {problem}", describe(leaf));

@@ -179,7 +179,7 @@ impl CurrentServerTls {
                 place: source.keys_place(),
                 source: error,
             })?;
-        let trust = TrustAnchors::read(source, texts)?;
+        let trust = TrustAnchors::read(source, texts, &keys.certified.cert)?;
         if let Some(trust) = trust.as_ref().filter(|trust| !trust.lenient_issuers.is_empty()) {
             tracing::warn!(
                 trust_store = source.trust_place(),

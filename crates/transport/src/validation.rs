@@ -252,6 +252,7 @@ pub(crate) fn check_usage(der: &[u8], usage: ServerOrClientUsage) -> Result<(), 
         .as_ref()
         .and_then(|parsed| parsed.extended_key_usage().ok().flatten());
     match (extension.map(|extension| extension.value), usage) {
+        (Some(has), _) if has.any => Ok(()),
         (Some(has), ServerOrClientUsage::Server) if !has.server_auth => {
             Err(CertificateProblem::MissingUsage("serverAuth"))
         }
@@ -260,6 +261,18 @@ pub(crate) fn check_usage(der: &[u8], usage: ServerOrClientUsage) -> Result<(), 
         }
         _ => Ok(()),
     }
+}
+
+/// Checks that the certificate's key usage allows signing a handshake.
+pub(crate) fn check_signing(der: &[u8]) -> Result<(), CertificateProblem> {
+    let parsed = parse(der);
+    let usage = parsed
+        .as_ref()
+        .and_then(|parsed| parsed.key_usage().ok().flatten());
+    if usage.is_some_and(|usage| !usage.value.digital_signature()) {
+        return Err(CertificateProblem::CannotSign);
+    }
+    Ok(())
 }
 
 /// Fails if there are certificates, and none of them is valid at `now`.

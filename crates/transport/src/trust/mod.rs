@@ -3,12 +3,13 @@
 //! webpki decides wherever it can. Java accepts three more cases, which existing Kafka deployments depend on:
 //!
 //! - a certificate that is itself in the trust store (pinned), usually a self-signed one;
-//! - an X.509 version 1 certificate, which `openssl x509 -req` issues without extensions ([`version1`]);
+//! - an X.509 version 1 certificate, which `openssl x509 -req` issues without extensions, and some unusual
+//!   extensions ([`path`]);
 //! - a host name in the common name ([`host_name`]).
 
 pub(crate) mod host_name;
+mod path;
 mod verifiers;
-mod version1;
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -26,7 +27,9 @@ use x509_parser::prelude::{GeneralName, X509Certificate, X509Version};
 use crate::StoreContents;
 use crate::material::{TlsError, provider};
 use crate::source::{TlsFileContents, TlsMaterialSource};
-use crate::validation::{ServerOrClientUsage, check_usage, describe, is_issuer, parse};
+use crate::validation::{
+    ServerOrClientUsage, check_signing, check_usage, describe, has_signed, is_issuer, parse,
+};
 
 pub(crate) use verifiers::{AcceptAnyServerVerifier, ClientVerifier, HostCheck, ServerVerifier};
 
@@ -50,10 +53,11 @@ pub(crate) struct TrustAnchors {
 }
 
 impl TrustAnchors {
-    /// Reads the trust store. Returns `None` if none is configured.
+    /// Reads the trust store. Returns `None` if none is configured. `own_chain` is that of the listener's key store.
     pub(crate) fn read(
         source: &TlsMaterialSource,
         texts: &TlsFileContents,
+        own_chain: &[CertificateDer<'_>],
     ) -> Result<Option<Arc<Self>>, TlsError> {
         let place = source.trust_place();
         let certificates = match &texts.trust {
@@ -76,7 +80,8 @@ impl TrustAnchors {
         };
         let is_pem = |bytes: &[u8]| bytes.windows(PEM_START.len()).any(|window| window == PEM_START);
         let is_pem = texts.trust.as_ref().is_some_and(|bytes| is_pem(bytes));
-        Self::new(certificates, place, is_pem, source.lenient_issuers).map(|trust| Some(Arc::new(trust)))
+        Self::new(certificates, place, is_pem, source.lenient_issuers, own_chain)
+            .map(|trust| Some(Arc::new(trust)))
     }
 
     fn new(
@@ -84,6 +89,7 @@ impl TrustAnchors {
         place: String,
         is_pem: bool,
         is_lenient: bool,
+        own_chain: &[CertificateDer<'_>],
     ) -> Result<Self, TlsError> {
         if certificates.is_empty() {
             return Err(TlsError::NoCertificate(place));
@@ -96,9 +102,15 @@ impl TrustAnchors {
                 why: format!("certificate {}: {why}", at + 1),
             };
             let parsed = parse(der).ok_or_else(|| damaged(&"it is not X.509"))?;
+            // keytool's self-signed certificates look like unmarked CAs. Having issued this node's chain tells them apart.
+            let is_own_issuer = || {
+                own_chain
+                    .iter()
+                    .any(|own| !is_issuer(own, own) && has_signed(der, own))
+            };
             // A version 1 certificate cannot say that it is a CA, so only a root counts as one.
-            let may_be_root =
-                parsed.version() == X509Version::V1 || (is_pem && is_unmarked_authority(&parsed));
+            let may_be_root = parsed.version() == X509Version::V1
+                || (is_pem && is_unmarked_authority(&parsed) && is_own_issuer());
             let is_ca = is_authority(&parsed) || (may_be_root && is_issuer(der, der));
             // Release 0.1.0 let every certificate of the store issue others.
             let is_tolerated = !is_ca && is_pem && is_lenient && !denies_being_authority(&parsed);
@@ -132,16 +144,29 @@ impl TrustAnchors {
         usage: ServerOrClientUsage,
         now: UnixTime,
     ) -> Result<(), Error> {
-        match parse(leaf) {
-            Some(parsed) if self.pinned.contains(leaf.as_ref()) => {
-                check_validity(&parsed, now)?;
-                return check_usage(leaf, usage).map_err(|_| CertificateError::InvalidPurpose.into());
-            }
-            Some(parsed) if parsed.version() == X509Version::V1 => {
-                return Ok(version1::verify(self, leaf, intermediates, usage, now)?);
-            }
-            _ => {}
+        let parsed = parse(leaf).ok_or(CertificateError::BadEncoding)?;
+        if self.pinned.contains(leaf.as_ref()) {
+            check_validity(&parsed, now)?;
+            return check_usage(leaf, usage).map_err(|_| CertificateError::InvalidPurpose.into());
         }
+        if matches!(usage, ServerOrClientUsage::Client) {
+            check_signing(leaf).map_err(|_| CertificateError::InvalidPurpose)?;
+        }
+        match self.verify_with_webpki(leaf, intermediates, usage, now) {
+            Err(_) if path::is_needed(&parsed, intermediates) => {
+                Ok(path::verify(self, leaf, intermediates, usage, now)?)
+            }
+            verified => verified,
+        }
+    }
+
+    fn verify_with_webpki(
+        &self,
+        leaf: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
+        usage: ServerOrClientUsage,
+        now: UnixTime,
+    ) -> Result<(), Error> {
         match (usage, &self.client_verifier) {
             (_, None) => Err(CertificateError::UnknownIssuer.into()),
             (ServerOrClientUsage::Client, Some(verifier)) => {

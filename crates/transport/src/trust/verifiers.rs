@@ -12,7 +12,7 @@ use rustls::server::ParsedCertificate;
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::{CertificateError, DigitallySignedStruct, DistinguishedName, Error, SignatureScheme};
 
-use super::{TrustAnchors, host_name, version1};
+use super::{TrustAnchors, host_name, path};
 use crate::Certificate;
 use crate::rejected_client::explain;
 use crate::validation::{ServerOrClientUsage, parse};
@@ -77,7 +77,7 @@ fn verify_tls12(
         .iter()
         .filter(|(scheme, _)| *scheme == signed.scheme);
     let algorithms = offered.flat_map(|(_, algorithms)| algorithms.iter().copied());
-    if version1::verify_signature(algorithms, &signer, message, signed.signature()) {
+    if path::verify_signature(algorithms, &signer, message, signed.signature()) {
         Ok(HandshakeSignatureValid::assertion())
     } else {
         Err(CertificateError::BadSignature.into())

@@ -157,7 +157,7 @@ async fn a_pinned_certificate_is_trusted_and_can_issue_only_if_it_is_a_ca() {
     for (issuer, extensions, may_issue) in [
         ("pinned", CA, true),
         ("pinned", LOCALHOST, false),
-        ("pinned", "subjectKeyIdentifier=hash", true),
+        ("pinned", "subjectKeyIdentifier=hash", false),
         ("pinned", "basicConstraints=CA:FALSE", false),
         ("pinned", "keyUsage=digitalSignature", false),
         ("ca", "subjectKeyIdentifier=hash", false),
@@ -282,4 +282,42 @@ async fn a_client_certificate_cannot_impersonate_a_node_by_common_name() {
         let (_stream, checked) = tokio::join!(accept, dialer.check(&address, deadline));
         assert_eq!(checked.is_ok(), expected, "{keys}: {checked:?}");
     }
+}
+
+#[tokio::test]
+async fn client_extensions_are_judged_as_in_java() {
+    let pki = with_server();
+    pki.issue("ca~namesake", "ca~namesake", CA);
+    for (extensions, expected) in [
+        ("basicConstraints=CA:TRUE", true),
+        ("extendedKeyUsage=anyExtendedKeyUsage", true),
+        ("certificatePolicies=critical,1.2.3.4", true),
+        ("keyUsage=keyEncipherment", false),
+        ("basicConstraints=CA:TRUE extendedKeyUsage=serverAuth", false),
+        ("basicConstraints=CA:TRUE 1.2.3.4=critical,ASN1:NULL", false),
+    ] {
+        pki.issue("app", "ca", extensions);
+        assert_eq!(
+            accepts(&pki, "ca.crt", "app.crt", "app.key").await,
+            expected,
+            "{extensions}"
+        );
+        pki.issue("app", "ca~namesake", extensions);
+        assert!(
+            !accepts(&pki, "ca.crt", "app.crt ca~namesake.crt", "app.key").await,
+            "{extensions}"
+        );
+    }
+}
+
+#[tokio::test]
+async fn an_unmarked_ca_that_issued_the_listener_s_certificate_stays_a_ca() {
+    let pki = Pki::new();
+    pki.issue("root", "root", "subjectKeyIdentifier=hash");
+    pki.issue("node", "root", LOCALHOST);
+    let (server, client) = (
+        pki.server("node.pem", "root.crt"),
+        pki.client("node.pem", "root.crt"),
+    );
+    handshake(&server, &client, "localhost").await.unwrap();
 }

@@ -1,4 +1,5 @@
-//! Path validation for an X.509 version 1 end-entity certificate, which webpki cannot parse.
+//! Path validation for certificates that Java accepts and webpki does not: X.509 version 1, a peer with `CA:TRUE`,
+//! `anyExtendedKeyUsage`, and critical certificate policies.
 //!
 //! The rules and the signature algorithms are webpki's. Every intermediate must be a version 3 CA, so the holder of a version 1
 //! certificate cannot issue others. Name constraints are not evaluated: a path that has any is rejected.
@@ -7,7 +8,7 @@ use der::{AnyRef, Decode};
 use rustls::CertificateError;
 use rustls::pki_types::{CertificateDer, SignatureVerificationAlgorithm, UnixTime};
 use x509_parser::extensions::ParsedExtension;
-use x509_parser::prelude::X509Certificate;
+use x509_parser::prelude::{X509Certificate, X509Version};
 
 use super::{TrustAnchors, check_validity, has_name_constraints, is_authority};
 use crate::validation::{ServerOrClientUsage, check_usage, parse};
@@ -20,6 +21,27 @@ const MAX_SIGNATURES: u32 = 100;
 /// subject and public key.
 const VERSION_1_FIELDS: usize = 6;
 
+/// Whether the chain has a property for which webpki rejects it and Java does not.
+pub(super) fn is_needed(leaf: &X509Certificate<'_>, intermediates: &[CertificateDer<'_>]) -> bool {
+    let is_unusual = |certificate: &X509Certificate<'_>| {
+        certificate
+            .extensions()
+            .iter()
+            .any(|extension| match extension.parsed_extension() {
+                ParsedExtension::ExtendedKeyUsage(usage) => usage.any,
+                ParsedExtension::CertificatePolicies(_) => extension.critical,
+                _ => false,
+            })
+    };
+    leaf.version() == X509Version::V1
+        || leaf.is_ca()
+        || is_unusual(leaf)
+        || intermediates
+            .iter()
+            .filter_map(|der| parse(der))
+            .any(|other| is_unusual(&other))
+}
+
 pub(super) fn verify(
     trust: &TrustAnchors,
     leaf: &[u8],
@@ -27,8 +49,13 @@ pub(super) fn verify(
     usage: ServerOrClientUsage,
     now: UnixTime,
 ) -> Result<(), CertificateError> {
-    let leaf = SignedCertificate::parse(leaf).filter(|leaf| leaf.field_count == VERSION_1_FIELDS);
+    check_usage(leaf, usage).map_err(|_| CertificateError::InvalidPurpose)?;
+    let leaf = SignedCertificate::parse(leaf)
+        .filter(|leaf| leaf.parsed.version() == X509Version::V3 || leaf.field_count == VERSION_1_FIELDS);
     let leaf = leaf.ok_or(CertificateError::BadEncoding)?;
+    if !is_understood(&leaf.parsed) {
+        return Err(CertificateError::UnhandledCriticalExtension);
+    }
     check_validity(&leaf.parsed, now)?;
     let supported_algorithms: Vec<_> = trust
         .algorithms
@@ -63,21 +90,25 @@ pub(super) fn verify(
     }
 }
 
-fn may_be_intermediate(certificate: &X509Certificate<'_>, now: UnixTime) -> bool {
-    let is_understood = certificate
+/// Whether the extensions are well formed, and each critical one is known. As in Java, any policy is acceptable.
+fn is_understood(certificate: &X509Certificate<'_>) -> bool {
+    let are_known = certificate
         .extensions()
         .iter()
         .all(|extension| match extension.parsed_extension() {
             ParsedExtension::BasicConstraints(_)
+            | ParsedExtension::CertificatePolicies(_)
             | ParsedExtension::KeyUsage(_)
             | ParsedExtension::ExtendedKeyUsage(_)
             | ParsedExtension::SubjectAlternativeName(_) => true,
             _ => !extension.critical,
         });
-    is_understood
+    are_known && certificate.extensions_map().is_ok() && certificate.extended_key_usage().is_ok()
+}
+
+fn may_be_intermediate(certificate: &X509Certificate<'_>, now: UnixTime) -> bool {
+    is_understood(certificate)
         && is_authority(certificate)
-        && certificate.extensions_map().is_ok()
-        && certificate.extended_key_usage().is_ok()
         && !has_name_constraints(certificate)
         && check_validity(certificate, now).is_ok()
 }
