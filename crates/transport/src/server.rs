@@ -145,6 +145,25 @@ impl ServerTls {
         self.material.current().client.clone()
     }
 
+    /// The listener's settings.
+    pub fn settings(&self) -> &TlsSettings {
+        &self.settings
+    }
+
+    /// Checks that the files as they are now could replace the stores in use.
+    pub fn check_files(&self) -> Result<(), TlsError> {
+        let (source, old) = (self.material.source(), self.material.current());
+        let new = CurrentServerTls::new(&self.settings, self.outgoing, source, &source.read()?)?;
+        let now = unix_seconds(SystemTime::now());
+        new.stores.validate_renewal(
+            &old.stores,
+            source,
+            self.node.as_ref(),
+            self.settings.renewal,
+            now,
+        )
+    }
+
     /// Reads the files again, and uses them if they have changed and are valid.
     pub fn renew(&self) -> ReloadOutcome {
         self.renew_at(SystemTime::now())

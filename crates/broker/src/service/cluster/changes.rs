@@ -211,7 +211,7 @@ impl CallerScopedBrokerService {
         mut request: AlterConfigsRequest,
         deadline: Instant,
     ) -> MetadataChangeResult<AlterConfigsReply> {
-        let rejected = remove_rejected_items(&mut request.resources, |resource| {
+        let mut rejected = remove_rejected_items(&mut request.resources, |resource| {
             let rejected = self.authorize_alteration(resource).err();
             rejected.map(|code| AlterConfigsResult {
                 resource_type: resource.resource_type,
@@ -219,6 +219,7 @@ impl CallerScopedBrokerService {
                 error: Some(of_item(code)),
             })
         });
+        rejected.extend(super::key_stores::reload(self.broker(AuthorizationGrant::FREE), &mut request).await);
         let mut reply = if request.resources.is_empty() && !rejected.is_empty() {
             AlterConfigsReply::default()
         } else {

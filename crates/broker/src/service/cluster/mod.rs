@@ -4,6 +4,7 @@ pub(crate) mod changes;
 pub(crate) mod coordinators;
 pub(crate) mod diagnosis;
 mod integrity;
+mod key_stores;
 pub(crate) mod log_directories;
 pub(crate) mod mirrors;
 pub(crate) mod peer;
