@@ -32,14 +32,14 @@ fn hint(error: &io::Error) -> &'static str {
     }
 }
 
-/// Listens on the first of the host's addresses that can be bound. An empty host means all interfaces, with both IPv6
-/// and IPv4, or only IPv4 if IPv6 is unavailable.
+/// Listens on the first of the host's addresses that can be bound. As in Java, an empty host and 0.0.0.0 mean all
+/// interfaces, with both IPv6 and IPv4, or only IPv4 if IPv6 is unavailable.
 pub async fn bind(address: &HostPort) -> Result<TcpListener, BindError> {
     let failed = |source| BindError {
         address: address.clone(),
         source,
     };
-    if address.host.is_empty() {
+    if matches!(address.host.as_str(), "" | "0.0.0.0") {
         let both = bind_one(SocketAddr::from((Ipv6Addr::UNSPECIFIED, address.port)));
         match both {
             Err(error) if error.kind() != io::ErrorKind::AddrInUse => {}
@@ -98,5 +98,18 @@ mod tests {
         let message = bind(&taken).await.unwrap_err().to_string();
         assert!(message.contains(&taken.to_string()), "{message}");
         assert!(message.contains("another broker"), "{message}");
+    }
+
+    #[tokio::test]
+    async fn the_ipv4_wildcard_binds_like_an_empty_host() {
+        let bound = async |host| {
+            bind(&HostPort::new(host, 0))
+                .await
+                .unwrap()
+                .local_addr()
+                .unwrap()
+                .ip()
+        };
+        assert_eq!(bound("0.0.0.0").await, bound("").await);
     }
 }
