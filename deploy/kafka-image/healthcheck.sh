@@ -5,10 +5,12 @@ set -eu
 for process in /proc/[0-9]*; do
   mapfile -d '' arguments 2>/dev/null <"$process/cmdline" || continue
   [[ ${arguments[0]:-} == *ottla && ${arguments[1]:-} == server ]] || continue
-  mapfile -d '' variables <"$process/environ"
   cd "$process/cwd"
-  env "${variables[@]}" ottla healthcheck --server-pid "${process#/proc/}"
-  exit
+  mapfile -d '' variables <"$process/environ"
+  set -- "${process#/proc/}"
+  # The variables contain passwords, so only a builtin may get them as arguments. It skips names that a script cannot set.
+  export "${variables[@]}" >/dev/null 2>&1 || true
+  exec /usr/bin/ottla healthcheck --server-pid "$1"
 done
 # A container that only runs tools must not fail `docker compose up --wait`. One whose node has ended has stopped too.
 echo "no node runs in this container"

@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 
 use anyhow::{Context, bail, ensure};
 use metadata::configs::{list_items, listener_prefix};
-use security::Secret;
+use properties::jaas_file::{JaasSource, jvm_options};
+use security::{Secret, node::BITNAMI_DEFAULT_PASSWORD as DEFAULT_PASSWORD};
 
 use super::{
     container_files::ContainerFileSystem, draft::UnvalidatedNodeConfig,
@@ -49,7 +50,6 @@ const OWN_VARIABLES: [&str; 15] = [
 /// The configuration directories of Bitnami's image, in order of precedence. The image copies the mounted directory
 /// over its own, so the mounted one comes first.
 const CONFIG_DIRS: [&str; 2] = ["/bitnami/kafka/config", "/opt/bitnami/kafka/config"];
-const DEFAULT_PASSWORD: &str = "bitnami";
 const SOURCE: &str = "Bitnami's variables";
 
 pub(super) fn is_own_variable(variable: &str) -> bool {
@@ -92,7 +92,7 @@ pub(super) fn without_generated_jaas_file(
 #[derive(Clone, Debug)]
 pub(super) struct BitnamiVariables {
     variables: BTreeMap<String, Secret>,
-    /// Whether `KAFKA_OPTS` names a JAAS file, which then defines the users.
+    /// Whether a JVM option names a JAAS file, which then defines the users.
     has_jaas_option: bool,
 }
 
@@ -130,11 +130,10 @@ impl BitnamiVariables {
                 None => own.insert(name.to_owned(), Secret::new(value.clone())),
             };
         }
-        let options = variables.get("KAFKA_OPTS");
+        let options = jvm_options(|name| variables.get(name).cloned());
         Ok(Some(Self {
             variables: own,
-            has_jaas_option: options
-                .is_some_and(|options| options.contains("java.security.auth.login.config")),
+            has_jaas_option: JaasSource::find(None, &options).is_some(),
         }))
     }
 
@@ -259,13 +258,28 @@ impl BitnamiVariables {
             draft.set_default("ottla.sasl.jaas.file", path, SOURCE);
         }
         let has_jaas_file = self.has_jaas_option || draft.has("ottla.sasl.jaas.file");
-        let clients = self.clients()?;
+        let mut clients = self.clients()?;
         let inter_broker = self.login("INTER_BROKER", "user");
         let controller = self.login("CONTROLLER", "controller_user");
         let mut scram = BTreeMap::new();
         let mut in_use = Vec::new();
         // The default user is not created if the operator defines the users in another way.
         let has_own_users = has_jaas_file || draft.values.keys().any(|key| key.ends_with("sasl.jaas.config"));
+        let has_client_passwords = self
+            .get("CLIENT_PASSWORDS")
+            .or(self.get("BROKER_PASSWORD"))
+            .is_some();
+        let has_password = |role: &str| self.get(&format!("{role}_PASSWORD")).is_some();
+        let allows_defaults = !(has_own_users
+            || has_client_passwords
+            || has_password("INTER_BROKER")
+            || has_password("CONTROLLER"));
+        if !allows_defaults && !has_client_passwords {
+            clients.clear();
+            if !has_own_users {
+                draft.notices.push("no client user is created, because other passwords are configured: set KAFKA_CLIENT_USERS and KAFKA_CLIENT_PASSWORDS".to_owned());
+            }
+        }
         if !has_own_users || self.get("CLIENT_USERS").is_some() {
             for mechanism in mechanisms(draft, "") {
                 scram.extend(
@@ -297,6 +311,15 @@ impl BitnamiVariables {
                 );
             }
             let own = own.map(|(login, _)| login);
+            // Nodes accept each other's login without its being a user, so clients cannot use the default password.
+            let own_user = own.filter(|_| {
+                allows_defaults
+                    || has_password(if is_controller {
+                        "CONTROLLER"
+                    } else {
+                        "INTER_BROKER"
+                    })
+            });
             for mechanism in mechanisms(draft, &prefix) {
                 let key = format!("{prefix}{}.sasl.jaas.config", mechanism.to_ascii_lowercase());
                 if has_jaas_file || draft.has(&key) {
@@ -307,13 +330,13 @@ impl BitnamiVariables {
                 } else {
                     clients.clone()
                 };
-                users.retain(|(user, _)| own.is_none_or(|(own, _)| own != *user));
-                users.extend(own);
+                users.retain(|(user, _)| own_user.is_none_or(|(own, _)| own != *user));
+                users.extend(own_user);
                 if let Some(entry) = jaas_entry(&mechanism, own, &users) {
                     draft.set_default(&key, &entry, SOURCE);
-                    in_use.extend(users);
+                    in_use.extend(users.into_iter().chain(own));
                 }
-                if let Some((user, password)) = own.filter(|_| mechanism == own_mechanism) {
+                if let Some((user, password)) = own_user.filter(|_| mechanism == own_mechanism) {
                     scram.insert((mechanism, user), password);
                 }
             }
@@ -321,6 +344,7 @@ impl BitnamiVariables {
         // A dedicated controller has no inter-broker listener, but must create that user too.
         if let Some(mechanism) = draft.get("sasl.mechanism.inter.broker.protocol")
             && self.get("INTER_BROKER_USER").is_some()
+            && (allows_defaults || has_password("INTER_BROKER"))
         {
             scram.insert((mechanism.to_ascii_uppercase(), inter_broker.0), inter_broker.1);
         }

@@ -385,3 +385,31 @@ fn the_lines_of_a_pem_key_without_backslashes_are_not_shown() {
         "{output}"
     );
 }
+
+#[test]
+fn no_client_has_the_default_password_beside_configured_ones() {
+    let set_up = SetUp::with_files(&[("jaas", "KafkaServer { PlainLoginModule required user_a=b; };")]);
+    let jaas = format!(
+        "EXTRA_ARGS=-Djava.security.auth.login.config={}/jaas",
+        set_up.0.path().display()
+    );
+    for more in [
+        jaas.as_str(),
+        "KAFKA_CLIENT_USERS=a KAFKA_CLIENT_PASSWORDS=b",
+        "KAFKA_INTER_BROKER_USER=a KAFKA_INTER_BROKER_PASSWORD=b",
+    ] {
+        let map = "KAFKA_CFG_LISTENER_SECURITY_PROTOCOL_MAP=CLIENT:SASL_PLAINTEXT,INTERNAL:SASL_PLAINTEXT";
+        let properties = set_up.load(&format!("{BITNAMI} {map} {more}")).expect(more);
+        let entries = properties.secrets.values();
+        let plain = entries.flat_map(|entry| {
+            LoginModule::parse(entry.expose())
+                .expect("valid")
+                .users()
+                .into_keys()
+        });
+        let scram = properties.auto_format.expect("container mode").users;
+        let mut users: Vec<_> = plain.chain(scram.into_iter().map(|user| user.name)).collect();
+        users.dedup();
+        assert_eq!(users, ["a"], "{more}");
+    }
+}
