@@ -52,14 +52,12 @@ fn invalid_keys_and_values_prevent_startup() {
     let dir = tempfile::tempdir().unwrap();
     let sound = || broker_properties(7, free_port(), "101@127.0.0.1:9", &dir.path().join("logs"));
     for (key, value, says) in [
-        ("num.partition", "3", &["num.partition", "num.partitions"][..]),
-        ("log.retention.hour", "3", &["log.retention.hours"]),
+        ("log.retention.hour", "3", &["log.retention.hours"][..]),
         (
-            "advertized.listeners",
-            "PLAINTEXT://h:1",
-            &["advertised.listeners"],
+            "authoriser.class.name",
+            "A",
+            &["authorizer.class.name", "unknown"],
         ),
-        ("frobnicate", "1", &["frobnicate", "unknown"]),
         ("num.partitions", "many", &["num.partitions", "many"]),
         ("num.partitions", "0", &["num.partitions", "at least 1"]),
         ("num.partitions", "99999999999999999999", &["num.partitions"]),
@@ -108,9 +106,9 @@ fn invalid_keys_and_values_prevent_startup() {
     // The same errors on the command line. In the environment only invalid values are errors, because other software
     // sets variables there too.
     let mut command = server(dir.path(), &sound());
-    command.args(["--set", "num.partition=3"]);
-    let output = refused(dir.path(), "--set num.partition=3", command);
-    assert!(output.contains("num.partitions"), "{output}");
+    command.args(["--set", "super.user=User:a"]);
+    let output = refused(dir.path(), "--set super.user=User:a", command);
+    assert!(output.contains("super.users"), "{output}");
     let mut command = server(dir.path(), &sound());
     command.args(["--set", "num.partitions"]);
     let output = refused(dir.path(), "--set num.partitions", command);

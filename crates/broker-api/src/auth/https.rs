@@ -1,4 +1,4 @@
-//! Fetches one small page over HTTPS: an identity provider's keys.
+//! Fetches one small page over HTTPS: an identity provider's keys. The node's configuration may allow plain HTTP.
 
 use std::error::Error;
 use std::sync::Arc;
@@ -32,15 +32,15 @@ pub(super) enum HttpsFetchError {
     Body(usize),
 }
 
-/// A validated URL of the form `https://host[:port]/path`.
+/// A validated URL of the form `http[s]://host[:port]/path`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct HttpsUrl(Uri);
 
 impl HttpsUrl {
-    /// Returns `None` if `url` is not a valid HTTPS URL.
+    /// Returns `None` if `url` is not a valid HTTP or HTTPS URL.
     pub(super) fn parse(url: &str) -> Option<Self> {
         let uri: Uri = url.parse().ok()?;
-        (uri.scheme_str() == Some("https") && uri.host().is_some()).then_some(Self(uri))
+        (matches!(uri.scheme_str(), Some("http" | "https")) && uri.host().is_some()).then_some(Self(uri))
     }
 }
 
@@ -74,7 +74,7 @@ async fn fetch(url: &HttpsUrl, roots: RootCertStore, limit: usize) -> Result<Byt
         .with_no_client_auth();
     let connector = HttpsConnectorBuilder::new()
         .with_tls_config(config)
-        .https_only()
+        .https_or_http()
         .enable_http1()
         .build();
     let client = Client::builder(TokioExecutor::new()).build(connector);
@@ -156,8 +156,8 @@ mod tests {
     }
 
     #[test]
-    fn only_https_is_fetched() {
-        for other in ["http://localhost/keys", "ftp://x/", "/keys", "https:", ""] {
+    fn other_schemes_are_not_fetched() {
+        for other in ["ftp://x/", "/keys", "https:", ""] {
             assert_eq!(HttpsUrl::parse(other), None, "{other}");
         }
         assert!(HttpsUrl::parse("https://[::1]/keys").is_some());

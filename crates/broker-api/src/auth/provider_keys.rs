@@ -266,7 +266,7 @@ mod tests {
         for (url, says) in [
             (empty.as_str(), "not a JSON Web Key Set"),
             ("file:/does/not/exist", "cannot be read"),
-            ("http://localhost/keys", "expected file:"),
+            ("ftp://localhost/keys", "expected file:"),
             ("", "expected file:"),
         ] {
             let error = JwksCache::new(&settings(url)).expect_err(url).to_string();

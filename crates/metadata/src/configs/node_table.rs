@@ -412,7 +412,7 @@ pub static NODE_CONFIGS: &[ConfigDef] = &[
         "group.min.session.timeout.ms",
         ConfigType::Int,
         Some("6000"),
-        ValidValues::AtLeast(1),
+        ValidValues::AtLeast(0),
         "The minimum session timeout that a member of a classic group may request.",
     ),
     fixed(
@@ -1292,6 +1292,14 @@ pub static NODE_CONFIGS: &[ConfigDef] = &[
         ValidValues::Any,
         "The path of a JAAS file with `KafkaServer` sections. By default, the file that \
          `-Djava.security.auth.login.config` names in `KAFKA_OPTS` is read. `sasl.jaas.config` takes precedence.",
+    ),
+    fixed(
+        "ottla.sasl.oauthbearer.allowed.urls",
+        ConfigType::List,
+        None,
+        ValidValues::Any,
+        "The `http:` URLs from which OAUTHBEARER keys may be fetched without TLS, or `*` for any. The default is the \
+         JVM option `-Dorg.apache.kafka.sasl.oauthbearer.allowed.urls`.",
     ),
     live(
         "ottla.scrub.bytes.per.second",

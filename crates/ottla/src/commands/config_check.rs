@@ -266,7 +266,7 @@ mod tests {
                 "num.network.threads=3",
                 "confluent.balancer.enable=true",
                 "listener.name.absent.ssl.client.auth=none",
-                "num.partition=1",
+                "super.user=User:a",
                 "log.retention.hours=long",
             ],
         );

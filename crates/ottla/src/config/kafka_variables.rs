@@ -2,15 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use anyhow::{Context, bail};
-use metadata::configs::{ConfigScope, config_kind, is_known_but_absent};
-use properties::providers;
+use anyhow::Context;
 
 use super::{
     bitnami::{self, BitnamiVariables},
     container_files::ContainerFileSystem,
     properties::IgnoredConfigEntry,
-    unknown_keys,
 };
 
 /// The variables that name the cluster, in order of precedence.
@@ -64,7 +61,7 @@ impl KafkaVariables {
         // If a key has both forms, the plain one wins, as in all three images.
         for (variable, value) in variables {
             if let Some(name) = variable.strip_prefix("KAFKA_CFG_") {
-                read.add(variable, name, value)?;
+                read.add(variable, name, value);
             }
         }
         for (variable, value) in variables {
@@ -72,7 +69,7 @@ impl KafkaVariables {
                 && !name.starts_with("CFG_")
                 && !read.is_container_variable(variable, value)
             {
-                read.add(variable, bitnami::current_name(name), value)?;
+                read.add(variable, bitnami::current_name(name), value);
             }
         }
         for (variable, key) in SECRET_FILES {
@@ -121,31 +118,11 @@ impl KafkaVariables {
             || (self.bitnami.is_some() && bitnami::is_own_variable(variable))
     }
 
-    /// Adds one environment variable. Kafka ignores unknown variables and real deployments have many, so an unknown
-    /// variable causes only a warning, unless it is a misspelling of a critical key.
-    fn add(&mut self, variable: &str, name: &str, value: &str) -> anyhow::Result<()> {
+    fn add(&mut self, variable: &str, name: &str, value: &str) {
         let key = key_of(name);
-        if value.trim().is_empty() && !MAY_BE_EMPTY.iter().any(|known| key.ends_with(known)) {
-            return Ok(());
-        }
-        let is_known = config_kind(ConfigScope::Node, &key).is_ok()
-            || is_known_but_absent(&key)
-            || key.starts_with("listener.name.")
-            || key.starts_with(providers::PREFIX)
-            || unknown_keys::reason_to_ignore(&key).is_some();
-        if is_known {
+        if !value.trim().is_empty() || MAY_BE_EMPTY.iter().any(|known| key.ends_with(known)) {
             self.keys.insert(key, (unescape(value), variable.to_owned()));
-            return Ok(());
         }
-        let reason = match unknown_keys::misspelling_of(&key) {
-            Some(known) if unknown_keys::is_critical(known) => {
-                bail!("the variable {variable} sets the unknown key {key:?}; did you mean {known}?")
-            }
-            Some(known) => format!("it matches no configuration key; did you mean {known}?"),
-            None => "it matches no configuration key".to_owned(),
-        };
-        self.ignored.push(IgnoredConfigEntry::new(variable, reason));
-        Ok(())
     }
 }
 
@@ -224,20 +201,6 @@ mod tests {
         ])
         .expect("valid");
         assert!(read.keys.is_empty() && read.ignored.is_empty(), "{read:?}");
-    }
-
-    #[test]
-    fn a_misspelt_variable_is_an_error_only_for_a_critical_key() {
-        let warned = read(&[("KAFKA_NUM_PARTITION", "3")]).expect("harmless");
-        assert!(warned.ignored[0].reason.contains("num.partitions"));
-        for variable in [
-            "KAFKA_SSL_CLIENT_AUHT",
-            "KAFKA_CFG_AUTHORISER_CLASS_NAME",
-            "KAFKA_LOG_DIRZ",
-        ] {
-            let error = read(&[(variable, "x")]).expect_err(variable).to_string();
-            assert!(error.contains(variable), "{error}");
-        }
     }
 
     proptest! {

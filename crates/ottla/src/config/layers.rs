@@ -3,8 +3,8 @@
 //! The file uses Kafka's keys. The environment variable `OTTLA_NODE_ID` overrides `node.id`, and `--set key=value`
 //! overrides both. In container mode, `KAFKA_NODE_ID` lies between the file and `OTTLA_NODE_ID`.
 //!
-//! A misspelt key is an error that suggests the closest known key. A Kafka key that Ottla does not support is a warning,
-//! as is another vendor's key. So is an unknown variable, because Kubernetes sets `OTTLA_PORT` and `OTTLA_SERVICE_HOST`
+//! A Kafka key that Ottla does not support is a warning, as are most unknown keys (see `unknown_keys`). An unknown
+//! `OTTLA_` variable is always a warning, because Kubernetes sets `OTTLA_PORT` and `OTTLA_SERVICE_HOST`
 //! in every container next to a service named `ottla`.
 
 use std::{collections::BTreeMap, fs::File, io::Read, path::Path};
@@ -21,7 +21,7 @@ use properties::providers;
 use security::Secret;
 
 use super::{
-    AutoFormatSettings, IgnoredConfigEntry, Properties, defaults, draft::UnvalidatedNodeConfig,
+    AutoFormatSettings, Properties, defaults, draft::UnvalidatedNodeConfig, kafka_values,
     kafka_variables::KafkaVariables, unapplied, unknown_keys,
 };
 
@@ -146,6 +146,7 @@ impl ConfigLayers {
     pub(crate) fn evaluate(self) -> (Properties, Vec<anyhow::Error>) {
         let mut draft = self.merge();
         let mut properties = Properties::default();
+        let mut unknown = unknown_keys::remove(&mut draft);
         match providers::resolve_placeholders(&mut draft.values) {
             Ok(provided) => properties.provided = provided,
             Err(error) => return (properties, vec![error]),
@@ -156,20 +157,20 @@ impl ConfigLayers {
         let mut errors = Vec::from_iter(self.complete(&mut draft, &mut properties).err());
         errors.extend(unapplied::reject_plugins(&draft.values).err());
         errors.extend(unapplied::reject_unmapped_listeners(&draft.values).err());
-        let mut hidden = 0;
-        for (key, value) in draft.values {
-            let may_be_secret = draft.sources.get(&key) == Some("file") && unknown_keys::may_be_secret(&key);
-            match add(&mut properties, key, value) {
-                Err(ConfigError::UnknownKey { .. }) if may_be_secret => hidden += 1,
+        errors.extend(unapplied::reject_policies(&mut draft).err());
+        kafka_values::adapt(&mut draft, self.jvm_options.expose());
+        for (key, value) in &draft.values {
+            match add(&mut properties, key.clone(), value.clone()) {
+                Err(ConfigError::UnknownKey { .. }) => unknown.push(unknown_keys::judge(&draft, key)),
                 added => errors.extend(added.err().map(Into::into)),
             }
         }
-        if hidden > 0 {
-            errors.push(anyhow::anyhow!(
-                "lines of the configuration file that do not begin with a key: {hidden}. They are not shown, because \
-                 they may be part of a secret. If a value such as a PEM key has several lines, end each but the last \
-                 with a backslash"
-            ));
+        for verdict in unknown {
+            match verdict {
+                Ok(ignored) => properties.ignored.push(ignored),
+                // A misspelt key may be the cause of the other errors.
+                Err(error) => errors.insert(0, error),
+            }
         }
         // An operator who sets this expects ACLs to be enforced.
         let default_rule = "allow.everyone.if.no.acl.found";
@@ -257,11 +258,6 @@ fn add(properties: &mut Properties, key: String, mut value: String) -> Result<()
     }
     match validate(ConfigScope::Node, &key, &value) {
         Ok(()) => {}
-        Err(error @ ConfigError::UnknownKey { .. }) => {
-            let reason = unknown_keys::reason_to_ignore(&key).ok_or(error)?;
-            properties.ignored.push(IgnoredConfigEntry::new(&key, reason));
-            return Ok(());
-        }
         // What a provider supplies may be a secret.
         Err(ConfigError::InvalidValue { key, why, .. }) if properties.provided.contains(&key) => {
             let value = HIDDEN.to_owned();
@@ -305,13 +301,13 @@ mod tests {
     }
 
     #[test]
-    fn an_unknown_key_is_rejected_with_the_nearest_known_one() {
-        let error = layers()
+    fn an_unknown_key_is_reported_with_the_nearest_known_one() {
+        let properties = layers()
             .with_settings(&["num.partition=4".to_owned()])
             .expect("well formed")
             .resolve()
-            .expect_err("unknown key");
-        assert!(error.to_string().contains("num.partitions"), "{error}");
+            .expect("harmless");
+        assert!(properties.ignored[0].reason.contains("num.partitions"));
     }
 
     #[test]

@@ -6,6 +6,7 @@ mod defaults;
 mod draft;
 mod inter_broker;
 mod jaas_file;
+mod kafka_values;
 mod kafka_variables;
 mod kerberos;
 mod layers;

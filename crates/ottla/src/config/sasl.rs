@@ -15,6 +15,8 @@ use super::{
     reader::ConfigReader,
 };
 
+pub(super) const ALLOWED_URLS_KEY: &str = "ottla.sasl.oauthbearer.allowed.urls";
+
 /// Reads the SASL settings of `reader`'s listener.
 pub(super) fn sasl(reader: &ConfigReader<'_>) -> anyhow::Result<SaslSettings> {
     let mechanisms = mechanisms(reader)?;
@@ -117,14 +119,19 @@ fn oauth(reader: &ConfigReader<'_>) -> anyhow::Result<OAuthBearerSettings> {
          keys"
         )
     })?;
-    if !["file:", "https:"]
+    let is_allowed = reader
+        .list(ALLOWED_URLS_KEY)
         .iter()
-        .any(|scheme| jwks_url.starts_with(scheme))
-    {
-        bail!(
-            "{}={jwks_url}: expected a file: or https: URL",
+        .any(|allowed| allowed == "*" || allowed == jwks_url);
+    match jwks_url.split(':').next() {
+        Some("file" | "https") => {}
+        Some("http") => ensure!(
+            is_allowed,
+            "{} is an http: URL, so anyone on the network could replace the keys. Use https:, or list the URL in \
+             {ALLOWED_URLS_KEY}",
             reader.called(url)
-        );
+        ),
+        _ => bail!("{}: expected a file: or https: URL", reader.called(url)),
     }
     let issuer = reader.text("sasl.oauthbearer.expected.issuer").cloned();
     let audience = reader.list("sasl.oauthbearer.expected.audience");
@@ -189,6 +196,13 @@ mod tests {
         ] {
             let error = read(&settings).expect_err("refused").to_string();
             assert!(error.contains(missing), "{error}");
+        }
+        let http = (keys.0, "http://localhost/keys");
+        for (allowed, expected) in [("", false), ("http://localhost/other", false), (http.1, true)] {
+            assert_eq!(
+                read(&[mechanism, http, issuer, anybody, (ALLOWED_URLS_KEY, allowed)]).is_ok(),
+                expected
+            );
         }
         let oauth = read(&[mechanism, keys, issuer, anybody])
             .expect("valid")

@@ -1,11 +1,14 @@
 //! Ensures that a security setting is either applied or rejected, never silently ignored.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
 
 use anyhow::ensure;
 use broker::config::SecurityProtocol;
 use metadata::configs::{listener_prefix, node_default};
 use security::sasl::SaslMechanism;
+
+use super::draft::UnvalidatedNodeConfig;
 
 const LISTENER_PREFIX: &str = "listener.name.";
 const PROTOCOL_MAP: &str = "listener.security.protocol.map";
@@ -46,6 +49,31 @@ pub(super) fn reject_plugins(values: &ConfigValuesByKey) -> anyhow::Result<()> {
                  ssl.principal.mapping.rules (docs/security.md)"
             );
         }
+    }
+    Ok(())
+}
+
+/// Rejects a policy plugin, without which clients could make changes that Kafka denies. A node that is already
+/// formatted only warns, so that an upgrade does not stop a cluster that has always run without the policy.
+pub(super) fn reject_policies(draft: &mut UnvalidatedNodeConfig) -> anyhow::Result<()> {
+    for key in ["alter.config.policy.class.name", "create.topic.policy.class.name"] {
+        let Some(class) = draft.get(key) else { continue };
+        let problem = format!(
+            "{key}={class}: Ottla cannot load Java plugins, so the policy is not enforced. Restrict these requests \
+             with ACLs, and remove the key"
+        );
+        let dirs = [
+            draft.list("log.dirs"),
+            draft.list("log.dir"),
+            draft.list("metadata.log.dir"),
+        ]
+        .concat();
+        ensure!(
+            dirs.iter()
+                .any(|dir| Path::new(dir).join("meta.properties").exists()),
+            problem
+        );
+        draft.notices.push(problem);
     }
     Ok(())
 }
@@ -221,5 +249,16 @@ mod tests {
         assert!(check(("ssl.keystore.location", "broker.pem")).is_err());
         assert!(check(("listener.name.external.ssl.client.auth", "required")).is_err());
         assert!(check(("listener.name.internal.ssl.keystore.location", "node.pem")).is_err());
+    }
+
+    #[test]
+    fn a_policy_plugin_stops_a_new_node_but_not_an_upgrade() {
+        let (dir, mut draft) = (tempfile::tempdir().unwrap(), UnvalidatedNodeConfig::default());
+        draft.set("log.dirs", dir.path().to_str().unwrap(), "file");
+        draft.set("create.topic.policy.class.name", "com.example.Policy", "file");
+        reject_policies(&mut draft).unwrap_err();
+        std::fs::write(dir.path().join("meta.properties"), "").unwrap();
+        reject_policies(&mut draft).unwrap();
+        assert!(draft.notices[0].contains("not enforced"));
     }
 }

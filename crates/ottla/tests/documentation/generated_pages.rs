@@ -16,7 +16,8 @@ A node reads a `.properties` file with Kafka's keys. Each of these sources overr
 3. `OTTLA_*` variables. `OTTLA_NODE_ID` is `node.id`, and `OTTLA_LOG_DIRS` is `log.dirs`.
 4. `--set key=value`, or Kafka's `--override key=value`.
 
-Values are trimmed. A misspelt key is an error that names the closest known key. A Kafka key that Ottla does not have is
+Values are trimmed. An unknown key is an error if ignoring it could cost data or protection, and otherwise a warning.
+A Kafka key that Ottla does not have is
 a warning, and so is another vendor's key. `ottla config check FILE` shows what is applied, ignored or rejected, and where
 each value comes from.
 
