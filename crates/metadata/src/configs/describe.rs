@@ -93,7 +93,7 @@ pub fn describe(
                     key: def.name,
                     value: value.to_owned(),
                 });
-                described(def, set.chain(built_in).collect())
+                hide_if_secret(described(def, set.chain(built_in).collect()), node)
             })
             .chain(IGNORED_CONFIGS.iter().filter_map(|def| {
                 let set: Vec<_> = node_values(image, BrokerSynonym::of(def.name), node).collect();
@@ -151,6 +151,17 @@ fn described(def: &'static ConfigDef, found: Vec<SourcedValue>) -> DescribedConf
         sensitive,
         read_only: def.update == UpdateMode::ReadOnly,
     }
+}
+
+/// Removes a broker's value that may contain a secret. Only free text can, and tools rely on the other values.
+fn hide_if_secret(mut config: DescribedConfig, node: &NodeDefaults) -> DescribedConfig {
+    let is_text = config.read_only && matches!(config.kind, ConfigType::String | ConfigType::List);
+    if is_text && node.hidden.iter().any(|key| key == config.name) {
+        config.value = None;
+        config.synonyms.clear();
+        config.sensitive = true;
+    }
+    config
 }
 
 #[cfg(test)]
@@ -237,5 +248,21 @@ mod tests {
         let set = records::config_record(&ConfigResource::ClusterDefault, "num.network.threads", Some("4"));
         let image = image.speculate(&[set]).expect("fits");
         assert_eq!(threads(&image).as_deref(), Some("4"));
+    }
+
+    #[test]
+    fn a_value_from_a_provider_is_not_described() {
+        let key = "broker.rack".to_owned();
+        let node = NodeDefaults::new([(key.clone(), "MARKER".to_owned())].into());
+        let shows = |node: &NodeDefaults| {
+            let described = describe(
+                &ClusterImage::default(),
+                &ConfigResource::Broker(BrokerId(1)),
+                node,
+            );
+            format!("{described:?}").contains("MARKER")
+        };
+        assert!(shows(&node));
+        assert!(!shows(&node.hiding([key])));
     }
 }

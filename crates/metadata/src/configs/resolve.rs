@@ -17,6 +17,8 @@ pub struct NodeDefaults {
     broker: Option<BrokerId>,
     /// Static values by key.
     values: BTreeMap<String, String>,
+    /// The keys whose static values may contain a secret.
+    pub(super) hidden: Vec<String>,
 }
 
 impl NodeDefaults {
@@ -31,7 +33,18 @@ impl NodeDefaults {
             .filter(|_| is_broker)
             .and_then(|id| id.trim().parse().ok())
             .map(BrokerId);
-        Self { broker, values }
+        Self {
+            broker,
+            values,
+            hidden: Vec::new(),
+        }
+    }
+
+    /// Makes DescribeConfigs treat the static values of `keys` as passwords.
+    #[must_use]
+    pub fn hiding(mut self, keys: impl IntoIterator<Item = String>) -> Self {
+        self.hidden.extend(keys);
+        self
     }
 
     /// A partial view of a remote broker's configuration: its id and some of its static values.
@@ -39,6 +52,7 @@ impl NodeDefaults {
         Self {
             broker: Some(broker),
             values,
+            hidden: Vec::new(),
         }
     }
 

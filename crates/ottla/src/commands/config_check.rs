@@ -114,13 +114,14 @@ impl ConfigCheckReport {
     }
 
     fn of_keys(properties: &Properties) -> Self {
+        let sensitive = properties.sensitive_keys();
         let applied = properties
             .values
             .iter()
             .filter(|(key, _)| !properties.has_no_effect(key));
         let applied = applied.map(|(key, value)| AppliedConfigEntry {
             key: key.clone(),
-            value: if properties.provided.contains(key) {
+            value: if sensitive.contains(key) {
                 metadata::configs::HIDDEN
             } else {
                 value
@@ -326,5 +327,19 @@ mod tests {
         assert!(report(dir.path(), &["advertised.listeners=OTHER://a:1"]).rejected[0].contains("OTHER"));
         std::fs::write(dir.path().join("meta.properties"), "version=0\nbroker.id=1\n").expect("written");
         assert!(report(dir.path(), &[]).rejected[0].contains("Apache Kafka"));
+    }
+
+    #[test]
+    fn passwords_in_urls_are_hidden() {
+        let dir = tempfile::tempdir().expect("temp dir");
+        let report = report(
+            dir.path(),
+            &[
+                "ottla.tier.url=s3://id:MARKER@bucket",
+                "ottla.tier.endpoint=http://localhost/?sig=MARKER",
+            ],
+        );
+        assert_eq!(report.rejected.len(), 1);
+        assert!(!format!("{report:?}").contains("MARKER"));
     }
 }

@@ -327,7 +327,7 @@ fn broker(
     });
     let endpoints: Vec<Endpoint> = endpoints.collect();
     let values = reader.values();
-    let node_defaults = NodeDefaults::new(values.clone());
+    let node_defaults = NodeDefaults::new(values.clone()).hiding(reader.properties.sensitive_keys());
     let secret = reader.secret("ottla.tier.secret.access.key");
     let object_store = tiering::StoreSettings::of(&node_defaults, secret.map(security::Secret::expose))?;
     Ok(BrokerConfig {

@@ -28,6 +28,17 @@ pub(crate) struct Properties {
 }
 
 impl Properties {
+    /// The keys that are no passwords, but whose values may contain one: those from a config provider, and URLs with
+    /// user information or a query.
+    pub(crate) fn sensitive_keys(&self) -> BTreeSet<String> {
+        let is_url = |key: &str| matches!(key.rsplit('.').next(), Some("url" | "urls" | "endpoint"));
+        let urls = self
+            .values
+            .iter()
+            .filter(|(key, value)| is_url(key) && value.contains(['@', '?']));
+        urls.map(|(key, _)| key).chain(&self.provided).cloned().collect()
+    }
+
     /// Whether `key` is listed in `without_effect`, where each entry may be followed by a reason.
     pub(crate) fn has_no_effect(&self, key: &str) -> bool {
         self.without_effect

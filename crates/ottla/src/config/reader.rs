@@ -11,7 +11,7 @@ use super::Properties;
 /// Reads the configuration keys of a node or of one of its listeners. A listener's own values take precedence over the
 /// node's.
 pub(super) struct ConfigReader<'a> {
-    properties: &'a Properties,
+    pub(super) properties: &'a Properties,
     /// The key prefixes to try, most specific first, such as `listener.name.external.` before no prefix.
     prefixes: Vec<String>,
 }

@@ -84,7 +84,7 @@ pub(super) async fn start(
         } else {
             None
         },
-        defaults: NodeDefaults::new(node.properties.values.clone()),
+        defaults: NodeDefaults::new(node.properties.values.clone()).hiding(node.properties.sensitive_keys()),
         raft: RaftSettings::default(),
         dialer: security.dialer().to_controllers(),
     };
