@@ -5,7 +5,7 @@
 //! until this broker has applied it. The reported controller is a live broker, because any broker forwards admin
 //! requests.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashSet};
 
 use ::metadata::{PartitionRegistration, Topic};
 use kafka_protocol::{
@@ -103,15 +103,16 @@ fn wanted(request: &RequestContext, message: &MetadataRequest) -> Option<Vec<Top
     if topics.is_empty() && request.version == 0 {
         return None;
     }
-    Some(
-        topics
-            .iter()
-            .map(|topic| match &topic.name {
-                Some(name) => TopicRef::Name(name.to_string()),
-                None => TopicRef::Id(TopicId(topic.topic_id)),
-            })
-            .collect(),
-    )
+    // An id wins, because the Java client sends an empty name beside it. A repeated topic is described once.
+    let mut seen = HashSet::new();
+    let wanted = topics.iter().filter_map(|topic| {
+        let name = topic.name.as_ref().filter(|_| topic.topic_id.is_nil());
+        seen.insert((name, topic.topic_id)).then(|| match name {
+            Some(name) => TopicRef::Name(name.to_string()),
+            None => TopicRef::Id(TopicId(topic.topic_id)),
+        })
+    });
+    Some(wanted.collect())
 }
 
 fn look_up<'a>(
