@@ -151,7 +151,12 @@ pub(super) async fn topic_to_write(
     let failures = service.create_missing_topics([name].into_iter()).await;
     let error = failures.get(name).copied();
     let error = error.unwrap_or(ErrorCode::UnknownTopicOrPartition);
-    find(&service.view()).map_err(|_| status::refused(error, format!("topic {name} does not exist")))
+    let hint = if error == ErrorCode::TopicAuthorizationFailed {
+        ", and the caller may not create it"
+    } else {
+        ""
+    };
+    find(&service.view()).map_err(|_| status::refused(error, format!("topic {name} does not exist{hint}")))
 }
 
 /// Appends a batch that has a sequence number exactly once, with acks=all.

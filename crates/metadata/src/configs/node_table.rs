@@ -253,7 +253,8 @@ pub static NODE_CONFIGS: &[ConfigDef] = &[
         ConfigType::Int,
         Some("1"),
         ValidValues::Between(1, 32_767),
-        "The replication factor of topics that are created without one. Read by controllers.",
+        "The replication factor of topics that are created without one. Controllers read it. A broker that sets it \
+         uses its own value for the topics that it creates automatically.",
     ),
     fixed(
         "delegation.token.expiry.check.interval.ms",
@@ -1072,7 +1073,8 @@ pub static NODE_CONFIGS: &[ConfigDef] = &[
         ConfigType::Int,
         Some("1"),
         ValidValues::AtLeast(1),
-        "The partition count of topics that are created without one. Read by controllers.",
+        "The partition count of topics that are created without one. Controllers read it. A broker that sets it \
+         uses its own value for the topics that it creates automatically.",
     ),
     taken(
         "num.recovery.threads.per.data.dir",

@@ -19,12 +19,17 @@ pub(crate) async fn create_missing<'a>(
     names: impl Iterator<Item = &'a str>,
 ) -> BTreeMap<String, ErrorCode> {
     let image = broker.images.current();
+    // −1 selects the controller's default.
+    let own_default = |key| {
+        let value = broker.config.node_defaults.value(key);
+        value.and_then(|value| value.trim().parse().ok()).unwrap_or(-1)
+    };
     let missing: Vec<NewTopic> = names
         .filter(|name| image.topic(name).is_none() && TopicName::new(name).is_ok())
         .map(|name| NewTopic {
             name: name.to_owned(),
-            partitions: -1,
-            replication_factor: -1,
+            partitions: own_default("num.partitions"),
+            replication_factor: own_default("default.replication.factor"),
             ..NewTopic::default()
         })
         .collect();

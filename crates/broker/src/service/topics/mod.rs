@@ -31,11 +31,15 @@ impl CallerScopedBrokerService {
         }
         let view = self.view();
         let all = view.may_with_cluster(Operation::Create);
-        // Create only topics that the caller may both describe and create.
-        let may_create = |name: &&str| {
-            view.may_with_topic(name, Operation::Describe)
-                && (all || view.may_with_topic(name, Operation::Create))
-        };
-        auto_create::create_missing(broker, names.filter(may_create)).await
+        let image = view.whole(AuthorizationGrant::FREE);
+        // The caller's lookup reports the topics that it may not describe.
+        let (allowed, denied): (Vec<_>, Vec<_>) = names
+            .filter(|name| image.topic(name).is_none() && view.may_with_topic(name, Operation::Describe))
+            .partition(|name| all || view.authorize_topic(name, Operation::Create).is_ok());
+        let mut errors = auto_create::create_missing(broker, allowed.into_iter()).await;
+        for name in denied {
+            errors.insert(name.to_owned(), ErrorCode::TopicAuthorizationFailed);
+        }
+        errors
     }
 }
