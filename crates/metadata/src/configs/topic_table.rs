@@ -219,8 +219,8 @@ pub static TOPIC_CONFIGS: &[ConfigDef] = &[
         "2147483639",
         ValidValues::Between(1, 2_147_483_639),
         &[BrokerSynonym::of("max.decompressed.message.bytes")],
-        "The maximum size of a batch after decompression. Additional limits apply above 16 MiB, and no batch may \
-         exceed 256 MiB.",
+        "The maximum size of one record of a compressed batch, after decompression. Whatever its value, no batch may \
+         decompress to more than 256 MiB.",
     ),
     topic(
         "max.message.bytes",

@@ -78,6 +78,16 @@ pub enum RecordError {
         /// The decoding error.
         what: MalformedRecordReason,
     },
+    /// A record of a compressed batch exceeds the topic's limit.
+    #[error(
+        "record {index} of the batch exceeds the configured maximum record size of {limit} bytes (max.decompressed.message.bytes)"
+    )]
+    RecordTooLarge {
+        /// The index of the record in the batch.
+        index: i32,
+        /// The limit in bytes.
+        limit: u64,
+    },
     /// Some well-formed records are invalid, which rejects the whole batch.
     #[error(
         "one or more records have been rejected: {}",
@@ -147,6 +157,7 @@ impl RecordError {
             | Self::Control
             | Self::NoProducer
             | Self::Sequence(_)
+            | Self::RecordTooLarge { .. }
             | Self::Malformed { .. } => ErrorCode::InvalidRecord,
         }
     }

@@ -2,10 +2,7 @@
 
 use bytes::Bytes;
 use metadata::configs::TopicCompression;
-use protocol::{
-    batch::{Compression, TimestampType},
-    records::DecompressionLimits,
-};
+use protocol::batch::{Compression, TimestampType};
 
 /// The validation rules from a topic's configuration and the produce request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -24,7 +21,7 @@ pub struct RecordValidationRules {
     pub compression: TopicCompression,
     /// The codec's level, such as `compression.gzip.level`. `None` selects the codec's default.
     pub compression_level: Option<i32>,
-    /// `max.decompressed.message.bytes`.
+    /// `max.decompressed.message.bytes`: the largest record in a compressed batch.
     pub max_decompressed_bytes: u64,
     /// `ottla.batch.validation=header`: check only the header and the checksum. Records of compacted topics are still
     /// checked, because the cleaner relies on their keys.
@@ -59,16 +56,6 @@ impl Default for RecordValidationRules {
 }
 
 impl RecordValidationRules {
-    /// The decompression limits: the built-in ones, reduced to the topic's limit if that is lower.
-    pub(super) fn bounds(&self) -> DecompressionLimits {
-        let ours = DecompressionLimits::default();
-        DecompressionLimits {
-            floor: ours.floor.min(self.max_decompressed_bytes),
-            ceiling: ours.ceiling.min(self.max_decompressed_bytes),
-            ..ours
-        }
-    }
-
     /// The earliest and the latest timestamp that a record may have.
     pub(super) fn timestamps(&self) -> (i64, i64) {
         (

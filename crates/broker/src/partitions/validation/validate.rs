@@ -42,7 +42,7 @@ const MAX_TIMESTAMP_AT: std::ops::Range<usize> = 35..43;
 /// A compression format that only some clients can read is recompressed, so that one producer cannot make a partition
 /// unreadable for others.
 pub fn validate(batches: Bytes, rules: &RecordValidationRules) -> Result<ValidatedRecords, RecordError> {
-    validate_within(batches, rules, rules.bounds())
+    validate_within(batches, rules, DecompressionLimits::default())
 }
 
 /// Runs [`validate`] if that is cheap. Returns `None` if the batch is large, decompresses to more than [`BRIEF`], or
@@ -69,7 +69,7 @@ pub(super) fn validate_briefly(
     {
         return None;
     }
-    let most = rules.max_decompressed_bytes.min(BRIEF as u64);
+    let most = BRIEF as u64;
     let bounds = DecompressionLimits {
         floor: most,
         ratio: 0,
@@ -115,7 +115,11 @@ fn validate_within(
     };
     let batches = match rules.compression {
         TopicCompression::Fixed(target) if target != source => {
-            let opened = open(source, &batches[batch::HEADER_LEN..], rules.bounds());
+            let opened = open(
+                source,
+                &batches[batch::HEADER_LEN..],
+                DecompressionLimits::default(),
+            );
             let target = TargetCodecAndLevel {
                 compression: target,
                 level: rules.compression_level,
@@ -150,11 +154,11 @@ fn look_inside(
     if rules.header_only && !rules.compacted {
         trust_header(header, rules)
     } else if source == Compression::None {
-        walk(records, header, rules)
+        walk(records, header, rules, u64::MAX)
     } else {
         let opened = open(source, records, bounds).map_err(|error| of_walk(error.into(), 0))?;
         let mut opened = CountingReader { opened, bytes: 0 };
-        let seen = walk(&mut opened, header, rules)?;
+        let seen = walk(&mut opened, header, rules, rules.max_decompressed_bytes)?;
         if source == Compression::Gzip && !is_one_member(records, opened.bytes) {
             return Err(of_walk(
                 RecordIteratorError::Malformed(MalformedRecordReason::Compressed),
@@ -292,8 +296,10 @@ fn walk(
     records: impl BufRead,
     header: &BatchHeader,
     rules: &RecordValidationRules,
+    max_record_bytes: u64,
 ) -> Result<BatchMaxTimestamp, RecordError> {
-    let mut walk = RecordIterator::new(records, header, RequiredOffsetDeltaOrder::Contiguous);
+    let mut walk = RecordIterator::new(records, header, RequiredOffsetDeltaOrder::Contiguous)
+        .with_records_of(max_record_bytes);
     let mut faults = Vec::new();
     let mut seen = BatchMaxTimestamp {
         max: -1,
@@ -342,9 +348,8 @@ fn walk(
 fn of_walk(error: RecordIteratorError, index: i32) -> RecordError {
     match error {
         RecordIteratorError::Malformed(what) => RecordError::Malformed { index, what },
-        RecordIteratorError::TooMuchOutput { limit } | RecordIteratorError::RecordTooLarge { limit } => {
-            RecordError::OpensTooLarge { limit }
-        }
+        RecordIteratorError::TooMuchOutput { limit } => RecordError::OpensTooLarge { limit },
+        RecordIteratorError::RecordTooLarge { limit } => RecordError::RecordTooLarge { index, limit },
     }
 }
 

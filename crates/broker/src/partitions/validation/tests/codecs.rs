@@ -180,15 +180,28 @@ fn the_configured_compression_level_is_used() {
 }
 
 #[test]
-fn the_topic_limits_the_decompressed_size() {
+fn the_topic_limits_the_decompressed_size_of_each_record() {
     let batch = compressed(&around(&zeros(100_000), 0, 1), Compression::Gzip);
     let rules = |max_decompressed_bytes| RecordValidationRules {
         max_decompressed_bytes,
         ..rules()
     };
     validate(batch.clone(), &rules(100_020)).expect("small enough");
-    let error = refused(batch, &rules(90_000), ErrorCode::MessageTooLarge);
-    assert_eq!(error, RecordError::OpensTooLarge { limit: 90_000 });
+    let error = refused(batch, &rules(90_000), ErrorCode::InvalidRecord);
+    assert_eq!(
+        error,
+        RecordError::RecordTooLarge {
+            index: 0,
+            limit: 90_000
+        }
+    );
+    validate(around(&zeros(100_000), 0, 1), &rules(90_000)).expect("it is not compressed");
+    let many = protocol::batch::BatchBuilder::default().build_records(&[(None, Some(&[0; 100][..])); 50]);
+    validate(
+        compressed(&bytes::Bytes::from(many), Compression::Gzip),
+        &rules(200),
+    )
+    .expect("each record is small");
 }
 
 #[test]
