@@ -25,6 +25,13 @@ pub(crate) const API: KafkaApi = KafkaApi::new(ApiKey::DescribeConfigs, 1, 4, |r
     run(request, body, handle)
 });
 
+/// Kafka lists these keys only while they are set, and tools take a listed one for an active throttle.
+const THROTTLES: [&str; 3] = [
+    "follower.replication.throttled.rate",
+    "leader.replication.throttled.rate",
+    "replica.alter.log.dirs.io.max.bytes.per.second",
+];
+
 async fn handle(request: RequestContext, message: DescribeConfigsRequest) -> DescribeConfigsResponse {
     let (synonyms, documentation) = (
         message.include_synonyms,
@@ -52,7 +59,7 @@ fn describe(
     documentation: bool,
 ) -> Result<Vec<DescribeConfigsResourceResult>, (ErrorCode, String)> {
     let resource = config_resource::parse(wanted.resource_type, &wanted.resource_name)?;
-    let configs = request.service.describe_configs(&resource).map_err(|error| {
+    let mut configs = request.service.describe_configs(&resource).map_err(|error| {
         let code = match error {
             DescribeConfigsError::NoSuchTopic(_) => ErrorCode::UnknownTopicOrPartition,
             DescribeConfigsError::OtherBroker { .. } => ErrorCode::InvalidRequest,
@@ -60,6 +67,11 @@ fn describe(
         };
         (code, error.to_string())
     })?;
+    configs.retain(|config| !(config.is_default && THROTTLES.contains(&config.name)));
+    if let Some(mut alias) = configs.iter().find(|config| config.name == "node.id").cloned() {
+        alias.name = "broker.id";
+        configs.push(alias);
+    }
     // A null or empty key list means all keys.
     let keys = wanted.configuration_keys.as_ref().filter(|keys| !keys.is_empty());
     Ok(configs

@@ -1,4 +1,4 @@
-//! DescribeProducers (key 61), version 0: describes the producer state of partitions that this broker leads.
+//! DescribeProducers (key 61), version 0: describes the producer state of this broker's replicas.
 //! `kafka-transactions.sh` uses it to find hanging transactions.
 
 use kafka_protocol::messages::{

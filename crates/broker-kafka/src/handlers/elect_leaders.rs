@@ -70,23 +70,26 @@ async fn handle(request: RequestContext, message: ElectLeadersRequest) -> ElectL
                 .with_error_message(text),
         );
     };
+    let mut response = ElectLeadersResponse::default();
     match request.service.elect_leaders(elect, deadline).await {
         Ok(reply) => {
             for result in reply.partitions {
                 add(result.partition.unwrap_or_default(), admin::outcome(result.error));
             }
         }
-        Err(error) if all => return top_level_error_response(&request, error.code()),
-        Err(error) => partitions
-            .into_iter()
-            .for_each(|partition| add(partition, admin::failure(&error))),
+        Err(error) => {
+            response = top_level_error_response(&request, error.code());
+            for partition in partitions {
+                add(partition, admin::failure(&error));
+            }
+        }
     }
     let results = results.into_iter().map(|(topic, partitions)| {
         ReplicaElectionResult::default()
             .with_topic(StrBytes::from_string(topic).into())
             .with_partition_result(partitions)
     });
-    ElectLeadersResponse::default().with_replica_election_results(results.collect())
+    response.with_replica_election_results(results.collect())
 }
 
 /// Builds a response that reports `error` for the whole request. Version 0 has no top-level error field.

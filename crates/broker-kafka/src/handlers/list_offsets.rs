@@ -30,7 +30,7 @@ const MAX_TIMESTAMP: i64 = -3;
 const EARLIEST_LOCAL: i64 = -4;
 const LATEST_TIERED: i64 = -5;
 const EARLIEST_PENDING_UPLOAD: i64 = -6;
-/// The replica id for which the latest offset is the log end offset. A mirror link uses it before a promotion.
+/// The replica id that asks any replica for its log start or log end offset. A mirror link uses it before a promotion.
 const DEBUGGING_REPLICA_ID: i32 = -2;
 
 /// The number of a topic's partitions that are searched at a time. A search in tiered storage takes several requests.
@@ -48,11 +48,7 @@ async fn handle(request: RequestContext, message: ListOffsetsRequest) -> ListOff
         .filter(|&ms| ms > 0)
         .map(Duration::from_millis);
     let (request, timeout) = (&request, (Instant::now(), timeout));
-    let latest = if message.replica_id == DEBUGGING_REPLICA_ID {
-        OffsetSpec::LogEnd
-    } else {
-        OffsetSpec::Latest
-    };
+    let is_debugging = message.replica_id == DEBUGGING_REPLICA_ID;
     let mut topics = Vec::with_capacity(message.topics.len());
     for topic in message.topics {
         let reference = &TopicRef::Name(topic.name.to_string());
@@ -61,7 +57,7 @@ async fn handle(request: RequestContext, message: ListOffsetsRequest) -> ListOff
                 partition_index: partition.partition_index,
                 ..Default::default()
             };
-            match find(request, reference, &partition, latest, isolation, timeout).await {
+            match find(request, reference, &partition, is_debugging, isolation, timeout).await {
                 Ok(Some(found)) => ListOffsetsPartitionResponse {
                     timestamp: found.timestamp.unwrap_or(-1),
                     offset: found.offset.get(),
@@ -91,12 +87,14 @@ async fn find(
     request: &RequestContext,
     topic: &TopicRef,
     partition: &ListOffsetsPartition,
-    latest: OffsetSpec,
+    is_debugging: bool,
     isolation: FetchIsolation,
     timeout: (Instant, Option<Duration>),
 ) -> Result<Option<FoundOffset>, ErrorCode> {
     let at = match (partition.timestamp, request.version) {
-        (LATEST, _) => latest,
+        (LATEST, _) if is_debugging => OffsetSpec::LogEnd,
+        (EARLIEST, _) if is_debugging => OffsetSpec::LogStart,
+        (LATEST, _) => OffsetSpec::Latest,
         (EARLIEST, _) => OffsetSpec::Earliest,
         (MAX_TIMESTAMP, 7..) => OffsetSpec::MaxTimestamp,
         (EARLIEST_LOCAL, 8..) => OffsetSpec::EarliestLocal,

@@ -526,6 +526,9 @@ impl ToKafkaErrorCode for AssignDirectoryError {
 impl ToKafkaErrorCode for TopicError {
     fn code(&self) -> ErrorCode {
         match self {
+            Self::Reserved(name) if name.as_str() == super::topics::METADATA_TOPIC => {
+                ErrorCode::InvalidRequest
+            }
             Self::InvalidName(_) | Self::Collides { .. } | Self::Reserved(_) => {
                 ErrorCode::InvalidTopicException
             }

@@ -27,7 +27,7 @@ use super::{
 pub const MAX_PARTITIONS_PER_REQUEST: usize = 10_000;
 
 /// The name under which tools see the metadata log. No topic may have it.
-const METADATA_TOPIC: &str = "__cluster_metadata";
+pub(super) const METADATA_TOPIC: &str = "__cluster_metadata";
 
 /// The internal topics, which the coordinators create when they first need them.
 const INTERNAL_TOPICS: [&str; 3] = ["__consumer_offsets", "__transaction_state", "__share_group_state"];

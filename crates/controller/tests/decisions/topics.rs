@@ -128,7 +128,7 @@ fn each_rejection_has_the_kafka_error_code() {
         (requested_change("a_b", 1, 1), ErrorCode::InvalidTopicException),
         (
             requested_change("__cluster_metadata", 1, 1),
-            ErrorCode::InvalidTopicException,
+            ErrorCode::InvalidRequest,
         ),
         (requested_change("taken", 1, 1), ErrorCode::TopicAlreadyExists),
         (requested_change("t", 0, 1), ErrorCode::InvalidPartitions),

@@ -238,8 +238,16 @@ impl Partition {
             };
             view.start = start.min(view.end);
         }
+        let requested = request.last_fetched_epoch;
+        let diverging_epoch = requested.and_then(|requested| self.diverges(requested, request.from));
+        // A reader past the leader's log end needs the point of divergence. A follower may just be behind.
+        let is_truncated = diverging_epoch.is_some() && core.state.leader().is_ok();
         let committed = core.state.check_read(
-            request.from,
+            if is_truncated {
+                request.from.min(view.end)
+            } else {
+                request.from
+            },
             request.current_leader_epoch,
             request.from_follower_ok,
             view,
@@ -255,7 +263,6 @@ impl Partition {
         // a truncation.
         let settled = core.state.settled_high_watermark(None) != Err(PartitionReadError::NotAvailable)
             && (request.from <= committed || core.state.leader().is_ok());
-        let requested = request.last_fetched_epoch;
         let stable = self.log.load().last_stable_offset(committed);
         let found = FetchedRecords {
             records: Bytes::new(),
@@ -263,7 +270,7 @@ impl Partition {
             last_stable_offset: settled.then_some(stable),
             aborted: Vec::new(),
             log_start_offset: view.start,
-            diverging_epoch: requested.and_then(|requested| self.diverges(requested, request.from)),
+            diverging_epoch,
         };
         let upper = match request.isolation {
             FetchIsolation::ReadUncommitted => committed,
@@ -373,6 +380,18 @@ impl Partition {
                 PartitionReadError::Storage
             }
         }
+    }
+
+    /// Returns the offsets of this replica's local log, whether it leads or follows.
+    pub fn local_range(
+        &self,
+        requested: Option<LeaderEpoch>,
+    ) -> Result<std::ops::Range<Offset>, PartitionReadError> {
+        let core = self.core.lock();
+        let view = core.view(&self.log.load());
+        let range = view.start..view.end;
+        core.state.check_read(range.end, requested, true, view)?;
+        Ok(range)
     }
 
     /// Returns the log start offset and the leader epoch of its record.

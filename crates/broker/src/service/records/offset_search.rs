@@ -24,7 +24,9 @@ pub enum OffsetSpec {
     EarliestPendingUpload,
     /// The high watermark or last stable offset, depending on the isolation level.
     Latest,
-    /// The log end offset, which includes records that are not committed yet.
+    /// The log start offset of this replica, which may be a follower.
+    LogStart,
+    /// The log end offset of this replica, which may be a follower. It includes records that are not committed yet.
     LogEnd,
     /// The record with the largest timestamp.
     MaxTimestamp,
@@ -98,9 +100,14 @@ impl CallerScopedBrokerService {
                 OffsetSpec::Latest => replica
                     .latest(current, isolation)
                     .map(|(offset, epoch)| position((offset, Some(epoch)))),
-                OffsetSpec::LogEnd => replica
-                    .latest(current, isolation)
-                    .map(|_| position((replica.offsets().log_end, None))),
+                OffsetSpec::LogStart => replica
+                    .earliest(current)
+                    .or_else(|_| replica.local_range(current).map(|log| (log.start, None)))
+                    .map(position),
+                OffsetSpec::LogEnd => match replica.latest(current, isolation) {
+                    Err(error @ PartitionReadError::NotAvailable) => Err(error),
+                    _ => replica.local_range(current).map(|log| position((log.end, None))),
+                },
                 OffsetSpec::MaxTimestamp => replica
                     .max_timestamp(current, isolation)
                     .await

@@ -80,9 +80,17 @@ impl CallerScopedBrokerService {
         current: Option<LeaderEpoch>,
     ) -> Result<Option<EpochEndOffset>, ErrorCode> {
         let view = self.view();
-        let topic = view.topic(topic, Operation::Describe)?;
-        let tp = TopicPartition::new(topic.id, partition);
-        let replica = self.broker(topic.grant).replicas.partition(tp)?;
+        let (id, grant) = if view.may_with_cluster(Operation::ClusterAction) {
+            let grant = self.authorize_cluster(Operation::ClusterAction)?;
+            (topic.look_up(view.whole(grant))?.id, grant)
+        } else {
+            let topic = view.topic(topic, Operation::Describe)?;
+            (topic.id, topic.grant)
+        };
+        let replica = self
+            .broker(grant)
+            .replicas
+            .partition(TopicPartition::new(id, partition))?;
         replica
             .end_offset_for_epoch_in_all_tiers(epoch, current)
             .await

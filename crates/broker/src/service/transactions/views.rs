@@ -2,7 +2,7 @@
 
 use coordinator::transaction::{ListFilter, ListedTransaction, TransactionView};
 use protocol::{ErrorCode, PartitionIndex, ProducerId, TopicName, TopicPartition};
-use replication::{ProducerEntry, RoleError};
+use replication::ProducerEntry;
 use security::acl::Operation;
 
 use crate::service::CallerScopedBrokerService;
@@ -38,7 +38,7 @@ impl CallerScopedBrokerService {
         Ok(listed)
     }
 
-    /// A partition's producer state, if this broker leads it.
+    /// A partition's producer state in this broker's replica, which may be a follower.
     pub fn producers(
         &self,
         topic: &str,
@@ -49,6 +49,6 @@ impl CallerScopedBrokerService {
         let topic = view.topic_named(topic, Operation::Read)?;
         let tp = TopicPartition::new(topic.id, partition);
         let replica = self.broker(topic.grant).replicas.partition(tp)?;
-        replica.producers().map_err(RoleError::code)
+        Ok(replica.log().producers())
     }
 }
