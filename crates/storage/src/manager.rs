@@ -44,6 +44,7 @@ mod log_dir_move;
 mod missing;
 mod names;
 mod new_logs;
+mod producer_expiry;
 mod remover;
 mod retry;
 mod startup;
@@ -91,8 +92,7 @@ pub struct LogManagerConfig {
     pub checkpoint_interval: Duration,
     /// `log.retention.check.interval.ms`.
     pub retention_interval: Duration,
-    /// `producer.id.expiration.ms`: how long an idle producer's sequence is remembered.
-    pub producer_expiration: Duration,
+
     /// Threads that fsync, over all directories.
     pub flush_threads: usize,
     /// The delay before removing the files of a deleted partition that was offline, or that was found already deleted.
@@ -116,7 +116,7 @@ impl LogManagerConfig {
             default_log: LogConfig::default(),
             checkpoint_interval: Duration::from_secs(4),
             retention_interval: Duration::from_secs(300),
-            producer_expiration: Duration::from_secs(24 * 60 * 60),
+
             flush_threads: 4,
             file_delete_delay: Duration::from_secs(60),
             cleaner: CleanerConfig::default(),
@@ -173,6 +173,7 @@ pub struct LogManager {
     names: PartitionNameLocks,
     preferred_dirs: log_dir_move::PreferredLogDirs,
     remover: remover::DirectoryRemover,
+    producer_expiry: parking_lot::Mutex<producer_expiry::ProducerExpiry>,
     aside: Mutex<Vec<StrayLog>>,
     retries: retry::LogOpenRetryQueue,
     flusher: Flusher,

@@ -59,6 +59,7 @@ pub(crate) fn config(controller: &FakeController, dir: &Path) -> BrokerConfig {
         replica_lag_time_max: Duration::from_secs(30),
         socket_request_max_bytes: 1 << 20,
         fetch_session_slots: 1000,
+        fetch_max_bytes: 55 << 20,
         client_memory_bytes: None,
         console: ConsoleSettings::default(),
         connections: ConnectionLimits::default(),

@@ -296,6 +296,8 @@ pub struct BrokerConfig {
     pub socket_request_max_bytes: usize,
     /// `max.incremental.fetch.session.cache.slots`: the maximum number of fetch sessions.
     pub fetch_session_slots: usize,
+    /// `fetch.max.bytes`.
+    pub fetch_max_bytes: usize,
     /// `ottla.client.memory.bytes`: the memory budget for client requests and responses. `None` selects the default.
     pub client_memory_bytes: Option<usize>,
     /// Limits on client connections.

@@ -90,12 +90,6 @@ pub static IGNORED_CONFIGS: &[ConfigDef] = &[
         ValidValues::AtLeast(1),
     ),
     ignored(
-        "producer.id.expiration.ms",
-        ConfigType::Int,
-        "86400000",
-        ValidValues::Only(&["86400000"], "Ottla expires idle producer ids after one day"),
-    ),
-    ignored(
         "remote.log.index.file.cache.total.size.bytes",
         ConfigType::Long,
         "1073741824",

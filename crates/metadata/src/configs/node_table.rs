@@ -306,6 +306,13 @@ pub static NODE_CONFIGS: &[ConfigDef] = &[
         ValidValues::Any,
         "The prefix that the names of dead-letter topics must have. Empty allows any name.",
     ),
+    fixed(
+        "fetch.max.bytes",
+        ConfigType::Int,
+        Some("57671680"),
+        ValidValues::AtLeast(1024),
+        "The maximum size of the records in a Fetch response, up to 64 MiB. The first batch is returned whatever its size.",
+    ),
     live(
         "follower.fetch.last.tiered.offset.enable",
         ConfigType::Boolean,
@@ -1424,6 +1431,21 @@ pub static NODE_CONFIGS: &[ConfigDef] = &[
         ValidValues::OneOf(&["broker", "controller"]),
         "The node's roles: `broker`, `controller` or both. Required, except in a ZooKeeper-mode file and in container \
          mode, where the default is a cluster of one node.",
+    ),
+    fixed(
+        "producer.id.expiration.check.interval.ms",
+        ConfigType::Int,
+        Some("600000"),
+        ValidValues::AtLeast(1),
+        "The longest interval between two checks for idle producers. Each retention check includes one.",
+    ),
+    live(
+        "producer.id.expiration.ms",
+        ConfigType::Int,
+        "86400000",
+        ValidValues::AtLeast(1),
+        "How long a partition remembers an idle producer. Keep it above the producers' `delivery.timeout.ms`, or a late \
+         retry may be stored twice.",
     ),
     live(
         "remote.fetch.max.wait.ms",

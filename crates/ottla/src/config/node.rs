@@ -349,6 +349,7 @@ fn broker(
         shutdown_min_isr_wait: reader.millis("ottla.controlled.shutdown.min.isr.wait.ms")?,
         replica_lag_time_max: reader.millis("replica.lag.time.max.ms")?,
         socket_request_max_bytes: reader.number("socket.request.max.bytes")?,
+        fetch_max_bytes: reader.number("fetch.max.bytes")?,
         fetch_session_slots: reader.number("max.incremental.fetch.session.cache.slots")?,
         client_memory_bytes: usize::try_from(reader.number::<i64>("ottla.client.memory.bytes")?).ok(),
         connections: ConnectionLimits {

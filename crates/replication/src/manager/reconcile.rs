@@ -83,6 +83,13 @@ impl ReplicaManager {
         if let Err(error) = self.shared.logs.set_cleaner_config(cleaner) {
             tracing::error!(%error, "log cleaner threads could not be started");
         }
+        let [after, check_interval] = [
+            "producer.id.expiration.ms",
+            "producer.id.expiration.check.interval.ms",
+        ]
+        .map(|key| metadata::configs::node_setting(&newer, &self.node_defaults, key))
+        .map(std::time::Duration::from_millis);
+        self.shared.logs.set_producer_expiry(after, check_interval);
         self.moves
             .set_rate(move_bytes_per_second(&newer, &self.node_defaults));
         self.shared

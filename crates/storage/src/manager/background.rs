@@ -143,6 +143,7 @@ struct MaintenanceTask {
     manager: Weak<LogManager>,
     bounds: Arc<CleanupBoundsLookup>,
     started: MonotonicClock,
+    producers_checked: MonotonicClock,
     schedule: MaintenanceSchedule,
 }
 
@@ -168,6 +169,7 @@ impl LogManager {
             manager: Arc::downgrade(self),
             bounds: Arc::clone(&bounds),
             started: now,
+            producers_checked: now,
             schedule: MaintenanceSchedule {
                 probe: now,
                 settling: now + SETTLING_INTERVAL,
@@ -194,8 +196,8 @@ impl LogManager {
     /// Applies retention and expires idle producers. `even_ms` is the time on a monotonic clock.
     pub(super) fn expire(&self, even_ms: i64, bounds: &CleanupBoundsLookup) {
         let now_ms = self.config.deletion_clock.now_ms();
+        self.expire_producers(even_ms);
         for (partition, log) in self.logs() {
-            log.expire_producers(even_ms, self.config.producer_expiration);
             if let Some(now_ms) = now_ms
                 && let Err(error) = log.roll_if_due(now_ms)
             {
@@ -272,9 +274,14 @@ impl MaintenanceTask {
             }
             self.schedule.probe = next_round(now, PROBE_INTERVAL);
         }
+        let even_ms = i64::try_from(now.duration_since(self.started).as_millis()).unwrap_or(i64::MAX);
+        let check_interval = manager.producer_expiry.lock().check_interval;
+        if now.duration_since(self.producers_checked) >= check_interval {
+            manager.expire_producers(even_ms);
+            self.producers_checked = now;
+        }
         if self.schedule.retention <= now {
-            let even_ms = now.duration_since(self.started).as_millis();
-            manager.expire(i64::try_from(even_ms).unwrap_or(i64::MAX), &*self.bounds);
+            manager.expire(even_ms, &*self.bounds);
             self.schedule.retention = next_round(now, manager.config.retention_interval);
         }
         if self.schedule.settling <= now {

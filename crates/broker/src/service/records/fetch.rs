@@ -67,8 +67,9 @@ impl CallerScopedBrokerService {
     }
 
     fn within_quota(&self, limits: FetchLimits) -> FetchLimits {
-        let quotas = &self.broker(AuthorizationGrant::FREE).quotas;
-        let max_bytes = limits.max_bytes.min(quotas.max_fetched(self.caller()));
+        let broker = self.broker(AuthorizationGrant::FREE);
+        let allowed = broker.quotas.max_fetched(self.caller());
+        let max_bytes = limits.max_bytes.min(broker.config.fetch_max_bytes).min(allowed);
         FetchLimits { max_bytes, ..limits }
     }
 }
