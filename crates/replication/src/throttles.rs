@@ -12,6 +12,10 @@ const WAIT_MIN: Duration = Duration::from_millis(20);
 /// The longest throttle delay. Longer waits are capped, so that a change of the rate limit takes effect.
 pub(crate) const WAIT_MAX: Duration = Duration::from_millis(500);
 
+/// The bytes that are charged when an administrator sets a rate. Reads are charged afterwards, so a partition that fits
+/// in one read would otherwise move even at a rate that is meant to hold the reassignment.
+const ADVANCE_BYTES: u64 = 1024;
+
 /// The kind of throttle that applies to a replica.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ThrottleKind {
@@ -46,8 +50,16 @@ impl Default for SendReceiveThrottles {
 impl ReplicationThrottles {
     /// Sets new rate limits.
     pub(crate) fn set(&self, rates: ReplicationThrottleRates) {
-        self.listed.sent.set_rate(bytes_per_second(rates.leader));
-        self.listed.received.set_rate(bytes_per_second(rates.follower));
+        for (throttle, rate) in [
+            (&self.listed.sent, rates.leader),
+            (&self.listed.received, rates.follower),
+        ] {
+            let rate = bytes_per_second(rate);
+            if throttle.rate().total_cmp(&rate).is_ne() {
+                throttle.set_rate(rate);
+                throttle.take(ADVANCE_BYTES, Instant::now());
+            }
+        }
         self.recovery.sent.set_rate(bytes_per_second(rates.recovery));
         self.recovery.received.set_rate(bytes_per_second(rates.recovery));
     }
@@ -88,4 +100,24 @@ impl ReplicationThrottles {
 /// chunk per hour.
 pub(crate) fn bytes_per_second(rate: u64) -> f64 {
     if rate == 0 { f64::MIN_POSITIVE } else { rate as f64 }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_tiny_rate_holds_the_first_read_until_it_is_raised() {
+        let throttles = ReplicationThrottles::default();
+        for (rate, expected) in [(1, WAIT_MAX), (1 << 20, Duration::ZERO)] {
+            throttles.set(ReplicationThrottleRates {
+                leader: rate,
+                follower: rate,
+                recovery: rate,
+            });
+            for side in [ThrottleSide::Leader, ThrottleSide::Follower] {
+                assert_eq!(throttles.wait(side, ThrottleKind::Listed), expected);
+            }
+        }
+    }
 }

@@ -43,6 +43,11 @@ impl IoThrottler {
         }
     }
 
+    /// The rate in bytes per second.
+    pub fn rate(&self) -> f64 {
+        self.state.lock().bytes_per_second
+    }
+
     /// The remaining delay, for callers that wait before their next operation instead of after the last.
     pub fn owed(&self, now: Instant) -> Duration {
         let paid_at = self.state.lock().paid_at;
