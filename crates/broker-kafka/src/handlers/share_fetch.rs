@@ -105,6 +105,11 @@ fn limits(message: &ShareFetchRequest) -> Result<ShareFetchLimits, ShareError> {
             },
             bytes: usize::try_from(message.max_bytes).unwrap_or(0),
             is_exact,
+            range_size: if message.batch_size > 0 {
+                message.batch_size.into()
+            } else {
+                i64::MAX
+            },
             has_records: false,
         },
         min_bytes: u64::try_from(message.min_bytes).unwrap_or(0),

@@ -33,6 +33,8 @@ pub struct FetchBudget {
     pub bytes: usize,
     /// Whether `records` is a strict limit (KIP-1206). Otherwise it is rounded up to the end of a batch.
     pub is_exact: bool,
+    /// `BatchSize`: a range of acquired records ends at the first batch boundary after this many.
+    pub range_size: i64,
     /// Whether the fetch has records. Its first batch is returned whatever its size.
     pub has_records: bool,
 }
@@ -61,11 +63,16 @@ pub(in crate::share) struct Acquisition {
 }
 
 impl DeliveryRules {
+    /// Whether a record that has failed `count` times gets a response of its own, because this is its last attempt.
+    fn is_delivered_alone(self, count: i16) -> bool {
+        self.delivery_limit > 2 && count >= self.delivery_limit - 1
+    }
+
     /// The size of the next delivery of records that have failed `count` times, if it is limited. Such records are
     /// delivered in ever smaller ranges, so that one which crashes its consumers does not use up its neighbours' attempts.
     fn redelivery_size(self, count: i16, batch: &LogBatch) -> Option<i64> {
         let threshold = ((self.delivery_limit + 1) / 2).max(2);
-        if self.delivery_limit > 2 && count >= self.delivery_limit - 1 {
+        if self.is_delivered_alone(count) {
             return Some(1);
         }
         let halvings = u32::try_from(count - threshold).ok()? + 1;
@@ -119,11 +126,19 @@ impl ShareWindow {
                 continue;
             };
             last = last.min(batch.last);
-            let is_new_batch = outcome
-                .batches
-                .last()
-                .is_none_or(|known| known.first != batch.first);
+            // A batch that begins below `floor` is in the response since an earlier read.
+            let is_new_batch = batch.first >= floor
+                && outcome
+                    .batches
+                    .last()
+                    .is_none_or(|known| known.first != batch.first);
             let redelivery_size = rules.redelivery_size(count, batch);
+            let is_alone = rules.is_delivered_alone(count);
+            if is_alone && budget.has_records {
+                // The session's next fetch starts after the last partition served, so busy ones cannot starve this record.
+                (budget.records, outcome.is_last) = (0, true);
+                break;
+            }
             if is_new_batch && budget.has_records && batch.size > budget.bytes {
                 // Otherwise the fetch would read every remaining partition in vain.
                 budget.bytes = 0;
@@ -157,10 +172,15 @@ impl ShareWindow {
                 outcome.batches.push(*batch);
                 budget.bytes = budget.bytes.saturating_sub(batch.size);
             }
-            (budget.records, budget.has_records) = (budget.records - size, true);
+            budget.records = if is_alone { 0 } else { budget.records - size };
+            budget.has_records = true;
+            let may_split = is_new_batch && !budget.is_exact;
             let delivery_count = count.saturating_add(1);
             match acquired.last_mut() {
-                Some(known) if (known.last + 1, known.delivery_count) == (first, delivery_count) => {
+                Some(known)
+                    if (known.last + 1, known.delivery_count) == (first, delivery_count)
+                        && !(may_split && first - known.first >= budget.range_size) =>
+                {
                     known.last = last;
                 }
                 _ => acquired.push(AcquiredRange {

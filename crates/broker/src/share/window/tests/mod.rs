@@ -12,6 +12,14 @@ const RULES: DeliveryRules = DeliveryRules {
     has_dead_letters: false,
 };
 
+const BUDGET: FetchBudget = FetchBudget {
+    records: 500,
+    bytes: usize::MAX,
+    is_exact: false,
+    range_size: i64::MAX,
+    has_records: false,
+};
+
 /// A window over a log whose batches have 100 bytes each.
 struct Fixture {
     window: ShareWindow,
@@ -35,6 +43,10 @@ impl Fixture {
     }
 
     fn fetch_within(&mut self, member: &str, mut budget: FetchBudget) -> Vec<(i64, i64, i16)> {
+        self.spend(member, &mut budget)
+    }
+
+    fn spend(&mut self, member: &str, budget: &mut FetchBudget) -> Vec<(i64, i64, i16)> {
         let mut acquired = Vec::new();
         while let Some(from) = self
             .window
@@ -59,12 +71,12 @@ impl Fixture {
             self.window.acquire(
                 &member.into(),
                 &extent,
-                &mut budget,
+                budget,
                 &mut acquired,
                 self.rules,
                 self.now,
             );
-            if !acquired.is_empty() {
+            if !acquired.is_empty() || budget.is_spent() {
                 break;
             }
         }
@@ -77,9 +89,8 @@ impl Fixture {
     fn fetch(&mut self, member: &str, records: i64, is_exact: bool) -> Vec<(i64, i64, i16)> {
         let budget = FetchBudget {
             records,
-            bytes: usize::MAX,
             is_exact,
-            has_records: false,
+            ..BUDGET
         };
         self.fetch_within(member, budget)
     }
@@ -110,10 +121,9 @@ fn the_record_limit_is_rounded_up_to_a_batch_unless_it_is_exact() {
     assert_eq!(log.fetch("a", 3, true), [(0, 2, 1)]);
     assert_eq!(log.fetch("b", 8, false), [(3, 19, 1)]);
     let one_byte = FetchBudget {
-        records: 500,
         bytes: 1,
-        is_exact: false,
         has_records: true,
+        ..BUDGET
     };
     assert_eq!(
         log.fetch_within(
@@ -255,4 +265,59 @@ fn offsets_that_the_log_has_lost_are_delivered_again() {
     log.log_end = 4;
     log.reload();
     assert_eq!(log.window.next_offset(0, RULES), Some(4));
+}
+
+#[test]
+fn a_last_attempt_shares_its_response_with_no_other_partition() {
+    let mut log = Fixture::new(&[(0, 0)], RULES);
+    for _ in 1..RULES.delivery_limit {
+        log.fetch("a", 1, false);
+        log.wait(LOCK);
+    }
+    for (has_records, expected) in [(true, vec![]), (false, vec![(0, 0, 5)])] {
+        let mut budget = FetchBudget {
+            has_records,
+            ..BUDGET
+        };
+        assert_eq!(log.spend("a", &mut budget), expected);
+        assert!(budget.is_spent());
+    }
+}
+
+#[test]
+fn ranges_end_at_the_first_batch_boundary_after_the_batch_size() {
+    let mut log = Fixture::new(&[(0, 2), (3, 5), (6, 19), (20, 20)], RULES);
+    let budget = FetchBudget {
+        range_size: 5,
+        ..BUDGET
+    };
+    assert_eq!(
+        log.fetch_within("a", budget),
+        [(0, 5, 1), (6, 19, 1), (20, 20, 1)]
+    );
+}
+
+#[test]
+fn a_release_between_two_reads_does_not_repeat_a_batch() {
+    let mut log = Fixture::new(&[(0, 1)], RULES);
+    log.fetch("a", 2, true);
+    let batches = vec![LogBatch {
+        first: 0,
+        last: 1,
+        position: 0,
+        size: 100,
+    }];
+    let extent = LogExtent {
+        from: 0,
+        until: 2,
+        batches,
+    };
+    let (mut budget, mut acquired) = (BUDGET, Vec::new());
+    for (offset, batches) in [(0, 1), (1, 0)] {
+        log.ack("a", &[(offset, offset, Release)]).unwrap();
+        let outcome = log
+            .window
+            .acquire(&"b".into(), &extent, &mut budget, &mut acquired, RULES, log.now);
+        assert_eq!((outcome.batches.len(), acquired[0].last), (batches, offset));
+    }
 }
