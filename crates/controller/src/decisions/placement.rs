@@ -119,9 +119,49 @@ impl<'a> ReplicaPlacer<'a> {
             return Err(NotEnoughBrokers::NoneAlive);
         }
         let mut topic = self.topic_loads(held);
-        Ok((0..count)
+        let mut placed: Vec<_> = (0..count)
             .map(|partition| self.place_partition(&mut topic, partition, replication_factor))
-            .collect())
+            .collect();
+        for replicas in &mut placed {
+            for position in 1..replicas.len() {
+                self.even_out(&mut topic, replicas, position);
+            }
+        }
+        Ok(placed)
+    }
+
+    /// Moves the follower at `position` to a broker that has at least two fewer of the topic's replicas, if that costs no
+    /// rack. Followers are chosen before the later partitions' leaders are known, which can leave such a difference.
+    fn even_out(
+        &mut self,
+        topic: &mut [BrokerReplicaAndLeaderCounts],
+        replicas: &mut [BrokerId],
+        position: usize,
+    ) {
+        let Some(from) = self
+            .brokers
+            .iter()
+            .position(|broker| broker.id == replicas[position])
+        else {
+            return;
+        };
+        let racks: Vec<_> = replicas.iter().map(|&id| self.rack_of(id)).collect();
+        let better = (0..topic.len()).filter(|&to| {
+            let broker = &self.brokers[to];
+            let rack = broker.rack.as_deref();
+            topic[to].replicas + 2 <= topic[from].replicas
+                && broker.live
+                && !broker.full
+                && !replicas.contains(&broker.id)
+                && (rack == racks[position] || !racks.contains(&rack))
+        });
+        if let Some(to) = better.min_by_key(|&to| topic[to].replicas) {
+            replicas[position] = self.brokers[to].id;
+            topic[from].replicas -= 1;
+            topic[to].replicas += 1;
+            self.brokers[from].total.replicas -= 1;
+            self.brokers[to].total.replicas += 1;
+        }
     }
 
     /// Grows or shrinks the replica list `held` to `count` replicas, keeping its order. Returns `None` if too few

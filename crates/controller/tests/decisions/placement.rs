@@ -113,3 +113,16 @@ fn without_a_live_broker_nothing_is_placed() {
     let refused = ReplicaPlacer::new(cluster.view(), 0).place(&[], 1, 1);
     assert_eq!(refused, Err(NotEnoughBrokers::NoneAlive));
 }
+
+#[test]
+fn equal_racks_give_every_broker_the_same_share() {
+    for (brokers, racks, partitions) in [(4, 2, 8), (6, 3, 18)] {
+        let all: Vec<_> = (1..=brokers).collect();
+        let cluster = Cluster::with_brokers(&all, |id| RACKS[id as usize % racks]);
+        for seed in 0..50 {
+            let placed = ReplicaPlacer::new(cluster.view(), seed).place(&[], partitions, racks);
+            let replicas = counts(placed.expect("enough").into_iter().flatten(), brokers);
+            assert_eq!(spread(&replicas), 0, "seed {seed}: {replicas:?}");
+        }
+    }
+}
