@@ -21,6 +21,8 @@ pub struct ElectionState {
     pub is_comparing: bool,
     /// Whether each compared replica lacks committed records that another has.
     pub has_conflict: bool,
+    /// The last leader of a partition that has none.
+    pub last_leader: Option<BrokerId>,
     /// The replicas that have lost records. One that is elected for lack of a better copy stays until it restarts.
     pub incomplete: Vec<BrokerId>,
 }
@@ -34,6 +36,7 @@ impl ElectionState {
             compared: self.compared.iter().map(|id| id.get()).collect(),
             is_comparing: self.is_comparing,
             has_conflict: self.has_conflict,
+            last_leader: self.last_leader.map(BrokerId::get),
             incomplete: self.incomplete.iter().map(|id| id.get()).collect(),
         }
     }
@@ -45,6 +48,7 @@ impl ElectionState {
             compared: record.compared.iter().copied().map(BrokerId).collect(),
             is_comparing: record.is_comparing,
             has_conflict: record.has_conflict,
+            last_leader: record.last_leader.map(BrokerId),
             incomplete: record.incomplete.iter().copied().map(BrokerId).collect(),
         }
     }

@@ -15,7 +15,7 @@ use kafka_protocol::{
     protocol::StrBytes,
 };
 use metadata::{PartitionRegistration, Topic};
-use protocol::{ErrorCode, PartitionIndex, TopicName};
+use protocol::{ErrorCode, PartitionIndex, TopicName, TopicPartition};
 use security::acl::Operation;
 
 use crate::api::KafkaApi;
@@ -106,7 +106,9 @@ fn describe(
             .partitions
             .range(from..)
             .take(room)
-            .map(|(index, partition)| describe_partition(view, listener, *index, partition))
+            .map(|(index, partition)| {
+                describe_partition(view, listener, TopicPartition::new(topic.id, *index), partition)
+            })
             .collect();
         let next = topic.partitions.range(from..).nth(described.len());
         room -= described.len();
@@ -140,19 +142,21 @@ fn describe_topic(
 fn describe_partition(
     view: &AuthorizedMetadataView,
     listener: &str,
-    index: PartitionIndex,
+    tp: TopicPartition,
     partition: &PartitionRegistration,
 ) -> DescribeTopicPartitionsResponsePartition {
     let seen = cluster_view::partition(view.nodes(), listener, partition);
     DescribeTopicPartitionsResponsePartition::default()
         .with_error_code(seen.leader.err().map_or(0, ErrorCode::code))
-        .with_partition_index(index.get())
+        .with_partition_index(tp.partition.get())
         .with_leader_id(seen.wire_leader())
         .with_leader_epoch(partition.leader_epoch.get())
         .with_replica_nodes(cluster_view::wire_ids(&partition.replicas))
         .with_isr_nodes(cluster_view::wire_ids(&partition.isr))
         .with_eligible_leader_replicas(Some(cluster_view::wire_ids(&partition.elr)))
-        .with_last_known_elr(Some(Vec::new()))
+        .with_last_known_elr(Some(cluster_view::wire_ids(
+            view.nodes().last_leader(tp).as_slice(),
+        )))
         .with_offline_replicas(cluster_view::wire_ids(&seen.offline_replicas))
 }
 

@@ -364,6 +364,12 @@ impl<'a> ClusterNodesView<'a> {
         self.0.is_replica_offline(partition, broker)
     }
 
+    /// The last leader of a partition that has none.
+    pub fn last_leader(self, tp: protocol::TopicPartition) -> Option<BrokerId> {
+        let last = self.0.elections.get(&tp)?.last_leader?;
+        self.0.partition(tp)?.leader.is_none().then_some(last)
+    }
+
     /// The cluster id, once it is known.
     pub fn cluster_id(self) -> Option<&'a protocol::ClusterId> {
         self.0.cluster_id.as_ref()

@@ -414,6 +414,11 @@ impl<'a> PartitionChange<'a> {
             }
             _ => {}
         }
+        state.last_leader = self
+            .old
+            .leader
+            .or(state.last_leader)
+            .filter(|_| self.new.leader.is_none());
         state.incomplete.retain(|id| self.new.replicas.contains(id));
         if self.new.isr.len() == self.new.replicas.len() {
             // A replica whose missing files are put back must not truncate them.
