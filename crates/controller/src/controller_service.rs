@@ -593,7 +593,9 @@ impl Controller for ControllerService {
         let quorum = self.node.quorum();
         let now_ms = now_ms();
         let (voters, others): (Vec<_>, Vec<_>) = quorum.members.into_iter().partition(|member| member.voter);
+        let applied = self.applied.borrow().clone();
         let member = |member: crate::raft::ReplicaView| QuorumMember {
+            last_caught_up_ms: applied.commit_times.last_complete_ms(member.log_end),
             node_id: member.node_id.get(),
             directory_id: member.directory_id.to_vec().into(),
             address: member.address,
@@ -603,7 +605,6 @@ impl Controller for ControllerService {
             }),
         };
         let image = self.images.borrow().clone();
-        let applied = self.applied.borrow().clone();
         let brokers = image.brokers.values().map(|broker| QuorumMember {
             node_id: broker.id.get(),
             directory_id: broker
@@ -618,7 +619,14 @@ impl Controller for ControllerService {
                 .brokers
                 .get(&broker.id)
                 .map_or(-1, |applied| applied.next().get()),
-            last_seen_ms: -1,
+            last_seen_ms: applied
+                .last_seen_ms
+                .get(&broker.id)
+                .map_or(-1, |&seen| seen.min(now_ms)),
+            last_caught_up_ms: applied
+                .brokers
+                .get(&broker.id)
+                .and_then(|offset| applied.commit_times.last_complete_ms(offset.next())),
         });
         Ok(Response::new(DescribeQuorumReply {
             header: Some(header(decisions::success(), quorum.committed)),

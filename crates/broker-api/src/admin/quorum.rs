@@ -112,6 +112,7 @@ mod tests {
     #[test]
     fn member_lag_is_relative_to_the_active_controller() {
         let member = |node_id, log_end_offset, last_seen_ms| QuorumMember {
+            last_caught_up_ms: None,
             node_id,
             directory_id: DirectoryId::ZERO.to_vec().into(),
             address: "h:1".to_owned(),

@@ -1,5 +1,5 @@
 //! DescribeQuorum (key 55), versions 0–2: the controllers and their metadata log end offsets, from the active
-//! controller. Controllers do not report a last-caught-up time, so a caught-up controller's last contact time is used.
+//! controller.
 
 use std::time::Duration;
 
@@ -98,7 +98,13 @@ fn state(version: i16, quorum: &DescribeQuorumReply, member: &QuorumMember) -> R
     if version >= 1 {
         state = state
             .with_last_fetch_timestamp(member.last_seen_ms)
-            .with_last_caught_up_timestamp(if has_all { member.last_seen_ms } else { -1 });
+            .with_last_caught_up_timestamp(if has_all {
+                member.last_seen_ms
+            } else {
+                member
+                    .last_caught_up_ms
+                    .map_or(-1, |time| time.min(member.last_seen_ms))
+            });
     }
     match DirectoryId::from_slice(&member.directory_id) {
         Some(directory) if version >= 2 => state.with_replica_directory_id(directory.0),
@@ -135,6 +141,7 @@ mod tests {
             address: format!("[::1]:{}", 19000 + node_id),
             log_end_offset,
             last_seen_ms: 77,
+            last_caught_up_ms: Some(50),
         };
         let quorum = DescribeQuorumReply {
             header: None,
@@ -173,7 +180,7 @@ mod tests {
             .iter()
             .map(|voter| voter.last_caught_up_timestamp)
             .collect();
-        assert_eq!(caught_up, [77, -1]);
+        assert_eq!(caught_up, [77, 50]);
         assert_eq!(told.nodes[1].listeners[0].host.as_str(), "::1");
         assert_eq!(told.nodes[1].listeners[0].port, 19102);
         assert!(response(0, message, &quorum).nodes.is_empty());

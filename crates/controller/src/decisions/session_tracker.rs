@@ -300,6 +300,13 @@ impl SessionTracker {
         }
     }
 
+    /// The time since a connected broker's last heartbeat, in milliseconds.
+    pub fn silent_ms(&self, broker: BrokerId, now: MonotonicTime) -> Option<u64> {
+        self.applied(broker)?;
+        let deadline = self.brokers.get(&broker)?.deadline;
+        Some(now.plus(self.session_timeout_ms).0.saturating_sub(deadline.0))
+    }
+
     /// Whether every unfenced broker of the image has applied the metadata log up to `offset`.
     pub fn all_applied(&self, image: &ClusterImage, offset: Offset) -> bool {
         image

@@ -19,6 +19,7 @@
 mod active;
 mod batch;
 mod clock;
+mod commit_times;
 mod in_flight;
 mod leadership;
 mod operation;
@@ -494,12 +495,11 @@ impl EventLoop {
     }
 
     fn publish_applied(&mut self) {
+        let now = self.now();
         if let Some(active) = self.leadership.sessions() {
-            let applied = active.applied(&self.images.borrow());
+            let committed = self.images.borrow().clone();
             self.applied.send_if_modified(|published| {
-                let changed = *published != applied;
-                *published = applied;
-                changed
+                active.update_applied(published, &committed, now, clock::wall_ms())
             });
         }
     }

@@ -80,6 +80,9 @@ pub(crate) enum SessionEvent {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct AppliedOffsetsByBroker {
     pub(crate) brokers: BTreeMap<BrokerId, Offset>,
+    /// The wall clock time of each connected broker's last heartbeat. Its changes wake no receiver.
+    pub(crate) last_seen_ms: BTreeMap<BrokerId, i64>,
+    pub(crate) commit_times: super::commit_times::CommitTimes,
 }
 
 impl AppliedOffsetsByBroker {

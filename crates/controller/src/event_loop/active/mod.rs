@@ -272,15 +272,30 @@ impl ActiveControllerState {
         }
     }
 
-    /// The metadata offset that each live broker has applied.
-    pub(super) fn applied(&self, committed: &ClusterImage) -> AppliedOffsetsByBroker {
+    /// Updates the live brokers' progress. Returns whether an applied offset has changed.
+    pub(super) fn update_applied(
+        &self,
+        published: &mut AppliedOffsetsByBroker,
+        committed: &ClusterImage,
+        now: MonotonicTime,
+        wall_ms: i64,
+    ) -> bool {
         let brokers = committed.live_brokers().map(|broker| {
             let applied = self.tracker.applied(broker.id);
             (broker.id, applied.unwrap_or(Offset(-1)))
         });
-        AppliedOffsetsByBroker {
-            brokers: brokers.collect(),
-        }
+        let before = std::mem::replace(&mut published.brokers, brokers.collect());
+        let seen = published.brokers.keys().filter_map(|&id| {
+            Some((
+                id,
+                wall_ms.saturating_sub_unsigned(self.tracker.silent_ms(id, now)?),
+            ))
+        });
+        published.last_seen_ms = seen.collect();
+        published
+            .commit_times
+            .note(committed.offset.map_or(Offset(0), Offset::next), wall_ms);
+        published.brokers != before
     }
 
     /// Steps down as the active controller. Ends every broker session, and fails the requests whose records have not
