@@ -69,6 +69,9 @@ pub const TOPIC_UNDELETE: i16 = 9;
 /// The level of `metadata.version` that new clusters start with.
 pub const NEWEST_METADATA_VERSION: i16 = TOPIC_UNDELETE;
 
+/// The level of `metadata.version` from which an ACL's host may be a name. An older node cannot apply such a record.
+pub const ACL_HOST_NAMES: i16 = 10;
+
 /// The feature that maps a group id with a negative hash to a partition of `__consumer_offsets`. Level 1 uses Kafka's
 /// mapping, and level 0 that of commit b4c8e7f. New clusters start at 1. A cluster that already has the topic keeps its
 /// level, because its committed offsets would otherwise not be found.

@@ -42,7 +42,7 @@ pub fn create_acls(
     let checked = check_request(view.image, request.acls.len());
     let acls = request.acls.iter();
     let acls: Vec<_> = acls
-        .map(|requested_change| checked.clone().and_then(|()| valid(requested_change)))
+        .map(|requested_change| checked.clone().and_then(|()| valid(view.image, requested_change)))
         .collect();
     let guard = request.policy.as_ref().map(AdminLockoutGuard::new);
     let lockout = guard.and_then(|guard| guard.check_acls(view.image, acls.iter().flatten(), []).err());
@@ -63,11 +63,15 @@ pub fn create_acls(
     }
 }
 
-fn valid(requested_change: &Acl) -> Result<AclBinding, AccessControlChangeError> {
+fn valid(image: &ClusterImage, requested_change: &Acl) -> Result<AclBinding, AccessControlChangeError> {
     let acl = access::acl_from_wire(requested_change).map_err(AccessControlChangeError::Invalid)?;
-    acl.check()
-        .map_err(|error| AccessControlChangeError::Invalid(error.to_string()))?;
-    Ok(acl)
+    let is_stored_name =
+        acl.has_host_name() && image.metadata_version() >= protocol::features::ACL_HOST_NAMES;
+    match acl.check() {
+        Ok(()) => Ok(acl),
+        Err(security::acl::InvalidBinding::Host(_)) if is_stored_name => Ok(acl),
+        Err(error) => Err(AccessControlChangeError::Invalid(error.to_string())),
+    }
 }
 
 /// Deletes the ACLs that match the filters. An ACL that matches two filters appears in both results. If the deletion

@@ -153,7 +153,7 @@ fn acls_are_validated_one_by_one() {
             ..acl("a", 3)
         },
         Acl {
-            host: "localhost".to_owned(),
+            host: "10.0.0.0/33".to_owned(),
             ..acl("a", 3)
         },
     ];

@@ -39,6 +39,11 @@ pub enum InvalidBinding {
 }
 
 impl AclBinding {
+    /// Whether the host is a name. Kafka stores such an ACL, although it matches no client.
+    pub fn has_host_name(&self) -> bool {
+        super::set::HostPattern::parse_name(&self.host).is_some()
+    }
+
     /// Rejects an ACL that could never match.
     pub fn check(&self) -> Result<(), InvalidBinding> {
         if self.resource_name.is_empty() {

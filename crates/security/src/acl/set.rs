@@ -67,10 +67,22 @@ impl HostPattern {
         })
     }
 
+    /// Reads a host name. As in Kafka, names are not resolved, so it matches no client.
+    pub(super) fn parse_name(text: &str) -> Option<Self> {
+        let is_name = text.contains(|c: char| c.is_ascii_alphabetic())
+            && text
+                .chars()
+                .all(|c| c.is_ascii_alphanumeric() || "-._".contains(c));
+        is_name.then(|| Self {
+            text: text.to_owned(),
+            network: None,
+        })
+    }
+
     /// Whether the pattern matches `address`.
     fn contains(&self, address: IpAddr) -> bool {
         let Some((network, bits)) = self.network else {
-            return true;
+            return self.text == ANY_HOST;
         };
         let (network, width) = bits_of(network);
         let (address, of_address) = bits_of(address);
@@ -100,6 +112,11 @@ impl AclEntry {
 }
 
 impl AclSet {
+    /// Whether one set is an unchanged clone of the other. It takes constant time.
+    pub fn ptr_eq(&self, other: &Self) -> bool {
+        self.by_type.ptr_eq(&other.by_type)
+    }
+
     /// How many ACLs there are.
     pub fn len(&self) -> usize {
         self.len
@@ -112,7 +129,7 @@ impl AclSet {
 
     /// Adds an ACL. Returns `false` if it already exists or its host is invalid.
     pub fn insert(&mut self, acl: &AclBinding) -> bool {
-        let Some(host) = HostPattern::parse(&acl.host) else {
+        let Some(host) = HostPattern::parse(&acl.host).or_else(|| HostPattern::parse_name(&acl.host)) else {
             return false;
         };
         let rule = AclEntry {
@@ -299,6 +316,15 @@ mod tests {
         assert!(contains("::/0", "fe80::1") && contains("0:0::1", "::1"));
         for bad in ["", "host", "10.0.0.0/33", "10.0.0.0/x", "10.0.0"] {
             assert_eq!(HostPattern::parse(bad), None, "{bad}");
+        }
+    }
+
+    #[test]
+    fn a_host_name_matches_no_client() {
+        let name = HostPattern::parse_name("localhost").expect("a name");
+        assert!(!name.contains([127, 0, 0, 1].into()));
+        for bad in ["", "*", "10.0.0", "10.0.0.0/x"] {
+            assert_eq!(HostPattern::parse_name(bad), None, "{bad}");
         }
     }
 }
