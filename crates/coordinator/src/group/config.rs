@@ -26,6 +26,8 @@ pub struct GroupConfig {
     pub consumer_heartbeat_interval_ms: i32,
     /// `group.consumer.max.size`: the maximum number of members in a KIP-848 group.
     pub consumer_group_max_size: usize,
+    /// The epoch that the first member of a KIP-848 group gets. It is 2 since Kafka 4.3.
+    pub consumer_first_epoch: i32,
     /// `group.consumer.assignors`: the assignors that members may request. The first is the default.
     pub consumer_assignors: Vec<AssignorKind>,
     /// `group.consumer.migration.policy`.
@@ -71,6 +73,7 @@ impl Default for GroupConfig {
             consumer_session_timeout_ms: 45_000,
             consumer_heartbeat_interval_ms: 5_000,
             consumer_group_max_size: i32::MAX as usize,
+            consumer_first_epoch: 2,
             consumer_assignors: AssignorKind::ALL.to_vec(),
             consumer_migration_policy: MigrationPolicy::default(),
             consumer_overrides: Arc::default(),

@@ -69,6 +69,11 @@ impl ShardConfigPublisher for GroupConfigAndTopicsPublisher {
                     context.topics = Arc::new(view);
                     true
                 }
+                // ACLs decide which topics a pattern matches. A new snapshot makes the groups resolve theirs again.
+                None if !older.acls.ptr_eq(&newer.acls) => {
+                    context.topics = Arc::new(TopicsView::clone(&context.topics));
+                    true
+                }
                 None => differs,
             }
         });

@@ -72,9 +72,10 @@ impl CallerScopedBrokerService {
         if !self.has_authorizer() {
             return AuthorizedTopicsFilter::All;
         }
-        let view = self.view();
+        // The ACLs may change while the request is queued, and the coordinator resolves patterns once per change.
+        let service = self.clone();
         AuthorizedTopicsFilter::Some(Arc::new(move |topic| {
-            view.may_with_topic(topic, Operation::Describe)
+            service.view().may_with_topic(topic, Operation::Describe)
         }))
     }
 

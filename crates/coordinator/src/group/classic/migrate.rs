@@ -182,7 +182,7 @@ impl ClassicGroup {
     }
 
     /// Starts a group that was downgraded to the classic protocol: writes the inherited generation, removes the
-    /// departing members in `leaving_members`, and starts a rebalance.
+    /// departing members in `leaving_members`, and starts a rebalance if there are any.
     pub(in super::super) fn begin(
         &mut self,
         leaving_members: &[FormerConsumerMember],
@@ -196,6 +196,8 @@ impl ClassicGroup {
         for member in self.members.values() {
             fx.start_session(&self.id, &member.id, member.session_timeout());
         }
-        self.prepare_rebalance(fx);
+        if !leaving_members.is_empty() {
+            self.prepare_rebalance(fx);
+        }
     }
 }

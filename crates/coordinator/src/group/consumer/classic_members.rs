@@ -25,6 +25,7 @@ use super::{
 };
 use crate::group::{
     classic::{self, JoinContext},
+    config::MigrationPolicy,
     effects::GroupEventContext,
     embedded::{self, CONSUMER, Subscription},
     ids::{InstanceId, MAX_STRING_BYTES, MemberId, clip},
@@ -73,19 +74,25 @@ impl ConsumerGroup {
     ) -> Result<JoinGroupResponse, (StrBytes, ErrorCode)> {
         let body = join.body;
         let rejected = |error: ErrorCode| (body.member_id.clone(), error);
+        if fx.config.consumer_migration_policy == MigrationPolicy::Disabled {
+            return Err(rejected(ErrorCode::InconsistentGroupProtocol));
+        }
         if self.members() >= fx.config.consumer_group_max_size && !self.has_member(&body.member_id) {
             return Err((StrBytes::new(), ErrorCode::GroupMaxSizeReached));
         }
-        let subscription = self.compatible_subscription(join).ok_or_else(|| {
-            // Kafka reports a subscription that it cannot parse as an internal error.
-            rejected(ErrorCode::InconsistentGroupProtocol)
-        })?;
+        if !self.supports_protocols(join) {
+            return Err(rejected(ErrorCode::InconsistentGroupProtocol));
+        }
         let fresh = join.fresh_member_id();
         if join.requires_member_id() {
             let issued_id_timer = TimerKey::IssuedMemberId(self.id.clone(), fresh.clone());
             fx.schedule(issued_id_timer, milliseconds(body.session_timeout_ms));
             return Err((fresh.to_wire(), ErrorCode::MemberIdRequired));
         }
+        // Kafka reports a subscription that it cannot parse as an internal error.
+        let subscription = self
+            .compatible_subscription(join)
+            .ok_or_else(|| rejected(ErrorCode::InconsistentGroupProtocol))?;
         let is_new_member = body.member_id.is_empty();
         let id = if is_new_member {
             fresh
@@ -144,29 +151,21 @@ impl ConsumerGroup {
     }
 
     /// Returns a joining member's subscription, if its protocols are compatible with those of the existing members.
-    fn compatible_subscription(&self, join: &JoinContext<'_>) -> Option<Subscription> {
-        let body = join.body;
-        if &*body.protocol_type != CONSUMER {
-            return None;
-        }
+    pub(super) fn compatible_subscription(&self, join: &JoinContext<'_>) -> Option<Subscription> {
+        // All of a consumer's assignment strategies carry the same subscription.
+        Subscription::read(&join.body.protocols.first()?.metadata).filter(|_| self.supports_protocols(join))
+    }
+
+    /// Whether a joining member is a consumer, and has a protocol that all classic members support.
+    fn supports_protocols(&self, join: &JoinContext<'_>) -> bool {
         let supported_by_all = |name: &str| {
             self.store
                 .members()
                 .filter_map(|(_, member)| member.classic.as_ref())
                 .all(|member| member.protocols.iter().any(|known| *known.name == *name))
         };
-        // All of a consumer's assignment strategies carry the same subscription.
-        let first = body.protocols.first()?;
-        let fits = body
-            .protocols
-            .iter()
-            .any(|protocol| supported_by_all(&protocol.name));
-        Subscription::read(&first.metadata).filter(|_| fits)
-    }
-
-    /// Whether a joining member's protocols are compatible with those of the existing members.
-    pub(super) fn is_compatible(&self, join: &JoinContext<'_>) -> bool {
-        self.compatible_subscription(join).is_some()
+        let mut protocols = join.body.protocols.iter();
+        &*join.body.protocol_type == CONSUMER && protocols.any(|protocol| supported_by_all(&protocol.name))
     }
 
     fn classic_slot(
@@ -324,7 +323,7 @@ impl ConsumerGroup {
     /// admin clients use it to remove members of either protocol.
     pub(in super::super) fn leave_classic(&self, api_version: i16, body: &LeaveGroupRequest) -> ClassicLeave {
         let mut left = ClassicLeave::default();
-        for mut identity in classic::leaving(api_version, body) {
+        for identity in classic::leaving(api_version, body) {
             let instance = identity.group_instance_id.as_deref();
             // An operator removes a static member by its instance id.
             let holder = instance.and_then(|id| self.store.static_member(id));
@@ -344,7 +343,7 @@ impl ConsumerGroup {
                 }
                 Err(rejection) => rejection.error,
             };
-            identity.member_id = member;
+
             left.results.push((identity, error));
         }
         left

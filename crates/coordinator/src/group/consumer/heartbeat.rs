@@ -73,6 +73,13 @@ impl HeartbeatContext<'_> {
     fn member_info(&self, before: Option<&MemberSubscription>) -> MemberSubscription {
         let body = self.body;
         let mut member_info = before.cloned().unwrap_or_default();
+        if body.member_epoch == GroupEpoch::JOINING.0 {
+            // A joining member sends all that it has, so a restart can also remove an assignor, a rack or a pattern.
+            member_info = MemberSubscription {
+                instance_id: member_info.instance_id,
+                ..MemberSubscription::default()
+            };
+        }
         if let Some(instance) = &body.instance_id {
             member_info.instance_id = Some(InstanceId::from(instance.as_str()));
         }
@@ -211,6 +218,10 @@ impl ConsumerGroup {
                 || before.pattern != member_info.pattern
                 || before.rack_id != member_info.rack_id
         });
+        if before.is_some_and(|before| before.server_assignor != member_info.server_assignor) {
+            // The group's assignor is part of the hash that is compared next.
+            self.topics_seen = None;
+        }
         let member = ConsumerGroupChange::Member(id.clone(), Some(Arc::new(member_info)));
         if !self.fits(&member, fx) {
             return Err(ConsumerGroupError::too_large(

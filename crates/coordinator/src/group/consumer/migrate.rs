@@ -7,7 +7,8 @@
 //!                  its last one leaves, others are still there
 //! ```
 //! After an upgrade, classic members keep their partitions, and their next heartbeat tells them to rejoin. After a
-//! downgrade, the classic group starts with a rebalance. Offsets are not affected.
+//! downgrade, the classic group starts with a rebalance, unless a static member has only changed its protocol.
+//! Offsets are not affected.
 
 use std::sync::Arc;
 
@@ -16,14 +17,14 @@ use protocol::ErrorCode;
 use super::{ConsumerGroup, classic_members, error::ConsumerGroupError};
 use crate::group::{
     assignor::Assignment,
-    classic::{ClassicGroup, FormerConsumerMember, JoinContext, UpgradeError},
+    classic::{self, ClassicGroup, FormerConsumerMember, JoinContext, UpgradeError},
     config::GroupConfig,
     effects::GroupEventContext,
     embedded,
     ids::{GenerationId, GroupEpoch, GroupId, MemberId},
     records::{
-        ConsumerGroupChange, ConsumerGroupMetadata, CurrentAssignment, GroupStateChange, MemberState,
-        MemberSubscription,
+        ClassicProtocols, ConsumerGroupChange, ConsumerGroupMetadata, CurrentAssignment, GroupStateChange,
+        MemberState, MemberSubscription,
     },
     shard::{Group, GroupWithOffsets},
 };
@@ -140,21 +141,39 @@ impl GroupWithOffsets {
         };
         if group.may_be_classic_without(ids, fx.config) {
             let (remaining, leaving_members) = group.former_members(ids, fx);
-            let generation = GenerationId(group.store.epoch().0);
-            let mut classic =
-                ClassicGroup::from_consumer_group(group.id.clone(), generation, &remaining, &leaving_members);
-            let changes = group.deletion();
-            if classic.can_be_written(batch_bytes(&changes), fx) {
-                for (id, _) in group.store.members() {
-                    group.cancel_timers(id, fx);
-                }
-                self.write(changes, fx);
-                classic.begin(&leaving_members, fx);
-                self.group = Group::Classic(classic);
+            if self.downgrade(&remaining, &leaving_members, fx) {
                 return;
             }
         }
-        group.remove(ids, fx);
+        if let Group::Consumer(group) = &mut self.group {
+            group.remove(ids, fx);
+        }
+    }
+
+    /// Converts a consumer group to a classic group. Returns false if the records would not fit in a batch.
+    fn downgrade(
+        &mut self,
+        remaining: &[FormerConsumerMember],
+        leaving_members: &[FormerConsumerMember],
+        fx: &mut GroupEventContext<'_>,
+    ) -> bool {
+        let Group::Consumer(group) = &self.group else {
+            return false;
+        };
+        let generation = GenerationId(group.store.epoch().0);
+        let mut classic =
+            ClassicGroup::from_consumer_group(group.id.clone(), generation, remaining, leaving_members);
+        let changes = group.deletion();
+        if !classic.can_be_written(batch_bytes(&changes), fx) {
+            return false;
+        }
+        for (id, _) in group.store.members() {
+            group.cancel_timers(id, fx);
+        }
+        self.write(changes, fx);
+        classic.begin(leaving_members, fx);
+        self.group = Group::Classic(classic);
+        true
     }
 
     /// Converts a consumer group to a classic group if a classic member's JoinGroup request requires it. That is the
@@ -168,7 +187,10 @@ impl GroupWithOffsets {
             return;
         };
         if let Some(holder) = group.replaced_last_member(join, fx.config) {
-            self.remove_members(&[holder], fx);
+            let members = group.members_after_takeover(&holder, join, fx);
+            if !members.is_some_and(|members| self.downgrade(&members, &[], fx)) {
+                self.remove_members(&[holder], fx);
+            }
         }
         if let Group::Consumer(group) = &self.group
             && group.is_empty()
@@ -228,7 +250,46 @@ impl ConsumerGroup {
         let alone = self.store.len() == 1 && config.consumer_migration_policy.allows_downgrade();
         let ends = self.may_be_classic_without(std::slice::from_ref(holder), config)
             || alone && !self.uses_classic_protocol(holder);
-        (join.body.member_id.is_empty() && ends && self.is_compatible(join)).then(|| holder.clone())
+        (join.body.member_id.is_empty() && ends && self.compatible_subscription(join).is_some())
+            .then(|| holder.clone())
+    }
+
+    /// Converts the members for a downgrade in which the joining member takes over the partitions of `holder`. Returns
+    /// `None` if the group needs a rebalance. The holder comes first, so that its successor leads and watches the topics.
+    fn members_after_takeover(
+        &self,
+        holder: &MemberId,
+        join: &JoinContext<'_>,
+        fx: &GroupEventContext<'_>,
+    ) -> Option<Vec<FormerConsumerMember>> {
+        let is_reconciled = |id: &MemberId| {
+            let current = self.store.current(id.as_str());
+            (id == holder || current.epoch == self.store.epoch())
+                && current.revoking.is_empty()
+                && self
+                    .store
+                    .target(id.as_str())
+                    .is_some_and(|target| **target == current.assigned)
+        };
+        let is_settled = self.store.epoch() == self.store.target_epoch()
+            && self.input_hash(fx) == self.store.metadata_hash()
+            && self.store.members().all(|(id, _)| is_reconciled(id));
+        let wanted = self.compatible_subscription(join)?;
+        let (others, mut members) = self.former_members(std::slice::from_ref(holder), fx);
+        let member = Arc::make_mut(&mut members.first_mut()?.member_info);
+        if !is_settled
+            || member.pattern.is_some()
+            || member.topics != wanted.topics
+            || member.rack_id != wanted.rack
+        {
+            return None;
+        }
+        member.classic = Some(ClassicProtocols {
+            session_timeout_ms: join.body.session_timeout_ms,
+            protocols: classic::supported(&join.body.protocols),
+        });
+        members.extend(others);
+        Some(members)
     }
 
     /// Converts the members for a downgrade. Returns the members that stay and the members that leave.

@@ -1,6 +1,6 @@
 //! Regular expression subscriptions and the topics that they resolve to.
 //!
-//! An expression's topics are written to the log when it is first used, and again when the topics change. As in Kafka,
+//! An expression's topics are written to the log when it is first used, and again when topics or ACLs change. As in Kafka,
 //! refreshes are at least ten seconds apart, so that creating many topics causes few rebalances.
 
 use std::{

@@ -47,9 +47,9 @@ fn pause_after(size: usize) -> u64 {
 }
 
 impl ConsumerGroup {
-    /// Bumps the group epoch if `changed` is set, or if the subscribed topics have changed since the last bump.
+    /// Bumps the group epoch if `changed` is set, or if the assignor or the subscribed topics have changed.
     pub(super) fn follow_topics(&mut self, changed: bool, fx: &mut GroupEventContext<'_>) {
-        let metadata_hash = self.hash_of(&fx.topics.view);
+        let metadata_hash = self.input_hash(fx);
         self.topics_seen = Some(fx.topics.version);
         if !changed && metadata_hash == self.store.metadata_hash() {
             return;
@@ -58,18 +58,26 @@ impl ConsumerGroup {
             self.write(ConsumerGroupChange::PartitionMetadata(None), fx);
         }
         let group = ConsumerGroupMetadata {
-            epoch: self.store.epoch().next(),
+            epoch: match self.store.epoch() {
+                GroupEpoch::JOINING => GroupEpoch(fx.config.consumer_first_epoch),
+                epoch => epoch.next(),
+            },
             metadata_hash,
         };
         self.write(ConsumerGroupChange::Group(Some(group)), fx);
     }
 
-    /// Hashes the existing subscribed topics, including their replicas' racks if any member has a rack. The hash is the
-    /// same on every broker, and 0 if there are no such topics.
-    fn hash_of(&self, view: &TopicsView) -> i64 {
+    /// Hashes the assignor and the existing subscribed topics, including their replicas' racks if any member has a rack.
+    /// The hash is the same on every broker.
+    pub(super) fn input_hash(&self, fx: &GroupEventContext<'_>) -> i64 {
+        let view = &fx.topics.view;
+        let assignor: u64 = match self.assignor(fx.config) {
+            AssignorKind::Uniform => 0,
+            AssignorKind::Range => 1,
+        };
         let with_racks = self.store.knows_racks();
         let topics = self.store.topics().filter_map(|name| view.topic_by_name(name));
-        let hash = topics.fold(0_u64, |hash, topic| {
+        let hash = topics.fold(assignor, |hash, topic| {
             let of_topic = if with_racks {
                 topic.metadata_hash_with_racks
             } else {

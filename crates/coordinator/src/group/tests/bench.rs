@@ -203,7 +203,9 @@ impl Bench {
         Self::with(GroupConfig::default())
     }
 
-    pub(super) fn with(config: GroupConfig) -> Self {
+    pub(super) fn with(mut config: GroupConfig) -> Self {
+        // A group's epoch then equals the number of its changes, which is easier to follow.
+        config.consumer_first_epoch = 1;
         let now = EventTime {
             instant_ms: 5_000,
             wall_ms: 1_700_000_000_000,

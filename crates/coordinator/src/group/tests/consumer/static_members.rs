@@ -177,3 +177,22 @@ fn a_member_in_epoch_minus_two_must_rejoin() {
         assert_eq!(error(&reply), ErrorCode::FencedMemberEpoch, "{epoch}");
     }
 }
+
+#[test]
+fn a_restart_with_another_assignor_or_none_causes_a_new_assignment() {
+    let mut bench = bench();
+    for (member, assignor, epoch) in [
+        ("a", None, 1),
+        ("b", Some("uniform"), 1),
+        ("c", Some("range"), 2),
+        ("d", None, 3),
+    ] {
+        let join = joins(member, &["t"]).with_server_assignor(assignor.map(text));
+        assert_eq!(
+            bench.beat(join.with_instance_id(Some(text("i")))).member_epoch,
+            epoch,
+            "{member}"
+        );
+        bench.beat(beats(member, -2).with_instance_id(Some(text("i"))));
+    }
+}

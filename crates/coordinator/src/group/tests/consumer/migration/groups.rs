@@ -430,10 +430,9 @@ fn a_classic_member_may_replace_the_last_member() {
                 .to_string()
         });
         let token = bench.send_join(9, as_i(joins_classic("", &[])));
-        assert_eq!(
-            (kind(&bench), bench.state()),
-            (GroupKind::Classic, "PreparingRebalance")
-        );
+        // The other member still waits for its partitions.
+        let state = if others { "PreparingRebalance" } else { "Stable" };
+        assert_eq!((kind(&bench), bench.state()), (GroupKind::Classic, state));
         let other = other.map(|id| bench.send_join(9, joins_classic(&id, &[])));
         bench.pass(6_000);
         assert_eq!(bench.error(token), Some(ErrorCode::None));
@@ -461,4 +460,34 @@ fn no_downgrade_if_the_classic_group_would_be_too_large() {
     let reply = joined(&mut bench, 5, body);
     assert_eq!(reply.error_code, ErrorCode::None.code());
     assert_eq!(kind(&bench), GroupKind::Consumer);
+}
+
+#[test]
+fn a_classic_member_cannot_join_while_migration_is_disabled() {
+    let mut bench = Bench::with(GroupConfig {
+        consumer_migration_policy: MigrationPolicy::Disabled,
+        ..GroupConfig::default()
+    });
+    bench.beat(joins("c", &["t"]));
+    let reply = joined(&mut bench, 3, joins_classic("", &[]));
+    assert_eq!(reply.error_code, ErrorCode::InconsistentGroupProtocol.code());
+}
+
+#[test]
+fn the_last_static_member_keeps_its_partitions_through_a_downgrade() {
+    let mut bench = bench();
+    let instance = Some(text("i"));
+    bench.beat(joins("c", &["t"]).with_instance_id(instance.clone()));
+    bench.beat(beats("c", -2).with_instance_id(instance.clone()));
+    let reply = joined(
+        &mut bench,
+        9,
+        joins_classic("", &[]).with_group_instance_id(instance),
+    );
+    assert_eq!((&reply.leader, reply.skip_assignment), (&reply.member_id, true));
+    bench.fail_over();
+    assert_eq!(
+        read(&synced(&mut bench, &reply.member_id, reply.generation_id).assignment),
+        [0, 1, 2, 3, 4, 5]
+    );
 }
