@@ -48,15 +48,27 @@ pub(super) async fn add(
     request: AddAclsRequest,
 ) -> Result<AddAclsResponse, Status> {
     let acls = request.acls.into_iter().map(binding);
-    let acls = acls.map(|acl| acl.map(|acl| acl_to_wire(&acl)));
+    let acls: Vec<_> = acls.collect::<Result<_, Status>>()?;
+    // The controller stores host names for Kafka's tools. Such an ACL never matches, so this API rejects it.
+    let sent = acls.iter().filter(|acl| !acl.has_host_name());
     let (timeout_ms, deadline) = timeout(None);
     let create = CreateAclsRequest {
-        acls: acls.collect::<Result<_, Status>>()?,
+        acls: sent.map(acl_to_wire).collect(),
         timeout_ms,
         policy: None,
     };
     let (error, results) = match service.create_acls(create, deadline).await {
-        Ok(results) => (None, results),
+        Ok(results) => {
+            let mut results = results.into_iter();
+            let merged = acls.iter().filter_map(|acl| match acl.check() {
+                Err(error) if acl.has_host_name() => Some(protocol::grpc::v1::KafkaError {
+                    code: protocol::ErrorCode::InvalidRequest.code().into(),
+                    message: error.to_string(),
+                }),
+                _ => results.next(),
+            });
+            (None, merged.collect())
+        }
         Err(error) => (Some(to_response_error(&error)?), Vec::new()),
     };
     Ok(AddAclsResponse { error, results })
