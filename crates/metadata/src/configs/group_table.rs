@@ -177,6 +177,17 @@ pub static GROUP_CONFIGS: &[ConfigDef] = &[
         "The minimum time between two computations of a streams group's assignment. It must be between \
          `group.streams.min.assignment.interval.ms` and `group.streams.max.assignment.interval.ms`.",
     ),
+    ConfigDef {
+        default: None,
+        ..group(
+            "streams.assignor.name",
+            ConfigType::String,
+            "",
+            ValidValues::OneOf(&["sticky"]),
+            &[],
+            "The task assignor of a streams group. There is only one.",
+        )
+    },
     group(
         "streams.heartbeat.interval.ms",
         ConfigType::Int,
@@ -202,6 +213,22 @@ pub static GROUP_CONFIGS: &[ConfigDef] = &[
         &[BrokerSynonym::of("group.streams.num.standby.replicas")],
         "The number of standby copies of each stateful task in a streams group. It must be at most \
          `group.streams.max.standby.replicas`.",
+    ),
+    group(
+        "streams.num.warmup.replicas",
+        ConfigType::Int,
+        "2",
+        ValidValues::AtLeast(0),
+        &[BrokerSynonym::of("group.streams.num.warmup.replicas")],
+        "The maximum number of warm-up tasks in a streams group. With 0, tasks move before their state is restored.",
+    ),
+    group(
+        "streams.rack.aware.assignment.tags",
+        ConfigType::List,
+        "",
+        ValidValues::Any,
+        &[BrokerSynonym::of("group.streams.rack.aware.assignment.tags")],
+        "The client tags, such as `zone`, in whose values the copies of a streams group's task should differ.",
     ),
     group(
         "streams.session.timeout.ms",

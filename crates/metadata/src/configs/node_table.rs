@@ -652,6 +652,13 @@ pub static NODE_CONFIGS: &[ConfigDef] = &[
          read by controllers.",
     ),
     fixed(
+        "group.streams.max.warmup.replicas",
+        ConfigType::Int,
+        Some("20"),
+        ValidValues::AtLeast(0),
+        "The maximum for the group key `streams.num.warmup.replicas` and its default. Also read by controllers.",
+    ),
+    fixed(
         "group.streams.min.assignment.interval.ms",
         ConfigType::Int,
         Some("0"),
@@ -690,6 +697,20 @@ pub static NODE_CONFIGS: &[ConfigDef] = &[
         ValidValues::AtLeast(0),
         "The number of standby copies of each stateful task in a streams group. Default of the group key \
          `streams.num.standby.replicas`.",
+    ),
+    fixed(
+        "group.streams.num.warmup.replicas",
+        ConfigType::Int,
+        Some("2"),
+        ValidValues::AtLeast(0),
+        "Default of the group key `streams.num.warmup.replicas`.",
+    ),
+    fixed(
+        "group.streams.rack.aware.assignment.tags",
+        ConfigType::List,
+        Some(""),
+        ValidValues::Any,
+        "Default of the group key `streams.rack.aware.assignment.tags`.",
     ),
     fixed(
         "group.streams.session.timeout.ms",

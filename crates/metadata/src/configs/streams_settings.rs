@@ -25,6 +25,10 @@ pub struct StreamsGroupSettings {
     pub heartbeat_interval_ms: i32,
     /// `streams.num.standby.replicas`.
     pub num_standby_replicas: i32,
+    /// `streams.num.warmup.replicas`.
+    pub num_warmup_replicas: usize,
+    /// `streams.rack.aware.assignment.tags`, separated by commas.
+    pub rack_aware_tags: String,
     /// `streams.initial.rebalance.delay.ms`.
     pub initial_rebalance_delay_ms: i32,
     /// `streams.assignment.interval.ms`.
@@ -45,6 +49,11 @@ impl StreamsBrokerSettings {
             defaults: StreamsGroupSettings {
                 session_timeout_ms: node_setting(&image, node, "group.streams.session.timeout.ms"),
                 heartbeat_interval_ms: node_setting(&image, node, "group.streams.heartbeat.interval.ms"),
+                num_warmup_replicas: node_setting(&image, node, "group.streams.num.warmup.replicas"),
+                rack_aware_tags: node
+                    .value("group.streams.rack.aware.assignment.tags")
+                    .unwrap_or_default()
+                    .to_owned(),
                 num_standby_replicas: node_setting(&image, node, "group.streams.num.standby.replicas"),
                 initial_rebalance_delay_ms: node_setting(
                     &image,
@@ -66,6 +75,10 @@ impl StreamsBrokerSettings {
                 .unwrap_or(defaults.session_timeout_ms),
             heartbeat_interval_ms: group_value(image, group, "streams.heartbeat.interval.ms")
                 .unwrap_or(defaults.heartbeat_interval_ms),
+            num_warmup_replicas: group_value(image, group, "streams.num.warmup.replicas")
+                .unwrap_or(defaults.num_warmup_replicas),
+            rack_aware_tags: group_value(image, group, "streams.rack.aware.assignment.tags")
+                .unwrap_or_else(|| defaults.rack_aware_tags.clone()),
             num_standby_replicas: group_value(image, group, "streams.num.standby.replicas")
                 .unwrap_or(defaults.num_standby_replicas),
             initial_rebalance_delay_ms: group_value(image, group, "streams.initial.rebalance.delay.ms")

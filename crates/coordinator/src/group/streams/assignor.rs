@@ -3,7 +3,8 @@
 //! Active tasks are balanced first: the members' counts differ by at most one, and no process gets more than its
 //! members' share, rounded up. Within that balance a task goes to its previous owner, else to a member that has its
 //! state, else to the least loaded process. Standby tasks follow by the same preferences, and a process never gets two
-//! copies of a task.
+//! copies of a task. Before those preferences, a standby task goes where it shares the fewest client tags with the
+//! task's other copies.
 
 use std::{
     cmp::Reverse,
@@ -20,6 +21,8 @@ pub(super) const STICKY: &str = "sticky";
 pub(super) struct AssignorMember<'a> {
     /// The id of the application instance. Each of its stream threads is a member.
     pub(super) process: &'a str,
+    /// The member's value for each tag of `streams.rack.aware.assignment.tags`.
+    pub(super) tags: &'a [Option<&'a str>],
     pub(super) previous: Option<&'a TargetTasks>,
     pub(super) offsets: Option<&'a TaskOffsets>,
 }
@@ -35,6 +38,8 @@ pub(super) struct AssignorTask {
 /// Why a member has a task's state. Earlier variants are preferred.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum LocalState {
+    /// The task is moving to the member.
+    Warming,
     Previous(TaskRole),
     /// The member reported this sum of changelog offsets.
     Reported(Reverse<i64>),
@@ -148,7 +153,7 @@ pub(super) fn assign(
     // For each task, the member that runs it, followed by its standbys.
     let mut copies = vec![Vec::new(); tasks.len()];
     place_active(tasks, &candidates, &mut loads, &mut copies);
-    place_standbys(tasks, standbys, &candidates, &mut loads, &mut copies);
+    place_standbys(members, tasks, standbys, &candidates, &mut loads, &mut copies);
     let mut targets = vec![TargetTasks::new(); members.len()];
     for (task, copies) in tasks.iter().zip(copies) {
         for (copy, member) in copies.into_iter().enumerate() {
@@ -171,7 +176,10 @@ fn candidates(members: &[AssignorMember<'_>], tasks: &[AssignorTask]) -> Candida
     let mut candidates = vec![Vec::new(); tasks.len()];
     for (index, member) in members.iter().enumerate() {
         let previous = member.previous.into_iter().flatten();
-        let previous = previous.map(|(task, role)| (task, LocalState::Previous(*role)));
+        let previous = previous.map(|(task, role)| match role {
+            TaskRole::Warmup => (task, LocalState::Warming),
+            _ => (task, LocalState::Previous(*role)),
+        });
         let reported = member.offsets.into_iter().flatten();
         let reported = reported.map(|(task, offset)| (task, LocalState::Reported(Reverse(*offset))));
         for (task, state) in previous.chain(reported) {
@@ -199,7 +207,7 @@ fn place_active(
     for only_owners in [true, false] {
         for &task in &by_partition {
             let found = candidates[task].iter().find(|&&(state, member)| {
-                let is_owner = state == LocalState::Previous(TaskRole::Active);
+                let is_owner = state <= LocalState::Previous(TaskRole::Active);
                 (is_owner || !only_owners) && quota.has_room(member, loads)
             });
             if let Some(&(_, member)) = found.filter(|_| copies[task].is_empty()) {
@@ -217,6 +225,7 @@ fn place_active(
 }
 
 fn place_standbys(
+    members: &[AssignorMember<'_>],
     tasks: &[AssignorTask],
     standbys: usize,
     candidates: &Candidates,
@@ -230,12 +239,39 @@ fn place_standbys(
         let mut processes = copies.iter().map(|&other| loads.process_of[other]);
         processes.all(|process| process != loads.process_of[member])
     };
+    let shared_tags = |member: usize, copies: &[usize]| {
+        let pairs = copies
+            .iter()
+            .flat_map(|&other| members[member].tags.iter().zip(members[other].tags));
+        pairs.filter(|(own, other)| own.is_none() || own == other).count()
+    };
+    // The least loaded of the members that share the fewest tags, as (shared tags, member).
+    let most_distant = |copies: &[usize], loads: &Loads| {
+        let mut best: Option<(usize, usize)> = None;
+        for member in loads
+            .least_loaded()
+            .filter(|&member| lacks(member, copies, loads))
+        {
+            let shared = shared_tags(member, copies);
+            if best.is_none_or(|(fewest, _)| shared < fewest) {
+                best = Some((shared, member));
+            }
+            if shared == 0 {
+                break;
+            }
+        }
+        best.expect("a task has fewer copies than there are processes")
+    };
     for only_standbys in [true, false] {
         for &task in &stateful {
             for &(state, member) in &candidates[task] {
                 let is_standby = state == LocalState::Previous(TaskRole::Standby);
                 let has_room = copies[task].len() <= standbys && loads.of_member[member] < quota;
-                if (is_standby || !only_standbys) && has_room && lacks(member, &copies[task], loads) {
+                if (is_standby || !only_standbys)
+                    && has_room
+                    && lacks(member, &copies[task], loads)
+                    && shared_tags(member, &copies[task]) <= most_distant(&copies[task], loads).0
+                {
                     loads.add(member);
                     copies[task].push(member);
                 }
@@ -244,10 +280,7 @@ fn place_standbys(
     }
     for &task in &stateful {
         while copies[task].len() <= standbys {
-            let found = loads
-                .least_loaded()
-                .find(|&member| lacks(member, &copies[task], loads));
-            let member = found.expect("a task has fewer copies than there are processes");
+            let (_, member) = most_distant(&copies[task], loads);
             loads.add(member);
             copies[task].push(member);
         }

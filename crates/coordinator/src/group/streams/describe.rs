@@ -172,6 +172,6 @@ fn assignment<'a, I: Iterator<Item = (&'a TaskId, TaskRole)>>(tasks: impl Fn() -
     Assignment {
         active_tasks: with_role(TaskRole::Active),
         standby_tasks: with_role(TaskRole::Standby),
-        warmup_tasks: Vec::new(),
+        warmup_tasks: with_role(TaskRole::Warmup),
     }
 }

@@ -43,6 +43,8 @@ impl EndpointDirectory {
             (&endpoint.host, endpoint.port).hash(&mut hasher);
             let [active_partitions, standby_partitions] = [TaskRole::Active, TaskRole::Standby].map(|role| {
                 let tasks = currents.iter().flat_map(|current| roles(&current.assigned));
+                // Warm-up tasks serve queries as standby tasks do.
+                let tasks = tasks.map(|(task, role)| (task, role.min(TaskRole::Standby)));
                 let topics = input_partitions(by_subtopology(tasks, role), topology, view);
                 topics.hash(&mut hasher);
                 let topics = topics.into_iter().map(|(topic, partitions)| TopicPartition {

@@ -1,8 +1,11 @@
 //! StreamsGroupHeartbeat handling. A heartbeat is checked completely before it changes anything.
 
-use std::sync::Arc;
+use std::{
+    hash::{DefaultHasher, Hash, Hasher},
+    sync::Arc,
+};
 
-use metadata::configs::StreamsGroupSettings;
+use metadata::configs::{StreamsGroupSettings, list_items};
 use protocol::{
     ErrorCode,
     grpc::v1::NewTopic,
@@ -17,6 +20,7 @@ use super::{
     endpoints::EndpointDirectory,
     error::StreamsGroupError,
     layout::{GroupStatus, StreamsStatusCode, TopologyLayout},
+    limits::MAX_CLIENT_TAGS,
     membership, milliseconds,
     records::{StreamsGroupChange, StreamsGroupMetadata},
     tasks::{OwnedTasks, TaskId, TaskOffsets, TaskRole, by_subtopology, roles},
@@ -25,6 +29,7 @@ use super::{
 use crate::group::{
     effects::GroupEventContext,
     ids::{MemberId, wire},
+    offsets::GroupOffsets,
     records::GroupStateChange,
     request::RequestingClientInfo,
 };
@@ -135,6 +140,7 @@ impl StreamsGroup {
         &mut self,
         beat: &ValidatedHeartbeat<'_>,
         caller: &RequestingClientInfo,
+        committed: &GroupOffsets,
         fx: &mut GroupEventContext<'_>,
     ) -> StreamsHeartbeatReply {
         let ValidatedHeartbeat {
@@ -164,12 +170,13 @@ impl StreamsGroup {
         self.update_member(&id, beat, caller, settings, fx);
         self.start_session(&id, fx);
         self.note_offsets(&id, body, layout);
+        self.follow_warmups(&id, fx);
         if body.shutdown_application {
             self.request_shutdown(&id, fx);
         }
         if self.store.epoch() != self.store.target_epoch() && fx.now.instant_ms >= self.assigns_not_before_ms
         {
-            self.assign(topology, layout, fx);
+            self.assign(topology, layout, committed, fx);
             self.assigns_not_before_ms = fx.now.instant_ms + milliseconds(settings.assignment_interval_ms);
         }
         let before = self.store.current(id.as_str());
@@ -193,6 +200,10 @@ impl StreamsGroup {
         let statuses = self
             .statuses(&id, topology, layout)
             .into_iter()
+            .chain(
+                self.missing_tags(&id, settings)
+                    .filter(|_| caller.api_version >= 1),
+            )
             .map(|(code, detail)| Status {
                 status_code: code as i8,
                 status_detail: detail.into(),
@@ -210,7 +221,7 @@ impl StreamsGroup {
             status,
             active_tasks: sends_tasks.then(|| tasks(TaskRole::Active)),
             standby_tasks: sends_tasks.then(|| tasks(TaskRole::Standby)),
-            warmup_tasks: sends_tasks.then(Vec::new),
+            warmup_tasks: sends_tasks.then(|| tasks(TaskRole::Warmup)),
             endpoint_information_epoch: endpoints.epoch,
             partitions_by_user_endpoint: (endpoints.epoch != body.endpoint_information_epoch)
                 .then(|| endpoints.entries.clone()),
@@ -235,13 +246,18 @@ impl StreamsGroup {
         let kept = before.filter(|_| beat.body.topology.is_none());
         let member = membership::updated_metadata(kept.map(AsRef::as_ref), beat.body, caller);
         let stored = self.store.metadata();
+        let mut placement = DefaultHasher::new();
+        (settings.num_warmup_replicas, &settings.rack_aware_tags).hash(&mut placement);
         let mut group = StreamsGroupMetadata {
-            metadata_hash: beat.layout.metadata_hash,
+            metadata_hash: beat.layout.metadata_hash ^ placement.finish().cast_signed(),
             is_ready: beat.layout.problem.is_none(),
             standby_replicas: settings.num_standby_replicas,
             ..stored.clone()
         };
-        if group != stored || before.is_none_or(|before| before.process_id != member.process_id) {
+        if group != stored
+            || before
+                .is_none_or(|before| before.process_id != member.process_id || before.tags != member.tags)
+        {
             group.epoch = group.epoch.next();
             self.write(StreamsGroupChange::Group(Some(group)), fx);
         }
@@ -272,6 +288,18 @@ impl StreamsGroup {
         }
     }
 
+    fn missing_tags(&self, id: &MemberId, settings: &StreamsGroupSettings) -> Option<GroupStatus> {
+        let (member, mut missing) = (self.store.members.get(id)?, rack_aware_tags(settings));
+        missing.retain(|&key| !member.tags.contains_key(key));
+        (!missing.is_empty()).then(|| {
+            let why = format!(
+                "The group spreads standby tasks by the client tags [{}]. Set client.tag.KEY for each.",
+                missing.join(", ")
+            );
+            (StreamsStatusCode::MissingClientTags, why)
+        })
+    }
+
     fn statuses(&self, id: &MemberId, topology: &Topology, layout: &TopologyLayout) -> Vec<GroupStatus> {
         let mut statuses = Vec::new();
         if let Some(member) = self.store.members.get(id)
@@ -298,4 +326,10 @@ impl StreamsGroup {
         }
         statuses
     }
+}
+
+/// The keys of the client tags by which standby tasks are spread.
+pub(super) fn rack_aware_tags(settings: &StreamsGroupSettings) -> Vec<&str> {
+    let keys = list_items(&settings.rack_aware_tags).into_iter();
+    keys.take(MAX_CLIENT_TAGS).collect()
 }

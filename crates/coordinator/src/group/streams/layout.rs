@@ -33,6 +33,8 @@ pub enum StreamsStatusCode {
     ShutdownApplication = 4,
     /// The next assignment is not due yet.
     AssignmentDelayed = 5,
+    /// The member lacks a tag of `streams.rack.aware.assignment.tags`.
+    MissingClientTags = 6,
 }
 
 /// A status code and its explanation.

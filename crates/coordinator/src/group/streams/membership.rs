@@ -8,7 +8,7 @@ use super::{
     StreamsGroup,
     error::StreamsGroupError,
     records::{StreamsGroupChange, StreamsGroupMetadata, StreamsMemberMetadata, UserEndpoint},
-    tasks::{CurrentTasks, HeldTasks, OwnedTasks},
+    tasks::{CurrentTasks, HeldTasks, OwnedTasks, TaskRole},
 };
 use crate::group::{
     effects::GroupEventContext,
@@ -114,7 +114,11 @@ impl StreamsGroup {
         let (current, received) = (self.store.current(&body.member_id), GroupEpoch(body.member_epoch));
         let holds_all = |owned: &OwnedTasks| {
             let mut tasks = owned.0.iter();
-            tasks.all(|(task, role)| current.get(task).is_some_and(|held| held.role == *role))
+            tasks.all(|(task, role)| {
+                current
+                    .get(task)
+                    .is_some_and(|held| held.role == *role || *role != TaskRole::Active)
+            })
         };
         if received == current.epoch || received == current.previous_epoch && owned.is_some_and(holds_all) {
             return Ok(());

@@ -30,6 +30,7 @@ mod tasks;
 mod tests;
 mod topology;
 mod validate;
+mod warmup;
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -53,6 +54,8 @@ use super::{
 struct ReportedOffsets {
     offsets: TaskOffsets,
     end_offsets: TaskOffsets,
+    /// When this coordinator first saw each of the member's warm-up tasks.
+    warming_since_ms: BTreeMap<tasks::TaskId, u64>,
 }
 
 /// A streams group, its members and their tasks.

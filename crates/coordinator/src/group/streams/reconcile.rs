@@ -10,7 +10,7 @@ use super::{
     tasks::{CurrentTasks, HeldTask, HeldTasks, OwnedTasks, TaskId, TaskRole},
     topology::Topology,
 };
-use crate::group::{effects::GroupEventContext, ids::MemberId};
+use crate::group::{effects::GroupEventContext, ids::MemberId, offsets::GroupOffsets};
 
 impl StreamsGroup {
     /// Computes the target assignment for the group epoch, and writes the entries that changed. It is empty while the
@@ -19,6 +19,7 @@ impl StreamsGroup {
         &mut self,
         topology: &Topology,
         layout: &TopologyLayout,
+        committed: &GroupOffsets,
         fx: &mut GroupEventContext<'_>,
     ) {
         let mut tasks = Vec::new();
@@ -31,14 +32,31 @@ impl StreamsGroup {
             }
         }
         let store = &self.store;
-        let members = store.members.iter().map(|(id, member)| AssignorMember {
-            process: &member.process_id,
-            previous: store.targets.get(id).map(AsRef::as_ref),
-            offsets: self.reported.get(id).map(|reported| &reported.offsets),
-        });
+        let keys = super::heartbeat::rack_aware_tags(fx.config.streams_groups.of(&self.id));
+        let tags: Vec<Vec<_>> = store
+            .members
+            .values()
+            .map(|member| {
+                keys.iter()
+                    .map(|&key| member.tags.get(key).map(|value| &**value))
+                    .collect()
+            })
+            .collect();
+        let members = store
+            .members
+            .iter()
+            .zip(&tags)
+            .map(|((id, member), tags)| AssignorMember {
+                tags,
+                process: &member.process_id,
+                previous: store.targets.get(id).map(AsRef::as_ref),
+                offsets: self.reported.get(id).map(|reported| &reported.offsets),
+            });
         let standbys = usize::try_from(store.metadata().standby_replicas).unwrap_or(0);
         let targets = assignor::assign(&members.collect::<Vec<_>>(), &tasks, standbys);
-        let changes = store.members.keys().zip(targets).filter_map(|(id, target)| {
+        let mut targets = store.members.keys().zip(targets).collect();
+        self.delay_cold_moves(&mut targets, topology, committed, fx);
+        let changes = targets.into_iter().filter_map(|(id, target)| {
             let target = (!target.is_empty()).then(|| Arc::new(target));
             (store.targets.get(id) != target.as_ref()).then(|| StreamsGroupChange::Target(id.clone(), target))
         });
@@ -80,15 +98,26 @@ impl StreamsGroup {
         owned: Option<&OwnedTasks>,
     ) -> Option<CurrentTasks> {
         let target_epoch = self.store.target_epoch();
-        let may_run = |tasks: &HeldTasks| !tasks.is_empty() && owned.is_none_or(|owned| owned.has_any(tasks));
-        if current.is_reconciled_to(target_epoch) || may_run(&current.revoking) {
+        let may_run = |revoking: &HeldTasks, assigned: &HeldTasks| {
+            !revoking.is_empty() && owned.is_none_or(|owned| owned.runs_any(revoking, assigned))
+        };
+        if current.is_reconciled_to(target_epoch) || may_run(&current.revoking, &current.assigned) {
             return None;
         }
         let target = self.store.targets.get(id).cloned().unwrap_or_default();
-        let held = current.assigned.iter().map(|(task, held)| (task.clone(), *held));
-        let (mut assigned, revoking): (HeldTasks, HeldTasks) =
-            held.partition(|(task, held)| target.get(task) == Some(&held.role));
-        if may_run(&revoking) {
+        // A task that only changes its role stays assigned, because the client would otherwise close its state.
+        let (mut assigned, mut revoking) = (HeldTasks::new(), HeldTasks::new());
+        for (task, &held) in &current.assigned {
+            let wanted = target.get(task).copied();
+            if wanted.is_none_or(|role| held.role == TaskRole::Active && role != TaskRole::Active) {
+                revoking.insert(task.clone(), held);
+            }
+            if let Some(role) = wanted {
+                let role = if role == TaskRole::Active { held.role } else { role };
+                assigned.insert(task.clone(), HeldTask { role, ..held });
+            }
+        }
+        if may_run(&revoking, &assigned) {
             return Some(CurrentTasks {
                 epoch: current.epoch,
                 previous_epoch: current.previous_epoch,
@@ -97,8 +126,12 @@ impl StreamsGroup {
                 revoking,
             });
         }
+        let mut awaits_release = false;
         for (task, &role) in target.iter() {
-            if !assigned.contains_key(task) && self.is_free(id, task, role) {
+            if assigned.get(task).is_some_and(|held| held.role == role) {
+                continue;
+            }
+            if self.is_free(id, task, role) {
                 assigned.insert(
                     task.clone(),
                     HeldTask {
@@ -106,6 +139,8 @@ impl StreamsGroup {
                         since: target_epoch,
                     },
                 );
+            } else {
+                awaits_release = true;
             }
         }
         Some(CurrentTasks {
@@ -115,7 +150,7 @@ impl StreamsGroup {
             } else {
                 current.epoch
             },
-            awaits_release: assigned.len() < target.len(),
+            awaits_release,
             assigned,
             revoking: HeldTasks::new(),
         })

@@ -228,7 +228,11 @@ primitive! {
     u16: i16, |port: &u16| port.cast_signed(), i16::cast_unsigned;
     bool: i8, |flag: &bool| i8::from(*flag), |byte| byte != 0;
     GroupEpoch: i32, |epoch: &GroupEpoch| epoch.0, GroupEpoch;
-    TaskRole: i8, |role: &TaskRole| *role as i8, |byte| if byte == 0 { TaskRole::Active } else { TaskRole::Standby };
+    TaskRole: i8, |role: &TaskRole| *role as i8, |byte| match byte {
+        0 => TaskRole::Active,
+        2 => TaskRole::Warmup,
+        _ => TaskRole::Standby,
+    };
     Arc<str>: string, AsRef::as_ref, Arc::from;
     MemberId: string, MemberId::as_str, MemberId::from;
     InstanceId: string, InstanceId::as_str, InstanceId::from;

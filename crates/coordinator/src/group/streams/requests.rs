@@ -94,7 +94,7 @@ impl GroupRequestHandler<'_> {
             }
             Group::Streams(group) => {
                 let beat = group.validate_heartbeat(body, &fx)?;
-                Ok(group.heartbeat(&beat, caller, &mut fx))
+                Ok(group.heartbeat(&beat, caller, &entry.offsets, &mut fx))
             }
             Group::Classic(classic) if classic.is_empty() => {
                 // A mirror link copies only a group's offsets. A member that moves here rejoins after this error, whereas
@@ -108,7 +108,7 @@ impl GroupRequestHandler<'_> {
                 if classic.recorded().is_some() {
                     entry.write(vec![GroupStateChange::Classic(GroupId::from(id), None)], &mut fx);
                 }
-                let reply = group.heartbeat(&beat, caller, &mut fx);
+                let reply = group.heartbeat(&beat, caller, &entry.offsets, &mut fx);
                 entry.group = Group::Streams(group);
                 Ok(reply)
             }

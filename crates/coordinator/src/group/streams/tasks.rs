@@ -32,6 +32,8 @@ pub enum TaskRole {
     Active,
     /// The member keeps a copy of the task's state.
     Standby,
+    /// The member restores the task's state before it takes the task over. Older versions read this role as standby.
+    Warmup,
 }
 
 /// The tasks that a member should run.
@@ -58,7 +60,8 @@ pub struct CurrentTasks {
     /// Whether other members still hold tasks of this member's target.
     pub(super) awaits_release: bool,
     pub(super) assigned: HeldTasks,
-    /// The tasks that the member must give up. It holds them until it reports that it has.
+    /// The tasks that the member must give up. It holds them until it reports that it has. An active task that becomes
+    /// a standby task is here in its old role, and in `assigned` in its new one.
     pub(super) revoking: HeldTasks,
 }
 
@@ -68,7 +71,7 @@ impl CurrentTasks {
     }
 
     pub(super) fn get(&self, task: &TaskId) -> Option<HeldTask> {
-        let held = self.assigned.get(task).or_else(|| self.revoking.get(task));
+        let held = self.revoking.get(task).or_else(|| self.assigned.get(task));
         held.copied()
     }
 
@@ -92,12 +95,12 @@ pub(super) fn roles(tasks: &HeldTasks) -> impl Iterator<Item = (&TaskId, TaskRol
 pub(super) struct OwnedTasks(pub(super) BTreeSet<(TaskId, TaskRole)>);
 
 impl OwnedTasks {
-    /// Returns `None` if the request reports no change. Clients run warm-up tasks as standby tasks.
+    /// Returns `None` if the request reports no change.
     pub(super) fn of(body: &StreamsGroupHeartbeatRequest) -> Option<Self> {
         let lists = [
             (body.active_tasks.as_ref()?, TaskRole::Active),
             (body.standby_tasks.as_ref()?, TaskRole::Standby),
-            (body.warmup_tasks.as_ref()?, TaskRole::Standby),
+            (body.warmup_tasks.as_ref()?, TaskRole::Warmup),
         ];
         let mut owned = BTreeSet::new();
         for (list, role) in lists {
@@ -110,8 +113,11 @@ impl OwnedTasks {
         Some(Self(owned))
     }
 
-    pub(super) fn has_any(&self, tasks: &HeldTasks) -> bool {
-        roles(tasks).any(|(task, role)| self.0.contains(&(task.clone(), role)))
+    /// Whether the member still runs a task of `revoking`. It may keep the state of those that are also in `assigned`.
+    pub(super) fn runs_any(&self, revoking: &HeldTasks, assigned: &HeldTasks) -> bool {
+        self.0.iter().any(|(task, role)| {
+            revoking.contains_key(task) && (*role == TaskRole::Active || !assigned.contains_key(task))
+        })
     }
 
     pub(super) fn is_exactly(&self, tasks: &HeldTasks) -> bool {

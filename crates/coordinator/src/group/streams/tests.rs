@@ -31,6 +31,7 @@ fn members<'a>(processes: &[&'a str], previous: &'a [TargetTasks]) -> Vec<Assign
             process,
             previous: previous.get(index),
             offsets: None,
+            tags: &[],
         });
     members.collect()
 }
@@ -145,5 +146,26 @@ fn every_assignment_is_complete_balanced_and_sticky() {
             );
             previous = targets;
         }
+    }
+}
+
+#[test]
+fn standbys_move_to_another_zone() {
+    let (tasks, processes) = (tasks(&[(8, true)]), ["a", "b", "c", "d"]);
+    let before = assign(&members(&processes, &[]), &tasks, 1);
+    let mut members = members(&processes, &before);
+    for (index, member) in members.iter_mut().enumerate() {
+        member.tags = if index < 2 {
+            &[Some("east")]
+        } else {
+            &[Some("west")]
+        };
+    }
+    for zone in assign(&members, &tasks, 1).chunks(2) {
+        assert!(
+            tasks
+                .iter()
+                .all(|task| zone.iter().any(|target| target.contains_key(&task.id)))
+        );
     }
 }

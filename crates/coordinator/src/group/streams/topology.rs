@@ -130,9 +130,9 @@ fn check_size(topology: &request::Topology, max_bytes: usize) -> Result<(), Stre
     let (mut references, mut bytes) = (0, 0);
     for subtopology in &topology.subtopologies {
         let length = subtopology.subtopology_id.len();
-        if !(1..=MAX_NAME_BYTES).contains(&length) {
+        if length > MAX_NAME_BYTES {
             return invalid(format!(
-                "A subtopology id has {length} bytes, but must have 1 to {MAX_NAME_BYTES}."
+                "A subtopology id has {length} bytes, but may have at most {MAX_NAME_BYTES}."
             ));
         }
         references += subtopology.source_topics.len() + subtopology.repartition_sink_topics.len();

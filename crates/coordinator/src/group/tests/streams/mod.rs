@@ -3,6 +3,7 @@
 mod convergence;
 mod membership;
 mod offsets;
+mod roles;
 mod topology;
 
 use std::collections::BTreeSet;

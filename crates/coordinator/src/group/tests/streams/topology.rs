@@ -153,7 +153,7 @@ fn invalid_topologies_create_no_group() {
         vec![stateful(), stateful()],
         vec![stateful(), subtopology("1", &["t"], &[], &[])],
         vec![subtopology("0", &[], &[], &[])],
-        vec![subtopology("", &["t"], &[], &[])],
+        vec![subtopology(&"x".repeat(256), &["t"], &[], &[])],
         vec![subtopology("0", &["no spaces"], &[], &[])],
         vec![subtopology("0", &["__consumer_offsets"], &[], &[])],
         vec![subtopology("0", &["t"], &["unwritten"], &[])],
