@@ -19,7 +19,7 @@ BROKER_FILES = {
     "log-start-offset-checkpoint.checked", "cleaner-offset-checkpoint.checked", "topic-id-checkpoint.checked",
 }  # fmt: skip
 METADATA_LOG_FILES = {
-    ".lock", "quorum-state", "*.log", "*.index", "*.timeindex", "*.summary", "*.snapshot", "*.checkpoint",
+    ".lock", "quorum-state", "backup-quorum-state", "*.log", "*.index", "*.timeindex", "*.summary", "*.snapshot", "*.checkpoint",
     "leader-epoch-checkpoint", "log-checkpoint", "log-checkpoint.checked", "log-summary",
 }  # fmt: skip
 CONTROLLER_FILES = {"meta.properties", *(f"__cluster_metadata-0/{kind}" for kind in METADATA_LOG_FILES)}

@@ -5,7 +5,8 @@ use std::collections::BTreeSet;
 use std::path::Path;
 use std::time::{Instant, SystemTime, UNIX_EPOCH};
 
-use openraft::StorageHelper;
+use openraft::storage::RaftLogStorage;
+use openraft::{RaftLogReader, StorageHelper};
 use protocol::{BrokerId, Offset};
 
 use super::log_store::LogStore;
@@ -13,7 +14,7 @@ use super::recovery::finish_interrupted_exchange;
 use super::snapshot::SnapshotDirectory;
 use super::start_error::RaftStartError;
 use super::state_machine::StateMachine;
-use super::types::{LogId, StoredMembership, Voter, is_raft_id_of, raft_id_of};
+use super::types::{LogId, StoredMembership, Vote, Voter, is_raft_id_of, raft_id_of};
 use super::voters::VoterRegistry;
 use crate::identity::NodeIdentity;
 use crate::joins_quorum::BootstrapMode;
@@ -52,12 +53,13 @@ pub(super) async fn open(
     .await
     .map_err(|error| RaftStartError::Raft(error.to_string()))??;
     let checked = async {
-        let raft_id = raft_id(identity, &store, &machine).await?;
         let members = StorageHelper::new(&mut store, &mut machine)
             .get_membership()
             .await
             .map_err(|error| RaftStartError::Storage(Box::new(error)))?;
         let members = members.effective();
+        check_vote(identity, directory, &mut store, machine.last_applied(), members).await?;
+        let raft_id = raft_id(identity, &store, &machine).await?;
         check_directory(identity, directory, raft_id, &store, members)?;
         check_list(directory, configured, members)?;
         let pinned = store.pinned().into_iter();
@@ -97,6 +99,54 @@ pub(super) async fn open(
             Err(rejected)
         }
     }
+}
+
+/// Handles a vote that is missing or older than the log, because the quorum state and its backup are lost. A sole voter
+/// has only ever voted for itself, so its state is rebuilt. Any other controller could vote twice in a term.
+async fn check_vote(
+    identity: &NodeIdentity,
+    directory: &Path,
+    store: &mut LogStore,
+    snapshot: Option<LogId>,
+    members: &StoredMembership,
+) -> Result<(), RaftStartError> {
+    let failed = |error: std::io::Error| RaftStartError::Storage(Box::new(error));
+    let voted = store
+        .read_vote()
+        .await
+        .map_err(failed)?
+        .map_or(0, |vote| vote.leader_id.term);
+    // A received snapshot may reach the disk before the vote of its term does.
+    let last = store
+        .pointers()
+        .0
+        .or(snapshot.filter(|_| store.raft_id().is_none() && voted == 0));
+    let Some(last) = last.filter(|last| last.leader_id.term > voted) else {
+        return Ok(());
+    };
+    let is_own = |id: u64, voter: &Voter| {
+        voter.node_id(id) == identity.node_id
+            && (voter.directory_id.is_zero() || voter.directory_id == identity.directory_id)
+    };
+    let (id, is_derived) = match members.membership().nodes().collect::<Vec<_>>()[..] {
+        [(&id, voter)] if is_own(id, voter) => (id, is_raft_id_of(id, identity.directory_id)),
+        _ => {
+            return Err(RaftStartError::VoteLost {
+                directory: directory.to_owned(),
+            });
+        }
+    };
+    tracing::warn!("the only controller has lost its quorum-state, and rebuilds it from the metadata log");
+    if is_derived {
+        store.take_raft_id(id).await.map_err(failed)?;
+    }
+    if let Some(snapshot) = snapshot {
+        store.purge(snapshot).await.map_err(failed)?;
+    }
+    store
+        .save_vote(&Vote::new(last.leader_id.term, id))
+        .await
+        .map_err(failed)
 }
 
 /// Determines this controller's Raft id. Logs written by the release at commit b4c8e7f use the `node.id`. A controller

@@ -5,6 +5,8 @@
 //! file is written and synced, the two files are exchanged, and the directory is synced. Both files and the directory
 //! stay open, so that a process that is out of file descriptors can still vote.
 //!
+//! Start scripts and advice for Kafka remove this file, so every vote is first written to a backup in the same format.
+//!
 //! An older release drops the voters' directories when it writes the file. They are then learned again, and any disk
 //! replacement in the meantime goes undetected.
 
@@ -22,9 +24,7 @@ use super::types::{LogId, Vote};
 
 /// The file's name, as in KRaft.
 const FILE_NAME: &str = "quorum-state";
-/// The name of the spare file to which a new quorum state is written before it replaces the current one. Opening the
-/// log removes it, like any other temporary file that a crash left behind.
-const SPARE_NAME: &str = "quorum-state.tmp";
+const BACKUP_NAME: &str = "backup-quorum-state";
 /// The newest format version of the quorum state file.
 const FORMAT_VERSION: u32 = 2;
 /// The format version of a state without `raft_id`, which commit b4c8e7f can read. That release must not read a state
@@ -98,12 +98,32 @@ struct FormatVersionHeader {
 }
 
 impl QuorumState {
-    /// Reads the state kept in `directory`; a state that was never written is empty.
+    /// Reads the state kept in `directory`; a state that was never written is empty. The backup replaces a file that is
+    /// missing or has an older vote.
     pub(crate) fn load(directory: &Path) -> Result<Self, QuorumStateError> {
-        let path = directory.join(FILE_NAME);
+        let state = Self::read(directory.join(FILE_NAME))?;
+        match (state, Self::read(directory.join(BACKUP_NAME))) {
+            (state, Ok(Some(backup))) if state.as_ref().is_none_or(|state| state.vote < backup.vote) => {
+                tracing::info!(directory = %directory.display(), "restoring {FILE_NAME} from {BACKUP_NAME}");
+                Ok(backup)
+            }
+            (Some(state), _) => Ok(state),
+            (None, backup) => backup.map(Option::unwrap_or_default),
+        }
+    }
+
+    /// The part of the state that the backup holds. The commit hint changes often, and a start does not need it.
+    fn without_hint(&self) -> Self {
+        Self {
+            committed: None,
+            ..self.clone()
+        }
+    }
+
+    fn read(path: PathBuf) -> Result<Option<Self>, QuorumStateError> {
         let text = match std::fs::read_to_string(&path) {
             Ok(text) => text,
-            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Self::default()),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
             Err(error) if error.kind() == io::ErrorKind::InvalidData => {
                 return Err(QuorumStateError::Damaged {
                     path,
@@ -133,7 +153,7 @@ impl QuorumState {
         }
         let versioned: VersionedQuorumState =
             serde_json::from_str(json).map_err(|error| damaged(error.to_string()))?;
-        Ok(versioned.state)
+        Ok(Some(versioned.state))
     }
 
     fn to_text(&self) -> io::Result<String> {
@@ -150,9 +170,40 @@ impl QuorumState {
     }
 }
 
-/// The writer of the quorum state file. It keeps the files that it needs open between writes.
+/// The writer of the quorum state file and its backup.
 #[derive(Debug)]
 pub(crate) struct QuorumStateFile {
+    main: StateWriter,
+    backup: StateWriter,
+    /// What the backup holds. `None` after a failed write.
+    backed_up: Option<QuorumState>,
+}
+
+impl QuorumStateFile {
+    /// Opens the files in `directory`, and makes both hold `state`.
+    pub(crate) fn open(directory: &Path, state: &QuorumState) -> Result<Self, QuorumStateError> {
+        let backed_up = state.without_hint();
+        Ok(Self {
+            main: StateWriter::open(directory, FILE_NAME, state)?,
+            backup: StateWriter::open(directory, BACKUP_NAME, &backed_up)?,
+            backed_up: Some(backed_up),
+        })
+    }
+
+    /// Replaces the state; durable when it returns.
+    pub(crate) fn store(&mut self, state: &QuorumState) -> Result<(), QuorumStateError> {
+        let needed = state.without_hint();
+        if self.backed_up.take().as_ref() != Some(&needed) {
+            self.backup.store(&needed)?;
+        }
+        self.backed_up = Some(needed);
+        self.main.store(state)
+    }
+}
+
+/// The writer of one file. It keeps the files that it needs open between writes.
+#[derive(Debug)]
+struct StateWriter {
     path: PathBuf,
     spare_path: PathBuf,
     /// The open state file and spare file. It is `None` if the file system cannot exchange two files atomically, in
@@ -167,15 +218,15 @@ struct OpenQuorumStateFiles {
     spare: File,
 }
 
-impl QuorumStateFile {
-    /// Opens the files in `directory`. If there is no state file yet, it is created with `state`.
-    pub(crate) fn open(directory: &Path, state: &QuorumState) -> Result<Self, QuorumStateError> {
-        let (path, spare_path) = (directory.join(FILE_NAME), directory.join(SPARE_NAME));
+impl StateWriter {
+    fn open(directory: &Path, name: &str, state: &QuorumState) -> Result<Self, QuorumStateError> {
+        // Opening the log removes the spare file, like any other temporary file that a crash left behind.
+        let (path, spare_path) = (directory.join(name), directory.join(format!("{name}.tmp")));
         let failed = |source| QuorumStateError::Io {
             path: path.clone(),
             source,
         };
-        if !path.exists() {
+        if QuorumState::read(path.clone()).ok().flatten().as_ref() != Some(state) {
             let text = state.to_text().map_err(failed)?;
             storage::write_atomically(&path, text.as_bytes()).map_err(failed)?;
         }
@@ -199,8 +250,7 @@ impl QuorumStateFile {
         })
     }
 
-    /// Replaces the state; durable when it returns.
-    pub(crate) fn store(&mut self, state: &QuorumState) -> Result<(), QuorumStateError> {
+    fn store(&mut self, state: &QuorumState) -> Result<(), QuorumStateError> {
         let stored = state.to_text().and_then(|text| self.replace(text.as_bytes()));
         stored.map_err(|source| QuorumStateError::Io {
             path: self.path.clone(),
@@ -277,7 +327,8 @@ mod tests {
             assert_eq!(QuorumState::load(dir.path()).expect("loaded"), state);
         }
         // Simulate a file system that cannot exchange files.
-        file.held = None;
+        file.main.held = None;
+        file.backup.held = None;
         for state in [QuorumState::default(), some_state()] {
             file.store(&state).expect("stored");
             assert_eq!(QuorumState::load(dir.path()).expect("loaded"), state);
@@ -331,5 +382,22 @@ mod tests {
             QuorumState::load(dir.path()),
             Err(QuorumStateError::FormatVersion { found: 9, .. })
         ));
+    }
+
+    #[test]
+    fn a_vote_outlasts_a_removed_or_older_file() {
+        let dir = tempfile::tempdir().expect("temp dir");
+        let path = dir.path().join(FILE_NAME);
+        store(dir.path(), &some_state());
+        let older = std::fs::read(&path).expect("read");
+        let voted = QuorumState {
+            vote: Some(Vote::new(4, 102)),
+            ..some_state()
+        };
+        store(dir.path(), &voted);
+        std::fs::remove_file(&path).expect("removed");
+        assert_eq!(QuorumState::load(dir.path()).expect("loaded"), voted);
+        std::fs::write(&path, older).expect("written");
+        assert_eq!(QuorumState::load(dir.path()).expect("loaded"), voted);
     }
 }

@@ -10,6 +10,17 @@ use super::log_store::LogStoreError;
 /// Why a controller's Raft could not be started.
 #[derive(Debug, thiserror::Error)]
 pub enum RaftStartError {
+    /// The stored vote is missing, or older than the log.
+    #[error(
+        "quorum-state and backup-quorum-state in {directory} are missing or outdated, so this controller could vote \
+         twice in a term. Replace it with `ottla quorum replace`, or run `ottla quorum recover` if the other \
+         controllers have no majority (docs/operations.md)",
+        directory = directory.display()
+    )]
+    VoteLost {
+        /// The log's directory.
+        directory: PathBuf,
+    },
     /// The timeouts are inconsistent.
     #[error("Raft timings: {0}")]
     Settings(#[from] openraft::ConfigError),

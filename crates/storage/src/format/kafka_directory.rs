@@ -56,7 +56,8 @@ pub fn check(dir: &Path) -> Result<(), ApacheKafkaLogDirError> {
     let Some(dir) = ancestors.find(|dir| dir.exists()) else {
         return Ok(());
     };
-    let controller_has_run = head(&dir.join(QUORUM_STATE)).contains("\"format_version\"");
+    let controller_has_run = head(&dir.join(QUORUM_STATE)).contains("\"format_version\"")
+        || dir.join(METADATA_LOG).join("backup-quorum-state").exists();
     if controller_has_run || broker_has_run(dir) {
         return Ok(());
     }
