@@ -22,7 +22,7 @@ METADATA_LOG_FILES = {
     ".lock", "quorum-state", "backup-quorum-state", "*.log", "*.index", "*.timeindex", "*.summary", "*.snapshot", "*.checkpoint",
     "leader-epoch-checkpoint", "log-checkpoint", "log-checkpoint.checked", "log-summary",
 }  # fmt: skip
-CONTROLLER_FILES = {"meta.properties", *(f"__cluster_metadata-0/{kind}" for kind in METADATA_LOG_FILES)}
+CONTROLLER_FILES = {"meta.properties", "moved-voters", *(f"__cluster_metadata-0/{kind}" for kind in METADATA_LOG_FILES)}
 # Files that are being written or removed. No start reads them.
 TEMPORARY = re.compile(r"\.(tmp|deleted|cleaned|swap|generating)$")
 

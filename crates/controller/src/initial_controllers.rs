@@ -14,9 +14,13 @@ const VERSION: &str = "version=1";
 
 /// Stores each voter's id and `host:port` in the directory of the metadata log.
 pub fn store(dir: &Path, voters: &[(BrokerId, String)]) -> io::Result<()> {
+    write(&dir.join(FILE_NAME), voters)
+}
+
+pub(crate) fn write(path: &Path, voters: &[(BrokerId, String)]) -> io::Result<()> {
     let mut lines = vec![VERSION.to_owned()];
     lines.extend(voters.iter().map(|(id, address)| format!("{id}@{address}")));
-    storage::write_atomically(&dir.join(FILE_NAME), (lines.join("\n") + "\n").as_bytes())
+    storage::write_atomically(path, (lines.join("\n") + "\n").as_bytes())
 }
 
 /// Reads the voters. There are none if the file is missing. This blocks on file I/O.
@@ -34,7 +38,7 @@ pub(crate) fn load(dir: &Path) -> io::Result<Vec<(BrokerId, String)>> {
     })
 }
 
-fn parse(bytes: &[u8]) -> Option<Vec<(BrokerId, String)>> {
+pub(crate) fn parse(bytes: &[u8]) -> Option<Vec<(BrokerId, String)>> {
     let mut lines = str::from_utf8(bytes).ok()?.lines();
     lines.next().filter(|line| *line == VERSION)?;
     let voter = |line: &str| {

@@ -18,6 +18,7 @@ mod heartbeat;
 mod joining;
 mod log_store;
 mod log_writer;
+mod moved_voters;
 mod network;
 mod node;
 mod opening;

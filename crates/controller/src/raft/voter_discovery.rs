@@ -24,6 +24,7 @@ use super::bootstrap::{
 };
 use super::bootstrap_servers::{self, BootstrapServerProbeResult};
 use super::log_store::LogStore;
+use super::moved_voters::MovedVotersFile;
 use super::quorum_state::StoredVoterDirectoryId;
 use super::start_error::RaftStartError;
 use super::types::{Raft, StoredMembership, Voter, raft_id_of};
@@ -286,12 +287,14 @@ impl VoterDiscovery {
         if stop.run_until_cancelled(self.activate_recovery()).await.is_none() {
             return;
         }
+        let mut moved = MovedVotersFile::load(&self.log_dir, &self.voters).await;
         let mut is_first = true;
         loop {
             let settled = tokio::select! {
                 () = stop.cancelled() => return,
                 settled = self.round(&mut next_log_at, std::mem::take(&mut is_first)) => settled,
             };
+            moved.update(&self.voters).await;
             let settled = settled.unwrap_or_else(|error| {
                 tracing::error!(%error, "failed to write the quorum's voters and their directory ids to disk");
                 false
@@ -373,8 +376,9 @@ impl VoterDiscovery {
             join_all(requested),
             self.check_for_quorum_recovery(&voters, is_first)
         );
-        let responses: BTreeMap<BrokerId, VoterProbeResponse> = responses.into_iter().collect();
+        let mut responses: BTreeMap<BrokerId, VoterProbeResponse> = responses.into_iter().collect();
         if !self.store.is_blank() {
+            self.find_moved_voters(&mut responses).await;
             self.check_removal(&responses).await;
             if is_first
                 && self.is_sole_voter()
@@ -418,6 +422,32 @@ impl VoterDiscovery {
             BootstrapDecision::Wait(reason) => return Ok(self.wait(&reason)),
         }
         Ok(false)
+    }
+
+    /// Looks at the bootstrap servers for the voters that did not respond, and asks those that it finds.
+    async fn find_moved_voters(&self, responses: &mut BTreeMap<BrokerId, VoterProbeResponse>) {
+        let is_missing =
+            |response: &VoterProbeResponse| !matches!(response, VoterProbeResponse::HelloReceived(..));
+        if !responses.values().any(is_missing) {
+            return;
+        }
+        let directories = self.voters.directories();
+        for probe in join_all(
+            self.checks
+                .servers
+                .iter()
+                .map(|address| self.probe_server(address)),
+        )
+        .await
+        {
+            if let Ok((voter, VoterProbeResponse::HelloReceived(directory, _))) = probe.result
+                && responses.get(&voter).is_some_and(is_missing)
+                && directories.get(&voter) == Some(&directory)
+            {
+                self.voters.reached(voter, &probe.address);
+                responses.insert(voter, self.ask(voter).await);
+            }
+        }
     }
 
     /// Stops leading a quorum that this controller bootstrapped alone, if an older quorum still sends Raft messages to

@@ -7,7 +7,8 @@
 //! first hello from that voter once it has a log.
 //!
 //! A member's address comes from this node's configuration. If it does not respond there, the address that it reports
-//! itself and the address in the log are tried in turn. The responding node's identity is validated on every call.
+//! itself, the one at which it last responded and the one in the log are tried in turn.
+//! The responding node's identity is validated on every call.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -72,6 +73,8 @@ struct VoterAddresses {
     member: String,
     /// The address that the member reports.
     advertised: String,
+    /// The address at which the member last responded, in this run or an earlier one.
+    last_reached: String,
     /// The address in use; `None` means the first candidate.
     current: Option<String>,
     /// Whether the member has responded at the current address.
@@ -81,8 +84,11 @@ struct VoterAddresses {
 impl VoterAddresses {
     /// The addresses in the order in which they are tried.
     fn candidates(&self, configured: Option<&String>) -> Vec<String> {
-        let mut all: Vec<String> = Vec::with_capacity(3);
-        for address in configured.into_iter().chain([&self.advertised, &self.member]) {
+        let mut all: Vec<String> = Vec::with_capacity(4);
+        for address in configured
+            .into_iter()
+            .chain([&self.advertised, &self.last_reached, &self.member])
+        {
             if !address.is_empty() && !all.contains(address) {
                 all.push(address.clone());
             }
@@ -346,7 +352,26 @@ impl VoterRegistry {
         if !place.proven || place.current.as_deref() != Some(address) {
             place.current = Some(address.to_owned());
             place.proven = true;
+            address.clone_into(&mut place.last_reached);
         }
+    }
+
+    /// Adds the address at which `voter` responded in an earlier run.
+    pub(crate) fn recall(&self, voter: BrokerId, address: &str) {
+        if let Some(place) = self.known.lock().places.get_mut(&voter) {
+            address.clone_into(&mut place.last_reached);
+        }
+    }
+
+    /// The members that last responded at another address than the one in the metadata log.
+    pub(crate) fn moved(&self) -> Vec<(BrokerId, String)> {
+        let known = self.known.lock();
+        let moved = known.places.iter().filter(|(_, place)| {
+            !place.member.is_empty() && !place.last_reached.is_empty() && place.last_reached != place.member
+        });
+        moved
+            .map(|(id, place)| (*id, place.last_reached.clone()))
+            .collect()
     }
 
     /// Handles a probe response from a node with the id of `voter`, at `address`. If `directory` is not the voter's,
