@@ -47,8 +47,8 @@ const LOG_INTERVAL: Duration = Duration::from_secs(5);
 const REJECTED_PAUSE: Duration = Duration::from_secs(1);
 /// How often the broker logs why it refuses to follow a controller quorum whose metadata log differs from its own.
 const LOG_REJECTION_EVERY: Duration = Duration::from_secs(30);
-/// How long a broker that is shutting down looks for a controller.
-const SHUTDOWN_CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
+/// How long a broker that is shutting down looks for a controller. It covers an election.
+const SHUTDOWN_CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// A handle to a running broker's session with the active controller.
 #[derive(Debug)]
@@ -72,24 +72,26 @@ impl SessionHandle {
     pub async fn leave(&self, bound: Duration) -> bool {
         self.want_shutdown.send_replace(true);
         let mut status = self.status.clone();
+        // A broker that has no session and leads nothing has nothing to hand over.
+        let SessionStatus {
+            registered, unfenced, ..
+        } = *status.borrow();
+        if !registered && !unfenced {
+            return false;
+        }
         let moved = async {
             loop {
-                let SessionStatus {
-                    registered,
-                    may_shut_down,
-                    ..
-                } = *status.borrow_and_update();
-                if may_shut_down {
+                let ended = status.wait_for(|status| status.may_shut_down || !status.registered);
+                if ended.await.is_ok_and(|status| status.may_shut_down) {
                     return true;
                 }
-                let wait_limit = if registered {
-                    bound
-                } else {
-                    SHUTDOWN_CONNECT_TIMEOUT
-                };
-                match timeout(wait_limit, status.changed()).await {
-                    Ok(Ok(())) => {}
-                    Ok(Err(_)) | Err(_) => return false,
+                // Each failed attempt publishes the status again, which must not extend this wait.
+                let registered = timeout(
+                    SHUTDOWN_CONNECT_TIMEOUT,
+                    status.wait_for(|status| status.registered),
+                );
+                if !registered.await.is_ok_and(|found| found.is_ok()) || status.has_changed().is_err() {
+                    return false;
                 }
             }
         };
