@@ -22,7 +22,7 @@ use crate::config::{AutoFormatSettings, ControllerSettings, NodeConfig, replica_
 /// id before they can communicate. The Apache Kafka container image has the same default.
 const DEFAULT_CLUSTER_ID: &str = "5L6g3nShT-eMCtK--X86sw";
 
-const METADATA_LOG: &str = "__cluster_metadata-0";
+pub(super) const METADATA_LOG: &str = "__cluster_metadata-0";
 
 /// Formats the controller's directory if it is empty, and makes the node verify its configured cluster id.
 pub(super) fn run(node: &mut NodeConfig, settings: &AutoFormatSettings) -> anyhow::Result<()> {

@@ -5,13 +5,14 @@ use std::{
     process::ExitCode,
 };
 
-use anyhow::{Context, ensure};
+use anyhow::{Context, bail, ensure};
 use cli::printable::{eprint_line, print_line};
 use controller::first_credentials::InitialScramCredentials;
 use protocol::{ClusterId, DirectoryId};
 use storage::format::meta_properties;
 
 use super::{
+    auto_format::METADATA_LOG,
     first_users::{self, InitialScramUsers},
     initial_quorum::InitialQuorum,
 };
@@ -101,9 +102,30 @@ fn feature(text: &str) -> anyhow::Result<String> {
 }
 
 impl FormatArgs {
+    /// Start scripts of containers pass a new random id at each start. The container's own cluster id takes precedence,
+    /// and then, with `--ignore-formatted`, the one on the volume.
+    fn cluster_id_in_container(&self, node: &NodeConfig, given: ClusterId) -> anyhow::Result<ClusterId> {
+        let Some(container) = &node.properties.auto_format else {
+            return Ok(given);
+        };
+        let mut own = container.cluster_id.as_deref().map(ClusterId::new).transpose()?;
+        for dir in directories(node) {
+            if own.is_none() && self.ignore_formatted {
+                own = meta_properties::load(&dir)?.and_then(|found| found.cluster_id);
+            }
+        }
+        if let Some(own) = own.as_ref().filter(|own| **own != given) {
+            eprint_line!(
+                "ottla: the cluster id {given} is not used, because this container's variables or volume name {own}"
+            );
+        }
+        Ok(own.unwrap_or(given))
+    }
+
     pub(crate) fn run(self) -> anyhow::Result<ExitCode> {
         let cluster_id = ClusterId::new(self.cluster_id.trim())?;
         let node = NodeConfig::from_properties(config::load(Some(&self.config), &self.settings)?)?;
+        let cluster_id = self.cluster_id_in_container(&node, cluster_id)?;
         let quorum = self.quorum.initial_quorum(&node)?;
         let credentials = match (self.first_users.credentials()?, &node.properties.auto_format) {
             (None, Some(container)) => first_users::credentials_of(&container.users)?,
@@ -194,6 +216,26 @@ pub(super) fn reject_kafka_directories(node: &NodeConfig) -> anyhow::Result<()> 
     Ok(dirs
         .iter()
         .try_for_each(|dir| storage::format::kafka_directory::check(dir))?)
+}
+
+/// Fails if the metadata log is in another of the node's directories than the controller's, as after reordering
+/// `log.dirs`. The controller would start a second quorum.
+pub(super) fn reject_misplaced_metadata_log(node: &NodeConfig) -> anyhow::Result<()> {
+    let has_log = |dir: &PathBuf| dir.join(METADATA_LOG).exists();
+    if let Some(controller) = node
+        .controller
+        .as_ref()
+        .filter(|controller| !has_log(&controller.log_dir))
+        && let Some(found) = directories(node).into_iter().find(has_log)
+    {
+        bail!(
+            "the metadata log is in {found}, but the controller is configured to use {}. Set metadata.log.dir={found}, or \
+             restore the order of log.dirs. If that log is obsolete, move {METADATA_LOG} out of the directory",
+            controller.log_dir.display(),
+            found = found.display()
+        );
+    }
+    Ok(())
 }
 
 #[cfg(test)]

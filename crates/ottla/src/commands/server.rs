@@ -33,6 +33,7 @@ impl ServerArgs {
     pub(crate) fn run(self) -> anyhow::Result<ExitCode> {
         let mut node = self.node()?;
         format::reject_kafka_directories(&node)?;
+        format::reject_misplaced_metadata_log(&node)?;
         logging::init();
         if let Some(settings) = node.properties.auto_format.clone() {
             auto_format::run(&mut node, &settings)?;
