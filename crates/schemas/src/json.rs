@@ -97,6 +97,30 @@ pub(crate) fn minify(text: &str) -> String {
     minified
 }
 
+/// Replaces the `/* */` and `//` comments outside of strings with whitespace. An unterminated comment is kept.
+pub(crate) fn without_comments(text: &str) -> String {
+    let (mut kept, mut rest) = (String::with_capacity(text.len()), text);
+    let (mut in_string, mut is_escaped) = (false, false);
+    while let Some(character) = rest.chars().next() {
+        if !in_string && rest.starts_with("//") {
+            rest = &rest[rest.find(['\n', '\r']).unwrap_or(rest.len())..];
+        } else if !in_string && let Some(comment) = rest.strip_prefix("/*") {
+            let Some((comment, after)) = comment.split_once("*/") else {
+                break;
+            };
+            kept.push(' ');
+            kept.extend(comment.matches('\n'));
+            rest = after;
+        } else {
+            in_string ^= character == '"' && !is_escaped;
+            is_escaped = in_string && character == '\\' && !is_escaped;
+            kept.push(character);
+            rest = &rest[character.len_utf8()..];
+        }
+    }
+    kept + rest
+}
+
 /// The beginning of a value, for a message.
 pub(crate) fn excerpt(value: &Value) -> String {
     match value {
@@ -129,6 +153,14 @@ mod tests {
         fn doubles_keep_every_bit(number in proptest::num::f64::NORMAL) {
             let parsed = parse_exact(&format!(" [{number:?}]")).unwrap();
             prop_assert_eq!(parsed[0].as_f64().map(f64::to_bits), Some(number.to_bits()));
+        }
+    }
+
+    #[test]
+    fn comments_are_removed_outside_of_strings() {
+        assert_eq!(without_comments("/* \" */[1, // one\n2]"), " [1, \n2]");
+        for kept in [r#""a\"//b/*c*/""#, "1 /* open"] {
+            assert_eq!(without_comments(kept), kept);
         }
     }
 }

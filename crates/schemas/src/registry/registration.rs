@@ -52,6 +52,10 @@ impl Registry {
         let is_import = self.mode(subject) == RegistryMode::Import;
         let normalize = normalize || self.config(subject).normalize == Some(true);
         let mut definition = submitted.definition.clone();
+        // Avro's Java parser allows comments. They are not stored, because other parsers and earlier releases reject them.
+        if definition.schema_type == crate::SchemaType::Avro {
+            definition.schema = crate::json::without_comments(&definition.schema);
+        }
         // Another registry may have accepted a text that breaks this one's rules. Its producers must keep working.
         let minified = crate::json::minify(&definition.schema);
         let is_stored = self.versions_of(subject, false).any(|known| {

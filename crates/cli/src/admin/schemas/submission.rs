@@ -76,7 +76,8 @@ impl SchemaSubmission {
     pub(super) fn body(&self) -> anyhow::Result<Value> {
         let text = read(&self.file).with_context(|| format!("cannot read {}", self.file.display()))?;
         let extension = self.file.extension().and_then(|extension| extension.to_str());
-        let schema_type = match (self.schema_type, extension) {
+        let extension = extension.map(str::to_ascii_lowercase);
+        let schema_type = match (self.schema_type, extension.as_deref()) {
             (Some(SchemaTypeArg::Protobuf), _) | (None, Some("proto")) => SchemaType::Protobuf,
             (Some(SchemaTypeArg::Json), _) | (None, Some("json")) => SchemaType::Json,
             _ => SchemaType::Avro,
