@@ -74,6 +74,7 @@ pub(crate) use self::schemas::{
 use crate::printable::eprint_line;
 pub(crate) use output::{OutputFormat, OutputTable};
 pub use partitions::PartitionsArgs;
+pub(crate) use partitions::plan::read as read_reassignment_plan;
 pub use quorum::QuorumCommand;
 pub use quotas::QuotasArgs;
 pub use tier::TierArgs;

@@ -1,7 +1,7 @@
 //! `ottla partitions`: reassigns replicas, verifies them, and recovers offline or damaged partitions.
 
 mod damage;
-mod plan;
+pub(super) mod plan;
 mod recover;
 mod verify;
 

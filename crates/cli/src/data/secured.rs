@@ -25,6 +25,13 @@ pub(super) fn translate(properties: &HashMap<String, String>) -> anyhow::Result<
     if protocol.is_none_or(SecurityProtocol::has_tls) {
         translated.extend(tls(&tls_settings(properties))?);
     }
+    // OpenSSL looks only in the directory that it was built with, which a container may lack.
+    if protocol.is_some_and(SecurityProtocol::has_tls)
+        && tls_settings(properties).trust == TrustStore::System
+        && let Some(bundle) = system_bundle()
+    {
+        translated.push(("ssl.ca.location", bundle.to_owned()));
+    }
     if let Some(text) = of("sasl.jaas.config") {
         let module = LoginModule::parse(&text).context("sasl.jaas.config")?;
         for (option, key) in [("username", "sasl.username"), ("password", "sasl.password")] {
@@ -41,6 +48,15 @@ pub(super) fn translate(properties: &HashMap<String, String>) -> anyhow::Result<
         translated.push((token::FILE_PROPERTY, file.to_owned()));
     }
     Ok(translated)
+}
+
+/// The system's CA file, unless one of OpenSSL's variables names other certificates.
+fn system_bundle() -> Option<&'static str> {
+    let is_overridden = ["SSL_CERT_FILE", "SSL_CERT_DIR"]
+        .iter()
+        .any(|name| std::env::var_os(name).is_some());
+    Some("/etc/ssl/certs/ca-certificates.crt")
+        .filter(|path| !is_overridden && std::path::Path::new(path).is_file())
 }
 
 /// Translates the TLS settings for librdkafka. It cannot read JKS or legacy PKCS12, so the key and trust stores are

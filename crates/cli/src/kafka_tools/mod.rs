@@ -16,6 +16,9 @@ mod console_consumer;
 mod console_producer;
 mod cub;
 mod entities;
+mod metadata_quorum;
+mod reassign_partitions;
+mod throttles;
 mod topics;
 
 use std::{ffi::OsString, io::Write, path::Path, process::ExitCode};
@@ -39,6 +42,11 @@ pub fn dispatch(arguments: Vec<OsString>) -> ToolDispatchOutcome {
     let program = arguments.first().and_then(|path| Path::new(path).file_name());
     let program = program.unwrap_or_default().to_string_lossy().into_owned();
     let name = program.strip_suffix(".sh").unwrap_or(&program);
+    let arguments = if name.starts_with("kafka-") && !["kafka-storage", "kafka-cluster"].contains(&name) {
+        arguments.into_iter().map(with_two_dashes).collect()
+    } else {
+        arguments
+    };
     let result = match name {
         "kafka-topics" => run(name, arguments, topics::KafkaTopicsArgs::run),
         "kafka-configs" => run(
@@ -48,6 +56,8 @@ pub fn dispatch(arguments: Vec<OsString>) -> ToolDispatchOutcome {
         ),
         "kafka-broker-api-versions" => run(name, arguments, api_versions::BrokerApiVersionsArgs::run),
         "kafka-cluster" => run(name, arguments, cluster::KafkaClusterCommand::run),
+        "kafka-metadata-quorum" => run(name, arguments, metadata_quorum::MetadataQuorumArgs::run),
+        "kafka-reassign-partitions" => run(name, arguments, reassign_partitions::ReassignPartitionsArgs::run),
         "cub" => run(name, arguments, cub::ConfluentCubCommand::run),
         #[cfg(feature = "librdkafka")]
         "kafka-console-producer" => run(name, arguments, console_producer::ConsoleProducer::run),
@@ -67,6 +77,19 @@ pub fn dispatch(arguments: Vec<OsString>) -> ToolDispatchOutcome {
         eprint_report(&format!("{name}: {}", crate::error_message(&error)));
         ExitCode::FAILURE
     }))
+}
+
+/// Kafka's tools also take a long option with one dash, such as `-topic`.
+fn with_two_dashes(argument: OsString) -> OsString {
+    let is_long = |name: &str| {
+        name.len() > 1
+            && !name.starts_with('-')
+            && name.chars().all(|c| c.is_ascii_lowercase() || ".-".contains(c))
+    };
+    match argument.to_str().and_then(|text| text.strip_prefix('-')) {
+        Some(option) if option.split('=').next().is_some_and(is_long) => format!("--{option}").into(),
+        _ => argument,
+    }
 }
 
 /// Parses a tool's arguments and runs it. As in Kafka, an unambiguous prefix of a flag is enough.

@@ -28,7 +28,7 @@ const fn first_version() -> i32 {
 }
 
 /// Reads a plan, as Kafka's tool writes it or as an editor saves it.
-pub(super) fn read(path: &Path) -> anyhow::Result<Vec<PartitionTarget>> {
+pub(crate) fn read(path: &Path) -> anyhow::Result<Vec<PartitionTarget>> {
     let text = std::fs::read_to_string(path).with_context(|| format!("cannot read {}", path.display()))?;
     parse(&text).with_context(|| format!("{} is not a valid reassignment plan", path.display()))
 }
@@ -53,7 +53,7 @@ fn parse(text: &str) -> anyhow::Result<Vec<PartitionTarget>> {
         );
         ensure!(
             log_dirs.iter().all(|directory| directory == "any"),
-            "partition {partition} of {topic} names log directories; use kafka-reassign-partitions to move replicas between them"
+            "partition {partition} of {topic} names log directories; use Apache Kafka's kafka-reassign-partitions to move replicas between them"
         );
         Ok(PartitionTarget {
             topic,
