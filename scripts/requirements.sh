@@ -32,7 +32,7 @@ package_of() {
     perf) echo linux-perf ;;
     ip) echo iproute2 ;;
     nc.openbsd) echo netcat-openbsd ;;
-    kill) echo procps ;;
+    kill | pgrep) echo procps ;;
     readelf | strip) echo binutils ;;
     dpkg-deb) echo dpkg ;;
     systemd-analyze) echo systemd ;;

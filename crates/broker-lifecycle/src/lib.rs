@@ -129,7 +129,9 @@ impl Broker {
                 .leave(self.context.config.controlled_shutdown_timeout)
                 .await
             {
-                warn!("controlled shutdown timed out before all leaderships had moved");
+                warn!(
+                    "controlled shutdown timed out before all leaderships had moved, or found no controller"
+                );
             }
         }
         self.close().await;

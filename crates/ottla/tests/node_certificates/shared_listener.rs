@@ -5,10 +5,12 @@ use std::net::TcpStream;
 use std::time::Instant;
 
 use kafka_protocol::messages::{ApiVersionsRequest, MetadataRequest};
-use protocol::grpc::v1::{ProbeRequest, node_client::NodeClient};
+use prost::Message;
+use protocol::grpc::v1::{InternalHello, ProbeRequest, node_client::NodeClient};
 use security::Secret;
 use security::node::{InterNodeSaslCredentials, NodeSaslMechanism};
 use security::scram::ScramMechanism;
+use tonic::metadata::MetadataValue;
 use transport::{CertificateAuthority, CertificateSubject};
 
 use super::*;
@@ -442,4 +444,140 @@ fn a_listener_with_node_certificates_admits_no_anonymous_client() {
     fs::copy(guest, certificates.join("node-1.pem")).unwrap();
     let (status, log) = cluster.spawn(1).wait_for_exit(TIMEOUT, "a rejected certificate");
     assert!(!status.success() && log.contains("ottla://node/1"), "{log}");
+}
+
+/// Calls every method in the service descriptors with an empty request, with and without a node's headers. Without
+/// them, the public services are left out. Returns the services of which a call was not denied.
+fn open_services(dialer: &Dialer, port: u16, authorization: Option<&'static str>) -> Vec<String> {
+    let pool = prost_reflect::DescriptorPool::decode(protocol::grpc::FILE_DESCRIPTOR_SET).unwrap();
+    assert!(pool.get_service_by_name("ottla.v1.Relay").is_some());
+    let hello = InternalHello {
+        cluster_id: "sharedSharedSharedShaw".to_owned(),
+        node_id: 2,
+        ..InternalHello::default()
+    };
+    let calls = async {
+        let mut open = Vec::new();
+        for as_node in [false, true] {
+            let endpoint = Dialer::endpoint(&loopback(port).to_string()).unwrap();
+            let endpoint = endpoint
+                .user_agent(if as_node { "ottla-node/00" } else { "client" })
+                .unwrap();
+            let mut client = tonic::client::Grpc::new(dialer.connect(&endpoint).await.unwrap());
+            for service in pool
+                .services()
+                .filter(|service| as_node || !["Admin", "Records"].contains(&service.name()))
+            {
+                for method in service.methods() {
+                    let mut request = tonic::Request::new(());
+                    if as_node {
+                        request.metadata_mut().insert_bin(
+                            "ottla-hello-bin",
+                            MetadataValue::from_bytes(&hello.encode_to_vec()),
+                        );
+                    }
+                    if let Some(value) = authorization {
+                        request
+                            .metadata_mut()
+                            .insert("authorization", MetadataValue::from_static(value));
+                    }
+                    let path = format!("/{}/{}", service.full_name(), method.name())
+                        .parse()
+                        .unwrap();
+                    client.ready().await.unwrap();
+                    let codec = tonic_prost::ProstCodec::<(), ()>::default();
+                    let response = client.server_streaming(request, path, codec).await;
+                    if !response.is_err_and(|status| {
+                        matches!(status.code(), Code::PermissionDenied | Code::Unauthenticated)
+                    }) {
+                        open.push(service.name().to_owned());
+                    }
+                }
+            }
+        }
+        open.sort();
+        open.dedup();
+        open
+    };
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+    runtime.unwrap().block_on(calls)
+}
+
+const NO_SERVICE: [&str; 0] = [];
+/// What ClusterAction allows on a Kafka broker.
+const REPLICATION: [&str; 2] = ["Node", "Replication"];
+
+#[test]
+fn every_node_service_denies_an_anonymous_client_while_anonymous_nodes_replicate() {
+    let mut cluster = SharedCluster::new(
+        &["controller", "broker", "broker"],
+        &[
+            AUTHORIZER,
+            "super.users=User:admin",
+            "allow.everyone.if.no.acl.found=true",
+        ],
+    );
+    cluster.format(&[]);
+    cluster.start();
+    let port = cluster.nodes[1].1;
+    let allow = |operation| {
+        let line = format!(
+            "acls -b 127.0.0.1:{port} add --principal User:ANONYMOUS --cluster --operation {operation}"
+        );
+        run(&line.split(' ').collect::<Vec<_>>());
+    };
+    // The cluster's first ACL withdraws ClusterAction.
+    allow("alter");
+    assert_eq!(open_services(&Dialer::plain(), port, None), NO_SERVICE);
+    cluster.round_trip("");
+    allow("cluster-action");
+    assert_eq!(
+        open_services(&Dialer::plain(), port, None),
+        ["AppliedMetadata", "Node", "Replication"]
+    );
+}
+
+#[test]
+fn every_node_service_denies_an_ordinary_user_and_cluster_action_allows_only_replication() {
+    let mut cluster = SharedCluster::new(
+        &["broker,controller"],
+        &[
+            "listener.security.protocol.map=ALL:SASL_PLAINTEXT,CONTROLLER:PLAINTEXT",
+            "sasl.enabled.mechanisms=PLAIN",
+            "sasl.mechanism.inter.broker.protocol=PLAIN",
+            "plain.sasl.jaas.config=a.PlainLoginModule required username=n password=p user_n=p user_app=a;",
+            "super.users=User:n",
+            AUTHORIZER,
+        ],
+    );
+    cluster.format(&[]);
+    cluster.start();
+    let (port, plain) = (cluster.nodes[0].1, Dialer::plain());
+    let expect = |services: &[&str]| {
+        assert_eq!(open_services(&plain, port, None), NO_SERVICE);
+        // The header is for app:a.
+        assert_eq!(open_services(&plain, port, Some("Basic YXBwOmE=")), services);
+        assert_eq!(
+            open_services(
+                &logging_in(&plain, NodeSaslMechanism::Plain, "app", "a"),
+                port,
+                None
+            ),
+            services
+        );
+    };
+    expect(&NO_SERVICE);
+    let admin = cluster.write(
+        "admin.properties",
+        "security.protocol=SASL_PLAINTEXT\nsasl.mechanism=PLAIN\n\
+         sasl.jaas.config=a.PlainLoginModule required username=n password=p;",
+    );
+    let line = format!(
+        "acls -b 127.0.0.1:{port} add --principal User:app --cluster --operation cluster-action --command-config"
+    );
+    run(&line.split(' ').chain([admin.as_str()]).collect::<Vec<_>>());
+    expect(&REPLICATION);
+    cluster.settings.retain(|line| line != AUTHORIZER);
+    cluster.start();
+    expect(&REPLICATION);
 }
