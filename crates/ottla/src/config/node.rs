@@ -224,6 +224,9 @@ fn log_dirs(reader: &ConfigReader<'_>) -> anyhow::Result<Vec<PathBuf>> {
     if dirs.is_empty() {
         dirs = reader.list("log.dir");
     }
+    if dirs.is_empty() && !roles(reader)?.broker {
+        dirs.extend(reader.text("metadata.log.dir").cloned());
+    }
     ensure!(
         !dirs.is_empty(),
         "required configuration log.dirs is missing: set it to this node's data directories"
