@@ -66,6 +66,42 @@ impl KafkaApi {
         }
     }
 
+    /// Whether controllers serve the API too (KIP-919). Its handler must then use no replica and no coordinator.
+    pub const fn is_on_controllers(&self) -> bool {
+        matches!(
+            self.key,
+            ApiKey::AddRaftVoter
+                | ApiKey::AlterClientQuotas
+                | ApiKey::AlterConfigs
+                | ApiKey::AlterPartitionReassignments
+                | ApiKey::AlterUserScramCredentials
+                | ApiKey::ApiVersions
+                | ApiKey::CreateAcls
+                | ApiKey::CreateDelegationToken
+                | ApiKey::CreatePartitions
+                | ApiKey::CreateTopics
+                | ApiKey::DeleteAcls
+                | ApiKey::DeleteTopics
+                | ApiKey::DescribeAcls
+                | ApiKey::DescribeCluster
+                | ApiKey::DescribeConfigs
+                | ApiKey::DescribeDelegationToken
+                | ApiKey::DescribeQuorum
+                | ApiKey::DescribeUserScramCredentials
+                | ApiKey::ElectLeaders
+                | ApiKey::ExpireDelegationToken
+                | ApiKey::IncrementalAlterConfigs
+                | ApiKey::ListPartitionReassignments
+                | ApiKey::RemoveRaftVoter
+                | ApiKey::RenewDelegationToken
+                | ApiKey::SaslAuthenticate
+                | ApiKey::SaslHandshake
+                | ApiKey::UnregisterBroker
+                | ApiKey::UnregisterController
+                | ApiKey::UpdateFeatures
+        )
+    }
+
     /// Whether `version` is served.
     pub const fn serves(&self, version: i16) -> bool {
         self.served_from <= version && version <= self.to

@@ -84,6 +84,12 @@ pub(crate) fn wire_ids(ids: &[BrokerId]) -> Vec<WireBrokerId> {
     ids.iter().map(|id| WireBrokerId(id.get())).collect()
 }
 
+/// Splits a controller's `host:port`. An IPv6 address loses its brackets.
+pub(crate) fn split_address(address: &str) -> Option<(String, u16)> {
+    let (host, port) = address.rsplit_once(':')?;
+    Some((host.trim_matches(['[', ']']).to_owned(), port.parse().ok()?))
+}
+
 /// The current leader and leader epoch to report to a client that sent its request to the wrong broker (KIP-951).
 /// Nothing is reported for a leaderless partition, because librdkafka would count the entry and then read uninitialized
 /// memory.

@@ -30,9 +30,9 @@ use super::{EncodedResponse, RequestContext, dispatch, throttle};
 use broker::clients::caller::{Caller, CallerIdentity, ClientConnection, QuotaViolationPolicy};
 use broker::clients::memory::MemoryReservation;
 use broker::clients::quotas::{ClientQuotas, RequestQuotaUsage};
-use broker::context::BrokerContext;
 use broker::metric_names;
 use broker::service::CallerScopedBrokerService;
+use broker::serving_node::ServingNode;
 use broker_api::auth::{CredentialVerifier, StaleMetadataError, StaleMetadataGuard};
 use server::listener::SniffedStream;
 use server::log_limiter::LogRateLimiter;
@@ -95,12 +95,12 @@ impl From<std::io::Error> for DisconnectReason {
 /// already read get their responses before it stops.
 pub(crate) async fn serve(
     stream: SniffedStream,
-    broker: Arc<BrokerContext>,
+    node: ServingNode,
     info: ConnectionInfo,
     stop: CancellationToken,
 ) {
     let (peer, log_limiter) = (info.peer, info.log_limiter.clone());
-    match run(stream, broker, info, stop).await {
+    match run(stream, node, info, stop).await {
         Ok(()) => tracing::debug!(%peer, "connection closed by client"),
         Err(DisconnectReason::Login(
             error @ (SaslLoginError::Disconnected | SaslLoginError::ConnectionFailed(_)),
@@ -120,12 +120,13 @@ pub(crate) async fn serve(
 
 async fn run(
     stream: SniffedStream,
-    broker: Arc<BrokerContext>,
+    node: ServingNode,
     info: ConnectionInfo,
     stop: CancellationToken,
 ) -> Result<(), DisconnectReason> {
-    let idle = broker.config.connections.idle;
-    let stale = StaleMetadataGuard::new(&broker, info.verifier.as_deref());
+    let idle = node.idle_timeout();
+    let stale = StaleMetadataGuard::new(&node, info.verifier.as_deref());
+    node.confirm_metadata().await;
     stale.check_login()?;
     let mut principal = info.principal;
     let mut client = Arc::new(ClientConnection {
@@ -138,16 +139,16 @@ async fn run(
     let transfer = stream
         .plain_socket()
         .map_or(TransferMode::Copy, |_| TransferMode::ZeroCopy);
-    let bulk = broker.replicas.bulk_queue();
-    let writer = ResponseWriter::new(&broker.memory, bulk);
-    let largest = broker.config.socket_request_max_bytes;
-    let mut frames = FrameReader::new(stream, largest, broker.memory.clone(), bulk.clone());
+    let bulk = &node.bulk_queue();
+    let writer = ResponseWriter::new(node.memory(), bulk);
+    let largest = node.max_request_bytes();
+    let mut frames = FrameReader::new(stream, largest, node.memory().clone(), bulk.clone());
     let mut authenticator = info
         .verifier
         .map(|verifier| SaslAuthenticator::new(verifier, info.peer.ip(), largest, idle));
     if let Some(authenticator) = &mut authenticator {
         let nobody = Arc::clone(&client);
-        let versions = |checked| response(&broker, &nobody, checked);
+        let versions = |checked| response(&node, &nobody, checked);
         let login = authenticator.log_in(None, &mut frames, versions);
         let Some(logged_in) = stop.run_until_cancelled(login).await.transpose()? else {
             return Ok(());
@@ -182,6 +183,7 @@ async fn run(
             }
         };
         if let Some(next) = held.take_if(may_start) {
+            node.confirm_metadata().await;
             stale.check(&principal)?;
             let again = authenticator.as_mut();
             let again = again.and_then(|authenticator| {
@@ -191,7 +193,7 @@ async fn run(
             });
             match (next, again) {
                 (RequestOrUnsupportedApiVersions::Request(checked), Some(authenticator)) => {
-                    let versions = |checked| response(&broker, &client, checked);
+                    let versions = |checked| response(&node, &client, checked);
                     let login = authenticator.log_in(Some(checked), &mut frames, versions);
                     if stop.run_until_cancelled(login).await.transpose()?.is_none() {
                         return Ok(());
@@ -203,7 +205,7 @@ async fn run(
                     only_produce = checked.api.key == ApiKey::Produce;
                     let memory = std::mem::take(&mut memory);
                     let connection = Arc::clone(&connection);
-                    starting = Some(start(&broker, &client, checked, memory, transfer, connection)?);
+                    starting = Some(start(&node, &client, checked, memory, transfer, connection)?);
                 }
                 (RequestOrUnsupportedApiVersions::UnknownApiVersions { correlation_id }, _) => {
                     let response =
@@ -221,6 +223,7 @@ async fn run(
                 let RequestOutcome { response, wait } = served?;
                 if !only_produce {
                     // A long poll may have begun before the metadata became stale.
+                    node.confirm_metadata().await;
                     stale.check(&principal)?;
                 }
                 if !wait.is_zero() {
@@ -299,7 +302,7 @@ type InOrderRequestDispatchFuture = BoxFuture<'static, Result<(usize, InFlightRe
 
 /// Starts a request, which holds `memory` until its response is ready. The returned future records request metrics.
 fn start(
-    broker: &Arc<BrokerContext>,
+    node: &ServingNode,
     client: &Arc<ClientConnection>,
     checked: ValidatedRequestFrame,
     memory: MemoryReservation,
@@ -313,13 +316,16 @@ fn start(
         client_id,
         body,
     } = checked;
+    if matches!(node, ServingNode::Controller(_)) && !api.is_on_controllers() {
+        return Err(FatalRequestError::BrokersOnly(api.key));
+    }
     let caller = Caller {
         connection: Arc::clone(client),
         client_id: StrBytes::from_string(client_id.unwrap_or_default()),
         quota_policy: quota_policy(api.key, version),
     };
     let request = RequestContext {
-        service: CallerScopedBrokerService::new(Arc::clone(broker), caller.clone()),
+        service: CallerScopedBrokerService::on(node.clone(), caller.clone()),
         key: api.key,
         transfer,
         connection,
@@ -331,14 +337,14 @@ fn start(
         version,
         correlation_id,
     };
-    let broker = Arc::clone(broker);
+    let node = node.clone();
     let (bytes, began) = (body.len(), std::time::Instant::now());
     let starting = dispatch::begin(api, request, body)?;
     Ok(Box::pin(async move {
         let pending = starting.await?;
         let measured: InFlightRequest = Box::pin(async move {
-            let served = if broker.quotas.are_set() {
-                within_quotas(&broker.quotas, &caller, responded, bytes, pending).await
+            let served = if node.quotas().are_set() {
+                within_quotas(node.quotas(), &caller, responded, bytes, pending).await
             } else {
                 pending.await.map(RequestOutcome::from)
             };
@@ -400,11 +406,11 @@ async fn within_quotas(
 
 /// Handles one request to completion, for use when no other request is in flight on the connection.
 async fn response(
-    broker: &Arc<BrokerContext>,
+    node: &ServingNode,
     client: &Arc<ClientConnection>,
     checked: ValidatedRequestFrame,
 ) -> Result<Option<EncodedResponse>, FatalRequestError> {
     let (memory, connection) = (MemoryReservation::default(), Arc::default());
-    let (_, pending) = start(broker, client, checked, memory, TransferMode::Copy, connection)?.await?;
+    let (_, pending) = start(node, client, checked, memory, TransferMode::Copy, connection)?.await?;
     Ok(pending.await.1?.response)
 }

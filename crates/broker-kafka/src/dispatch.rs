@@ -21,6 +21,9 @@ pub(crate) enum FatalRequestError {
     /// The API key is unknown or not served.
     #[error("API key {0} is not supported")]
     UnknownApi(i16),
+    /// A controller received a request that only brokers serve.
+    #[error("a controller does not serve {0:?}; connect to a broker, or use bootstrap.controllers")]
+    BrokersOnly(ApiKey),
     /// The API is served, but not in this version.
     #[error("{key:?} version {version} is not supported")]
     UnsupportedVersion {

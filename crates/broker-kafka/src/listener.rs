@@ -1,4 +1,4 @@
-//! Serves the Kafka protocol on the client port, once the broker is ready.
+//! Serves the Kafka protocol on a client port once the broker is ready, and on the controller listener.
 
 use std::sync::Arc;
 
@@ -10,7 +10,7 @@ use tracing::debug;
 
 use crate::connection;
 use crate::connection::ConnectionInfo;
-use broker::context::BrokerContext;
+use broker::serving_node::ServingNode;
 use broker_api::auth::CredentialVerifier;
 use server::listener::{KafkaService, Peer, SniffedStream};
 use server::log_limiter::LogRateLimiter;
@@ -21,7 +21,7 @@ pub struct KafkaConnectionHandler {
     /// The name of the listener.
     pub listener: Arc<str>,
     /// The components that the handlers reach through the service layer.
-    pub context: Arc<BrokerContext>,
+    pub node: ServingNode,
     /// The verifier of SASL credentials. `None` if the listener does not use SASL.
     pub verifier: Option<Arc<CredentialVerifier>>,
     /// Limits log lines about connections that the broker closes.
@@ -44,6 +44,6 @@ impl KafkaService for KafkaConnectionHandler {
             verifier: self.verifier.clone(),
             log_limiter: self.log_limiter.clone(),
         };
-        connection::serve(stream, Arc::clone(&self.context), info, stop).boxed()
+        connection::serve(stream, self.node.clone(), info, stop).boxed()
     }
 }

@@ -12,6 +12,7 @@
 //! clients, stops the replicas, closes the logs cleanly and finally ends the session.
 
 mod consoles;
+pub mod controller_admin;
 mod directory_runs;
 mod directory_state;
 mod disks;

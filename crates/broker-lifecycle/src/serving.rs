@@ -24,6 +24,7 @@ use broker::control_plane::identity::NodeIdentity;
 use broker::control_plane::node_service::NodeProbeService;
 use broker::control_plane::session::SessionStatus;
 use broker::service::CallerScopedBrokerService;
+use broker::serving_node::ServingNode;
 use broker_api::admin::AdminService;
 use broker_api::auth;
 use broker_api::auth::{CredentialVerifier, StaleMetadataGuard};
@@ -115,7 +116,7 @@ impl ListenerContext {
             let service =
                 CallerScopedBrokerService::new(Arc::clone(&context), Caller::over_grpc(request, &listener));
             let principal = request.extensions().get::<Principal>().cloned();
-            let current = StaleMetadataGuard::new(&context, None)
+            let current = StaleMetadataGuard::new(&ServingNode::Broker(Arc::clone(&context)), None)
                 .check(&principal.unwrap_or_else(Principal::anonymous));
             context.config.metric_names_public
                 || (current.is_ok() && service.view().may_with_cluster(Operation::Describe))
@@ -191,10 +192,11 @@ impl ListenerContext {
             let registry = consoles.schema_registry(Arc::clone(context), &name);
             let console = registry.beside(consoles.router(listener, public.clone()));
             let web = self.web(&name, public).merge(console);
-            let web = StaleMetadataGuard::new(context, verifier.as_deref()).protect(web);
+            let web = StaleMetadataGuard::new(&ServingNode::Broker(Arc::clone(context)), verifier.as_deref())
+                .protect(web);
             let kafka = KafkaConnectionHandler {
                 listener: Arc::from(name.as_str()),
-                context: Arc::clone(context),
+                node: ServingNode::Broker(Arc::clone(context)),
                 verifier: verifier.clone(),
                 log_limiter: LogRateLimiter::new(),
                 open: self.open.clone(),

@@ -36,5 +36,6 @@ pub mod peers;
 pub mod relay;
 pub mod schema_cache;
 pub mod service;
+pub mod serving_node;
 pub mod share;
 pub mod tiered_storage;

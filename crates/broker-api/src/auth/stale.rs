@@ -15,8 +15,8 @@ use security::acl::Authorizer;
 use tonic::Status;
 
 use super::{CredentialVerifier, interrupt};
-use broker::context::BrokerContext;
 use broker::control_plane::session::MetadataImageStore;
+use broker::serving_node::ServingNode;
 
 /// Paths that describe only this process. Monitoring needs them most during an outage.
 const LOCAL: [&str; 5] = ["/", "/livez", "/readyz", "/metrics", "/api/session"];
@@ -73,10 +73,10 @@ pub struct StaleMetadataGuard {
 impl StaleMetadataGuard {
     /// Creates a listener's guard, which rejects requests while the broker's ACLs and users may be out of date.
     /// `verifier` is the listener's credential verifier if it uses SASL.
-    pub fn new(broker: &BrokerContext, verifier: Option<&CredentialVerifier>) -> Self {
+    pub fn new(node: &ServingNode, verifier: Option<&CredentialVerifier>) -> Self {
         Self {
-            images: broker.images.clone(),
-            authorizer: broker.config.authorizer.clone(),
+            images: node.images().clone(),
+            authorizer: node.authorizer().cloned(),
             uses_cluster_users: verifier.is_some_and(|verifier| verifier.settings().uses_cluster_users()),
         }
     }

@@ -59,7 +59,10 @@ fn handle(request: &RequestContext, message: &ApiVersionsRequest) -> ApiVersions
             return response.with_error_code(ErrorCode::RebootstrapRequired.code());
         }
     }
-    let response = response.with_api_keys(APIS.iter().copied().map(advertised).collect());
+    let served = APIS
+        .iter()
+        .filter(|api| !request.service.is_on_controller() || api.is_on_controllers());
+    let response = response.with_api_keys(served.copied().map(advertised).collect());
     if request.version < 3 {
         return response;
     }

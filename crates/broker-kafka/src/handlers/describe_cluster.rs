@@ -1,5 +1,5 @@
-//! DescribeCluster (key 60), versions 0–2: lists the brokers, including fenced ones on request. As on a Kafka broker, a
-//! request for controller endpoints (endpoint type 2) is rejected. Kafka clients cannot reach them.
+//! DescribeCluster (key 60), versions 0–2: lists the brokers, including fenced ones on request. A controller lists the
+//! controllers instead (endpoint type 2, KIP-919).
 
 use kafka_protocol::{
     messages::{
@@ -27,12 +27,22 @@ async fn handle(request: RequestContext, message: DescribeClusterRequest) -> Des
     } else {
         BROKERS
     };
-    if endpoint_type != BROKERS {
-        let (code, text) = if endpoint_type == CONTROLLERS {
-            admin::rejection(
-                ErrorCode::MismatchedEndpointType,
-                "this node is a broker; use endpoint type 1",
-            )
+    let (own_type, advice) = if request.service.is_on_controller() {
+        (
+            CONTROLLERS,
+            "this node is a controller; use bootstrap.controllers, or endpoint type 2",
+        )
+    } else {
+        (
+            BROKERS,
+            "this node is a broker; use bootstrap.servers, or endpoint type 1",
+        )
+    };
+    if endpoint_type != own_type {
+        let (code, text) = if request.version == 0 {
+            admin::rejection(ErrorCode::InvalidRequest, advice)
+        } else if matches!(endpoint_type, BROKERS | CONTROLLERS) {
+            admin::rejection(ErrorCode::MismatchedEndpointType, advice)
         } else {
             admin::rejection(
                 ErrorCode::UnsupportedEndpointType,
@@ -44,6 +54,21 @@ async fn handle(request: RequestContext, message: DescribeClusterRequest) -> Des
             .with_error_message(text);
     }
     let view = request.service.view();
+    let operations = if message.include_cluster_authorized_operations {
+        authorized_operations::of_cluster(&view)
+    } else {
+        authorized_operations::NOT_REQUESTED
+    };
+    let cluster_id = view
+        .nodes()
+        .cluster_id()
+        .map_or_else(String::new, ToString::to_string);
+    let response = DescribeClusterResponse::default()
+        .with_cluster_id(cluster_id.into())
+        .with_cluster_authorized_operations(operations);
+    if own_type == CONTROLLERS {
+        return with_controllers(&request, response);
+    }
     let with_fenced = request.version >= 2 && message.include_fenced_brokers;
     let brokers = view
         .nodes()
@@ -61,23 +86,39 @@ async fn handle(request: RequestContext, message: DescribeClusterRequest) -> Des
             )
         })
         .collect();
-    let operations = if message.include_cluster_authorized_operations {
-        authorized_operations::of_cluster(&view)
-    } else {
-        authorized_operations::NOT_REQUESTED
-    };
+
     let controller = cluster_view::advertised_controller_id(
         view.nodes(),
         request.service.listener(),
         request.service.broker_id(),
     );
-    DescribeClusterResponse::default()
-        .with_cluster_id(StrBytes::from_string(
-            view.nodes()
-                .cluster_id()
-                .map_or_else(String::new, ToString::to_string),
-        ))
+    response
         .with_controller_id(WireBrokerId(controller.map_or(-1, protocol::BrokerId::get)))
         .with_brokers(brokers)
-        .with_cluster_authorized_operations(operations)
+}
+
+fn with_controllers(request: &RequestContext, response: DescribeClusterResponse) -> DescribeClusterResponse {
+    let quorum = match request.service.known_quorum() {
+        Ok(quorum) => quorum,
+        Err(error) => {
+            let (code, text) =
+                admin::rejection(error, "listing the controllers requires Alter on the cluster");
+            return DescribeClusterResponse::default()
+                .with_error_code(code)
+                .with_error_message(text);
+        }
+    };
+    let voters = quorum.voters.iter().filter_map(|(id, address)| {
+        let (host, port) = cluster_view::split_address(address)?;
+        Some(
+            DescribeClusterBroker::default()
+                .with_broker_id(WireBrokerId(id.get()))
+                .with_host(host.into())
+                .with_port(port.into()),
+        )
+    });
+    response
+        .with_endpoint_type(CONTROLLERS)
+        .with_controller_id(WireBrokerId(quorum.active.map_or(-1, protocol::BrokerId::get)))
+        .with_brokers(voters.collect())
 }

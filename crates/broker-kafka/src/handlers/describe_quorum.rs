@@ -18,7 +18,7 @@ use tokio::time::Instant;
 
 use crate::api::KafkaApi;
 use crate::dispatch::run;
-use crate::{RequestContext, admin};
+use crate::{RequestContext, admin, cluster_view};
 
 pub(crate) const API: KafkaApi = KafkaApi::new(ApiKey::DescribeQuorum, 0, 2, |request, body| {
     run(request, body, handle)
@@ -34,7 +34,12 @@ const TIMEOUT: Duration = Duration::from_secs(20);
 async fn handle(request: RequestContext, message: DescribeQuorumRequest) -> DescribeQuorumResponse {
     let deadline = Instant::now() + TIMEOUT;
     match request.service.describe_quorum(deadline).await {
-        Ok(quorum) => response(request.version, message, &quorum),
+        Ok(quorum) => response(
+            request.version,
+            message,
+            &quorum,
+            request.service.controller_listener(),
+        ),
         Err(error) => {
             let (code, text) = admin::failure(&error);
             let response = DescribeQuorumResponse::default().with_error_code(code);
@@ -51,6 +56,7 @@ fn response(
     version: i16,
     message: DescribeQuorumRequest,
     quorum: &DescribeQuorumReply,
+    listener: &str,
 ) -> DescribeQuorumResponse {
     let topics = message.topics.into_iter().map(|topic| {
         let is_metadata = topic.topic_name.as_str() == METADATA_TOPIC;
@@ -69,7 +75,13 @@ fn response(
     });
     let response = DescribeQuorumResponse::default().with_topics(topics.collect());
     if version >= 2 {
-        response.with_nodes(quorum.voters.iter().filter_map(node).collect())
+        response.with_nodes(
+            quorum
+                .voters
+                .iter()
+                .filter_map(|voter| node(voter, listener))
+                .collect(),
+        )
     } else {
         response
     }
@@ -113,13 +125,12 @@ fn state(version: i16, quorum: &DescribeQuorumReply, member: &QuorumMember) -> R
 }
 
 /// A controller's endpoint, or `None` if its address cannot be parsed.
-fn node(member: &QuorumMember) -> Option<Node> {
-    let (host, port) = member.address.rsplit_once(':')?;
-    let host = host.trim_start_matches('[').trim_end_matches(']');
+fn node(member: &QuorumMember, listener: &str) -> Option<Node> {
+    let (host, port) = cluster_view::split_address(&member.address)?;
     let listener = Listener::default()
-        .with_name(StrBytes::from_static_str("CONTROLLER"))
-        .with_host(StrBytes::from_string(host.to_owned()))
-        .with_port(port.parse().ok()?);
+        .with_name(StrBytes::from_string(listener.to_owned()))
+        .with_host(StrBytes::from_string(host))
+        .with_port(port);
     let node = Node::default().with_node_id(WireBrokerId(member.node_id));
     Some(node.with_listeners(vec![listener]))
 }
@@ -162,7 +173,7 @@ mod tests {
         };
         let message = DescribeQuorumRequest::default()
             .with_topics(vec![requested(METADATA_TOPIC, &[0, 1]), requested("t", &[0])]);
-        let told = response(2, message.clone(), &quorum);
+        let told = response(2, message.clone(), &quorum, "CONTROLLER");
         let codes: Vec<_> = told
             .topics
             .iter()
@@ -183,6 +194,6 @@ mod tests {
         assert_eq!(caught_up, [77, 50]);
         assert_eq!(told.nodes[1].listeners[0].host.as_str(), "::1");
         assert_eq!(told.nodes[1].listeners[0].port, 19102);
-        assert!(response(0, message, &quorum).nodes.is_empty());
+        assert!(response(0, message, &quorum, "CONTROLLER").nodes.is_empty());
     }
 }

@@ -15,6 +15,7 @@ use super::MissingPermission;
 use super::topics::topic_ref::TopicRef;
 use crate::clients::caller::{Caller, CallerIdentity};
 use crate::context::BrokerContext;
+use crate::serving_node::ServingNode;
 
 /// The `tracing` target of the audit log, with one line per denial or change. It is separate so that it can have its
 /// own retention.
@@ -26,7 +27,7 @@ const MAX_NAMES: usize = 100;
 /// only through this type. Clones act for the same client.
 #[derive(Clone, Debug)]
 pub struct CallerScopedBrokerService {
-    broker: Arc<BrokerContext>,
+    node: ServingNode,
     caller_authorizer: CallerAuthorizer,
 }
 
@@ -73,14 +74,19 @@ impl Deref for AuthorizedTopic<'_> {
 
 impl CallerScopedBrokerService {
     pub fn new(broker: Arc<BrokerContext>, caller: Caller) -> Self {
-        let authorizer = broker.config.authorizer.clone();
+        Self::on(ServingNode::Broker(broker), caller)
+    }
+
+    /// Creates the service of a broker or a controller.
+    pub fn on(node: ServingNode, caller: Caller) -> Self {
+        let authorizer = node.authorizer().cloned();
         let caller_authorizer = CallerAuthorizer {
             authorizer,
             caller,
             missing_permission: None,
         };
         Self {
-            broker,
+            node,
             caller_authorizer,
         }
     }
@@ -93,7 +99,15 @@ impl CallerScopedBrokerService {
 
     /// Gives access to the broker's components. The grant proves that the caller was authorized.
     pub(super) fn broker(&self, _: AuthorizationGrant) -> &Arc<BrokerContext> {
-        &self.broker
+        match &self.node {
+            ServingNode::Broker(broker) => broker,
+            ServingNode::Controller(_) => unreachable!("a controller dispatches no API that needs a broker"),
+        }
+    }
+
+    /// Gives access to the components that a controller has too.
+    pub(super) fn node(&self, _: AuthorizationGrant) -> &ServingNode {
+        &self.node
     }
 
     pub(super) fn caller(&self) -> &Caller {
@@ -102,7 +116,7 @@ impl CallerScopedBrokerService {
 
     /// The current metadata image, filtered by the caller's permissions. It is empty until the first metadata arrives.
     pub fn view(&self) -> AuthorizedMetadataView {
-        self.view_of(self.broker.images.current())
+        self.view_of(self.node.images().current())
     }
 
     /// The caller's view of the given metadata image, filtered by its permissions.
@@ -125,7 +139,7 @@ impl CallerScopedBrokerService {
         operation: Operation,
         resource: AclResource<'_>,
     ) -> Result<AuthorizationGrant, ErrorCode> {
-        let image = self.broker.images.current();
+        let image = self.node.images().current();
         self.caller_authorizer.authorize(&image, operation, resource)
     }
 
@@ -157,7 +171,7 @@ impl CallerScopedBrokerService {
         let Some((authorizer, client)) = self.caller_authorizer.validated() else {
             return true;
         };
-        let image = self.broker.images.current();
+        let image = self.node.images().current();
         authorizer.allows_some(&image.acls, client, operation, ResourceType::Topic)
     }
 

@@ -2,6 +2,7 @@
 
 mod bitnami;
 mod container_files;
+mod controller_admin;
 mod defaults;
 mod draft;
 mod inter_broker;

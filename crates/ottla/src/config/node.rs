@@ -362,10 +362,7 @@ fn broker(
         },
         auto_create_topics: reader.flag("auto.create.topics.enable")?,
         authorizer: authorizer(reader)?.map(Arc::new),
-        delegation_token_key: reader
-            .secret("delegation.token.secret.key")
-            .filter(|secret| !secret.expose().trim().is_empty())
-            .map(DelegationTokenKey::new),
+        delegation_token_key: delegation_token_key(reader),
         telemetry_max_bytes: reader.number("telemetry.max.bytes")?,
         metric_names_public: reader.flag("ottla.metrics.names.public")?,
         node_security: NodeSecurity::default(),
@@ -493,6 +490,11 @@ fn reachable(address: &HostPort) -> HostPort {
 
 fn names_no_host(address: &HostPort) -> bool {
     matches!(address.host.as_str(), "" | "0.0.0.0" | "::")
+}
+
+pub(super) fn delegation_token_key(reader: &ConfigReader<'_>) -> Option<DelegationTokenKey> {
+    let secret = reader.secret("delegation.token.secret.key")?;
+    (!secret.expose().trim().is_empty()).then(|| DelegationTokenKey::new(secret))
 }
 
 #[cfg(test)]

@@ -14,7 +14,7 @@ use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 use transport::NodeSecurity;
 
-use super::{auto_join, quorum_watch};
+use super::{auto_join, controller_admin, quorum_watch};
 use crate::config::{ControllerSettings, NodeConfig};
 
 /// A running controller and the server for its listener.
@@ -128,7 +128,15 @@ pub(super) async fn start(
     });
     let stop_port = CancellationToken::new();
     tokio::spawn(http::run_maintenance(metrics.clone(), stop_port.clone()));
-    let port = tokio::spawn(listener::serve(socket, services, stop_port.clone()));
+    // The quorum must not depend on a keytab or a key file that only admin clients need.
+    let admin = controller_admin::start(node, settings, &handle)
+        .inspect_err(|error| tracing::warn!("this controller serves no admin clients: {error:#}"));
+    let port = tokio::spawn(listener::serve_with_admin(
+        socket,
+        services,
+        admin.ok(),
+        stop_port.clone(),
+    ));
     tracing::info!(%address, node = %node.node_id, "controller listening");
     Ok(RunningController {
         handle,

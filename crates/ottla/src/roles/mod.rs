@@ -3,6 +3,7 @@
 
 mod auto_join;
 mod controller;
+mod controller_admin;
 mod descriptor_table;
 mod quorum_watch;
 mod started_line;

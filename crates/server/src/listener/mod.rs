@@ -122,8 +122,20 @@ impl std::fmt::Debug for ClientServices {
 
 /// Accepts and serves connections until `stop`, then waits a limited time for open ones to close.
 pub async fn serve(listener: TcpListener, services: ListenerServices, stop: CancellationToken) {
+    serve_with_admin(listener, services, None, stop).await;
+}
+
+/// Like [`serve`]. On a port that serves only nodes, `admin` gets the Kafka connections (KIP-919). It must perform the
+/// listener's SASL login, and authorize each request.
+pub async fn serve_with_admin(
+    listener: TcpListener,
+    services: ListenerServices,
+    admin: Option<Arc<dyn KafkaService>>,
+    stop: CancellationToken,
+) {
     let port = Arc::new(ListenerState {
         services,
+        admin,
         overflow: OverLimitConnections::default(),
         stop: stop.clone(),
         cut: CancellationToken::new(),
@@ -180,6 +192,7 @@ pub async fn serve(listener: TcpListener, services: ListenerServices, stop: Canc
 
 struct ListenerState {
     services: ListenerServices,
+    admin: Option<Arc<dyn KafkaService>>,
     overflow: OverLimitConnections,
     stop: CancellationToken,
     /// The token that force-closes the remaining connections, once the time for a graceful close at shutdown has
@@ -257,6 +270,13 @@ impl ListenerState {
     }
 
     async fn serve_kafka(&self, stream: SniffedStream, peer: Peer, admission: &ConnectionAdmission) {
+        if let (Some(admin), Some(nodes)) = (&self.admin, &self.services.nodes) {
+            match nodes.policy.check_admin_client(&peer) {
+                Ok(()) => admin.serve(stream, peer, self.stop.clone()).await,
+                Err(denial) => self.log_rejected_client(peer.address, &ClientAdmissionError::Denied(denial)),
+            }
+            return;
+        }
         match admission.client(&self.services, &peer) {
             Ok(clients) => {
                 admission.pace(&self.services).await;

@@ -213,6 +213,18 @@ impl InterNodeAccessPolicy {
         }
     }
 
+    /// Checks the TLS session of a Kafka client on the controller listener. Its SASL login follows in Kafka's protocol.
+    pub(super) fn check_admin_client(&self, peer: &Peer) -> Result<(), InterNodeAccessError> {
+        // The cluster's CA also signs clients' certificates, and without an authorizer nothing would restrict them.
+        if self.listener.has_node_certificate() && self.authorizer.is_none() {
+            return self.check_node(peer, None);
+        }
+        match self.authenticate(peer, None) {
+            Ok(_) | Err(InterNodeAccessError::NoLogin) => Ok(()),
+            Err(denial) => Err(denial),
+        }
+    }
+
     /// Returns the principal of `peer`, or `None` if the listener does not authenticate. `/metrics` requires only this
     /// authentication, not authorization as a node.
     pub(super) fn authenticate<'a>(

@@ -16,12 +16,12 @@ use crate::service::access::AuthorizationGrant;
 
 impl CallerScopedBrokerService {
     pub(in crate::service) fn access_policy(&self, grant: AuthorizationGrant) -> AccessPolicy {
-        let (broker, connection) = (self.broker(grant), &self.caller().connection);
+        let (node, connection) = (self.node(grant), &self.caller().connection);
         let mut policy = AccessPolicy {
             caller_address: connection.address.ip().to_canonical().to_string(),
             ..AccessPolicy::default()
         };
-        if let Some(authorizer) = &broker.config.authorizer {
+        if let Some(authorizer) = node.authorizer() {
             policy.has_authorizer = true;
             policy.super_users = authorizer
                 .super_users
@@ -31,7 +31,7 @@ impl CallerScopedBrokerService {
             policy.allow_everyone_if_no_acl = authorizer.without_acl == NoAclPolicy::Allow;
         }
         let (mut mechanisms, mut others) = (BTreeSet::new(), BTreeSet::new());
-        for listener in &broker.config.listeners {
+        for listener in node.listeners() {
             let caller = match &connection.identity {
                 CallerIdentity::Client(principal) if listener.name == *connection.listener => Some(principal),
                 _ => None,
@@ -56,7 +56,7 @@ impl CallerScopedBrokerService {
                     (SaslMechanism::OAuthBearer | SaslMechanism::Gssapi, _) => {
                         policy.accepts_tokens = true;
                         // A caller without a password has logged in with a token or a Kerberos ticket.
-                        let credentials = &broker.images.current().scram_credentials;
+                        let credentials = &node.images().current().scram_credentials;
                         let has_password = |user: &Principal| {
                             let stored = |scram| credentials.contains_key(&(user.name().to_owned(), scram));
                             ScramMechanism::ALL.into_iter().any(stored)

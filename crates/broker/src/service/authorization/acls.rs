@@ -43,7 +43,7 @@ impl CallerScopedBrokerService {
         let names = request.acls.iter().map(|acl| acl.resource_name.as_str());
         self.audit_change("create ACLs", names);
         request.policy = Some(self.access_policy(grant));
-        let controller = &self.broker(grant).controller;
+        let controller = self.node(grant).controller();
         Ok(controller.create_acls(request, deadline).await?.results)
     }
 
@@ -61,7 +61,7 @@ impl CallerScopedBrokerService {
             .map(|filter| filter.resource_name.as_deref().unwrap_or("every resource"));
         self.audit_change("delete ACLs", names);
         request.policy = Some(self.access_policy(grant));
-        let controller = &self.broker(grant).controller;
+        let controller = self.node(grant).controller();
         Ok(controller.delete_acls(request, deadline).await?.results)
     }
 
@@ -81,7 +81,7 @@ impl CallerScopedBrokerService {
 
     /// The authorizer. Without one, ACLs are not enforced and ACL requests fail with `SECURITY_DISABLED`.
     fn authorizer(&self, grant: AuthorizationGrant) -> Result<&Arc<Authorizer>, ControllerError> {
-        let authorizer = self.broker(grant).config.authorizer.as_ref();
+        let authorizer = self.node(grant).authorizer();
         authorizer.ok_or_else(|| ControllerError::Rejected {
             code: ErrorCode::SecurityDisabled,
             message: "No Authorizer is configured.".to_owned(),

@@ -83,7 +83,7 @@ impl CallerScopedBrokerService {
             let users = request.changes.iter().map(|change| change.user.as_str());
             self.audit_change("alter SCRAM credentials", users);
             request.policy = Some(self.access_policy(grant));
-            let controller = &self.broker(grant).controller;
+            let controller = self.node(grant).controller();
             controller.alter_scram_credentials(request, deadline).await?.users
         };
         results.extend(rejected.into_iter().map(|(name, error)| NamedError {
@@ -131,7 +131,7 @@ impl CallerScopedBrokerService {
     /// Whether the caller may change `user`'s SCRAM credentials. Only super users may change a super user's password.
     /// Otherwise Alter on the cluster would be enough to become a super user.
     fn may_alter(&self, grant: AuthorizationGrant, user: &str) -> bool {
-        let Some(authorizer) = &self.broker(grant).config.authorizer else {
+        let Some(authorizer) = self.node(grant).authorizer() else {
             return true;
         };
         let super_users = &authorizer.super_users;

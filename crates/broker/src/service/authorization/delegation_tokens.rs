@@ -41,18 +41,14 @@ impl CallerScopedBrokerService {
             }
             _ => return Err(ErrorCode::DelegationTokenRequestNotAllowed),
         };
-        let key = self
-            .broker(AuthorizationGrant::FREE)
-            .config
-            .delegation_token_key
-            .as_ref();
+        let key = self.node(AuthorizationGrant::FREE).delegation_token_key();
         Ok((principal, key.ok_or(ErrorCode::DelegationTokenAuthDisabled)?))
     }
 
     /// Whether `caller` would become a super user by logging in as `owner`. No ACL allows that, because Alter on the
     /// cluster is enough to create any ACL.
     fn would_become_super_user(&self, caller: &Principal, owner: &Principal) -> bool {
-        let authorizer = self.broker(AuthorizationGrant::FREE).config.authorizer.as_ref();
+        let authorizer = self.node(AuthorizationGrant::FREE).authorizer();
         authorizer.is_some_and(|authorizer| {
             authorizer.super_users.contains(owner) && !authorizer.super_users.contains(caller)
         })
@@ -176,7 +172,7 @@ impl CallerScopedBrokerService {
             timeout_ms: VISIBLE_TIMEOUT_MS,
             change: Some(change),
         };
-        let controller = &self.broker(AuthorizationGrant::FREE).controller;
+        let controller = self.node(AuthorizationGrant::FREE).controller();
         let reply = controller
             .alter_delegation_token(request, deadline)
             .await

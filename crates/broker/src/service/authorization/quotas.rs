@@ -78,7 +78,7 @@ impl CallerScopedBrokerService {
         if request.entries.is_empty() {
             return Ok(Vec::new());
         }
-        let controller = &self.broker(grant).controller;
+        let controller = self.node(grant).controller();
         Ok(controller.alter_client_quotas(request, deadline).await?.results)
     }
 }

@@ -25,6 +25,7 @@ use crate::control_plane::controller_client::ControllerError;
 use crate::relay::kafka_error;
 use crate::service::access::{AuthorizationGrant, AuthorizedMetadataView};
 use crate::service::{CallerScopedBrokerService, TopicRef};
+use crate::serving_node::ServingNode;
 
 type MetadataChangeResult<T> = Result<T, ControllerError>;
 
@@ -71,8 +72,8 @@ impl CallerScopedBrokerService {
             return Ok(());
         }
         let debt = self
-            .broker(AuthorizationGrant::FREE)
-            .quotas
+            .node(AuthorizationGrant::FREE)
+            .quotas()
             .mutation_throttle_time(self.caller(), change);
         if debt.is_zero() {
             return Ok(());
@@ -85,7 +86,7 @@ impl CallerScopedBrokerService {
 
     /// Charges created or deleted partitions to the caller's mutation quota.
     pub(in crate::service) fn charge_changes(&self, partitions: usize) {
-        let quotas = &self.broker(AuthorizationGrant::FREE).quotas;
+        let quotas = self.node(AuthorizationGrant::FREE).quotas();
         quotas.charge_changes(self.caller(), partitions);
     }
 
@@ -115,7 +116,7 @@ impl CallerScopedBrokerService {
         } else {
             let names = request.topics.iter().map(|topic| topic.name.as_str());
             self.audit_change("create topics", names);
-            let controller = &self.broker(AuthorizationGrant::FREE).controller;
+            let controller = self.node(AuthorizationGrant::FREE).controller();
             controller.create_topics(request, deadline).await?
         };
         if !is_validate_only {
@@ -147,7 +148,7 @@ impl CallerScopedBrokerService {
         } else {
             let names = request.topics.iter().map(|topic| topic.name.as_str());
             self.audit_change("delete topics", names);
-            let controller = &self.broker(AuthorizationGrant::FREE).controller;
+            let controller = self.node(AuthorizationGrant::FREE).controller();
             controller.delete_topics(request, deadline).await?
         };
         let deleted = reply
@@ -187,7 +188,7 @@ impl CallerScopedBrokerService {
         } else {
             let names = request.topics.iter().map(|topic| topic.name.as_str());
             self.audit_change("create partitions", names);
-            let controller = &self.broker(AuthorizationGrant::FREE).controller;
+            let controller = self.node(AuthorizationGrant::FREE).controller();
             controller.create_partitions(request, deadline).await?
         };
         if !is_validate_only {
@@ -219,14 +220,16 @@ impl CallerScopedBrokerService {
                 error: Some(of_item(code)),
             })
         });
-        rejected.extend(super::key_stores::reload(self.broker(AuthorizationGrant::FREE), &mut request).await);
+        if let ServingNode::Broker(broker) = self.node(AuthorizationGrant::FREE) {
+            rejected.extend(super::key_stores::reload(broker, &mut request).await);
+        }
         let mut reply = if request.resources.is_empty() && !rejected.is_empty() {
             AlterConfigsReply::default()
         } else {
             let resources = request.resources.iter();
             let names = resources.map(|resource| resource.resource_name.as_str());
             self.audit_change("alter configs", names);
-            let controller = &self.broker(AuthorizationGrant::FREE).controller;
+            let controller = self.node(AuthorizationGrant::FREE).controller();
             controller.alter_configs(request, deadline).await?
         };
         reply.resources.extend(rejected);
@@ -312,7 +315,7 @@ impl CallerScopedBrokerService {
         let grant = self.authorize_cluster(Operation::Alter).map_err(not_allowed)?;
         let names = request.partitions.iter().map(|partition| partition.name.as_str());
         self.audit_change("elect leaders", names);
-        let controller = &self.broker(grant).controller;
+        let controller = self.node(grant).controller();
         controller.elect_leaders(request, deadline).await
     }
 
@@ -335,7 +338,7 @@ impl CallerScopedBrokerService {
             })
             .collect();
         self.audit_change("recover partitions", named.iter().map(String::as_str));
-        let controller = &self.broker(grant).controller;
+        let controller = self.node(grant).controller();
         controller.recover_partitions(request, deadline).await
     }
 
@@ -354,7 +357,7 @@ impl CallerScopedBrokerService {
             "reassign partitions",
             named.map(|partition| partition.name.as_str()),
         );
-        let controller = &self.broker(grant).controller;
+        let controller = self.node(grant).controller();
         controller.alter_partition_reassignments(request, deadline).await
     }
 
@@ -366,7 +369,7 @@ impl CallerScopedBrokerService {
     ) -> MetadataChangeResult<DrainBrokerReply> {
         let grant = self.authorize_cluster(Operation::Alter).map_err(not_allowed)?;
         self.audit_change("drain broker", [request.broker_id.to_string().as_str()]);
-        let controller = &self.broker(grant).controller;
+        let controller = self.node(grant).controller();
         controller.drain_broker(request, deadline).await
     }
 
@@ -377,7 +380,7 @@ impl CallerScopedBrokerService {
     ) -> MetadataChangeResult<UnregisterBrokerReply> {
         let grant = self.authorize_cluster(Operation::Alter).map_err(not_allowed)?;
         self.audit_change("unregister broker", [request.broker_id.to_string().as_str()]);
-        let controller = &self.broker(grant).controller;
+        let controller = self.node(grant).controller();
         controller.unregister_broker(request, deadline).await
     }
 
@@ -389,7 +392,7 @@ impl CallerScopedBrokerService {
         let grant = self.authorize_cluster(Operation::Alter).map_err(not_allowed)?;
         let names = request.updates.iter().map(|update| update.name.as_str());
         self.audit_change("update features", names);
-        let controller = &self.broker(grant).controller;
+        let controller = self.node(grant).controller();
         controller.update_features(request, deadline).await
     }
 }

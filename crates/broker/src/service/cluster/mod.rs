@@ -48,7 +48,7 @@ fn known_image(images: &MetadataImageStore) -> Result<Arc<ClusterImage>, NoMetad
 impl CallerScopedBrokerService {
     /// This broker's id.
     pub fn broker_id(&self) -> BrokerId {
-        self.broker(AuthorizationGrant::FREE).config.node_id
+        self.node(AuthorizationGrant::FREE).id()
     }
 
     /// The caller's listener. Responses advertise this listener's addresses.
@@ -58,12 +58,12 @@ impl CallerScopedBrokerService {
 
     /// The current metadata image, not filtered by ACLs, for requests that are already authorized.
     pub(super) fn image(&self) -> Arc<ClusterImage> {
-        self.broker(AuthorizationGrant::FREE).images.current()
+        self.node(AuthorizationGrant::FREE).images().current()
     }
 
     /// The current metadata image, filtered by the caller's permissions, or an error if no metadata has arrived yet.
     pub fn known_view(&self) -> Result<AuthorizedMetadataView, NoMetadataYet> {
-        known_image(&self.broker(AuthorizationGrant::FREE).images).map(|image| self.view_of(image))
+        known_image(self.node(AuthorizationGrant::FREE).images()).map(|image| self.view_of(image))
     }
 
     /// The caller's view of the cluster metadata, for a Metadata response about the `requested` topics or about all
@@ -78,7 +78,7 @@ impl CallerScopedBrokerService {
     }
 
     pub(super) async fn image_after_elections(&self, requested: Option<&[TopicRef]>) -> Arc<ClusterImage> {
-        let mut images = self.broker(AuthorizationGrant::FREE).images.subscribe();
+        let mut images = self.node(AuthorizationGrant::FREE).images().subscribe();
         loop {
             let image = Arc::clone(&images.borrow_and_update());
             let until = match requested {
@@ -119,7 +119,7 @@ impl CallerScopedBrokerService {
     /// Describes the controllers and their positions in the metadata log.
     pub async fn describe_quorum(&self, deadline: Instant) -> Result<DescribeQuorumReply, ControllerError> {
         let grant = self.authorize_cluster(Operation::Describe).map_err(not_allowed)?;
-        let controller = &self.broker(grant).controller;
+        let controller = self.node(grant).controller();
         controller
             .describe_quorum(DescribeQuorumRequest {}, deadline)
             .await
@@ -128,7 +128,7 @@ impl CallerScopedBrokerService {
     /// balance load.
     pub async fn describe_balance(&self, deadline: Instant) -> Result<DescribeBalanceReply, ControllerError> {
         let grant = self.authorize_cluster(Operation::Describe).map_err(not_allowed)?;
-        let controller = &self.broker(grant).controller;
+        let controller = self.node(grant).controller();
         controller
             .describe_balance(DescribeBalanceRequest {}, deadline)
             .await

@@ -16,12 +16,37 @@ use super::changes::not_allowed;
 use crate::control_plane::controller_client::ControllerError;
 use crate::service::CallerScopedBrokerService;
 use crate::service::access::AuthorizationGrant;
+use crate::serving_node::{KnownQuorum, ServingNode};
 
 /// How long a shutdown request waits for the active controller to confirm that the quorum keeps its majority without
 /// this node. It is shorter than the timeout of a broker that forwarded the request.
 const SHUTDOWN_CHECK_TIMEOUT: Duration = Duration::from_secs(8);
 
 impl CallerScopedBrokerService {
+    /// Whether the caller is connected to a controller listener.
+    pub fn is_on_controller(&self) -> bool {
+        matches!(self.node(AuthorizationGrant::FREE), ServingNode::Controller(_))
+    }
+
+    /// The quorum, for a client of a controller listener. As in Kafka, it requires Alter on the cluster.
+    pub fn known_quorum(&self) -> Result<KnownQuorum, ErrorCode> {
+        match self.node(self.authorize_cluster(Operation::Alter)?) {
+            ServingNode::Controller(node) => Ok(node.quorum.borrow().clone()),
+            ServingNode::Broker(_) => Err(ErrorCode::MismatchedEndpointType),
+        }
+    }
+
+    /// The name of the listener at which controllers are reached.
+    pub fn controller_listener(&self) -> &str {
+        let names = self
+            .node(AuthorizationGrant::FREE)
+            .defaults()
+            .value("controller.listener.names");
+        names
+            .and_then(|names| list_items(names).first().copied())
+            .unwrap_or("CONTROLLER")
+    }
+
     /// Adds a controller to the quorum. If `cluster_id` is given, it must match this cluster.
     pub async fn add_voter(
         &self,
@@ -31,7 +56,7 @@ impl CallerScopedBrokerService {
     ) -> Result<AddVoterReply, ControllerError> {
         let grant = self.may_change_quorum(cluster_id)?;
         self.audit_change("add controller", [request.address.as_str()]);
-        let controller = &self.broker(grant).controller;
+        let controller = self.node(grant).controller();
         controller.add_voter(request, deadline).await
     }
 
@@ -44,7 +69,7 @@ impl CallerScopedBrokerService {
     ) -> Result<RemoveVoterReply, ControllerError> {
         let grant = self.may_change_quorum(cluster_id)?;
         self.audit_change("remove controller", [request.node_id.to_string().as_str()]);
-        let controller = &self.broker(grant).controller;
+        let controller = self.node(grant).controller();
         controller.remove_voter(request, deadline).await
     }
 
@@ -54,7 +79,7 @@ impl CallerScopedBrokerService {
         node_id: i32,
         deadline: Instant,
     ) -> Result<(), ControllerError> {
-        let controller = &self.broker(self.may_change_quorum(None)?).controller;
+        let controller = self.node(self.may_change_quorum(None)?).controller();
         let quorum = controller
             .describe_quorum(DescribeQuorumRequest {}, deadline)
             .await?;
@@ -111,8 +136,8 @@ impl CallerScopedBrokerService {
     fn may_change_quorum(&self, cluster_id: Option<&str>) -> Result<AuthorizationGrant, ControllerError> {
         let grant = self.authorize_cluster(Operation::Alter).map_err(not_allowed)?;
         let own = self
-            .broker(AuthorizationGrant::FREE)
-            .images
+            .node(AuthorizationGrant::FREE)
+            .images()
             .current()
             .cluster_id
             .clone();

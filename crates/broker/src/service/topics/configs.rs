@@ -35,11 +35,7 @@ impl CallerScopedBrokerService {
             &ConfigResource::Broker(owner) if owner != me => {
                 Err(DescribeConfigsError::OtherBroker { me, owner })
             }
-            _ => Ok(configs::describe(
-                &image,
-                resource,
-                &self.broker(grant).config.node_defaults,
-            )),
+            _ => Ok(configs::describe(&image, resource, self.node(grant).defaults())),
         }
     }
 }

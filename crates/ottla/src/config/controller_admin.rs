@@ -1,0 +1,56 @@
+//! The settings with which a controller serves admin clients (KIP-919).
+
+use broker::config::{ListenerConfig, SecurityProtocol};
+use broker::serving_node::ControllerAdminConfig;
+use metadata::configs::NodeDefaults;
+
+use super::node::delegation_token_key;
+use super::reader::ConfigReader;
+use super::sasl::sasl;
+use super::{ControllerSettings, NodeConfig};
+
+/// The largest request that the active controller accepts.
+const MAX_REQUEST_BYTES: usize = 16 << 20;
+
+impl NodeConfig {
+    pub(crate) fn controller_admin(
+        &self,
+        controller: &ControllerSettings,
+    ) -> anyhow::Result<ControllerAdminConfig> {
+        let (reader, own) = (
+            ConfigReader::new(&self.properties),
+            &self.node_security.controllers,
+        );
+        // Nodes need only passwords, so the listener may lack the settings of other mechanisms that are enabled node-wide.
+        let sasl = own.sasl.as_ref().map(|of_nodes| {
+            sasl(&reader.of_listener(&own.name)).unwrap_or_else(|error| {
+                tracing::info!(
+                    "admin clients of listener {} can log in only with passwords: {error:#}",
+                    own.name
+                );
+                of_nodes.clone()
+            })
+        });
+        let security_protocol = match (&own.tls, &sasl) {
+            (None, None) => SecurityProtocol::Plaintext,
+            (Some(_), None) => SecurityProtocol::Ssl,
+            (None, Some(_)) => SecurityProtocol::SaslPlaintext,
+            (Some(_), Some(_)) => SecurityProtocol::SaslSsl,
+        };
+        Ok(ControllerAdminConfig {
+            node_id: self.node_id,
+            listener: ListenerConfig {
+                name: own.name.clone(),
+                bind: controller.listen.clone(),
+                security_protocol,
+                tls: own.tls.clone(),
+                sasl,
+            },
+            authorizer: self.authorizer.clone(),
+            delegation_token_key: delegation_token_key(&reader),
+            node_defaults: NodeDefaults::of_broker(self.node_id, self.properties.values.clone()),
+            idle: reader.millis_or_never("connections.max.idle.ms")?,
+            socket_request_max_bytes: MAX_REQUEST_BYTES.min(reader.number("socket.request.max.bytes")?),
+        })
+    }
+}
