@@ -13,6 +13,7 @@ use super::{RequestContext, admin};
 
 const TOPIC: i8 = 2;
 const BROKER: i8 = 4;
+pub(crate) const BROKER_LOGGER: i8 = 8;
 const CLIENT_METRICS: i8 = 16;
 const GROUP: i8 = 32;
 
@@ -37,10 +38,14 @@ pub(crate) fn parse(resource_type: i8, name: &str) -> Result<ConfigResource, (Er
             "the client metrics subscription has no name".to_owned(),
         )),
         (CLIENT_METRICS, name) => Ok(ConfigResource::ClientMetrics(name.to_owned())),
+        (BROKER_LOGGER, _) => Err((
+            ErrorCode::InvalidRequest,
+            "log levels cannot be replaced as a whole; use IncrementalAlterConfigs".to_owned(),
+        )),
         (other, _) => Err((
             ErrorCode::InvalidRequest,
             format!(
-                "configuration resource type {other} is not supported; use 2 (topic), 4 (broker), 16 (client metrics) or 32 (group)"
+                "configuration resource type {other} is not supported; use 2 (topic), 4 (broker), 8 (loggers), 16 (client metrics) or 32 (group)"
             ),
         )),
     }
@@ -92,10 +97,18 @@ pub(crate) async fn alter(
                     ErrorCode::InvalidRequest,
                     "the resource has no topic name".to_owned(),
                 ))
+            } else if alteration.resource_type == BROKER_LOGGER && !replace_all {
+                alteration.configs
             } else {
                 parse(alteration.resource_type, &name).and(alteration.configs)
             };
             let (code, message) = match wanted {
+                Ok(changes) if alteration.resource_type == BROKER_LOGGER => {
+                    match request.service.alter_log_levels(&name, &changes, validate_only) {
+                        Ok(()) => admin::outcome(None),
+                        Err((code, message)) => admin::rejection(code, message),
+                    }
+                }
                 Ok(configs) => {
                     let kind = match alteration.resource_type {
                         TOPIC => ConfigResourceType::Topic,

@@ -28,6 +28,7 @@ pub mod config;
 pub mod context;
 pub mod control_plane;
 pub mod coordinators;
+pub mod log_levels;
 pub mod metric_names;
 pub mod mirroring;
 pub mod monitoring;

@@ -16,12 +16,21 @@ pub(crate) fn init() {
         .ok()
         .and_then(|directives| EnvFilter::try_new(with_current_targets(&directives)).ok())
         .unwrap_or_else(|| EnvFilter::new("info,openraft=error"));
-    tracing_subscriber::fmt()
+    let directives = filter.to_string();
+    let subscriber = tracing_subscriber::fmt()
         .fmt_fields(ControlCharEscapingFormatter)
         .with_env_filter(filter)
         .with_writer(std::io::stderr)
         .with_ansi(std::io::stderr().is_terminal())
-        .init();
+        .with_filter_reloading();
+    let handle = subscriber.reload_handle();
+    subscriber.init();
+    let install = move |directives: &str| {
+        if let Err(error) = handle.reload(EnvFilter::new(directives)) {
+            tracing::error!(%error, "cannot change the log levels");
+        }
+    };
+    broker::log_levels::register(&directives, Box::new(install));
 }
 
 /// Translates the targets of released versions, in which the broker was one crate. `broker` matches all of its crates.

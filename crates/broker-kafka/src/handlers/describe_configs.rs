@@ -25,6 +25,9 @@ pub(crate) const API: KafkaApi = KafkaApi::new(ApiKey::DescribeConfigs, 1, 4, |r
     run(request, body, handle)
 });
 
+/// The source DYNAMIC_BROKER_LOGGER_CONFIG.
+const LOGGER_SOURCE: i8 = 6;
+
 /// Kafka lists these keys only while they are set, and tools take a listed one for an active throttle.
 const THROTTLES: [&str; 3] = [
     "follower.replication.throttled.rate",
@@ -58,6 +61,21 @@ fn describe(
     synonyms: bool,
     documentation: bool,
 ) -> Result<Vec<DescribeConfigsResourceResult>, (ErrorCode, String)> {
+    // A null or empty key list means all keys.
+    let keys = wanted.configuration_keys.as_deref().unwrap_or_default();
+    let is_wanted = |name: &str| keys.is_empty() || keys.iter().any(|key| key.as_str() == name);
+    if wanted.resource_type == config_resource::BROKER_LOGGER {
+        let levels = request.service.log_levels(&wanted.resource_name)?.into_iter();
+        let levels = levels
+            .filter(|(logger, _)| is_wanted(logger))
+            .map(|(logger, level)| {
+                DescribeConfigsResourceResult::default()
+                    .with_name(logger.into())
+                    .with_value(Some(StrBytes::from_static_str(level)))
+                    .with_config_source(LOGGER_SOURCE)
+            });
+        return Ok(levels.collect());
+    }
     let resource = config_resource::parse(wanted.resource_type, &wanted.resource_name)?;
     let mut configs = request.service.describe_configs(&resource).map_err(|error| {
         let code = match error {
@@ -72,11 +90,10 @@ fn describe(
         alias.name = "broker.id";
         configs.push(alias);
     }
-    // A null or empty key list means all keys.
-    let keys = wanted.configuration_keys.as_ref().filter(|keys| !keys.is_empty());
+
     Ok(configs
         .into_iter()
-        .filter(|config| keys.is_none_or(|keys| keys.iter().any(|key| key.as_str() == config.name)))
+        .filter(|config| is_wanted(config.name))
         .map(|config| {
             let mut result = DescribeConfigsResourceResult::default()
                 .with_name(StrBytes::from_static_str(config.name))

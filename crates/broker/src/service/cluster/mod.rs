@@ -6,6 +6,7 @@ pub(crate) mod diagnosis;
 mod integrity;
 mod key_stores;
 pub(crate) mod log_directories;
+mod loggers;
 pub(crate) mod mirrors;
 pub(crate) mod peer;
 pub(crate) mod quorum;

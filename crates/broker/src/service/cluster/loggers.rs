@@ -1,0 +1,56 @@
+//! Describes and changes this node's log levels (KIP-412).
+
+use std::collections::BTreeMap;
+
+use protocol::ErrorCode;
+use protocol::grpc::v1::{AlterConfig, ConfigOp};
+use security::acl::Operation;
+
+use crate::log_levels;
+use crate::service::CallerScopedBrokerService;
+
+impl CallerScopedBrokerService {
+    /// The level of each logger. `node` must be this node's id.
+    pub fn log_levels(&self, node: &str) -> Result<BTreeMap<String, &'static str>, (ErrorCode, String)> {
+        self.authorize_loggers(Operation::DescribeConfigs, node)?;
+        Ok(log_levels::describe())
+    }
+
+    /// Sets or deletes the levels of loggers, until the process ends. `node` must be this node's id.
+    pub fn alter_log_levels(
+        &self,
+        node: &str,
+        changes: &[AlterConfig],
+        validate_only: bool,
+    ) -> Result<(), (ErrorCode, String)> {
+        self.authorize_loggers(Operation::AlterConfigs, node)?;
+        let levels = changes.iter().map(|change| match change.op() {
+            ConfigOp::Set => Ok((change.key.as_str(), change.value.as_deref())),
+            ConfigOp::Delete => Ok((change.key.as_str(), None)),
+            _ => Err((
+                ErrorCode::InvalidRequest,
+                "a log level is not a list; set it or delete it".to_owned(),
+            )),
+        });
+        let levels: Vec<_> = levels.collect::<Result<_, _>>()?;
+        if !validate_only {
+            self.audit_change("alter log levels", levels.iter().map(|&(logger, _)| logger));
+        }
+        log_levels::alter(&levels, validate_only)
+    }
+
+    fn authorize_loggers(&self, operation: Operation, node: &str) -> Result<(), (ErrorCode, String)> {
+        self.authorize_cluster(operation)
+            .map_err(|code| (code, "not authorized".to_owned()))?;
+        let me = self.broker_id();
+        if node.parse() == Ok(me.get()) {
+            return Ok(());
+        }
+        Err((
+            ErrorCode::InvalidRequest,
+            format!(
+                "this is node {me}, not \"{node:.20}\"; send the request to the node whose loggers it names"
+            ),
+        ))
+    }
+}
