@@ -4,7 +4,7 @@
 use kafka_protocol::{
     messages::{
         ApiKey, CreatePartitionsRequest, CreatePartitionsResponse,
-        create_partitions_request::CreatePartitionsTopic,
+        create_partitions_request::{CreatePartitionsAssignment, CreatePartitionsTopic},
         create_partitions_response::CreatePartitionsTopicResult,
     },
     protocol::StrBytes,
@@ -67,7 +67,12 @@ async fn handle(request: RequestContext, message: CreatePartitionsRequest) -> Cr
 /// Converts one topic of the request to the controller's format. Kafka's assignments list only the new partitions, in
 /// order, whereas the controller's include the partition index.
 fn new_partitions(topic: CreatePartitionsTopic, first_new: i32) -> NewPartitions {
-    let assignments = topic.assignments.unwrap_or_default().into_iter().zip(first_new..);
+    let assignments = match topic.assignments {
+        // Only null asks for automatic placement. The controller rejects a partition without replicas.
+        Some(list) if list.is_empty() => vec![CreatePartitionsAssignment::default()],
+        list => list.unwrap_or_default(),
+    };
+    let assignments = assignments.into_iter().zip(first_new..);
     NewPartitions {
         name: topic.name.to_string(),
         count: topic.count,

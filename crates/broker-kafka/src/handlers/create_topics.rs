@@ -111,6 +111,16 @@ fn result(
             .with_replication_factor(-1)
             .with_configs((request.version >= 5).then(Vec::new));
     }
+    // Otherwise a client would take the withheld configuration for an empty one.
+    let may_describe = request
+        .service
+        .view()
+        .may_with_topic(&topic.name, security::acl::Operation::DescribeConfigs);
+    let result = if may_describe {
+        result
+    } else {
+        result.with_topic_config_error_code(protocol::ErrorCode::TopicAuthorizationFailed.code())
+    };
     let configs = topic.configs.into_iter().map(|config| {
         let own = own_keys.contains(&(topic.name.clone(), config.key.clone()));
         CreatableTopicConfigs::default()

@@ -206,7 +206,10 @@ async fn begin(
         zstd: request.version >= 7,
     });
     let mut topics = arrive(&request, message.topic_data);
-    match (options, &message.transactional_id) {
+    match (
+        options,
+        message.transactional_id.as_ref().filter(|id| !id.is_empty()),
+    ) {
         (Some(options), Some(id)) => {
             let transaction = ProducerTransaction {
                 transactional_id: id.as_str().into(),

@@ -21,6 +21,21 @@ pub(crate) const API: KafkaApi = KafkaApi::new(ApiKey::UpdateFeatures, 0, 2, |re
 async fn handle(request: RequestContext, message: UpdateFeaturesRequest) -> UpdateFeaturesResponse {
     let (timeout_ms, deadline) = admin::deadline(message.timeout_ms);
     let version = request.version;
+    if version >= 1
+        && let Some(update) = message
+            .feature_updates
+            .iter()
+            .find(|update| !(1..=3).contains(&update.upgrade_type))
+    {
+        let why = format!(
+            "upgrade type {} is unknown; use 1 (upgrade), 2 (safe downgrade) or 3 (unsafe downgrade)",
+            update.upgrade_type
+        );
+        let (code, text) = admin::rejection(protocol::ErrorCode::InvalidUpdateVersion, why);
+        return UpdateFeaturesResponse::default()
+            .with_error_code(code)
+            .with_error_message(text);
+    }
     let update = v1::UpdateFeaturesRequest {
         updates: message
             .feature_updates

@@ -120,7 +120,8 @@ fn invalid_topic_counts_and_settings_are_rejected() {
             .with_topics(vec![
                 CreatePartitionsTopic::default()
                     .with_name(topic_name("grows"))
-                    .with_count(count),
+                    .with_count(count)
+                    .with_assignments(None),
             ]);
         let response = client.call(3, &request).results.remove(0);
         assert_eq!(
