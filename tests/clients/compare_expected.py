@@ -71,7 +71,6 @@ EXPECTED = {
     r"quorum v\d: .*\.observers": "the broker of the other one is its controller too",
     r"quorum of another (topic|partition): \.nodes": "the controllers are told whatever was asked",
     r"features: an unknown one, in version 0: .*": "told for each feature, as KIP-584 has it",
-    r"(consumer group|static member): .*_epoch": "Kafka 4.3 counts from 2, and before that from 1, as here",
     r"fetch: a later last epoch: .*": "told where its epoch ends; Kafka says OFFSET_OUT_OF_RANGE",
     r"transaction Ongoing: InitProducerId in (its last|a later) epoch v\d: .*": (
         "an instance that was fenced ends nothing; Kafka has it abort what its successor has open"

@@ -83,7 +83,11 @@ pub(crate) fn metadata(node: &DevNode, version: i16) {
     // By id; Kafka allows a null name from version 12 on.
     if version >= 12 {
         let by_id = |id| MetadataRequestTopic::default().with_name(None).with_topic_id(id);
-        let ids = vec![by_id(topic.id), by_id(Uuid::from_u128(5))];
+        // The Java client sends an empty name instead.
+        let ids = vec![
+            by_id(topic.id).with_name(Some(topic_name(""))),
+            by_id(Uuid::from_u128(5)),
+        ];
         let response = client.call(version, &request.clone().with_topics(Some(ids)));
         let of = |id| response.topics.iter().find(|topic| topic.topic_id == id).unwrap();
         assert_eq!(of(topic.id).name, Some(topic_name(&topic.name)));

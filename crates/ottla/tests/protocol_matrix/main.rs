@@ -1,5 +1,6 @@
 //! Sends a valid request for every API version that the broker advertises. The response is
-//! decoded in that version and checked. An API without a test case fails.
+//! decoded in that version and checked. An API without a test case fails. The APIs that cannot succeed on one open
+//! node also have cases in `secured` and `several_nodes`.
 
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails here")]
 
@@ -23,6 +24,8 @@ mod offsets;
 mod open_files;
 mod operators;
 mod records;
+mod secured;
+mod several_nodes;
 mod share_apis;
 mod streams_groups;
 mod tokens_and_telemetry;
@@ -112,6 +115,12 @@ const ADVERTISED: [(ApiKey, i16, i16); 74] = [
     (ApiKey::StreamsGroupTopologyDescriptionUpdate, 0, 0),
     (ApiKey::UnregisterController, 0, 0),
 ];
+
+/// Every advertised version of an API.
+fn versions(key: ApiKey) -> std::ops::RangeInclusive<i16> {
+    let (_, from, to) = ADVERTISED.into_iter().find(|api| api.0 == key).unwrap();
+    from..=to
+}
 
 /// A test case, which sends one API's requests in one version and checks the responses.
 type Case = fn(&DevNode, i16);
