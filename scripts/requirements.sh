@@ -68,6 +68,7 @@ has() {
     python3-venv) python3 -c 'import ensurepip, venv' 2>/dev/null ;;
     chromium) type -P "${CHROMIUM:-chromium}" >/dev/null ;;
     root) [ "$(id -u)" -eq 0 ] ;;
+    user-namespaces) unshare --map-root-user --net --pid --mount-proc --fork true 2>/dev/null ;;
     history) git -C "$ottla_source" cat-file -e "$last_release" 2>/dev/null ;;
     *) type -P "$1" >/dev/null ;;
   esac
@@ -77,7 +78,7 @@ has() {
 debian_supplies() {
   case $1 in
     go | node) version_at_least 13 cat /etc/debian_version ;;
-    cargo | clippy | rustfmt | rustup | cargo-fuzz | weed | helm | root | history) false ;;
+    cargo | clippy | rustfmt | rustup | cargo-fuzz | weed | helm | root | user-namespaces | history) false ;;
   esac
 }
 
@@ -95,6 +96,7 @@ advice_for() {
     weed) echo "weed (https://github.com/seaweedfs/seaweedfs), or micromamba to install it" ;;
     helm) echo "helm (https://helm.sh/docs/intro/install/), or micromamba to install it" ;;
     root) echo 'root (sudo -E env "PATH=$PATH" "HOME=$HOME" CARGO_TARGET_DIR="$PWD/target/root" scripts/test.sh NAME)' ;;
+    user-namespaces) echo "permission to create user namespaces, or root" ;;
     history) echo "a git clone that has commit $last_release" ;;
     *) echo "$1" ;;
   esac

@@ -1,0 +1,67 @@
+package io.ottla.conformance;
+
+import java.io.IOException;
+import java.util.ArrayList;
+import java.util.Arrays;
+import java.util.List;
+import java.util.Objects;
+import java.util.stream.Stream;
+import javax.security.auth.login.AppConfigurationEntry;
+import javax.security.auth.login.Configuration;
+import org.apache.kafka.clients.admin.FeatureUpdate;
+import org.apache.kafka.clients.admin.ScramMechanism;
+import org.apache.kafka.common.message.ApiVersionsRequestData;
+import org.apache.kafka.common.message.ApiVersionsResponseData;
+import org.apache.kafka.common.message.UpdateFeaturesRequestData;
+import org.apache.kafka.common.message.UpdateFeaturesResponseData;
+import org.apache.kafka.common.metadata.UserScramCredentialRecord;
+import org.apache.kafka.metadata.bootstrap.BootstrapMetadata;
+
+/** Gives a new cluster the users and feature levels with which the harness formatted its controllers. */
+final class Bootstrap {
+    /** The features whose levels mean the same in Kafka and Ottla. */
+    private static final List<String> FEATURES = List.of("transaction.version", "group.version", "share.version", "streams.version");
+
+    private final BootstrapMetadata metadata;
+    private boolean hasLoweredFeatures;
+
+    Bootstrap(BootstrapMetadata metadata) { this.metadata = metadata; }
+
+    List<String> formatArguments() {
+        List<String> arguments = new ArrayList<>();
+        for (var record : metadata.records()) {
+            if (record.message() instanceof UserScramCredentialRecord user) {
+                String mechanism = ScramMechanism.fromType(user.mechanism()).mechanismName();
+                arguments.add("--add-scram=%s=[name=%s,password=%s]".formatted(mechanism, user.name(), passwordOf(user.name())));
+            }
+        }
+        return arguments;
+    }
+
+    /** The record has only derived keys, so the password comes from the test's JAAS file. */
+    private static Object passwordOf(String user) {
+        return Stream.of("KafkaServer", "KafkaClient").map(Configuration.getConfiguration()::getAppConfigurationEntry)
+                .filter(Objects::nonNull).flatMap(Arrays::stream).map(AppConfigurationEntry::getOptions)
+                .filter(options -> user.equals(options.get("username"))).findFirst().orElseThrow().get("password");
+    }
+
+    /** Ottla formats with its newest levels, so lower ones are requested once through the first broker. */
+    synchronized void lowerFeatures(OttlaNode broker) throws IOException {
+        if (hasLoweredFeatures) {
+            return;
+        }
+        hasLoweredFeatures = true;
+        ApiVersionsResponseData versions =
+                broker.send(new ApiVersionsRequestData().setClientSoftwareName("adapter").setClientSoftwareVersion("1"), 3);
+        for (var feature : versions.finalizedFeatures()) {
+            short level = metadata.featureLevel(feature.name());
+            if (FEATURES.contains(feature.name()) && level < feature.maxVersionLevel()) {
+                var request = new UpdateFeaturesRequestData();
+                request.featureUpdates().add(new UpdateFeaturesRequestData.FeatureUpdateKey().setFeature(feature.name())
+                        .setMaxVersionLevel(level).setUpgradeType(FeatureUpdate.UpgradeType.SAFE_DOWNGRADE.code()));
+                UpdateFeaturesResponseData response = broker.send(request, 2);
+                Connection.check(response.errorCode(), response.errorMessage());
+            }
+        }
+    }
+}
