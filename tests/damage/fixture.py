@@ -270,8 +270,8 @@ class Cluster:
         assert response.topics[0].error_code == 0, response
         self.wait_for_state(topic, isr=sorted(replicas))
 
-    def produce(self, topic, pairs, timestamp=None):
-        """Writes (key, value) pairs of bytes as one batch with acks=all, and returns the acknowledged records."""
+    def produce(self, topic, pairs, timestamp=None, acks=-1):
+        """Writes (key, value) pairs of bytes as one batch, and returns the acknowledged records."""
         builder = DefaultRecordBatchBuilder(2, 0, False, -1, -1, -1, 1 << 24)
         for index, (key, value) in enumerate(pairs):
             builder.append(index, timestamp=timestamp or int(time.time() * 1000), key=key, value=value, headers=[])
@@ -279,7 +279,7 @@ class Cluster:
         data = [kind(name=topic, partition_data=[kind.PartitionProduceData(index=0, records=bytes(builder.build()))])]
 
         def attempt():
-            request = ProduceRequest(version=7, transactional_id=None, acks=-1, timeout_ms=30_000, topic_data=data)
+            request = ProduceRequest(version=7, transactional_id=None, acks=acks, timeout_ms=30_000, topic_data=data)
             response = self.request(self.state(topic).leader, request)
             results = response.responses[0].partition_responses if response else []
             return [result for result in results if result.error_code not in NOT_APPENDED]

@@ -3,7 +3,7 @@
 import shutil
 import unittest
 
-from fixture import Cluster, decode, wait_for
+from fixture import Cluster, decode, poll, wait_for
 
 
 def snapshot(cluster, broker):
@@ -52,6 +52,68 @@ class ElectionTest(unittest.TestCase):
                 cluster.wait_for_state(topic, isr=[1, 2, 3])
                 self.assertEqual(cluster.read(topic), records[topic])
             self.assertEqual(cluster.list_offset("emptied", -1), 50)
+
+    def test_a_restored_leaders_uncommitted_write_does_not_replace_committed_records(self):
+        with Cluster() as cluster:
+            cluster.create("orders", [1, 2, 3], {"min.insync.replicas": 2})
+            records = cluster.fill("orders", 1)
+            restore = snapshot(cluster, 1)
+            records += cluster.fill("orders", 1)
+            for broker in (3, 2, 1):
+                cluster.stop(broker)
+                shutil.rmtree(cluster.home(broker) / "hints")
+            restore()
+            cluster.start(1)
+            uncommitted = cluster.produce("orders", [(b"key", b"after the restore")], acks=1)
+            cluster.start(3)
+            cluster.wait_for_state("orders", isr=[1, 3])
+            self.assertEqual(cluster.read("orders"), records)
+            self.assertEqual(stray_records(cluster, 1, "orders"), uncommitted)
+
+    def test_an_unreplicated_tail_is_kept_as_an_uncommitted_stray(self):
+        with Cluster() as cluster:
+            cluster.create("orders", [1, 2, 3], {"min.insync.replicas": 2})
+            records = cluster.fill("orders", 1)
+            cluster.stop(3)
+            cluster.stop(2)
+            tail = cluster.produce("orders", [(b"key", b"not replicated")], acks=1)
+            cluster.stop(1)
+            cluster.start(2, 3)
+            records += cluster.produce("orders", [(b"key", b"committed")])
+            cluster.start(1)
+            cluster.wait_for_state("orders", isr=[1, 2, 3])
+            self.assertEqual((cluster.read("orders"), stray_records(cluster, 1, "orders")), (records, tail))
+            wait_for("the metric", lambda: 'reason="uncommitted"' in (cluster.http_get(1, "/metrics") or ""))
+
+    def test_a_sole_replica_without_a_directory_is_recovered_and_its_journal_reported(self):
+        with Cluster(brokers=1) as cluster:
+            cluster.create("orders", [1])
+            cluster.fill("orders", 1)
+            cluster.stop(1)
+            cluster.start(1)
+            cluster.wait_until_ready(1)
+            cluster.create("other", [1])
+
+            def is_journaled():
+                for topic in ("other", "orders"):
+                    cluster.produce(topic, [(b"key", f"journaled {topic}".encode())])
+                return any(b"journaled orders" in path.read_bytes() for path in cluster.home(1).glob("*.journal"))
+
+            wait_for("the journal", is_journaled)
+            cluster.kill(1)
+            shutil.rmtree(cluster.replica_dir(1, "orders"))
+            journal = list(cluster.home(1).glob("*.journal"))
+            cluster.start(1)
+            cluster.wait_until_ready(1)
+            wait_for("the recovery", lambda: "recovered" in cluster.ottla("partitions", "recover", "orders", "--yes", check=False).stdout)
+            records = cluster.produce("orders", [(b"key", b"new")])
+            cluster.stop(1)
+            cluster.start(1)
+            self.assertEqual(cluster.read("orders"), records)
+            wait_for_doctor(cluster, "could not replay a journal")
+            for path in journal:
+                path.unlink()
+            self.assertNotIn("journal", cluster.ottla("doctor", check=False).stdout)
 
     def test_a_replica_with_a_known_loss_waits_for_the_other(self):
         with Cluster(brokers=2) as cluster:
@@ -121,7 +183,7 @@ class ElectionTest(unittest.TestCase):
             cluster.start(1)
             self.assertEqual(cluster.read("orders"), records)
 
-    def test_a_loss_of_unknown_extent_is_reported_and_can_be_undone(self):
+    def test_the_recovery_point_shows_a_loss_without_a_saved_high_watermark(self):
         with Cluster(brokers=2) as cluster:
             cluster.create("orders", [1, 2], {"min.insync.replicas": 1})
             records = cluster.fill("orders", 2)
@@ -132,8 +194,9 @@ class ElectionTest(unittest.TestCase):
             moved = segment.rename(cluster.root / segment.name)
             shutil.rmtree(cluster.home(1) / "hints")
             cluster.start(1, 2)
-            cluster.wait_for_state("orders", isr=[1, 2])
-            wait_for_doctor(cluster, "may have been lost on broker 1")
+            cluster.wait_until_ready(1, 2)
+            self.assertFalse(poll(lambda: cluster.state("orders").leader != -1, 2))
+            wait_for_doctor(cluster, "put the missing files back")
             cluster.stop(1)
             moved.rename(segment)
             cluster.start(1)
