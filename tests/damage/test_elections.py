@@ -106,6 +106,7 @@ class ElectionTest(unittest.TestCase):
             cluster.start(1)
             cluster.wait_until_ready(1)
             wait_for("the recovery", lambda: "recovered" in cluster.ottla("partitions", "recover", "orders", "--yes", check=False).stdout)
+            self.assertEqual(cluster.read("orders"), [])
             records = cluster.produce("orders", [(b"key", b"new")])
             cluster.stop(1)
             cluster.start(1)
@@ -114,6 +115,19 @@ class ElectionTest(unittest.TestCase):
             for path in journal:
                 path.unlink()
             self.assertNotIn("journal", cluster.ottla("doctor", check=False).stdout)
+
+    def test_a_recovery_accepts_only_one_loss_of_a_directory(self):
+        with Cluster(brokers=1) as cluster:
+            cluster.create("orders", [1])
+            for _ in range(2):
+                cluster.fill("orders", 1)
+                cluster.stop(1)
+                shutil.rmtree(cluster.replica_dir(1, "orders"))
+                cluster.start(1)
+                cluster.wait_until_ready(1)
+                self.assertFalse(cluster.replica_dir(1, "orders").exists())
+                wait_for("the recovery", lambda: "recovered" in cluster.ottla("partitions", "recover", "orders", "--yes", check=False).stdout)
+                self.assertEqual(cluster.read("orders"), [])
 
     def test_a_replica_with_a_known_loss_waits_for_the_other(self):
         with Cluster(brokers=2) as cluster:

@@ -125,6 +125,14 @@ fn recover(
     if current != shown {
         return Err(ElectionError::ChangedSince { shown, current });
     }
+    if partition.leader.is_none() && partition.elr == [leader] && view.is_eligible(leader) {
+        // The last member would lead if its replica were usable. The accepted loss lets it replace a missing log.
+        return change
+            .with_state(|state| state.unclean_epoch = Some(partition.leader_epoch.next()))
+            .electing(ElectionMode::Chosen(leader))
+            .record(|id| view.is_eligible(id))
+            .ok_or(ElectionError::NoneAvailable);
+    }
     if partition.leader.is_some() || partition.replicas.contains(&leader) || !view.is_eligible(leader) {
         return elect(view, tp, ElectionMode::Chosen(leader));
     }

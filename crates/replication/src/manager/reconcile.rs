@@ -346,10 +346,12 @@ impl ReplicaManager {
         let name = topic.name.clone();
         let expendable = is_expendable(record, self.shared.broker);
         let home = record.directory_of(self.shared.broker);
-        // An operator elected this replica although its directory is missing.
+        // Only an operator accepts a loss in an election from the ELR. A configured unclean election may have better
+        // replicas to choose from, unless this is the only one.
+        let election = image.election(tp);
         let is_loss_accepted = record.leader == Some(self.shared.broker)
-            && home == Some(DirectoryId::ZERO)
-            && image.election(tp).unclean_epoch == Some(record.leader_epoch);
+            && election.unclean_epoch == Some(record.leader_epoch)
+            && (record.replicas.len() == 1 || election.unverified_epoch == election.unclean_epoch);
         let reset = image.log_resets.get(&tp).copied();
         let gone = |_| StorageError::Closed {
             path: self.shared.logs.first_dir().to_owned(),

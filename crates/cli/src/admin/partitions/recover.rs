@@ -1,7 +1,11 @@
 //! `ottla partitions recover`: recovers partitions that have no complete replica left to lead them. It compares the
 //! replicas' logs, shows the possible data loss, and elects the most complete replica.
 
-use std::{collections::BTreeMap, process::ExitCode};
+use std::{
+    collections::BTreeMap,
+    process::ExitCode,
+    time::{Duration, Instant},
+};
 
 use anyhow::ensure;
 use protocol::grpc::v1::{
@@ -14,6 +18,10 @@ use super::super::{
     AuthenticatedAdminClient, OutputFormat, check, confirm, failure, output::OutputTable, response_of,
 };
 use crate::printable::{eprint_line, eprint_report};
+
+/// How long a new leader may take to create its log.
+const LOG_CREATION_TIMEOUT: Duration = Duration::from_secs(30);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Arguments of `ottla partitions recover`.
 #[derive(Debug, clap::Args)]
@@ -95,10 +103,23 @@ impl RecoverPartitionArgs {
             partitions: chosen.clone(),
         };
         let results = response_of(client.admin_recover_partitions(request).await)?.results;
+        let elected = cases
+            .into_iter()
+            .filter(|case| case.choice().is_some())
+            .zip(&results);
+        let elected = elected.filter_map(|(case, error)| failure(Some(error)).is_none().then_some(case));
+        let offline = wait_for_logs(&mut client, elected.collect()).await;
         let mut rows = OutputTable::new(["topic", "partition", "leader", "result"]);
         let mut code = ExitCode::SUCCESS;
         for (requested_change, error) in chosen.into_iter().zip(results) {
-            let result = failure(Some(&error)).inspect(|_| code = ExitCode::FAILURE);
+            let is_offline = offline.iter().any(|case| {
+                case.topic == requested_change.topic
+                    && case.description.partition == requested_change.partition
+            });
+            let advice = "the replica is still offline; run the command again, or see the broker's log";
+            let result = failure(Some(&error))
+                .or_else(|| is_offline.then(|| advice.to_owned()))
+                .inspect(|_| code = ExitCode::FAILURE);
             rows.push([
                 requested_change.topic.into(),
                 requested_change.partition.into(),
@@ -157,6 +178,27 @@ impl RecoverPartitionArgs {
             choose_substitutes(&mut cases, brokers, &balance.unwrap_or_default().drained);
         }
         Ok(cases)
+    }
+}
+
+/// Waits until each elected replica that had no log has one, and returns the partitions for which that timed out.
+async fn wait_for_logs(
+    client: &mut AuthenticatedAdminClient,
+    mut cases: Vec<LeaderlessPartition>,
+) -> Vec<LeaderlessPartition> {
+    cases.retain(|case| case.substitute.is_none());
+    for case in &mut cases {
+        case.leader = case.choice().map(|(leader, _)| leader);
+        case.description.replicas = case.leader.into_iter().collect();
+    }
+    let deadline = Instant::now() + LOG_CREATION_TIMEOUT;
+    loop {
+        cases.retain(|case| !matches!(case.choice(), Some((_, ReplicaState::Log { .. }))));
+        if cases.is_empty() || Instant::now() >= deadline {
+            return cases;
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+        fetch_replica_states(client, &mut cases).await;
     }
 }
 
