@@ -412,6 +412,28 @@ impl ProducerState {
         })
     }
 
+    /// An offset, at most `limit`, from which on there is no transaction marker below `limit`. It is 0 if no producer has had one.
+    pub fn markers_end(&self, limit: Offset) -> Offset {
+        let producers = self.producers.values();
+        let ended = producers.filter(|producer| producer.entry.coordinator_epoch.is_some());
+        // A snapshot does not have the markers' offsets.
+        let ends = ended.map(|producer| producer.last_marker.map_or(limit, Offset::next));
+        let end = ends.chain(self.expired_marker.map(Offset::next)).max();
+        end.map_or(Offset::ZERO, |end| end.min(limit))
+    }
+
+    /// Keeps the producers that have an open transaction, and the `count` that have written last.
+    pub fn retain_recent(&mut self, count: usize) {
+        let last = |producer: &TrackedProducer| producer.entry.batches.last().map(|batch| batch.last_offset);
+        let mut offsets: Vec<_> = self.producers.values().map(last).collect();
+        offsets.sort_unstable();
+        if let Some(&newest_dropped) = offsets.iter().rev().nth(count) {
+            self.producers.retain(|_, producer| {
+                producer.entry.transaction_start.is_some() || last(producer) > newest_dropped
+            });
+        }
+    }
+
     /// Removes the producers that have no open transaction.
     pub fn retain_open_transactions(&mut self) {
         self.producers

@@ -138,6 +138,8 @@ impl BatchCompactor {
         };
         let producer = header.producer_id.filter(|_| header.is_transactional());
         let lone_marker = header.is_control() && !producer.is_some_and(|id| self.awaiting_marker.remove(&id));
+        // Some clients fail on a control batch without a record. The marker goes once its segment is merged with the next one.
+        let lone_marker = lone_marker && !circumstances.is_last;
         let status = BatchCompactionInputs {
             discard_records: circumstances.is_aborted
                 || lone_marker && filter.may_remove(header, header.last_offset()),
@@ -148,7 +150,9 @@ impl BatchCompactor {
         if !header.is_control() && filtered.disposition != BatchDecision::Dropped {
             self.awaiting_marker.extend(producer);
         }
-        self.removal_due_ms = self.removal_due_ms.max(filtered.horizon_ms);
+        if !(header.is_control() && circumstances.is_last) {
+            self.removal_due_ms = self.removal_due_ms.max(filtered.horizon_ms);
+        }
         Ok(filtered.disposition != BatchDecision::Untouched)
     }
 }

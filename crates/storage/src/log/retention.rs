@@ -95,6 +95,9 @@ impl Log {
             .map_or(0, |limit| self.size_bytes().saturating_sub(limit));
         let mut expired =
             expired_by_time.max(count_surplus(&segments, surplus, self.log_end_offset(), upper));
+        // A segment may have been rolled after the log start offset had reached its end.
+        let deleted_below = self.log_start_offset().min(upper);
+        expired = expired.max(segments[1..].partition_point(|next| next.base() <= deleted_below));
         if active_size > 0 && self.log_start_offset().min(upper) == self.log_end_offset() {
             expired = segments.len();
         }

@@ -67,6 +67,20 @@ impl Log {
         })
     }
 
+    /// The time of the last write to the segment with the base offset `base`, if it still exists.
+    pub fn segment_written_ms(&self, base: Offset) -> Option<i64> {
+        let segments = self.segments.load_full();
+        let index = segments
+            .binary_search_by_key(&base, |segment| segment.base())
+            .ok()?;
+        segments[index].modified_ms().ok()
+    }
+
+    /// See [`ProducerState::markers_end`]. Not blocking.
+    pub fn markers_end(&self, limit: Offset) -> Offset {
+        self.producers.lock().markers_end(limit)
+    }
+
     /// The aborted transactions that overlap `from..until`, ordered by first offset. `until` must not exceed the last
     /// stable offset.
     pub fn aborted_overlapping(
@@ -125,6 +139,16 @@ mod tests {
             test.log.size_bytes()
         );
         assert_eq!(test.log.bytes_between(Offset(80), Offset(90)), 0);
+    }
+
+    #[test]
+    fn a_segment_that_is_rolled_after_its_eviction_is_deleted() {
+        let test = TestLog::new(small());
+        lead(&test.log, batch(2, 10), 0);
+        test.log.advance_log_start(Offset(2)).unwrap();
+        test.log.roll(0).unwrap();
+        test.log.delete_expired(None, Offset(2)).unwrap();
+        assert_eq!(test.log.size_bytes(), 0);
     }
 
     #[test]
