@@ -15,6 +15,7 @@ use protocol::grpc::v1::{
     RelaySyncShareWindowsReply, RelaySyncShareWindowsRequest, RelayTieredEndReply, RelayTieredEndRequest,
     RelayWriteMarkersReply, RelayWriteMarkersRequest,
 };
+use protocol::grpc::v1::{RelayCutReply, RelayCutRequest};
 use protocol::{BrokerId, LeaderEpoch, Offset, TopicId};
 use tokio::time::Instant;
 use tonic::{Request, Response, Status};
@@ -244,6 +245,14 @@ impl Relay for InterBrokerForwardingService {
         let request = request.into_inner();
         self.send_hello(request.hello.as_ref())?;
         Ok(Response::new(self.broker.mirrors.import_here(request).await))
+    }
+
+    async fn take_cut(&self, request: Request<RelayCutRequest>) -> Result<Response<RelayCutReply>, Status> {
+        self.send_hello(request.get_ref().hello.as_ref())?;
+        let reply = broker::service::backup::run_phase(&self.broker, request.get_ref()).await;
+        reply
+            .map(Response::new)
+            .map_err(|error| Status::unavailable(format!("{error:#}")))
     }
 
     async fn describe_tiered_end(

@@ -60,7 +60,7 @@ use broker::schema_cache::SchemaCache;
 use broker::service::hanging_monitor;
 use broker::service::schemas::follower;
 use broker::share::SharePartitionManager;
-use broker::tiered_storage::back_up_groups;
+use broker::tiered_storage::{CommitHold, back_up_groups};
 use server::http;
 use server::http::{MetricsPage, RemovableMetricSeries};
 use server::listener::BindError;
@@ -320,11 +320,18 @@ impl CoreBrokerComponents {
         let tiering = Arc::clone(&replicas.tiering);
         if tiering.has_store() {
             let (images, config) = (self.images.clone(), Arc::clone(&self.config));
-            let backups = back_up_groups(Arc::clone(&tiering), groups.clone(), images, config);
+            let backups = back_up_groups(
+                Arc::clone(&tiering),
+                groups.clone(),
+                Arc::clone(&replicas.manager),
+                images,
+                config,
+            );
             tokio::spawn(self.stop.child_token().run_until_cancelled_owned(backups));
         }
         let context = Arc::new(BrokerContext {
             tiering,
+            commit_hold: CommitHold::default(),
             shutdown: BrokerShutdownRequester::new(me, peers.clone(), shutdown_requested.clone()),
             mirrors: MirrorManager::start(mirrors, self.stop.child_token()),
             groups,
@@ -371,6 +378,10 @@ impl CoreBrokerComponents {
         });
         let markers = write_markers(Arc::clone(&context), marker_orders, self.stop.child_token());
         tokio::spawn(markers);
+        if context.tiering.has_store() {
+            let backups = broker::service::backup::back_up(Arc::clone(&context));
+            tokio::spawn(self.stop.child_token().run_until_cancelled_owned(backups));
+        }
         let following = follower::follow(Arc::clone(&context));
         tokio::spawn(self.stop.child_token().run_until_cancelled_owned(following));
         context

@@ -29,6 +29,7 @@ use crate::peers::PeerConnections;
 use crate::peers::shutdown::BrokerShutdownRequester;
 use crate::schema_cache::SchemaCache;
 use crate::share::SharePartitionManager;
+use crate::tiered_storage::CommitHold;
 
 /// The broker components that request handlers use.
 #[derive(Debug)]
@@ -61,6 +62,8 @@ pub struct BrokerContext {
     pub mirrors: Arc<MirrorManager>,
     /// Tiered storage.
     pub tiering: Arc<tiering::TieredStorage>,
+    /// Delays commit markers while the backup takes a cut.
+    pub commit_hold: CommitHold,
     /// Connections to the inter-broker listeners of other brokers.
     pub peers: PeerConnections,
     /// Shuts down this broker or another one on request.

@@ -324,6 +324,14 @@ impl ClusterImage {
             Record::TieredTopic(record) => self.set_tiered_topic(record),
             Record::TierPointer(record) => self.set_tier_pointer(record),
             Record::TierPurge(record) => self.set_tier_purge(record),
+            Record::TierState(record) => {
+                self.tiering.state = Arc::new(record.clone());
+                Ok(())
+            }
+            Record::RestoreStep(record) => {
+                self.tiering.restore_steps.insert(record.step.clone());
+                Ok(())
+            }
             Record::DelegationToken(record) => self.set_delegation_token(record),
             Record::RemoveDelegationToken(record) => self.remove_delegation_token(record),
             Record::BeginTransaction(_) | Record::EndTransaction(_) | Record::AbortTransaction(_) => {

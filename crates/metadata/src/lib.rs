@@ -26,6 +26,7 @@ pub mod records;
 mod recovered_image;
 mod replica_counts;
 mod snapshot;
+pub mod state_kinds;
 pub mod tiering;
 pub mod undelete;
 

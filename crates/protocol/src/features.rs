@@ -19,6 +19,7 @@ use crate::grpc::v1::SupportedFeature;
 /// | 7 | tiered storage and the schema registry |
 /// | 8 | client metrics subscriptions and delegation tokens |
 /// | 9 | the repair of damaged replicas, and the restoration of deleted topics |
+/// | 10 | the object store's owner, and restores to a consistent cut |
 pub const METADATA_VERSION: &str = "metadata.version";
 
 /// The level of `metadata.version` from which the active controller's log entries have sequence numbers, and the
@@ -66,8 +67,12 @@ pub const REPLICA_REPAIR: i16 = 9;
 /// The level of `metadata.version` from which a deleted topic can be restored. An older broker would remove its replicas.
 pub const TOPIC_UNDELETE: i16 = 9;
 
+/// The level of `metadata.version` from which the object store records its owner, and backups have consistent cuts. An older
+/// broker would delete objects without checking the owner, and would serve the transactions that a restore has aborted.
+pub const TIER_OWNERSHIP: i16 = 10;
+
 /// The level of `metadata.version` that new clusters start with.
-pub const NEWEST_METADATA_VERSION: i16 = TOPIC_UNDELETE;
+pub const NEWEST_METADATA_VERSION: i16 = TIER_OWNERSHIP;
 
 /// The level of `metadata.version` from which an ACL's host may be a name. An older node cannot apply such a record.
 pub const ACL_HOST_NAMES: i16 = 10;

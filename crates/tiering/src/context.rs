@@ -1,21 +1,25 @@
 //! The components that all of a broker's tiering tasks share.
 
 use std::sync::Arc;
-use std::sync::atomic::AtomicUsize;
+use std::sync::atomic::{AtomicBool, AtomicUsize};
 
 use futures::future::BoxFuture;
 use metadata::ClusterImage;
 use metadata::configs::{BrokerTierSettings, NodeDefaults};
 use parking_lot::Mutex;
 use protocol::ErrorCode;
+use protocol::grpc::v1::tier_state_change::Kind;
 use protocol::grpc::v1::tiering_change::Change;
+use protocol::grpc::v1::{RegisterTierStore, TierStateChange};
 use replication::TIERED_SEGMENT_BYTES;
 use storage::RetentionClock;
 use tokio::runtime::Handle;
 use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::Instant;
 
+use crate::backup::BackupState;
 use crate::leader_log::READ_BYTES;
+use crate::ownership::OwnershipState;
 use crate::rate::RateLimiter;
 use crate::reader::RemoteReader;
 use crate::store::{Bucket, PARTS_IN_MEMORY, StoreError};
@@ -56,6 +60,9 @@ pub(crate) enum TaskError {
     /// The broker has no store, or its last check of the store failed.
     #[error("{0}")]
     NoStore(String),
+    /// The check of the ownership reports why, if it lasts.
+    #[error("deletions wait until the cluster is known to own the objects")]
+    OwnershipInDoubt,
     #[error("the controller did not confirm a change to tiered storage: {0}")]
     Commit(#[from] CommitError),
     #[error("cannot use the local log: {0}")]
@@ -105,6 +112,10 @@ pub(crate) struct RemoteStore {
     pub(crate) compactions: Arc<AtomicUsize>,
     /// The id whose marker the last check found in the store, or why it found none.
     pub(crate) verified_id: Mutex<Result<String, String>>,
+    /// Makes the next check write to the store.
+    pub(crate) has_write_failed: AtomicBool,
+    pub(crate) ownership: OwnershipState,
+    pub(crate) backups: BackupState,
 }
 
 impl RemoteStore {
@@ -117,6 +128,9 @@ impl RemoteStore {
             compaction_rate: RateLimiter::unlimited(),
             compactions: Arc::default(),
             verified_id: Mutex::new(Err(UNCHECKED.to_owned())),
+            has_write_failed: AtomicBool::new(false),
+            ownership: OwnershipState::default(),
+            backups: BackupState::default(),
         }
     }
 
@@ -155,8 +169,37 @@ impl TierContext {
             .ok_or_else(|| TaskError::NoStore(why.to_owned()))
     }
 
-    /// Returns the store for writing and deleting, which requires that it is the one that `image` names.
+    /// Changes the state that concerns the whole store.
+    pub(crate) fn alter_state(&self, kind: Kind) -> BoxFuture<'static, Result<(), CommitError>> {
+        self.controller
+            .alter(Change::State(TierStateChange { kind: Some(kind) }))
+    }
+
+    /// Returns metadata that has every change which was committed before the call. Registering the same store changes nothing.
+    pub(crate) async fn current_image(&self) -> Result<Arc<ClusterImage>, CommitError> {
+        let id = self.controller.image().tiering.store.clone().unwrap_or_default();
+        let change = RegisterTierStore {
+            previous_id: id.clone(),
+            id,
+        };
+        self.controller.alter(Change::RegisterStore(change)).await?;
+        Ok(self.controller.image())
+    }
+
+    /// Returns the store for writing, which also requires that no other cluster owns this one's directory.
     pub(crate) fn verified_store(&self, image: &ClusterImage) -> Result<&RemoteStore, TaskError> {
+        let store = self.identified_store(image)?;
+        if image.is_behind_store() {
+            return Err(TaskError::NoStore(
+                "the quorum was recovered, and the metadata is being updated from the object store. Wait for that".to_owned(),
+            ));
+        }
+        store.ownership.check_writing(image).map_err(TaskError::NoStore)?;
+        Ok(store)
+    }
+
+    /// Returns the store if it is the one that `image` names.
+    pub(crate) fn identified_store(&self, image: &ClusterImage) -> Result<&RemoteStore, TaskError> {
         let store = self.configured_store()?;
         match &*store.verified_id.lock() {
             Ok(id) if image.tiering.store.as_ref() == Some(id) => Ok(store),

@@ -1,21 +1,24 @@
-//! The tasks that concern the whole store: checking its identity, backing up the metadata, purging deleted topics and
-//! reporting unknown directories. Every broker checks the store, and the live broker with the lowest id does the rest.
+//! The tasks that concern the whole store: checking its identity, purging deleted topics and reporting unknown directories.
+//! Every broker checks the store, and the housekeeper does the rest.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeSet, HashMap, HashSet};
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
 use metadata::ClusterImage;
+use metadata::tiering::READ_ONLY_STORE;
 use protocol::BrokerId;
 use protocol::features::TIERED_STORAGE;
 use protocol::grpc::v1::tiering_change::Change;
-use protocol::grpc::v1::{ClusterBackup, RegisterTierStore, TierPurgeRecord, TierPurgeState};
+use protocol::grpc::v1::{RegisterTierStore, TierPurgeRecord, TierPurgeState};
 use tokio::time::Instant;
 
-use crate::backup::{self, cluster_directory};
+use crate::backup::cluster_directory;
 use crate::context::{RemoteStore, TaskError, TierContext};
-use crate::format::{self, ObjectKind, ObjectName};
-use crate::store::{StoreError, StoreErrorKind};
+use crate::format::{ObjectKind, ObjectName};
+use crate::ownership::{self, check_deleting, cluster_of, delete_owned};
+use crate::store::{Bucket, StoreError, StoreErrorKind};
 
 /// The maximum number of unknown objects and directories that a broker reports.
 pub(crate) const MAX_UNKNOWN: usize = 20;
@@ -26,6 +29,34 @@ fn marker_directory(image: &ClusterImage) -> String {
 
 pub(crate) fn marker_key(image: &ClusterImage, id: &str) -> String {
     format!("{}/{id}", marker_directory(image))
+}
+
+/// Writes a marker with a new id, and returns the change that registers it.
+pub(crate) async fn write_marker(
+    bucket: &dyn Bucket,
+    image: &ClusterImage,
+) -> Result<RegisterTierStore, StoreError> {
+    let id = format!("{:032x}", rand::random::<u128>());
+    let marker = Bytes::from_static(b"This object identifies an Ottla cluster's store. Do not delete it.\n");
+    bucket.put(&marker_key(image, &id), marker).await?;
+    Ok(RegisterTierStore {
+        id,
+        previous_id: image.tiering.store.clone().unwrap_or_default(),
+    })
+}
+
+/// Checks that requests still reach the cluster's store. A folder that has been unmounted accepts writes too.
+pub(crate) async fn confirm_store(bucket: &dyn Bucket, image: &ClusterImage) -> Result<(), StoreError> {
+    let key = marker_key(image, image.tiering.store.as_deref().unwrap_or_default());
+    match bucket.get(&key, 0..1).await {
+        Err(error) if error.concerns_object() => Err(StoreError::new(
+            StoreErrorKind::Unavailable,
+            "find",
+            &key,
+            "the store has been unmounted, emptied or replaced",
+        )),
+        read => read.map(drop),
+    }
 }
 
 /// Checks that a broker's store is the one that the other brokers use. Records that were uploaded to another bucket, or
@@ -56,6 +87,9 @@ impl StoreCheck {
         let (id, image) = (found?, tier.controller.image());
         let prefix = format!("{}.broker-", marker_key(&image, &id));
         let own = format!("{prefix}{broker}");
+        if store.has_write_failed.swap(false, Ordering::Relaxed) {
+            self.confirmed = None;
+        }
         if self.confirmed.as_ref() != Some(&id) {
             let confirmation = Bytes::from_static(b"This broker has reached the store.\n");
             let written = store.bucket.put(&own, confirmation).await;
@@ -76,6 +110,8 @@ impl StoreCheck {
             }
             self.shared = Some(id.clone());
         }
+        let refreshed = ownership::refresh(tier, tier.settings(&image).renewal_interval() / 2).await;
+        refreshed.map_err(|error| error.to_string())?;
         Ok(id)
     }
 
@@ -95,7 +131,24 @@ impl StoreCheck {
                  `ottla features upgrade`"
             ));
         }
-        if let Some(id) = &image.tiering.store {
+        if image.tiering.store.as_deref() == Some(READ_ONLY_STORE) {
+            // The store has no marker yet. It is recognised by the backup that the topics were restored from.
+            let inherited = image
+                .tiering
+                .topics
+                .values()
+                .find_map(|topic| topic.inherited.first());
+            if let Some(source) = inherited.map(|inherited| cluster_of(&inherited.directory)) {
+                let listed = store.bucket.list(source, 1).await;
+                *is_wrong = listed.map_err(|error| error.to_string())?.is_empty();
+                if *is_wrong {
+                    return Err(format!(
+                        "{url} lacks the backup {source}, from which topics were restored. Give every broker the same \
+                         ottla.tier.url"
+                    ));
+                }
+            }
+        } else if let Some(id) = &image.tiering.store {
             let key = marker_key(&image, id);
             match store.bucket.get(&key, 0..1).await {
                 Ok(_) => return Ok(id.clone()),
@@ -104,67 +157,22 @@ impl StoreCheck {
                     *is_wrong = true;
                     return Err(format!(
                         "{url} is not the cluster's object store, because it lacks the object {key}. Give every broker \
-                         the same ottla.tier.url; a folder must be shared by all of them"
+                         the same ottla.tier.url; a folder must be shared by all of them, and a store that is lost for good \
+                         needs `ottla tier replace-store`"
                     ));
                 }
                 Err(_) => {}
             }
         }
-        let id = format!("{:032x}", rand::random::<u128>());
-        let marker =
-            Bytes::from_static(b"This object identifies an Ottla cluster's store. Do not delete it.\n");
-        store
-            .bucket
-            .put(&marker_key(&image, &id), marker)
+        let change = write_marker(&*store.bucket, &image)
             .await
             .map_err(|error| error.to_string())?;
-        let change = RegisterTierStore {
-            id: id.clone(),
-            previous_id: image.tiering.store.clone().unwrap_or_default(),
-        };
+        let id = change.id.clone();
         let registered = tier.controller.alter(Change::RegisterStore(change)).await;
         registered
             .map_err(|error| format!("cannot register the object store with the controller: {error}"))?;
         self.has_registered = true;
         Ok(id)
-    }
-}
-
-/// Writes the backup of the metadata whenever that has changed.
-#[derive(Debug, Default)]
-pub(crate) struct MetadataBackup {
-    /// The newest backup in the store, once this broker has read or written it.
-    written: Option<ClusterBackup>,
-}
-
-impl MetadataBackup {
-    pub(crate) async fn run(&mut self, tier: &TierContext) -> Result<(), TaskError> {
-        let image = tier.controller.image();
-        let has_objects =
-            |backup: &ClusterBackup| backup.topics.iter().any(|topic| !topic.directories.is_empty());
-        if image.tiering.topics.is_empty()
-            && image.tiering.purges.is_empty()
-            && !self.written.as_ref().is_some_and(has_objects)
-        {
-            return Ok(());
-        }
-        let bucket = &*tier.verified_store(&image)?.bucket;
-        let directory = backup::metadata_directory(&cluster_directory(&image));
-        if self.written.is_none() {
-            self.written = Some(match backup::read_newest(bucket, &directory).await {
-                Err(error) if !error.concerns_object() => return Err(error.into()),
-                read => read.ok().flatten().unwrap_or_default(),
-            });
-        }
-        let previous = self.written.get_or_insert_default();
-        let mut current = backup::cluster_backup(&image, &tier.node, previous);
-        if current != *previous {
-            current.written_ms = tier.clock.cluster_ms();
-            let version = image.offset.map_or(0, |offset| offset.get() as u64);
-            backup::write_version(bucket, &directory, version, format::encode(&current), true).await?;
-            *previous = current;
-        }
-        Ok(())
     }
 }
 
@@ -219,18 +227,18 @@ impl Purger {
             {
                 return Ok(());
             }
-            tier.verified_store(image)?;
+            check_deleting(tier, directory).await?;
             // The controller rejects this if a restore has taken the directory over.
             set_state(TierPurgeState::Started).await?;
         }
         match self.emptied.get(directory) {
             Some(emptied) if emptied.elapsed() < delay => {}
             Some(_) => {
-                empty(tier.verified_store(image)?, directory).await?;
+                empty(tier, image, directory).await?;
                 set_state(TierPurgeState::Ended).await?;
             }
             None => {
-                empty(tier.verified_store(image)?, directory).await?;
+                empty(tier, image, directory).await?;
                 tracing::info!(
                     directory,
                     "deleted the remote segments of a topic that was deleted or is no longer tiered"
@@ -244,7 +252,8 @@ impl Purger {
 
 /// Deletes the objects in a topic's directory that have Ottla's names. Manifests go first, so that no restore finds one
 /// without its segments.
-async fn empty(store: &RemoteStore, directory: &str) -> Result<(), StoreError> {
+async fn empty(tier: &TierContext, image: &ClusterImage, directory: &str) -> Result<(), TaskError> {
+    let store = tier.verified_store(image)?;
     for partition in store.bucket.list_directories(directory).await? {
         let (mut manifests, mut others) = (Vec::new(), Vec::new());
         for object in store.bucket.list(&partition, usize::MAX).await? {
@@ -254,22 +263,36 @@ async fn empty(store: &RemoteStore, directory: &str) -> Result<(), StoreError> {
                 None => {}
             }
         }
-        for keys in [manifests, others].into_iter().filter(|keys| !keys.is_empty()) {
-            store.bucket.delete(keys).await?;
-        }
+        delete_owned(tier, manifests).await?;
+        delete_owned(tier, others).await?;
     }
     Ok(())
 }
 
-/// Returns some of the cluster's directories that have objects and that the metadata does not know.
+/// The directories of this cluster and of those whose objects it has adopted.
+pub(crate) fn owned_clusters(image: &ClusterImage) -> BTreeSet<String> {
+    let owned = image
+        .tiering
+        .topics
+        .values()
+        .flat_map(|topic| topic.owned_directories());
+    owned
+        .map(|directory| cluster_of(directory).to_owned())
+        .chain([cluster_directory(image)])
+        .collect()
+}
+
+/// Returns some of the directories in [`owned_clusters`] that have objects and that the metadata does not know.
 pub(crate) async fn unknown_directories(tier: &TierContext) -> Result<Vec<String>, TaskError> {
     let image = tier.controller.image();
-    let (bucket, cluster) = (&tier.verified_store(&image)?.bucket, cluster_directory(&image));
-    let mut listed = bucket.list_directories(&cluster).await?;
+    let (bucket, mut listed, mut known) = (&tier.verified_store(&image)?.bucket, Vec::new(), HashSet::new());
+    for cluster in owned_clusters(&image) {
+        listed.extend(bucket.list_directories(&cluster).await?);
+        known.extend(["store", "backup", "owner"].map(|name| format!("{cluster}/{name}")));
+    }
     listed.sort_unstable();
     // A topic may have been created or purged during the listing.
     let images = [image, tier.controller.image()];
-    let mut known = HashSet::from([format!("{cluster}/store"), format!("{cluster}/backup")]);
     for tiering in images.iter().map(|image| &image.tiering) {
         known.extend(tiering.purges.keys().cloned());
         for topic in tiering.topics.values() {

@@ -37,6 +37,11 @@ pub(crate) trait LeaderLog: Sync {
     /// Returns every segment with the time from which its retention counts. The last one is the active segment.
     fn segments(&self) -> impl Future<Output = Result<Vec<(SegmentSpan, i64)>, TaskError>> + Send;
 
+    /// The time of the last write to the segment that begins at `base`, if it is known.
+    fn written_ms(&self, _base: Offset) -> impl Future<Output = Option<i64>> + Send {
+        std::future::ready(None)
+    }
+
     /// Reads the first batches that end in `range`, with verified checksums.
     fn read(&self, range: Range<Offset>) -> impl Future<Output = Result<Bytes, TaskError>> + Send;
 
@@ -109,6 +114,12 @@ impl LeaderLog for ReplicaLog {
         self.guarded(&self.foreground, Log::segment_spans)
             .await?
             .map_err(log_error)
+    }
+
+    async fn written_ms(&self, base: Offset) -> Option<i64> {
+        self.guarded(&self.foreground, move |log| log.segment_written_ms(base))
+            .await
+            .ok()?
     }
 
     async fn read(&self, range: Range<Offset>) -> Result<Bytes, TaskError> {

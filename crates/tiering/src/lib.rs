@@ -4,8 +4,8 @@
 //! partitions that this broker leads, reads them through a cache of fixed size, and deletes them.
 //!
 //! **Never** decides what is published. A manifest counts only once the controller has committed its name, and an object
-//! is deleted only if committed metadata shows that no manifest can name it again. Objects whose names it does not
-//! recognise are reported and kept.
+//! is deleted only if committed metadata shows that no manifest can name it again, and the store names this cluster as its
+//! owner. Objects whose names it does not recognise are reported and kept.
 
 mod archiver;
 pub mod backup;
@@ -14,14 +14,18 @@ mod compaction;
 mod context;
 pub mod format;
 mod housekeeping;
+mod integrity;
 mod leader_log;
 mod manager;
 pub mod metric_names;
 #[cfg(test)]
 mod model;
+mod ownership;
 mod plan;
 mod rate;
 mod reader;
+mod rollback;
+mod safeguard;
 mod scheduler;
 mod search;
 mod store;

@@ -1,14 +1,17 @@
 //! Starts and connects a broker's tiered storage.
 
 use std::collections::{BTreeMap, HashMap};
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, Once};
 use std::time::Duration;
 
 use metadata::ClusterImage;
 use metadata::configs::NodeDefaults;
 use parking_lot::Mutex;
+use protocol::features::TIER_OWNERSHIP;
+use protocol::grpc::v1::GroupOffsetsBackup;
+use protocol::grpc::v1::tier_state_change::Kind;
 use protocol::grpc::v1::tiering_change::Change;
-use protocol::grpc::v1::{ClusterBackup, GroupOffsetsBackup};
 use protocol::{BrokerId, ErrorCode, LeaderEpoch, Offset, PartitionIndex, TopicPartition};
 use replication::{FetchIsolation, Partition, PartitionReadError, RemoteLogReader, ReplicaManager};
 use storage::{LogManager, RetentionClock};
@@ -18,16 +21,21 @@ use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
 use crate::archiver::start_commit;
+use crate::backup::Backups;
 use crate::context::{CommitError, ObjectSizes, RemoteStore, TaskError, TierContext, TierController};
-use crate::housekeeping::{MetadataBackup, Purger, StoreCheck, unknown_directories};
+use crate::housekeeping::{Purger, StoreCheck, owned_clusters, unknown_directories};
+use crate::ownership::{Renewal, housekeeper};
 use crate::scheduler::{Scheduler, TrackedPartition};
-use crate::store::{ListedObject, StoreClient, StoreSettings, StoreSettingsError};
+use crate::store::{StoreClient, StoreSettings, StoreSettingsError};
 use crate::{backup, format};
 
 /// The nice value of the store's threads. Checksums, signatures and TLS for cold data yield to producers.
 const NICENESS: i32 = 5;
 /// The shortest interval between two checks of the store, and the longest while it fails.
 const RECHECK: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(5));
+
+/// How often a broker checks whether it must report its access to the store or renew the ownership.
+const OWNERSHIP_POLL: Duration = Duration::from_millis(200);
 
 /// The components that tiered storage uses.
 pub struct TieredStorageDependencies {
@@ -93,7 +101,6 @@ pub struct TieredStorage {
     /// The last error of each task that does not belong to a partition, while it fails.
     pub(crate) task_errors: Mutex<BTreeMap<&'static str, String>>,
     pub(crate) unknown_directories: Mutex<Vec<String>>,
-    pub(crate) last_read_backup: Mutex<Option<(ListedObject, Arc<ClusterBackup>)>>,
     pub(crate) metrics_described: Once,
 }
 
@@ -172,11 +179,11 @@ impl TieredStorage {
             store_failed: Notify::new(),
             task_errors: Mutex::default(),
             unknown_directories: Mutex::default(),
-            last_read_backup: Mutex::default(),
             metrics_described: Once::new(),
         });
         let this = || Arc::clone(&storage);
         background.spawn(stop.clone().run_until_cancelled_owned(Scheduler::run(this())));
+        background.spawn(stop.clone().run_until_cancelled_owned(this().keep_ownership()));
         if storage.context.store.is_some() {
             background.spawn(stop.clone().run_until_cancelled_owned(this().watch_store()));
             background.spawn(stop.clone().run_until_cancelled_owned(this().back_up_metadata()));
@@ -200,13 +207,21 @@ impl TieredStorage {
         self.context.controller.alter(change).await
     }
 
-    /// Checks that this broker reaches the cluster's store. The error says why it does not, and what to do.
-    pub fn check_store(&self) -> Result<(), String> {
-        let image = self.context.controller.image();
-        self.context
-            .verified_store(&image)
-            .map(drop)
-            .map_err(|error| error.to_string())
+    /// The backups in this broker's store.
+    pub fn backups(&self) -> Backups<'_> {
+        Backups(&self.context)
+    }
+
+    /// Whether this broker writes the cluster's backup.
+    pub fn is_housekeeper(&self, image: &ClusterImage) -> bool {
+        housekeeper(image) == Some(self.node_id)
+    }
+
+    fn is_registered(&self, image: &ClusterImage) -> bool {
+        image
+            .brokers
+            .get(&self.node_id)
+            .is_some_and(|me| me.epoch == self.replicas.broker_epoch())
     }
 
     /// Deletes a tiered partition's records below `up_to`, or below the high watermark, and returns the log start offset.
@@ -275,7 +290,7 @@ impl TieredStorage {
         let mut errors = self.task_errors.lock();
         match &result {
             // The check of the store reports that.
-            Ok(()) | Err(TaskError::NoStore(_)) => drop(errors.remove(task)),
+            Ok(()) | Err(TaskError::NoStore(_) | TaskError::OwnershipInDoubt) => drop(errors.remove(task)),
             Err(error) => {
                 if errors.insert(task, format!("cannot {task}: {error}")).is_none() {
                     tracing::warn!(%error, "cannot {task}; will retry");
@@ -292,13 +307,13 @@ impl TieredStorage {
         loop {
             sleep(RECHECK.0).await;
             let image = self.context.controller.image();
-            if image
-                .brokers
-                .get(&self.node_id)
-                .is_none_or(|me| me.epoch != self.replicas.broker_epoch())
-            {
+            if !self.is_registered(&image) {
                 continue;
             }
+            self.note_result(
+                "reload the store's credentials",
+                store.bucket.reload().await.map_err(Into::into),
+            );
             let result = check.run(&self.context, store, (self.node_id, &self.url)).await;
             match &result {
                 Ok(_) if std::mem::take(&mut has_logged) => {
@@ -337,6 +352,56 @@ impl TieredStorage {
         }
     }
 
+    /// Tells the controller whether this broker can use the store. On the housekeeper, it also renews the ownership.
+    async fn keep_ownership(self: Arc<Self>) {
+        const TASK: &str = "renew the store's ownership";
+        let (tier, mut renewal, mut renewed) = (&self.context, Renewal::default(), None::<Instant>);
+        loop {
+            sleep(if self.has_store() {
+                OWNERSHIP_POLL
+            } else {
+                RECHECK.1
+            })
+            .await;
+            let image = tier.controller.image();
+            if image.metadata_version() < TIER_OWNERSHIP || !self.is_registered(&image) {
+                continue;
+            }
+            if let Some(store) = &tier.store {
+                store.backups.observe(&image, tier.settings(&image));
+            }
+            let is_ready = tier.identified_store(&image).is_ok();
+            if is_ready != image.can_use_store(self.node_id) {
+                // The next round repeats it after a failure.
+                let _ = tier.alter_state(Kind::IsReady(is_ready)).await;
+                continue;
+            }
+            let Some(store) = tier.store.as_ref().filter(|_| self.is_housekeeper(&image)) else {
+                (renewal, renewed) = (Renewal::default(), None);
+                self.note_result(TASK, Ok(()));
+                continue;
+            };
+            let interval = tier.settings(&image).renewal_interval();
+            let is_first = image.tiering.state.owner.is_none() && !image.tiering.topics.is_empty();
+            let interval = if is_first || image.is_behind_store() {
+                interval.min(RECHECK.1)
+            } else {
+                interval
+            };
+            if renewed.is_some_and(|renewed| renewed.elapsed() < interval) {
+                continue;
+            }
+            renewed = Some(Instant::now());
+            let result = renewal.run(tier).await;
+            if let Err(TaskError::Store(_)) = &result {
+                // If the check fails too, another broker takes over.
+                store.has_write_failed.store(true, Ordering::Relaxed);
+                self.store_failed.notify_one();
+            }
+            self.note_result(TASK, result);
+        }
+    }
+
     /// Waits for one task interval. Returns the metadata if this broker then looks after the whole store.
     async fn next_turn(&self) -> Option<Arc<ClusterImage>> {
         let began = Instant::now();
@@ -354,22 +419,14 @@ impl TieredStorage {
             }
         }
         let image = self.context.controller.image();
-        let is_first = image
-            .live_brokers()
-            .next()
-            .is_some_and(|first| first.id == self.node_id);
-        is_first.then_some(image)
+        self.is_housekeeper(&image).then_some(image)
     }
 
     async fn back_up_metadata(self: Arc<Self>) {
-        let mut backup = MetadataBackup::default();
         loop {
-            let result = if self.next_turn().await.is_some() {
-                backup.run(&self.context).await
-            } else {
-                // Another broker may write newer backups meanwhile.
-                backup = MetadataBackup::default();
-                Ok(())
+            let result = match self.next_turn().await {
+                Some(_) => backup::back_up_metadata(&self.context).await,
+                None => Ok(()),
             };
             self.note_result("back up the metadata", result);
         }
@@ -377,6 +434,7 @@ impl TieredStorage {
 
     async fn purge(self: Arc<Self>) {
         let (mut purger, mut audited) = (Purger::default(), None::<Instant>);
+        let mut clusters = std::collections::BTreeSet::new();
         loop {
             let Some(settings) = self.next_turn().await.map(|image| self.context.settings(&image)) else {
                 audited = None;
@@ -385,6 +443,11 @@ impl TieredStorage {
                 continue;
             };
             let mut result = purger.run(&self.context, settings.delete_delay).await;
+            // An adoption can leave directories that no cluster will purge.
+            if std::mem::replace(&mut clusters, owned_clusters(&self.context.controller.image())) != clusters
+            {
+                audited = None;
+            }
             if result.is_ok() && audited.is_none_or(|audited| audited.elapsed() >= settings.sweep_interval())
             {
                 result = unknown_directories(&self.context).await.map(|unknown| {

@@ -10,6 +10,9 @@ use storage::SegmentSpan;
 use crate::format::Expiry;
 use crate::leader_log::LeaderPosition;
 
+/// Expired records wait for the next upload for at most `retention.ms` divided by this.
+const EXPIRY_SLACK_DIVISOR: i64 = 16;
+
 /// The reasons to act before the topic's settings require it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Urgency {
@@ -40,6 +43,8 @@ pub(crate) struct PartitionPlanner<'a> {
     /// The time for deletions, if the cluster agrees on one.
     pub(crate) now_ms: Option<i64>,
     pub(crate) urgency: Urgency,
+    /// How long records may wait for their upload.
+    pub(crate) upload_interval_ms: i64,
 }
 
 fn size(segments: &[(SegmentSpan, i64)]) -> u64 {
@@ -146,9 +151,8 @@ impl PartitionPlanner<'_> {
         let sealed = stable.min(active.base);
         let upper = match self.settings.uploads {
             UploadPolicy::Disabled => return None,
-            _ if lacks_room || self.has_gap() => stable,
-            UploadPolicy::Delayed(lag) => self.expired_end(pending, from, lag, sealed),
-            UploadPolicy::Prompt if self.urgency.flush => stable,
+            _ if lacks_room || self.has_gap() || self.urgency.flush => stable,
+            UploadPolicy::Delayed(lag) => self.expired_end(pending, from, lag, stable),
             UploadPolicy::Prompt => {
                 let ends = pending.iter().map(|(span, _)| span.end);
                 ends.take_while(|&end| end <= sealed).last()?
@@ -169,17 +173,23 @@ impl PartitionPlanner<'_> {
         (upload.range.end > from).then_some(upload)
     }
 
-    /// Whether the manifest lists records that are deleted or have expired.
+    /// Whether the manifest lists records that are deleted or have expired. Expiry by age waits a little for the next upload,
+    /// which writes a manifest anyway.
     pub(crate) fn manifest_is_outdated(&self) -> bool {
         let manifest = self
             .pointer
             .manifest
             .as_ref()
             .filter(|manifest| manifest.segment_bytes > 0);
+        let slack_ms = self.settings.total.ms.map_or(0, |ms| ms / EXPIRY_SLACK_DIVISOR);
+        let slack_ms = slack_ms.min(self.upload_interval_ms.saturating_mul(2));
         manifest.is_some_and(|manifest| {
             let expiry = self.remote_expiry(manifest.segment_bytes);
             manifest.log_start_offset < self.pointer.log_start.get()
-                || expiry.is_expired(manifest.oldest_bytes, manifest.oldest_timestamp)
+                || expiry.is_expired(
+                    manifest.oldest_bytes,
+                    manifest.oldest_timestamp.saturating_add(slack_ms),
+                )
         })
     }
 }
@@ -244,6 +254,7 @@ mod tests {
             },
             now_ms: Some(5000),
             urgency: Urgency::default(),
+            upload_interval_ms: 0,
         }
     }
 
@@ -282,6 +293,7 @@ mod tests {
             (Some(3500), None, Some(0..10)),
             (Some(9000), Some(200), Some(0..20)),
             (Some(9000), None, None),
+            (Some(500), None, Some(0..40)),
         ] {
             planner.settings.uploads = UploadPolicy::Delayed(RetentionLimits { ms, bytes });
             assert_eq!(range(&planner, 1000), expected);

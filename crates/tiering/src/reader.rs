@@ -10,18 +10,19 @@ use futures::FutureExt;
 use futures::future::{BoxFuture, join_all};
 use metadata::tiering::TierPointer;
 use parking_lot::Mutex;
-use protocol::grpc::v1::{ManifestSummary, RemoteBlock, RemoteSegment, TierPageSummary};
+use protocol::grpc::v1::{ManifestSummary, RemoteBlock, RemoteSegment, TierPage, TierPageSummary};
 use protocol::{LeaderEpoch, Offset};
 use replication::{EpochEndOffset, RemoteLogReader, RemoteReadFailed, TieredOutcomes};
 use storage::{ReadCommittedResult, ReadOutcome, ReadRequest, TimestampedOffset};
 use tokio::runtime::Handle;
 use tokio::time::Instant;
 
+use crate::backup::find_successor;
 use crate::cache::{Cache, CacheKey};
 use crate::format::{Block, Footer, MAX_MESSAGE_BYTES, Manifest, Page};
-use crate::metric_names;
 use crate::rate::RateLimiter;
-use crate::store::{Bucket, StoreError, StoreFuture};
+use crate::store::{Bucket, StoreError, StoreErrorKind, StoreFuture};
+use crate::{metric_names, rollback};
 
 /// How long a downloaded block waits for its reader before it may be evicted.
 const BLOCK_PROTECTION: Duration = Duration::from_secs(2);
@@ -34,6 +35,9 @@ const READ_AHEAD_SEGMENTS: usize = 8;
 const LOG_INTERVAL: Duration = Duration::from_secs(10);
 /// How long a missing or damaged object is reported after it was last needed.
 const DAMAGE_LIFETIME: Duration = Duration::from_secs(900);
+
+/// The position in the cache key of a manifest's substitute.
+const SUCCESSOR: u64 = u64::MAX;
 
 /// Whether a lookup may download.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -120,6 +124,14 @@ impl RemoteReader {
             .map(|(_, error)| error)
     }
 
+    /// Stops reporting an object, because it has been replaced.
+    pub(crate) fn forget_damage(&self, repaired: &StoreError) {
+        self.failures
+            .lock()
+            .damaged
+            .take_if(|(_, error)| error.object_name() == repaired.object_name());
+    }
+
     /// Records and logs the failure to read an object that a committed manifest names.
     pub(crate) fn report(&self, error: &StoreError) -> RemoteReadFailed {
         let (mut failures, now) = (self.failures.lock(), Instant::now());
@@ -176,6 +188,49 @@ impl RemoteReader {
         .await
     }
 
+    /// Like [`Self::manifest_with`]. A cluster that reads another one's objects may find that their owner has replaced the
+    /// manifest. The same offsets of the newest manifest then serve instead. No deletion may be based on them.
+    async fn readable_manifest_with(
+        &self,
+        summary: &ManifestSummary,
+        access: Access,
+    ) -> Result<Arc<Manifest>, LookupError> {
+        let key = (summary.key.clone(), SUCCESSOR);
+        let successor = match self.indexes.peek(&key) {
+            Some(Ok(cached)) => cached,
+            failed => match self.manifest_with(summary, access).await {
+                Err(LookupError::Store(missing))
+                    if missing.kind == StoreErrorKind::Missing && failed.is_none() =>
+                {
+                    if access == Access::CacheOnly {
+                        return Err(LookupError::NotCached);
+                    }
+                    let (bucket, wanted) = (Arc::clone(&self.bucket), summary.clone());
+                    let load = async move {
+                        let found = find_successor(&*bucket, &wanted).await?.ok_or(missing)?;
+                        Ok(Arc::new(found) as Arc<dyn Any + Send + Sync>)
+                    };
+                    self.indexes
+                        .get(key, index_weight(summary.manifest_bytes), load)
+                        .await?
+                }
+                read => return read,
+            },
+        };
+        successor
+            .downcast()
+            .map_err(|_| StoreError::damaged(&summary.key, "it is listed as two kinds of object").into())
+    }
+
+    pub(crate) async fn readable_manifest(
+        &self,
+        summary: &ManifestSummary,
+    ) -> Result<Arc<Manifest>, StoreError> {
+        self.readable_manifest_with(summary, Access::Download)
+            .await
+            .map_err(LookupError::into_store_error)
+    }
+
     async fn page_with(&self, page: &TierPageSummary, access: Access) -> Result<Arc<Page>, LookupError> {
         self.index(&page.key, (0, page.page_bytes), Page::decode, access)
             .await
@@ -199,9 +254,20 @@ impl RemoteReader {
     }
 
     pub(crate) async fn page(&self, page: &TierPageSummary) -> Result<Arc<Page>, StoreError> {
-        self.page_with(page, Access::Download)
+        let stored = self
+            .page_with(page, Access::Download)
             .await
-            .map_err(LookupError::into_store_error)
+            .map_err(LookupError::into_store_error)?;
+        match stored.retained(page) {
+            [] => Err(StoreError::damaged(
+                &page.key,
+                "it has other offsets than its manifest says",
+            )),
+            all if all.len() == stored.0.segments.len() => Ok(Arc::clone(&stored)),
+            some => Ok(Arc::new(Page(TierPage {
+                segments: some.to_vec(),
+            }))),
+        }
     }
 
     pub(crate) async fn footer(&self, segment: &RemoteSegment) -> Result<Arc<Footer>, StoreError> {
@@ -296,7 +362,7 @@ impl RemoteReader {
         let Some(summary) = &pointer.manifest else {
             return Ok(None);
         };
-        let manifest = self.manifest_with(summary, access).await?;
+        let manifest = self.readable_manifest_with(summary, access).await?;
         let find = |segments: &[RemoteSegment]| {
             segments
                 .get(segments.partition_point(|segment| segment.end_offset <= offset.get()))
@@ -304,7 +370,7 @@ impl RemoteReader {
         };
         let pages = &manifest.0.pages;
         match pages.get(pages.partition_point(|page| page.end_offset <= offset.get())) {
-            Some(page) => Ok(find(&self.page_with(page, access).await?.0.segments)),
+            Some(page) => Ok(find(self.page_with(page, access).await?.retained(page))),
             None => Ok(find(&manifest.0.segments)),
         }
     }
@@ -371,7 +437,7 @@ impl RemoteReader {
         if has_finished_block && next < pointer.end() {
             self.runtime.spawn(self.clone().read_ahead(pointer.clone(), next));
         }
-        Ok(ReadCommittedResult {
+        let mut found = ReadCommittedResult {
             aborted: if first.is_some() {
                 footer.aborted_within(request.from, next)
             } else {
@@ -382,7 +448,9 @@ impl RemoteReader {
                 first,
                 next_offset: next,
             },
-        })
+        };
+        rollback::apply(pointer.rollbacks(), &mut found);
+        Ok(found)
     }
 
     /// Starts the downloads that a sequential reader at `from` needs next, as far as the cache has spare room. Failures
@@ -421,15 +489,27 @@ impl RemoteReader {
         join_all(downloads).await;
     }
 
-    /// Returns the transactions that span the tiered end.
+    /// Returns the producers at the tiered end, and the outcomes of the transactions that span it.
     pub(crate) async fn outcomes_at_end(&self, pointer: &TierPointer) -> Result<TieredOutcomes, StoreError> {
         let located = self
             .locate(pointer, Offset(pointer.end().get() - 1), Access::Download)
             .await;
         let (segment, footer) = located.map_err(LookupError::into_store_error)?;
-        footer
+        let mut outcomes = footer
             .outcomes(pointer.end())
-            .map_err(|why| StoreError::damaged(&segment.key, why))
+            .map_err(|why| StoreError::damaged(&segment.key, why))?;
+        if pointer
+            .rollbacks()
+            .iter()
+            .any(|rollback| rollback.end_offset == pointer.end().get())
+        {
+            outcomes.aborted = outcomes
+                .open
+                .open_transactions()
+                .map(|open| open.producer_id)
+                .collect();
+        }
+        Ok(outcomes)
     }
 
     /// Runs a lookup on the store's runtime, because it may decompress batches.
@@ -509,7 +589,7 @@ impl RemoteLogReader for RemoteReader {
         let reader = self.clone();
         self.lookup(async move {
             match &pointer.manifest {
-                Some(summary) => Ok(reader.manifest(summary).await?.end_of_epoch(epoch)),
+                Some(summary) => Ok(reader.readable_manifest(summary).await?.end_of_epoch(epoch)),
                 None => Ok(None),
             }
         })

@@ -35,7 +35,7 @@ impl RemoteReader {
         let Some(summary) = &pointer.manifest else {
             return Ok(None);
         };
-        let (manifest, from) = (self.manifest(summary).await?, pointer.log_start);
+        let (manifest, from) = (self.readable_manifest(summary).await?, pointer.log_start);
         for page in &manifest.0.pages {
             if page.max_timestamp >= timestamp
                 && page.end_offset > from.get()
@@ -99,7 +99,7 @@ impl RemoteReader {
         let Some(summary) = &pointer.manifest else {
             return Ok(None);
         };
-        let (manifest, from) = (self.manifest(summary).await?, pointer.log_start);
+        let (manifest, from) = (self.readable_manifest(summary).await?, pointer.log_start);
         let mut largest = self.largest_in_segments(&manifest.0.segments, from).await?;
         for page in &manifest.0.pages {
             if page.base_offset > from.get() {

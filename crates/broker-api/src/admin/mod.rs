@@ -18,6 +18,10 @@ mod users;
 use std::{collections::HashSet, sync::Arc, time::Duration};
 
 use metadata::{ClusterImage, ConfigResource};
+use protocol::grpc::v1::{
+    ClaimTierStoreRequest, ClaimTierStoreResponse, RestoreClusterStateRequest, RestoreClusterStateResponse,
+    VerifyTierBackupRequest, VerifyTierBackupResponse,
+};
 use protocol::{
     BrokerId, ErrorCode, PartitionIndex, TopicId, TopicName, TopicPartition,
     grpc::v1::{
@@ -802,7 +806,7 @@ impl Admin for AdminService {
     ) -> Result<Response<RestoreAccessRulesResponse>, Status> {
         Ok(Response::new(
             self.service(&request)
-                .restore_access_rules(&request.get_ref().source)
+                .restore_access_rules(request.get_ref())
                 .await?,
         ))
     }
@@ -816,6 +820,38 @@ impl Admin for AdminService {
                 .restore_group_offsets(request.get_ref())
                 .await?,
         ))
+    }
+
+    async fn restore_cluster_state(
+        &self,
+        request: Request<RestoreClusterStateRequest>,
+    ) -> Result<Response<RestoreClusterStateResponse>, Status> {
+        Ok(Response::new(
+            self.service(&request)
+                .restore_cluster_state(request.get_ref())
+                .await?,
+        ))
+    }
+
+    async fn verify_tier_backup(
+        &self,
+        request: Request<VerifyTierBackupRequest>,
+    ) -> Result<Response<VerifyTierBackupResponse>, Status> {
+        Ok(Response::new(
+            self.service(&request)
+                .verify_tier_backup(request.get_ref())
+                .await?,
+        ))
+    }
+
+    async fn claim_tier_store(
+        &self,
+        request: Request<ClaimTierStoreRequest>,
+    ) -> Result<Response<ClaimTierStoreResponse>, Status> {
+        self.service(&request)
+            .claim_tier_store(request.get_ref().mode())
+            .await?;
+        Ok(Response::new(ClaimTierStoreResponse {}))
     }
 
     async fn adopt_tiered_objects(

@@ -135,6 +135,16 @@ impl TransactionCoordinator {
         responses.into_iter().map(|response| response?).collect()
     }
 
+    /// See [`TransactionShard::resumed_commits`]. Returns `None` unless the partition's coordinator is loaded here.
+    pub(crate) async fn resumed_commits(
+        &self,
+        partition: protocol::PartitionIndex,
+    ) -> Option<Vec<coordinator::transaction::TransactionPartitions>> {
+        self.shards
+            .inspect(partition, TransactionShard::resumed_commits)
+            .await
+    }
+
     /// The transaction statistics of each `__transaction_state` partition that this broker leads, for metrics.
     pub(super) async fn counts(&self) -> Vec<TransactionStats> {
         self.shards.inspect_all(TransactionShard::counts).await

@@ -41,7 +41,10 @@ impl From<RestoreOperationError> for Status {
         match error {
             RestoreOperationError::Controller(error) => status(&error),
             RestoreOperationError::Backup(tiering::backup::RestoreError::Store(_)) => Self::unavailable(text),
-            RestoreOperationError::Commit(tiering::CommitError::Unknown(_)) => Self::deadline_exceeded(text),
+            RestoreOperationError::Commit(tiering::CommitError::Unknown(_))
+            | RestoreOperationError::Backup(tiering::backup::RestoreError::Commit(
+                tiering::CommitError::Unknown(_),
+            )) => Self::deadline_exceeded(text),
             RestoreOperationError::Backup(_)
             | RestoreOperationError::Commit(_)
             | RestoreOperationError::Rejected(_) => Self::failed_precondition(text),

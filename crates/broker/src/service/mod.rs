@@ -5,6 +5,7 @@
 
 mod access;
 mod authorization;
+pub mod backup;
 mod cluster;
 mod forwarding;
 mod groups;

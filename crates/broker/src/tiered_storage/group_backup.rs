@@ -9,8 +9,9 @@ use coordinator::group::GroupShardSnapshot;
 use metadata::ClusterImage;
 use metadata::configs::BrokerTierSettings;
 use prost::Message;
-use protocol::CONSUMER_OFFSETS;
 use protocol::grpc::v1::{GroupBackup, GroupOffsetsBackup, OffsetBackup};
+use protocol::{CONSUMER_OFFSETS, Offset, TopicPartition};
+use replication::ReplicaManager;
 use tiering::TieredStorage;
 use tokio::time::{Instant, sleep};
 
@@ -25,6 +26,7 @@ const POLL: Duration = Duration::from_secs(1);
 pub async fn back_up_groups(
     tiering: Arc<TieredStorage>,
     groups: GroupCoordinator,
+    replicas: Arc<ReplicaManager>,
     images: MetadataImageStore,
     config: Arc<BrokerConfig>,
 ) {
@@ -47,11 +49,17 @@ pub async fn back_up_groups(
             .iter()
             .filter(|(_, known)| known.leader == Some(config.node_id))
         {
-            let Some(snapshot) = groups.snapshot(index).await else {
+            let Some(backup) =
+                snapshot_groups(&groups, &replicas, &image, TopicPartition::new(topic.id, index)).await
+            else {
                 continue;
             };
-            let (backup, epoch) = (offsets_of_tiered_topics(&image, snapshot), partition.leader_epoch);
-            let version = (epoch, hasher.hash_one(backup.encode_to_vec()));
+            let epoch = partition.leader_epoch;
+            // A store that has been replaced lacks the earlier backups.
+            let version = (
+                epoch,
+                hasher.hash_one((&image.tiering.store, backup.encode_to_vec())),
+            );
             let previous = written.get(&index).copied();
             let is_first = previous.is_none_or(|(previous_epoch, _)| previous_epoch != epoch);
             if previous != Some(version) && tiering.back_up_groups((index, epoch), &backup, is_first).await {
@@ -61,7 +69,25 @@ pub async fn back_up_groups(
     }
 }
 
-fn offsets_of_tiered_topics(image: &ClusterImage, snapshot: GroupShardSnapshot) -> GroupOffsetsBackup {
+/// The offsets of tiered topics in a partition of `__consumer_offsets`, if this broker coordinates it.
+pub(crate) async fn snapshot_groups(
+    groups: &GroupCoordinator,
+    replicas: &ReplicaManager,
+    image: &ClusterImage,
+    tp: TopicPartition,
+) -> Option<GroupOffsetsBackup> {
+    let snapshot = groups.snapshot(tp.partition).await?;
+    // The coordinator may have applied a marker that is not in the log yet. Its transaction is then still open there.
+    let log = replicas.partition(tp).ok()?.leader_log()?.log;
+    Some(GroupOffsetsBackup {
+        groups: offsets_of_tiered_topics(image, snapshot),
+        has_transactions: !log.open_transactions().is_empty()
+            || log.markers_end(log.log_end_offset()) > Offset::ZERO,
+        partition: tp.partition.get(),
+    })
+}
+
+fn offsets_of_tiered_topics(image: &ClusterImage, snapshot: GroupShardSnapshot) -> Vec<GroupBackup> {
     let is_tiered = |name: &str| {
         image
             .topic_ids
@@ -97,9 +123,7 @@ fn offsets_of_tiered_topics(image: &ClusterImage, snapshot: GroupShardSnapshot) 
             share_offsets: share_offsets.collect(),
         }
     });
-    GroupOffsetsBackup {
-        groups: groups
-            .filter(|group| !(group.offsets.is_empty() && group.share_offsets.is_empty()))
-            .collect(),
-    }
+    groups
+        .filter(|group| !(group.offsets.is_empty() && group.share_offsets.is_empty()))
+        .collect()
 }

@@ -1,9 +1,13 @@
 //! Connects the [`tiering`] crate to the rest of the broker: the controller, the other brokers and the group coordinator.
 
+mod commit_hold;
 mod commits;
 mod group_backup;
 mod tiered_end;
 
+pub use commit_hold::CommitHold;
+pub(crate) use commit_hold::writes_to_tiered_topic;
 pub use commits::ControllerTierChannel;
 pub use group_backup::back_up_groups;
+pub(crate) use group_backup::snapshot_groups;
 pub use tiered_end::LeaderTieredEnds;

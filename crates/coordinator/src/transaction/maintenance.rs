@@ -26,7 +26,8 @@ impl TransactionShard {
                 self.open.insert(id.clone(), now.instant_ms + left.unsigned_abs());
             }
             if transaction.status.ending().is_some() {
-                let pending_markers = PendingMarkers::new(transaction.partitions.clone());
+                let mut pending_markers = PendingMarkers::new(transaction.partitions.clone());
+                pending_markers.is_resumed = true;
                 self.pending_markers.insert(id.clone(), pending_markers);
                 self.marker_retries.insert((now.instant_ms, id.clone()));
             }

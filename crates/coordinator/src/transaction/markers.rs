@@ -3,8 +3,9 @@
 use protocol::batch::EndMarker;
 
 use super::{
-    TransactionCoordinatorResult, TransactionPartitions, TransactionShard, TransactionalId,
-    WriteTxnMarkersCommand, WriteTxnMarkersCommandId, WriteTxnMarkersProgressReport, WriteTxnMarkersResult,
+    TransactionCoordinatorResult, TransactionPartitions, TransactionShard, TransactionStatus,
+    TransactionalId, WriteTxnMarkersCommand, WriteTxnMarkersCommandId, WriteTxnMarkersProgressReport,
+    WriteTxnMarkersResult,
 };
 use crate::runtime::{DeferredCommand, EventTime, ResponseSendCondition};
 
@@ -16,6 +17,8 @@ pub(super) struct PendingMarkers {
     /// The id of the marker write command that is in progress. Reports for an earlier command are ignored, because this
     /// command's markers may still be in flight to the same partitions and would end the next transaction.
     in_progress: Option<WriteTxnMarkersCommandId>,
+    /// Whether an earlier coordinator or command may have written some of the markers.
+    pub(super) is_resumed: bool,
 }
 
 impl PendingMarkers {
@@ -25,11 +28,25 @@ impl PendingMarkers {
         Self {
             partitions,
             in_progress,
+            is_resumed: false,
         }
     }
 }
 
 impl TransactionShard {
+    /// The partitions of the committing transactions of which an earlier coordinator or command may have written markers.
+    pub fn resumed_commits(&self) -> Vec<TransactionPartitions> {
+        let resumed = self
+            .pending_markers
+            .iter()
+            .filter(|(_, pending)| pending.is_resumed);
+        resumed
+            .filter_map(|(id, _)| self.transactions.get(id))
+            .filter(|transaction| transaction.status == TransactionStatus::PrepareCommit)
+            .map(|transaction| transaction.partitions.clone())
+            .collect()
+    }
+
     /// Emits a command to write a prepared transaction's missing markers once its prepare record is committed.
     /// Completes the transaction if no markers are missing.
     pub(super) fn request_markers(
@@ -96,6 +113,7 @@ impl TransactionShard {
             }
             WriteTxnMarkersResult::Fenced => {
                 pending_markers.in_progress = None;
+                pending_markers.is_resumed = true;
                 let again = now
                     .instant_ms
                     .saturating_add(self.config.timeout_check_interval_ms);

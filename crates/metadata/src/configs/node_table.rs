@@ -1361,11 +1361,42 @@ pub static NODE_CONFIGS: &[ConfigDef] = &[
         "The access key id for an S3 object store, or the storage account's name for Azure.",
     ),
     fixed(
+        "ottla.tier.backup.users",
+        ConfigType::Boolean,
+        Some("false"),
+        ValidValues::Any,
+        "Whether the backup in the object store includes the SCRAM credentials. Anyone who can read the bucket can \
+         then test guessed passwords against them.",
+    ),
+    fixed(
+        "ottla.tier.ca.file",
+        ConfigType::String,
+        None,
+        ValidValues::NonEmpty,
+        "A PEM file with certificate authorities that are trusted for the object store, in addition to the system's.",
+    ),
+    fixed(
         "ottla.tier.cache.bytes",
         ConfigType::Long,
         Some("268435456"),
         ValidValues::AtLeast(16_777_216),
         "The memory for records, indexes and manifests that the broker downloads from the object store.",
+    ),
+    fixed(
+        "ottla.tier.checksums",
+        ConfigType::Boolean,
+        Some("false"),
+        ValidValues::Any,
+        "Whether every write to S3 has a SHA-256 checksum header. Otherwise the broker adds it once the bucket \
+         demands one, as a bucket with Object Lock does.",
+    ),
+    fixed(
+        "ottla.tier.credentials.file",
+        ConfigType::String,
+        None,
+        ValidValues::NonEmpty,
+        "A file with the lines `access.key.id=`, `secret.access.key=` and optionally `session.token=`. For Azure, \
+         `sas.token=` may replace the secret. The broker reads the file again when it changes.",
     ),
     live(
         "ottla.tier.delete.delay.ms",
@@ -1391,6 +1422,13 @@ pub static NODE_CONFIGS: &[ConfigDef] = &[
         "Whether the broker asks the cloud's metadata service for the object store's credentials. It never does \
          unless this is `true`.",
     ),
+    fixed(
+        "ottla.tier.kms.key.id",
+        ConfigType::String,
+        None,
+        ValidValues::NonEmpty,
+        "The KMS key with which S3 encrypts the objects (SSE-KMS).",
+    ),
     live(
         "ottla.tier.min.free.disk.percent",
         ConfigType::Int,
@@ -1398,6 +1436,14 @@ pub static NODE_CONFIGS: &[ConfigDef] = &[
         ValidValues::Between(0, 100),
         "While less than this percentage of a disk is free above its reserve, the broker deletes local copies of uploaded \
          records before `local.retention.ms` and `local.retention.bytes` are reached. 0 disables this.",
+    ),
+    fixed(
+        "ottla.tier.path.style",
+        ConfigType::Boolean,
+        Some("true"),
+        ValidValues::Any,
+        "Whether requests to S3 name the bucket in their path. With `false`, it is a part of the host name, which \
+         `ottla.tier.endpoint` must then include.",
     ),
     fixed(
         "ottla.tier.region",

@@ -7,8 +7,10 @@ use protocol::features::{METADATA_VERSION, TIERED_STORAGE};
 
 use super::def::{ConfigError, list_items};
 use super::resolve::{NodeDefaults, node_setting};
+use super::schema_settings::SCHEMAS_TOPIC;
 use super::topic_settings::{TopicConfigLookup, TopicSettings};
 use crate::ClusterImage;
+use crate::tiering::TierPointer;
 
 /// The topic key that turns tiered storage on.
 pub const TIERING_KEY: &str = "remote.storage.enable";
@@ -188,6 +190,18 @@ impl TopicTierSettings {
 
     /// Checks that the operator has agreed to the deletion that turning tiered storage off causes (KIP-950).
     pub fn check_disabling(image: &ClusterImage, topic: &TopicName) -> Result<(), ConfigError> {
+        let tiered = image
+            .topic_ids
+            .get(topic)
+            .and_then(|id| image.tiering.topics.get(id));
+        if topic.as_str() == SCHEMAS_TOPIC
+            && tiered.is_some_and(|tiered| tiered.pointers.values().any(TierPointer::has_remote_records))
+        {
+            return Err(ConfigError::Conflict(format!(
+                "{TIERING_KEY} cannot be turned off for {SCHEMAS_TOPIC}, because some schemas may be only in the object \
+                 store, and their ids would be assigned again. Leave it on: new schemas also stay on the brokers"
+            )));
+        }
         let node = &NodeDefaults::default();
         if (TopicConfigLookup { image, topic, node }).actual("remote.log.delete.on.disable") {
             return Ok(());
@@ -243,6 +257,12 @@ impl BrokerTierSettings {
                 "remote.log.manager.fetch.max.bytes.per.second",
             ),
         }
+    }
+
+    /// The interval at which the cluster renews its ownership of the store, and takes a cut for its backup.
+    pub fn renewal_interval(&self) -> Duration {
+        self.task_interval
+            .clamp(Duration::from_secs(1), Duration::from_secs(300))
     }
 
     /// The interval between searches for orphaned objects, which is also the age below which an orphan is kept.

@@ -7,7 +7,7 @@ use super::{is_inside, pointer_record};
 use crate::{ClusterImage, records};
 
 /// The maximum length of a manifest's key, which every image holds.
-const MAX_KEY_BYTES: usize = 256;
+pub(super) const MAX_KEY_BYTES: usize = 256;
 
 /// Why a [`TierCommit`] is rejected.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

@@ -2,8 +2,8 @@
 
 use protocol::grpc::v1::metadata_record::Record;
 use protocol::grpc::v1::{
-    InheritedTierDirectory, ManifestSummary, MetadataRecord, TierPointerRecord, TierPurgeRecord,
-    TierPurgeState, TierStoreRecord, TieredTopicRecord,
+    InheritedTierDirectory, ManifestSummary, MetadataRecord, RestoreStepRecord, TierPointerRecord,
+    TierPurgeRecord, TierPurgeState, TierStateRecord, TierStoreRecord, TieredTopicRecord,
 };
 use protocol::{Offset, TopicId, TopicPartition};
 
@@ -63,5 +63,15 @@ pub(crate) fn snapshot_records(tiering: &TieringImage) -> impl Iterator<Item = M
     });
     let purges = tiering.purges.clone().into_iter();
     let purges = purges.map(|(directory, state)| purge_record(&directory, state));
-    store.into_iter().chain(topics).chain(purges)
+    let state =
+        Some(TierStateRecord::clone(&tiering.state)).filter(|state| *state != TierStateRecord::default());
+    let state = state.map(|state| record(Record::TierState(state)));
+    let steps = tiering.restore_steps.clone().into_iter();
+    let steps = steps.map(|step| record(Record::RestoreStep(RestoreStepRecord { step })));
+    store
+        .into_iter()
+        .chain(topics)
+        .chain(purges)
+        .chain(state)
+        .chain(steps)
 }

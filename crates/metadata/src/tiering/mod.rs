@@ -6,20 +6,28 @@
 mod apply;
 mod commit;
 mod encode;
+mod state;
 #[cfg(test)]
 mod tests;
 
 use std::sync::Arc;
 
-use imbl::OrdMap;
-use protocol::grpc::v1::{InheritedTierDirectory, ManifestSummary, TierPurgeState};
-use protocol::{Offset, PartitionIndex, TopicId, TopicPartition};
+use imbl::{OrdMap, OrdSet};
+use protocol::features::TIER_OWNERSHIP;
+use protocol::grpc::v1::{
+    InheritedTierDirectory, ManifestSummary, TierPurgeState, TierRollback, TierStateRecord,
+};
+use protocol::{BrokerId, Offset, PartitionIndex, TopicId, TopicPartition};
 
 pub use commit::{TierCommitError, commit_records};
 pub(crate) use encode::snapshot_records;
 pub use encode::{pointer_record, purge_record, store_record, topic_record, untiered_record};
+pub use state::state_records;
 
 use crate::ClusterImage;
+
+/// The store's id in a cluster that has restored topics and cannot write a marker. Any other id may replace it.
+pub const READ_ONLY_STORE: &str = "read-only";
 
 /// The tiered storage part of the cluster image.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -30,6 +38,10 @@ pub struct TieringImage {
     pub topics: OrdMap<TopicId, Arc<TieredTopic>>,
     /// The directories that no topic uses any more, and whose objects are to be deleted.
     pub purges: OrdMap<String, TierPurgeState>,
+    /// The store's owner, and the brokers that can use it.
+    pub state: Arc<TierStateRecord>,
+    /// The finished steps of restores into this cluster.
+    pub restore_steps: OrdSet<String>,
 }
 
 /// A topic whose records are uploaded to the object store.
@@ -61,6 +73,11 @@ impl TierPointer {
     /// The manifest's sequence number, or 0 if there is none.
     pub fn sequence(&self) -> u64 {
         self.manifest.as_ref().map_or(0, |manifest| manifest.sequence)
+    }
+
+    /// The transactions that restores have aborted, oldest restore first.
+    pub fn rollbacks(&self) -> &[TierRollback] {
+        self.manifest.as_ref().map_or(&[], |manifest| &manifest.rollbacks)
     }
 
     /// Whether the store has records that are not deleted.
@@ -146,6 +163,23 @@ impl TieringImage {
 }
 
 impl ClusterImage {
+    /// The start offset of the last quorum recovery, or 0.
+    pub fn last_recovery_start(&self) -> i64 {
+        self.recoveries.last().map_or(0, |recovery| recovery.start.get())
+    }
+
+    /// Whether a quorum recovery may have lost commits that the store still has. No replica of a tiered partition becomes the
+    /// leader meanwhile, because it would reuse the offsets of uploaded records.
+    pub fn is_behind_store(&self) -> bool {
+        self.metadata_version() >= TIER_OWNERSHIP
+            && self.last_recovery_start() != self.tiering.state.caught_up_recovery
+    }
+
+    /// Whether the broker's last check of the store succeeded. It is assumed below the level at which brokers report that.
+    pub fn can_use_store(&self, broker: BrokerId) -> bool {
+        self.metadata_version() < TIER_OWNERSHIP || self.tiering.state.ready_brokers.contains(&broker.get())
+    }
+
     /// A directory for a topic that becomes tiered after this image: `LINEAGE/TOPIC_ID.GENERATION`. The generation is
     /// at least the next metadata offset, so no directory is used twice.
     pub fn new_tier_directory(&self, topic: TopicId) -> String {

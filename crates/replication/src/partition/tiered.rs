@@ -7,6 +7,7 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use metadata::configs::SCHEMAS_TOPIC;
 use metadata::tiering::TierPointer;
 use protocol::batch::{BatchHeader, EndMarker, TransactionOutcome, TransactionVersion};
 use protocol::{CoordinatorEpoch, LeaderEpoch, Offset, ProducerId};
@@ -46,9 +47,9 @@ pub struct LeaderLogView {
 /// The transactions that span the tiered end, and their outcomes, as the last uploaded segment records them.
 #[derive(Clone, Debug, Default)]
 pub struct TieredOutcomes {
-    /// The producers whose transactions are open at the tiered end.
+    /// The producers at the tiered end, including all whose transactions are open there.
     pub open: ProducerState,
-    /// Those of them that aborted. The others committed.
+    /// The open transactions that aborted. The others committed.
     pub aborted: Vec<ProducerId>,
 }
 
@@ -140,7 +141,9 @@ impl Partition {
             follower_end == Offset::ZERO
                 || log.bytes_between(follower_end, pointer.end()) > TIERED_SEGMENT_BYTES.into()
         };
-        let may_skip = self.shared.tier.followers_skip.load(Ordering::Relaxed);
+        // The schema registry must not depend on the store.
+        let may_skip =
+            self.shared.tier.followers_skip.load(Ordering::Relaxed) && self.topic.as_str() != SCHEMAS_TOPIC;
         pointer.precedes(start) && (follower_end < start || may_skip && is_far_behind())
     }
 
@@ -281,7 +284,9 @@ impl Partition {
             self.core.lock().state.role(),
             Role::Leader(leader) | Role::Resigned(leader) if leader.epoch() == registration.leader_epoch
         );
-        !continues && !matches!(mismatch(&self.log(), &pointer), Ok(None))
+        !continues
+            && (self.shared.image.load().is_behind_store()
+                || !matches!(mismatch(&self.log(), &pointer), Ok(None)))
     }
 
     /// Whether the replica has been elected, and leads only after [`Partition::reconcile_with_tier`].
@@ -316,6 +321,7 @@ impl Partition {
             .partition(self.tp)
             .is_some_and(|known| known.leader_epoch == epoch)
             && image.tiering.pointer(self.tp).as_ref() == Some(pointer)
+            && !image.is_behind_store()
             && assignment.lease == self.shared.lease();
         if !is_current {
             return Ok(());
@@ -332,7 +338,10 @@ impl Partition {
             })?;
         }
         for open in log.open_transactions() {
-            let uploaded = outcomes.open.get(open.producer_id);
+            let uploaded = outcomes
+                .open
+                .get(open.producer_id)
+                .filter(|entry| entry.transaction_start().is_some());
             let Some(uploaded) = uploaded.filter(|_| open.first_offset < pointer.end()) else {
                 continue;
             };

@@ -8,10 +8,12 @@ use std::collections::HashSet;
 use protocol::grpc::v1::{ManifestSummary, ReleasedObject};
 use tokio::time::Instant;
 
+use super::verify::Depth;
 use super::{PartitionArchiver, PendingDeletions, StepContext};
 use crate::context::{RemoteStore, TaskError, TaskFailure};
 use crate::format::{MAX_MESSAGE_BYTES, ObjectName, Page};
-use crate::store::{StoreError, StoreErrorKind};
+use crate::ownership::delete_owned;
+use crate::store::StoreError;
 
 /// The number of unknown objects that are reported for one partition.
 const MAX_UNKNOWN: usize = 5;
@@ -55,6 +57,9 @@ impl PartitionArchiver {
         match (&error, &step.tier.store) {
             (TaskError::Store(error), Some(store)) if error.concerns_object() => {
                 store.reader.report(error);
+                if since.is_none() {
+                    self.request_audit(Depth::Footers);
+                }
             }
             (TaskError::Store(_), _) if since.is_none() => {
                 tracing::warn!(partition = %step.tp, %error, "cannot delete objects; will retry");
@@ -92,7 +97,11 @@ impl PartitionArchiver {
             .min(now + interval);
         self.next_sweep = Some(next_sweep);
         if is_due || next_sweep <= now {
-            self.delete_released(step, summary, released_before).await?;
+            match self.delete_released(step, summary, released_before).await {
+                // The sweep must still find missing objects.
+                Err(TaskError::OwnershipInDoubt) => {}
+                deleted => deleted?,
+            }
         }
         if next_sweep <= now {
             self.sweep(step, summary, now_ms.saturating_sub(interval.as_millis() as i64))
@@ -119,17 +128,14 @@ impl PartitionArchiver {
         let (due, later): (Vec<_>, Vec<_>) = pending.partition(|released| released.released_ms <= before_ms);
         let delete = |mut keys: Vec<String>| {
             keys.retain(|key| step.topic.owns(key) && ObjectName::parse(key).is_some());
-            (!keys.is_empty()).then(|| store.bucket.delete(keys))
+            delete_owned(step.tier, keys)
         };
         for released in &due {
-            if let Some(deletion) = delete(released_segments(store, released).await?) {
-                deletion.await?;
-            }
+            let segments = released_segments(store, released).await?;
+            delete(segments).await?;
         }
         let keys: Vec<_> = due.iter().map(|released| released.key.clone()).collect();
-        if let Some(deletion) = delete(keys.clone()) {
-            deletion.await?;
-        }
+        delete(keys.clone()).await?;
         self.deleted.extend(keys);
         let earliest = later.iter().map(|released| released.released_ms).min();
         self.pending_deletions = earliest.map_or(PendingDeletions::None, PendingDeletions::Since);
@@ -206,18 +212,18 @@ impl PartitionArchiver {
             // A later commit may have released it. Otherwise an orphan may be all that is left of its records.
             let current = step.tier.controller.image().tiering.pointer(step.tp);
             if current.is_some_and(|current| current.sequence() == summary.sequence) {
-                store.reader.report(&StoreError::new(
-                    StoreErrorKind::Missing,
-                    "find",
-                    key,
-                    "the object does not exist",
-                ));
+                store.reader.report(&StoreError::missing(key));
+                self.request_audit(Depth::Footers);
             }
             return Ok(());
         }
         if !orphans.is_empty() {
             tracing::info!(partition = %step.tp, count = orphans.len(), "deleting the objects of failed uploads");
-            store.bucket.delete(orphans).await?;
+            match delete_owned(step.tier, orphans).await {
+                // The next sweep finds them again.
+                Err(TaskError::OwnershipInDoubt) => {}
+                deleted => deleted?,
+            }
         }
         Ok(())
     }

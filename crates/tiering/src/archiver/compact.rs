@@ -2,6 +2,7 @@
 
 use metadata::configs::{CleanerSettings, TopicTierSettings};
 
+use super::verify::Depth;
 use super::{PartitionArchiver, StepContext};
 use crate::compaction::{CompactionInputs, CompactionStep, RemoteCompactor};
 use crate::context::TaskError;
@@ -33,6 +34,9 @@ impl PartitionArchiver {
         let inputs = CompactionInputs {
             store: step.tier.verified_store(&step.image)?,
             sizes: step.tier.sizes,
+            image: &step.image,
+            tp: step.tp,
+            broker: step.settings,
             summary,
             local_start: position.start,
             topic,
@@ -44,11 +48,15 @@ impl PartitionArchiver {
         };
         match self.compactor.step(&inputs).await? {
             CompactionStep::Idle => return Ok(false),
+            CompactionStep::Unreadable => self.request_audit(Depth::Records),
             CompactionStep::Advanced => {}
             CompactionStep::Evict(offset) => {
-                log.evict_below(offset).await?;
-                // After an election, the high watermark may be below the tiered end for a while.
-                return Ok(log.position().is_some_and(|position| position.start >= offset));
+                let has_advanced = self.evict(step, log, position, offset).await?;
+                let failure = self.eviction_failure.as_ref();
+                if failure.is_some_and(|failure| failure.since.elapsed() > step.settings.task_interval) {
+                    self.compactor.pause(now_ms, step.settings);
+                }
+                return Ok(has_advanced);
             }
             CompactionStep::Publish(change) => {
                 let commit = self.publish_compaction(step, &change).await?;

@@ -7,18 +7,24 @@
 mod cleanup;
 mod compact;
 mod publish;
+mod repair;
+mod verify;
 
 use std::collections::HashSet;
 use std::sync::Arc;
 
 use metadata::ClusterImage;
-use metadata::configs::{BrokerTierSettings, TopicTierSettings};
+use metadata::configs::{BrokerTierSettings, SCHEMAS_TOPIC, TopicTierSettings, UploadPolicy};
 use metadata::tiering::{TierPointer, TieredTopic, is_inside};
+use protocol::batch::BatchHeader;
+use protocol::features::TIER_OWNERSHIP;
 use protocol::grpc::v1::tiering_change::Change;
 use protocol::grpc::v1::{ManifestSummary, TierCommit};
 use protocol::{LeaderEpoch, Offset, TopicPartition};
+use storage::SegmentSpan;
 use tokio::time::Instant;
 
+use self::verify::Depth;
 use crate::compaction::RemoteCompactor;
 use crate::context::{CommitError, TaskError, TaskFailure, TierContext};
 use crate::format::{ObjectKind, ObjectName, partition_directory};
@@ -27,6 +33,10 @@ use crate::plan::{PartitionPlanner, Urgency};
 
 /// The maximum number of steps in one run. Every step makes progress, so this only bounds a task's turn.
 const MAX_STEPS: usize = 8;
+/// The number of failed runs in a row after which a compaction pass makes way for other partitions.
+const MAX_FAILED_RUNS: u32 = 3;
+/// How far a release time may be ahead of the cluster time before it counts as the result of a clock jump.
+const CLOCK_TOLERANCE_MS: i64 = 10_000;
 
 /// Builds a commit that raises a partition's log start offset.
 pub(crate) fn start_commit(
@@ -57,6 +67,16 @@ struct StepContext<'a> {
 }
 
 impl StepContext<'_> {
+    /// Whether the store has been replaced since the partition's remote records were last known to be in it.
+    fn is_store_replaced(&self) -> bool {
+        let manifest = self
+            .pointer
+            .manifest
+            .as_ref()
+            .filter(|_| self.pointer.has_remote_records());
+        manifest.is_some_and(|manifest| manifest.store_replacements != self.image.tiering.state.replacements)
+    }
+
     fn directory(&self) -> String {
         partition_directory(&self.topic.directory, self.tp.partition)
     }
@@ -102,6 +122,15 @@ pub(crate) struct PartitionArchiver {
     deleted: HashSet<String>,
     next_sweep: Option<Instant>,
     pub(crate) cleanup_failure: Option<TaskFailure>,
+    /// Why uploaded records cannot be evicted.
+    pub(crate) eviction_failure: Option<TaskFailure>,
+    /// The offset from which the objects are to be compared with the local log, because one was missing or damaged.
+    audit: Option<(Offset, Depth)>,
+    /// The first offset of the last segment that was uploaded again, and when.
+    last_repair: Option<(Offset, Instant)>,
+    /// The tiered end when this leader first had records to upload, and their timestamp if an earlier leader received them.
+    inherited_tail: Option<(Offset, Option<i64>)>,
+    failed_runs: u32,
     /// The sequence number of the last manifest for which the store was searched for a newer one.
     searched: Option<u64>,
     /// Whether a manifest has been read since the task began.
@@ -120,6 +149,11 @@ impl PartitionArchiver {
             deleted: HashSet::new(),
             next_sweep: None,
             cleanup_failure: None,
+            eviction_failure: None,
+            audit: None,
+            last_repair: None,
+            inherited_tail: None,
+            failed_runs: 0,
             searched: None,
             has_read_manifest: false,
             compactor: RemoteCompactor::default(),
@@ -129,6 +163,30 @@ impl PartitionArchiver {
 
     /// Does the work that is due, with at most one upload and one step of compaction. Returns whether more is due.
     pub(crate) async fn run(
+        &mut self,
+        tier: &TierContext,
+        log: &impl LeaderLog,
+        urgency: Urgency,
+    ) -> Result<bool, TaskError> {
+        let result = self.run_steps(tier, log, urgency).await;
+        self.failed_runs = if result.is_ok() {
+            0
+        } else {
+            self.failed_runs.saturating_add(1)
+        };
+        if self.failed_runs >= MAX_FAILED_RUNS {
+            self.compactor.pause(
+                tier.clock.now_ms().unwrap_or(0),
+                tier.settings(&tier.controller.image()),
+            );
+        }
+        if matches!(&result, Err(TaskError::Store(error)) if error.concerns_object()) {
+            self.request_audit(Depth::Footers);
+        }
+        result
+    }
+
+    async fn run_steps(
         &mut self,
         tier: &TierContext,
         log: &impl LeaderLog,
@@ -173,6 +231,7 @@ impl PartitionArchiver {
                 settings,
                 now_ms: tier.clock.now_ms(),
                 urgency,
+                upload_interval_ms: settings.upload_interval(step.settings).as_millis() as i64,
             };
             if self.may_have_lost_commits(&step, planner.has_gap()).await {
                 let commit = publish::recover_lost_commits(&step, log, position).await?;
@@ -182,9 +241,10 @@ impl PartitionArchiver {
                 }
                 continue;
             }
-            if let Some(offset) = planner.eviction() {
-                log.evict_below(offset).await?;
-                urgency.low_space = false;
+            // Total retention and DeleteRecords need no store.
+            let deleted_below = step.pointer.log_start.min(position.high_watermark);
+            if deleted_below > position.start {
+                log.evict_below(deleted_below).await?;
                 continue;
             }
             if let Some(start) = planner.expired_start() {
@@ -192,20 +252,52 @@ impl PartitionArchiver {
                     .await?;
                 continue;
             }
+            if self.continue_audit(&step, log, position).await? {
+                continue;
+            }
+            // The schema registry must not depend on the store. Compaction would evict its records too.
+            let stays_local = known.name.as_str() == SCHEMAS_TOPIC;
+            let arrivals = by_arrival(log, &segments, planner.now_ms).await;
+            let eviction = PartitionPlanner {
+                segments: &arrivals,
+                ..planner
+            }
+            .eviction();
+            if let Some(offset) = eviction.filter(|_| !stays_local) {
+                if self.evict(&step, log, position, offset).await? {
+                    urgency.low_space = false;
+                    continue;
+                }
+            } else if settings.compaction.is_none() {
+                self.eviction_failure = None;
+            }
+            planner.urgency.flush |= self.is_inherited_tail_due(log, &planner).await;
             // A full disk must not turn every new batch into an object. The next tick starts another run.
             planner.position.lacks_room &= !has_published;
-            let upload = planner.upload(tier.sizes.segment_bytes);
+            let upload = PartitionPlanner {
+                segments: &arrivals,
+                ..planner
+            }
+            .upload(tier.sizes.segment_bytes);
             // The source of a restore may delete its manifest at any time.
             let is_inherited = step
                 .pointer
                 .manifest
                 .as_ref()
                 .is_some_and(|known| !is_inside(&known.key, &step.topic.directory));
-            let is_due = upload.is_some() || is_inherited || !has_published && planner.manifest_is_outdated();
+            let released_ms = step
+                .pointer
+                .manifest
+                .as_ref()
+                .map_or(0, |known| known.released_ms);
+            let has_clock_jumped = released_ms > tier.clock.cluster_ms().saturating_add(CLOCK_TOLERANCE_MS);
+            let is_due = upload.is_some()
+                || is_inherited
+                || !has_published && (has_clock_jumped || planner.manifest_is_outdated());
             if has_published || !is_due {
                 // Deletions and compaction get their turn even while uploads never catch up.
                 self.clean_up(&step).await;
-                return Ok(self.compact(&step, log, (position, settings)).await? || is_due);
+                return Ok(!stays_local && self.compact(&step, log, (position, settings)).await? || is_due);
             }
             let commit = self.publish(&step, log, &planner, upload).await?;
             self.commit(tier, commit).await?;
@@ -215,11 +307,36 @@ impl PartitionArchiver {
         Ok(true)
     }
 
+    /// Whether records from before the election have waited for the upload interval. The scheduler counts only from the
+    /// election, so frequent elections would postpone their upload without end.
+    async fn is_inherited_tail_due(&mut self, log: &impl LeaderLog, planner: &PartitionPlanner<'_>) -> bool {
+        let (position, settings) = (planner.position, planner.settings);
+        let from = planner.pointer.evictable_below().max(position.start);
+        let wait_ms = match settings.uploads {
+            UploadPolicy::Prompt => Some(planner.upload_interval_ms),
+            _ => settings.compaction.and_then(|compaction| compaction.max_lag_ms),
+        };
+        let (Some(now_ms), Some(wait_ms), true) = (planner.now_ms, wait_ms, from < position.stable) else {
+            return false;
+        };
+        if self.inherited_tail.is_none() {
+            let batches = log.read(from..position.stable).await.unwrap_or_default();
+            let first = BatchHeader::parse(&batches)
+                .ok()
+                .filter(|first| first.leader_epoch < position.epoch);
+            self.inherited_tail = Some((from, first.map(|first| first.max_timestamp)));
+        }
+        // A timestamp in the future says nothing about the record's arrival.
+        matches!(self.inherited_tail, Some((offset, Some(timestamp)))
+            if offset == from && !(0..wait_ms).contains(&now_ms.saturating_sub(timestamp)))
+    }
+
     /// Whether the metadata may be older than the store, as after a quorum recovery. Then either the local log begins
     /// after the tiered end (`has_gap`), or the committed manifest has been replaced and deleted.
+    /// From [`TIER_OWNERSHIP`] on, the pointers are updated before any replica leads.
     async fn may_have_lost_commits(&mut self, step: &StepContext<'_>, has_gap: bool) -> bool {
         let was_recovered = !step.image.recoveries.is_empty();
-        if self.searched == Some(step.pointer.sequence()) {
+        if step.image.metadata_version() >= TIER_OWNERSHIP || self.searched == Some(step.pointer.sequence()) {
             return false;
         }
         if has_gap && was_recovered {
@@ -246,4 +363,22 @@ impl PartitionArchiver {
         }
         Ok(result?)
     }
+}
+
+/// The segments with the times from which local retention and the copy lag count. A timestamp in the future is replaced by the
+/// time of the segment's last write.
+async fn by_arrival(
+    log: &impl LeaderLog,
+    segments: &[(SegmentSpan, i64)],
+    now_ms: Option<i64>,
+) -> Vec<(SegmentSpan, i64)> {
+    let mut arrivals = segments.to_vec();
+    for (span, timestamp) in &mut arrivals {
+        if now_ms.is_some_and(|now_ms| *timestamp > now_ms)
+            && let Some(written_ms) = log.written_ms(span.base).await
+        {
+            *timestamp = written_ms.min(*timestamp);
+        }
+    }
+    arrivals
 }

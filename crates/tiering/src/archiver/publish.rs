@@ -1,30 +1,36 @@
 //! Writes a partition's next manifest, and the segment and pages that it adds.
 
+use std::ops::Range;
 use std::time::Duration;
 
+use metadata::tiering::is_inside;
 use protocol::Offset;
 use protocol::batch::BatchHeader;
-use protocol::grpc::v1::{RemoteSegment, TierCommit, TierManifest, TierPage, TierPageSummary};
+use protocol::features::TIER_OWNERSHIP;
+use protocol::grpc::v1::{
+    RemoteSegment, TierCommit, TierEpochStart, TierManifest, TierPage, TierPageSummary,
+};
 
-use super::{PartitionArchiver, PendingDeletions, StepContext};
+use super::{CLOCK_TOLERANCE_MS, PartitionArchiver, PendingDeletions, StepContext};
 use crate::backup::find_manifest;
 use crate::compaction::CompactionChange;
 use crate::context::{RemoteStore, TaskError};
 use crate::format::{self, Expiry, Manifest, ObjectKind, Page, SegmentBuilder};
-use crate::housekeeping::marker_key;
+use crate::housekeeping::confirm_store;
 use crate::leader_log::{LeaderLog, LeaderPosition};
 use crate::plan::{PartitionPlanner, PlannedUpload};
-use crate::store::{ObjectWriter, StoreError, StoreErrorKind};
+use crate::store::ObjectWriter;
 
 /// How long a replaced manifest is kept at most. It holds no records, and each is listed until it is deleted.
 const MANIFEST_DELETE_DELAY: Duration = Duration::from_secs(300);
 
 /// The objects that are written for one manifest.
-struct ManifestDraft<'a> {
+pub(super) struct ManifestDraft<'a> {
     step: &'a StepContext<'a>,
     store: &'a RemoteStore,
-    manifest: Manifest,
+    pub(super) manifest: Manifest,
     sequence: u64,
+    pub(super) store_replacements: u32,
     now_ms: i64,
     /// The keys of the segment and the pages that may have been written.
     written: Vec<String>,
@@ -41,7 +47,7 @@ impl PartitionArchiver {
     ) -> Result<TierCommit, TaskError> {
         let mut draft = self.begin_draft(step).await?;
         let mut expiry = planner.remote_expiry(draft.manifest.segment_bytes());
-        let prepared = draft.prepare(log, &mut expiry, upload).await;
+        let prepared = draft.prepare(log, planner, &mut expiry, upload).await;
         self.finish_draft(draft, prepared, expiry.log_start).await
     }
 
@@ -57,16 +63,30 @@ impl PartitionArchiver {
                 (offset.get(), removal_due_ms);
         }
         let prepared = match &change.replacement {
-            Some(segment) => draft.replace(segment).await,
+            Some(segment) => {
+                draft.written.push(segment.key.clone());
+                draft
+                    .replace(segment.base_offset..segment.end_offset, vec![segment.clone()])
+                    .await
+            }
             None => Ok(()),
         };
         self.finish_draft(draft, prepared, step.pointer.log_start).await
     }
 
     /// Copies the committed manifest, and releases it.
-    async fn begin_draft<'a>(&mut self, step: &'a StepContext<'a>) -> Result<ManifestDraft<'a>, TaskError> {
+    pub(super) async fn begin_draft<'a>(
+        &mut self,
+        step: &'a StepContext<'a>,
+    ) -> Result<ManifestDraft<'a>, TaskError> {
         let store = step.tier.verified_store(&step.image)?;
         let mut manifest = match &step.pointer.manifest {
+            // The source of a restore may have replaced its manifest already.
+            Some(summary)
+                if !is_inside(&summary.key, &step.topic.directory) && step.pointer.has_remote_records() =>
+            {
+                Manifest::clone(&*store.reader.readable_manifest(summary).await?)
+            }
             Some(summary) => match store.reader.manifest(summary).await {
                 Ok(loaded) => Manifest::clone(&loaded),
                 // All of its records are deleted, so uploads can continue. Its objects become orphans.
@@ -94,6 +114,11 @@ impl PartitionArchiver {
         // The commit may fail, and the current manifest then still lists them.
         self.deleted = still_deleted;
         let mut draft = ManifestDraft::new(step, store, manifest, step.pointer.sequence() + 1);
+        for released in &mut draft.manifest.0.released {
+            if released.released_ms > draft.now_ms.saturating_add(CLOCK_TOLERANCE_MS) {
+                released.released_ms = draft.now_ms;
+            }
+        }
         if let Some(previous) = &step.pointer.manifest {
             let early = step.settings.delete_delay.saturating_sub(MANIFEST_DELETE_DELAY);
             let released_ms = draft.now_ms.saturating_sub(early.as_millis() as i64);
@@ -103,7 +128,7 @@ impl PartitionArchiver {
     }
 
     /// Writes the manifest if its objects have been `prepared`, and otherwise deletes them.
-    async fn finish_draft(
+    pub(super) async fn finish_draft(
         &mut self,
         draft: ManifestDraft<'_>,
         prepared: Result<(), TaskError>,
@@ -172,12 +197,25 @@ pub(super) async fn recover_lost_commits(
 }
 
 impl<'a> ManifestDraft<'a> {
-    fn new(step: &'a StepContext<'a>, store: &'a RemoteStore, manifest: Manifest, sequence: u64) -> Self {
+    pub(super) fn new(
+        step: &'a StepContext<'a>,
+        store: &'a RemoteStore,
+        manifest: Manifest,
+        sequence: u64,
+    ) -> Self {
+        let known = step
+            .pointer
+            .manifest
+            .as_ref()
+            .filter(|_| step.pointer.has_remote_records());
         Self {
             step,
             store,
             manifest,
             sequence,
+            store_replacements: known.map_or(step.image.tiering.state.replacements, |known| {
+                known.store_replacements
+            }),
             now_ms: step.tier.clock.cluster_ms(),
             written: Vec::new(),
         }
@@ -193,26 +231,43 @@ impl<'a> ManifestDraft<'a> {
     async fn prepare(
         &mut self,
         log: &impl LeaderLog,
+        planner: &PartitionPlanner<'_>,
         expiry: &mut Expiry,
         upload: Option<PlannedUpload>,
     ) -> Result<(), TaskError> {
         self.expire(expiry).await?;
         if let Some(upload) = upload {
             self.upload(log, upload).await?;
+            // The upload may have taken the partition beyond its size, which would otherwise cost another manifest.
+            *expiry = Expiry::new(
+                expiry.log_start,
+                None,
+                planner.settings.total.bytes,
+                self.manifest.segment_bytes(),
+            );
+            self.expire(expiry).await?;
         }
         self.fill_pages().await
     }
 
-    /// Puts a compacted segment in the place of those with its offsets, and releases them.
-    async fn replace(&mut self, segment: &RemoteSegment) -> Result<(), TaskError> {
-        self.written.push(segment.key.clone());
-        let (base, end, pages) = (segment.base_offset, segment.end_offset, &self.manifest.0.pages);
+    /// Puts `new` in the place of the segments with `offsets`, and releases those.
+    pub(super) async fn replace(
+        &mut self,
+        offsets: Range<i64>,
+        new: Vec<RemoteSegment>,
+    ) -> Result<(), TaskError> {
+        let (base, end, pages) = (offsets.start, offsets.end, &self.manifest.0.pages);
         let affected = pages.partition_point(|page| page.end_offset <= base)
             ..pages.partition_point(|page| page.base_offset < end);
         let (at, reaches_root) = (affected.start, affected.end == pages.len());
         let mut segments = Vec::new();
         for page in self.manifest.0.pages.drain(affected).collect::<Vec<_>>() {
-            segments.extend_from_slice(&self.store.reader.page(&page).await?.0.segments);
+            match self.store.reader.page(&page).await {
+                // All of its segments are replaced, and become orphans.
+                Err(error)
+                    if error.concerns_object() && base <= page.base_offset && page.end_offset <= end => {}
+                read => segments.extend_from_slice(&read?.0.segments),
+            }
             self.manifest.release(page.key, self.now_ms);
         }
         if reaches_root {
@@ -220,7 +275,7 @@ impl<'a> ManifestDraft<'a> {
         }
         let replaced = segments.partition_point(|old| old.end_offset <= base)
             ..segments.partition_point(|old| old.base_offset < end);
-        for old in segments.splice(replaced, [segment.clone()]) {
+        for old in segments.splice(replaced, new) {
             self.manifest.release(old.key, self.now_ms);
         }
         if reaches_root {
@@ -245,7 +300,7 @@ impl<'a> ManifestDraft<'a> {
         Ok(())
     }
 
-    /// Releases the segments that are deleted or have expired. A page that keeps some of its segments is rewritten.
+    /// Releases the segments that are deleted or have expired.
     async fn expire(&mut self, expiry: &mut Expiry) -> Result<(), TaskError> {
         while self.manifest.expire_whole(expiry, self.now_ms) {
             let first = self.manifest.0.pages[0].clone();
@@ -261,9 +316,15 @@ impl<'a> ManifestDraft<'a> {
             if expired.is_empty() {
                 break;
             }
-            for key in expired.into_iter().map(|segment| segment.key).chain([first.key]) {
-                self.manifest.release(key, self.now_ms);
+            for segment in expired {
+                self.manifest.release(segment.key, self.now_ms);
             }
+            // Only the page's summary changes. An older broker would miss the expired segments that the page still lists.
+            if !segments.is_empty() && self.step.image.metadata_version() >= TIER_OWNERSHIP {
+                self.manifest.0.pages[0] = Page(TierPage { segments }).summary(first.key, first.page_bytes);
+                break;
+            }
+            self.manifest.release(first.key, self.now_ms);
             if !segments.is_empty() {
                 self.manifest.0.pages[0] = self.write_page(segments).await?;
                 break;
@@ -281,7 +342,12 @@ impl<'a> ManifestDraft<'a> {
         Ok(page.summary(key, length))
     }
 
-    async fn upload(&mut self, log: &impl LeaderLog, upload: PlannedUpload) -> Result<(), TaskError> {
+    /// Writes a segment, and returns it with the first offset of each leader epoch in it.
+    pub(super) async fn write_segment(
+        &mut self,
+        log: &impl LeaderLog,
+        upload: PlannedUpload,
+    ) -> Result<(RemoteSegment, Vec<TierEpochStart>), TaskError> {
         let (store, sizes, base) = (self.store, self.step.tier.sizes, upload.range.start);
         let _memory = store.reserve_upload_memory(sizes, upload.max_bytes).await;
         let key = self.new_key(ObjectKind::Segment);
@@ -320,6 +386,17 @@ impl<'a> ManifestDraft<'a> {
             }
         };
         writer.finish().await?;
+        self.manifest.0.transactional_end = self
+            .manifest
+            .0
+            .transactional_end
+            .max(builder.transactional_end.get());
+        Ok((builder.describe(key, footer_bytes, self.now_ms), builder.epochs))
+    }
+
+    async fn upload(&mut self, log: &impl LeaderLog, upload: PlannedUpload) -> Result<(), TaskError> {
+        let base = upload.range.start;
+        let (segment, epochs) = self.write_segment(log, upload).await?;
         let pointer = &self.step.pointer;
         if pointer.has_remote_records() && base > pointer.end() {
             tracing::error!(
@@ -327,24 +404,8 @@ impl<'a> ManifestDraft<'a> {
                 "neither the leader nor tiered storage has these offsets; consumers will skip them"
             );
         }
-        let segment = builder.describe(key, footer_bytes, self.now_ms);
-        self.manifest.append(segment, &builder.epochs);
+        self.manifest.append(segment, &epochs);
         Ok(())
-    }
-
-    /// Checks that the objects went to the cluster's store. A folder that has been unmounted accepts writes too.
-    async fn confirm_store(&self) -> Result<(), StoreError> {
-        let image = &self.step.image;
-        let key = marker_key(image, image.tiering.store.as_deref().unwrap_or_default());
-        match self.store.bucket.get(&key, 0..1).await {
-            Err(error) if error.concerns_object() => Err(StoreError::new(
-                StoreErrorKind::Unavailable,
-                "find",
-                &key,
-                "the store has been unmounted, emptied or replaced",
-            )),
-            read => read.map(drop),
-        }
     }
 
     /// Writes the manifest. After a failure it may exist anyway, and a restore may use it, so nothing is deleted.
@@ -354,9 +415,14 @@ impl<'a> ManifestDraft<'a> {
             self.new_key(ObjectKind::Manifest),
             format::encode(&self.manifest.0),
         );
-        let summary = self.manifest.summary(key, bytes.len() as u64, self.sequence);
+        let mut summary = self.manifest.summary(key, bytes.len() as u64, self.sequence);
+        summary.store_replacements = self.store_replacements;
+        summary.rollbacks = self.step.pointer.rollbacks().to_vec();
+        summary
+            .rollbacks
+            .retain(|rollback| rollback.end_offset > log_start.get());
         self.store.bucket.put(&summary.key, bytes).await?;
-        self.confirm_store().await?;
+        confirm_store(&*self.store.bucket, &self.step.image).await?;
         self.store.reader.remember(&summary, self.manifest);
         Ok(self.step.manifest_commit(summary))
     }

@@ -6,28 +6,20 @@
 use std::cmp::Reverse;
 use std::collections::{HashMap, HashSet};
 
-use protocol::grpc::v1::ManifestSummary;
+use protocol::grpc::v1::{ManifestSummary, RemoteSegment};
 
-use crate::format::{MAX_MESSAGE_BYTES, Manifest, ObjectKind, ObjectName, Page};
-use crate::store::{Bucket, StoreError, StoreErrorKind};
+use crate::format::{Manifest, ObjectKind, ObjectName};
+use crate::integrity::{read_manifest, read_page};
+use crate::store::{Bucket, ListedObject, StoreError, StoreErrorKind};
 
 /// The newest manifest in a directory.
 #[derive(Debug)]
 pub(crate) struct FoundManifest {
     pub(crate) manifest: Manifest,
     pub(crate) summary: ManifestSummary,
-    /// The newer manifests that are damaged, and the first object of this one that is missing or damaged.
+    /// The newer manifests that are damaged or missing.
     pub(crate) problems: Vec<StoreError>,
-}
-
-async fn read<T>(
-    bucket: &dyn Bucket,
-    key: &str,
-    bytes: u64,
-    decode: fn(&[u8]) -> Result<T, String>,
-) -> Result<T, StoreError> {
-    let bytes = bucket.get(key, 0..bytes.clamp(1, MAX_MESSAGE_BYTES)).await?;
-    decode(&bytes).map_err(|why| StoreError::damaged(key, why))
+    listed: Vec<ListedObject>,
 }
 
 /// Returns the intact manifest with the highest leader epoch and sequence number. It fails if there are manifests and
@@ -37,80 +29,141 @@ pub(crate) async fn find_manifest(
     directory: &str,
 ) -> Result<Option<FoundManifest>, StoreError> {
     let listed = bucket.list(directory, usize::MAX).await?;
-    let named = listed
+    let mut candidates: Vec<_> = listed
         .iter()
-        .filter_map(|object| Some((ObjectName::parse_in(&object.key, directory)?, object)));
-    let mut candidates: Vec<_> = named
-        .filter(|(name, _)| name.kind == ObjectKind::Manifest)
+        .filter_map(|object| Some((ObjectName::parse_in(&object.key, directory)?, object)))
         .collect();
+    let highest = candidates
+        .iter()
+        .map(|(name, _)| (name.epoch, name.sequence))
+        .max();
+    candidates.retain(|(name, _)| name.kind == ObjectKind::Manifest);
     candidates
         .sort_unstable_by_key(|(name, object)| Reverse((name.epoch, name.sequence, object.modified_ms)));
-    let mut problems = Vec::new();
+    let (mut problems, mut found) = (Vec::new(), None);
     for (name, object) in candidates {
-        let manifest = match read(bucket, &object.key, object.bytes, Manifest::decode).await {
-            Ok(manifest) => manifest,
-            Err(error) if error.concerns_object() => {
-                problems.push(error);
-                continue;
+        match read_manifest(bucket, &object.key, object.bytes).await {
+            Ok(manifest) => {
+                found = Some((
+                    manifest.summary(object.key.clone(), object.bytes, name.sequence),
+                    manifest,
+                ));
+                break;
             }
-            Err(error) => return Err(error),
-        };
-        let existing = HashMap::from([(
-            directory.to_owned(),
-            listed.iter().map(|object| object.key.clone()).collect(),
-        )]);
-        match check_objects(bucket, &manifest, existing).await {
-            Ok(()) => {}
             Err(error) if error.concerns_object() => problems.push(error),
             Err(error) => return Err(error),
         }
-        return Ok(Some(FoundManifest {
-            summary: manifest.summary(object.key.clone(), object.bytes, name.sequence),
-            manifest,
-            problems,
-        }));
     }
-    problems.into_iter().next().map_or(Ok(None), Err)
+    let Some((summary, manifest)) = found else {
+        return problems.into_iter().next().map_or(Ok(None), Err);
+    };
+    // An upload begins only after the previous manifest has been written.
+    if problems.is_empty()
+        && highest.is_some_and(|(_, sequence)| sequence > summary.sequence.saturating_add(1))
+    {
+        problems.push(StoreError::missing(&format!(
+            "the manifest after {}",
+            summary.key
+        )));
+    }
+    Ok(Some(FoundManifest {
+        manifest,
+        summary,
+        problems,
+        listed,
+    }))
 }
 
-/// Checks that the manifest's pages and segments exist. `existing` has the keys in each directory that has been listed.
-async fn check_objects(
+/// Builds a substitute for a manifest that has been replaced and deleted: the newest one's segments up to the same offset.
+/// There is none if compaction has merged the segments around that offset.
+pub(crate) async fn find_successor(
     bucket: &dyn Bucket,
-    manifest: &Manifest,
-    mut existing: HashMap<String, HashSet<String>>,
-) -> Result<(), StoreError> {
-    let mut keys: Vec<_> = manifest
-        .0
-        .segments
-        .iter()
-        .map(|segment| segment.key.clone())
-        .collect();
-    for page in &manifest.0.pages {
-        let page = read(bucket, &page.key, page.page_bytes, Page::decode).await?;
-        keys.extend(page.0.segments.into_iter().map(|segment| segment.key));
+    replaced: &ManifestSummary,
+) -> Result<Option<Manifest>, StoreError> {
+    let (directory, _) = replaced.key.rsplit_once('/').unwrap_or_default();
+    let found = find_manifest(bucket, directory).await?;
+    let Some(found) = found.filter(|found| found.summary.sequence > replaced.sequence) else {
+        return Ok(None);
+    };
+    let (mut manifest, end) = (found.manifest.0, replaced.end_offset);
+    let whole = manifest.pages.partition_point(|page| page.end_offset < end);
+    if let Some(page) = manifest.pages.split_off(whole).first() {
+        manifest.segments = read_page(bucket, page).await?;
     }
-    for key in keys {
-        let Some((directory, _)) = key.rsplit_once('/').filter(|_| ObjectName::parse(&key).is_some()) else {
-            return Err(StoreError::damaged(
-                &key,
-                "its manifest lists it under an invalid name",
-            ));
-        };
-        if !existing.contains_key(directory) {
-            let listed = bucket.list(directory, usize::MAX).await?;
-            existing.insert(
-                directory.to_owned(),
-                listed.into_iter().map(|object| object.key).collect(),
-            );
+    manifest.segments.retain(|segment| segment.end_offset <= end);
+    manifest.epochs.retain(|start| start.start_offset < end);
+    manifest.released.clear();
+    manifest.end_offset = end;
+    manifest.transactional_end = manifest.transactional_end.min(end);
+    let is_same = manifest.compacted_offset <= end
+        && manifest
+            .segments
+            .last()
+            .is_some_and(|last| last.end_offset == end)
+        && manifest
+            .epochs
+            .last()
+            .is_some_and(|last| last.epoch == replaced.end_epoch);
+    Ok(is_same.then_some(Manifest(manifest)))
+}
+
+/// Whether a failure to read one object leaves the others worth reading.
+pub(super) fn is_isolated(error: &StoreError) -> bool {
+    error.concerns_object() || error.kind == StoreErrorKind::Denied
+}
+
+/// Describes the loss of the records in `base..end`.
+pub(super) fn unreadable(base: i64, end: i64, error: &StoreError) -> String {
+    format!("offsets {base} to {}: {error}", end - 1)
+}
+
+impl FoundManifest {
+    /// Returns the segments that exist with the right size, and adds the other objects to `problems`.
+    pub(super) async fn existing_segments(
+        &self,
+        bucket: &dyn Bucket,
+        problems: &mut Vec<String>,
+    ) -> Result<Vec<RemoteSegment>, StoreError> {
+        let mut segments = Vec::new();
+        for page in &self.manifest.0.pages {
+            match read_page(bucket, page).await {
+                Err(error) if is_isolated(&error) => {
+                    problems.push(unreadable(page.base_offset, page.end_offset, &error))
+                }
+                read => segments.extend(read?),
+            }
         }
-        if !existing[directory].contains(&key) {
-            return Err(StoreError::new(
-                StoreErrorKind::Missing,
-                "find",
-                &key,
-                "the object does not exist",
-            ));
+        segments.extend_from_slice(&self.manifest.0.segments);
+        let parent = |key: &str| key.rsplit_once('/').unwrap_or_default().0.to_owned();
+        let mut directories = HashSet::from([parent(&self.summary.key)]);
+        let mut sizes: HashMap<_, _> = self
+            .listed
+            .iter()
+            .map(|object| (object.key.clone(), object.bytes))
+            .collect();
+        let mut existing = Vec::new();
+        for segment in segments {
+            let (key, directory) = (&segment.key, parent(&segment.key));
+            if !directory.is_empty()
+                && ObjectName::parse(key).is_some()
+                && directories.insert(directory.clone())
+            {
+                let listed = bucket.list(&directory, usize::MAX).await?;
+                sizes.extend(listed.into_iter().map(|object| (object.key, object.bytes)));
+            }
+            let expected = segment.batch_bytes.saturating_add(segment.footer_bytes);
+            let error = match sizes.get(key) {
+                Some(&bytes) if bytes == expected => {
+                    existing.push(segment);
+                    continue;
+                }
+                Some(bytes) => {
+                    StoreError::damaged(key, format_args!("it has {bytes} bytes instead of {expected}"))
+                }
+                None => StoreError::missing(key),
+            };
+            problems.push(unreadable(segment.base_offset, segment.end_offset, &error));
         }
+        Ok(existing)
     }
-    Ok(())
 }

@@ -1,29 +1,114 @@
 //! The backups in the object store, from which topics and clusters are restored.
 //!
 //! ```text
-//! LINEAGE/backup/cluster/OFFSET.backup            topics, ACLs and quotas as of a metadata offset
+//! LINEAGE/backup/cluster/OFFSET.backup            topics, ACLs, quotas and settings as of a metadata offset
 //! LINEAGE/backup/groups/PARTITION/EPOCH.backup    the committed offsets in one partition of __consumer_offsets
+//! LINEAGE/backup/schemas/TOPIC/POSITION.backup    the records of _schemas
+//! LINEAGE/backup/cuts/TIME.backup                 a moment at which no transaction was half committed
 //! ```
 //! The highest number is the newest backup, so a broker with old metadata cannot hide a later one.
 
+mod cluster;
+mod cut;
+mod cut_store;
 mod manifests;
+mod partition;
 mod restore;
+mod schemas;
+mod verify;
 
-use std::collections::BTreeSet;
+use std::sync::Arc;
 
-use metadata::configs::{NodeDefaults, RetentionLimits, TopicTierSettings, UploadPolicy};
-use metadata::{ClusterImage, ConfigResource, access};
+use metadata::ClusterImage;
+use parking_lot::Mutex;
 use prost::Message;
-use protocol::grpc::v1::{ClientQuotaRecord, ClusterBackup, TopicBackup};
+use protocol::grpc::v1::ClusterBackup;
 
-pub(crate) use manifests::find_manifest;
-pub use restore::{RestoreError, TopicRestore};
+pub(crate) use cluster::back_up_metadata;
+pub use cut::{assemble_cut, covered_topics};
+pub(crate) use cut_store::compaction_limit;
+pub(crate) use manifests::{find_manifest, find_successor};
+pub use restore::TopicRestore;
 
-use crate::format::{self, MAX_MESSAGE_BYTES};
+use crate::context::{CommitError, TaskError, TierContext};
+use crate::format::{self, MAX_MESSAGE_BYTES, ObjectName};
 use crate::store::{Bucket, ListedObject, StoreError};
 
+/// The number of partitions whose manifests are searched for at a time.
+pub(crate) const CONCURRENCY: usize = 64;
 /// The number of versions of a backup that are kept, in case the newest is damaged.
 const VERSIONS_KEPT: usize = 3;
+
+/// Why an operation on the backups failed. Repeating it is safe.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum RestoreError {
+    /// The store failed.
+    #[error(transparent)]
+    Store(#[from] StoreError),
+    /// The controller did not confirm a change.
+    #[error(transparent)]
+    Commit(#[from] CommitError),
+    /// The request does not fit the backup or the cluster, or the broker has no store.
+    #[error("{0}")]
+    Invalid(String),
+}
+
+impl From<TaskError> for RestoreError {
+    fn from(error: TaskError) -> Self {
+        match error {
+            TaskError::Store(error) => Self::Store(error),
+            TaskError::Commit(error) => Self::Commit(error),
+            other => Self::Invalid(other.to_string()),
+        }
+    }
+}
+
+/// The operations on the backups in a broker's store.
+#[derive(Clone, Copy)]
+pub struct Backups<'a>(pub(crate) &'a TierContext);
+
+impl std::fmt::Debug for Backups<'_> {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Backups").finish_non_exhaustive()
+    }
+}
+
+impl<'a> Backups<'a> {
+    pub(crate) fn bucket(self) -> Result<&'a dyn Bucket, RestoreError> {
+        Ok(&*self.0.configured_store()?.bucket)
+    }
+
+    /// Whether the cluster keeps a backup, and this broker may write to it now.
+    pub fn is_writable(self) -> bool {
+        let image = self.0.controller.image();
+        is_backed_up(&image) && self.0.verified_store(&image).is_ok()
+    }
+}
+
+/// What a broker remembers about the backups. Losing it costs only requests.
+#[derive(Debug, Default)]
+pub(crate) struct BackupState {
+    stored: tokio::sync::Mutex<cluster::StoredBackup>,
+    /// A restore asks for the same backup once for each topic.
+    last_read: Mutex<Option<(ListedObject, Arc<ClusterBackup>)>>,
+    cuts: cut_store::CutState,
+}
+
+/// Whether the cluster has or has had tiered topics.
+fn is_backed_up(image: &ClusterImage) -> bool {
+    let tiering = &image.tiering;
+    !tiering.topics.is_empty() || !tiering.purges.is_empty() || tiering.state.owner.is_some()
+}
+
+/// Whether there are segments, pages or manifests below `directory`.
+async fn has_objects(bucket: &dyn Bucket, directory: &str) -> Result<bool, StoreError> {
+    const SAMPLE: usize = 100;
+    let listed = bucket.list(directory, SAMPLE).await?;
+    Ok(listed.len() == SAMPLE
+        || listed
+            .iter()
+            .any(|object| ObjectName::parse(&object.key).is_some()))
+}
 
 /// The directory of all of a cluster's objects.
 pub(crate) fn cluster_directory(image: &ClusterImage) -> String {
@@ -46,18 +131,20 @@ fn version_key(directory: &str, version: u64) -> String {
     format!("{directory}/{version:020}.backup")
 }
 
+/// The number in the name of a backup's version, or 0.
+fn version_of(object: &ListedObject) -> u64 {
+    let name = object
+        .key
+        .rsplit('/')
+        .next()
+        .and_then(|name| name.strip_suffix(".backup"));
+    name.and_then(|name| name.parse().ok()).unwrap_or(0)
+}
+
 /// The versions of a backup, newest first.
 async fn versions(bucket: &dyn Bucket, directory: &str) -> Result<Vec<ListedObject>, StoreError> {
     let mut listed = bucket.list(directory, usize::MAX).await?;
-    listed.retain(|object| {
-        let name = object
-            .key
-            .rsplit('/')
-            .next()
-            .and_then(|name| name.strip_suffix(".backup"));
-        name.and_then(|name| name.parse().ok())
-            .is_some_and(|version| object.key == version_key(directory, version))
-    });
+    listed.retain(|object| object.key == version_key(directory, version_of(object)));
     listed.sort_unstable_by(|a, b| b.key.cmp(&a.key));
     Ok(listed)
 }
@@ -81,10 +168,12 @@ pub(crate) async fn write_version(
     Ok(())
 }
 
-/// Reads the first of `versions` that is intact. It fails if there are versions and none is.
+/// Reads the first of `versions` that is intact, and adds the errors of the earlier ones to `skipped`. It fails if there
+/// are versions and none is intact.
 async fn read_first<M: Message + Default>(
     bucket: &dyn Bucket,
     versions: &[ListedObject],
+    skipped: &mut Vec<String>,
 ) -> Result<Option<M>, StoreError> {
     let mut first_error = None;
     for object in versions {
@@ -101,6 +190,7 @@ async fn read_first<M: Message + Default>(
             Ok(backup) => return Ok(Some(backup)),
             Err(error) if error.concerns_object() => {
                 tracing::warn!(%error, "skipping a version of a backup");
+                skipped.push(error.to_string());
                 first_error.get_or_insert(error);
             }
             Err(error) => return Err(error),
@@ -114,117 +204,5 @@ pub(crate) async fn read_newest<M: Message + Default>(
     bucket: &dyn Bucket,
     directory: &str,
 ) -> Result<Option<M>, StoreError> {
-    read_first(bucket, &versions(bucket, directory).await?).await
-}
-
-/// Builds the backup of `image`, with the time of `previous`. A deleted topic stays in it until its purge ends.
-pub(crate) fn cluster_backup(
-    image: &ClusterImage,
-    node: &NodeDefaults,
-    previous: &ClusterBackup,
-) -> ClusterBackup {
-    let topics = image.topic_ids.values().filter_map(|id| image.topics.get(id));
-    let topics = topics.filter(|topic| !topic.name.is_internal()).map(|topic| {
-        let overrides = image.configs.get(&ConfigResource::Topic(topic.name.clone()));
-        let mut backup = TopicBackup {
-            name: topic.name.to_string(),
-            partitions: topic.partitions.len() as i32,
-            replication_factor: topic
-                .partitions
-                .values()
-                .next()
-                .map_or(1, |first| first.replication_factor()) as i32,
-            configs: overrides.cloned().unwrap_or_default().into_iter().collect(),
-            ..TopicBackup::default()
-        };
-        // A restored `_schemas` may lack the newest ids, so the registry stays read-only until the operator adopts it.
-        backup.configs.remove(metadata::configs::SCHEMA_REGISTRY_KEY);
-        if let Some(tiered) = image.tiering.topics.get(&topic.id) {
-            backup.directories = tiered.directories().map(str::to_owned).collect();
-            // The defaults of the cluster that restores the topic must not delete its records.
-            let TopicTierSettings {
-                local,
-                uploads,
-                total,
-                compaction,
-            } = TopicTierSettings::resolve(image, &topic.name, node);
-            let deletes = total != RetentionLimits::default();
-            let policy = match (compaction.is_some(), deletes) {
-                (true, true) => "compact,delete",
-                (true, false) => "compact",
-                (false, _) => "delete",
-            };
-            let mut pinned = vec![
-                ("retention.ms", total.ms.unwrap_or(-1).to_string()),
-                (
-                    "retention.bytes",
-                    total.bytes.map_or(-1, |bytes| bytes as i64).to_string(),
-                ),
-                ("cleanup.policy", policy.to_owned()),
-            ];
-            if let Some(compaction) = compaction {
-                pinned.push(("min.compaction.lag.ms", compaction.min_lag_ms.to_string()));
-                pinned.push(("delete.retention.ms", compaction.delete_retention_ms.to_string()));
-            }
-            for (key, value) in pinned {
-                backup.configs.entry(key.to_owned()).or_insert(value);
-            }
-            // A changed default may conflict with the topic's own keys, and a restore would reject that. The resolution
-            // keeps the most records.
-            let is_disabled = uploads == UploadPolicy::Disabled;
-            let ms_exceeds = total
-                .ms
-                .is_some_and(|total| local.ms.is_none_or(|local| local > total));
-            let bytes_exceed = total
-                .bytes
-                .is_some_and(|total| local.bytes.is_none_or(|local| local > total));
-            let lags_conflict =
-                compaction.is_some_and(|lags| lags.max_lag_ms.is_some_and(|max| max < lags.min_lag_ms));
-            for (key, value, conflicts) in [
-                ("local.retention.ms", "-2", ms_exceeds || is_disabled),
-                ("local.retention.bytes", "-2", bytes_exceed || is_disabled),
-                ("max.compaction.lag.ms", "9223372036854775807", lags_conflict),
-                (
-                    "remote.log.copy.disable",
-                    "false",
-                    is_disabled && compaction.is_some(),
-                ),
-            ] {
-                backup
-                    .configs
-                    .extend(conflicts.then(|| (key.to_owned(), value.to_owned())));
-            }
-        }
-        backup
-    });
-    let mut seen = BTreeSet::new();
-    let deleted = previous.topics.iter().filter(|topic| {
-        topic
-            .directories
-            .first()
-            .is_some_and(|own| image.tiering.purges.contains_key(own) && seen.insert(own))
-    });
-    let deleted = deleted.map(|topic| TopicBackup {
-        deleted: true,
-        ..topic.clone()
-    });
-    let quotas = image.client_quotas.iter().flat_map(|(entity, values)| {
-        values.iter().map(|(key, &value)| ClientQuotaRecord {
-            entity: Some(access::entity_to_wire(entity)),
-            key: key.as_str().to_owned(),
-            value: Some(value),
-        })
-    });
-    ClusterBackup {
-        cluster_id: image
-            .cluster_id
-            .as_ref()
-            .map(ToString::to_string)
-            .unwrap_or_default(),
-        written_ms: previous.written_ms,
-        next_producer_id: image.next_producer_id.get(),
-        topics: topics.chain(deleted).collect(),
-        acls: image.acls.iter().map(|acl| access::acl_to_wire(&acl)).collect(),
-        quotas: quotas.collect(),
-    }
+    read_first(bucket, &versions(bucket, directory).await?, &mut Vec::new()).await
 }

@@ -3,39 +3,32 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use futures::{StreamExt, TryStreamExt};
-use metadata::tiering::{TieredTopic, is_inside};
+use futures::future::try_join_all;
+use metadata::configs::{SCHEMAS_TOPIC, is_tiering_key};
+use metadata::tiering::{READ_ONLY_STORE, TieredTopic, is_inside};
+use protocol::features::TIER_OWNERSHIP;
+use protocol::grpc::v1::tier_state_change::Kind;
+use protocol::grpc::v1::tiering_change::Change;
 use protocol::grpc::v1::{
     ClusterBackup, ConfigEntry, GroupBackup, GroupOffsetsBackup, ManifestSummary, NewTopic,
-    RestoreTieredTopic, RestoreTopicRequest, RestoreTopicResponse, TierBackup, TierBackupTopic,
+    RegisterTierStore, RestoreGroupOffsetsRequest, RestoreTieredTopic, RestoreTopicRequest,
+    RestoreTopicResponse, TierBackup, TierBackupTopic, TierCut, TopicBackup,
 };
 use protocol::{LeaderEpoch, LineageId, PartitionIndex};
 
-use super::manifests::FoundManifest;
+use super::cut::{Coverage, restored_groups};
+use super::partition::TopicSource;
 use super::{
-    cluster_directory, find_manifest, groups_directory, metadata_directory, read_first, read_newest, versions,
+    Backups, CONCURRENCY, RestoreError, cluster_directory, groups_directory, metadata_directory, read_first,
+    read_newest, versions,
 };
-use crate::TieredStorage;
-use crate::format::partition_directory;
-use crate::store::{Bucket, StoreError};
+use crate::rollback::first_offset;
+use crate::store::StoreError;
 
-/// The number of partitions whose manifests are searched for at a time.
-const CONCURRENCY: usize = 64;
 /// The maximum number of warnings about one topic.
 const MAX_WARNINGS: usize = 20;
 /// The maximum number of partitions of a restored topic, which is that of one request to create topics.
 const MAX_PARTITIONS: i32 = 10_000;
-
-/// Why a backup cannot be read.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum RestoreError {
-    /// The store failed.
-    #[error(transparent)]
-    Store(#[from] StoreError),
-    /// The request names something that does not exist, or the broker has no store.
-    #[error("{0}")]
-    Invalid(String),
-}
 
 /// The change that restores one topic, and the response once it is made.
 #[derive(Clone, Debug)]
@@ -44,20 +37,6 @@ pub struct TopicRestore {
     pub change: RestoreTieredTopic,
     /// The response.
     pub response: RestoreTopicResponse,
-}
-
-/// Searches a topic's directories, newest first. A restored partition has no manifest in its own until it has a leader.
-async fn newest_manifest(
-    bucket: &dyn Bucket,
-    directories: &[String],
-    partition: PartitionIndex,
-) -> Result<Option<FoundManifest>, StoreError> {
-    for directory in directories {
-        if let Some(found) = find_manifest(bucket, &partition_directory(directory, partition)).await? {
-            return Ok(Some(found));
-        }
-    }
-    Ok(None)
 }
 
 /// Whether `directory` has the form `LINEAGE/TOPIC`. A purge deletes everything that it recognises below it.
@@ -72,21 +51,80 @@ fn is_topic_directory(directory: &str) -> bool {
     })
 }
 
-impl TieredStorage {
-    fn bucket(&self) -> Result<&dyn Bucket, RestoreError> {
-        let store = self
-            .context
-            .configured_store()
-            .map_err(|error| RestoreError::Invalid(error.to_string()))?;
-        Ok(&*store.bucket)
-    }
+/// The last part of a tiered topic's directory.
+pub(super) fn id_of(topic: &TopicBackup) -> &str {
+    topic
+        .directories
+        .first()
+        .and_then(|own| own.rsplit('/').next())
+        .unwrap_or_default()
+}
 
+/// A cut says nothing about a topic that its cluster no longer had.
+pub(super) fn coverage<'a>(cut: Option<&'a TierCut>, topic: &TopicBackup) -> Coverage<'a> {
+    match (cut, topic.directories.first()) {
+        (Some(cut), Some(own)) if !topic.deleted && !topic.lost => Coverage::of(cut, own),
+        _ => Coverage::Unknown,
+    }
+}
+
+pub(super) fn check_topic(topic: &TopicBackup) -> Result<(), RestoreError> {
+    let name = &topic.name;
+    if !topic
+        .directories
+        .iter()
+        .all(|directory| is_topic_directory(directory))
+    {
+        return Err(RestoreError::Invalid(format!(
+            "the backup of topic {name:?} names an invalid directory"
+        )));
+    }
+    if !(1..=MAX_PARTITIONS).contains(&topic.partitions) {
+        return Err(RestoreError::Invalid(format!(
+            "topic {name:?} has {} partitions, and a restore supports {MAX_PARTITIONS}",
+            topic.partitions
+        )));
+    }
+    Ok(())
+}
+
+/// Shortens a list of problems, and says how many are left out.
+pub(super) fn limit_problems(problems: &mut Vec<String>) {
+    if problems.len() > MAX_WARNINGS {
+        let more = problems.split_off(MAX_WARNINGS - 1).len();
+        problems.push(format!("{more} more problems"));
+    }
+}
+
+/// Finds the requested topic. It never guesses between deleted topics, because the one that is not restored is purged.
+fn select_topic<'a>(
+    backup: &'a ClusterBackup,
+    request: &RestoreTopicRequest,
+) -> Result<&'a TopicBackup, RestoreError> {
+    let name = &request.topic;
+    let fits = |topic: &&TopicBackup| {
+        topic.name == *name
+            && (topic.deleted || !request.deleted)
+            && (request.id.is_empty() || id_of(topic) == request.id)
+    };
+    let fitting: Vec<_> = backup.topics.iter().filter(fits).collect();
+    match fitting[..] {
+        [] => Err(RestoreError::Invalid(format!(
+            "the backup has no topic {name:?}; `ottla tier backups --topics` lists them"
+        ))),
+        // The current topic comes first.
+        [first, ..] if fitting.len() == 1 || !first.deleted && !first.lost => Ok(first),
+        _ => Err(RestoreError::Invalid(format!(
+            "the backup has {} topics named {name:?}: pass one of their ids to --id; `ottla tier verify` shows their sizes",
+            fitting.len()
+        ))),
+    }
+}
+
+impl Backups<'_> {
     /// Lists the clusters that have a backup in the store, most recently changed first.
-    pub async fn list_backups(&self) -> Result<Vec<TierBackup>, RestoreError> {
-        let (bucket, own) = (
-            self.bucket()?,
-            cluster_directory(&self.context.controller.image()),
-        );
+    pub async fn list_backups(self) -> Result<Vec<TierBackup>, RestoreError> {
+        let (bucket, own) = (self.bucket()?, cluster_directory(&self.0.controller.image()));
         let mut backups = Vec::new();
         for source in bucket.list_directories("").await? {
             if source.parse::<LineageId>().is_err() {
@@ -100,6 +138,8 @@ impl TieredStorage {
                     Err(error) => return Err(error.into()),
                 };
             let topics = backup.topics.into_iter().map(|topic| TierBackupTopic {
+                id: id_of(&topic).to_owned(),
+                lost: topic.lost,
                 name: topic.name,
                 partitions: topic.partitions,
                 tiered: !topic.directories.is_empty(),
@@ -119,7 +159,7 @@ impl TieredStorage {
     }
 
     /// Reads the newest backup of the cluster whose directory is `source`.
-    pub async fn cluster_backup(&self, source: &str) -> Result<Arc<ClusterBackup>, RestoreError> {
+    pub async fn cluster_backup(self, source: &str) -> Result<Arc<ClusterBackup>, RestoreError> {
         let unknown = || {
             RestoreError::Invalid(format!(
                 "the store has no backup {source:.64}; `ottla tier backups` lists them"
@@ -131,40 +171,103 @@ impl TieredStorage {
         );
         let versions = versions(bucket, &metadata_directory(&source.to_string())).await?;
         let newest = versions.first().ok_or_else(unknown)?;
-        // A restore asks once for each topic.
-        if let Some((_, backup)) = self
-            .last_read_backup
-            .lock()
-            .as_ref()
-            .filter(|(read, _)| read == newest)
-        {
-            return Ok(Arc::clone(backup));
+        let last_read = &self.0.configured_store()?.backups.last_read;
+        let known = last_read.lock().clone();
+        if let Some((_, backup)) = known.filter(|(read, _)| read == newest) {
+            return Ok(backup);
         }
-        let backup: Arc<ClusterBackup> = Arc::new(read_first(bucket, &versions).await?.ok_or_else(unknown)?);
-        *self.last_read_backup.lock() = Some((newest.clone(), Arc::clone(&backup)));
+        let backup: Arc<ClusterBackup> = Arc::new(
+            read_first(bucket, &versions, &mut Vec::new())
+                .await?
+                .ok_or_else(unknown)?,
+        );
+        *last_read.lock() = Some((newest.clone(), Arc::clone(&backup)));
         Ok(backup)
     }
 
-    /// Reads the groups in the backup of the cluster whose directory is `source`.
-    pub async fn group_backups(&self, source: &str) -> Result<Vec<GroupBackup>, RestoreError> {
-        self.cluster_backup(source).await?;
+    /// Reads the newest intact backup of each partition of `__consumer_offsets`, and adds the damaged ones to `problems`.
+    pub(super) async fn latest_groups(
+        self,
+        source: &str,
+        problems: &mut Vec<String>,
+    ) -> Result<Vec<GroupOffsetsBackup>, RestoreError> {
         let (bucket, mut groups) = (self.bucket()?, Vec::new());
         for directory in bucket.list_directories(&groups_directory(source)).await? {
-            let backup = read_newest::<GroupOffsetsBackup>(bucket, &directory).await?;
-            groups.extend(backup.unwrap_or_default().groups);
+            let versions = versions(bucket, &directory).await?;
+            match read_first::<GroupOffsetsBackup>(bucket, &versions, problems).await {
+                Err(error) if error.concerns_object() => {}
+                read => groups.extend(read?),
+            }
         }
         Ok(groups)
     }
 
+    /// Reads the groups that a restore brings back, and adds the damaged objects to `problems`.
+    pub async fn groups(
+        self,
+        request: &RestoreGroupOffsetsRequest,
+        problems: &mut Vec<String>,
+    ) -> Result<Vec<GroupBackup>, RestoreError> {
+        let source = request.source.as_str();
+        let backup = self.cluster_backup(source).await?;
+        let latest = self.latest_groups(source, problems).await?;
+        let cut = self.select_cut((source, &backup), request.cut, problems).await?;
+        let cut = cut.as_ref().filter(|_| !request.latest).map(|(_, cut)| &**cut);
+        // The current topic of each name comes first.
+        let topics: HashMap<_, _> = backup
+            .topics
+            .iter()
+            .rev()
+            .map(|topic| (topic.name.as_str(), coverage(cut, topic)))
+            .collect();
+        let at_cut = cut.map(|cut| &cut.groups[..]).unwrap_or_default();
+        Ok(restored_groups(at_cut, &latest, |name| {
+            topics.get(name).copied().unwrap_or(Coverage::Unknown)
+        }))
+    }
+
+    /// Checks that every broker can read what this one finds. A new cluster whose credentials allow no writing cannot show that
+    /// with a marker. It may restore anyway, and keeps new records on its disks.
+    pub async fn check_restorable(self) -> Result<(), RestoreError> {
+        let image = self.0.controller.image();
+        match image.tiering.store.as_deref() {
+            Some(READ_ONLY_STORE) => Ok(()),
+            None if image.metadata_version() >= TIER_OWNERSHIP => {
+                let change = RegisterTierStore {
+                    id: READ_ONLY_STORE.to_owned(),
+                    previous_id: String::new(),
+                };
+                Ok(self.0.controller.alter(Change::RegisterStore(change)).await?)
+            }
+            _ => Ok(self.0.identified_store(&image).map(drop)?),
+        }
+    }
+
+    /// Whether a restore into this cluster has finished `step`.
+    pub fn is_finished(self, step: &str) -> bool {
+        self.0.controller.image().tiering.restore_steps.contains(step)
+    }
+
+    /// Records that a step of a restore is finished, if the cluster's feature level allows that.
+    pub async fn finish(self, step: String) -> Result<(), RestoreError> {
+        if self.0.controller.image().metadata_version() >= TIER_OWNERSHIP && !self.is_finished(&step) {
+            self.0.alter_state(Kind::RestoreStep(step)).await?;
+        }
+        Ok(())
+    }
+
     /// The offset up to which a restored partition is known to have its source's records.
     async fn inherited_end(
-        &self,
+        self,
         topic: &TieredTopic,
         partition: PartitionIndex,
         source: &ManifestSummary,
     ) -> Result<i64, StoreError> {
         let pointer = topic.pointer(partition);
-        let (Some(summary), Some(store)) = (&pointer.manifest, &self.context.store) else {
+        if let Some(restored) = pointer.rollbacks().last() {
+            return Ok(restored.end_offset);
+        }
+        let (Some(summary), Some(store)) = (&pointer.manifest, &self.0.store) else {
             return Ok(0);
         };
         let manifest = store.reader.manifest(summary).await?;
@@ -187,74 +290,77 @@ impl TieredStorage {
     }
 
     /// Finds each partition's newest manifest, and builds the change that restores the topic.
-    pub async fn prepare_restore(&self, request: &RestoreTopicRequest) -> Result<TopicRestore, RestoreError> {
+    pub async fn prepare_restore(self, request: &RestoreTopicRequest) -> Result<TopicRestore, RestoreError> {
         let (bucket, backup) = (self.bucket()?, self.cluster_backup(&request.source).await?);
-        let name = &request.topic;
-        // Current topics come first, and then the most recently deleted ones.
-        let topic = backup
-            .topics
-            .iter()
-            .find(|topic| topic.name == *name && (topic.deleted || !request.deleted));
-        let topic = topic.ok_or_else(|| {
-            RestoreError::Invalid(format!(
-                "the backup has no topic {name:?}; `ottla tier backups --topics` lists them"
-            ))
-        })?;
-        if !topic
-            .directories
-            .iter()
-            .all(|directory| is_topic_directory(directory))
-        {
-            return Err(RestoreError::Invalid(format!(
-                "the backup of topic {name:?} names an invalid directory"
-            )));
-        }
-        if !(1..=MAX_PARTITIONS).contains(&topic.partitions) {
-            return Err(RestoreError::Invalid(format!(
-                "topic {name:?} has {} partitions, and a restore supports {MAX_PARTITIONS}",
-                topic.partitions
-            )));
-        }
-        let searches = futures::stream::iter(0..topic.partitions).map(|index| async move {
-            let found = newest_manifest(bucket, &topic.directories, PartitionIndex(index)).await?;
-            Ok::<_, StoreError>(found.map(|found| (found.summary, found.problems)))
-        });
-        let found: Vec<_> = searches.buffered(CONCURRENCY).try_collect().await?;
-        let (mut manifests, mut response) = (HashMap::new(), RestoreTopicResponse::default());
+        let mut topic = select_topic(&backup, request)?.clone();
+        check_topic(&topic)?;
         let new_name = if request.new_name.is_empty() {
-            name
+            &request.topic
         } else {
             &request.new_name
         };
-        let image = self.context.controller.image();
+        // The schemas are written to the brokers' disks instead, so that the registry does not depend on the store.
+        if topic.name == SCHEMAS_TOPIC
+            && new_name == SCHEMAS_TOPIC
+            && !topic.deleted
+            && self.schemas(&request.source, &mut Vec::new()).await?.is_some()
+        {
+            topic.directories.clear();
+            topic.configs.retain(|key, _| !is_tiering_key(key));
+        }
+        let (mut manifests, mut response) = (HashMap::new(), RestoreTopicResponse::default());
+        let cut = self
+            .select_cut((&request.source, &backup), request.cut, &mut Vec::new())
+            .await?;
+        let source = TopicSource {
+            bucket,
+            topic: &topic,
+            coverage: coverage(cut.as_ref().map(|(_, cut)| &**cut), &topic),
+            is_latest: request.latest || topic.deleted,
+        };
+        let image = self.0.controller.image();
         let existing = image
             .topic_ids
             .get(new_name.as_str())
             .and_then(|id| image.tiering.topics.get(id));
-        for (index, found) in (0..).zip(found) {
-            let Some((summary, problems)) = found else {
-                response.end_offsets.push(0);
-                continue;
-            };
-            let end = summary.end_offset.max(summary.log_start_offset);
-            response.end_offsets.push(match existing {
-                // The source may have grown since the first restore.
-                Some(existing) => end.min(
-                    self.inherited_end(existing, PartitionIndex(index), &summary)
-                        .await?,
-                ),
-                None => end,
-            });
-            response.remote_bytes = response.remote_bytes.saturating_add(summary.segment_bytes);
-            let room = MAX_WARNINGS - response.warnings.len();
-            response.warnings.extend(
-                problems
-                    .iter()
-                    .take(room)
-                    .map(|problem| format!("partition {index}: {problem}")),
-            );
-            manifests.insert(index, summary);
+        let indexes: Vec<i32> = (0..topic.partitions).collect();
+        for chunk in indexes.chunks(CONCURRENCY) {
+            let searches: Vec<_> = chunk.iter().map(|&index| source.inspect(index)).collect();
+            for (index, mut stored) in (chunk[0]..).zip(try_join_all(searches).await?) {
+                let mut end = 0;
+                if let Some(mut summary) = stored.summary {
+                    end = summary.end_offset.max(summary.log_start_offset);
+                    // The source may have grown since the first restore.
+                    if let Some(existing) = existing {
+                        end = end.min(
+                            self.inherited_end(existing, PartitionIndex(index), &summary)
+                                .await?,
+                        );
+                    }
+                    if image.metadata_version() < TIER_OWNERSHIP
+                        && std::mem::take(&mut summary.rollbacks)
+                            .iter()
+                            .any(|rollback| first_offset(rollback) < rollback.end_offset)
+                    {
+                        stored.rolls_back = false;
+                        stored.problems.push(format!("it has incomplete transactions, and aborting them needs metadata.version {TIER_OWNERSHIP}"));
+                    }
+                    summary.store_replacements = image.tiering.state.replacements;
+                    response.remote_bytes = response.remote_bytes.saturating_add(summary.segment_bytes);
+                    manifests.insert(index, summary);
+                }
+                response.end_offsets.push(end);
+                response.rolled_back_partitions += u32::from(stored.rolls_back);
+                limit_problems(&mut stored.problems);
+                response.warnings.extend(
+                    stored
+                        .problems
+                        .iter()
+                        .map(|problem| format!("partition {index}: {problem}")),
+                );
+            }
         }
+        limit_problems(&mut response.warnings);
         // Throttles name the source's brokers.
         let configs = topic
             .configs

@@ -10,19 +10,23 @@ mod segments;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use metadata::configs::{CleanerSettings, TopicCompaction, TopicTierSettings};
-use protocol::Offset;
+use metadata::ClusterImage;
+use metadata::configs::{BrokerTierSettings, CleanerSettings, TopicCompaction, TopicTierSettings};
 use protocol::grpc::v1::{ManifestSummary, RemoteSegment};
+use protocol::{Offset, TopicPartition};
 use storage::{BatchCompactor, DirtyKeyScanner, NewestOffsets};
 
-use self::plan::Assessment;
+use self::plan::{Assessment, Restraints};
 use self::segments::{GroupRewrite, scan_keys};
+use crate::backup::compaction_limit;
 use crate::context::{ObjectSizes, RemoteStore, TaskError};
 use crate::metric_names;
-use crate::store::StoreError;
+use crate::store::{StoreError, StoreErrorKind};
 
 /// How long a partition is not compacted after a pass has met a missing or damaged object.
 const DAMAGE_PAUSE_MS: i64 = 600_000;
+/// The number of task intervals for which a partition leaves its turn to others after any other lasting failure.
+const PAUSE_INTERVALS: u32 = 10;
 
 /// The right to run one of a broker's `log.cleaner.threads` passes.
 #[derive(Debug)]
@@ -57,6 +61,9 @@ enum Phase {
 pub(crate) struct CompactionInputs<'a> {
     pub(crate) store: &'a RemoteStore,
     pub(crate) sizes: ObjectSizes,
+    pub(crate) image: &'a ClusterImage,
+    pub(crate) tp: TopicPartition,
+    pub(crate) broker: BrokerTierSettings,
     /// The committed manifest.
     pub(crate) summary: &'a ManifestSummary,
     /// The start offset of the leader's local log.
@@ -77,6 +84,8 @@ pub(crate) struct CompactionInputs<'a> {
 pub(crate) enum CompactionStep {
     /// There is nothing to do now.
     Idle,
+    /// The pass has ended at an object that cannot be read.
+    Unreadable,
     /// The pass has advanced without changing anything.
     Advanced,
     /// The records below this offset are about to be compacted. Their local copies must be deleted first: a consumer
@@ -105,12 +114,22 @@ pub(crate) struct RemoteCompactor {
     idle: Option<((u64, TopicCompaction), i64)>,
     /// The error that ended the last pass, and the time of the next attempt.
     failure: Option<(StoreError, i64)>,
+    /// The time before which no pass begins.
+    paused_until_ms: i64,
 }
 
 impl RemoteCompactor {
     /// Why the last pass failed, unless a later one has begun.
     pub(crate) fn failure(&self) -> Option<&StoreError> {
         self.failure.as_ref().map(|(error, _)| error)
+    }
+
+    /// Ends the pass, if one is running, so that its permit is free for other partitions.
+    pub(crate) fn pause(&mut self, now_ms: i64, settings: BrokerTierSettings) {
+        if self.pass.take().is_some() {
+            self.paused_until_ms =
+                now_ms.saturating_add((settings.task_interval * PAUSE_INTERVALS).as_millis() as i64);
+        }
     }
 
     /// Takes the next step. A missing or damaged object ends the pass, and must not hold back the partition's uploads.
@@ -120,6 +139,11 @@ impl RemoteCompactor {
                 inputs.store.reader.report(&error);
                 self.pass = None;
                 self.failure = Some((error, inputs.now_ms.saturating_add(DAMAGE_PAUSE_MS)));
+                Ok(CompactionStep::Unreadable)
+            }
+            Err(error) if error.kind == StoreErrorKind::Denied && self.pass.is_some() => {
+                self.pause(inputs.now_ms, inputs.broker);
+                self.failure = Some((error, self.paused_until_ms));
                 Ok(CompactionStep::Idle)
             }
             result => Ok(result?),
@@ -158,7 +182,7 @@ impl RemoteCompactor {
         ));
         match phase {
             Phase::Scanning { scanner, .. } if !segments.is_empty() && !scanner.is_full() => {
-                scan_keys(store, &segments, scanner).await?;
+                scan_keys(store, &segments, &inputs.summary.rollbacks, scanner).await?;
                 Ok(CompactionStep::Advanced)
             }
             Phase::Scanning { .. } => {
@@ -206,6 +230,7 @@ impl RemoteCompactor {
         if self
             .idle
             .is_some_and(|(known, until)| known == basis && now_ms < until)
+            || now_ms < self.paused_until_ms
             || self.failure.as_ref().is_some_and(|&(_, until)| now_ms < until)
         {
             return Ok(CompactionStep::Idle);
@@ -217,10 +242,22 @@ impl RemoteCompactor {
             .reader
             .segments_after(&manifest, first_dirty, usize::MAX)
             .await?;
-        let until = match plan::assess(&manifest, &dirty, inputs.policy, now_ms) {
+        let renewal = inputs.broker.renewal_interval();
+        let mut cut = None;
+        if manifest.0.transactional_end > first_dirty.get() {
+            let limit = compaction_limit(store, inputs.image, inputs.tp, renewal).await?;
+            cut = limit.filter(|&limit| limit < manifest.0.transactional_end);
+        }
+        let restraints = Restraints {
+            cut,
+            cut_wait_ms: (inputs.broker.upload_interval * 2 + renewal * 10).as_millis() as i64,
+            upload_interval_ms: inputs.topic.upload_interval(inputs.broker).as_millis() as i64,
+        };
+        let until = match plan::assess(&manifest, &dirty, inputs.policy, restraints, now_ms) {
             Assessment::Due(until) => until,
             Assessment::NotBefore(time) => {
-                self.idle = Some((basis, time));
+                // The cut advances without a change to the manifest.
+                self.idle = cut.is_none().then_some((basis, time));
                 return Ok(CompactionStep::Idle);
             }
         };

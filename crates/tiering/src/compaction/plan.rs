@@ -10,6 +10,21 @@ use crate::format::{Manifest, retention_timestamp};
 /// delays the deletion of a record by one period at most.
 const RETENTION_PERIODS: i64 = 4;
 
+/// While uploads keep coming, the dirty ratio starts a pass only for this many bytes or segments. A slow partition would
+/// otherwise be rewritten after every upload, which doubles its requests.
+const WORTHWHILE_BYTES: f64 = 1_048_576.0;
+const WORTHWHILE_SEGMENTS: usize = 32;
+
+/// The reasons to delay a pass that Kafka does not have.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Restraints {
+    /// The offset from which a restore would abort transactions. Their records must not replace older ones yet.
+    pub(super) cut: Option<i64>,
+    /// By how much the wait for a newer cut may exceed `max.compaction.lag.ms`.
+    pub(super) cut_wait_ms: i64,
+    pub(super) upload_interval_ms: i64,
+}
+
 /// Whether a partition needs a pass.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Assessment {
@@ -24,12 +39,26 @@ pub(super) fn assess(
     manifest: &Manifest,
     dirty: &[RemoteSegment],
     settings: TopicCompaction,
+    restraints: Restraints,
     now_ms: i64,
 ) -> Assessment {
     let size = |segments: &[RemoteSegment]| segments.iter().map(|s| s.batch_bytes as f64).sum::<f64>();
-    let cleanable_at = |segment: &RemoteSegment| match settings.min_lag_ms {
-        0 => i64::MIN,
-        lag => retention_timestamp(segment).saturating_add(lag),
+    let cleanable_at = |segment: &RemoteSegment| {
+        // A record arrives before its upload, whatever its timestamp says.
+        let by_age = match settings.min_lag_ms {
+            0 => i64::MIN,
+            lag => retention_timestamp(segment)
+                .min(segment.uploaded_ms)
+                .saturating_add(lag),
+        };
+        if restraints.cut.is_none_or(|cut| segment.end_offset <= cut) {
+            return by_age;
+        }
+        let wait_ms = settings
+            .max_lag_ms
+            .unwrap_or(i64::MAX)
+            .saturating_add(restraints.cut_wait_ms);
+        by_age.max(segment.uploaded_ms.saturating_add(wait_ms))
     };
     let count = dirty.iter().take_while(|s| cleanable_at(s) <= now_ms).count();
     let (cleanable, young) = dirty.split_at(count);
@@ -44,10 +73,23 @@ pub(super) fn assess(
             .max_lag_ms
             .map_or(i64::MAX, |lag| oldest.saturating_add(lag));
         let ratio = size(cleanable) / (manifest.segment_bytes() as f64 - size(young));
-        if overdue_at <= now_ms || ratio > settings.min_dirty_ratio {
+        let is_small = manifest.0.compacted_offset > 0
+            && count < WORTHWHILE_SEGMENTS
+            && size(cleanable) < WORTHWHILE_BYTES;
+        let due_at = if ratio <= settings.min_dirty_ratio {
+            overdue_at
+        } else if is_small && last.uploaded_ms <= now_ms.saturating_add(restraints.upload_interval_ms) {
+            overdue_at.min(
+                last.uploaded_ms
+                    .saturating_add(restraints.upload_interval_ms.saturating_mul(2)),
+            )
+        } else {
+            now_ms
+        };
+        if due_at <= now_ms {
             return Assessment::Due(Offset(last.end_offset));
         }
-        not_before = not_before.min(overdue_at);
+        not_before = not_before.min(due_at);
     }
     match manifest.0.removal_due_ms {
         // The dirty records are left out. Their tombstones would cause another pass, whatever the dirty ratio.
@@ -95,6 +137,15 @@ mod tests {
 
     /// Assesses the segments at time 5000, with a dirty ratio of one half.
     fn assessed(clean: usize, lags: (i64, Option<i64>), removal_due_ms: Option<i64>) -> Assessment {
+        restrained(clean, lags, removal_due_ms, Restraints::default())
+    }
+
+    fn restrained(
+        clean: usize,
+        lags: (i64, Option<i64>),
+        removal_due_ms: Option<i64>,
+        restraints: Restraints,
+    ) -> Assessment {
         let manifest = Manifest(TierManifest {
             segments: segments(),
             compacted_offset: 10 * clean as i64,
@@ -107,7 +158,7 @@ mod tests {
             max_lag_ms: lags.1,
             delete_retention_ms: 0,
         };
-        assess(&manifest, &segments()[clean..], settings, 5000)
+        assess(&manifest, &segments()[clean..], settings, restraints, 5000)
     }
 
     #[test]
@@ -120,6 +171,24 @@ mod tests {
         assert_eq!(assessed(2, (0, Some(3001)), Some(9000)), NotBefore(5001));
         assert_eq!(assessed(2, (0, None), Some(5000)), Due(Offset(20)));
         assert_eq!(assessed(4, (0, Some(1)), Some(9000)), NotBefore(9000));
+    }
+
+    #[test]
+    fn a_pass_waits_for_the_cut_and_for_more_uploads_until_the_deadline() {
+        let cut = Restraints {
+            cut: Some(25),
+            cut_wait_ms: 500,
+            upload_interval_ms: 0,
+        };
+        assert_eq!(restrained(0, (0, None), None, cut), Due(Offset(20)));
+        assert_eq!(restrained(2, (0, Some(501)), None, cut), NotBefore(5001));
+        assert_eq!(restrained(2, (0, Some(500)), None, cut), Due(Offset(40)));
+        let slow = Restraints {
+            upload_interval_ms: 900,
+            ..Restraints::default()
+        };
+        assert_eq!(restrained(1, (0, None), None, slow), NotBefore(5800));
+        assert_eq!(restrained(1, (0, Some(4000)), None, slow), Due(Offset(40)));
     }
 
     #[test]

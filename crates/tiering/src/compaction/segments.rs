@@ -7,7 +7,7 @@ use std::sync::Arc;
 use futures::stream::BoxStream;
 use futures::{StreamExt, TryStreamExt};
 use protocol::batch::BatchHeader;
-use protocol::grpc::v1::RemoteSegment;
+use protocol::grpc::v1::{RemoteSegment, TierRollback};
 use protocol::{Offset, ProducerId};
 use storage::{BatchCircumstances, BatchCompactor, DirtyKeyScanner, FilterError, NewestOffsets};
 use tokio::runtime::{Handle, RuntimeFlavor};
@@ -15,6 +15,7 @@ use tokio::runtime::{Handle, RuntimeFlavor};
 use super::CompactionInputs;
 use crate::context::RemoteStore;
 use crate::format::{Block, Footer, SegmentBuilder, retention_timestamp};
+use crate::rollback::rolled_back_producer;
 use crate::store::{ObjectWriter, StoreError};
 
 /// The number of blocks that are downloaded at a time.
@@ -67,7 +68,10 @@ impl<'a> OpenSegment<'a> {
             .boxed()
     }
 
-    fn is_aborted(&self, header: &BatchHeader) -> bool {
+    fn is_aborted(&self, header: &BatchHeader, rollbacks: &[TierRollback]) -> bool {
+        if !header.is_control() && rolled_back_producer(rollbacks, header).is_some() {
+            return true;
+        }
         let offset = header.base_offset.get();
         let producer = header
             .producer_id
@@ -93,6 +97,7 @@ impl<'a> OpenSegment<'a> {
 pub(super) async fn scan_keys(
     store: &RemoteStore,
     segments: &[RemoteSegment],
+    rollbacks: &[TierRollback],
     scanner: &mut DirtyKeyScanner,
 ) -> Result<(), StoreError> {
     for listed in segments {
@@ -103,7 +108,7 @@ pub(super) async fn scan_keys(
                 block
                     .batches_from(scanner.next_offset())
                     .try_for_each(|(header, batch)| {
-                        let added = scanner.add(&header, batch, segment.is_aborted(&header));
+                        let added = scanner.add(&header, batch, segment.is_aborted(&header, rollbacks));
                         added.map_err(|error| segment.unreadable(&header, &error))
                     })
             })?;
@@ -206,7 +211,7 @@ impl GroupRewrite<'_> {
         compute(|| {
             block.batches_from(Offset::ZERO).try_for_each(|(header, batch)| {
                 let circumstances = BatchCircumstances {
-                    is_aborted: segment.is_aborted(&header),
+                    is_aborted: segment.is_aborted(&header, &inputs.summary.rollbacks),
                     is_last: Some(header.next_offset().get()) == end,
                     now_ms: inputs.now_ms,
                     horizon_ms: horizon_from.saturating_add(inputs.policy.delete_retention_ms),

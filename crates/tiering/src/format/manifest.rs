@@ -101,6 +101,12 @@ impl Page {
         Ok(Self(page))
     }
 
+    /// The segments that `summary` still covers. The earlier ones have expired since the page was written.
+    pub(crate) fn retained(&self, summary: &TierPageSummary) -> &[RemoteSegment] {
+        let segments = &self.0.segments;
+        &segments[segments.partition_point(|segment| segment.end_offset <= summary.base_offset)..]
+    }
+
     /// The page's entry in a manifest.
     pub(crate) fn summary(&self, key: String, page_bytes: u64) -> TierPageSummary {
         let segments = &self.0.segments;
@@ -186,6 +192,7 @@ impl Manifest {
             oldest_timestamp,
             newest_timestamp: newest.max().unwrap_or(-1),
             released_ms: released.map(|released| released.released_ms).max().unwrap_or(0),
+            ..ManifestSummary::default()
         }
     }
 
@@ -200,6 +207,16 @@ impl Manifest {
         }
         self.0.end_offset = segment.end_offset;
         self.0.segments.push(segment);
+    }
+
+    /// Adds the leader epochs of records that were uploaded again, as far as they fit between the known ones.
+    pub(crate) fn merge_epochs(&mut self, epochs: &[TierEpochStart]) {
+        let mut merged = [&self.0.epochs[..], epochs].concat();
+        merged.sort_unstable_by_key(|start| (start.epoch, start.start_offset));
+        merged.dedup_by_key(|start| start.epoch);
+        if merged.is_sorted_by_key(|start| start.start_offset) {
+            self.0.epochs = merged;
+        }
     }
 
     /// Schedules an object for deletion.

@@ -15,6 +15,8 @@ use storage::{AbortedTransaction, ProducerState};
 
 /// The distance in bytes between two entries of a block's index in memory.
 const INDEX_INTERVAL: usize = 8 << 10;
+/// The number of producers without an open transaction whose last batches a footer lists.
+const MAX_PRODUCERS: usize = 4096;
 
 /// Collects a segment's footer while its batches are written.
 #[derive(Debug)]
@@ -29,6 +31,8 @@ pub(crate) struct SegmentBuilder {
     pub(crate) bytes: u64,
     /// The first offset of each leader epoch.
     pub(crate) epochs: Vec<TierEpochStart>,
+    /// The offset after the last transactional batch, or 0.
+    pub(crate) transactional_end: Offset,
 }
 
 impl SegmentBuilder {
@@ -42,6 +46,7 @@ impl SegmentBuilder {
             end: base,
             bytes: 0,
             epochs: Vec::new(),
+            transactional_end: Offset::ZERO,
         }
     }
 
@@ -86,6 +91,9 @@ impl SegmentBuilder {
                 });
             }
             self.end = header.next_offset();
+            if header.is_transactional() {
+                self.transactional_end = self.end;
+            }
             self.bytes += batch.len() as u64;
             batches = rest;
         }
@@ -128,7 +136,7 @@ impl SegmentBuilder {
             first_offset: entry.first_offset.get(),
             marker_offset: entry.last_offset.get(),
         });
-        producers.retain_open_transactions();
+        producers.retain_recent(MAX_PRODUCERS);
         super::encode(&RemoteSegmentFooter {
             blocks: self.blocks.clone(),
             aborted: aborted.collect(),

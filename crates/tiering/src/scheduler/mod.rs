@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use futures::FutureExt;
 use metadata::configs::{BrokerTierSettings, CleanerSettings, TopicTierSettings, UploadPolicy};
-use metadata::tiering::TierPointer;
+use metadata::tiering::{READ_ONLY_STORE, TierPointer, is_inside};
 use metadata::{ClusterImage, Topic};
 use protocol::{LeaderEpoch, Offset, TopicId, TopicPartition};
 use replication::{LeaderLogView, Partition, TieredOutcomes};
@@ -71,6 +71,31 @@ pub(crate) struct Scheduler {
 /// The first offset that awaits its upload.
 fn first_pending(pointer: &TierPointer, view: &LeaderLogView) -> Offset {
     pointer.evictable_below().max(view.start)
+}
+
+/// How long records may wait before everything up to the last stable offset is uploaded. A copy lag applies to whole segments,
+/// and an active segment that keeps getting records never reaches it.
+fn longest_wait(
+    topic: TopicTierSettings,
+    broker: BrokerTierSettings,
+    is_only_active: bool,
+) -> Option<Duration> {
+    let interval = topic.upload_interval(broker);
+    let duration = |ms: i64| Duration::from_millis(ms.unsigned_abs());
+    match topic.uploads {
+        UploadPolicy::Prompt => Some(interval),
+        UploadPolicy::Disabled => None,
+        UploadPolicy::Delayed(lag) => {
+            let lag = lag
+                .ms
+                .filter(|_| is_only_active)
+                .map(|ms| duration(ms).saturating_add(interval));
+            let deadline = topic.compaction.and_then(|compaction| compaction.max_lag_ms);
+            lag.into_iter()
+                .chain(deadline.map(|ms| duration(ms).max(interval)))
+                .min()
+        }
+    }
 }
 
 impl Scheduler {
@@ -168,8 +193,9 @@ impl Scheduler {
                     tracked.lag.observe(from, view.high_watermark, now);
                     let is_prompt = uploads == UploadPolicy::Prompt && view.stable > from;
                     let sealed = view.log.active_base_offset();
-                    tracked.urgency.flush =
-                        is_prompt && tracked.lag.age(now) >= of_topic.upload_interval(settings);
+                    tracked.urgency.flush = view.stable > from
+                        && longest_wait(of_topic, settings, from >= sealed)
+                            .is_some_and(|wait| tracked.lag.age(now) >= wait);
                     tracked.urgency.low_space = is_due
                         && registration
                             .directory_of(storage.node_id)
@@ -275,7 +301,11 @@ impl Scheduler {
         let archiver = archiver.unwrap_or_else(|| PartitionArchiver::new(tp));
         tracked.unknown_objects.clone_from(&archiver.unknown_objects);
         tracked.compaction_error = archiver.compactor.failure().map(ToString::to_string);
-        tracked.cleanup_failure.clone_from(&archiver.cleanup_failure);
+        tracked.cleanup_failure = archiver
+            .eviction_failure
+            .as_ref()
+            .or(archiver.cleanup_failure.as_ref())
+            .cloned();
         tracked.archiver = Some(archiver);
         tracked.urgency = Urgency::default();
         tracked.next_check = now + settings.task_interval;
@@ -345,12 +375,18 @@ async fn run_task(
     urgency: Urgency,
 ) -> Result<bool, TaskError> {
     if let Some(pointer) = partition.tier_pointer().filter(|_| partition.awaits_tier()) {
-        let outcomes = if pointer.has_remote_records() {
+        let image = storage.context.controller.image();
+        if image.is_behind_store() {
+            storage.context.verified_store(&image)?;
+        }
+        let mut outcomes = if pointer.has_remote_records() {
             let (context, reader) = (&storage.context, &storage.context.configured_store()?.reader);
             match reader.outcomes_at_end(&pointer).await {
                 // Every remedy needs a leader. Reads do not depend on the markers that are then left out.
                 Err(error) if error.concerns_object() => {
-                    context.verified_store(&context.controller.image())?;
+                    if image.tiering.store.as_deref() != Some(READ_ONLY_STORE) {
+                        context.identified_store(&image)?;
+                    }
                     reader.report(&error);
                     TieredOutcomes::default()
                 }
@@ -359,6 +395,14 @@ async fn run_task(
         } else {
             TieredOutcomes::default()
         };
+        let topic = image.tiering.topics.get(&partition.tp().topic_id);
+        if topic
+            .zip(pointer.manifest.as_ref())
+            .is_some_and(|(topic, known)| !is_inside(&known.key, &topic.directory))
+        {
+            // The producers are another cluster's, whose ids may be in use here.
+            outcomes.open.retain_open_transactions();
+        }
         let reconciled = partition.reconcile_with_tier(pointer, outcomes).await;
         reconciled.map_err(|error| TaskError::Log(error.to_string()))?;
         return Ok(partition.is_leader());

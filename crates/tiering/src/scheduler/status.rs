@@ -193,9 +193,17 @@ impl TieredStorage {
             .store
             .as_ref()
             .and_then(|store| store.reader.recent_damage());
+        let store = self.context.store.as_ref();
         let broker = TieringBroker {
             broker_id: self.node_id.get(),
             url: self.url.clone(),
+            ownership_doubt: store
+                .and_then(|store| store.ownership.doubt(&image))
+                .unwrap_or_default(),
+            stale_backup: store
+                .filter(|_| self.is_housekeeper(&image))
+                .and_then(|store| store.backups.staleness(settings))
+                .unwrap_or_default(),
             error: error
                 .or_else(|| self.task_errors.lock().values().next().cloned())
                 .unwrap_or_default(),

@@ -6,17 +6,15 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::{FutureExt, StreamExt, TryStreamExt};
-use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey};
-use object_store::azure::MicrosoftAzureBuilder;
-use object_store::gcp::GoogleCloudStorageBuilder;
 use object_store::local::LocalFileSystem;
 use object_store::path::Path;
-use object_store::prefix::PrefixStore;
-use object_store::{ClientOptions, Error, MultipartUpload, ObjectStore, ObjectStoreExt, RetryConfig};
+use object_store::{Error, MultipartUpload, ObjectStore, ObjectStoreExt};
+use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio_util::task::AbortOnDropHandle;
 
-use super::settings::{CloudBucket, Credentials, Provider, StoreLocation};
+use super::cloud::{CloudConnector, with_cause};
+use super::settings::StoreLocation;
 use super::{
     Bucket, ListedObject, PartUpload, StoreError, StoreErrorKind, StoreFuture, StoreSettings,
     StoreSettingsError,
@@ -30,31 +28,12 @@ const WRITE_TIMEOUT: Duration = Duration::from_secs(120);
 /// The time for a listing or a bulk deletion, which may take many requests.
 const BULK_TIMEOUT: Duration = Duration::from_secs(900);
 
-/// The variables with which ECS and EKS pass an instance's credentials.
-const AWS_INSTANCE_VARIABLES: [(&str, AmazonS3ConfigKey); 5] = [
-    (
-        "AWS_WEB_IDENTITY_TOKEN_FILE",
-        AmazonS3ConfigKey::WebIdentityTokenFile,
-    ),
-    ("AWS_ROLE_ARN", AmazonS3ConfigKey::RoleArn),
-    (
-        "AWS_CONTAINER_CREDENTIALS_RELATIVE_URI",
-        AmazonS3ConfigKey::ContainerCredentialsRelativeUri,
-    ),
-    (
-        "AWS_CONTAINER_CREDENTIALS_FULL_URI",
-        AmazonS3ConfigKey::ContainerCredentialsFullUri,
-    ),
-    (
-        "AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE",
-        AmazonS3ConfigKey::ContainerAuthorizationTokenFile,
-    ),
-];
-
 /// A client for the configured store. Clones share its connections.
 #[derive(Clone)]
 pub(crate) struct StoreClient {
-    store: Arc<dyn ObjectStore>,
+    store: Arc<Mutex<Arc<dyn ObjectStore>>>,
+    /// `None` for a folder.
+    connector: Option<Arc<CloudConnector>>,
     url: Arc<str>,
     runtime: Handle,
 }
@@ -74,19 +53,32 @@ impl StoreClient {
         let failed = |error: &dyn std::fmt::Display| {
             StoreSettingsError(format!("cannot use ottla.tier.url={}: {error}", settings.url))
         };
+        let mut connector = None;
         let store: Arc<dyn ObjectStore> = match &settings.location {
             StoreLocation::Folder(path) => {
                 std::fs::create_dir_all(path).map_err(|error| failed(&error))?;
                 let folder = LocalFileSystem::new_with_prefix(path).map_err(|error| failed(&error))?;
                 Arc::new(folder.with_fsync(true).with_automatic_cleanup(true))
             }
-            StoreLocation::Cloud(cloud) => open_cloud(cloud).map_err(|error| failed(&error))?,
+            StoreLocation::Cloud(cloud) => {
+                let built = connector
+                    .insert(Arc::new(CloudConnector::new(Arc::clone(cloud))))
+                    .connect_if_changed();
+                built
+                    .map_err(|error| failed(&error))?
+                    .expect("a new connector has built no client")
+            }
         };
         Ok(Self {
-            store,
+            store: Arc::new(Mutex::new(store)),
+            connector,
             url: settings.url.as_str().into(),
             runtime,
         })
+    }
+
+    fn current(&self) -> Arc<dyn ObjectStore> {
+        Arc::clone(&self.store.lock())
     }
 
     /// Starts an operation on the store's runtime. Dropping the result cancels it.
@@ -97,7 +89,7 @@ impl StoreClient {
         timeout: Duration,
         request: impl Future<Output = Result<T, Error>> + Send + 'static,
     ) -> StoreFuture<T> {
-        let object = format!("{}/{key}", self.url);
+        let (object, connector) = (format!("{}/{key}", self.url), self.connector.clone());
         let task = self
             .runtime
             .spawn(async move { tokio::time::timeout(timeout, request).await });
@@ -111,6 +103,9 @@ impl StoreClient {
                 ),
                 Err(error) => (StoreErrorKind::Unavailable, error.to_string()),
             };
+            if let Some(connector) = connector {
+                connector.learn(operation, &cause);
+            }
             if kind != StoreErrorKind::Missing {
                 metrics::counter!(metric_names::STORE_ERRORS, "operation" => operation).increment(1);
             }
@@ -120,89 +115,9 @@ impl StoreClient {
     }
 }
 
-fn open_cloud(cloud: &CloudBucket) -> Result<Arc<dyn ObjectStore>, Error> {
-    // The HTTP client uses the process's default provider. An error means that there already is one.
-    #[expect(deprecated, reason = "ring has no post-quantum key exchange")]
-    let _ = rustls::crypto::ring::default_provider().install_default();
-    let is_plaintext = cloud
-        .endpoint
-        .as_ref()
-        .is_some_and(|url| url.starts_with("http://"));
-    let options = ClientOptions::new()
-        .with_timeout(WRITE_TIMEOUT / 2)
-        .with_allow_http(is_plaintext)
-        // A machine without root certificates can still use a plaintext endpoint.
-        .with_no_system_certificates(is_plaintext && matches!(cloud.credentials, Credentials::Secret(_)));
-    // Callers retry too, and must learn of an outage soon.
-    let retry = RetryConfig {
-        max_retries: 3,
-        retry_timeout: Duration::from_secs(20),
-        ..RetryConfig::default()
-    };
-    let prefix = Path::parse(&cloud.prefix)?;
-    Ok(match cloud.provider {
-        Provider::S3 => {
-            let mut builder = AmazonS3Builder::new()
-                .with_bucket_name(&cloud.bucket)
-                .with_region(&cloud.region);
-            if let Some(endpoint) = &cloud.endpoint {
-                builder = builder.with_endpoint(endpoint);
-            }
-            if let Credentials::Secret(secret) = &cloud.credentials {
-                builder = builder
-                    .with_access_key_id(&cloud.key_id)
-                    .with_secret_access_key(secret);
-            } else {
-                for (variable, key) in AWS_INSTANCE_VARIABLES {
-                    if let Ok(value) = std::env::var(variable) {
-                        builder = builder.with_config(key, value);
-                    }
-                }
-            }
-            Arc::new(PrefixStore::new(
-                builder.with_client_options(options).with_retry(retry).build()?,
-                prefix,
-            ))
-        }
-        Provider::Gcs => {
-            let mut builder = GoogleCloudStorageBuilder::new().with_bucket_name(&cloud.bucket);
-            if let Some(endpoint) = &cloud.endpoint {
-                builder = builder.with_base_url(endpoint);
-            }
-            if let Credentials::ServiceAccountFile(path) = &cloud.credentials {
-                builder = builder.with_service_account_path(path);
-            }
-            Arc::new(PrefixStore::new(
-                builder.with_client_options(options).with_retry(retry).build()?,
-                prefix,
-            ))
-        }
-        Provider::Azure => {
-            let mut builder = MicrosoftAzureBuilder::new()
-                .with_container_name(&cloud.bucket)
-                .with_account(&cloud.key_id);
-            if let Some(endpoint) = &cloud.endpoint {
-                builder = builder.with_endpoint(endpoint.clone());
-            }
-            if let Credentials::Secret(secret) = &cloud.credentials {
-                builder = builder.with_access_key(secret);
-            }
-            Arc::new(PrefixStore::new(
-                builder.with_client_options(options).with_retry(retry).build()?,
-                prefix,
-            ))
-        }
-    })
-}
-
 /// Returns an error's class and its cause. Listings and bulk deletions report every HTTP status as a generic error.
 fn classify(error: &Error, is_read: bool) -> (StoreErrorKind, String) {
-    let mut text = error.to_string();
-    let mut root: &dyn std::error::Error = error;
-    while let Some(source) = root.source() {
-        root = source;
-    }
-    let root = root.to_string();
+    let text = with_cause(error);
     let mentions = |words: &[&str]| words.iter().any(|word| text.contains(word));
     if mentions(&["NoSuchBucket", "ContainerNotFound"]) {
         return (StoreErrorKind::NoBucket, "the bucket does not exist".to_owned());
@@ -211,7 +126,15 @@ fn classify(error: &Error, is_read: bool) -> (StoreErrorKind, String) {
         error,
         Error::PermissionDenied { .. } | Error::Unauthenticated { .. }
     );
-    if is_denied || mentions(&["403 Forbidden", "401 Unauthorized", "Permission denied"]) {
+    if is_denied
+        || mentions(&[
+            "403 Forbidden",
+            "401 Unauthorized",
+            "Permission denied",
+            "Read-only file system",
+            "ExpiredToken",
+        ])
+    {
         // The rest of the response repeats the request, including the access key id.
         let code = text
             .split_once("<Code>")
@@ -231,15 +154,38 @@ fn classify(error: &Error, is_read: bool) -> (StoreErrorKind, String) {
     {
         return (StoreErrorKind::Damaged, "the object is too short".to_owned());
     }
-    if !text.contains(&root) {
-        text = format!("{root} ({text})");
+    if mentions(&["invalid peer certificate"]) {
+        return (StoreErrorKind::Untrusted, text);
     }
     (StoreErrorKind::Unavailable, text)
 }
 
 impl Bucket for StoreClient {
+    fn reload(&self) -> StoreFuture<()> {
+        let Some(connector) = self.connector.clone() else {
+            return std::future::ready(Ok(())).boxed();
+        };
+        let (client, task) = (
+            self.clone(),
+            self.runtime
+                .spawn_blocking(move || connector.connect_if_changed()),
+        );
+        Box::pin(async move {
+            let built = task.await.unwrap_or_else(|error| Err(error.to_string()));
+            if let Some(store) =
+                built.map_err(|why| StoreError::new(StoreErrorKind::Denied, "use", &client.url, why))?
+            {
+                tracing::info!(
+                    "reconnected to the object store with changed credentials, certificates or request options"
+                );
+                *client.store.lock() = store;
+            }
+            Ok(())
+        })
+    }
+
     fn put(&self, key: &str, bytes: Bytes) -> StoreFuture<()> {
-        let (store, path) = (Arc::clone(&self.store), Path::parse(key));
+        let (store, path) = (self.current(), Path::parse(key));
         self.run("write", key, WRITE_TIMEOUT, async move {
             let length = bytes.len() as u64;
             store.put(&path?, bytes.into()).await?;
@@ -251,7 +197,7 @@ impl Bucket for StoreClient {
     fn begin_upload(&self, key: &str) -> StoreFuture<Box<dyn PartUpload>> {
         let (client, path, owned_key) = (self.clone(), Path::parse(key), key.to_owned());
         self.run("write", key, WRITE_TIMEOUT, async move {
-            let upload = client.store.put_multipart(&path?).await?;
+            let upload = client.current().put_multipart(&path?).await?;
             let upload: Box<dyn PartUpload> = Box::new(MultipartWrite {
                 client,
                 key: owned_key,
@@ -262,7 +208,7 @@ impl Bucket for StoreClient {
     }
 
     fn get(&self, key: &str, range: Range<u64>) -> StoreFuture<Bytes> {
-        let (store, path) = (Arc::clone(&self.store), Path::parse(key));
+        let (store, path) = (self.current(), Path::parse(key));
         let timeout = READ_TIMEOUT + Duration::from_secs(range.end.saturating_sub(range.start) >> 20);
         self.run("read", key, timeout, async move {
             let bytes = store.get_range(&path?, range).await?;
@@ -272,7 +218,7 @@ impl Bucket for StoreClient {
     }
 
     fn list(&self, directory: &str, limit: usize) -> StoreFuture<Vec<ListedObject>> {
-        let (store, path) = (Arc::clone(&self.store), Path::parse(directory));
+        let (store, path) = (self.current(), Path::parse(directory));
         self.run("list", directory, BULK_TIMEOUT, async move {
             let listed = store
                 .list(Some(&path?))
@@ -287,7 +233,7 @@ impl Bucket for StoreClient {
     }
 
     fn list_directories(&self, directory: &str) -> StoreFuture<Vec<String>> {
-        let (store, path) = (Arc::clone(&self.store), Path::parse(directory));
+        let (store, path) = (self.current(), Path::parse(directory));
         self.run("list", directory, BULK_TIMEOUT, async move {
             let listed = store.list_with_delimiter(Some(&path?)).await?;
             Ok(listed.common_prefixes.into_iter().map(String::from).collect())
@@ -295,7 +241,7 @@ impl Bucket for StoreClient {
     }
 
     fn delete(&self, keys: Vec<String>) -> StoreFuture<()> {
-        let (store, first) = (Arc::clone(&self.store), keys.first().cloned().unwrap_or_default());
+        let (store, first) = (self.current(), keys.first().cloned().unwrap_or_default());
         self.run("delete", &first, BULK_TIMEOUT, async move {
             let paths = futures::stream::iter(keys).map(|key| Ok(Path::parse(key)?));
             let mut results = store.delete_stream(paths.boxed());

@@ -13,6 +13,8 @@ pub(crate) enum StoreErrorKind {
     /// The credentials are wrong or lack a permission.
     Denied,
     NoBucket,
+    /// The store's TLS certificate is not trusted.
+    Untrusted,
     /// The object does not exist.
     Missing,
     /// The object's contents are invalid.
@@ -61,6 +63,16 @@ impl StoreError {
         )
     }
 
+    /// The error for an object that a listing lacks.
+    pub(crate) fn missing(key: &str) -> Self {
+        Self::new(StoreErrorKind::Missing, "find", key, "the object does not exist")
+    }
+
+    /// The last part of the object's key.
+    pub(crate) fn object_name(&self) -> &str {
+        self.object.rsplit('/').next().unwrap_or_default()
+    }
+
     /// Whether the store works, and the object is missing or damaged.
     pub(crate) fn concerns_object(&self) -> bool {
         matches!(self.kind, StoreErrorKind::Missing | StoreErrorKind::Damaged)
@@ -73,6 +85,9 @@ impl StoreError {
             }
             StoreErrorKind::Denied => {
                 "Check the credentials in the ottla.tier keys: they must allow reading, writing, listing and deleting"
+            }
+            StoreErrorKind::Untrusted => {
+                "Set ottla.tier.ca.file to the authority that issued the store's certificate, which must be valid for the endpoint"
             }
             StoreErrorKind::NoBucket => "Create the bucket, or correct ottla.tier.url",
             StoreErrorKind::Missing | StoreErrorKind::Damaged => {

@@ -1,6 +1,7 @@
 //! The object store, reduced to the operations that tiered storage uses.
 
 mod client;
+mod cloud;
 mod error;
 mod settings;
 mod writer;
@@ -51,6 +52,12 @@ pub(crate) trait Bucket: Debug + Send + Sync {
 
     /// Deletes objects. A key that does not exist is not an error.
     fn delete(&self, keys: Vec<String>) -> StoreFuture<()>;
+
+    /// Applies changed credentials and certificates, and what failed requests have shown about the server. After a failure,
+    /// the previous ones stay in use.
+    fn reload(&self) -> StoreFuture<()> {
+        Box::pin(std::future::ready(Ok(())))
+    }
 }
 
 /// An object that is being written in parts. It does not exist until it is completed.

@@ -2,6 +2,7 @@
 
 use std::fmt;
 use std::path::PathBuf;
+use std::sync::Arc;
 
 use metadata::configs::{NodeDefaults, tier_url};
 
@@ -9,7 +10,12 @@ const URL: &str = "ottla.tier.url";
 const ENDPOINT: &str = "ottla.tier.endpoint";
 const KEY_ID: &str = "ottla.tier.access.key.id";
 const SECRET: &str = "ottla.tier.secret.access.key";
-const ACCOUNT_FILE: &str = "ottla.tier.service.account.file";
+pub(super) const ACCOUNT_FILE: &str = "ottla.tier.service.account.file";
+pub(super) const CREDENTIALS_FILE: &str = "ottla.tier.credentials.file";
+pub(super) const CA_FILE: &str = "ottla.tier.ca.file";
+const KMS_KEY: &str = "ottla.tier.kms.key.id";
+const CHECKSUMS: &str = "ottla.tier.checksums";
+const PATH_STYLE: &str = "ottla.tier.path.style";
 const INSTANCE: &str = "ottla.tier.instance.credentials";
 
 /// Why the `ottla.tier` keys do not describe a usable store.
@@ -30,6 +36,8 @@ pub(super) enum Provider {
 pub(super) enum Credentials {
     /// The secret that belongs to [`CloudBucket::key_id`].
     Secret(String),
+    /// The path of a file with the key id and the secrets.
+    File(String),
     ServiceAccountFile(String),
     /// The operator has allowed requests to the cloud's metadata service.
     Instance,
@@ -39,6 +47,7 @@ impl fmt::Debug for Credentials {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::Secret(_) => "Secret",
+            Self::File(_) => "File",
             Self::ServiceAccountFile(_) => "ServiceAccountFile",
             Self::Instance => "Instance",
         })
@@ -56,12 +65,16 @@ pub(super) struct CloudBucket {
     /// S3's access key id, or Azure's account name. Empty if it is not needed.
     pub(super) key_id: String,
     pub(super) credentials: Credentials,
+    pub(super) ca_file: Option<String>,
+    pub(super) kms_key: Option<String>,
+    pub(super) checksums: bool,
+    pub(super) path_style: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum StoreLocation {
     Folder(PathBuf),
-    Cloud(CloudBucket),
+    Cloud(Arc<CloudBucket>),
 }
 
 /// The validated `ottla.tier` keys that name the store.
@@ -104,7 +117,16 @@ impl StoreSettings {
                 ));
             }
         };
-        let mut cloud_keys = [ENDPOINT, KEY_ID, SECRET, ACCOUNT_FILE].into_iter();
+        let mut cloud_keys = [
+            ENDPOINT,
+            KEY_ID,
+            SECRET,
+            ACCOUNT_FILE,
+            CREDENTIALS_FILE,
+            CA_FILE,
+            KMS_KEY,
+        ]
+        .into_iter();
         if let (StoreLocation::Folder(_), Some(key)) =
             (&location, cloud_keys.find(|key| value(key).is_some()))
         {
@@ -123,7 +145,7 @@ fn cloud_bucket<'a>(
     provider: Provider,
     rest: &str,
     value: impl Fn(&'static str) -> Option<&'a str>,
-) -> Result<CloudBucket, StoreSettingsError> {
+) -> Result<Arc<CloudBucket>, StoreSettingsError> {
     let (bucket, prefix) = rest.split_once('/').unwrap_or((rest, ""));
     let is_plain = |text: &str| {
         text.bytes()
@@ -154,7 +176,26 @@ fn cloud_bucket<'a>(
             "{KEY_ID} may contain only printable ASCII characters, without spaces"
         ));
     }
+    let is_true = |key| value(key).is_some_and(|value| value.eq_ignore_ascii_case("true"));
+    let (kms_key, checksums, path_style) = (value(KMS_KEY), is_true(CHECKSUMS), is_true(PATH_STYLE));
+    if provider != Provider::S3 && (kms_key.is_some() || checksums || !path_style) {
+        return invalid(format!(
+            "{KMS_KEY}, {CHECKSUMS} and {PATH_STYLE} apply only to an s3:// store. Remove them"
+        ));
+    }
+    let file = value(CREDENTIALS_FILE);
+    if file.is_some() && provider == Provider::Gcs {
+        return invalid(format!(
+            "a gs:// store uses {ACCOUNT_FILE} instead of {CREDENTIALS_FILE}"
+        ));
+    }
+    if file.is_some() && (key_id.is_some() || value(SECRET).is_some() || is_true(INSTANCE)) {
+        return invalid(format!(
+            "{CREDENTIALS_FILE} replaces {KEY_ID}, {SECRET} and {INSTANCE}. Remove those keys"
+        ));
+    }
     let explicit = match provider {
+        _ if file.is_some() => file.map(str::to_owned).map(Credentials::File),
         Provider::S3 | Provider::Azure => key_id
             .and_then(|_| value(SECRET))
             .map(str::to_owned)
@@ -167,10 +208,7 @@ fn cloud_bucket<'a>(
         Provider::S3 | Provider::Azure => format!("{KEY_ID} and {SECRET}"),
         Provider::Gcs => ACCOUNT_FILE.to_owned(),
     };
-    let credentials = match (
-        explicit,
-        value(INSTANCE).is_some_and(|value| value.eq_ignore_ascii_case("true")),
-    ) {
+    let credentials = match (explicit, is_true(INSTANCE)) {
         (Some(explicit), false) => explicit,
         (Some(_), true) => return invalid(format!("set either {needed} or {INSTANCE}=true, not both")),
         (None, true) if provider == Provider::Azure && key_id.is_none() => {
@@ -183,7 +221,7 @@ fn cloud_bucket<'a>(
             ));
         }
     };
-    Ok(CloudBucket {
+    Ok(Arc::new(CloudBucket {
         provider,
         bucket: bucket.to_owned(),
         prefix: prefix.trim_matches('/').to_owned(),
@@ -191,7 +229,11 @@ fn cloud_bucket<'a>(
         region: value("ottla.tier.region").unwrap_or_default().to_owned(),
         key_id: key_id.unwrap_or_default().to_owned(),
         credentials,
-    })
+        ca_file: value(CA_FILE).map(str::to_owned),
+        kms_key: kms_key.map(str::to_owned),
+        checksums,
+        path_style,
+    }))
 }
 
 /// These tests only parse. They build no client, so a broken guard cannot cause a request.

@@ -18,7 +18,7 @@ fn fact_and_remedy<'a>(error: &'a str, otherwise: &'a str) -> (&'a str, String) 
 /// Warnings for brokers that cannot use the store and for topics whose uploads are overdue, and notes about objects that
 /// are never deleted.
 pub(super) fn problems(tiering: &DescribeTieringResponse) -> Vec<HealthProblem> {
-    let mut problems = Vec::new();
+    let (mut problems, mut has_reported_doubt) = (Vec::new(), false);
     for broker in &tiering.brokers {
         let id = broker.broker_id;
         let mut add = |level, sentence: String, advice: String| {
@@ -32,6 +32,23 @@ pub(super) fn problems(tiering: &DescribeTieringResponse) -> Vec<HealthProblem> 
             add(
                 HealthLevel::Warning,
                 format!("Broker {id} cannot use the object store: {fact}."),
+                remedy,
+            );
+        }
+        // All brokers have the same doubt.
+        if !broker.ownership_doubt.is_empty() && !std::mem::replace(&mut has_reported_doubt, true) {
+            let (fact, remedy) = fact_and_remedy(&broker.ownership_doubt, "Check the broker's log");
+            add(
+                HealthLevel::Warning,
+                format!("Deletions in the object store have stopped: {fact}."),
+                remedy,
+            );
+        }
+        if !broker.stale_backup.is_empty() {
+            let (fact, remedy) = fact_and_remedy(&broker.stale_backup, "Run `ottla tier verify`");
+            add(
+                HealthLevel::Warning,
+                format!("The backup is out of date: {fact}."),
                 remedy,
             );
         }

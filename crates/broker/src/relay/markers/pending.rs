@@ -237,6 +237,13 @@ impl PendingMarkers {
         self.pending.get(id).map(|pending| &pending.order)
     }
 
+    /// The commands that have been taken and are not finished.
+    pub(super) fn commands(&self) -> impl Iterator<Item = &WriteTxnMarkersCommand> {
+        self.pending
+            .values()
+            .flat_map(|pending| std::iter::once(&pending.order).chain(&pending.next))
+    }
+
     /// Records that this broker has caught up with the metadata that was committed when catch-up number `check` began.
     /// Partitions that are still unknown can then be treated as deleted.
     pub(super) fn metadata_checked(&mut self, check: MetadataRefreshId) {

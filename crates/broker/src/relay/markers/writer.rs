@@ -4,10 +4,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use coordinator::transaction::{TransactionRequest, WriteTxnMarkersProgressReport, WriteTxnMarkersResult};
+use coordinator::transaction::{
+    TransactionRequest, WriteTxnMarkersCommand, WriteTxnMarkersProgressReport, WriteTxnMarkersResult,
+};
 use futures::StreamExt;
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
+use protocol::batch::TransactionOutcome;
 use protocol::grpc::v1::MissedMarkerRecord;
 use protocol::{BrokerId, ErrorCode};
 use replication::EndTransaction;
@@ -19,6 +22,7 @@ use super::pending::{InFlightMarker, LeaderLocation, MetadataRefreshId, PendingM
 use super::{missed, write_markers_locally};
 use crate::context::BrokerContext;
 use crate::coordinators::transactions::WriteTxnMarkersCommandQueue;
+use crate::tiered_storage::writes_to_tiered_topic;
 
 /// How long a leader may wait for replication before the marker is retried. A leader that resigns responds immediately.
 const TIMEOUT: Duration = Duration::from_secs(30);
@@ -55,18 +59,36 @@ pub async fn write_markers(
     let (event_sender, mut events) = mpsc::unbounded_channel();
     let mut work: FuturesUnordered<BoxFuture<'static, ()>> = FuturesUnordered::new();
     let (mut ordered, mut received_events) = (Vec::new(), Vec::new());
+    let (mut holds, mut held_until) = (broker.commit_hold.subscribe(), None);
     loop {
-        let deadline = pending.next_deadline();
+        let deadline = pending.next_deadline().into_iter().chain(held_until).min();
         tokio::select! {
             () = stop.cancelled() => return,
             count = orders.recv_many(&mut ordered, MAX_EVENTS_PER_ROUND) => if count == 0 { return },
             _ = events.recv_many(&mut received_events, MAX_EVENTS_PER_ROUND) => {}
             Some(()) = work.next() => {}
+            _ = holds.changed() => {}
             changed = images.changed() => if changed.is_err() { return },
             () = sleep_until(deadline.unwrap_or_else(Instant::now)), if deadline.is_some() => {}
         }
         let now = Instant::now();
-        for order in ordered.drain(..) {
+        // A cut needs a moment at which no transaction on a tiered topic has only some of its commit markers.
+        let hold = broker.commit_hold.current();
+        held_until = hold.map(|hold| hold.until);
+        let is_held = |order: &WriteTxnMarkersCommand| {
+            hold.is_some()
+                && order.marker.end == TransactionOutcome::Commit
+                && writes_to_tiered_topic(&broker.images.current(), &order.partitions)
+        };
+        let mut held_ids = std::collections::BTreeSet::new();
+        let may_begin = |order: &mut WriteTxnMarkersCommand| {
+            if is_held(order) {
+                held_ids.insert(order.transactional_id.clone());
+            }
+            // The commands of one transactional id keep their order.
+            !held_ids.contains(&order.transactional_id)
+        };
+        for order in ordered.extract_if(.., may_begin) {
             pending.take(order, now);
         }
         for event in received_events.drain(..) {
@@ -89,6 +111,11 @@ pub async fn write_markers(
             image = latest;
         }
         let todo = pending.due(now, |place| LeaderLocation::of(&image, place));
+        if let Some(hold) = hold.filter(|hold| !hold.is_drained)
+            && !pending.commands().any(is_held)
+        {
+            broker.commit_hold.mark_drained(hold.id);
+        }
         if let Some(check) = todo.check {
             work.push(Box::pin(check_metadata(
                 Arc::clone(&broker),

@@ -11,6 +11,7 @@ pub(crate) mod mirrors;
 pub(crate) mod peer;
 pub(crate) mod quorum;
 pub(crate) mod restore;
+mod restore_state;
 pub(crate) mod tiering;
 
 use std::sync::Arc;

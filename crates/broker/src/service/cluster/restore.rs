@@ -6,27 +6,32 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::try_join_all;
 use protocol::ErrorCode;
 use protocol::grpc::v1::tiering_change::Change;
 use protocol::grpc::v1::{
     AlterClientQuota, AlterClientQuotasRequest, AlterQuotaValue, CreateAclsRequest, CreateTopicsRequest,
-    ImportedGroup, ImportedOffset, KafkaError, RestoreAccessRulesResponse, RestoreGroupOffsetsRequest,
-    RestoreGroupOffsetsResponse, RestoreTopicRequest, RestoreTopicResponse, TierBackup,
+    ImportedGroup, ImportedOffset, KafkaError, RestoreAccessRulesRequest, RestoreAccessRulesResponse,
+    RestoreGroupOffsetsRequest, RestoreGroupOffsetsResponse, RestoreTopicRequest, RestoreTopicResponse,
+    TierBackup, TierClaimMode, VerifyTierBackupRequest, VerifyTierBackupResponse,
 };
 use security::acl::Operation;
-use tiering::backup::{RestoreError, TopicRestore};
-use tiering::{CommitError, TieredStorage};
+use tiering::CommitError;
+use tiering::backup::{Backups, RestoreError, TopicRestore};
 use tokio::time::Instant;
 
 use crate::control_plane::controller_client::ControllerError;
+use crate::service::backup::back_up_now;
 use crate::service::{AuthorizationGrant, CallerScopedBrokerService, not_allowed};
 
 /// The timeout for one request to the controller.
-const TIMEOUT: Duration = Duration::from_secs(30);
+pub(super) const TIMEOUT: Duration = Duration::from_secs(30);
 /// How long the controller waits for all brokers to apply a change, in milliseconds.
-const VISIBLE_MS: u32 = 10_000;
+pub(super) const VISIBLE_MS: u32 = 10_000;
 /// The maximum number of ACLs or quotas in one request to the controller.
-const CHANGES_PER_REQUEST: usize = 5_000;
+pub(super) const CHANGES_PER_REQUEST: usize = 5_000;
+/// How long a restore tries to back up its result. After that, the next regular cut does.
+const FIRST_CUT_TIMEOUT: Duration = Duration::from_secs(10);
 /// The maximum number of groups whose failure is listed.
 const MAX_FAILURES: usize = 100;
 
@@ -43,9 +48,9 @@ pub enum RestoreOperationError {
     Rejected(String),
 }
 
-type RestoreResult<T> = Result<T, RestoreOperationError>;
+pub(super) type RestoreResult<T> = Result<T, RestoreOperationError>;
 
-fn check_all(results: impl IntoIterator<Item = KafkaError>) -> RestoreResult<()> {
+pub(super) fn check_all(results: impl IntoIterator<Item = KafkaError>) -> RestoreResult<()> {
     let failed = results.into_iter().find(|result| result.code != 0);
     failed.map_or(Ok(()), |failed| {
         Err(RestoreOperationError::Rejected(failed.message))
@@ -53,9 +58,9 @@ fn check_all(results: impl IntoIterator<Item = KafkaError>) -> RestoreResult<()>
 }
 
 impl CallerScopedBrokerService {
-    fn backups(&self) -> RestoreResult<(&Arc<TieredStorage>, AuthorizationGrant)> {
+    pub(super) fn backups(&self) -> RestoreResult<(Backups<'_>, AuthorizationGrant)> {
         let grant = self.authorize_cluster(Operation::Alter).map_err(not_allowed)?;
-        Ok((&self.broker(grant).tiering, grant))
+        Ok((self.broker(grant).tiering.backups(), grant))
     }
 
     /// Lists the clusters that have a backup in this broker's store.
@@ -65,10 +70,8 @@ impl CallerScopedBrokerService {
 
     /// Creates a topic from a backup. A topic that was not tiered is created empty, unless it exists.
     pub async fn restore_topic(&self, request: &RestoreTopicRequest) -> RestoreResult<RestoreTopicResponse> {
-        let (tiering, grant) = self.backups()?;
-        // Every broker must be able to read the manifests that this one finds.
-        tiering.check_store().map_err(RestoreOperationError::Rejected)?;
-        let TopicRestore { change, mut response } = tiering.prepare_restore(request).await?;
+        let (backups, grant) = self.backups()?;
+        let TopicRestore { change, mut response } = backups.prepare_restore(request).await?;
         let (topic, image) = (change.topic.clone().unwrap_or_default(), self.image());
         if let Some(id) = image.topic_ids.get(topic.name.as_str()) {
             let is_restored = |known: &Arc<metadata::tiering::TieredTopic>| {
@@ -78,14 +81,26 @@ impl CallerScopedBrokerService {
                 change.directories.is_empty() || image.tiering.topics.get(id).is_some_and(is_restored);
             if !response.existed {
                 return Err(RestoreOperationError::Rejected(format!(
-                    "topic {} already exists: delete it, or restore the backup under another name",
+                    "topic {} already exists: restore the backup under another name with --topic and --as, or delete it",
                     topic.name
                 )));
             }
         }
-        if request.validate_only || response.existed {
+        let step = format!("{}/topic/{}", request.source, topic.name);
+        if request.only_once && !response.existed && backups.is_finished(&step) {
+            return Err(RestoreOperationError::Rejected(
+                "it was deleted after an earlier restore; pass --again, or restore it alone with --topic"
+                    .to_owned(),
+            ));
+        }
+        if request.validate_only {
             return Ok(response);
         }
+        if response.existed {
+            backups.finish(step).await?;
+            return Ok(response);
+        }
+        backups.check_restorable().await?;
         self.audit_change("restore topic", [topic.name.as_str()]);
         if change.directories.is_empty() {
             let create = CreateTopicsRequest {
@@ -99,15 +114,28 @@ impl CallerScopedBrokerService {
                 .await?;
             check_all(reply.topics.into_iter().filter_map(|created| created.error))?;
         } else {
-            tiering.alter(Change::RestoreTopic(change)).await?;
+            self.broker(grant)
+                .tiering
+                .alter(Change::RestoreTopic(change))
+                .await?;
         }
+        backups.finish(step).await?;
         Ok(response)
     }
 
     /// Adds a backup's ACLs and quotas, with the checks and permissions of adding them by hand.
-    pub async fn restore_access_rules(&self, source: &str) -> RestoreResult<RestoreAccessRulesResponse> {
-        let backup = self.backups()?.0.cluster_backup(source).await?;
-        for acls in backup.acls.chunks(CHANGES_PER_REQUEST) {
+    pub async fn restore_access_rules(
+        &self,
+        request: &RestoreAccessRulesRequest,
+    ) -> RestoreResult<RestoreAccessRulesResponse> {
+        let backups = self.backups()?.0;
+        let backup = backups.cluster_backup(&request.source).await?;
+        let [acls_step, quotas_step] = ["acls", "quotas"].map(|step| format!("{}/{step}", request.source));
+        let [has_acls, has_quotas] =
+            [&acls_step, &quotas_step].map(|step| !request.again && backups.is_finished(step));
+        let acls = if has_acls { &[][..] } else { &backup.acls[..] };
+        let quotas = if has_quotas { &[][..] } else { &backup.quotas[..] };
+        for acls in acls.chunks(CHANGES_PER_REQUEST) {
             let request = CreateAclsRequest {
                 acls: acls.to_vec(),
                 timeout_ms: VISIBLE_MS,
@@ -115,9 +143,10 @@ impl CallerScopedBrokerService {
             };
             check_all(self.create_acls(request, Instant::now() + TIMEOUT).await?)?;
         }
+        backups.finish(acls_step).await?;
         // A request may name each entity only once.
         let mut by_key: BTreeMap<_, Vec<_>> = BTreeMap::new();
-        for quota in &backup.quotas {
+        for quota in quotas {
             by_key.entry(&quota.key).or_default().push(AlterClientQuota {
                 entity: quota.entity.clone(),
                 values: vec![AlterQuotaValue {
@@ -141,9 +170,11 @@ impl CallerScopedBrokerService {
                     .await?,
             )?;
         }
+        backups.finish(quotas_step).await?;
         Ok(RestoreAccessRulesResponse {
-            acls: backup.acls.len() as u32,
-            quotas: backup.quotas.len() as u32,
+            acls: acls.len() as u32,
+            quotas: quotas.len() as u32,
+            was_finished: has_acls && has_quotas,
         })
     }
 
@@ -152,14 +183,21 @@ impl CallerScopedBrokerService {
         &self,
         request: &RestoreGroupOffsetsRequest,
     ) -> RestoreResult<RestoreGroupOffsetsResponse> {
-        let (tiering, grant) = self.backups()?;
-        let ends: HashMap<_, _> = request
-            .topics
-            .iter()
-            .map(|topic| (&topic.topic, &topic.end_offsets))
-            .collect();
+        let (backups, grant) = self.backups()?;
+        let (image, mut ends, mut steps) = (self.image(), HashMap::new(), HashMap::new());
+        for topic in &request.topics {
+            let Some(id) = image.topic_ids.get(topic.topic.as_str()) else {
+                continue;
+            };
+            let step = format!("{}/offsets/{id}", request.source);
+            if request.again || !backups.is_finished(&step) {
+                ends.insert(&topic.topic, &topic.end_offsets);
+                steps.insert(topic.topic.clone(), step);
+            }
+        }
+        let mut damaged = Vec::new();
         let (mut response, mut imports) = (RestoreGroupOffsetsResponse::default(), Vec::new());
-        for group in tiering.group_backups(&request.source).await? {
+        for group in backups.groups(request, &mut damaged).await? {
             let share_group = !group.share_offsets.is_empty();
             let offsets = group.offsets.into_iter().chain(group.share_offsets);
             let offsets = offsets.filter_map(|offset| {
@@ -198,6 +236,16 @@ impl CallerScopedBrokerService {
                 .into_iter()
                 .collect();
             let is_late = Instant::now() >= deadline;
+            for group in &imports {
+                if errors
+                    .get(&group.group_id)
+                    .is_some_and(|error| !error.is_retriable() || is_late)
+                {
+                    for offset in &group.offsets {
+                        steps.remove(&offset.topic);
+                    }
+                }
+            }
             imports.retain(|group| {
                 errors
                     .get(&group.group_id)
@@ -218,14 +266,43 @@ impl CallerScopedBrokerService {
             .map(|(group, error)| format!("{group}: {error}"))
             .collect();
         response.failures.sort_unstable();
+        if damaged.is_empty() {
+            let finished: Vec<_> = steps.into_values().map(|step| backups.finish(step)).collect();
+            try_join_all(finished).await?;
+        }
+        response.failures.extend(damaged);
         response.failures.truncate(MAX_FAILURES);
+        // The clients start next. A second disaster must not go back to a cut without these offsets.
+        let deadline = Instant::now() + FIRST_CUT_TIMEOUT;
+        while total > 0
+            && backups.is_writable()
+            && Instant::now() < deadline
+            && back_up_now(self.broker(grant)).await.is_err()
+        {
+            tokio::time::sleep(Duration::from_millis(200)).await;
+        }
         Ok(response)
     }
 
     /// Lets a restored topic delete the objects that it was restored from.
     pub async fn adopt_tiered_objects(&self, topic: String) -> RestoreResult<()> {
-        let (tiering, _) = self.backups()?;
+        let (backups, _) = self.backups()?;
         self.audit_change("adopt tiered objects", [topic.as_str()]);
-        Ok(tiering.alter(Change::AdoptTopic(topic)).await?)
+        Ok(backups.adopt(&topic).await?)
+    }
+
+    /// Checks a part of a backup.
+    pub async fn verify_tier_backup(
+        &self,
+        request: &VerifyTierBackupRequest,
+    ) -> RestoreResult<VerifyTierBackupResponse> {
+        Ok(self.backups()?.0.verify(request).await?)
+    }
+
+    /// Makes this cluster the owner of its directory in the store, or replaces a lost store.
+    pub async fn claim_tier_store(&self, mode: TierClaimMode) -> RestoreResult<()> {
+        let (backups, _) = self.backups()?;
+        self.audit_change("claim object store", [mode.as_str_name()]);
+        Ok(backups.claim(mode).await?)
     }
 }

@@ -37,7 +37,7 @@ impl CallerScopedBrokerService {
         let me = self.broker_id();
         if leader != Some(me) {
             let follows = leader.is_some_and(|leader| broker.lost_leaders.lost_since(leader).is_none());
-            return if follows {
+            return if follows && (!replica.is_only_remote(from) || image.can_use_store(me)) {
                 ConsumerReadReplicaPolicy::AnyReplica
             } else {
                 ConsumerReadReplicaPolicy::Leader
@@ -57,10 +57,12 @@ impl CallerScopedBrokerService {
                 broker.is_eligible() && is_reached && broker.rack.as_deref() == Some(rack)
             })
         };
+        // A follower may have the uploaded records only in the object store.
+        let is_uploaded = replica.tier_pointer().is_some_and(|pointer| from < pointer.end());
         let followers = replica.readable_followers(from).into_iter();
         // Pick the highest end offset. Break ties by broker id, so that a consumer stays on one replica.
         let closest = followers
-            .filter(|(id, _)| near(*id))
+            .filter(|(id, _)| near(*id) && (!is_uploaded || image.can_use_store(*id)))
             .max_by_key(|&(id, end)| (end, std::cmp::Reverse(id)));
         closest.map_or(ConsumerReadReplicaPolicy::Leader, |(id, _)| {
             ConsumerReadReplicaPolicy::Elsewhere(id)

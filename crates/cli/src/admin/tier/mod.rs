@@ -2,10 +2,13 @@
 
 mod restore;
 mod status;
+mod verify;
 
 use std::process::ExitCode;
 
-use protocol::grpc::v1::{AdoptTieredObjectsRequest, DescribeTieringRequest};
+use protocol::grpc::v1::{
+    AdoptTieredObjectsRequest, ClaimTierStoreRequest, DescribeTieringRequest, TierClaimMode,
+};
 
 use super::{AuthenticatedAdminClient, ConnectionArgs, response_of};
 use crate::printable::eprint_line;
@@ -37,7 +40,10 @@ enum TierCommand {
         #[arg(long)]
         topics: bool,
     },
-    /// Restore a topic, or all topics with the ACLs, quotas and group offsets, from the object store.
+    /// Check that a backup is complete and intact, and show how recent it is. Nothing is changed.
+    #[command(after_help = "Example:\n  ottla tier verify --quick")]
+    Verify(verify::VerifyArgs),
+    /// Restore a topic, or all topics with the schemas, ACLs, quotas and groups, from the object store.
     ///
     /// No records are downloaded, and nothing in the store is changed. Repeating the command continues a restore that
     /// was interrupted.
@@ -56,6 +62,23 @@ enum TierCommand {
         #[arg(long)]
         yes: bool,
     },
+    /// Make this cluster the owner of its objects again, after it was moved or a copy of it has taken the store over.
+    #[command(after_help = "Example:\n  ottla tier claim")]
+    Claim {
+        /// Keep this cluster's records where the other copy has uploaded different ones. [default: keep the uploads]
+        #[arg(long)]
+        discard_uploads: bool,
+        /// Do not ask for confirmation.
+        #[arg(long)]
+        yes: bool,
+    },
+    /// Use the configured store in place of one that is lost, and upload the records that the brokers still have.
+    #[command(after_help = "Example:\n  ottla tier replace-store")]
+    ReplaceStore {
+        /// Do not ask for confirmation.
+        #[arg(long)]
+        yes: bool,
+    },
 }
 
 impl TierArgs {
@@ -68,8 +91,54 @@ impl TierArgs {
             TierCommand::Backups { topics } => restore::list_backups(&mut client, topics, format).await,
             TierCommand::Restore(arguments) => arguments.run(&mut client, format).await,
             TierCommand::Adopt { topics, all, yes } => adopt(&mut client, topics, all, yes, format).await,
+            TierCommand::Verify(arguments) => arguments.run(&mut client, format).await,
+            TierCommand::Claim { discard_uploads, yes } => {
+                let mode = if discard_uploads {
+                    TierClaimMode::DiscardUploads
+                } else {
+                    TierClaimMode::KeepUploads
+                };
+                claim(&mut client, mode, yes, format).await
+            }
+            TierCommand::ReplaceStore { yes } => {
+                claim(&mut client, TierClaimMode::ReplaceStore, yes, format).await
+            }
         })
     }
+}
+
+async fn claim(
+    client: &mut AuthenticatedAdminClient,
+    mode: TierClaimMode,
+    yes: bool,
+    format: super::OutputFormat,
+) -> anyhow::Result<ExitCode> {
+    let consequence = match mode {
+        TierClaimMode::ReplaceStore => {
+            "Records that are only in the old store are given up for good: each partition will start at the \"local start\" of \
+             `ottla tier status TOPIC`. If the store is only unmounted or mistyped, correct that instead."
+        }
+        TierClaimMode::DiscardUploads => {
+            "This cluster will delete objects that another copy of it may need, including all that the copy has uploaded."
+        }
+        _ => {
+            "This cluster will delete objects that another copy of it may need. Records that the copy has uploaded replace \
+             this cluster's at the same offsets, unless you pass --discard-uploads."
+        }
+    };
+    eprint_line!("{consequence}");
+    super::confirm(yes)?;
+    response_of(
+        client
+            .claim_tier_store(ClaimTierStoreRequest { mode: mode.into() })
+            .await,
+    )?;
+    format.print_result(if mode == TierClaimMode::ReplaceStore {
+        "the configured store is the cluster's store"
+    } else {
+        "this cluster owns its objects"
+    });
+    Ok(ExitCode::SUCCESS)
 }
 
 async fn adopt(
@@ -91,7 +160,8 @@ async fn adopt(
     }
     if !topics.is_empty() {
         eprint_line!(
-            "Retention will delete the old objects of {}. Any other cluster that still reads them will lose those records.",
+            "Retention will delete the old objects of {}. Any other cluster that still reads them will lose those records, \
+             and the old cluster can no longer upload.",
             topics.join(", ")
         );
         super::confirm(yes)?;

@@ -4,25 +4,33 @@ use std::process::ExitCode;
 
 use anyhow::{Context, bail};
 use protocol::grpc::v1::{
-    ListTierBackupsRequest, RestoreAccessRulesRequest, RestoreGroupOffsetsRequest, RestoreTopicRequest,
-    RestoredTopicEnds, TierBackup, TierBackupTopic,
+    ClusterStatePart, ListTierBackupsRequest, RestoreAccessRulesRequest, RestoreClusterStateRequest,
+    RestoreGroupOffsetsRequest, RestoreTopicRequest, RestoredTopicEnds, TierBackup, TierBackupTopic,
+    VerifyTierBackupRequest, VerifyTierBackupResponse,
 };
 use serde_json::Value;
 
 use super::status::{age, size};
+use super::verify::moment;
 use crate::admin::output::OutputTable;
 use crate::admin::{AuthenticatedAdminClient, OutputFormat, or_none, response_of, timestamp};
 use crate::printable::eprint_line;
 
+pub(super) const SCHEMAS_TOPIC: &str = "_schemas";
+
 /// Arguments of `ottla tier restore`.
 #[derive(Debug, clap::Args)]
+#[allow(clippy::struct_excessive_bools, reason = "they are independent flags")]
 pub(super) struct RestoreArgs {
     /// The backup, as `ottla tier backups` lists it. It may be left out if only one backup fits.
     #[arg(long, value_name = "BACKUP", allow_hyphen_values = true)]
     from: Option<String>,
-    /// Restore only this topic, without ACLs, quotas and group offsets.
+    /// Restore only this topic, without schemas, ACLs, quotas and groups.
     #[arg(long)]
     topic: Option<String>,
+    /// Which topic of that name, as `ottla tier verify` lists it. It may be left out if only one fits.
+    #[arg(long, requires = "topic", allow_hyphen_values = true)]
+    id: Option<String>,
     /// The name of the restored topic.
     #[arg(long = "as", value_name = "NAME", requires = "topic")]
     new_name: Option<String>,
@@ -32,12 +40,21 @@ pub(super) struct RestoreArgs {
     /// Do not restore the ACLs and quotas.
     #[arg(long, conflicts_with = "topic")]
     skip_access_rules: bool,
+    /// Also restore the SCRAM users that do not exist here. The old brokers needed ottla.tier.backup.users=true.
+    #[arg(long, conflicts_with = "topic")]
+    with_users: bool,
+    /// Keep the transactions that ended after the backup's last complete cut, although parts of them may be missing.
+    #[arg(long)]
+    latest: bool,
+    /// Repeat the steps that an earlier restore has finished. That brings back what has been removed since.
+    #[arg(long)]
+    again: bool,
     /// Show what would be restored, and change nothing.
     #[arg(long)]
     dry_run: bool,
 }
 
-async fn backups(client: &mut AuthenticatedAdminClient) -> anyhow::Result<Vec<TierBackup>> {
+pub(super) async fn backups(client: &mut AuthenticatedAdminClient) -> anyhow::Result<Vec<TierBackup>> {
     Ok(response_of(client.list_tier_backups(ListTierBackupsRequest {}).await)?.backups)
 }
 
@@ -54,7 +71,7 @@ pub(super) async fn list_backups(
         "tiered topics",
         "problem",
     ]);
-    let mut topics = OutputTable::new(["backup", "topic", "partitions", "tiered", "deleted"]);
+    let mut topics = OutputTable::new(["backup", "topic", "partitions", "tiered", "deleted", "id"]);
     for backup in backups(client).await? {
         let age_ms = u64::try_from(timestamp::now().saturating_sub(backup.written_ms)).unwrap_or(0);
         clusters.push([
@@ -82,6 +99,7 @@ pub(super) async fn list_backups(
                 topic.partitions.into(),
                 topic.tiered.into(),
                 topic.deleted.into(),
+                or_none(topic.id),
             ]);
         }
     }
@@ -90,16 +108,15 @@ pub(super) async fn list_backups(
 }
 
 /// The topics of `backup` that a restore of `topic`, or else of the whole cluster, creates. A cluster's own backup serves
-/// only for its deleted topics.
+/// only for its deleted and lost topics.
 fn restorable<'a>(backup: &'a TierBackup, topic: Option<&str>) -> Vec<&'a TierBackupTopic> {
     let topics = backup
         .topics
         .iter()
-        .filter(|known| known.deleted || !backup.is_this_cluster);
+        .filter(|known| known.deleted || known.lost && topic.is_some() || !backup.is_this_cluster);
     match topic {
         Some(name) => topics
-            .filter(|known| known.name == name && known.tiered)
-            .take(1)
+            .filter(|known| known.name == name && (known.tiered || name == SCHEMAS_TOPIC))
             .collect(),
         None => topics.filter(|known| !known.deleted).collect(),
     }
@@ -147,27 +164,192 @@ impl RestoreArgs {
         client: &mut AuthenticatedAdminClient,
         format: OutputFormat,
     ) -> anyhow::Result<ExitCode> {
-        let backups = backups(client).await?;
+        let mut backups = backups(client).await?;
+        if let Some(id) = &self.id {
+            for backup in &mut backups {
+                backup.topics.retain(|topic| topic.id == *id);
+            }
+        }
         let backup = select(&backups, self.from.as_deref(), self.topic.as_deref())?;
-        let (source, is_whole) = (&backup.source, self.topic.is_none() && !self.dry_run);
+        let (source, topics) = (&backup.source, restorable(backup, self.topic.as_deref()));
+        if let (Some(name), 2..) = (&self.topic, topics.len()) {
+            let ids: Vec<_> = topics.iter().map(|topic| topic.id.as_str()).collect();
+            bail!(
+                "several topics named {name} fit, newest first: pass one of {} to --id; `ottla tier verify --quick --from \
+                 {source} --topic {name}` shows their sizes",
+                ids.join(", ")
+            );
+        }
+        if self.new_name.is_some() && topics.iter().any(|topic| !topic.tiered) {
+            bail!("{SCHEMAS_TOPIC} can be restored only under its own name");
+        }
+        let request = VerifyTierBackupRequest {
+            source: source.clone(),
+            ..VerifyTierBackupRequest::default()
+        };
+        let (checked, is_older_broker) = match client.verify_tier_backup(request).await {
+            Err(status) if status.code() == tonic::Code::Unimplemented && !self.with_users => {
+                (VerifyTierBackupResponse::default(), true)
+            }
+            checked => (response_of(checked)?, false),
+        };
+        let is_whole = self.topic.is_none() && !self.dry_run;
         // The ACLs come first, so that no topic is ever readable without them.
         if is_whole && !self.skip_access_rules {
-            let rules = client
-                .restore_access_rules(RestoreAccessRulesRequest {
-                    source: source.clone(),
-                })
-                .await;
-            let rules = response_of(rules)
-                .context("cannot restore the ACLs and quotas (--skip-access-rules leaves them out)")?;
+            self.restore_access_rules(client, source).await?;
+        }
+        let (ends, mut has_failed) = self
+            .restore_topics(client, source, &topics, &checked, format)
+            .await;
+        let has_schemas = self.new_name.is_none()
+            && topics
+                .iter()
+                .any(|topic| topic.name == SCHEMAS_TOPIC && !topic.deleted);
+        for (part, what, is_wanted) in [
+            (
+                ClusterStatePart::Schemas,
+                "schema records",
+                has_schemas && !self.dry_run,
+            ),
+            (
+                ClusterStatePart::Settings,
+                "settings of groups and client metrics",
+                is_whole,
+            ),
+            (
+                ClusterStatePart::Users,
+                "SCRAM credentials",
+                is_whole && self.with_users,
+            ),
+        ] {
+            if is_wanted && !is_older_broker {
+                has_failed |= !self.restore_part(client, source, part, what).await;
+            }
+        }
+        if is_whole {
+            has_failed |= !self.restore_groups(client, source, ends, checked.cut).await?;
+        }
+        if self.topic.is_none() {
+            for topic in backup.topics.iter().filter(|topic| topic.deleted) {
+                eprint_line!(
+                    "the deleted topic {0} is left out; --topic {0} --id {1} restores it",
+                    topic.name,
+                    topic.id
+                );
+            }
+            if !checked.omitted.is_empty() {
+                eprint_line!("not in the backup: {}", checked.omitted.join(", "));
+            }
+            for problem in &checked.problems {
+                eprint_line!("ottla: the backup is incomplete: {problem}");
+                has_failed = true;
+            }
+        }
+        Ok(if has_failed {
+            ExitCode::FAILURE
+        } else {
+            ExitCode::SUCCESS
+        })
+    }
+
+    async fn restore_access_rules(
+        &self,
+        client: &mut AuthenticatedAdminClient,
+        source: &str,
+    ) -> anyhow::Result<()> {
+        let request = RestoreAccessRulesRequest {
+            source: source.to_owned(),
+            again: self.again,
+        };
+        let rules = response_of(client.restore_access_rules(request).await)
+            .context("cannot restore the ACLs and quotas (--skip-access-rules leaves them out)")?;
+        if rules.was_finished {
+            eprint_line!("the ACLs and quotas were restored earlier; --again repeats that");
+        } else {
             eprint_line!("restored {} ACLs and {} quotas", rules.acls, rules.quotas);
         }
+        Ok(())
+    }
+
+    /// Returns whether it succeeded.
+    async fn restore_part(
+        &self,
+        client: &mut AuthenticatedAdminClient,
+        source: &str,
+        part: ClusterStatePart,
+        what: &str,
+    ) -> bool {
+        let request = RestoreClusterStateRequest {
+            source: source.to_owned(),
+            part: part.into(),
+            again: self.again || self.topic.is_some(),
+        };
+        let result = response_of(client.restore_cluster_state(request).await);
+        let line = match &result {
+            Ok(done) if done.was_finished => {
+                format!("the {what} were restored earlier; --again repeats that")
+            }
+            Ok(done) if part == ClusterStatePart::Schemas && done.restored > 0 => {
+                format!(
+                    "restored {} {what}; the registry accepts new schemas after `ottla schemas adopt`",
+                    done.restored
+                )
+            }
+            Ok(done) => format!("restored {} {what}", done.restored),
+            Err(error) => format!("ottla: the {what} are not restored: {error}"),
+        };
+        eprint_line!("{line}");
+        result.is_ok()
+    }
+
+    /// Returns whether all groups were restored.
+    async fn restore_groups(
+        &self,
+        client: &mut AuthenticatedAdminClient,
+        source: &str,
+        topics: Vec<RestoredTopicEnds>,
+        cut: u64,
+    ) -> anyhow::Result<bool> {
+        let request = RestoreGroupOffsetsRequest {
+            source: source.to_owned(),
+            topics,
+            cut,
+            latest: self.latest,
+            again: self.again,
+        };
+        let groups = response_of(client.restore_group_offsets(request).await)
+            .context("cannot restore the group offsets")?;
+        eprint_line!(
+            "restored the offsets of {} groups; {} offsets were lowered to the end of their partition",
+            groups.groups,
+            groups.lowered_offsets
+        );
+        for failure in &groups.failures {
+            eprint_line!("ottla: a group's offsets are not restored: {failure}");
+        }
+        Ok(groups.failures.is_empty())
+    }
+
+    /// Returns the end offsets of the tiered topics, and whether any topic is missing or incomplete.
+    async fn restore_topics(
+        &self,
+        client: &mut AuthenticatedAdminClient,
+        source: &str,
+        topics: &[&TierBackupTopic],
+        checked: &VerifyTierBackupResponse,
+        format: OutputFormat,
+    ) -> (Vec<RestoredTopicEnds>, bool) {
         let mut rows = OutputTable::new(["topic", "partitions", "remote", "result"]);
-        let (mut ends, mut has_failed) = (Vec::new(), false);
-        for topic in restorable(backup, self.topic.as_deref()) {
+        let (mut ends, mut has_failed, mut rolled_back) = (Vec::new(), false, 0);
+        for topic in topics {
             let name = self.new_name.as_ref().unwrap_or(&topic.name);
             let request = RestoreTopicRequest {
-                source: source.clone(),
+                source: source.to_owned(),
                 topic: topic.name.clone(),
+                id: topic.id.clone(),
+                cut: checked.cut,
+                latest: self.latest,
+                only_once: self.topic.is_none() && !self.again,
                 new_name: name.clone(),
                 replication_factor: self.replication_factor.unwrap_or(0),
                 deleted: topic.deleted,
@@ -185,8 +367,11 @@ impl RestoreArgs {
                 eprint_line!("ottla: topic {name} is incomplete: {warning}");
                 has_failed = true;
             }
+            rolled_back += restored.rolled_back_partitions;
             let result = match (restored.existed, topic.tiered, self.dry_run) {
                 (true, ..) => "exists",
+                (false, false, false) if name == SCHEMAS_TOPIC => "created",
+                (false, false, true) if name == SCHEMAS_TOPIC => "would be created",
                 (false, true, false) => "restored",
                 (false, true, true) => "would be restored",
                 (false, false, false) => "created empty",
@@ -204,33 +389,19 @@ impl RestoreArgs {
             }));
         }
         rows.print_if_any(format);
-        if !self.dry_run && !ends.is_empty() {
+        let has_cut = checked.cut != 0 && !self.latest && topics.iter().any(|topic| !topic.deleted);
+        if has_cut && rolled_back > 0 {
+            eprint_line!(
+                "Transactions that ended after {} are aborted in {rolled_back} partitions, because not all of them were \
+                 uploaded completely.",
+                moment(checked.cut_ms)
+            );
+        } else if !has_cut && !ends.is_empty() {
             eprint_line!(
                 "Each partition ends with its last upload, so a transaction that wrote to several partitions may be incomplete."
             );
         }
-        if is_whole {
-            let request = RestoreGroupOffsetsRequest {
-                source: source.clone(),
-                topics: ends,
-            };
-            let groups = response_of(client.restore_group_offsets(request).await)
-                .context("cannot restore the group offsets")?;
-            eprint_line!(
-                "restored the offsets of {} groups; {} offsets were lowered to the end of their partition",
-                groups.groups,
-                groups.lowered_offsets
-            );
-            for failure in &groups.failures {
-                eprint_line!("ottla: a group's offsets are not restored: {failure}");
-                has_failed = true;
-            }
-        }
-        Ok(if has_failed {
-            ExitCode::FAILURE
-        } else {
-            ExitCode::SUCCESS
-        })
+        (ends, has_failed)
     }
 }
 
@@ -244,6 +415,7 @@ mod tests {
             partitions: 1,
             tiered: true,
             deleted,
+            ..TierBackupTopic::default()
         });
         TierBackup {
             source: source.to_owned(),

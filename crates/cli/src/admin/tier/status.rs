@@ -97,11 +97,16 @@ pub(super) async fn brokers(
     let described = response_of(client.describe_tiering(DescribeTieringRequest::default()).await)?;
     let mut rows = OutputTable::new(["broker", "store", "problem", "unknown objects"]);
     for broker in described.brokers {
-        let problem = if broker.error.is_empty() {
-            broker.damaged_object
-        } else {
-            broker.error
-        };
+        let problems = [
+            broker.error,
+            broker.damaged_object,
+            broker.ownership_doubt,
+            broker.stale_backup,
+        ];
+        let problem = problems
+            .into_iter()
+            .find(|problem| !problem.is_empty())
+            .unwrap_or_default();
         rows.push([
             broker.broker_id.into(),
             or_none(broker.url),

@@ -90,6 +90,9 @@ pub fn alter_tiering(
             Some(Change::AdvancePurge(change)) => advance_purge(&image, change),
             Some(Change::RestoreTopic(change)) => restore::restore_topic(view, change, fresh_id(), seed),
             Some(Change::AdoptTopic(name)) => restore::adopt_objects(&image, name),
+            Some(Change::State(change)) => {
+                tiering::state_records(&image, broker, change).map_err(TieringError::Conflict)
+            }
             None => Err(TieringError::Invalid("the kind of change is unknown".to_owned())),
         };
         match decided.and_then(|made| Ok((image.speculate(&made)?, made))) {
@@ -112,7 +115,8 @@ fn register_store(image: &ClusterImage, change: &RegisterTierStore) -> ChangeRes
     if current == change.id {
         return Ok(Vec::new());
     }
-    if current != change.previous_id || image.tiering.is_store_in_use() {
+    if current != change.previous_id || current != tiering::READ_ONLY_STORE && image.tiering.is_store_in_use()
+    {
         return Err(TieringError::Conflict(
             "the cluster already uses another object store".to_owned(),
         ));

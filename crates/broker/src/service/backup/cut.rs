@@ -1,0 +1,219 @@
+//! Takes a cut: all brokers hold back new commit markers, wait for the commits that have begun, report their partitions and
+//! groups, and continue. Producers keep appending meanwhile. A cut that meets an election is discarded.
+
+use std::time::Duration;
+
+use anyhow::{Context, anyhow, bail, ensure};
+use futures::future::join_all;
+use metadata::ClusterImage;
+use protocol::grpc::v1::{
+    CutPhase, RelayCutReply, RelayCutRequest, TierCut, TierCutPartition, TierCutTopic, TierOpenTransaction,
+};
+use protocol::{BrokerId, CONSUMER_OFFSETS, LeaderEpoch, Offset, TRANSACTION_STATE, TopicId, TopicPartition};
+use replication::FetchIsolation;
+use tiering::backup::{assemble_cut, covered_topics};
+use tokio::time::{Instant, timeout};
+
+use crate::context::BrokerContext;
+use crate::tiered_storage::{snapshot_groups, writes_to_tiered_topic};
+
+/// How long a broker waits for the commits that have begun.
+const DRAIN_TIMEOUT: Duration = Duration::from_millis(500);
+/// The longest delay of a commit marker.
+const HOLD_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// The partitions that must keep their leaders during a cut.
+fn leaders(
+    broker: &BrokerContext,
+    image: &ClusterImage,
+) -> anyhow::Result<Vec<(TopicPartition, BrokerId, LeaderEpoch)>> {
+    let covered = covered_topics(image, &broker.config.node_defaults);
+    let internal = [CONSUMER_OFFSETS, TRANSACTION_STATE]
+        .into_iter()
+        .filter_map(|name| image.topic(name));
+    let mut leaders = Vec::new();
+    for topic in covered
+        .iter()
+        .filter_map(|id| image.topics.get(id))
+        .chain(internal)
+    {
+        for (&index, partition) in &topic.partitions {
+            let leader = partition
+                .leader
+                .with_context(|| format!("partition {index} of topic {} has no leader", topic.name))?;
+            leaders.push((
+                TopicPartition::new(topic.id, index),
+                leader,
+                partition.leader_epoch,
+            ));
+        }
+    }
+    Ok(leaders)
+}
+
+pub(super) async fn take(broker: &BrokerContext) -> anyhow::Result<TierCut> {
+    let image = broker.images.current();
+    let before = leaders(broker, &image)?;
+    let mut brokers: Vec<_> = before.iter().map(|&(_, leader, _)| leader).collect();
+    brokers.sort_unstable();
+    brokers.dedup();
+    let request = RelayCutRequest {
+        id: rand::random(),
+        metadata_offset: image.offset.map_or(0, Offset::get),
+        ..RelayCutRequest::default()
+    };
+    let collected = match call_all(broker, &brokers, &request, CutPhase::Hold).await {
+        Ok(_) => call_all(broker, &brokers, &request, CutPhase::Collect).await,
+        failed => failed,
+    };
+    let released = call_all(broker, &brokers, &request, CutPhase::Release).await;
+    let parts = collected?;
+    released?;
+    let after = broker
+        .controller
+        .current_image()
+        .await
+        .ok()
+        .context("the controllers do not respond")?;
+    ensure!(
+        leaders(broker, &after)? == before,
+        "partitions or their leaders changed during the cut"
+    );
+    let covered = covered_topics(&after, &broker.config.node_defaults);
+    assemble_cut(&after, &covered, parts).map_err(anyhow::Error::msg)
+}
+
+async fn call_all(
+    broker: &BrokerContext,
+    brokers: &[BrokerId],
+    request: &RelayCutRequest,
+    phase: CutPhase,
+) -> anyhow::Result<Vec<RelayCutReply>> {
+    let mut calls = Vec::new();
+    for &id in brokers {
+        let request = RelayCutRequest {
+            hello: Some(broker.peers.hello(id)),
+            phase: phase.into(),
+            ..request.clone()
+        };
+        calls.push(call(broker, id, request));
+    }
+    join_all(calls).await.into_iter().collect()
+}
+
+async fn call(
+    broker: &BrokerContext,
+    id: BrokerId,
+    request: RelayCutRequest,
+) -> anyhow::Result<RelayCutReply> {
+    let reply = async {
+        if id == broker.config.node_id {
+            return run_phase(broker, &request).await;
+        }
+        let reply = broker.peers.client(id)?.take_cut(request).await;
+        reply
+            .map(tonic::Response::into_inner)
+            .map_err(|status| anyhow!("{}", status.message()))
+    };
+    let reply = timeout(HOLD_TIMEOUT, reply)
+        .await
+        .unwrap_or_else(|_| Err(anyhow!("the request timed out")));
+    reply.with_context(|| format!("broker {id}"))
+}
+
+/// The partitions of a topic that this broker leads.
+fn led(broker: &BrokerContext, image: &ClusterImage, topic: Option<TopicId>) -> Vec<TopicPartition> {
+    let Some(topic) = topic.and_then(|id| image.topics.get(&id)) else {
+        return Vec::new();
+    };
+    let led = topic
+        .partitions
+        .iter()
+        .filter(|(_, known)| known.leader == Some(broker.config.node_id));
+    led.map(|(&index, _)| TopicPartition::new(topic.id, index))
+        .collect()
+}
+
+/// Carries out one phase of a cut on this broker.
+pub async fn run_phase(broker: &BrokerContext, request: &RelayCutRequest) -> anyhow::Result<RelayCutReply> {
+    let now = Instant::now();
+    match request.phase() {
+        CutPhase::Hold => {
+            let image = broker
+                .images
+                .wait_for_offset(Offset(request.metadata_offset), now + DRAIN_TIMEOUT)
+                .await;
+            let image = image.ok().context("its metadata is behind")?;
+            if !broker
+                .commit_hold
+                .begin(request.id, now + DRAIN_TIMEOUT, now + HOLD_TIMEOUT)
+                .await
+            {
+                bail!("a transaction's commit markers are still being written");
+            }
+            for tp in led(broker, &image, image.topic_ids.get(TRANSACTION_STATE).copied()) {
+                let resumed = broker.transactions.resumed_commits(tp.partition).await;
+                let resumed = resumed.context("a transaction coordinator is loading")?;
+                if resumed
+                    .iter()
+                    .any(|partitions| writes_to_tiered_topic(&image, partitions))
+                {
+                    bail!("a transaction coordinator is completing its predecessor's commit");
+                }
+            }
+        }
+        CutPhase::Collect => return collect(broker).await,
+        CutPhase::Release => ensure!(broker.commit_hold.release(request.id), "the cut took too long"),
+    }
+    Ok(RelayCutReply::default())
+}
+
+async fn collect(broker: &BrokerContext) -> anyhow::Result<RelayCutReply> {
+    let (image, mut reply) = (broker.images.current(), RelayCutReply::default());
+    for tp in led(broker, &image, image.topic_ids.get(CONSUMER_OFFSETS).copied()) {
+        let groups = snapshot_groups(&broker.groups, &broker.replicas, &image, tp).await;
+        reply
+            .groups
+            .push(groups.context("a group coordinator is loading")?);
+    }
+    for (&id, topic) in &image.tiering.topics {
+        // A partition that is left out fails the cut, if the cut covers its topic.
+        let partitions = led(broker, &image, Some(id))
+            .into_iter()
+            .filter_map(|tp| position(broker, tp));
+        reply.topics.push(TierCutTopic {
+            directory: topic.directory.clone(),
+            partitions: partitions.collect(),
+        });
+    }
+    Ok(reply)
+}
+
+/// Every commit marker is below the high watermark, because its commit has ended. A transaction that is open there and not at the
+/// log end has therefore been aborted.
+fn position(broker: &BrokerContext, tp: TopicPartition) -> Option<TierCutPartition> {
+    let partition = broker.replicas.partition(tp).ok()?;
+    let (high_watermark, _) = partition.latest(None, FetchIsolation::ReadUncommitted).ok()?;
+    let (log, pointer) = (partition.leader_log()?.log, partition.tier_pointer()?);
+    let open = log
+        .open_transactions()
+        .into_iter()
+        .filter(|open| open.first_offset < high_watermark);
+    let open = open.map(|open| TierOpenTransaction {
+        producer_id: open.producer_id.get(),
+        first_offset: open.first_offset.get(),
+    });
+    let markers_end = Some(log.markers_end(high_watermark))
+        .filter(|&end| end > pointer.visible_start(log.log_start_offset()));
+    Some(TierCutPartition {
+        partition: tp.partition.get(),
+        high_watermark: high_watermark.get(),
+        markers_end: markers_end.map_or(0, Offset::get),
+        tiered_end: if pointer.has_remote_records() {
+            pointer.end().get()
+        } else {
+            0
+        },
+        open: open.collect(),
+    })
+}

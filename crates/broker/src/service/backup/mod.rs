@@ -1,0 +1,72 @@
+//! The parts of the backup that need the whole cluster: its consistent cuts, and the schema registry.
+
+mod cut;
+pub(super) mod schemas;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use metadata::configs::{BrokerTierSettings, SCHEMAS_TOPIC};
+use protocol::features::TIER_OWNERSHIP;
+use protocol::{PartitionIndex, TopicPartition};
+use tokio::time::{Instant, sleep};
+
+pub use self::cut::run_phase;
+use crate::context::BrokerContext;
+
+/// How often the broker checks whether a backup is due. A new schema must reach the store before the records that use it.
+const POLL: Duration = Duration::from_millis(200);
+
+/// Takes a cut once per renewal interval on the housekeeper, and backs up every change to `_schemas` on its leader.
+pub async fn back_up(broker: Arc<BrokerContext>) {
+    let (backups, mut last_round, mut last_schemas) = (broker.tiering.backups(), None::<Instant>, None);
+    loop {
+        sleep(POLL).await;
+        if !backups.is_writable() {
+            continue;
+        }
+        let image = broker.images.current();
+        let led = image.topic(SCHEMAS_TOPIC).and_then(|topic| {
+            let partition = broker
+                .replicas
+                .partition(TopicPartition::new(topic.id, PartitionIndex(0)));
+            Some((topic.id, partition.ok()?.leader_log()?.high_watermark))
+        });
+        // After a failure, the housekeeper's next round writes them.
+        if std::mem::replace(&mut last_schemas, led) != led
+            && led.is_some()
+            && let Err(error) = schemas::back_up(&broker).await
+        {
+            tracing::warn!(
+                error = format!("{error:#}"),
+                "cannot back up the schemas; will retry"
+            );
+        }
+        let interval = BrokerTierSettings::resolve(&image, &broker.config.node_defaults).renewal_interval();
+        if !broker.tiering.is_housekeeper(&image) {
+            backups.note_cut_failure(None);
+        } else if last_round.is_none_or(|began| began.elapsed() >= interval) {
+            last_round = Some(Instant::now());
+            if let Err(error) = back_up_now(&broker).await {
+                tracing::debug!(
+                    error = format!("{error:#}"),
+                    "cannot take a cut for the backup; will retry"
+                );
+                backups.note_cut_failure(Some(format!("{error:#}")));
+            }
+        }
+    }
+}
+
+/// Writes a cut, after the schemas that its records may use.
+pub(super) async fn back_up_now(broker: &Arc<BrokerContext>) -> anyhow::Result<()> {
+    let backups = broker.tiering.backups();
+    if broker.images.current().metadata_version() < TIER_OWNERSHIP {
+        schemas::back_up(broker).await?;
+        backups.note_cut_failure(None);
+        return Ok(());
+    }
+    let cut = cut::take(broker).await;
+    schemas::back_up(broker).await?;
+    Ok(backups.write_cut(cut?).await?)
+}

@@ -1,0 +1,165 @@
+//! `ottla tier verify`.
+
+use std::process::ExitCode;
+
+use anyhow::{bail, ensure};
+use protocol::grpc::v1::{TierBackup, VerifyTierBackupRequest, VerifyTierBackupResponse};
+use serde_json::Value;
+
+use super::restore::backups;
+use super::status::size;
+use crate::admin::output::OutputTable;
+use crate::admin::{AuthenticatedAdminClient, OutputFormat, response_of, timestamp, units};
+use crate::printable::eprint_line;
+
+/// Arguments of `ottla tier verify`.
+#[derive(Debug, clap::Args)]
+pub(super) struct VerifyArgs {
+    /// The backup, as `ottla tier backups` lists it. [default: this cluster's, or the only one]
+    #[arg(long, value_name = "BACKUP", allow_hyphen_values = true)]
+    from: Option<String>,
+    /// Check only this topic's records.
+    #[arg(long)]
+    topic: Option<String>,
+    /// Check only that the segments exist with the right size, instead of having the broker download them.
+    #[arg(long)]
+    quick: bool,
+}
+
+/// A time with its age.
+pub(super) fn moment(ms: i64) -> String {
+    let seconds = timestamp::now().saturating_sub(ms).max(0) as f64 / 1000.0;
+    format!("{} ({} ago)", timestamp::format(ms), units::duration(seconds))
+}
+
+fn select<'a>(backups: &'a [TierBackup], from: Option<&str>) -> anyhow::Result<&'a TierBackup> {
+    let named = backups
+        .iter()
+        .find(|backup| from.map_or(backup.is_this_cluster, |from| backup.source == from));
+    match (named, from, backups) {
+        (Some(backup), ..) | (None, None, [backup]) => Ok(backup),
+        (None, None, []) => {
+            bail!("the object store has no backup; a cluster writes one once it has a tiered topic")
+        }
+        _ => bail!("pass one of the backups that `ottla tier backups` lists to --from"),
+    }
+}
+
+/// Checks a whole topic, which may take several requests.
+async fn check(
+    client: &mut AuthenticatedAdminClient,
+    mut request: VerifyTierBackupRequest,
+) -> anyhow::Result<VerifyTierBackupResponse> {
+    let mut total = VerifyTierBackupResponse::default();
+    loop {
+        let part = response_of(client.verify_tier_backup(request.clone()).await)?;
+        total.problems.extend(part.problems);
+        total.remote_bytes = total.remote_bytes.saturating_add(part.remote_bytes);
+        total.uploaded_ms = total.uploaded_ms.max(part.uploaded_ms);
+        if part.next.is_none() {
+            return Ok(total);
+        }
+        request.from = part.next;
+    }
+}
+
+impl VerifyArgs {
+    pub(super) async fn run(
+        self,
+        client: &mut AuthenticatedAdminClient,
+        format: OutputFormat,
+    ) -> anyhow::Result<ExitCode> {
+        let backups = backups(client).await?;
+        let backup = select(&backups, self.from.as_deref())?;
+        let request = VerifyTierBackupRequest {
+            source: backup.source.clone(),
+            quick: self.quick,
+            ..VerifyTierBackupRequest::default()
+        };
+        let cluster = response_of(client.verify_tier_backup(request.clone()).await)?;
+        let topics = backup
+            .topics
+            .iter()
+            .filter(|topic| self.topic.as_ref().is_none_or(|name| topic.name == *name));
+        let (topics, untiered): (Vec<_>, Vec<_>) = topics.partition(|topic| topic.tiered);
+        if let Some(name) = &self.topic {
+            ensure!(
+                !topics.is_empty(),
+                "the backup has no tiered topic {name}; `ottla tier backups --topics` lists them"
+            );
+        }
+        let time = |ms: i64| match format {
+            _ if ms <= 0 => Value::Null,
+            OutputFormat::Table => moment(ms).into(),
+            OutputFormat::Json => timestamp::format(ms).into(),
+        };
+        let mut rows = OutputTable::new(["topic", "id", "deleted", "remote", "last upload", "cut", "result"]);
+        let mut problems = cluster.problems;
+        for topic in topics {
+            let request = VerifyTierBackupRequest {
+                topic_id: topic.id.clone(),
+                cut: cluster.cut,
+                ..request.clone()
+            };
+            let found = check(client, request)
+                .await
+                .unwrap_or_else(|error| VerifyTierBackupResponse {
+                    problems: vec![error.to_string()],
+                    ..VerifyTierBackupResponse::default()
+                });
+            rows.push([
+                topic.name.as_str().into(),
+                topic.id.as_str().into(),
+                topic.deleted.into(),
+                size(found.remote_bytes, format),
+                time(found.uploaded_ms),
+                time(cluster.cut_ms),
+                if found.problems.is_empty() {
+                    "intact"
+                } else {
+                    "incomplete"
+                }
+                .into(),
+            ]);
+            // A deleted topic may be half purged.
+            if !topic.deleted || self.topic.is_some() {
+                problems.extend(
+                    found
+                        .problems
+                        .iter()
+                        .map(|problem| format!("topic {}: {problem}", topic.name)),
+                );
+            }
+        }
+        rows.print(format);
+        eprint_line!(
+            "backup {}: its topics and settings last changed at {}",
+            backup.source,
+            moment(backup.written_ms)
+        );
+        if cluster.alive_ms > 0 {
+            eprint_line!(
+                "its cluster last wrote to the store at {}",
+                moment(cluster.alive_ms)
+            );
+        }
+        let mut omitted = cluster.omitted;
+        let untiered = untiered
+            .iter()
+            .filter(|topic| topic.name != super::restore::SCHEMAS_TOPIC)
+            .count();
+        omitted
+            .extend((untiered > 0).then(|| format!("the records of {untiered} topics that are not tiered")));
+        if !omitted.is_empty() {
+            eprint_line!("not backed up: {}", omitted.join(", "));
+        }
+        for problem in &problems {
+            eprint_line!("ottla: {problem}");
+        }
+        Ok(if problems.is_empty() {
+            ExitCode::SUCCESS
+        } else {
+            ExitCode::FAILURE
+        })
+    }
+}

@@ -1,0 +1,175 @@
+//! The kinds of state that a cluster has, and what each way of moving a cluster does with them.
+//!
+//! Nothing here has a wildcard. A new field of the image or a new configuration resource does not compile until it has a kind,
+//! and a new kind does not compile until it has a decision for the backup, the mirror link, the import and the export.
+
+use protocol::{CONSUMER_OFFSETS, TRANSACTION_STATE};
+
+use crate::configs::SCHEMAS_TOPIC;
+use crate::{ClusterImage, ConfigResource};
+
+/// A kind of state that users create.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum StateKind {
+    /// Topics with their records. A backup has the records of tiered topics only.
+    Topics,
+    /// Topics' configuration.
+    TopicSettings,
+    /// Deleted topics that can still be restored.
+    DeletedTopics,
+    /// The schema registry.
+    Schemas,
+    /// Consumer groups' committed offsets.
+    GroupOffsets,
+    /// Share groups' start offsets.
+    ShareOffsets,
+    /// Groups' configuration.
+    GroupSettings,
+    /// Transactional ids with their producer epochs.
+    TransactionalIds,
+    /// The range of producer ids that have been issued.
+    ProducerIds,
+    /// ACLs.
+    Acls,
+    /// Client quotas.
+    Quotas,
+    /// SCRAM credentials.
+    Users,
+    /// Delegation tokens.
+    DelegationTokens,
+    /// Client metrics subscriptions.
+    ClientMetrics,
+    /// Dynamic configuration of brokers.
+    BrokerSettings,
+    /// Mirror links.
+    MirrorLinks,
+}
+
+/// Whether a kind of state reaches the other cluster.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Carried {
+    /// By default.
+    Yes,
+    /// With an option or a separate command.
+    OnRequest,
+    /// The operator must create it again.
+    No,
+}
+
+/// The decisions for one kind of state.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct StateTreatment {
+    /// The kind's name in messages.
+    pub name: &'static str,
+    /// `ottla tier restore`.
+    pub backup: Carried,
+    /// `ottla mirror`.
+    pub mirror_link: Carried,
+    /// The import of Kafka's directories.
+    pub import: Carried,
+    /// The export to Kafka's directories.
+    pub export: Carried,
+}
+
+impl StateKind {
+    /// What each way of moving a cluster does with this kind.
+    pub fn treatment(self) -> StateTreatment {
+        use Carried::{No, OnRequest, Yes};
+        let (name, [backup, mirror_link, import, export]) = match self {
+            Self::Topics => ("topics", [Yes, Yes, Yes, Yes]),
+            Self::TopicSettings => ("topic settings", [Yes, Yes, Yes, No]),
+            Self::DeletedTopics => ("deleted topics", [OnRequest, No, No, No]),
+            Self::Schemas => ("schemas", [Yes, Yes, Yes, Yes]),
+            Self::GroupOffsets => ("group offsets", [Yes, Yes, Yes, Yes]),
+            Self::ShareOffsets => ("share groups' offsets", [Yes, Yes, No, No]),
+            Self::GroupSettings => ("group settings", [Yes, No, Yes, No]),
+            Self::TransactionalIds => ("transactional ids", [No, Yes, Yes, Yes]),
+            Self::ProducerIds => ("issued producer ids", [Yes, Yes, Yes, No]),
+            Self::Acls => ("ACLs", [Yes, Yes, Yes, No]),
+            Self::Quotas => ("quotas", [Yes, Yes, Yes, No]),
+            Self::Users => ("SCRAM users", [OnRequest, OnRequest, Yes, No]),
+            Self::DelegationTokens => ("delegation tokens", [No, No, Yes, No]),
+            Self::ClientMetrics => ("client metrics subscriptions", [Yes, No, Yes, No]),
+            Self::BrokerSettings => ("dynamic broker settings", [No, No, Yes, No]),
+            Self::MirrorLinks => ("mirror links", [No, No, No, No]),
+        };
+        StateTreatment {
+            name,
+            backup,
+            mirror_link,
+            import,
+            export,
+        }
+    }
+
+    /// The kind of a resource's configuration.
+    pub fn of_settings(resource: &ConfigResource) -> Self {
+        match resource {
+            ConfigResource::Topic(_) => Self::TopicSettings,
+            ConfigResource::Broker(_) | ConfigResource::ClusterDefault => Self::BrokerSettings,
+            ConfigResource::Group(_) => Self::GroupSettings,
+            ConfigResource::ClientMetrics(_) => Self::ClientMetrics,
+        }
+    }
+
+    /// The kinds that the cluster may have, in order.
+    pub fn present_in(image: &ClusterImage) -> Vec<Self> {
+        let ClusterImage {
+            topics,
+            configs,
+            acls,
+            scram_credentials,
+            delegation_tokens,
+            client_quotas,
+            mirrors,
+            undelete,
+            next_producer_id,
+            // The rest describes this cluster's nodes, replicas and metadata log, or belongs to one of the fields above.
+            offset: _,
+            epoch: _,
+            claim: _,
+            claim_sequence: _,
+            claim_history: _,
+            cluster_id: _,
+            lineage: _,
+            recoveries: _,
+            deleted_topics: _,
+            brokers: _,
+            topic_ids: _,
+            partitions_by_broker: _,
+            reassigned: _,
+            assignment_origins: _,
+            log_resets: _,
+            elections: _,
+            replica_counts: _,
+            leader_counts: _,
+            producer_id_range_start: _,
+            shared_producer_ids_end: _,
+            tiering: _,
+            features: _,
+            pending: _,
+        } = image;
+        let has_topic = |name: &str| image.topic(name).is_some();
+        let present = [
+            (Self::Topics, !topics.is_empty()),
+            (Self::DeletedTopics, !undelete.topics.is_empty()),
+            (Self::Schemas, has_topic(SCHEMAS_TOPIC)),
+            (Self::GroupOffsets, has_topic(CONSUMER_OFFSETS)),
+            (Self::ShareOffsets, has_topic(CONSUMER_OFFSETS)),
+            (Self::TransactionalIds, has_topic(TRANSACTION_STATE)),
+            (Self::ProducerIds, next_producer_id.get() > 0),
+            (Self::Acls, acls.iter().next().is_some()),
+            (Self::Quotas, client_quotas.iter().next().is_some()),
+            (Self::Users, !scram_credentials.is_empty()),
+            (Self::DelegationTokens, !delegation_tokens.is_empty()),
+            (Self::MirrorLinks, !mirrors.links.is_empty()),
+        ];
+        let present = present
+            .into_iter()
+            .filter_map(|(kind, exists)| exists.then_some(kind));
+        let mut kinds: Vec<_> = present.chain(configs.keys().map(Self::of_settings)).collect();
+        kinds.sort_unstable();
+        kinds.dedup();
+        kinds
+    }
+}

@@ -1,0 +1,221 @@
+//! Reads uploaded records back before their local copies are deleted, and after an object was found missing or damaged.
+
+use std::ops::Range;
+
+use protocol::Offset;
+use tokio::time::Instant;
+
+use super::repair::LostRange;
+use super::{PartitionArchiver, StepContext};
+use crate::context::{TaskError, TaskFailure};
+use crate::housekeeping::confirm_store;
+use crate::integrity::{BLOCKS_AT_A_TIME, check_segment, read_manifest, read_page};
+use crate::leader_log::{LeaderLog, LeaderPosition};
+use crate::safeguard::Safeguard;
+use crate::store::{StoreError, StoreErrorKind};
+
+/// How much of each segment is read.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Depth {
+    Footers,
+    Records,
+}
+
+/// The result of one step of reading back.
+enum Finding {
+    /// The records below this offset are intact.
+    IntactBelow(Offset),
+    ManifestLost(StoreError),
+    RangeLost(LostRange),
+}
+
+/// Checks the first objects of `range`: at most one page of them, and about one full segment's bytes.
+async fn inspect(step: &StepContext<'_>, range: Range<Offset>, depth: Depth) -> Result<Finding, TaskError> {
+    let (store, sizes) = (step.tier.verified_store(&step.image)?, step.tier.sizes);
+    let (bucket, from) = (&*store.bucket, range.start.get());
+    let Some(summary) = &step.pointer.manifest else {
+        return Ok(Finding::IntactBelow(range.start));
+    };
+    let manifest = match read_manifest(bucket, &summary.key, summary.manifest_bytes).await {
+        Err(error) if error.concerns_object() => return Ok(Finding::ManifestLost(error)),
+        read => read?.0,
+    };
+    // The manifest was readable, so a denial concerns one object, such as one in an archive class.
+    let lost = |offsets: Range<i64>, max_timestamp: i64, error: StoreError| {
+        if error.concerns_object() || error.kind == StoreErrorKind::Denied {
+            Ok(Finding::RangeLost(LostRange {
+                offsets,
+                max_timestamp,
+                error,
+            }))
+        } else {
+            Err(TaskError::Store(error))
+        }
+    };
+    let page = manifest.pages.iter().find(|page| page.end_offset > from);
+    let mut segments = match page {
+        Some(page) => match read_page(bucket, page).await {
+            Ok(segments) => segments,
+            Err(error) => return lost(page.base_offset..page.end_offset, page.max_timestamp, error),
+        },
+        None => manifest.segments,
+    };
+    segments.retain(|segment| segment.end_offset > from);
+    let (mut intact, mut bytes) = (range.start, 0_u64);
+    for segment in &segments {
+        if intact >= range.end || bytes >= sizes.segment_bytes {
+            break;
+        }
+        let offsets = match depth {
+            Depth::Footers => from..from,
+            // An object can be uploaded again only while all of its records are local.
+            Depth::Records if from <= segment.base_offset => from..segment.end_offset,
+            Depth::Records => from..range.end.get(),
+        };
+        let buffered = segment
+            .batch_bytes
+            .min((BLOCKS_AT_A_TIME * sizes.block_bytes) as u64);
+        let _memory = store.reserve_upload_memory(sizes, buffered / 2).await;
+        if let Err(error) = check_segment(bucket, segment, offsets).await {
+            if intact > range.start {
+                break;
+            }
+            return lost(
+                segment.base_offset..segment.end_offset,
+                segment.max_timestamp,
+                error,
+            );
+        }
+        (intact, bytes) = (
+            Offset(segment.end_offset),
+            bytes.saturating_add(segment.batch_bytes),
+        );
+    }
+    Ok(Finding::IntactBelow(intact.min(range.end)))
+}
+
+impl PartitionArchiver {
+    /// Repairs what `finding` shows as lost. Fails with the object's error if the local log cannot replace it.
+    async fn mend(
+        &mut self,
+        step: &StepContext<'_>,
+        log: &impl LeaderLog,
+        position: LeaderPosition,
+        finding: Finding,
+    ) -> Result<(), TaskError> {
+        let store = step.tier.verified_store(&step.image)?;
+        confirm_store(&*store.bucket, &step.image).await?;
+        let (commit, error) = match finding {
+            Finding::IntactBelow(_) => return Ok(()),
+            Finding::ManifestLost(error) => (self.repair_manifest(step, position).await?, error),
+            Finding::RangeLost(lost) => (self.repair_range(step, log, position, &lost).await?, lost.error),
+        };
+        let Some(commit) = commit else {
+            store.reader.report(&error);
+            return Err(error.into());
+        };
+        tracing::warn!(partition = %step.tp, %error, "replacing an object from the local log");
+        self.compactor = crate::compaction::RemoteCompactor::default();
+        self.request_audit(Depth::Footers);
+        self.commit(step.tier, commit).await?;
+        store.reader.forget_damage(&error);
+        Ok(())
+    }
+
+    /// Takes a step towards deleting the local records below `offset`, and returns whether it made progress. A failure of the
+    /// store is only recorded, because it must not hold back uploads.
+    pub(super) async fn evict(
+        &mut self,
+        step: &StepContext<'_>,
+        log: &impl LeaderLog,
+        position: LeaderPosition,
+        offset: Offset,
+    ) -> Result<bool, TaskError> {
+        let now = Instant::now();
+        if self
+            .eviction_failure
+            .as_ref()
+            .is_some_and(|failure| now < failure.retry_at)
+        {
+            return Ok(false);
+        }
+        let since = self.eviction_failure.take().map_or(now, |failure| failure.since);
+        let finding = if Safeguard::VerifiedEviction.is_on() {
+            inspect(
+                step,
+                position.start.max(step.pointer.log_start)..offset,
+                Depth::Records,
+            )
+            .await
+        } else {
+            Ok(Finding::IntactBelow(offset))
+        };
+        let mended = match finding {
+            Ok(Finding::IntactBelow(intact)) => {
+                log.evict_below(intact).await?;
+                // After an election, the high watermark may be below the tiered end for a while.
+                return Ok(log.position().is_some_and(|after| after.start > position.start));
+            }
+            Ok(finding) => self.mend(step, log, position, finding).await,
+            Err(error) => Err(error),
+        };
+        match mended {
+            Ok(()) => Ok(true),
+            Err(error @ TaskError::Commit(_)) => Err(error),
+            Err(error) => {
+                let retry_at = now + ((now - since) / 2).min(step.settings.task_interval);
+                self.eviction_failure = Some(TaskFailure {
+                    since,
+                    retry_at,
+                    error,
+                });
+                Ok(false)
+            }
+        }
+    }
+
+    /// Has all objects checked whose records are still local.
+    pub(super) fn request_audit(&mut self, depth: Depth) {
+        self.audit.get_or_insert((Offset::ZERO, depth));
+    }
+
+    /// Takes the next step of an audit, and returns whether there was one.
+    pub(super) async fn continue_audit(
+        &mut self,
+        step: &StepContext<'_>,
+        log: &impl LeaderLog,
+        position: LeaderPosition,
+    ) -> Result<bool, TaskError> {
+        if step.is_store_replaced() {
+            self.request_audit(Depth::Footers);
+        }
+        let end = step.pointer.end();
+        let is_possible = step.pointer.has_remote_records() && position.high_watermark >= end;
+        let Some((from, depth)) = self.audit.filter(|_| is_possible) else {
+            return Ok(false);
+        };
+        let from = from.max(position.start).max(step.pointer.log_start);
+        let finding = inspect(step, from..end, depth).await?;
+        let next = match &finding {
+            Finding::IntactBelow(intact) => *intact,
+            Finding::RangeLost(lost) => Offset(lost.offsets.end),
+            Finding::ManifestLost(_) => end,
+        };
+        if !matches!(finding, Finding::IntactBelow(_)) {
+            match self.mend(step, log, position, finding).await {
+                // It has been reported. Later objects may still be repairable.
+                Err(TaskError::Store(error))
+                    if error.concerns_object() || error.kind == StoreErrorKind::Denied => {}
+                mended => return mended.map(|()| true),
+            }
+        }
+        self.audit = (from < next && next < end).then_some((next, depth));
+        if self.audit.is_none() && step.is_store_replaced() {
+            let mut draft = self.begin_draft(step).await?;
+            draft.store_replacements = step.image.tiering.state.replacements;
+            let commit = self.finish_draft(draft, Ok(()), step.pointer.log_start).await?;
+            self.commit(step.tier, commit).await?;
+        }
+        Ok(true)
+    }
+}

@@ -1,0 +1,316 @@
+//! Writes, prunes and selects the cuts in the store. It keeps the newest complete cut and those after it, so no restore goes back
+//! beyond the oldest one.
+
+use std::collections::{BTreeSet, HashMap};
+use std::slice::from_ref;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::future::try_join_all;
+use metadata::ClusterImage;
+use metadata::configs::BrokerTierSettings;
+use parking_lot::Mutex;
+use protocol::grpc::v1::{ClusterBackup, TierCut};
+use protocol::{PartitionIndex, TopicPartition};
+use tokio::time::Instant;
+
+use super::cut::{AwaitedUpload, Coverage, assemble_cut, awaited_uploads};
+use super::{
+    BackupState, Backups, CONCURRENCY, RestoreError, back_up_metadata, cluster_directory, find_manifest,
+    read_first, version_key, version_of, versions,
+};
+use crate::context::RemoteStore;
+use crate::format::{self, partition_directory};
+use crate::rollback::first_offset;
+use crate::store::{Bucket, ListedObject, StoreError};
+
+/// The number of cuts beyond which a new one replaces the one before it.
+const MAX_CUTS: usize = 64;
+/// The number of renewal intervals by which a cut may be late.
+const LATE_INTERVALS: u32 = 10;
+
+/// A cut with its version.
+type NumberedCut = (u64, Arc<TierCut>);
+
+#[derive(Debug, Default)]
+pub(super) struct CutState {
+    written: tokio::sync::Mutex<WrittenCuts>,
+    /// The last metadata without tiered topics, and when it was current. It is the cut before the first one.
+    untiered: Mutex<Option<(Arc<ClusterImage>, Instant)>>,
+    /// Since when the oldest cut has been neither current nor replaced, and why.
+    stalled: Mutex<Option<(Instant, String)>>,
+    /// This cluster's oldest cut, and when it was listed.
+    oldest: tokio::sync::Mutex<Option<(Instant, Option<NumberedCut>)>>,
+    /// The source and the cut of the last restore. A source that is running may delete that cut meanwhile.
+    selected: Mutex<Option<(String, NumberedCut)>>,
+}
+
+#[derive(Debug, Default)]
+struct WrittenCuts {
+    /// The last cut that this broker wrote, and its version.
+    last: Option<(u64, TierCut)>,
+    /// What each cut in the store still waits for.
+    awaited: HashMap<u64, Vec<AwaitedUpload>>,
+}
+
+fn cuts_directory(cluster: &str) -> String {
+    format!("{cluster}/backup/cuts")
+}
+
+/// Reads one cut. One that is missing or damaged is added to `problems`.
+async fn read_cut(
+    bucket: &dyn Bucket,
+    object: &ListedObject,
+    problems: &mut Vec<String>,
+) -> Result<Option<TierCut>, StoreError> {
+    match read_first(bucket, from_ref(object), problems).await {
+        Err(error) if error.concerns_object() => Ok(None),
+        read => read,
+    }
+}
+
+impl BackupState {
+    /// Follows the broker's current metadata.
+    pub(crate) fn observe(&self, image: &Arc<ClusterImage>, settings: BrokerTierSettings) {
+        let mut untiered = self.cuts.untiered.lock();
+        if image.tiering.topics.is_empty() {
+            *untiered = Some((Arc::clone(image), Instant::now()));
+        }
+        untiered.take_if(|(_, at)| at.elapsed() > settings.renewal_interval() * LATE_INTERVALS);
+    }
+
+    /// Why a restore would lose more transactions than those of the upload interval.
+    pub(crate) fn staleness(&self, settings: BrokerTierSettings) -> Option<String> {
+        let (since, why) = self.cuts.stalled.lock().clone()?;
+        (since.elapsed() > settings.upload_interval + settings.renewal_interval() * LATE_INTERVALS).then(|| {
+            format!(
+                "no cut has been completed for {} s, so a restore would abort all transactions since then: {why}. `ottla tier \
+                 status` shows the uploads",
+                since.elapsed().as_secs()
+            )
+        })
+    }
+}
+
+/// The offset from which a restore may abort the partition's transactions, if there is one.
+pub(crate) async fn compaction_limit(
+    store: &RemoteStore,
+    image: &ClusterImage,
+    tp: TopicPartition,
+    max_age: Duration,
+) -> Result<Option<i64>, StoreError> {
+    let mut oldest = store.backups.cuts.oldest.lock().await;
+    if oldest
+        .as_ref()
+        .is_none_or(|(listed, _)| listed.elapsed() >= max_age)
+    {
+        let mut cut = oldest.take().and_then(|(_, cut)| cut);
+        let mut listed = versions(&*store.bucket, &cuts_directory(&cluster_directory(image))).await?;
+        cut.take_if(|(version, _)| listed.last().map(version_of) != Some(*version));
+        while cut.is_none()
+            && let Some(object) = listed.pop()
+        {
+            let read = read_cut(&*store.bucket, &object, &mut Vec::new()).await?;
+            cut = read.map(|read| (version_of(&object), Arc::new(read)));
+        }
+        *oldest = Some((Instant::now(), cut));
+    }
+    let (Some((_, Some((_, cut)))), Some(topic)) = (&*oldest, image.tiering.topics.get(&tp.topic_id)) else {
+        // The first cut is still to come.
+        return Ok(image.tiering.state.owner.is_some().then_some(0));
+    };
+    let pointer = topic.pointer(tp.partition);
+    let rollback =
+        Coverage::of(cut, &topic.directory).rollback(tp.partition.get(), pointer.rollbacks(), i64::MAX);
+    Ok(Some(first_offset(&rollback)))
+}
+
+/// The offset up to which the store has a partition's records. A partition that has lost its manifests holds back no other.
+async fn stored_end(bucket: &dyn Bucket, directory: String) -> Result<(String, i64), StoreError> {
+    let end = match find_manifest(bucket, &directory).await {
+        Ok(found) => found.map_or(0, |found| {
+            found.summary.end_offset.max(found.summary.log_start_offset)
+        }),
+        Err(error) if super::manifests::is_isolated(&error) => i64::MAX,
+        Err(error) => return Err(error),
+    };
+    Ok((directory, end))
+}
+
+impl Backups<'_> {
+    /// Notes why no cut could be written, or with `None`, that this broker takes none.
+    pub fn note_cut_failure(self, why: Option<String>) {
+        if let Some(store) = &self.0.store {
+            let mut stalled = store.backups.cuts.stalled.lock();
+            let since = stalled.take().map_or_else(Instant::now, |(since, _)| since);
+            *stalled = why.map(|why| (since, why));
+        }
+    }
+
+    /// Writes a cut, unless it equals the last one, and deletes the cuts that no restore would use.
+    pub async fn write_cut(self, mut cut: TierCut) -> Result<(), RestoreError> {
+        let (image, now_ms) = (self.0.controller.image(), self.0.clock.cluster_ms());
+        let (store, directory) = (
+            self.0.verified_store(&image)?,
+            cuts_directory(&cluster_directory(&image)),
+        );
+        let (bucket, state) = (&*store.bucket, &store.backups.cuts);
+        let mut written = state.written.lock().await;
+        let listed = versions(bucket, &directory).await?;
+        let mut stored: BTreeSet<u64> = listed.iter().map(version_of).collect();
+        written.awaited.retain(|version, _| stored.contains(version));
+        for object in &listed {
+            if !written.awaited.contains_key(&version_of(object)) {
+                let read = read_cut(bucket, object, &mut Vec::new()).await?;
+                written
+                    .awaited
+                    .extend(read.map(|read| (version_of(object), awaited_uploads(&read))));
+            }
+        }
+        let mut new = Vec::new();
+        let untiered = state.untiered.lock().clone().filter(|_| stored.is_empty());
+        if let Some((image, at)) = untiered {
+            let empty = assemble_cut(&image, &BTreeSet::new(), Vec::new()).map_err(RestoreError::Invalid)?;
+            new.push(TierCut {
+                taken_ms: now_ms - at.elapsed().as_millis() as i64,
+                ..empty
+            });
+        }
+        let last = written
+            .last
+            .as_ref()
+            .filter(|(version, _)| stored.last() == Some(version));
+        cut.taken_ms = last.map_or(0, |(_, last)| last.taken_ms);
+        if last.is_none_or(|(_, last)| *last != cut) {
+            new.push(TierCut {
+                taken_ms: now_ms,
+                ..cut
+            });
+            // A transaction is whole only if all of its topics and partitions are restored.
+            back_up_metadata(self.0).await?;
+        }
+        for cut in new {
+            let version = stored
+                .last()
+                .map_or(1, |last| last.saturating_add(1))
+                .max(cut.taken_ms.max(0) as u64);
+            bucket
+                .put(&version_key(&directory, version), format::encode(&cut))
+                .await?;
+            stored.insert(version);
+            written.awaited.insert(version, awaited_uploads(&cut));
+            written.last = Some((version, cut));
+        }
+        let obsolete = self.obsolete_cuts(&mut written, &stored);
+        let keys: Vec<_> = obsolete
+            .into_iter()
+            .map(|version| version_key(&directory, version))
+            .collect();
+        if !keys.is_empty() {
+            bucket.delete(keys).await?;
+        }
+        Ok(())
+    }
+
+    /// Applies the committed uploads to the `stored` cuts, and returns those that can go.
+    fn obsolete_cuts(self, written: &mut WrittenCuts, stored: &BTreeSet<u64>) -> Vec<u64> {
+        let image = self.0.controller.image();
+        let topics: HashMap<_, _> = image
+            .tiering
+            .topics
+            .iter()
+            .map(|(id, topic)| (&topic.directory, (id, topic)))
+            .collect();
+        for awaited in written.awaited.values_mut() {
+            awaited.retain(|upload| {
+                let topic = topics.get(&upload.directory);
+                topic.is_some_and(|(_, topic)| {
+                    topic
+                        .pointer(PartitionIndex(upload.partition))
+                        .evictable_below()
+                        .get()
+                        < upload.end
+                })
+            });
+        }
+        let complete = stored
+            .iter()
+            .rfind(|&version| written.awaited.get(version).is_some_and(Vec::is_empty));
+        let mut obsolete: Vec<_> = stored.range(..complete.copied().unwrap_or(0)).copied().collect();
+        if !obsolete.is_empty() {
+            self.note_cut_failure(None);
+        }
+        let waiting = stored
+            .iter()
+            .skip(obsolete.len())
+            .find_map(|version| written.awaited.get(version)?.first());
+        self.note_cut_failure(waiting.and_then(|upload| {
+            let name = &image.topics.get(topics.get(&upload.directory)?.0)?.name;
+            Some(format!(
+                "partition {} of topic {name} is not uploaded up to offset {}",
+                upload.partition, upload.end
+            ))
+        }));
+        if stored.len() - obsolete.len() > MAX_CUTS {
+            obsolete.extend(stored.iter().nth_back(1).copied());
+        }
+        obsolete
+    }
+
+    /// Returns the cut `version` of `source`. For 0, it is the newest cut whose markers are all in the store, or else the oldest.
+    pub(super) async fn select_cut(
+        self,
+        (source, backup): (&str, &ClusterBackup),
+        version: u64,
+        problems: &mut Vec<String>,
+    ) -> Result<Option<NumberedCut>, RestoreError> {
+        let (bucket, state) = (self.bucket()?, &self.0.configured_store()?.backups.cuts);
+        let known = state.selected.lock().clone();
+        if let Some((_, cut)) = known.filter(|(known, cut)| known == source && cut.0 == version) {
+            return Ok(Some(cut));
+        }
+        let mut listed = versions(bucket, &cuts_directory(source)).await?;
+        listed.retain(|object| version == 0 || version_of(object) == version);
+        let current: BTreeSet<String> = backup
+            .topics
+            .iter()
+            .filter(|topic| !topic.deleted)
+            .filter_map(|topic| topic.directories.first().cloned())
+            .collect();
+        let (mut ends, mut selected) = (HashMap::<String, i64>::new(), None);
+        for object in &listed {
+            let Some(cut) = read_cut(bucket, object, problems).await? else {
+                continue;
+            };
+            let awaited: Vec<(String, i64)> = awaited_uploads(&cut)
+                .into_iter()
+                .filter(|upload| current.contains(&upload.directory))
+                .map(|upload| {
+                    (
+                        partition_directory(&upload.directory, PartitionIndex(upload.partition)),
+                        upload.end,
+                    )
+                })
+                .collect();
+            selected = Some((version_of(object), Arc::new(cut)));
+            for chunk in awaited.chunks(CONCURRENCY) {
+                let searches: Vec<_> = chunk
+                    .iter()
+                    .filter(|(directory, _)| !ends.contains_key(directory))
+                    .map(|(directory, _)| stored_end(bucket, directory.clone()))
+                    .collect();
+                ends.extend(try_join_all(searches).await?);
+            }
+            if awaited.iter().all(|(directory, end)| ends[directory] >= *end) {
+                break;
+            }
+        }
+        if version != 0 && selected.is_none() {
+            return Err(RestoreError::Invalid(format!(
+                "the backup no longer has the cut {version}, because its cluster is running; repeat the command"
+            )));
+        }
+        *state.selected.lock() = selected.clone().map(|cut| (source.to_owned(), cut));
+        Ok(selected)
+    }
+}

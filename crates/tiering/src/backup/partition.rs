@@ -1,0 +1,161 @@
+//! Finds what the store has of one partition in a backup, and what a restore of it would lack.
+
+use protocol::grpc::v1::{ManifestSummary, RemoteSegment, TierOpenTransaction, TopicBackup};
+use protocol::{Offset, PartitionIndex};
+
+use super::cut::Coverage;
+use super::manifests::{FoundManifest, is_isolated, unreadable};
+use super::{find_manifest, has_objects};
+use crate::format::partition_directory;
+use crate::integrity::read_footer;
+use crate::rollback::first_offset;
+use crate::safeguard::Safeguard;
+use crate::store::{Bucket, StoreError};
+
+/// One partition of a backup.
+#[derive(Debug, Default)]
+pub(super) struct StoredPartition {
+    /// The newest intact manifest, with the rollbacks of a restore.
+    pub(super) summary: Option<ManifestSummary>,
+    /// The segments that exist.
+    pub(super) segments: Vec<RemoteSegment>,
+    /// Whether this restore aborts transactions.
+    pub(super) rolls_back: bool,
+    pub(super) problems: Vec<String>,
+}
+
+/// A topic in a backup, and how it is restored.
+#[derive(Clone, Copy)]
+pub(super) struct TopicSource<'a> {
+    pub(super) bucket: &'a dyn Bucket,
+    pub(super) topic: &'a TopicBackup,
+    pub(super) coverage: Coverage<'a>,
+    /// Whether transactions that ended after the cut are kept.
+    pub(super) is_latest: bool,
+}
+
+impl TopicSource<'_> {
+    /// Searches the topic's directories, newest first. A restored partition has no manifest in its own until it has a leader.
+    async fn newest_manifest(
+        self,
+        partition: i32,
+        problems: &mut Vec<String>,
+    ) -> Result<Option<FoundManifest>, StoreError> {
+        for directory in &self.topic.directories {
+            let directory = partition_directory(directory, PartitionIndex(partition));
+            match find_manifest(self.bucket, &directory).await {
+                Ok(Some(found)) => return Ok(Some(found)),
+                Ok(None) => {
+                    if has_objects(self.bucket, &directory).await? {
+                        problems.push(format!(
+                            "{directory} has segments and no manifest. Unless its first upload was interrupted, the manifest \
+                             is lost, or the bucket was copied while it changed. Copy the directory again"
+                        ));
+                    }
+                }
+                Err(error) if is_isolated(&error) => problems.push(error.to_string()),
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(None)
+    }
+
+    /// The transactions whose markers come after the segment.
+    async fn open_at_end(self, last: &RemoteSegment) -> Result<Vec<TierOpenTransaction>, StoreError> {
+        let outcomes = read_footer(self.bucket, last)
+            .await?
+            .outcomes(Offset(last.end_offset));
+        let producers = outcomes.map_err(|why| StoreError::damaged(&last.key, why))?.open;
+        let open = producers.open_transactions().map(|open| TierOpenTransaction {
+            producer_id: open.producer_id.get(),
+            first_offset: open.first_offset.get(),
+        });
+        Ok(open.collect())
+    }
+
+    pub(super) async fn inspect(self, partition: i32) -> Result<StoredPartition, StoreError> {
+        let mut problems = Vec::new();
+        let found = self.newest_manifest(partition, &mut problems).await?;
+        let reached = found.as_ref().map_or(0, |found| {
+            found.summary.end_offset.max(found.summary.log_start_offset)
+        });
+        if let Some(known) = self.coverage.partition(partition) {
+            if reached < known.tiered_end {
+                problems.push(format!(
+                    "offsets {reached} to {} were uploaded, and no manifest lists them",
+                    known.tiered_end - 1
+                ));
+            } else if reached < known.markers_end && !self.is_latest {
+                problems.push(format!(
+                    "offsets {reached} to {} are not in the store, so transactions that wrote to them are incomplete",
+                    known.markers_end - 1
+                ));
+            }
+        }
+        let Some(found) = found else {
+            return Ok(StoredPartition {
+                problems,
+                ..StoredPartition::default()
+            });
+        };
+        problems.extend(found.problems.iter().map(ToString::to_string));
+        let segments = found.existing_segments(self.bucket, &mut problems).await?;
+        let (manifest, mut summary) = (found.manifest.0, found.summary);
+        let end = summary.end_offset;
+        summary.rollbacks = self
+            .topic
+            .rollbacks
+            .iter()
+            .filter(|earlier| earlier.partition == partition)
+            .cloned()
+            .collect();
+        for earlier in &mut summary.rollbacks {
+            // If the store has lost records, new ones get their offsets.
+            earlier.end_offset = earlier.end_offset.min(end);
+        }
+        let coverage = if self.is_latest || !Safeguard::ConsistentCut.is_on() {
+            Coverage::Unknown
+        } else {
+            self.coverage
+        };
+        let mut rollback = coverage.rollback(partition, &summary.rollbacks, end);
+        if manifest.transactional_end <= rollback.cut_offset {
+            rollback.cut_offset = end;
+        }
+        if let Some(last) = segments.last().filter(|last| last.end_offset == end) {
+            match self.open_at_end(last).await {
+                Err(error) if is_isolated(&error) => problems.push(unreadable(last.base_offset, end, &error)),
+                open => rollback.open.extend(open?),
+            }
+        }
+        rollback
+            .open
+            .retain(|open| open.first_offset < rollback.cut_offset);
+        rollback.open.sort_unstable_by_key(|open| open.first_offset);
+        rollback.open.dedup();
+        let first = first_offset(&rollback);
+        if matches!(self.coverage, Coverage::Unknown)
+            && !self.is_latest
+            && manifest.transactional_end > summary.log_start_offset
+        {
+            problems.push(
+                "no cut covers it, so transactions that also wrote elsewhere may be incomplete. A cut needs metadata.version 10, \
+                 and uploads that are neither delayed nor disabled; `ottla tier restore --latest` does without"
+                    .to_owned(),
+            );
+        }
+        if first < manifest.compacted_offset {
+            problems.push(format!(
+                "the transactions from offset {first} on are aborted, and compaction has removed the values that they \
+                 replaced; `ottla tier restore --latest` keeps them"
+            ));
+        }
+        summary.rollbacks.push(rollback);
+        Ok(StoredPartition {
+            summary: Some(summary),
+            segments,
+            rolls_back: first < end,
+            problems,
+        })
+    }
+}

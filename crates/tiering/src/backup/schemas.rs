@@ -1,0 +1,74 @@
+//! The backup of the schema registry. `_schemas` need not be tiered, so the registry never depends on the store.
+
+use protocol::grpc::v1::SchemasBackup;
+use protocol::{LeaderEpoch, Offset, TopicId};
+
+use super::{Backups, RestoreError, cluster_directory, read_first, version_key, versions, write_version};
+use crate::format;
+
+fn schemas_directory(cluster: &str, topic: TopicId) -> String {
+    format!("{cluster}/backup/schemas/{topic}")
+}
+
+/// Orders the states of `_schemas`, also across a truncation.
+fn version((epoch, end): (LeaderEpoch, Offset)) -> u64 {
+    (u64::from(epoch.get().unsigned_abs()) << 32) | (end.get() as u64).min(u32::MAX.into())
+}
+
+impl Backups<'_> {
+    /// Whether the store has the records of `_schemas` up to `position`: its leader epoch and its end offset.
+    pub async fn has_schemas(
+        self,
+        topic: TopicId,
+        position: (LeaderEpoch, Offset),
+    ) -> Result<bool, RestoreError> {
+        let directory = schemas_directory(&cluster_directory(&self.0.controller.image()), topic);
+        match self
+            .bucket()?
+            .get(&version_key(&directory, version(position)), 0..1)
+            .await
+        {
+            Err(error) if error.concerns_object() => Ok(false),
+            read => Ok(read.map(|_| true)?),
+        }
+    }
+
+    /// Writes the records of `_schemas` up to `position`, and then the backup of the metadata, which names them.
+    pub async fn write_schemas(
+        self,
+        topic: TopicId,
+        position: (LeaderEpoch, Offset),
+        schemas: &SchemasBackup,
+    ) -> Result<(), RestoreError> {
+        let image = self.0.controller.image();
+        let (bucket, directory) = (
+            &*self.0.verified_store(&image)?.bucket,
+            schemas_directory(&cluster_directory(&image), topic),
+        );
+        write_version(
+            bucket,
+            &directory,
+            version(position),
+            format::encode(schemas),
+            true,
+        )
+        .await?;
+        Ok(super::back_up_metadata(self.0).await?)
+    }
+
+    /// Reads the schemas in the backup of `source`, and adds the damaged versions to `problems`.
+    pub async fn schemas(
+        self,
+        source: &str,
+        problems: &mut Vec<String>,
+    ) -> Result<Option<SchemasBackup>, RestoreError> {
+        let Ok(topic) = self.cluster_backup(source).await?.schemas_id.parse::<TopicId>() else {
+            return Ok(None);
+        };
+        let versions = versions(self.bucket()?, &schemas_directory(source, topic)).await?;
+        match read_first(self.bucket()?, &versions, problems).await {
+            Err(error) if error.concerns_object() => Ok(None),
+            read => Ok(read?),
+        }
+    }
+}

@@ -1,0 +1,99 @@
+//! Reads objects past the caches, to learn what the store really has.
+
+use std::ops::Range;
+
+use futures::future::try_join_all;
+use protocol::grpc::v1::{RemoteBlock, RemoteSegment, TierPageSummary};
+
+use crate::format::{Footer, MAX_MESSAGE_BYTES, Manifest, Page};
+use crate::store::{Bucket, StoreError};
+
+/// The number of blocks that [`check_segment`] downloads at a time.
+pub(crate) const BLOCKS_AT_A_TIME: usize = 4;
+
+async fn read<T>(
+    bucket: &dyn Bucket,
+    key: &str,
+    (position, bytes): (u64, u64),
+    decode: fn(&[u8]) -> Result<T, String>,
+) -> Result<T, StoreError> {
+    let Some(end) = position.checked_add(bytes.clamp(1, MAX_MESSAGE_BYTES)) else {
+        return Err(StoreError::damaged(
+            key,
+            format_args!("it cannot have {position} bytes"),
+        ));
+    };
+    decode(&bucket.get(key, position..end).await?).map_err(|why| StoreError::damaged(key, why))
+}
+
+pub(crate) async fn read_manifest(
+    bucket: &dyn Bucket,
+    key: &str,
+    bytes: u64,
+) -> Result<Manifest, StoreError> {
+    read(bucket, key, (0, bytes), Manifest::decode).await
+}
+
+/// Reads the segments of a page that have not expired.
+pub(crate) async fn read_page(
+    bucket: &dyn Bucket,
+    page: &TierPageSummary,
+) -> Result<Vec<RemoteSegment>, StoreError> {
+    Ok(read(bucket, &page.key, (0, page.page_bytes), Page::decode)
+        .await?
+        .retained(page)
+        .to_vec())
+}
+
+pub(crate) async fn read_footer(bucket: &dyn Bucket, segment: &RemoteSegment) -> Result<Footer, StoreError> {
+    let footer = read(
+        bucket,
+        &segment.key,
+        (segment.batch_bytes, segment.footer_bytes),
+        Footer::decode,
+    )
+    .await?;
+    if footer.0.blocks.last().map(|last| last.end_offset) != Some(segment.end_offset) {
+        return Err(StoreError::damaged(
+            &segment.key,
+            "it has other offsets than its manifest says",
+        ));
+    }
+    Ok(footer)
+}
+
+async fn check_block(bucket: &dyn Bucket, key: &str, block: &RemoteBlock) -> Result<(), StoreError> {
+    let bytes = bucket
+        .get(key, block.position..block.position + u64::from(block.bytes))
+        .await?;
+    if bytes.len() != block.bytes as usize || crc32c::crc32c(&bytes) != block.crc {
+        let position = block.position;
+        return Err(StoreError::damaged(
+            key,
+            format_args!("the block at byte {position} does not match its checksum"),
+        ));
+    }
+    Ok(())
+}
+
+/// Checks a segment's footer, and the checksums of the blocks that have any of `offsets`.
+pub(crate) async fn check_segment(
+    bucket: &dyn Bucket,
+    segment: &RemoteSegment,
+    offsets: Range<i64>,
+) -> Result<(), StoreError> {
+    let blocks = read_footer(bucket, segment).await?.0.blocks;
+    if offsets.is_empty() {
+        return Ok(());
+    }
+    let first = blocks.partition_point(|block| block.end_offset <= offsets.start);
+    let last = blocks.partition_point(|block| block.end_offset < offsets.end);
+    for chunk in blocks[first..blocks.len().min(last + 1)].chunks(BLOCKS_AT_A_TIME) {
+        let checks: Vec<_> = chunk
+            .iter()
+            .map(|block| check_block(bucket, &segment.key, block))
+            .collect();
+        try_join_all(checks).await?;
+    }
+    Ok(())
+}

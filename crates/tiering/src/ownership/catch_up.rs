@@ -1,0 +1,111 @@
+//! Updates metadata that is older than the store: after a quorum recovery, and when a cluster claims its directory back.
+
+use futures::future::try_join_all;
+use metadata::ClusterImage;
+use metadata::tiering::TieredTopic;
+use protocol::TopicPartition;
+use protocol::grpc::v1::tier_state_change::Kind;
+use protocol::grpc::v1::{ClusterBackup, TierCatchUp};
+
+use crate::backup::{CONCURRENCY, cluster_directory, find_manifest, metadata_directory, read_newest};
+use crate::context::{TaskError, TierContext};
+use crate::format::{ObjectName, partition_directory};
+use crate::safeguard::Safeguard;
+
+pub(super) async fn catch_up_after_recovery(
+    tier: &TierContext,
+    image: &ClusterImage,
+) -> Result<(), TaskError> {
+    if let Some(recovery) = image.recoveries.last().filter(|_| Safeguard::CatchUp.is_on()) {
+        catch_up_partitions(tier, image, true).await?;
+        let lost = recovery.base.next().get()..recovery.start.get();
+        cancel_outdated_purges(tier, image, |offset| lost.contains(&offset)).await?;
+    }
+    Ok(tier
+        .alter_state(Kind::CaughtUpRecovery(image.last_recovery_start()))
+        .await?)
+}
+
+/// Cancels the purges of topics that were brought back in the lost metadata. `is_lost` judges the backup's metadata offset.
+pub(super) async fn cancel_outdated_purges(
+    tier: &TierContext,
+    image: &ClusterImage,
+    is_lost: impl FnOnce(i64) -> bool,
+) -> Result<(), TaskError> {
+    let directory = metadata_directory(&cluster_directory(image));
+    let backup = match read_newest::<ClusterBackup>(&*tier.configured_store()?.bucket, &directory).await {
+        Ok(Some(backup)) => backup,
+        Err(error) if !error.concerns_object() => return Err(error.into()),
+        _ => return Ok(()),
+    };
+    if !is_lost(backup.metadata_offset) {
+        return Ok(());
+    }
+    for topic in backup.topics {
+        for directory in topic.directories {
+            if !topic.deleted && image.tiering.purges.contains_key(&directory) {
+                tier.alter_state(Kind::CancelPurge(directory)).await?;
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Raises each partition's leader epoch above its newest manifest. With `keeps_uploads`, the pointer moves to that manifest.
+pub(super) async fn catch_up_partitions(
+    tier: &TierContext,
+    image: &ClusterImage,
+    keeps_uploads: bool,
+) -> Result<(), TaskError> {
+    let mut partitions = Vec::new();
+    for (id, tiered) in &image.tiering.topics {
+        let indexes = image
+            .topics
+            .get(id)
+            .into_iter()
+            .flat_map(|topic| topic.partitions.keys());
+        partitions.extend(indexes.map(|&index| (TopicPartition::new(*id, index), &**tiered)));
+    }
+    for chunk in partitions.chunks(CONCURRENCY) {
+        let work: Vec<_> = chunk
+            .iter()
+            .map(|&(tp, topic)| catch_up_partition(tier, tp, topic, keeps_uploads))
+            .collect();
+        try_join_all(work).await?;
+    }
+    Ok(())
+}
+
+async fn catch_up_partition(
+    tier: &TierContext,
+    tp: TopicPartition,
+    topic: &TieredTopic,
+    keeps_uploads: bool,
+) -> Result<(), TaskError> {
+    let (store, directory) = (
+        tier.configured_store()?,
+        partition_directory(&topic.directory, tp.partition),
+    );
+    let found = match find_manifest(&*store.bucket, &directory).await {
+        Err(error) if error.concerns_object() => {
+            store.reader.report(&error);
+            None
+        }
+        found => found?,
+    };
+    let pointer = topic.pointer(tp.partition);
+    let Some(found) = found.filter(|found| found.summary.sequence > pointer.sequence()) else {
+        return Ok(());
+    };
+    tracing::warn!(
+        partition = %tp, manifest = found.summary.key, committed_end = %pointer.end(), end = found.summary.end_offset,
+        keeps_uploads, "the object store has a newer manifest than the metadata"
+    );
+    let change = TierCatchUp {
+        topic_id: tp.topic_id.to_vec().into(),
+        partition: tp.partition.get(),
+        writer_epoch: ObjectName::parse(&found.summary.key).map_or(0, |name| name.epoch.get()),
+        manifest: keeps_uploads.then_some(found.summary),
+    };
+    Ok(tier.alter_state(Kind::CatchUp(change)).await?)
+}

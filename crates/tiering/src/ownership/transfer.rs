@@ -1,0 +1,209 @@
+//! The operator's commands that change an owner: `adopt`, `claim` and `replace-store`.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use bytes::Bytes;
+use protocol::features::TIER_OWNERSHIP;
+use protocol::grpc::v1::TierClaimMode;
+use protocol::grpc::v1::tier_state_change::Kind;
+use protocol::grpc::v1::tiering_change::Change;
+
+use super::catch_up::{cancel_outdated_purges, catch_up_partitions};
+use super::entries::{Holder, SILENT_INTERVALS, Standing, entry_key};
+use super::renewal::{ENTRY_TEXT, generation_above, supersede};
+use super::{cluster_of, list_owners, observe, owner_of};
+use crate::backup::{Backups, RestoreError, cluster_directory};
+use crate::housekeeping::{marker_key, write_marker};
+use crate::safeguard::Safeguard;
+use crate::store::StoreErrorKind;
+
+/// How long a command waits for an owner to count as stopped.
+const MAX_WAIT: Duration = Duration::from_secs(20);
+/// The longest chain of adoptions that is followed.
+const MAX_ADOPTIONS: usize = 64;
+/// The number of objects that are searched for a recent write by a cluster that does not renew its ownership.
+const MAX_SEARCHED_OBJECTS: usize = 200_000;
+
+/// The last write of the cluster that owns a directory.
+#[derive(Debug, PartialEq, Eq)]
+struct LastWrite {
+    cluster: String,
+    modified_ms: i64,
+    /// The silence after which the cluster counts as stopped.
+    window: Duration,
+}
+
+impl Backups<'_> {
+    /// Finds the last write of the owner of `source`, unless this cluster has adopted it.
+    async fn last_write(self, source: &str) -> Result<Option<LastWrite>, RestoreError> {
+        let (bucket, image, mut cluster) = (self.bucket()?, self.0.controller.image(), source.to_owned());
+        for _ in 0..MAX_ADOPTIONS {
+            let Some(newest) = list_owners(bucket, &cluster).await?.entries.pop() else {
+                break;
+            };
+            match newest.holder {
+                Holder::Adopter(adopter) if adopter == cluster_directory(&image) => return Ok(None),
+                Holder::Adopter(adopter) => cluster = adopter,
+                Holder::Cluster { interval_ms, .. } => {
+                    let window = Duration::from_millis(interval_ms.into()) * SILENT_INTERVALS;
+                    return Ok(Some(LastWrite {
+                        cluster,
+                        modified_ms: newest.modified_ms,
+                        window,
+                    }));
+                }
+            }
+        }
+        // A cluster below the feature level shows itself only by its uploads and backups.
+        let mut listed = bucket.list(&cluster, MAX_SEARCHED_OBJECTS).await?;
+        listed.extend(
+            bucket
+                .list(&format!("{cluster}/backup"), MAX_SEARCHED_OBJECTS)
+                .await?,
+        );
+        let settings = self.0.settings(&image);
+        let window = settings.upload_interval + settings.renewal_interval() * SILENT_INTERVALS;
+        let newest = listed.iter().map(|object| object.modified_ms).max();
+        Ok(newest.map(|modified_ms| LastWrite {
+            cluster,
+            modified_ms,
+            window,
+        }))
+    }
+
+    /// Reads the store's clock by writing an object, so that no broker's clock matters.
+    async fn store_time_ms(self) -> Result<i64, RestoreError> {
+        let (bucket, directory) = (self.bucket()?, marker_key(&self.0.controller.image(), "clock"));
+        let text = Bytes::from_static(b"Ottla writes this object to read the store's clock.\n");
+        bucket.put(&format!("{directory}/now"), text).await?;
+        let listed = bucket.list(&directory, 1).await?;
+        let unlisted =
+            || RestoreError::Invalid(format!("the store does not list {directory}/now yet; try again"));
+        listed
+            .first()
+            .map(|object| object.modified_ms)
+            .ok_or_else(unlisted)
+    }
+
+    /// Fails unless the owner of `source` has stopped writing to the store.
+    async fn check_stopped(self, source: &str) -> Result<(), RestoreError> {
+        let Some(last) = self
+            .last_write(source)
+            .await?
+            .filter(|_| Safeguard::Ownership.is_on())
+        else {
+            return Ok(());
+        };
+        let silence = Duration::from_millis(self.store_time_ms().await?.abs_diff(last.modified_ms));
+        let (mut left, cluster) = (last.window.saturating_sub(silence), &last.cluster);
+        if left > MAX_WAIT {
+            return Err(RestoreError::Invalid(format!(
+                "the objects' owner, the cluster with the backup {cluster}, wrote to the store {} s ago and may be running. \
+                 If it has stopped for good, repeat this in {} s",
+                silence.as_secs(),
+                left.as_secs() + 1
+            )));
+        }
+        loop {
+            if self.last_write(source).await?.is_some_and(|now| now != last) {
+                return Err(RestoreError::Invalid(format!(
+                    "the objects' owner, the cluster with the backup {cluster}, is running and needs them. Stop it for good \
+                     first; a rehearsal needs no ownership"
+                )));
+            }
+            if left.is_zero() {
+                return Ok(());
+            }
+            let pause = left.min(Duration::from_secs(1));
+            tokio::time::sleep(pause).await;
+            left = left.saturating_sub(pause);
+        }
+    }
+
+    /// Lets a restored topic delete the objects that it was restored from. Their old cluster can no longer write or delete.
+    pub async fn adopt(self, topic: &str) -> Result<(), RestoreError> {
+        let image = self.0.controller.image();
+        let (store, own) = (self.0.verified_store(&image)?, cluster_directory(&image));
+        let mut sources = BTreeSet::new();
+        if let Some(tiered) = image
+            .topic_ids
+            .get(topic)
+            .and_then(|id| image.tiering.topics.get(id))
+        {
+            sources.extend(
+                tiered
+                    .directories()
+                    .map(|directory| cluster_of(directory).to_owned()),
+            );
+        }
+        sources.remove(&own);
+        for source in &sources {
+            self.check_stopped(source).await?;
+        }
+        let holder = Holder::Adopter(own);
+        for source in &sources {
+            let newest = list_owners(&*store.bucket, source).await?.entries.pop();
+            if newest.as_ref().is_none_or(|newest| newest.holder != holder) {
+                let generation = generation_above(newest.map_or(0, |newest| newest.generation));
+                store
+                    .bucket
+                    .put(&entry_key(source, generation, &holder), ENTRY_TEXT)
+                    .await?;
+            }
+        }
+        Ok(self
+            .0
+            .controller
+            .alter(Change::AdoptTopic(topic.to_owned()))
+            .await?)
+    }
+
+    /// Makes this cluster the owner of its own directory, or gives it a new store.
+    pub async fn claim(self, mode: TierClaimMode) -> Result<(), RestoreError> {
+        let (tier, image) = (self.0, self.0.controller.image());
+        if image.metadata_version() < TIER_OWNERSHIP {
+            return Err(RestoreError::Invalid(format!(
+                "this needs metadata.version {TIER_OWNERSHIP}: once every node runs this version, run `ottla features upgrade`"
+            )));
+        }
+        let keeps_uploads = match mode {
+            TierClaimMode::Unspecified => {
+                return Err(RestoreError::Invalid("the request has no known mode".to_owned()));
+            }
+            TierClaimMode::ReplaceStore => return self.replace_store().await,
+            TierClaimMode::KeepUploads => true,
+            TierClaimMode::DiscardUploads => false,
+        };
+        tier.identified_store(&image)?;
+        let (listing, standing, _) = observe(tier).await?;
+        if matches!(standing, Standing::Superseded(_)) {
+            self.check_stopped(&cluster_directory(&image)).await?;
+            catch_up_partitions(tier, &image, keeps_uploads).await?;
+            cancel_outdated_purges(tier, &image, |_| keeps_uploads).await?;
+        }
+        let mut attempts = 0;
+        loop {
+            // The housekeeper's renewal may come first.
+            let owner = owner_of(&*tier.current_image().await?);
+            let result = supersede(tier, &listing, &owner, false).await;
+            attempts += 1;
+            if result.is_ok() || attempts == 3 {
+                return Ok(result?);
+            }
+        }
+    }
+
+    /// Registers the configured store in place of a lost one. It changes nothing if the store has the cluster's marker.
+    async fn replace_store(self) -> Result<(), RestoreError> {
+        let (bucket, image) = (self.bucket()?, self.0.controller.image());
+        if let Some(id) = &image.tiering.store {
+            match bucket.get(&marker_key(&image, id), 0..1).await {
+                Err(error) if error.kind == StoreErrorKind::Missing => {}
+                found => return Ok(found.map(drop)?),
+            }
+        }
+        let change = write_marker(bucket, &image).await?;
+        Ok(self.0.alter_state(Kind::ReplaceStore(change)).await?)
+    }
+}
