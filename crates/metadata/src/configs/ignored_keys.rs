@@ -45,19 +45,13 @@ pub static IGNORED_CONFIGS: &[ConfigDef] = &[
         "log.roll.jitter.hours",
         ConfigType::Int,
         "0",
-        ValidValues::Only(
-            &["0"],
-            "Ottla rolls segments at exactly their maximum age, without jitter",
-        ),
+        ValidValues::AtLeast(0),
     ),
     ignored(
         "log.roll.jitter.ms",
         ConfigType::Long,
         "0",
-        ValidValues::Only(
-            &["0"],
-            "Ottla rolls segments at exactly their maximum age, without jitter",
-        ),
+        ValidValues::AtLeast(0),
     ),
     ignored(
         "max.connections.per.ip.overrides",

@@ -391,8 +391,8 @@ pub static TOPIC_CONFIGS: &[ConfigDef] = &[
         "segment.jitter.ms",
         ConfigType::Long,
         "0",
-        ValidValues::Only(&["0"], "Ottla closes segments at `segment.ms` exactly"),
-        "The random jitter that Kafka subtracts from `segment.ms`. Ottla does not support jitter.",
+        ValidValues::AtLeast(0),
+        "The random jitter that Kafka subtracts from `segment.ms`. It has no effect in Ottla.",
     ),
     topic(
         "segment.ms",

@@ -225,9 +225,9 @@ mod tests {
             "configuration ssl.provider is an Apache Kafka key that Ottla does not support"
         );
         assert_eq!(
-            error(ConfigScope::Topic, "segment.jitter.ms", "5"),
-            "invalid value \"5\" for configuration segment.jitter.ms: Ottla closes segments at `segment.ms` exactly; \
-             it can only be \"0\""
+            error(ConfigScope::Node, "transaction.two.phase.commit.enable", "true"),
+            "invalid value \"true\" for configuration transaction.two.phase.commit.enable: Ottla has no two-phase commit; \
+             it can only be \"false\""
         );
         assert!(
             error(ConfigScope::Topic, "leader.replication.throttled.replicas", "0-1")

@@ -220,8 +220,8 @@ async fn topic_configuration_is_compared_with_what_ottla_supports() {
             Some("warning tiered-storage"),
         ),
         (Topic, "local.retention.ms", "5", None),
-        (Topic, "segment.jitter.ms", "5", Some("blocker topic-config")),
-        (Broker, "segment.jitter.ms", "5", Some("warning topic-config")),
+        (Topic, "segment.jitter.ms", "-5", Some("blocker topic-config")),
+        (Broker, "segment.jitter.ms", "-5", Some("warning topic-config")),
         (
             Topic,
             "message.format.version",

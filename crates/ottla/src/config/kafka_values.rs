@@ -62,6 +62,13 @@ pub(super) fn adapt(draft: &mut UnvalidatedNodeConfig, jvm_options: &str) {
             );
         }
     }
+    let two_phase = "transaction.two.phase.commit.enable";
+    if draft
+        .get(two_phase)
+        .is_some_and(|value| value.eq_ignore_ascii_case("true"))
+    {
+        replace(draft, two_phase, false, "Ottla has no two-phase commit");
+    }
     if !draft.has("ssl.enabled.protocols") {
         draft.values.remove("ssl.enabled.protocols");
     }
@@ -74,7 +81,7 @@ fn number(draft: &UnvalidatedNodeConfig, key: &str) -> Option<i64> {
     draft.get(key)?.parse().ok()
 }
 
-fn replace(draft: &mut UnvalidatedNodeConfig, key: &str, value: i64, reason: &str) {
+fn replace(draft: &mut UnvalidatedNodeConfig, key: &str, value: impl std::fmt::Display, reason: &str) {
     draft.values.insert(key.to_owned(), value.to_string());
     draft
         .notices

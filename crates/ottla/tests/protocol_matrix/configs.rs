@@ -235,13 +235,13 @@ fn config_changes_without_effect_are_accepted() {
     );
     for (key, neutral) in [
         ("remote.storage.enable", "false"),
-        ("segment.jitter.ms", "0"),
+        ("segment.jitter.ms", "5"),
         ("leader.replication.throttled.replicas", "*"),
         ("compression.gzip.level", "7"),
     ] {
         set(&mut client, &topic.name, key, neutral);
     }
-    let jitter = [("segment.jitter.ms", SET, Some("5"))];
+    let jitter = [("segment.jitter.ms", SET, Some("-5"))];
     assert_eq!(
         change(&mut client, &topic.name, &jitter),
         ErrorCode::InvalidConfig.code()
