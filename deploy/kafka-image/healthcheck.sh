@@ -10,7 +10,8 @@ for process in /proc/[0-9]*; do
   set -- "${process#/proc/}"
   # The variables contain passwords, so only a builtin may get them as arguments. It skips names that a script cannot set.
   export "${variables[@]}" >/dev/null 2>&1 || true
-  exec /usr/bin/ottla healthcheck --server-pid "$1"
+  /usr/bin/ottla healthcheck --server-pid "$1"
+  exit
 done
 # A container that only runs tools must not fail `docker compose up --wait`. One whose node has ended has stopped too.
 echo "no node runs in this container"
