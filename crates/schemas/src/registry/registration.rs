@@ -53,7 +53,7 @@ impl Registry {
         let normalize = normalize || self.config(subject).normalize == Some(true);
         let mut definition = submitted.definition.clone();
         // Avro's Java parser allows comments. They are not stored, because other parsers and earlier releases reject them.
-        if definition.schema_type == crate::SchemaType::Avro {
+        if definition.schema_type == SchemaType::Avro {
             definition.schema = crate::json::without_comments(&definition.schema);
         }
         // Another registry may have accepted a text that breaks this one's rules. Its producers must keep working.
