@@ -173,7 +173,7 @@ pub struct LogManager {
     names: PartitionNameLocks,
     preferred_dirs: log_dir_move::PreferredLogDirs,
     remover: remover::DirectoryRemover,
-    producer_expiry: parking_lot::Mutex<producer_expiry::ProducerExpiry>,
+    producer_expiry: Mutex<producer_expiry::ProducerExpiry>,
     aside: Mutex<Vec<StrayLog>>,
     retries: retry::LogOpenRetryQueue,
     flusher: Flusher,
