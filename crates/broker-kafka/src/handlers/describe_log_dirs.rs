@@ -1,6 +1,6 @@
 //! DescribeLogDirs (key 35), versions 1–5: describes this broker's log directories and their logs, and from version 4
 //! their file system sizes. An offline directory has an error instead of logs. Null topics mean all logs; otherwise
-//! only the named partitions are listed. No directory is ever cordoned (KIP-1066).
+//! only the named partitions are listed.
 
 use std::collections::{BTreeMap, HashSet};
 
@@ -35,9 +35,10 @@ async fn handle(request: RequestContext, message: DescribeLogDirsRequest) -> Des
     let mut response = DescribeLogDirsResponse::default();
     match request.service.log_directories().await {
         Ok(directories) => {
-            let results = directories
-                .into_iter()
-                .map(|directory| describe(directory, &wanted));
+            let results = directories.into_iter().map(|directory| DescribeLogDirsResult {
+                is_cordoned: request.service.is_cordoned(&directory.path),
+                ..describe(directory, &wanted)
+            });
             response.results = results.collect();
         }
         // Versions before 3 have no such field, so their response is just empty, as in Kafka.

@@ -108,10 +108,19 @@ impl<'a> FreeSpace<'a> {
         self.best_fit(broker, |_| 0) == FreeSpaceRatingForReplica::TooLarge
     }
 
+    /// Whether the directory offers no space to new replicas, because an operator has cordoned it.
+    pub(super) fn is_cordoned(&self, broker: BrokerId, directory: DirectoryId) -> bool {
+        metadata::configs::cordons::covers_directory(self.view.image, broker, directory)
+    }
+
     fn best_fit(&self, broker: BrokerId, size: impl Fn(DirectoryId) -> u64) -> FreeSpaceRatingForReplica {
-        let fits = self
-            .directories(broker)
-            .map(|id| self.fit_in(broker, id, size(id)));
+        let fits = self.directories(broker).map(|id| {
+            if self.is_cordoned(broker, id) {
+                FreeSpaceRatingForReplica::TooLarge
+            } else {
+                self.fit_in(broker, id, size(id))
+            }
+        });
         fits.min().unwrap_or(FreeSpaceRatingForReplica::Ample)
     }
 

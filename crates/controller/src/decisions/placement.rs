@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use metadata::configs::is_drained;
+use metadata::configs::{cordons, is_drained};
 use protocol::{BrokerId, DirectoryId, TopicPartition};
 
 use super::{
@@ -17,7 +17,7 @@ pub enum NotEnoughBrokers {
     /// The replication factor exceeds the number of registered brokers that are not drained, including those that are
     /// down.
     #[error(
-        "replication factor {wanted} is larger than the {registered} brokers that are registered and not drained"
+        "replication factor {wanted} is larger than the {registered} brokers that are registered and not drained or cordoned"
     )]
     Registered {
         /// The replication factor.
@@ -38,7 +38,7 @@ pub enum NotEnoughBrokers {
 ///
 /// A broker that is down can get replicas, as in Kafka, so that a restart does not block topic creation. It is never
 /// the first replica, and it ranks after the live brokers in its rack. A broker with full disks also ranks after the
-/// others. A drained broker gets no replicas.
+/// others. A drained or cordoned broker gets no replicas.
 #[derive(Debug)]
 pub struct ReplicaPlacer<'a> {
     pub(super) space: FreeSpace<'a>,
@@ -83,7 +83,7 @@ impl<'a> ReplicaPlacer<'a> {
         Self {
             brokers: brokers
                 .values()
-                .filter(|broker| !is_drained(image, broker.id))
+                .filter(|broker| !is_drained(image, broker.id) && !cordons::covers_broker(image, broker.id))
                 .map(|broker| CandidateBroker {
                     id: broker.id,
                     rack: broker.rack.clone(),
@@ -246,7 +246,12 @@ impl<'a> ReplicaPlacer<'a> {
             return DirectoryId::ZERO;
         };
         let space = &mut self.space;
-        let directory = filling.take_best(|id| space.fit_in(broker, id, space.needed(broker, id, tp)));
+        let directory = filling.take_best(|id| {
+            (
+                space.is_cordoned(broker, id),
+                space.fit_in(broker, id, space.needed(broker, id, tp)),
+            )
+        });
         space.reserve(broker, directory, space.needed(broker, directory, tp));
         directory
     }

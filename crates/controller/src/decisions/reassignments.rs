@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use metadata::{
     AssignmentOrigin, PartitionRegistration,
-    configs::{is_drained, min_insync_replicas, unclean_leader_election},
+    configs::{cordons, is_drained, min_insync_replicas, unclean_leader_election},
 };
 use protocol::{
     BrokerId, TopicPartition,
@@ -185,6 +185,13 @@ pub(super) fn reassign(
     check_level(view)?;
     let change = PartitionChange::of(view, tp).ok_or(ReassignmentError::UnknownPartition)?;
     check_target(view, change.old(), target)?;
+    let is_barred =
+        |id: &&BrokerId| !change.old().replicas.contains(id) && cordons::covers_broker(view.image, **id);
+    if let Some(id) = target.iter().find(is_barred) {
+        return Err(ReassignmentError::Assignment(format!(
+            "all log directories of broker {id} are in cordoned.log.dirs"
+        )));
+    }
     let change = if change.old().target() == target {
         change
     } else {

@@ -508,6 +508,14 @@ impl<'a> TopicRequestWorkingState<'a> {
             if let Some(unknown) = unknown {
                 return reject(format!("broker {unknown} is not registered"));
             }
+            if let Some(id) = replicas
+                .iter()
+                .find(|&&id| metadata::configs::cordons::covers_broker(&self.image, id))
+            {
+                return reject(format!(
+                    "all log directories of broker {id} are in cordoned.log.dirs"
+                ));
+            }
             if !replicas.iter().any(|&id| self.view.is_eligible(id)) {
                 return reject("all assigned brokers are fenced or shutting down".to_owned());
             }

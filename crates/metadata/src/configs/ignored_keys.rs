@@ -30,12 +30,6 @@ pub static IGNORED_CONFIGS: &[ConfigDef] = &[
         ValidValues::AtLeast(1),
     ),
     ignored(
-        "cordoned.log.dirs",
-        ConfigType::List,
-        "",
-        ValidValues::Only(&[""], "Ottla cannot cordon log directories"),
-    ),
-    ignored(
         "group.coordinator.cached.buffer.max.bytes",
         ConfigType::Int,
         "1048588",

@@ -15,6 +15,7 @@ mod balancer_settings;
 mod cleaner_settings;
 mod client_metrics;
 mod connection_limits;
+pub mod cordons;
 mod def;
 mod describe;
 mod different_defaults;

@@ -248,6 +248,13 @@ pub static NODE_CONFIGS: &[ConfigDef] = &[
         "The internal ports of all controllers, as `id@host:port`. Required, unless \
          `controller.quorum.bootstrap.servers` is set.",
     ),
+    live(
+        "cordoned.log.dirs",
+        ConfigType::List,
+        "",
+        ValidValues::Any,
+        "The entries of `log.dirs` that get no new replicas, or `*` for all (KIP-1066).",
+    ),
     fixed(
         "default.replication.factor",
         ConfigType::Int,
@@ -1220,6 +1227,13 @@ pub static NODE_CONFIGS: &[ConfigDef] = &[
         Some("30000"),
         ValidValues::AtLeast(0),
         "How long a broker in controlled shutdown waits for the leadership of its partitions to move.",
+    ),
+    live(
+        "ottla.cordoned.log.dir.ids",
+        ConfigType::List,
+        "",
+        ValidValues::Any,
+        "The ids of the directories in `cordoned.log.dirs`. Each broker sets it for the controllers, and undoes other changes.",
     ),
     live(
         "ottla.disk.reserve.bytes",

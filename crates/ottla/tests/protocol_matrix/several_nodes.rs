@@ -310,3 +310,46 @@ fn features_and_voters_change_through_a_controller_listener() {
     );
     assert_eq!(response.error_code, 0, "{response:?}");
 }
+
+#[test]
+fn cordoned_directories_get_no_new_replicas() {
+    const KEY: &str = "cordoned.log.dirs";
+    let mut cluster = Cluster::new(&[1, 101]);
+    let disks = ["a", "b"].map(|name| cluster.dir().join(name).display().to_string());
+    cluster.set_on(1, "log.dirs", Some(&disks.join(",")));
+    cluster.set_on(1, KEY, Some("*"));
+    let cluster = cluster.started();
+    let mut client = Client::connect(cluster.address(1));
+    let directories = |client: &mut Client| -> Vec<_> {
+        let described = client
+            .call(5, &protocol::messages::DescribeLogDirsRequest { topics: None })
+            .results;
+        described
+            .iter()
+            .map(|directory| (directory.is_cordoned, directory.topics.len()))
+            .collect()
+    };
+    wait_until("the file's value is published", || {
+        directories(&mut client) == [(true, 0); 2]
+    });
+    let topic = CreatableTopic::default()
+        .with_name(topic_name(TOPIC))
+        .with_num_partitions(4)
+        .with_replication_factor(1);
+    let create = m::CreateTopicsRequest::default()
+        .with_timeout_ms(TIMEOUT_MS)
+        .with_topics(vec![topic]);
+    assert_eq!(
+        client.call(7, &create).topics[0].error_code,
+        ErrorCode::InvalidReplicationFactor.code()
+    );
+    assert_eq!(
+        alter_config(&mut client, (BROKER, "1"), (KEY, "/elsewhere")),
+        ErrorCode::InvalidRequest.code()
+    );
+    assert_eq!(alter_config(&mut client, (BROKER, "1"), (KEY, &disks[0])), 0);
+    assert_eq!(client.call(7, &create).topics[0].error_code, 0);
+    wait_until("the replicas exist", || {
+        directories(&mut client) == [(true, 0), (false, 1)]
+    });
+}

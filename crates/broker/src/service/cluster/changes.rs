@@ -213,12 +213,14 @@ impl CallerScopedBrokerService {
         deadline: Instant,
     ) -> MetadataChangeResult<AlterConfigsReply> {
         let mut rejected = remove_rejected_items(&mut request.resources, |resource| {
-            let rejected = self.authorize_alteration(resource).err();
-            rejected.map(|code| AlterConfigsResult {
-                resource_type: resource.resource_type,
-                resource_name: resource.resource_name.clone(),
-                error: Some(of_item(code)),
-            })
+            let denied = self.authorize_alteration(resource).err().map(of_item);
+            denied
+                .or_else(|| self.unknown_cordon(resource))
+                .map(|error| AlterConfigsResult {
+                    resource_type: resource.resource_type,
+                    resource_name: resource.resource_name.clone(),
+                    error: Some(error),
+                })
         });
         if let ServingNode::Broker(broker) = self.node(AuthorizationGrant::FREE) {
             rejected.extend(super::key_stores::reload(broker, &mut request).await);
@@ -232,6 +234,12 @@ impl CallerScopedBrokerService {
             let controller = self.node(AuthorizationGrant::FREE).controller();
             controller.alter_configs(request, deadline).await?
         };
+        // A cordon is in effect when the response arrives. After a failure, a background task retries.
+        if let ServingNode::Broker(broker) = self.node(AuthorizationGrant::FREE)
+            && let Err(error) = crate::control_plane::cordons::publish(broker).await
+        {
+            tracing::debug!(%error, "cordoned.log.dirs is not published yet");
+        }
         reply.resources.extend(rejected);
         Ok(reply)
     }

@@ -45,6 +45,9 @@ impl CallerScopedBrokerService {
             Ok(grant) => grant,
             Err(rejected) => return rejected,
         };
+        if self.is_cordoned(directory) {
+            return ErrorCode::InvalidReplicaAssignment;
+        }
         self.audit_change("move replica", [topic.as_str()]);
         let replicas = &self.broker(grant).replicas;
         replicas

@@ -2,6 +2,7 @@
 
 pub(crate) mod changes;
 pub(crate) mod coordinators;
+mod cordons;
 pub(crate) mod diagnosis;
 mod integrity;
 mod key_stores;
