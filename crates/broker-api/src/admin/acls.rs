@@ -61,8 +61,8 @@ pub(super) async fn add(
         Ok(results) => {
             let mut results = results.into_iter();
             let merged = acls.iter().filter_map(|acl| match acl.check() {
-                Err(error) if acl.has_host_name() => Some(protocol::grpc::v1::KafkaError {
-                    code: protocol::ErrorCode::InvalidRequest.code().into(),
+                Err(error) if acl.has_host_name() => Some(KafkaError {
+                    code: ErrorCode::InvalidRequest.code().into(),
                     message: error.to_string(),
                 }),
                 _ => results.next(),

@@ -1,6 +1,6 @@
 //! Publishes the ids of this broker's cordoned log directories (KIP-1066) for the controller.
 
-use std::path::Path;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -19,12 +19,9 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Finds a log directory by its path as an operator wrote it.
 pub(crate) fn look_up(broker: &BrokerContext, path: &str) -> LogDirLookup {
-    let absolute = |path: &Path| std::path::absolute(path).ok();
-    let wanted = absolute(Path::new(path));
-    let mut configured = broker.config.log_dirs.iter().filter_map(|path| absolute(path));
-    configured
-        .find(|path| Some(path) == wanted.as_ref())
-        .map_or(LogDirLookup::Unknown, |path| broker.logs.directory_at(&path))
+    std::path::absolute(path).map_or(LogDirLookup::Unknown, |path| {
+        broker.logs.directory_at(&path.components().collect::<PathBuf>())
+    })
 }
 
 /// Brings the published ids up to date with `cordoned.log.dirs`.
