@@ -100,6 +100,9 @@ suite_damage() {
   tests/damage/run.sh matrix --rounds 2 --cases 40
 }
 
+suite deployments default "$python_tools" "second starts, renewals, Kafka's tools and the image's scripts"
+suite_deployments() { tests/deployments/run.sh; }
+
 suite chaos default "" "30 seconds of faults, and a loss that the checker must notice"
 suite_chaos() {
   scripts/chaos.sh --debug --seconds 30 --seed 1
@@ -124,13 +127,14 @@ suite_queues() {
 suite migration full "$client_tools" "imports, exports and mirror links with real Kafka clusters"
 suite_migration() { tests/migration/run.sh; }
 
-suite upgrade full "history kcat python3" "a rolling upgrade from the last release, and back"
+suite upgrade full "history kcat $python_tools" "a rolling upgrade from the last release, and back"
 suite_upgrade() {
   local source=${CARGO_TARGET_DIR:-$PWD/target}/release-$last_release
   mkdir -p "$source"
   git archive "$last_release" | tar -x -C "$source"
   cargo build --locked --manifest-path "$source/Cargo.toml" --target-dir "$source/target" --package ottla
   tests/upgrade/run.sh --from "$source/target/debug/ottla"
+  OTTLA_RELEASED_BIN=$source/target/debug/ottla tests/deployments/run.sh -k upgrade
 }
 
 suite damage-full full "$python_tools" "the whole damage matrix"
@@ -172,7 +176,7 @@ suite_packages() {
   for method in deb tarball cargo; do tests/deploy/packages.sh $method; done
 }
 
-suite images full "root docker docker-compose ip iptables kcat curl readelf busybox nc.openbsd javac mvn $python_tools" \
+suite images full "root docker docker-compose ip iptables kcat curl readelf busybox nc.openbsd pgrep javac mvn $python_tools" \
   "both images with Compose and Testcontainers"
 suite_images() { deploy/test.sh; }
 
