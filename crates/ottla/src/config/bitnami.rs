@@ -320,6 +320,8 @@ impl BitnamiVariables {
                         "INTER_BROKER"
                     })
             });
+            // A node that no other can reach generates a login instead.
+            let own = if is_alone(draft) { own_user } else { own };
             for mechanism in mechanisms(draft, &prefix) {
                 let key = format!("{prefix}{}.sasl.jaas.config", mechanism.to_ascii_lowercase());
                 if has_jaas_file || draft.has(&key) {
@@ -391,6 +393,13 @@ impl BitnamiVariables {
         );
         Ok(users.into_iter().zip(passwords).collect())
     }
+}
+
+/// Whether the node is a broker and the only controller, at a loopback address.
+fn is_alone(draft: &UnvalidatedNodeConfig) -> bool {
+    let is_local = |voter: &str| voter.contains("@localhost:") || voter.contains("@127.0.0.1:");
+    draft.list("process.roles").len() == 2
+        && matches!(draft.list("controller.quorum.voters")[..], [voter] if is_local(voter))
 }
 
 /// The SASL mechanisms that are enabled on the listener with this configuration key prefix.

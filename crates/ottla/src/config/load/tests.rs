@@ -413,3 +413,13 @@ fn no_client_has_the_default_password_beside_configured_ones() {
         assert_eq!(users, ["a"], "{more}");
     }
 }
+
+#[test]
+fn a_single_bitnami_node_generates_the_passwords_that_are_not_configured() {
+    let variables = BITNAMI.replace("@kafka", "@localhost")
+        + " KAFKA_CLIENT_PASSWORDS=a KAFKA_CFG_LISTENER_SECURITY_PROTOCOL_MAP=CLIENT:SASL_PLAINTEXT,CONTROLLER:SASL_PLAINTEXT";
+    let node = from_variables(&variables)
+        .and_then(NodeConfig::from_properties)
+        .expect("valid");
+    assert!(node.node_security.controllers.login.expect("SASL").is_generated);
+}
