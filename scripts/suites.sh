@@ -138,7 +138,10 @@ suite_upgrade() {
 }
 
 suite damage-full full "$python_tools" "the whole damage matrix"
-suite_damage_full() { tests/damage/run.sh matrix; }
+suite_damage_full() {
+  tests/damage/run.sh matrix
+  tests/damage/run.sh matrix --snapshots --only 'killed first .*[*][.]checkpoint any (flipped|truncated|emptied|removed) leader'
+}
 
 suite simulation full "" "thousands of seeds of the simulations"
 suite_simulation() {

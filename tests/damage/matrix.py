@@ -106,7 +106,7 @@ class RoundRunner:
     def write_history(self):
         """Leaves four segments, several leader epochs, and older copies of the files."""
         self.workload.write_transactions(0, 1)
-        if self.plan.scope == "controller" and (self.options.snapshots or self.plan.cases[0].file.endswith("*.checkpoint")):
+        if self.options.snapshots and self.plan.cases[0].file.endswith("*.checkpoint"):
             self.workload.write_metadata_snapshot()
         self.cluster.stop(BROKER)
         self.copy_files()
@@ -235,7 +235,7 @@ def main():
     parser.add_argument("--only", default="", help="a regular expression for the names of the cases")
     parser.add_argument("--jobs", type=int, default=2, help="the number of concurrent rounds")
     parser.add_argument("--timeout", type=int, default=60, help="seconds that the cluster has for each step of its recovery")
-    parser.add_argument("--snapshots", action="store_true", help="write a metadata snapshot in every controller round, not only to damage it")
+    parser.add_argument("--snapshots", action="store_true", help="write a metadata snapshot in the rounds that damage one; takes minutes each")
     options = parser.parse_args()
 
     def run(plan):
