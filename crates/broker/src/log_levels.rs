@@ -32,9 +32,10 @@ const OWN_CRATES: [&str; 17] = [
 ];
 const LIBRARIES: [&str; 6] = ["h2", "hyper", "object_store", "openraft", "rustls", "tonic"];
 /// The loggers that Kafka's operators know, each with its counterpart.
-const ALIASES: [(&str, &str); 12] = [
+const ALIASES: [(&str, &str); 13] = [
     ("kafka.authorizer.logger", "ottla::audit"),
     ("kafka.cluster.Partition", "replication::partition"),
+    ("kafka.cluster.Replica", "replication::state"),
     ("kafka.controller", "controller"),
     ("kafka.log.LogCleaner", "storage::manager::cleaner"),
     ("kafka.network", "server::listener"),

@@ -54,6 +54,8 @@ pub enum ValidValues {
     DeadLetterTopic,
     /// A list of metric name prefixes, or `*`.
     MetricPrefixes,
+    /// A list of distinct names, none of which is empty.
+    DistinctNames,
     /// A list of `selector=pattern`, as [`ClientMatcher`](super::ClientMatcher) parses it.
     ClientPatterns,
 }
@@ -272,6 +274,13 @@ impl ConfigDef {
         match self.valid {
             ValidValues::NonEmpty if items.is_empty() => Err("must not be empty".to_owned()),
             ValidValues::MetricPrefixes => super::client_metrics::check_length(text),
+            ValidValues::DistinctNames
+                if !text.trim().is_empty()
+                    && items.iter().collect::<std::collections::BTreeSet<_>>().len()
+                        < text.split(',').count() =>
+            {
+                Err("must not contain empty or duplicate values".to_owned())
+            }
             ValidValues::ClientPatterns => text.parse::<super::ClientMatcher>().map(drop),
             ValidValues::Replicas if !are_replicas(&items) => {
                 Err("must be *, or a list of partition:broker".to_owned())

@@ -177,17 +177,14 @@ pub static GROUP_CONFIGS: &[ConfigDef] = &[
         "The minimum time between two computations of a streams group's assignment. It must be between \
          `group.streams.min.assignment.interval.ms` and `group.streams.max.assignment.interval.ms`.",
     ),
-    ConfigDef {
-        default: None,
-        ..group(
-            "streams.assignor.name",
-            ConfigType::String,
-            "",
-            ValidValues::OneOf(&["sticky"]),
-            &[],
-            "The task assignor of a streams group. There is only one.",
-        )
-    },
+    group(
+        "streams.assignor.name",
+        ConfigType::String,
+        "sticky",
+        ValidValues::OneOf(&["sticky"]),
+        &[],
+        "The task assignor of a streams group. There is only one.",
+    ),
     group(
         "streams.heartbeat.interval.ms",
         ConfigType::Int,
@@ -226,7 +223,7 @@ pub static GROUP_CONFIGS: &[ConfigDef] = &[
         "streams.rack.aware.assignment.tags",
         ConfigType::List,
         "",
-        ValidValues::Any,
+        ValidValues::DistinctNames,
         &[BrokerSynonym::of("group.streams.rack.aware.assignment.tags")],
         "The client tags, such as `zone`, in whose values the copies of a streams group's task should differ.",
     ),

@@ -103,6 +103,7 @@ fn takes(valid: ValidValues) -> String {
         ValidValues::Only(neutral, _) => format!("only {}", neutral.join(", ")),
         ValidValues::OffsetReset => "latest, earliest, `by_duration:PnDTnHnMn.nS`".to_owned(),
         ValidValues::DeadLetterTopic => "a topic name that does not start with `__`, or empty".to_owned(),
+        ValidValues::DistinctNames => "distinct names".to_owned(),
         ValidValues::MetricPrefixes => "`*`, or prefixes".to_owned(),
         ValidValues::ClientPatterns => "`selector=pattern,…`".to_owned(),
         ValidValues::Replicas => "`*`, or `partition:broker,…`".to_owned(),

@@ -421,12 +421,19 @@ fn rejected_deletion(view: &AuthorizedMetadataView, topic: &WireTopicRef) -> Opt
         return None;
     };
     let seen = view.topic(&reference, Operation::Describe);
+    // A caller who may describe the topic learns that it does not exist.
+    let error = match seen {
+        Err(unknown @ ErrorCode::UnknownTopicOrPartition) => {
+            kafka_error(unknown, format!("topic {:?} does not exist", topic.name))
+        }
+        _ => of_item(code),
+    };
     Some(DeletedTopic {
         name: match seen {
             Ok(seen) => seen.name.to_string(),
             Err(_) => topic.name.clone(),
         },
         topic_id: topic.topic_id.clone(),
-        error: Some(of_item(code)),
+        error: Some(error),
     })
 }

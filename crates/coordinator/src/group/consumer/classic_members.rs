@@ -73,7 +73,7 @@ impl ConsumerGroup {
         fx: &mut GroupEventContext<'_>,
     ) -> Result<JoinGroupResponse, (StrBytes, ErrorCode)> {
         let body = join.body;
-        let rejected = |error: ErrorCode| (body.member_id.clone(), error);
+        let rejected = |error: ErrorCode| (StrBytes::new(), error);
         if fx.config.consumer_migration_policy == MigrationPolicy::Disabled {
             return Err(rejected(ErrorCode::InconsistentGroupProtocol));
         }
