@@ -79,6 +79,11 @@ suite_clippy() {
 suite clients default "$client_tools" "stock clients, Kafka's tools, Kafka Streams and a mirror link from Kafka"
 suite_clients() { tests/clients/run.sh; }
 
+conformance_tools="java javac mvn python3 openssl ip user-namespaces"
+
+suite conformance default "$conformance_tools" "a selection of Apache Kafka's own integration tests"
+suite_conformance() { tests/conformance/run.sh; }
+
 suite serializers default "$python_tools" "the stock Avro, Protobuf and JSON Schema serializers"
 suite_serializers() { tests/schemas/run.sh serializers; }
 
@@ -114,6 +119,9 @@ suite_clients_full() {
   tests/clients/run.sh --full
   tests/clients/run.sh --script tests/clients/mirror_settings.py
 }
+
+suite conformance-full full "$conformance_tools" "all of Apache Kafka's published integration tests"
+suite_conformance_full() { tests/conformance/run.sh --full; }
 
 suite browser-full full "node chromium kill" "every page of the console in a browser"
 suite_browser_full() { tests/console/run.sh --full; }

@@ -10,7 +10,7 @@ cd "$(dirname "${BASH_SOURCE[0]}")/../.."
 . scripts/requirements.sh
 # shellcheck source=/dev/null
 . bench/kafka/jars.sh
-require java javac mvn python3 ip user-namespaces
+require java javac mvn python3 openssl ip user-namespaces
 require_ottla
 
 here=$PWD/tests/conformance

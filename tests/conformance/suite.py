@@ -129,6 +129,12 @@ def main() -> int:
         methods = list(filter(re.compile("|".join(options.patterns)).search, methods))
     elif not options.full:
         methods = [method for method in methods if quick.intersection(names_of(method))]
+    else:
+        # The tests of a class that is listed whole all fail in its set-up or utilities, so one of them shows that this still holds.
+        samples = {method.split("#")[0]: method for method in methods}
+        selected = [method for method in methods if method.split("#")[0] not in expectations or method in samples.values()]
+        print(f"Leaving out {len(methods) - len(selected)} methods of classes that are expected to fail as a whole")
+        methods = selected
     if not methods:
         sys.exit(f"No test matches; {options.folder / 'tests.txt'} lists them")
 

@@ -81,8 +81,11 @@ final class NodeSettings {
         if (isBroker) {
             properties.put("advertised.listeners",
                     text(CollectionConverters.asJava(config.effectiveAdvertisedBrokerListeners()).stream().map(this::address).toList()));
-            if (hasAuthorizer() || adapterPort == 0) {
-                addAdapterListener();
+            // A relay does not carry gRPC, and Ottla's nodes log in to each other only with PLAIN or SCRAM.
+            boolean needsReplicationListener = usesRelays || config.interBrokerSecurityProtocol().name.startsWith("SASL")
+                    && List.of("GSSAPI", "OAUTHBEARER").contains(config.saslMechanismInterBrokerProtocol());
+            if (needsReplicationListener || hasAuthorizer() || adapterPort == 0) {
+                addAdapterListener(needsReplicationListener);
             }
         }
         properties.put("listeners", text(listeners));
@@ -92,13 +95,12 @@ final class NodeSettings {
 
     boolean adapterLogsIn() { return protocols.containsKey(ADAPTER_LISTENER); }
 
-    private void addAdapterListener() throws IOException {
+    private void addAdapterListener(boolean isForReplication) throws IOException {
         adapterPort = addPlainListener(ADAPTER_LISTENER, ADAPTER_USER);
         append("advertised.listeners", ",", ADAPTER_LISTENER + "://localhost:" + adapterPort);
         properties.put("listener.security.protocol.map",
                 text(protocols.entrySet().stream().map(entry -> entry.getKey() + ":" + entry.getValue()).toList()));
-        // A relay speaks only Kafka's protocol, and replication uses gRPC.
-        if (!relays.isEmpty()) {
+        if (isForReplication) {
             properties.remove("security.inter.broker.protocol");
             properties.put("inter.broker.listener.name", ADAPTER_LISTENER);
             properties.put("sasl.mechanism.inter.broker.protocol", "PLAIN");
