@@ -169,10 +169,9 @@ fn copy(
         Some(range) => range.start <= from || !has_batch(current, from, range.start)?,
         None => false,
     };
-    let read_until =
-        skipped
-            .as_ref()
-            .map_or(upper, |range| if is_at_range { range.end } else { range.start });
+    let read_until = skipped
+        .as_ref()
+        .map_or(upper, |range| if is_at_range { range.end } else { range.start });
     let skipped = skipped
         .filter(|_| is_at_range)
         .map(|range| (current.epochs_between(from, range.end), range));

@@ -18,8 +18,10 @@ use crate::leader_log::{LeaderLog, LeaderPosition};
 const TRANSACTIONAL: i16 = 0x10;
 
 /// Every batch that was committed, whether or not it has been deleted since.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct ProducedRecords {
+    /// The end while there are no batches.
+    base: Offset,
     batches: Vec<(BatchHeader, Bytes)>,
     /// The last stable offset after each batch.
     stable: Vec<Offset>,
@@ -28,10 +30,42 @@ pub(super) struct ProducedRecords {
 }
 
 impl ProducedRecords {
+    /// The log of a replica that has exactly these batches, the first of which begins at `base`.
+    pub(super) fn replayed(base: Offset, batches: &[u8]) -> Self {
+        let mut records = Self {
+            base,
+            ..Self::default()
+        };
+        for (header, batch) in split_batches(batches) {
+            records.push(batch.to_vec(), header.leader_epoch);
+        }
+        records
+    }
+
+    pub(super) fn stable(&self) -> Offset {
+        self.stable.last().copied().unwrap_or(self.base)
+    }
+
+    pub(super) fn producers(&self) -> &ProducerState {
+        &self.producers
+    }
+
+    /// See [`LeaderLog::transactions`].
+    pub(super) fn transactions(&self, range: Range<Offset>) -> (Vec<TransactionIndexEntry>, ProducerState) {
+        let mut producers = ProducerState::new();
+        for (header, batch) in self.within(Offset::ZERO..range.end) {
+            producers.apply_batch(header, EndMarker::of(header, batch));
+        }
+        let mut aborted = self.aborted.clone();
+        aborted.retain(|entry| entry.first_offset < range.end && entry.last_offset >= range.start);
+        aborted.sort_unstable_by_key(|entry| entry.first_offset);
+        (aborted, producers)
+    }
+
     pub(super) fn end(&self) -> Offset {
         self.batches
             .last()
-            .map_or(Offset::ZERO, |(header, _)| header.next_offset())
+            .map_or(self.base, |(header, _)| header.next_offset())
     }
 
     fn push(&mut self, mut batch: Vec<u8>, epoch: LeaderEpoch) {
@@ -261,14 +295,7 @@ impl LeaderLog for ModelLog {
         &self,
         range: Range<Offset>,
     ) -> Result<(Vec<TransactionIndexEntry>, ProducerState), TaskError> {
-        let (state, mut producers) = (self.world.lock(), ProducerState::new());
-        for (header, batch) in state.records.within(Offset::ZERO..range.end) {
-            producers.apply_batch(header, EndMarker::of(header, batch));
-        }
-        let mut aborted = state.records.aborted.clone();
-        aborted.retain(|entry| entry.first_offset < range.end && entry.last_offset >= range.start);
-        aborted.sort_unstable_by_key(|entry| entry.first_offset);
-        Ok((aborted, producers))
+        Ok(self.world.lock().records.transactions(range))
     }
 
     async fn evict_below(&self, offset: Offset) -> Result<(), TaskError> {

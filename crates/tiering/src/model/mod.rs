@@ -7,8 +7,11 @@
 //! `OTTLA_MODEL_SEEDS=5000 cargo test -p tiering model` runs more seeds.
 
 mod compacted;
+mod cost;
 mod faulty;
 mod log;
+mod operator;
+mod site;
 mod world;
 
 use std::sync::Arc;
@@ -221,17 +224,21 @@ async fn run_seed(seed: u64) -> World {
     world
 }
 
+fn simulate<T>(run: impl Future<Output = T>) -> T {
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_time()
+        .start_paused(true)
+        .build();
+    runtime.unwrap().block_on(run)
+}
+
 #[test]
 fn committed_manifests_name_existing_objects_whatever_fails() {
     let seeds = std::env::var("OTTLA_MODEL_SEEDS").map_or(24, |seeds| seeds.parse().unwrap());
     let mut seen = std::collections::BTreeSet::new();
     for seed in 0..seeds {
         println!("seed {seed}");
-        let runtime = tokio::runtime::Builder::new_current_thread()
-            .enable_time()
-            .start_paused(true)
-            .build();
-        let world = runtime.unwrap().block_on(run_seed(seed));
+        let world = simulate(run_seed(seed));
         assert_eq!(world.lock().violations, Vec::<String>::new());
         seen.extend(world.lock().seen.iter().copied());
     }

@@ -40,6 +40,8 @@ pub(super) struct WorldState {
     pub(super) image: Arc<ClusterImage>,
     /// The contents of each object, and when it was written.
     pub(super) objects: BTreeMap<String, (Bytes, i64)>,
+    /// The number of objects that have been written.
+    pub(super) writes: usize,
     /// The local start offset of the current leader, which its followers share.
     pub(super) local_start: Offset,
     /// The highest offset of any DeleteRecords request.
@@ -51,6 +53,21 @@ pub(super) struct WorldState {
     pub(super) violations: Vec<String>,
     /// The rare cases that have occurred.
     pub(super) seen: BTreeSet<&'static str>,
+}
+
+/// A partition whose only replica is on [`LEADER`].
+pub(super) fn registration() -> PartitionRegistration {
+    PartitionRegistration {
+        replicas: vec![LEADER],
+        directories: vec![DirectoryId::ZERO],
+        isr: vec![LEADER],
+        elr: Vec::new(),
+        leader: Some(LEADER),
+        leader_epoch: LeaderEpoch(0),
+        partition_epoch: PartitionEpoch(0),
+        adding: Vec::new(),
+        removing: Vec::new(),
+    }
 }
 
 /// A handle on the model's state.
@@ -70,24 +87,13 @@ impl World {
         };
         let retention = (retention_ms, pick(&[-1, -1, 1_000, 6_000]));
         let name = TopicName::new("orders").unwrap();
-        let partition = PartitionRegistration {
-            replicas: vec![LEADER],
-            directories: vec![DirectoryId::ZERO],
-            isr: vec![LEADER],
-            elr: Vec::new(),
-            leader: Some(LEADER),
-            leader_epoch: LeaderEpoch(0),
-            partition_epoch: PartitionEpoch(0),
-            adding: Vec::new(),
-            removing: Vec::new(),
-        };
         let topic = ConfigResource::Topic(name.clone());
         let config =
             |resource, key, value: i64| records::config_record(resource, key, Some(&value.to_string()));
         let empty = ClusterImage::default();
         let made = [
             records::topic_record(PARTITION.topic_id, &name),
-            records::partition_record(PARTITION, &partition),
+            records::partition_record(PARTITION, &registration()),
             config(&topic, "retention.ms", retention.0),
             config(&topic, "retention.bytes", retention.1),
             config(&topic, "local.retention.bytes", pick(&[-2, 0, 500])),
@@ -124,6 +130,7 @@ impl World {
             records: ProducedRecords::default(),
             image: Arc::new(empty.speculate(&made).unwrap()),
             objects: BTreeMap::new(),
+            writes: 0,
             local_start: Offset::ZERO,
             deleted_below: Offset::ZERO,
             retention,
@@ -257,6 +264,7 @@ impl WorldState {
     }
 
     pub(super) fn write(&mut self, key: &str, bytes: Bytes) {
+        self.writes += 1;
         if self.objects.insert(key.to_owned(), (bytes, self.now())).is_some() {
             self.violations.push(format!("{key} was written twice"));
         }
