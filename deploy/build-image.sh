@@ -60,6 +60,12 @@ if [ "${1:-}" = --kafka ]; then
 else
   mkdir -p "$context/directories/var/lib/ottla" "$context/directories/quorum/"{1,2,3,4,5}
   cp "$root/deploy/node.properties" "$root/deploy/Dockerfile" "$context"
+  # Only Mozilla's roots where they are kept apart, because the machine's bundle may include private authorities.
+  require ca-certificates
+  roots=(/usr/share/ca-certificates/mozilla/*.crt)
+  [ -e "${roots[0]}" ] || roots=(/etc/ssl/certs/ca-certificates.crt)
+  [ -e "${roots[0]}" ] || roots=(/etc/pki/tls/certs/ca-bundle.crt)
+  (umask 022 && mkdir -p "$context/system/etc/ssl/certs" && awk 1 "${roots[@]}" >"$context/system/etc/ssl/certs/ca-certificates.crt")
 fi
 docker build --quiet --tag "$image" "$context" >/dev/null
 echo "$image: $(docker image inspect --format '{{.Size}}' "$image") bytes"

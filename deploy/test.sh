@@ -131,6 +131,7 @@ tests/deploy/kafka-image/run.sh "$testcontainers" "$client_image" "${compose[@]}
 
 say "1. The minimal image"
 deploy/build-image.sh "$DEPLOY_IMAGE"
+PYTHON=python3 tests/tiering/run.sh image "$DEPLOY_IMAGE"
 inside_kcat() { docker run --rm --interactive --network "${project}_default" "$client_image" "$@"; }
 # A container of the image is the CLI too.
 inside_ottla() { docker run --rm --network "${project}_default" "$DEPLOY_IMAGE" "$@" --bootstrap-server "$inside"; }

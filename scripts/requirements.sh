@@ -54,6 +54,7 @@ version_at_least() {
 has() {
   case $1 in
     libssl-dev) pkg-config --exists openssl 2>/dev/null ;;
+    ca-certificates) [ -s /etc/ssl/certs/ca-certificates.crt ] || [ -s /etc/pki/tls/certs/ca-bundle.crt ] ;;
     zlib1g-dev) pkg-config --exists zlib 2>/dev/null ;;
     libsasl2-modules-gssapi-mit)
       compgen -G '/usr/lib*/sasl2/libgssapiv2.so*' >/dev/null || compgen -G '/usr/lib/*/sasl2/libgssapiv2.so*' >/dev/null

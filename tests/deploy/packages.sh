@@ -21,7 +21,7 @@ trap 'rm -rf --one-file-system "$work"' EXIT
 
 bare="${CARGO_TARGET_DIR:-$root/target}/bare-root"
 if [ ! -d "$bare" ]; then
-  unshare --mount debootstrap --variant=minbase bookworm "$work/bare" ${DEBIAN_MIRROR:+"$DEBIAN_MIRROR"} >"$work/log" ||
+  unshare --mount debootstrap --variant=minbase --include=ca-certificates bookworm "$work/bare" ${DEBIAN_MIRROR:+"$DEBIAN_MIRROR"} >"$work/log" ||
     { tail "$work/log" >&2 && exit 2; }
   mkdir -p "$(dirname "$bare")"
   mv "$work/bare" "$bare"

@@ -56,6 +56,9 @@ brokers:
     className: ""
   resources:
     requests: {cpu: 500m, memory: 1Gi}
+  # An existing service account and labels, for a workload identity that reaches the object store.
+  serviceAccountName: ""
+  podLabels: {}
   podAnnotations: {}
   nodeSelector: {}
   tolerations: []

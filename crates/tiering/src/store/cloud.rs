@@ -44,8 +44,9 @@ const AWS_VARIABLES: [(&str, AmazonS3ConfigKey); 7] = [
     ),
 ];
 
-/// The variables with which AKS passes a workload's identity.
-const AZURE_VARIABLES: [(&str, AzureConfigKey); 4] = [
+/// The variables with which AKS and Container Apps pass a workload's identity.
+const AZURE_VARIABLES: [(&str, AzureConfigKey); 5] = [
+    ("IDENTITY_ENDPOINT", AzureConfigKey::MsiEndpoint),
     ("AZURE_CLIENT_ID", AzureConfigKey::ClientId),
     ("AZURE_TENANT_ID", AzureConfigKey::AuthorityId),
     ("AZURE_FEDERATED_TOKEN_FILE", AzureConfigKey::FederatedTokenFile),

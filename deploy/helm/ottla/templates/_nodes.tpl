@@ -73,10 +73,13 @@ app.kubernetes.io/component: {{ .role }}
 {{- define "ottla.nodePod" -}}
 {{- $labels := include "ottla.nodeLabels" . -}}
 metadata:
-  labels: {{- $labels | nindent 4 }}
+  labels: {{- merge (fromYaml $labels) (.values.podLabels | default dict) | toYaml | nindent 4 }}
   annotations: {{- merge (dict "checksum/config" (include "ottla.properties" . | sha256sum)) .values.podAnnotations | toYaml | nindent 4 }}
 spec:
   {{- include "ottla.pod" (list .root .values) | nindent 2 }}
+  {{- with .values.serviceAccountName }}
+  serviceAccountName: {{ quote . }}
+  {{- end }}
   terminationGracePeriodSeconds: {{ .graceSeconds }}
   affinity:
     podAntiAffinity:

@@ -373,7 +373,8 @@ impl LeaderlessPartition {
                     .join(", ")
             ),
             Some((leader, _)) if self.substitute.is_some() => format!(
-                "Broker {leader} will lead with an empty log. All records of the partition will be lost. If broker \
+                "Broker {leader} will lead with an empty log. All records of the partition will be lost, except those \
+                 in tiered storage. If broker \
                  {} can be started, do that instead. If it comes back later, it keeps the old records on disk as a \
                  stray replica, which `ottla brokers describe` lists and clients cannot read.",
                 silent.join(" or ")
