@@ -108,6 +108,9 @@ suite_damage() {
 suite deployments default "$python_tools" "second starts, renewals, Kafka's tools and the image's scripts"
 suite_deployments() { tests/deployments/run.sh; }
 
+suite backup default "openssl $python_tools" "a restore under an exactly-once application, and a clone beside its original"
+suite_backup() { tests/tiering/run.sh; }
+
 suite chaos default "" "30 seconds of faults, and a loss that the checker must notice"
 suite_chaos() {
   scripts/chaos.sh --debug --seconds 30 --seed 1
@@ -149,6 +152,13 @@ suite damage-full full "$python_tools" "the whole damage matrix"
 suite_damage_full() {
   tests/damage/run.sh matrix
   tests/damage/run.sh matrix --snapshots --only 'killed first .*[*][.]checkpoint any (flipped|truncated|emptied|removed) leader'
+}
+
+suite backup-full full "openssl faketime ip user-namespaces weed node curl $python_tools" \
+  "ownership, restores, credentials, and SeaweedFS and Azurite over TLS"
+suite_backup_full() {
+  local part
+  for part in faults credentials servers; do tests/tiering/run.sh $part; done
 }
 
 suite simulation full "" "thousands of seeds of the simulations"

@@ -1,0 +1,131 @@
+"""Clones, rehearsals, returning clusters and recovered quorums share a store with the cluster that needs its objects."""
+
+import shutil
+
+from fixture import wait_for
+from mock_store import MockStore, error
+from tiered import EVICTED, TieringTest
+
+
+class OwnershipTest(TieringTest):
+    def production(self, settings=None):
+        cluster = self.cluster(settings)
+        cluster.create("orders", [1], EVICTED)
+        cluster.write("orders", b"first", until="local_start")
+        cluster.wait_for_backup("orders")
+        return cluster
+
+
+class Clones(OwnershipTest):
+    def stopped_with_clone(self):
+        production = self.production()
+        self.wait_for_renewals(1)
+        for node in production.nodes:
+            production.stop(node)
+        return production, self.clone(production)
+
+    def test_a_clone_deletes_nothing(self):
+        production, staging = self.stopped_with_clone()
+        production.resume()
+        production.write("orders", b"second", until="local_start")
+        self.wait_for_renewals(2)
+        staging.resume()
+        staging.ottla("topics", "delete", "--purge", "orders")
+        staging.wait_for_problem("another copy of this cluster owns the store")
+        self.assertIn("is running", staging.fails("tier", "claim", "--yes"))
+        production.wait_for_problem("a clone of this cluster")
+        self.assertIn("Deletions in the object store have stopped", production.ottla("doctor", "--interval", 1, check=False).stdout)
+        self.wait_for_renewals(3)
+        self.assertEqual(production.values("orders"), [b"first", b"second"])
+
+    def test_a_clone_that_starts_first_deletes_nothing_and_the_original_claims_its_store_back(self):
+        production, staging = self.stopped_with_clone()
+        staging.resume()
+        staging.write("orders", b"staging")
+        staging.ottla("topics", "delete", "--purge", "orders")
+        self.wait_for_renewals(6)
+        staging.wait_for_problem("may be a clone")
+        staging.kill(*staging.nodes)
+        production.resume()
+        production.wait_for_problem("ottla tier claim")
+        production.write("orders", b"second", until=None)
+        production.ottla("tier", "claim", "--discard-uploads", "--yes")
+        production.wait_for_store()
+        production.wait_for_column("orders", "local_start")
+        self.assertEqual(production.values("orders"), [b"first", b"second"])
+
+    def test_an_old_snapshot_continues_after_the_uploads_once_it_has_claimed_the_store(self):
+        production, snapshot = self.stopped_with_clone()
+        production.resume()
+        production.write("orders", b"second")
+        self.wait_for_renewals(2)
+        production.kill(*production.nodes)
+        snapshot.resume()
+        snapshot.wait_for_problem("another copy")
+        snapshot.ottla("tier", "claim", "--yes")
+        snapshot.write("orders", b"third")
+        self.assertEqual(snapshot.values("orders"), [b"first", b"second", b"third"])
+
+
+class Adoption(OwnershipTest):
+    def test_adoption_waits_for_the_owner_lists_its_leftovers_and_stops_it_when_it_returns(self):
+        old = self.production()
+        old.create("deleted", [1], EVICTED)
+        old.write("deleted", b"leftover")
+        old.wait_for_backup("deleted")
+        old.ottla("topics", "delete", "deleted")
+        old.wait_for_backup("deleted", deleted=True)
+        new = self.cluster()
+        new.ottla("tier", "restore")
+        self.assertIn("is running", new.fails("tier", "adopt", "--all", "--yes"))
+        old.kill(*old.nodes)
+        new.ottla("tier", "adopt", "--all", "--yes")
+        wait_for("the deleted topic's directory", lambda: new.rows("tier", "brokers")[0]["unknown_objects"])
+        old.resume()
+        old.ottla("topics", "delete", "--purge", "orders")
+        old.wait_for_problem("has adopted")
+        self.wait_for_renewals(6)
+        self.assertEqual(new.values("orders"), [b"first"])
+
+    def test_a_rehearsal_needs_only_read_access_and_outlasts_the_manifest_that_it_restored(self):
+        store = self.enterContext(MockStore())
+        store.intercept = lambda r: "reader" in r.headers["Authorization"] and r.command != "GET" and error(403, "AccessDenied")
+        production = self.production(store.settings())
+        manifests = {key for key in store.objects.copy() if key.endswith(".manifest")}
+        drill = self.cluster(store.settings("reader"), has_store=False)
+        drill.ottla("tier", "verify")
+        drill.ottla("tier", "restore")
+        drill.write("orders", b"drill", until=None)
+        production.write("orders", b"second")
+        wait_for("the old manifest's deletion", lambda: manifests.isdisjoint(store.objects.copy()))
+        drill.stop(1)
+        drill.resume()
+        self.assertEqual(drill.values("orders"), [b"first", b"drill"])
+
+
+class QuorumRecovery(TieringTest):
+    def test_the_store_wins_over_recovered_metadata(self):
+        cluster = self.cluster(brokers=2)
+        cluster.create("orders", [1, 2], EVICTED)
+        cluster.write("orders", b"known", until="local_start")
+        cluster.stop(2)
+        cluster.write("orders", b"unknown")
+        cluster.create("unseen", [1], EVICTED)
+        cluster.write("unseen", b"only in the store")
+        cluster.wait_for_backup("unseen")
+        self.wait_for_renewals(3)
+        cluster.kill(1, 101)
+        shutil.rmtree(cluster.home(101))
+        cluster.home(101).mkdir()
+        cluster.start(2)
+        survivor = f"127.0.0.1:{cluster._internal_ports[2]}"
+        recover = ("quorum", "recover", "--config", cluster.root / "101.properties", "--broker", survivor, "--yes")
+        wait_for("the recovery", lambda: cluster.ottla(*recover, check=False).returncode == 0)
+        cluster.start(101)
+        cluster.wait_until_ready(2)
+        elect = ("partitions", "recover", "orders", "--yes")
+        wait_for("a leader", lambda: cluster.ottla(*elect, check=False) and cluster.state("orders").leader == 2)
+        cluster.write("orders", b"new")
+        self.assertEqual(cluster.values("orders"), [b"known", b"unknown", b"new"])
+        wait_for("the lost topic", lambda: cluster.ottla("tier", "restore", "--topic", "unseen", check=False).returncode == 0)
+        self.assertEqual(cluster.values("unseen"), [b"only in the store"])

@@ -1,0 +1,120 @@
+"""What a restore brings back, and what it reports when it cannot."""
+
+import contextlib
+import subprocess
+from pathlib import Path
+
+from confluent_kafka import Consumer, TopicPartition
+from fixture import TIMEOUT, flip_bit, wait_for
+from tiered import TIERED, TieringTest
+
+SECURED = {"authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer", "super.users": "User:ANONYMOUS"}
+ACL = ("--principal", "User:leaver", "--operation", "read", "--topic", "orders")
+
+
+def send(producer, topic, value):
+    producer.produce(topic, value, b"key")
+    producer.flush(TIMEOUT)
+
+
+class Restore(TieringTest):
+    def test_a_transaction_whose_upload_is_held_back_is_absent_everywhere(self):
+        old = self.cluster()
+        old.create("ledger", [1], TIERED)
+        old.create("balances", [1], TIERED | {"cleanup.policy": "compact", "min.cleanable.dirty.ratio": 0})
+        transfer, blocker = old.transactional("transfer"), old.transactional("blocker")
+        with contextlib.closing(Consumer(old.client | {"group.id": "app"})) as consumer:
+            for offset, name in enumerate((b"whole", b"held back"), 1):
+                transfer.begin_transaction()
+                send(transfer, "ledger", b"debit " + name)
+                if offset == 2:
+                    blocker.begin_transaction()
+                    send(blocker, "ledger", b"open")
+                send(transfer, "ledger", b"credit " + name)
+                send(transfer, "balances", name)
+                transfer.send_offsets_to_transaction([TopicPartition("ledger", 0, offset)], consumer.consumer_group_metadata(), TIMEOUT)
+                transfer.commit_transaction(TIMEOUT)
+                old.wait_for_column("balances", "tiered_end")
+                self.wait_for_renewals(4)
+        old.wait_for_problem("partition 0 of topic ledger is not uploaded")
+        old.kill(*old.nodes)
+        new = self.cluster()
+        self.assertIn("are aborted in 2 partitions", new.ottla("tier", "restore").stderr)
+        self.assertEqual(new.values("ledger"), [b"debit whole", b"credit whole"])
+        self.assertEqual(new.values("balances"), [b"whole"])
+        with contextlib.closing(Consumer(new.client | {"group.id": "app"})) as consumer:
+            self.assertEqual(consumer.committed([TopicPartition("ledger", 0)], TIMEOUT)[0].offset, 1)
+        new.ottla("tier", "restore", "--topic", "balances", "--as", "latest", "--latest")
+        self.assertEqual(new.values("latest")[-1], b"held back")
+
+    def test_schemas_settings_and_users_come_back_and_no_step_is_repeated(self):
+        old = self.cluster(SECURED | {"ottla.tier.backup.users": "true"})
+        old.register("orders-value", "cents")
+        old.ottla("acls", "add", *ACL)
+        old.ottla("configs", "alter", "--group", "queue", "--set", "share.isolation.level=read_committed")
+        command = [old.binary, "users", "set-password", "alice", "--bootstrap-server", old.bootstrap]
+        subprocess.run(command, input=b"a long password\n", check=True, capture_output=True)
+        old.create("orders", [1], TIERED)
+        old.wait_for_backup("orders")
+        self.wait_for_backup_of(b"cents")
+        old.kill(*old.nodes)
+        new = self.cluster(SECURED)
+        new.ottla("tier", "restore")
+        self.assertIn("read_committed", new.ottla("configs", "describe", "--group", "queue").stdout)
+        self.assertEqual(new.rows("users", "list"), [])
+        new.ottla("schemas", "adopt")
+        new.register("people-value", "age")
+        new.ottla("acls", "remove", *ACL)
+        new.ottla("tier", "restore", "--with-users")
+        self.assertEqual(new.rows("acls", "list"), [])
+        self.assertIn("alice", new.ottla("users", "list").stdout)
+        self.assertIn("cents", new.schema(1))
+        self.assertIn("age", new.schema(2))
+        new.ottla("topics", "delete", "--purge", "orders")
+        self.assertIn("deleted after an earlier restore", new.fails("tier", "restore"))
+
+    def test_verify_and_restore_name_what_is_lost_and_the_rest_is_restored(self):
+        old = self.cluster()
+        for topic in ("intact", "damaged", "unlisted", "vanished"):
+            old.create(topic, [1], TIERED)
+            old.write(topic, topic.encode())
+        self.wait_for_renewals(4)
+        self.assertEqual({row["result"] for row in old.rows("tier", "verify")}, {"intact"})
+        old.kill(*old.nodes)
+        for segment in self.objects("segment"):
+            data = segment.read_bytes()
+            if b"damaged" in data:
+                flip_bit(segment, 70)
+            elif b"intact" not in data:
+                for path in list(segment.parent.glob("*.manifest" if b"unlisted" in data else "*")):
+                    path.unlink()
+        new = self.cluster()
+        self.assertIn("checksum", new.fails("tier", "verify"))
+        self.assertEqual([row["topic"] for row in new.rows("tier", "verify") if row["result"] == "intact"], ["intact"])
+        report = new.fails("tier", "restore")
+        for topic in ("unlisted", "vanished"):
+            self.assertIn(f"topic {topic} is incomplete", report)
+        self.assertEqual(new.values("intact"), [b"intact"])
+
+    def test_a_restore_asks_which_of_two_deleted_topics_is_meant(self):
+        cluster = self.cluster({"ottla.tier.delete.delay.ms": 3_600_000})
+        for count in (1, 2):
+            cluster.create("orders", [1], TIERED)
+            if count == 1:
+                cluster.write("orders", b"wanted")
+            cluster.wait_for_backup("orders")
+            cluster.ottla("topics", "delete", "--purge", "orders")
+            cluster.wait_for_backup("orders", deleted=True, count=count)
+        self.assertIn("--id", cluster.fails("tier", "restore", "--topic", "orders"))
+        (wanted,) = (row["id"] for row in cluster.rows("tier", "verify", "--quick") if row["remote"])
+        cluster.ottla("tier", "restore", "--topic", "orders", "--id", wanted)
+        self.assertEqual(cluster.values("orders"), [b"wanted"])
+
+    def test_the_bucket_of_the_last_release_is_restored_and_adopted(self):
+        archive = Path(__file__).parents[1] / "upgrade/data/665a7520.tar.gz"
+        subprocess.run(["tar", "-xzf", archive, "-C", self.folder, "bucket"], check=True)
+        cluster = self.cluster({"ottla.tier.url": self.folder / "bucket"})
+        cluster.ottla("tier", "restore", "--topic", "tiered", "--replication-factor", 1)
+        values = wait_for("the records", lambda: cluster.values("tiered"))
+        self.assertEqual(values, [b"tiered-%04d" % number for number in range(max(len(values), 150))])
+        cluster.ottla("tier", "adopt", "--all", "--yes")

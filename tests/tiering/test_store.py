@@ -1,0 +1,103 @@
+"""A store that loses objects, is lost, denies one broker or one object, or demands other requests."""
+
+import shutil
+
+from fixture import flip_bit, wait_for
+from mock_store import MockStore, error
+from tiered import EVICTED, TIERED, TieringTest
+
+
+class LostObjects(TieringTest):
+    def test_missing_and_damaged_objects_are_uploaded_again_before_the_eviction(self):
+        cluster, values = self.cluster(), [b"missing", b"damaged", b"intact"]
+        cluster.create("orders", [1], TIERED)
+        for value in values:
+            cluster.write("orders", value)
+        missing, damaged, _ = self.objects("segment")
+        missing.unlink()
+        flip_bit(damaged, 70)
+        self.objects("manifest")[-1].unlink()
+        cluster.alter("orders", "local.retention.ms=1")
+        cluster.wait_for_column("orders", "local_start")
+        self.assertEqual(cluster.values("orders"), values)
+        cluster.ottla("tier", "verify")
+
+    def test_a_lost_store_causes_no_eviction_and_its_replacement_gets_the_local_records(self):
+        cluster = self.cluster()
+        cluster.create("orders", [1], EVICTED)
+        cluster.write("orders", b"only remote", until="local_start")
+        cluster.alter("orders", "local.retention.ms=-2")
+        cluster.write("orders", b"also local")
+        self.store.rename(self.folder / "lost")
+        shutil.rmtree(self.folder / "lost")
+        cluster.alter("orders", "local.retention.ms=1")
+        cluster.wait_for_problem("replace-store")
+        wait_for("the refused eviction", lambda: cluster.rows("tier", "status", "orders")[0]["problem"])
+        self.assertIn("--yes", cluster.fails("tier", "replace-store"))
+        for _ in range(2):
+            cluster.ottla("tier", "replace-store", "--yes")
+        cluster.write("orders", b"new", until="local_start")
+        cluster.wait_for_backup("orders")
+        cluster.kill(*cluster.nodes)
+        restored = self.cluster()
+        restored.ottla("tier", "restore")
+        self.assertEqual(restored.values("orders"), [b"also local", b"new"])
+
+
+class Denials(TieringTest):
+    def setUp(self):
+        super().setUp()
+        self.mock = self.enterContext(MockStore())
+
+    def test_a_broker_without_access_holds_back_neither_the_backup_nor_its_rack(self):
+        selector = {"replica.selector.class": "org.apache.kafka.common.replica.RackAwareReplicaSelector", "broker.rack": "far"}
+        cluster = self.cluster(self.mock.settings() | selector, brokers=2)
+        cluster.stop(1)
+        cluster.settings |= self.mock.settings("revoked") | {"broker.rack": "near"}
+        self.mock.intercept = lambda request: "revoked" in request.headers["Authorization"] and error(403, "InvalidAccessKeyId")
+        cluster.resume()
+        cluster.create("orders", [2, 1], EVICTED)
+        cluster.write("orders", b"remote", until="local_start")
+        self.assertEqual(cluster.values("orders", client={"client.rack": "near"}), [b"remote"])
+        wait_for("the backup", lambda: any(b"orders" in data for data, _ in self.mock.objects.copy().values()))
+
+    def test_an_unreadable_object_stops_only_its_own_compaction(self):
+        cluster, compacted = self.cluster(self.mock.settings()), TIERED | {"cleanup.policy": "compact", "max.compaction.lag.ms": 500}
+        cluster.create("archived", [1], compacted)
+        cluster.write("archived", b"old", until="local_start")
+        archived = self.mock.segments()
+        self.mock.intercept = lambda request: request.key in archived and error(403, "InvalidObjectState")
+        cluster.write("archived", b"new")
+        wait_for("the failure", lambda: cluster.rows("tier", "status", "archived")[0]["problem"])
+        cluster.create("healthy", [1], compacted)
+        cluster.produce("healthy", [(b"key", b"erased"), (b"key", b"kept")])
+        wait_for("compaction", lambda: cluster.values("healthy") == [b"kept"])
+
+    def test_a_tiered_registry_works_without_the_store_and_stays_tiered(self):
+        cluster = self.cluster(self.mock.settings())
+        cluster.register("orders-value", "cents")
+        cluster.alter("_schemas", "remote.storage.enable=true", "local.retention.ms=1")
+        cluster.wait_for_column("_schemas", "tiered_end")
+        cluster.create("orders", [1], EVICTED)
+        cluster.write("orders", b"evicted", until="local_start")
+        off = ("--set=remote.storage.enable=false", "--set=remote.log.delete.on.disable=true")
+        self.assertIn("cannot be turned off", cluster.fails("configs", "alter", "--topic", "_schemas", *off))
+        self.mock.intercept = lambda _: error(503, "SlowDown")
+        cluster.stop(1)
+        cluster.resume()
+        self.assertIn("cents", cluster.schema(1))
+
+    def test_a_bucket_may_demand_checksums_and_a_kms_key_and_lack_bulk_deletion(self):
+        def demand(request):
+            if request.command == "PUT" and "x-amz-checksum-sha256" not in request.headers:
+                return 400, "Object Lock requires Content-MD5"
+            if request.command == "PUT" and request.headers["x-amz-server-side-encryption-aws-kms-key-id"] != "alias/ottla":
+                return error(403, "AccessDenied")
+            return request.command == "POST" and error(501, "NotImplemented")
+
+        self.mock.intercept = demand
+        cluster = self.cluster(self.mock.settings() | {"ottla.tier.kms.key.id": "alias/ottla"})
+        cluster.create("orders", [1], TIERED)
+        cluster.write("orders", b"record")
+        cluster.ottla("topics", "delete", "--purge", "orders")
+        wait_for("the purge", lambda: not self.mock.segments())
