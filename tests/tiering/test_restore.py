@@ -95,6 +95,8 @@ class Restore(TieringTest):
         for topic in ("unlisted", "vanished"):
             self.assertIn(f"topic {topic} is incomplete", report)
         self.assertEqual(new.values("intact"), [b"intact"])
+        new.write("unlisted", b"later")
+        self.assertEqual(new.values("unlisted"), [b"unlisted", b"later"])
 
     def test_a_restore_asks_which_of_two_deleted_topics_is_meant(self):
         cluster = self.cluster({"ottla.tier.delete.delay.ms": 3_600_000})

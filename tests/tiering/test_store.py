@@ -22,6 +22,15 @@ class LostObjects(TieringTest):
         self.assertEqual(cluster.values("orders"), values)
         cluster.ottla("tier", "verify")
 
+    def test_a_sweep_finds_damage_without_an_eviction(self):
+        cluster = self.cluster({"ottla.tier.delete.delay.ms": 100})
+        cluster.create("orders", [1], TIERED)
+        cluster.write("orders", b"record")
+        (damaged,) = self.objects("segment")
+        flip_bit(damaged, 70)
+        wait_for("the replacement", lambda: not damaged.exists())
+        cluster.ottla("tier", "verify")
+
     def test_a_lost_store_causes_no_eviction_and_its_replacement_gets_the_local_records(self):
         cluster = self.cluster()
         cluster.create("orders", [1], EVICTED)

@@ -83,11 +83,12 @@ pub fn state_records(
 /// Moves a pointer to a newer manifest. The new leader epoch makes the leader compare its log with it.
 fn catch_up_records(image: &ClusterImage, change: &TierCatchUp) -> Result<Vec<MetadataRecord>, String> {
     let tp = topic_partition(&change.topic_id, change.partition)?;
-    let (Some(topic), Some(partition)) = (image.tiering.topics.get(&tp.topic_id), image.partition(tp)) else {
+    let Some(partition) = image.partition(tp) else {
         return Ok(Vec::new());
     };
-    let (pointer, mut made) = (topic.pointer(tp.partition), Vec::new());
+    let (pointer, mut made) = (image.tiering.pointer(tp).unwrap_or_default(), Vec::new());
     if let Some(found) = &change.manifest
+        && let Some(topic) = image.tiering.topics.get(&tp.topic_id)
         && found.sequence > pointer.sequence()
         && found.end_offset >= pointer.end().get()
     {

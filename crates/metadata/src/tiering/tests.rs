@@ -1,7 +1,10 @@
 //! Tests of commits, purges and snapshots.
 
 use protocol::grpc::v1::metadata_record::Record;
-use protocol::grpc::v1::{MetadataRecord, RemoveTopicRecord, TierCommit};
+use protocol::grpc::v1::tier_state_change::Kind;
+use protocol::grpc::v1::{
+    MetadataRecord, RemoveTopicRecord, TierCatchUp, TierCommit, TierOwner, TierOwnerChange, TierStateChange,
+};
 use protocol::{BrokerId, DirectoryId, LeaderEpoch, PartitionEpoch, TopicName};
 
 use super::*;
@@ -124,6 +127,73 @@ fn deleting_a_topic_purges_only_the_directories_that_it_owns() {
     }
 }
 
+/// Applies a change, and checks that its repetition changes nothing.
+fn changed(image: &ClusterImage, kind: Kind) -> Result<ClusterImage, String> {
+    let (mut image, change) = (image.clone(), TierStateChange { kind: Some(kind) });
+    image
+        .features
+        .insert(protocol::features::METADATA_VERSION.to_owned(), TIER_OWNERSHIP);
+    let image = image.speculate(&state_records(&image, LEADER, &change)?).unwrap();
+    assert_eq!(state_records(&image, LEADER, &change), Ok(Vec::new()));
+    Ok(image)
+}
+
+fn renewal(previous_generation: u64, token: u64) -> Kind {
+    let owner = Some(TierOwner {
+        generation: previous_generation + 1,
+        token,
+        ..TierOwner::default()
+    });
+    Kind::Owner(TierOwnerChange {
+        owner,
+        previous_generation,
+    })
+}
+
+#[test]
+fn a_generation_has_one_token_and_needs_the_feature_level() {
+    let (image, _) = tiered();
+    assert!(
+        state_records(
+            &image,
+            LEADER,
+            &TierStateChange {
+                kind: Some(renewal(0, 7))
+            }
+        )
+        .is_err()
+    );
+    let image = changed(&image, renewal(0, 7)).unwrap();
+    assert!(changed(&image, renewal(0, 8)).is_err());
+    assert!(changed(&image, renewal(1, 8)).is_ok());
+}
+
+#[test]
+fn catching_up_moves_the_pointer_only_forward_and_deposes_the_leader() {
+    let (image, tp) = tiered();
+    let image = committed(&image, &commit(tp, 1, 100));
+    for (found_end, end, epoch) in [(99, 100, 3), (150, 150, 4)] {
+        let TierCommit {
+            topic_id,
+            partition,
+            manifest,
+            ..
+        } = commit(tp, 5, found_end);
+        let image = changed(
+            &image,
+            Kind::CatchUp(TierCatchUp {
+                topic_id,
+                partition,
+                manifest,
+                writer_epoch: 2,
+            }),
+        )
+        .unwrap();
+        assert_eq!(image.tiering.pointer(tp).unwrap().end(), Offset(end));
+        assert_eq!(image.partition(tp).unwrap().leader_epoch, LeaderEpoch(epoch));
+    }
+}
+
 #[test]
 fn a_snapshot_keeps_the_tiering_state() {
     let (image, tp) = tiered();
@@ -131,6 +201,8 @@ fn a_snapshot_keeps_the_tiering_state() {
     let image = image
         .speculate(&[purge_record("new/gone", TierPurgeState::Started)])
         .unwrap();
+    let image = changed(&image, renewal(0, 7)).unwrap();
+    let image = changed(&image, Kind::RestoreStep("old/acls".to_owned())).unwrap();
     let (header, entries) = snapshot_entries(&image);
     let mut reader = SnapshotReader::new(&header).unwrap();
     entries.for_each(|entry| reader.entry(&entry).unwrap());

@@ -107,6 +107,7 @@ impl PartitionArchiver {
             self.sweep(step, summary, now_ms.saturating_sub(interval.as_millis() as i64))
                 .await?;
             self.next_sweep = Some(now + interval);
+            self.scrub(step, summary).await?;
         }
         Ok(())
     }

@@ -121,6 +121,8 @@ pub(crate) struct PartitionArchiver {
     /// The released objects that are deleted, and that the next manifest need not list.
     deleted: HashSet<String>,
     next_sweep: Option<Instant>,
+    /// The offset at which the next sweep continues to read segments back.
+    scrubbed: i64,
     pub(crate) cleanup_failure: Option<TaskFailure>,
     /// Why uploaded records cannot be evicted.
     pub(crate) eviction_failure: Option<TaskFailure>,
@@ -148,6 +150,7 @@ impl PartitionArchiver {
             pending_deletions: PendingDeletions::Unknown,
             deleted: HashSet::new(),
             next_sweep: None,
+            scrubbed: 0,
             cleanup_failure: None,
             eviction_failure: None,
             audit: None,

@@ -3,6 +3,7 @@
 use std::ops::Range;
 
 use protocol::Offset;
+use protocol::grpc::v1::ManifestSummary;
 use tokio::time::Instant;
 
 use super::repair::LostRange;
@@ -13,6 +14,9 @@ use crate::integrity::{BLOCKS_AT_A_TIME, check_segment, read_manifest, read_page
 use crate::leader_log::{LeaderLog, LeaderPosition};
 use crate::safeguard::Safeguard;
 use crate::store::{StoreError, StoreErrorKind};
+
+/// The number of segments that each sweep reads back, within the size of a full one.
+const SCRUBBED_SEGMENTS: usize = 16;
 
 /// How much of each segment is read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -172,6 +176,43 @@ impl PartitionArchiver {
                 Ok(false)
             }
         }
+    }
+
+    /// Reads the next few segments back, so that damage is also found in records that are neither evicted nor consumed.
+    pub(super) async fn scrub(
+        &mut self,
+        step: &StepContext<'_>,
+        summary: &ManifestSummary,
+    ) -> Result<(), TaskError> {
+        let (store, sizes) = (step.tier.verified_store(&step.image)?, step.tier.sizes);
+        let from = Offset(if self.scrubbed < summary.end_offset {
+            self.scrubbed
+        } else {
+            0
+        })
+        .max(step.pointer.log_start);
+        let (manifest, mut bytes) = (store.reader.manifest(summary).await?, 0_u64);
+        for segment in store
+            .reader
+            .segments_after(&manifest, from, SCRUBBED_SEGMENTS)
+            .await?
+        {
+            let _memory = store
+                .reserve_upload_memory(sizes, (BLOCKS_AT_A_TIME * sizes.block_bytes / 2) as u64)
+                .await;
+            (self.scrubbed, bytes) = (segment.end_offset, bytes.saturating_add(segment.batch_bytes));
+            match check_segment(&*store.bucket, &segment, 0..segment.end_offset).await {
+                Err(error) if error.concerns_object() => {
+                    store.reader.report(&error);
+                    self.audit = Some((Offset::ZERO, Depth::Records));
+                }
+                checked => checked?,
+            }
+            if bytes >= sizes.segment_bytes {
+                break;
+            }
+        }
+        Ok(())
     }
 
     /// Has all objects checked whose records are still local.

@@ -63,6 +63,8 @@ pub fn assemble_cut(
     }
     cut.other_topics
         .extend(image.undelete.topics.keys().map(ToString::to_string));
+    reported.retain(|_, partitions| partitions.iter().any(|known| known.markers_end > 0));
+    cut.uncovered_transactions = reported.into_keys().collect();
     cut.other_topics.sort_unstable();
     cut.topics.sort_unstable_by(|a, b| a.directory.cmp(&b.directory));
     cut.groups.sort_unstable_by_key(|groups| groups.partition);

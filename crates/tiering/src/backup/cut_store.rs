@@ -26,6 +26,8 @@ use crate::store::{Bucket, ListedObject, StoreError};
 
 /// The number of cuts beyond which a new one replaces the one before it.
 const MAX_CUTS: usize = 64;
+/// How often the search for a cut begins anew.
+const MAX_LISTINGS: u32 = 5;
 /// The number of renewal intervals by which a cut may be late.
 const LATE_INTERVALS: u32 = 10;
 
@@ -257,6 +259,11 @@ impl Backups<'_> {
         obsolete
     }
 
+    pub(super) async fn has_cut(self, source: &str, version: u64) -> Result<bool, RestoreError> {
+        let listed = versions(self.bucket()?, &cuts_directory(source)).await?;
+        Ok(listed.iter().any(|object| version_of(object) == version))
+    }
+
     /// Returns the cut `version` of `source`. For 0, it is the newest cut whose markers are all in the store, or else the oldest.
     pub(super) async fn select_cut(
         self,
@@ -278,8 +285,18 @@ impl Backups<'_> {
             .filter_map(|topic| topic.directories.first().cloned())
             .collect();
         let (mut ends, mut selected) = (HashMap::<String, i64>::new(), None);
-        for object in &listed {
-            let Some(cut) = read_cut(bucket, object, problems).await? else {
+        let mut listings = 1;
+        while !listed.is_empty() {
+            let (object, mut unreadable) = (listed.remove(0), Vec::new());
+            let Some(cut) = read_cut(bucket, &object, &mut unreadable).await? else {
+                let again = versions(bucket, &cuts_directory(source)).await?;
+                if version == 0 && listings < MAX_LISTINGS && !again.contains(&object) {
+                    // The source is running, and has completed a newer cut.
+                    (listed, listings) = (again, listings + 1);
+                    ends.clear();
+                } else {
+                    problems.extend(unreadable);
+                }
                 continue;
             };
             let awaited: Vec<(String, i64)> = awaited_uploads(&cut)
@@ -292,7 +309,7 @@ impl Backups<'_> {
                     )
                 })
                 .collect();
-            selected = Some((version_of(object), Arc::new(cut)));
+            selected = Some((version_of(&object), Arc::new(cut)));
             for chunk in awaited.chunks(CONCURRENCY) {
                 let searches: Vec<_> = chunk
                     .iter()

@@ -8,6 +8,7 @@ use std::collections::{HashMap, HashSet};
 
 use protocol::grpc::v1::{ManifestSummary, RemoteSegment};
 
+use super::rebuild::{REBUILT, rebuild_manifest};
 use crate::format::{Manifest, ObjectKind, ObjectName};
 use crate::integrity::{read_manifest, read_page};
 use crate::store::{Bucket, ListedObject, StoreError, StoreErrorKind};
@@ -80,7 +81,13 @@ pub(crate) async fn find_successor(
     bucket: &dyn Bucket,
     replaced: &ManifestSummary,
 ) -> Result<Option<Manifest>, StoreError> {
-    let (directory, _) = replaced.key.rsplit_once('/').unwrap_or_default();
+    let (directory, name) = replaced.key.rsplit_once('/').unwrap_or_default();
+    if name == REBUILT {
+        let rebuilt = rebuild_manifest(bucket, directory, replaced.end_offset).await?;
+        return Ok(rebuilt.filter(|rebuilt| {
+            rebuilt.0.end_offset == replaced.end_offset && rebuilt.segment_bytes() >= replaced.segment_bytes
+        }));
+    }
     let found = find_manifest(bucket, directory).await?;
     let Some(found) = found.filter(|found| found.summary.sequence > replaced.sequence) else {
         return Ok(None);
@@ -118,6 +125,22 @@ pub(super) fn unreadable(base: i64, end: i64, error: &StoreError) -> String {
 }
 
 impl FoundManifest {
+    /// A manifest of the intact segments in a directory that has none.
+    pub(super) async fn rebuilt(bucket: &dyn Bucket, directory: &str) -> Result<Option<Self>, StoreError> {
+        let Some(manifest) = rebuild_manifest(bucket, directory, i64::MAX).await? else {
+            return Ok(None);
+        };
+        let bytes = prost::Message::encoded_len(&manifest.0) as u64;
+        let summary = manifest.summary(format!("{directory}/{REBUILT}"), bytes, 1);
+        let listed = bucket.list(directory, usize::MAX).await?;
+        Ok(Some(Self {
+            manifest,
+            summary,
+            problems: Vec::new(),
+            listed,
+        }))
+    }
+
     /// Returns the segments that exist with the right size, and adds the other objects to `problems`.
     pub(super) async fn existing_segments(
         &self,

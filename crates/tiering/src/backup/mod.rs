@@ -13,6 +13,7 @@ mod cut;
 mod cut_store;
 mod manifests;
 mod partition;
+mod rebuild;
 mod restore;
 mod schemas;
 mod verify;
@@ -20,9 +21,11 @@ mod verify;
 use std::sync::Arc;
 
 use metadata::ClusterImage;
+use metadata::configs::SCHEMAS_TOPIC;
 use parking_lot::Mutex;
 use prost::Message;
 use protocol::grpc::v1::ClusterBackup;
+use protocol::{CONSUMER_OFFSETS, PartitionIndex, TopicPartition};
 
 pub(crate) use cluster::back_up_metadata;
 pub use cut::{assemble_cut, covered_topics};
@@ -197,6 +200,40 @@ async fn read_first<M: Message + Default>(
         }
     }
     first_error.map_or(Ok(None), Err)
+}
+
+/// The leader epoch of the newest backup of each partition of `__consumer_offsets` and `_schemas`.
+pub(crate) async fn backed_up_epochs(
+    bucket: &dyn Bucket,
+    image: &ClusterImage,
+) -> Result<Vec<(TopicPartition, i32)>, StoreError> {
+    let (cluster, mut places, mut epochs) = (cluster_directory(image), Vec::new(), Vec::new());
+    if let Some(topic) = image.topic(CONSUMER_OFFSETS) {
+        for &index in topic.partitions.keys() {
+            places.push((
+                TopicPartition::new(topic.id, index),
+                format!("{}/{index}", groups_directory(&cluster)),
+                0,
+            ));
+        }
+    }
+    if let Some(topic) = image.topic(SCHEMAS_TOPIC) {
+        let directory = schemas::schemas_directory(&cluster, topic.id);
+        places.push((
+            TopicPartition::new(topic.id, PartitionIndex(0)),
+            directory,
+            schemas::OFFSET_BITS,
+        ));
+    }
+    for (tp, directory, shift) in places {
+        let listed = versions(bucket, &directory).await?;
+        epochs.extend(
+            listed
+                .first()
+                .map(|newest| (tp, (version_of(newest) >> shift) as i32)),
+        );
+    }
+    Ok(epochs)
 }
 
 /// Reads the newest intact version of a backup.

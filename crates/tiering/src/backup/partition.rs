@@ -1,6 +1,6 @@
 //! Finds what the store has of one partition in a backup, and what a restore of it would lack.
 
-use protocol::grpc::v1::{ManifestSummary, RemoteSegment, TierOpenTransaction, TopicBackup};
+use protocol::grpc::v1::{ManifestSummary, RemoteSegment, TierCut, TierOpenTransaction, TopicBackup};
 use protocol::{Offset, PartitionIndex};
 
 use super::cut::Coverage;
@@ -21,6 +21,8 @@ pub(super) struct StoredPartition {
     pub(super) segments: Vec<RemoteSegment>,
     /// Whether this restore aborts transactions.
     pub(super) rolls_back: bool,
+    /// The problem that compaction has passed the cut.
+    pub(super) overtaken: Option<String>,
     pub(super) problems: Vec<String>,
 }
 
@@ -30,6 +32,7 @@ pub(super) struct TopicSource<'a> {
     pub(super) bucket: &'a dyn Bucket,
     pub(super) topic: &'a TopicBackup,
     pub(super) coverage: Coverage<'a>,
+    pub(super) cut: Option<&'a TierCut>,
     /// Whether transactions that ended after the cut are kept.
     pub(super) is_latest: bool,
 }
@@ -49,7 +52,7 @@ impl TopicSource<'_> {
                     if has_objects(self.bucket, &directory).await? {
                         problems.push(format!(
                             "{directory} has segments and no manifest. Unless its first upload was interrupted, the manifest \
-                             is lost, or the bucket was copied while it changed. Copy the directory again"
+                             is lost, or the bucket was copied while it changed. If so, copy the directory again"
                         ));
                     }
                 }
@@ -57,7 +60,28 @@ impl TopicSource<'_> {
                 Err(error) => return Err(error),
             }
         }
-        Ok(None)
+        let Some(own) = self.topic.directories.first().filter(|_| !problems.is_empty()) else {
+            return Ok(None);
+        };
+        let rebuilt =
+            FoundManifest::rebuilt(self.bucket, &partition_directory(own, PartitionIndex(partition))).await?;
+        if let Some(FoundManifest {
+            manifest, summary, ..
+        }) = &rebuilt
+        {
+            problems.push(format!(
+                "a restore takes offsets {} to {} from the segments alone, which may include recently deleted records",
+                summary.log_start_offset,
+                summary.end_offset - 1
+            ));
+            for pair in manifest.0.segments.windows(2) {
+                let (from, until) = (pair[0].end_offset, pair[1].base_offset);
+                problems.extend(
+                    (from < until).then(|| format!("offsets {from} to {} are lost or compacted", until - 1)),
+                );
+            }
+        }
+        Ok(rebuilt)
     }
 
     /// The transactions whose markers come after the segment.
@@ -91,6 +115,21 @@ impl TopicSource<'_> {
                     known.markers_end - 1
                 ));
             }
+        }
+        let has_transactions = found
+            .as_ref()
+            .is_some_and(|found| found.manifest.0.transactional_end > found.summary.log_start_offset)
+            || partition == 0
+                && self
+                    .cut
+                    .zip(self.topic.directories.first())
+                    .is_some_and(|(cut, own)| cut.uncovered_transactions.contains(own));
+        if has_transactions && matches!(self.coverage, Coverage::Unknown) && !self.is_latest {
+            problems.push(
+                "no cut covers the topic, so its transactions may be incomplete, and their offsets may be ahead. A cut needs \
+                 metadata.version 10, and uploads that are neither delayed nor disabled; `ottla tier restore --latest` does without"
+                    .to_owned(),
+            );
         }
         let Some(found) = found else {
             return Ok(StoredPartition {
@@ -134,27 +173,18 @@ impl TopicSource<'_> {
         rollback.open.sort_unstable_by_key(|open| open.first_offset);
         rollback.open.dedup();
         let first = first_offset(&rollback);
-        if matches!(self.coverage, Coverage::Unknown)
-            && !self.is_latest
-            && manifest.transactional_end > summary.log_start_offset
-        {
-            problems.push(
-                "no cut covers it, so transactions that also wrote elsewhere may be incomplete. A cut needs metadata.version 10, \
-                 and uploads that are neither delayed nor disabled; `ottla tier restore --latest` does without"
-                    .to_owned(),
-            );
-        }
-        if first < manifest.compacted_offset {
-            problems.push(format!(
+        let overtaken = (first < manifest.compacted_offset).then(|| {
+            format!(
                 "the transactions from offset {first} on are aborted, and compaction has removed the values that they \
                  replaced; `ottla tier restore --latest` keeps them"
-            ));
-        }
+            )
+        });
         summary.rollbacks.push(rollback);
         Ok(StoredPartition {
             summary: Some(summary),
             segments,
             rolls_back: first < end,
+            overtaken,
             problems,
         })
     }

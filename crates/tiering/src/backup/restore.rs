@@ -88,6 +88,10 @@ pub(super) fn check_topic(topic: &TopicBackup) -> Result<(), RestoreError> {
     Ok(())
 }
 
+fn incomplete_step(topic: &TieredTopic) -> String {
+    format!("{}/incomplete", topic.directory)
+}
+
 /// Shortens a list of problems, and says how many are left out.
 pub(super) fn limit_problems(problems: &mut Vec<String>) {
     if problems.len() > MAX_WARNINGS {
@@ -256,6 +260,19 @@ impl Backups<'_> {
         Ok(())
     }
 
+    /// Records that a topic was restored with warnings, so that a repetition does not take it for complete.
+    pub async fn note_incomplete(self, topic: &str) -> Result<(), RestoreError> {
+        let image = self.0.controller.image();
+        match image
+            .topic_ids
+            .get(topic)
+            .and_then(|id| image.tiering.topics.get(id))
+        {
+            Some(tiered) => self.finish(incomplete_step(tiered)).await,
+            None => Ok(()),
+        }
+    }
+
     /// The offset up to which a restored partition is known to have its source's records.
     async fn inherited_end(
         self,
@@ -315,6 +332,7 @@ impl Backups<'_> {
         let source = TopicSource {
             bucket,
             topic: &topic,
+            cut: cut.as_ref().map(|(_, cut)| &**cut),
             coverage: coverage(cut.as_ref().map(|(_, cut)| &**cut), &topic),
             is_latest: request.latest || topic.deleted,
         };
@@ -332,10 +350,16 @@ impl Backups<'_> {
                     end = summary.end_offset.max(summary.log_start_offset);
                     // The source may have grown since the first restore.
                     if let Some(existing) = existing {
-                        end = end.min(
-                            self.inherited_end(existing, PartitionIndex(index), &summary)
-                                .await?,
-                        );
+                        let restored = self
+                            .inherited_end(existing, PartitionIndex(index), &summary)
+                            .await?;
+                        if restored < end && self.is_finished(&incomplete_step(existing)) {
+                            stored.problems.push(format!(
+                                "an earlier, incomplete restore ended at offset {restored}, and the store now has {end}; delete the \
+                                 topic and restore with --again"
+                            ));
+                        }
+                        end = end.min(restored);
                     }
                     if image.metadata_version() < TIER_OWNERSHIP
                         && std::mem::take(&mut summary.rollbacks)
@@ -351,6 +375,7 @@ impl Backups<'_> {
                 }
                 response.end_offsets.push(end);
                 response.rolled_back_partitions += u32::from(stored.rolls_back);
+                stored.problems.extend(stored.overtaken);
                 limit_problems(&mut stored.problems);
                 response.warnings.extend(
                     stored

@@ -6,13 +6,16 @@ use protocol::{LeaderEpoch, Offset, TopicId};
 use super::{Backups, RestoreError, cluster_directory, read_first, version_key, versions, write_version};
 use crate::format;
 
-fn schemas_directory(cluster: &str, topic: TopicId) -> String {
+/// A version has the end offset in this many low bits, and the leader epoch above them.
+pub(super) const OFFSET_BITS: u32 = 32;
+
+pub(super) fn schemas_directory(cluster: &str, topic: TopicId) -> String {
     format!("{cluster}/backup/schemas/{topic}")
 }
 
 /// Orders the states of `_schemas`, also across a truncation.
 fn version((epoch, end): (LeaderEpoch, Offset)) -> u64 {
-    (u64::from(epoch.get().unsigned_abs()) << 32) | (end.get() as u64).min(u32::MAX.into())
+    (u64::from(epoch.get().unsigned_abs()) << OFFSET_BITS) | (end.get() as u64).min(u32::MAX.into())
 }
 
 impl Backups<'_> {

@@ -46,7 +46,7 @@ impl Backups<'_> {
         let (bucket, mut problems) = (self.bucket()?, Vec::new());
         let versions = versions(bucket, &metadata_directory(source)).await?;
         read_first::<ClusterBackup>(bucket, &versions, &mut problems).await?;
-        self.latest_groups(source, &mut problems).await?;
+        let groups = self.latest_groups(source, &mut problems).await?;
         let has_registry = backup
             .topics
             .iter()
@@ -72,6 +72,16 @@ impl Backups<'_> {
         }
         let cut = self.select_cut((source, backup), 0, &mut problems).await?;
         let alive_ms = last_renewal_ms(bucket, source).await?.unwrap_or(0);
+        if cut.is_none()
+            && groups
+                .iter()
+                .any(|backup| backup.has_transactions && !backup.groups.is_empty())
+        {
+            problems.push(
+                "it has no cut, so offsets that transactions have committed may be ahead of their output"
+                    .to_owned(),
+            );
+        }
         let (cut, cut_ms) = cut.map_or((0, 0), |(version, cut)| (version, cut.taken_ms));
         Ok(VerifyTierBackupResponse {
             problems,
@@ -105,6 +115,7 @@ impl Backups<'_> {
         let source = TopicSource {
             bucket: self.bucket()?,
             topic,
+            cut: cut.as_ref().map(|(_, cut)| &**cut),
             coverage: coverage(cut.as_ref().map(|(_, cut)| &**cut), topic),
             is_latest: topic.deleted,
         };
@@ -112,12 +123,17 @@ impl Backups<'_> {
         let mut response = VerifyTierBackupResponse::default();
         for partition in from.partition.max(0)..topic.partitions {
             let mut stored = source.inspect(partition).await?;
-            let mut known = stored.problems.len();
-            if partition == from.partition && from.offset > 0 {
-                stored.segments.retain(|segment| segment.end_offset > from.offset);
-            } else {
-                known = 0;
+            // A running cluster compacts up to its newer cuts, which a restore would use.
+            if let (Some(problem), Some((version, _))) = (stored.overtaken.take(), &cut)
+                && self.has_cut(&request.source, *version).await?
+            {
+                stored.problems.push(problem);
             }
+            let is_continued = partition == from.partition && from.offset > 0;
+            let known = if is_continued { stored.problems.len() } else { 0 };
+            stored
+                .segments
+                .retain(|segment| !is_continued || segment.end_offset > from.offset);
             for chunk in stored.segments.chunks(SEGMENTS_AT_A_TIME) {
                 let mut checks = Vec::new();
                 for segment in chunk {

@@ -165,6 +165,26 @@ impl Footer {
         Ok(Self(footer))
     }
 
+    /// Searches the last bytes of a segment, which begin at the position `start`, for its footer. Also returns the footer's position.
+    pub(crate) fn find(tail: &[u8], start: u64) -> Option<(u64, Self)> {
+        /// The version, and the tag of the first block.
+        const BEGINNING: [u8; 2] = [super::VERSION, 0x0a];
+        /// Each attempt computes a checksum, and records may be full of those two bytes.
+        const MAX_ATTEMPTS: usize = 1024;
+        let candidates = (0..tail.len())
+            .rev()
+            .filter(|&at| tail[at..].starts_with(&BEGINNING));
+        candidates.take(MAX_ATTEMPTS).find_map(|at| {
+            let footer = Self::decode(&tail[at..]).ok()?;
+            let position = footer
+                .0
+                .blocks
+                .last()
+                .map(|last| last.position + u64::from(last.bytes))?;
+            (position == start + at as u64).then_some((position, footer))
+        })
+    }
+
     /// The index of the first block that ends after `offset`, or the number of blocks.
     pub(crate) fn block_with(&self, offset: Offset) -> usize {
         self.0

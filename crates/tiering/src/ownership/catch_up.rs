@@ -7,7 +7,9 @@ use protocol::TopicPartition;
 use protocol::grpc::v1::tier_state_change::Kind;
 use protocol::grpc::v1::{ClusterBackup, TierCatchUp};
 
-use crate::backup::{CONCURRENCY, cluster_directory, find_manifest, metadata_directory, read_newest};
+use crate::backup::{
+    CONCURRENCY, backed_up_epochs, cluster_directory, find_manifest, metadata_directory, read_newest,
+};
 use crate::context::{TaskError, TierContext};
 use crate::format::{ObjectName, partition_directory};
 use crate::safeguard::Safeguard;
@@ -72,6 +74,21 @@ pub(super) async fn catch_up_partitions(
             .map(|&(tp, topic)| catch_up_partition(tier, tp, topic, keeps_uploads))
             .collect();
         try_join_all(work).await?;
+    }
+    // A backup from a higher leader epoch would hide this cluster's.
+    for (tp, writer_epoch) in backed_up_epochs(&*tier.configured_store()?.bucket, image).await? {
+        if image
+            .partition(tp)
+            .is_some_and(|partition| partition.leader_epoch.get() <= writer_epoch)
+        {
+            let change = TierCatchUp {
+                topic_id: tp.topic_id.to_vec().into(),
+                partition: tp.partition.get(),
+                writer_epoch,
+                manifest: None,
+            };
+            tier.alter_state(Kind::CatchUp(change)).await?;
+        }
     }
     Ok(())
 }

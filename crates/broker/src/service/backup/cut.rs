@@ -18,7 +18,7 @@ use crate::context::BrokerContext;
 use crate::tiered_storage::{snapshot_groups, writes_to_tiered_topic};
 
 /// How long a broker waits for the commits that have begun.
-const DRAIN_TIMEOUT: Duration = Duration::from_millis(500);
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
 /// The longest delay of a commit marker.
 const HOLD_TIMEOUT: Duration = Duration::from_secs(2);
 
