@@ -23,7 +23,9 @@ _CASES = (
     "staticMember",
     "streamsGroup",
 )
-_USERS = 'org.apache.kafka.common.security.plain.PlainLoginModule required user_admin="pw";'
+_USERS = (
+    'org.apache.kafka.common.security.plain.PlainLoginModule required user_admin="pw";'
+)
 _SETTINGS = (
     *GROUP_TIMES,
     "listener.security.protocol.map=PLAINTEXT:SASL_PLAINTEXT,INTERNAL:PLAINTEXT,CONTROLLER:PLAINTEXT",
@@ -50,9 +52,25 @@ class JavaFeaturesTest(unittest.TestCase):
         self.addCleanup(cluster.close)
         cluster.start()
         host, port = cluster.bootstrap.rsplit(":", 1)
-        places = [cluster.bootstrap, f"{host}:{int(port) + _CONTROLLER_PORT_OFFSET}", str(cluster.data / "streams")]
+        places = [
+            cluster.bootstrap,
+            f"{host}:{int(port) + _CONTROLLER_PORT_OFFSET}",
+            str(cluster.data / "streams"),
+        ]
         path = f"{os.environ['JAVA_PROGRAMS']}:{os.environ['KAFKA_JARS']}/*"
-        java = ["java", *SHORT_LIVED, "-Dorg.slf4j.simpleLogger.defaultLogLevel=error", "-cp", path]
+        java = [
+            "java",
+            *SHORT_LIVED,
+            "-Dorg.slf4j.simpleLogger.defaultLogLevel=error",
+            "-cp",
+            path,
+        ]
         command = [*java, "Features", *places, *_CASES]
-        done = subprocess.run(command, capture_output=True, text=True, timeout=PATIENCE, check=False)
-        self.assertCountEqual(done.stdout.splitlines(), [f"{case} ok" for case in _CASES], done.stderr[-8000:])
+        done = subprocess.run(
+            command, capture_output=True, text=True, timeout=PATIENCE, check=False
+        )
+        self.assertCountEqual(
+            done.stdout.splitlines(),
+            [f"{case} ok" for case in _CASES],
+            done.stderr[-8000:],
+        )

@@ -418,6 +418,15 @@ impl PartitionState {
         Ok(leader.epoch())
     }
 
+    /// Checks that a client may look up offsets in the requested epoch, and returns the current leader epoch. As in
+    /// Kafka, a follower reports a wrong epoch first, which tells the client whose metadata is stale (KIP-320).
+    pub fn check_offset_lookup(&self, requested: Option<LeaderEpoch>) -> Result<LeaderEpoch, RoleError> {
+        if let Role::Follower(follower) = &self.role {
+            check_epoch(requested, follower.epoch)?;
+        }
+        self.check_append(requested)
+    }
+
     /// Whether the committed ISR is too small for `acks=all`. It is false unless this replica is the leader.
     pub fn is_under_min_isr(&self) -> bool {
         match &self.role {
@@ -482,9 +491,8 @@ impl PartitionState {
         &self,
         requested: Option<LeaderEpoch>,
     ) -> Result<Offset, PartitionReadError> {
-        let leader = self.leader()?;
-        leader.check_epoch(requested)?;
-        if self.high_watermark < leader.start() {
+        self.check_offset_lookup(requested)?;
+        if self.high_watermark < self.leader()?.start() {
             return Err(PartitionReadError::NotAvailable);
         }
         Ok(self.high_watermark)

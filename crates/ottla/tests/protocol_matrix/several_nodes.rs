@@ -131,6 +131,23 @@ fn a_follower_describes_its_log_and_its_producers_until_they_expire() {
             expected
         );
     }
+    for (epoch, expected) in [
+        (0, ErrorCode::NotLeaderOrFollower),
+        (1, ErrorCode::UnknownLeaderEpoch),
+    ] {
+        let topic = ListOffsetsTopic::default()
+            .with_name(topic_name(TOPIC))
+            .with_partitions(vec![
+                ListOffsetsPartition::default().with_current_leader_epoch(epoch),
+            ]);
+        let request = m::ListOffsetsRequest::default()
+            .with_replica_id(m::BrokerId(-1))
+            .with_topics(vec![topic]);
+        assert_eq!(
+            follower.call(7, &request).topics[0].partitions[0].error_code,
+            expected.code()
+        );
+    }
     let topic = m::describe_producers_request::TopicRequest::default()
         .with_name(topic_name(TOPIC))
         .with_partition_indexes(vec![0]);

@@ -400,7 +400,7 @@ impl Partition {
         requested: Option<LeaderEpoch>,
     ) -> Result<(Offset, Option<LeaderEpoch>), PartitionReadError> {
         let core = self.core.lock();
-        core.state.check_append(requested)?;
+        core.state.check_offset_lookup(requested)?;
         let log = self.log.load();
         let start = self.visible_start(core.view(&log).start);
         Ok((start, log.epoch_at(start)))
@@ -415,7 +415,7 @@ impl Partition {
     ) -> Result<(Offset, LeaderEpoch), PartitionReadError> {
         let core = self.core.lock();
         let end = core.state.settled_high_watermark(requested)?;
-        let epoch = core.state.check_append(requested)?;
+        let epoch = core.state.check_offset_lookup(requested)?;
         Ok((isolation.end(&self.log.load(), end), epoch))
     }
 
@@ -487,7 +487,7 @@ impl Partition {
         requested: Option<LeaderEpoch>,
     ) -> Result<Option<EpochEndOffset>, RoleError> {
         let core = self.core.lock();
-        let current = core.state.check_append(requested)?;
+        let current = core.state.check_offset_lookup(requested)?;
         if epoch > current {
             return Ok(None);
         }
