@@ -26,7 +26,7 @@ import org.apache.kafka.server.ServerSocketFactory;
 /** One Ottla process. A node with both roles is one process, so stopping either role stops both. */
 public final class OttlaNode {
     private static final long START_TIMEOUT_MS = 60_000;
-    private static final String ALLOWED_URLS = "org.apache.kafka.sasl.oauthbearer.allowed.urls";
+    private static final List<String> JVM_PROPERTIES = List.of("java.security.krb5.conf", "org.apache.kafka.sasl.oauthbearer.allowed.urls");
     private static final List<OttlaNode> RUNNING = new CopyOnWriteArrayList<>();
     private static final Set<String> FORMATTED = ConcurrentHashMap.newKeySet();
     private static final Map<String, Bootstrap> BOOTSTRAPS = new ConcurrentHashMap<>();
@@ -182,7 +182,8 @@ public final class OttlaNode {
         var builder = new ProcessBuilder(System.getProperty("ottla.binary"));
         builder.command().addAll(arguments);
         builder.environment().clear();
-        builder.environment().put("KAFKA_OPTS", "-D" + ALLOWED_URLS + "=" + System.getProperty(ALLOWED_URLS, ""));
+        builder.environment().put("KAFKA_OPTS", JVM_PROPERTIES.stream().filter(System.getProperties()::containsKey)
+                .map(name -> "-D" + name + "=" + System.getProperty(name)).collect(Collectors.joining(" ")));
         return builder.redirectErrorStream(true).redirectOutput(ProcessBuilder.Redirect.appendTo(logFile().toFile())).start();
     }
 
