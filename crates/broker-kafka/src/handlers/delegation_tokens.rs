@@ -50,7 +50,7 @@ async fn create(
     let response = CreateDelegationTokenResponse::default();
     match created.await {
         Ok(TokenWithHmac { token, hmac }) => {
-            let (owner, requester) = (split(&token.owner), split(&token.requester));
+            let (owner, requester) = (split(&token.owner), requester(&token.requester, request.version));
             response
                 .with_principal_type(owner.0)
                 .with_principal_name(owner.1)
@@ -121,13 +121,18 @@ async fn describe(
     });
     let response = DescribeDelegationTokenResponse::default();
     match request.service.describe_delegation_tokens(owners.as_ref()) {
-        Ok(tokens) => response.with_tokens(tokens.into_iter().map(described).collect()),
+        Ok(tokens) => response.with_tokens(
+            tokens
+                .into_iter()
+                .map(|token| described(token, request.version))
+                .collect(),
+        ),
         Err(error) => response.with_error_code(error.code()),
     }
 }
 
-fn described(TokenWithHmac { token, hmac }: TokenWithHmac) -> DescribedDelegationToken {
-    let (owner, requester) = (split(&token.owner), split(&token.requester));
+fn described(TokenWithHmac { token, hmac }: TokenWithHmac, version: i16) -> DescribedDelegationToken {
+    let (owner, requester) = (split(&token.owner), requester(&token.requester, version));
     let renewers = token.renewers.iter().map(split).map(|(kind, name)| {
         DescribedDelegationTokenRenewer::default()
             .with_principal_type(kind)
@@ -149,6 +154,15 @@ fn described(TokenWithHmac { token, hmac }: TokenWithHmac) -> DescribedDelegatio
 /// Writes a principal as `Type:name`. A type with a colon would be misread, so it becomes the invalid empty type.
 fn joined(kind: &str, name: &str) -> String {
     format!("{}:{name}", if kind.contains(':') { "" } else { kind })
+}
+
+/// The requester's type and name. They must be empty before version 3, or the response cannot be encoded.
+fn requester(principal: &Principal, version: i16) -> (StrBytes, StrBytes) {
+    if version >= 3 {
+        split(principal)
+    } else {
+        (StrBytes::default(), StrBytes::default())
+    }
 }
 
 /// A principal's type and name.
