@@ -19,7 +19,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use metadata::ClusterImage;
 use protocol::{IncarnationId, Offset};
-use security::acl::{AclResource, AclSubject, Authorizer, CLUSTER, Operation, ResourceType};
+use security::acl::{AclResource, AclSubject, Authorizer, CLUSTER, NoAclPolicy, Operation, ResourceType};
 use security::node::{BITNAMI_DEFAULT_PASSWORD, InterNodeLoginVerifier};
 use security::sasl::PasswordCheckResult;
 use security::scram::ScramCredentials;
@@ -215,14 +215,23 @@ impl InterNodeAccessPolicy {
 
     /// Checks the TLS session of a Kafka client on the controller listener. Its SASL login follows in Kafka's protocol.
     pub(super) fn check_admin_client(&self, peer: &Peer) -> Result<(), InterNodeAccessError> {
-        // The cluster's CA also signs clients' certificates, and without an authorizer nothing would restrict them.
-        if self.listener.has_node_certificate() && self.authorizer.is_none() {
+        // The cluster's CA also signs clients' certificates, whose holders may need a login on every other listener.
+        if self.listener.has_node_certificate() && !self.is_administrator(peer) {
             return self.check_node(peer, None);
         }
         match self.authenticate(peer, None) {
             Ok(_) | Err(InterNodeAccessError::NoLogin) => Ok(()),
             Err(denial) => Err(denial),
         }
+    }
+
+    /// Whether `peer` has Alter on the cluster for another reason than a missing authorizer or missing ACLs.
+    fn is_administrator(&self, peer: &Peer) -> bool {
+        self.authorizer.as_ref().is_some_and(|authorizer| {
+            authorizer.super_users.contains(&peer.principal)
+                || (authorizer.without_acl == NoAclPolicy::Reject
+                    && self.is_allowed(&peer.principal, peer.address, Operation::Alter))
+        })
     }
 
     /// Returns the principal of `peer`, or `None` if the listener does not authenticate. `/metrics` requires only this
@@ -370,7 +379,6 @@ mod tests {
     use std::time::Duration;
 
     use protocol::{BrokerId, ClusterId};
-    use security::acl::NoAclPolicy;
     use security::node::{InterNodeSaslCredentials, listener_settings};
 
     use super::*;
@@ -471,5 +479,20 @@ mod tests {
         let policy = policy(NodeAuthentication::None, None);
         let _busy = policy.basic_hashing.acquire().await.expect("open");
         assert!(policy.hash(|_| true).await);
+    }
+
+    #[test]
+    fn a_client_certificate_alone_does_not_open_a_controller() {
+        use PeerCertificateIdentity::{Guest, NoCertificate, Node};
+        for without_acl in [None, Some(NoAclPolicy::Allow), Some(NoAclPolicy::Reject)] {
+            let mut image = ClusterImage::default();
+            image.cluster_id = Some(ClusterId::new("test").expect("valid"));
+            let policy =
+                policy(NodeAuthentication::NodeCertificate, without_acl).following(Fixed(Arc::new(image)));
+            let admits = |membership, user| policy.check_admin_client(&peer(membership, user)).is_ok();
+            assert!(admits(Node(BrokerId(1)), "node"));
+            assert!(!admits(Guest, "alice") && !admits(NoCertificate, "admin"));
+            assert_eq!(admits(Guest, "admin"), without_acl.is_some());
+        }
     }
 }
