@@ -7,6 +7,10 @@ use metadata::ClusterImage;
 use protocol::IncarnationId;
 use transport::ProcessSecret;
 
+/// The methods that any node may forward to a port without clients. They change nothing, and are needed during an
+/// outage of the controllers, when a broker may not know its peers' registrations.
+pub(super) const DIAGNOSIS: [&str; 2] = ["/ottla.v1.Admin/DescribeBroker", "/ottla.v1.Admin/DiagnoseBroker"];
+
 /// A request extension with the rights of a caller that was admitted to a node service.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct NodeCallRights {

@@ -28,7 +28,7 @@ use tokio::sync::{Semaphore, watch};
 use tonic::Status;
 use transport::{InterNodeListenerSecurity, NodeAuthentication, PeerCertificateIdentity};
 
-use super::node_calls::{CallerKind, NodeCallRights, may_be_broker};
+use super::node_calls::{CallerKind, DIAGNOSIS, NodeCallRights, may_be_broker};
 use super::{MetadataImageSource, Peer};
 use crate::login_failures::LoginFailures;
 
@@ -161,7 +161,9 @@ impl InterNodeAccessPolicy {
             return Err(InterNodeAccessError::NotNode(principal.clone()));
         }
         // Every SASL listener may accept the cluster's users.
-        Ok(kind.rights(!broker.serves_clients && self.users().is_none()))
+        let mut rights = kind.rights(!broker.serves_clients && self.users().is_none());
+        rights.forwards_for_clients |= !broker.serves_clients && DIAGNOSIS.contains(&path);
+        Ok(rights)
     }
 
     fn classify(
@@ -494,5 +496,22 @@ mod tests {
             assert!(!admits(Guest, "alice") && !admits(NoCertificate, "admin"));
             assert_eq!(admits(Guest, "admin"), without_acl.is_some());
         }
+    }
+
+    #[test]
+    fn a_broker_without_metadata_is_diagnosed_through_its_internal_port() {
+        let forwards = |serves_clients, method: &str| {
+            let policy =
+                policy(NodeAuthentication::None, Some(NoAclPolicy::Reject)).of_broker(BrokerListenerAccess {
+                    serves_clients,
+                    super_users: Vec::new(),
+                    controller: watch::channel(None).1,
+                });
+            let peer = peer(PeerCertificateIdentity::Plain, "ANONYMOUS");
+            let rights = policy.check_call(&peer, None, None, &format!("/ottla.v1.Admin/{method}"));
+            rights.is_ok_and(|rights| rights.forwards_for_clients)
+        };
+        assert!(forwards(false, "DiagnoseBroker") && forwards(false, "DescribeBroker"));
+        assert!(!forwards(false, "AddAcls") && !forwards(true, "DiagnoseBroker"));
     }
 }
