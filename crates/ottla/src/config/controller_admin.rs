@@ -48,7 +48,8 @@ impl NodeConfig {
             },
             authorizer: self.authorizer.clone(),
             delegation_token_key: delegation_token_key(&reader),
-            node_defaults: NodeDefaults::of_broker(self.node_id, self.properties.values.clone()),
+            node_defaults: NodeDefaults::of_broker(self.node_id, self.properties.values.clone())
+                .hiding(self.properties.sensitive_keys()),
             idle: reader.millis_or_never("connections.max.idle.ms")?,
             socket_request_max_bytes: MAX_REQUEST_BYTES.min(reader.number("socket.request.max.bytes")?),
         })

@@ -423,3 +423,21 @@ fn a_single_bitnami_node_generates_the_passwords_that_are_not_configured() {
         .expect("valid");
     assert!(node.node_security.controllers.login.expect("SASL").is_generated);
 }
+
+#[test]
+fn a_controller_hides_provided_values_from_admin_clients() {
+    let mut properties = from_file(COMBINED, "OTTLA_BROKER_RACK=MARKER").expect("valid");
+    properties.provided.extend(["broker.rack".to_owned()]);
+    let node = NodeConfig::from_properties(properties).expect("valid");
+    let admin = node
+        .controller_admin(node.controller.as_ref().expect("controller role"))
+        .expect("valid");
+    let resource = metadata::ConfigResource::Broker(node.node_id);
+    let described = metadata::configs::describe(
+        &metadata::ClusterImage::default(),
+        &resource,
+        &admin.node_defaults,
+    );
+    assert_eq!(admin.node_defaults.value("broker.rack"), Some("MARKER"));
+    assert!(!format!("{described:?}").contains("MARKER"));
+}
