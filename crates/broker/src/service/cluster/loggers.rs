@@ -23,7 +23,13 @@ impl CallerScopedBrokerService {
         changes: &[AlterConfig],
         validate_only: bool,
     ) -> Result<(), (ErrorCode, String)> {
-        self.authorize_loggers(Operation::AlterConfigs, node)?;
+        // Kafka's controllers and brokers differ in the same way.
+        let operation = if self.is_on_controller() {
+            Operation::ClusterAction
+        } else {
+            Operation::AlterConfigs
+        };
+        self.authorize_loggers(operation, node)?;
         let levels = changes.iter().map(|change| match change.op() {
             ConfigOp::Set => Ok((change.key.as_str(), change.value.as_deref())),
             ConfigOp::Delete => Ok((change.key.as_str(), None)),
