@@ -51,6 +51,15 @@ class Image(unittest.TestCase):
                     kafka-server-start.sh -daemon /etc/kafka/kafka.properties
                     ./opt/kafka/bin/kafka-cluster.sh cluster-id -b localhost:9092 | grep -x 'Cluster ID: {expected}'""")
 
+    def test_a_node_among_several_rejects_the_volume_of_another_cluster(self) -> None:
+        self.run_container("""
+            export KAFKA_NODE_ID=1 KAFKA_PROCESS_ROLES=controller KAFKA_LISTENERS=CONTROLLER://localhost:9093 KAFKA_LOG_DIRS=/tmp/logs
+            export KAFKA_CONTROLLER_QUORUM_VOTERS=1@localhost:9093,2@localhost:9193
+            format() { kafka-storage format --ignore-formatted -t $1 -c /etc/kafka/kafka.properties; }
+            format first
+            format first
+            ! format second""")
+
     def test_the_probe_and_the_init_scripts_of_bitnami(self) -> None:
         (self.root / "docker-entrypoint-initdb.d").mkdir()
         (self.root / "docker-entrypoint-initdb.d/count.sh").write_text("echo ran >>/tmp/runs")

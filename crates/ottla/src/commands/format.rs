@@ -103,14 +103,18 @@ fn feature(text: &str) -> anyhow::Result<String> {
 
 impl FormatArgs {
     /// Start scripts of containers pass a new random id at each start. The container's own cluster id takes precedence,
-    /// and then, with `--ignore-formatted`, the one on the volume.
+    /// and then, with `--ignore-formatted`, the one on the volume. A cluster of several nodes cannot use random ids, so
+    /// there another id means that the wrong volume is mounted.
     fn cluster_id_in_container(&self, node: &NodeConfig, given: ClusterId) -> anyhow::Result<ClusterId> {
         let Some(container) = &node.properties.auto_format else {
             return Ok(given);
         };
         let mut own = container.cluster_id.as_deref().map(ClusterId::new).transpose()?;
+        let is_whole_cluster = node.broker.is_some()
+            && node.controller.is_some()
+            && node.voters.len().max(node.known_controllers.len()) <= 1;
         for dir in directories(node) {
-            if own.is_none() && self.ignore_formatted {
+            if own.is_none() && self.ignore_formatted && is_whole_cluster {
                 own = meta_properties::load(&dir)?.and_then(|found| found.cluster_id);
             }
         }
