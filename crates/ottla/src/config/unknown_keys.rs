@@ -1,7 +1,7 @@
 //! Decides what happens to a key that Ottla does not define. Kafka ignores it. A node warns, and refuses to start only
 //! if the key seems meant to keep data or to protect the cluster, and no valid key does that.
 
-use anyhow::ensure;
+use anyhow::{bail, ensure};
 use metadata::configs::{
     ConfigScope, ConfigType, IGNORED_CONFIGS, KNOWN_BUT_ABSENT, NODE_CONFIGS, TOPIC_CONFIGS, config_kind,
     is_known_but_absent,
@@ -211,6 +211,9 @@ pub(super) fn judge(draft: &UnvalidatedNodeConfig, key: &str) -> anyhow::Result<
     };
     let name = variable.unwrap_or(key);
     let Some(known) = misspelling_of(setting).or_else(reworded) else {
+        if let Some(meant) = unset_retention_key(draft, key).filter(|_| variable.is_none()) {
+            bail!("unknown configuration key {key:?} for a node; use {meant}. Ignoring it could cost data");
+        }
         return Ok(IgnoredConfigEntry::new(name, "it matches no configuration key"));
     };
     let meant = format!("{}{known}", &key[..key.len() - setting.len()]);
@@ -223,6 +226,23 @@ pub(super) fn judge(draft: &UnvalidatedNodeConfig, key: &str) -> anyhow::Result<
         name,
         format!("it matches no configuration key; did you mean {meant}?"),
     ))
+}
+
+/// The key to use if `key` gives a retention time in a unit that Kafka does not have, and no valid key gives one.
+fn unset_retention_key(draft: &UnvalidatedNodeConfig, key: &str) -> Option<&'static str> {
+    let (subject, unit) = key.rsplit_once('.')?;
+    let valid: &[&'static str] = match subject {
+        "log.retention" | "retention" => {
+            &["log.retention.hours", "log.retention.minutes", "log.retention.ms"]
+        }
+        "offsets.retention" => &["offsets.retention.minutes"],
+        _ => return None,
+    };
+    let units = [
+        "ms", "milli", "sec", "min", "hour", "day", "week", "month", "year", "time",
+    ];
+    let is_time = units.iter().any(|known| unit.starts_with(known));
+    (is_time && !valid.iter().any(|other| draft.has(other))).then_some(valid[0])
 }
 
 /// Whether a topic key's value would keep records that its default deletes.
@@ -289,6 +309,7 @@ mod tests {
             "frobnicate=1",
             "file.delete.delay.ms=1",
             "retention.ms=1000",
+            "log.retention.days=365 log.retention.ms=-1",
             "retention.ms=-1 log.retention.hours=-1",
             "logs.dir=/logs log.dir=/data",
             "logs.dir=/logs log.dirs=/data",
@@ -311,6 +332,8 @@ mod tests {
             "log_dirs=/data",
             "logs.dir=/data",
             "log.retention.hour=9999",
+            "log.retention.days=365",
+            "offsets.retention.hours=9999",
             "retention.ms=-1",
             "cleanup.policy=compact",
             "sasl.enabled.mechanism=PLAIN listeners=SASL_SSL://:1",
