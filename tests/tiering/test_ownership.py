@@ -34,6 +34,7 @@ class Clones(OwnershipTest):
         staging.wait_for_problem("another copy of this cluster owns the store")
         self.assertIn("is running", staging.fails("tier", "claim", "--yes"))
         production.wait_for_problem("a clone of this cluster")
+        self.assertIn("is running", production.fails("tier", "claim", "--yes"))
         self.assertIn("Deletions in the object store have stopped", production.ottla("doctor", "--interval", 1, check=False).stdout)
         self.wait_for_renewals(3)
         self.assertEqual(production.values("orders"), [b"first", b"second"])
@@ -101,6 +102,7 @@ class Adoption(OwnershipTest):
         drill.stop(1)
         drill.resume()
         self.assertEqual(drill.values("orders"), [b"first", b"drill"])
+        self.assertIn("an earlier restore ended at offset 1", drill.fails("tier", "restore"))
 
 
 class QuorumRecovery(TieringTest):

@@ -5,7 +5,7 @@ import subprocess
 from pathlib import Path
 
 from confluent_kafka import Consumer, TopicPartition
-from fixture import TIMEOUT, flip_bit, wait_for
+from fixture import TIMEOUT, flip_bit
 from tiered import TIERED, TieringTest
 
 SECURED = {"authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer", "super.users": "User:ANONYMOUS"}
@@ -113,10 +113,11 @@ class Restore(TieringTest):
         self.assertEqual(cluster.values("orders"), [b"wanted"])
 
     def test_the_bucket_of_the_last_release_is_restored_and_adopted(self):
-        archive = Path(__file__).parents[1] / "upgrade/data/665a7520.tar.gz"
-        subprocess.run(["tar", "-xzf", archive, "-C", self.folder, "bucket"], check=True)
-        cluster = self.cluster({"ottla.tier.url": self.folder / "bucket"})
-        cluster.ottla("tier", "restore", "--topic", "tiered", "--replication-factor", 1)
-        values = wait_for("the records", lambda: cluster.values("tiered"))
-        self.assertEqual(values, [b"tiered-%04d" % number for number in range(max(len(values), 150))])
+        """That release wrote two records around two transactions, a group's offset, and a schema that it did not back up."""
+        subprocess.run(["tar", "-xzf", Path(__file__).with_name("bucket-665a7520.tar.gz"), "-C", self.folder], check=True)
+        cluster = self.cluster()
+        report = cluster.fails("tier", "restore")
+        self.assertIn("lacks the schemas", report)
+        self.assertIn("restored the offsets of 1 groups", report)
+        self.assertEqual(cluster.values("orders"), [b"plain", b"committed", b"last"])
         cluster.ottla("tier", "adopt", "--all", "--yes")

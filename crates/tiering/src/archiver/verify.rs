@@ -81,7 +81,8 @@ async fn inspect(step: &StepContext<'_>, range: Range<Offset>, depth: Depth) -> 
             .min((BLOCKS_AT_A_TIME * sizes.block_bytes) as u64);
         let _memory = store.reserve_upload_memory(sizes, buffered / 2).await;
         if let Err(error) = check_segment(bucket, segment, offsets).await {
-            if intact > range.start {
+            // A loss casts doubt on the objects that were read before it, because the bucket may be being emptied.
+            if intact > range.start && (depth == Depth::Footers || !error.concerns_object()) {
                 break;
             }
             return lost(

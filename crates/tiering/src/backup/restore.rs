@@ -88,10 +88,6 @@ pub(super) fn check_topic(topic: &TopicBackup) -> Result<(), RestoreError> {
     Ok(())
 }
 
-fn incomplete_step(topic: &TieredTopic) -> String {
-    format!("{}/incomplete", topic.directory)
-}
-
 /// Shortens a list of problems, and says how many are left out.
 pub(super) fn limit_problems(problems: &mut Vec<String>) {
     if problems.len() > MAX_WARNINGS {
@@ -260,19 +256,6 @@ impl Backups<'_> {
         Ok(())
     }
 
-    /// Records that a topic was restored with warnings, so that a repetition does not take it for complete.
-    pub async fn note_incomplete(self, topic: &str) -> Result<(), RestoreError> {
-        let image = self.0.controller.image();
-        match image
-            .topic_ids
-            .get(topic)
-            .and_then(|id| image.tiering.topics.get(id))
-        {
-            Some(tiered) => self.finish(incomplete_step(tiered)).await,
-            None => Ok(()),
-        }
-    }
-
     /// The offset up to which a restored partition is known to have its source's records.
     async fn inherited_end(
         self,
@@ -353,9 +336,9 @@ impl Backups<'_> {
                         let restored = self
                             .inherited_end(existing, PartitionIndex(index), &summary)
                             .await?;
-                        if restored < end && self.is_finished(&incomplete_step(existing)) {
+                        if restored < end {
                             stored.problems.push(format!(
-                                "an earlier, incomplete restore ended at offset {restored}, and the store now has {end}; delete the \
+                                "an earlier restore ended at offset {restored}, and the store now has {end}; delete the \
                                  topic and restore with --again"
                             ));
                         }

@@ -28,7 +28,7 @@ use crate::safeguard::Safeguard;
 use crate::store::{Bucket, StoreError};
 
 /// The number of renewals that a broker must see before it deletes. Another running copy has made itself known by then.
-const RENEWALS_BEFORE_DELETING: u64 = 3;
+const RENEWALS_BEFORE_DELETING: u32 = 3;
 /// The number of renewal intervals for which a check allows deletions. A new owner waits longer than that.
 const LEASE_INTERVALS: u32 = 2;
 
@@ -37,8 +37,8 @@ struct Observed {
     standing: Standing,
     /// When the listing behind `standing` was requested.
     checked: Option<Instant>,
-    /// The generation since which this process has found the cluster to be the owner.
-    owner_since: Option<u64>,
+    /// The generation and the time since which this process has found the cluster to be the owner.
+    owner_since: Option<(u64, Instant)>,
     /// For other clusters' directories, whether this cluster has adopted them, and when that was checked.
     adoptions: HashMap<String, (bool, Instant)>,
 }
@@ -159,7 +159,7 @@ async fn observe(tier: &TierContext) -> Result<(OwnerListing, Standing, TierOwne
     if observed.checked <= Some(began) {
         observed.owner_since = match standing {
             Standing::Superseded(_) => None,
-            _ => observed.owner_since.or(Some(owner.generation)),
+            _ => observed.owner_since.or(Some((owner.generation, began))),
         };
         (observed.standing, observed.checked) = (standing.clone(), Some(began));
     }
@@ -177,7 +177,8 @@ pub(crate) async fn refresh(tier: &TierContext, max_age: Duration) -> Result<(),
 
 /// Checks that the store names this cluster as the undisputed owner of `key`, which is an object or a directory.
 pub(crate) async fn check_deleting(tier: &TierContext, key: &str) -> Result<(), TaskError> {
-    let lease = tier.settings(&tier.controller.image()).renewal_interval() * LEASE_INTERVALS;
+    let interval = tier.settings(&tier.controller.image()).renewal_interval();
+    let lease = interval * LEASE_INTERVALS;
     refresh(tier, lease).await?;
     let image = tier.controller.image();
     let (store, own, source) = (
@@ -190,7 +191,11 @@ pub(crate) async fn check_deleting(tier: &TierContext, key: &str) -> Result<(), 
     }
     let since = store.ownership.0.lock().owner_since;
     let is_settled = image.metadata_version() < TIER_OWNERSHIP
-        || since.is_some_and(|since| owner_of(&image).generation >= since + RENEWALS_BEFORE_DELETING);
+        || since.is_some_and(|(generation, at)| {
+            // A claim skips generations, so the time counts too.
+            owner_of(&image).generation >= generation + u64::from(RENEWALS_BEFORE_DELETING)
+                && at.elapsed() >= interval * RENEWALS_BEFORE_DELETING
+        });
     if !is_settled || store.ownership.own_doubt(&image).is_some() {
         return Err(TaskError::OwnershipInDoubt);
     }

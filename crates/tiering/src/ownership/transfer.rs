@@ -181,6 +181,19 @@ impl Backups<'_> {
             self.check_stopped(&cluster_directory(&image)).await?;
             catch_up_partitions(tier, &image, keeps_uploads).await?;
             cancel_outdated_purges(tier, &image, |_| keeps_uploads).await?;
+        } else {
+            let window = tier.settings(&image).renewal_interval() * SILENT_INTERVALS;
+            if listing
+                .disputes
+                .iter()
+                .any(|dispute| listing.is_recent(dispute, window))
+            {
+                return Err(RestoreError::Invalid(format!(
+                    "another copy of this cluster is running or has just stopped, and may need the objects. Repeat this {} s \
+                     after it has stopped for good",
+                    window.as_secs()
+                )));
+            }
         }
         let mut attempts = 0;
         loop {

@@ -118,9 +118,6 @@ impl CallerScopedBrokerService {
                 .tiering
                 .alter(Change::RestoreTopic(change))
                 .await?;
-            if !response.warnings.is_empty() {
-                backups.note_incomplete(&topic.name).await?;
-            }
         }
         backups.finish(step).await?;
         Ok(response)
