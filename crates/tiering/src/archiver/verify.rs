@@ -7,7 +7,7 @@ use protocol::grpc::v1::ManifestSummary;
 use tokio::time::Instant;
 
 use super::repair::LostRange;
-use super::{PartitionArchiver, StepContext};
+use super::{PartitionArchiver, StepContext, start_commit};
 use crate::context::{TaskError, TaskFailure};
 use crate::housekeeping::confirm_store;
 use crate::integrity::{BLOCKS_AT_A_TIME, check_segment, read_manifest, read_page};
@@ -110,6 +110,12 @@ impl PartitionArchiver {
     ) -> Result<(), TaskError> {
         let store = step.tier.verified_store(&step.image)?;
         confirm_store(&*store.bucket, &step.image).await?;
+        // A newer leader or a purge may have deleted the object on purpose. This commit changes nothing, and fails if so.
+        self.commit(
+            step.tier,
+            start_commit(step.tp, step.epoch, &step.topic, step.pointer.log_start),
+        )
+        .await?;
         let (commit, error) = match finding {
             Finding::IntactBelow(_) => return Ok(()),
             Finding::ManifestLost(error) => (self.repair_manifest(step, position).await?, error),
