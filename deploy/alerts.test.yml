@@ -379,7 +379,6 @@ tests:
       - *controller
       - *broker
       - {series: 'ottla_aside_bytes{job="a", instance="b1"}', values: 4096x70}
-      - {series: 'ottla_aside_bytes{job="a", instance="b1", reason="uncommitted"}', values: 4096x70}
     promql_expr_test:
       - {expr: *firing, eval_time: 59m, exp_samples: []}
       - {expr: *firing, eval_time: 60m, exp_samples: [{labels: '{alertname="DataLiesAside"}', value: 1}]}

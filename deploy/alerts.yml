@@ -271,7 +271,7 @@ groups:
           runbook: docs/operations.md#clustertimeunknown
 
       - alert: DataLiesAside
-        expr: ottla_aside_bytes{reason!="uncommitted"} > 0
+        expr: ottla_aside_bytes > 0
         for: 1h
         labels: {severity: warning}
         annotations:

@@ -70,7 +70,7 @@ class ElectionTest(unittest.TestCase):
             self.assertEqual(cluster.read("orders"), records)
             self.assertEqual(stray_records(cluster, 1, "orders"), uncommitted)
 
-    def test_an_unreplicated_tail_is_kept_as_an_uncommitted_stray(self):
+    def test_an_unreplicated_tail_is_kept_as_a_stray_and_reported(self):
         with Cluster() as cluster:
             cluster.create("orders", [1, 2, 3], {"min.insync.replicas": 2})
             records = cluster.fill("orders", 1)
@@ -83,7 +83,7 @@ class ElectionTest(unittest.TestCase):
             cluster.start(1)
             cluster.wait_for_state("orders", isr=[1, 2, 3])
             self.assertEqual((cluster.read("orders"), stray_records(cluster, 1, "orders")), (records, tail))
-            wait_for("the metric", lambda: 'reason="uncommitted"' in (cluster.http_get(1, "/metrics") or ""))
+            wait_for_doctor(cluster, "Broker 1 truncated records that may have been acknowledged")
 
     def test_a_sole_replica_without_a_directory_is_recovered_and_its_journal_reported(self):
         with Cluster(brokers=1) as cluster:

@@ -744,6 +744,7 @@ export interface BrokerIntegrity {
   replicasScrubbed: number;
   replicasToScrub: number;
   keptJournalFiles: string[];
+  divergedStrays: string[];
 }
 
 export type DamageState = "DAMAGE_STATE_UNSPECIFIED" | "DAMAGE_STATE_SKIPPED" | "DAMAGE_STATE_REPAIRING" | "DAMAGE_STATE_WAITING" | "DAMAGE_STATE_NO_INTACT_COPY";

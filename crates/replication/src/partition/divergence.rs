@@ -4,7 +4,6 @@ use std::ops::Range;
 
 use protocol::grpc::v1::{ReplicaLogEpoch, ReplicaLogOutline};
 use protocol::{LeaderEpoch, Offset};
-use storage::StrayReason;
 
 use super::{Partition, PartitionMutableState};
 use crate::{ReplicationError, TruncationDecision};
@@ -40,17 +39,7 @@ impl Partition {
         ) {
             TruncationDecision::Truncate => Ok(()),
             TruncationDecision::KeepAsStray => {
-                // A high watermark at the log start may have been lost. A leader may have acknowledged with `acks=1`.
-                let seems_unacknowledged = (self.log().log_start_offset().next()..=from)
-                    .contains(&high_watermark)
-                    && last_epoch >= image.election(self.tp).unclean_epoch
-                    && last_epoch != self.core.lock().led_epoch;
-                let reason = if seems_unacknowledged {
-                    StrayReason::Uncommitted
-                } else {
-                    StrayReason::Diverged
-                };
-                let saved = self.shared.logs.save_diverged(self.tp, records.clone(), reason);
+                let saved = self.shared.logs.save_diverged(self.tp, records.clone());
                 let stray = saved.map_err(|error| self.replica_error(&error.into()))?;
                 tracing::warn!(
                     topic = %self.topic, partition = %self.tp.partition, %from, %end, %high_watermark, stray = %stray.display(),

@@ -187,11 +187,10 @@ impl Partition {
         if first_offset >= position.log_end {
             return Ok(None);
         }
-        let saved = self.shared.logs.save_diverged(
-            self.tp,
-            first_offset..position.log_end,
-            storage::StrayReason::Diverged,
-        );
+        let saved = self
+            .shared
+            .logs
+            .save_diverged(self.tp, first_offset..position.log_end);
         Ok(Some(SavedRecords {
             path: saved.map_err(|error| MirrorAppendError::Storage(error.to_string()))?,
             first_offset,

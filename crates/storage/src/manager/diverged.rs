@@ -28,7 +28,6 @@ impl LogManager {
         &self,
         partition: TopicPartition,
         range: Range<Offset>,
-        reason: StrayReason,
     ) -> Result<PathBuf, StorageError> {
         let hosted = self.replicas.read().hosted.get(&partition).cloned();
         let (Some(hosted), Some(name)) = (hosted, self.name_of(partition)) else {
@@ -49,7 +48,15 @@ impl LogManager {
                 partition_metadata::store(&incomplete, partition.topic_id)
                     .map_err(StorageError::io("write", &incomplete))
             })
-            .and_then(|()| store_reason(&incomplete, &name, reason, offsets, Some(range.end)))
+            .and_then(|()| {
+                store_reason(
+                    &incomplete,
+                    &name,
+                    StrayReason::Diverged,
+                    offsets,
+                    Some(range.end),
+                )
+            })
             .and_then(|()| disk::sync_dir(&incomplete))
             .and_then(|()| disk::rename_dir(&incomplete, &stray));
         if let Err(error) = saved {

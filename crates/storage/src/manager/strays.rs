@@ -65,8 +65,6 @@ pub enum StrayReason {
     /// A replica was truncated to match its leader, or a mirror to match its source. This is a copy of the removed
     /// records. It is never restored.
     Diverged,
-    /// Like [`Self::Diverged`], for records above the high watermark, which a crash of all replicas can leave.
-    Uncommitted,
 }
 
 impl StrayReason {
@@ -94,7 +92,6 @@ impl StrayReason {
             Self::MovedAway => "moved-away",
             Self::Superseded => "superseded",
             Self::Diverged => "diverged",
-            Self::Uncommitted => "uncommitted",
         }
     }
 
@@ -117,7 +114,6 @@ impl fmt::Display for StrayReason {
             Self::Damaged => "it was damaged, and the replica was rebuilt",
             Self::MovedAway => "the replica moved to another log directory",
             Self::Superseded => "the partition was recovered with an empty log; no replica has these records",
-            Self::Uncommitted => "the log was truncated above its high watermark after its leader restarted",
             Self::Diverged => {
                 "the log was truncated to match its leader or mirror source; no replica has these records"
             }
@@ -225,8 +221,7 @@ impl StrayLog {
             | StrayReason::MovedAway
             | StrayReason::Damaged
             | StrayReason::Superseded
-            | StrayReason::Diverged
-            | StrayReason::Uncommitted => false,
+            | StrayReason::Diverged => false,
         }
     }
 }
@@ -253,7 +248,6 @@ impl StrayReplicaProperties {
         // Older versions would restore a stray with an unknown reason, but never restore a damaged one.
         let stored = match self.reason {
             StrayReason::Superseded => StrayReason::Damaged,
-            StrayReason::Uncommitted => StrayReason::Diverged,
             reason => reason,
         };
         let mut pairs = vec![
@@ -263,8 +257,8 @@ impl StrayReplicaProperties {
         if self.reason == StrayReason::Reassigned {
             pairs.push(("reassigned", true.to_string()));
         }
-        if self.reason != stored {
-            pairs.push((self.reason.code(), true.to_string()));
+        if self.reason == StrayReason::Superseded {
+            pairs.push(("superseded", true.to_string()));
         }
         if let Some((topic, partition)) = &self.partition {
             pairs.push(("topic", topic.to_string()));
@@ -299,7 +293,6 @@ impl StrayReplicaProperties {
             reason: match StrayReason::parse(pairs.get("reason")?)? {
                 StrayReason::UnknownToMetadata if pairs.contains_key("reassigned") => StrayReason::Reassigned,
                 StrayReason::Damaged if pairs.contains_key("superseded") => StrayReason::Superseded,
-                StrayReason::Diverged if pairs.contains_key("uncommitted") => StrayReason::Uncommitted,
                 reason => reason,
             },
             log_end: offset("log.end"),
@@ -469,10 +462,7 @@ impl LogManager {
             log.is_of(partition, name)
                 && !matches!(
                     log.reason,
-                    StrayReason::Damaged
-                        | StrayReason::Superseded
-                        | StrayReason::Diverged
-                        | StrayReason::Uncommitted
+                    StrayReason::Damaged | StrayReason::Superseded | StrayReason::Diverged
                 )
         };
         let mut candidates = self.strays_where(may_return);

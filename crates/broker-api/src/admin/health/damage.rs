@@ -1,4 +1,4 @@
-//! Damaged ranges that are not repaired, and journals that were not replayed.
+//! Damaged ranges that are not repaired, journals that were not replayed, and truncated records.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -66,7 +66,23 @@ pub(super) fn problems(brokers: &[BrokerIntegrity]) -> Vec<HealthProblem> {
     let with_journals = brokers
         .iter()
         .filter(|broker| !broker.kept_journal_files.is_empty());
-    problems.chain(with_journals.map(kept_journal)).collect()
+    let with_strays = brokers.iter().filter(|broker| !broker.diverged_strays.is_empty());
+    problems
+        .chain(with_journals.map(kept_journal))
+        .chain(with_strays.map(truncated_records))
+        .collect()
+}
+
+fn truncated_records(broker: &BrokerIntegrity) -> HealthProblem {
+    let (id, strays) = (broker.broker_id, list(broker.diverged_strays.iter().cloned()));
+    problem(
+        HealthLevel::Warning,
+        "truncated-records",
+        format!("Broker {id} truncated records that may have been acknowledged, and keeps them in {strays}."),
+        format!(
+            "Read them with `ottla dump-log`, and produce those that you need again. Then run `ottla brokers remove-stray {id} NAME`."
+        ),
+    )
 }
 
 fn effect(topic: &str) -> &'static str {

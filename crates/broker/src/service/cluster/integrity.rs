@@ -99,6 +99,13 @@ impl CallerScopedBrokerService {
                 .map(|then| wall_ms().saturating_sub(then).max(0)),
             replicas_scrubbed: scrub.replicas_done as u32,
             replicas_to_scrub: scrub.replicas_total as u32,
+            diverged_strays: broker
+                .logs
+                .strays_where(|stray| stray.reason == storage::StrayReason::Diverged)
+                .into_iter()
+                .take(100)
+                .map(|stray| stray.name)
+                .collect(),
             kept_journal_files: broker
                 .logs
                 .kept_journal_files()
