@@ -15,6 +15,9 @@ pub struct ElectionState {
     /// The leader epoch of the last election from outside the ISR. That leader may have restarted with older files.
     /// It is cleared once all replicas are in sync.
     pub unverified_epoch: Option<LeaderEpoch>,
+    /// The leader epoch of the first such election since the ISR last had `min.insync.replicas` members. No record of
+    /// this or a later epoch is committed.
+    pub uncommitted_epoch: Option<LeaderEpoch>,
     /// The replicas whose logs were compared for the election of `unverified_epoch`.
     pub compared: Vec<BrokerId>,
     /// Whether the partition has no leader until the controller has compared the replicas' logs.
@@ -33,6 +36,7 @@ impl ElectionState {
         v1::ElectionState {
             unclean_epoch: self.unclean_epoch.map(LeaderEpoch::get),
             unverified_epoch: self.unverified_epoch.map(LeaderEpoch::get),
+            uncommitted_epoch: self.uncommitted_epoch.map(LeaderEpoch::get),
             compared: self.compared.iter().map(|id| id.get()).collect(),
             is_comparing: self.is_comparing,
             has_conflict: self.has_conflict,
@@ -45,6 +49,7 @@ impl ElectionState {
         Self {
             unclean_epoch: record.unclean_epoch.map(LeaderEpoch),
             unverified_epoch: record.unverified_epoch.map(LeaderEpoch),
+            uncommitted_epoch: record.uncommitted_epoch.map(LeaderEpoch),
             compared: record.compared.iter().copied().map(BrokerId).collect(),
             is_comparing: record.is_comparing,
             has_conflict: record.has_conflict,

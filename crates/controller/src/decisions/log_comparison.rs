@@ -177,10 +177,12 @@ fn compare(view: DecisionContext<'_>, logs: &ReportedLogs, tp: TopicPartition) -
             let was_overwritten = |(id, log): &&Candidate<'_>| {
                 !is_void(log)
                     && !state.compared.contains(id)
-                    && unverified.is_some_and(|epoch| {
-                        complete
-                            .iter()
-                            .any(|(_, leader)| extends_inherited_log(log, leader, epoch))
+                    && complete.iter().any(|(_, leader)| {
+                        // The high watermark of a leader that has not restarted is exact.
+                        let uncommitted = state
+                            .uncommitted_epoch
+                            .or(unverified.filter(|_| leader.was_leader));
+                        uncommitted.is_some_and(|epoch| extends_inherited_log(log, leader, epoch))
                     })
             };
             best(complete.iter().filter(was_overwritten), &state.incomplete)
@@ -237,12 +239,13 @@ fn best<'a: 'b, 'b>(
         .max_by_key(|(id, log)| (last_epoch(log), log.log_end, !incomplete.contains(id)))
 }
 
-/// Whether `log` extends the log with which `leader` began `epoch`, and all that `leader` has added since is uncommitted.
+/// Whether `log` extends the log with which `leader` began `epoch`, and `leader` has no later record below its high watermark.
 fn extends_inherited_log(log: &ReplicaLogOutline, leader: &ReplicaLogOutline, epoch: LeaderEpoch) -> bool {
-    leader.was_leader
-        && last_epoch(log) < Some(epoch)
-        && leader.epochs.first().is_some_and(|own| {
-            own.epoch == epoch.get()
+    let first_own = leader.epochs.iter().rfind(|own| own.epoch >= epoch.get());
+    last_epoch(log) < Some(epoch)
+        && first_own.is_some_and(|own| {
+            // The outline may lack the epoch that the logs must share.
+            (epoch_before(leader, own.start_offset).is_some() || own.start_offset == leader.high_watermark)
                 && (leader.high_watermark..log.log_end).contains(&own.start_offset)
                 && has_prefix(log, leader, own.start_offset)
         })

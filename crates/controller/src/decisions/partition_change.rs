@@ -406,6 +406,7 @@ impl<'a> PartitionChange<'a> {
             }
             Some(leader) if self.old.elr.contains(&leader) || state.is_comparing => {
                 state.unverified_epoch = epoch;
+                state.uncommitted_epoch = state.uncommitted_epoch.or(epoch);
                 if std::mem::take(&mut state.is_comparing) {
                     state.has_conflict = false;
                 } else {
@@ -413,6 +414,11 @@ impl<'a> PartitionChange<'a> {
                 }
             }
             _ => {}
+        }
+        if state.uncommitted_epoch.is_some()
+            && self.new.isr.len() >= min_insync_replicas(self.view.image, self.topic, &self.new)
+        {
+            state.uncommitted_epoch = None;
         }
         state.last_leader = self
             .old
