@@ -114,6 +114,24 @@ class UncheckedFieldsTest(unittest.TestCase):
         )
         self.assertTrue(cluster.read("raised") == records)
 
+    def test_an_unreplicated_batch_with_the_next_leaders_epoch_is_truncated(self):
+        cluster = self.cluster
+        cluster.create("raised", [1, 2], {"min.insync.replicas": 2})
+        records = cluster.produce("raised", [(b"key", b"first")])
+        cluster.stop(2)
+        # The journal takes no batch of this size.
+        cluster.produce("raised", [(b"key", b"x" * 900_000)], acks=1)
+        cluster.kill(1)
+        cluster.start(2)
+        records += cluster.produce("raised", [(b"key", b"next leader")], acks=1)
+        segment = cluster.segments(1, "raised")[-1]
+        stale = stored_batches(segment)[-1]
+        newer = stored_batches(cluster.segments(2, "raised")[-1])[-1]
+        flip_bit(segment, stale.position + 15, stale.data[15] ^ newer.data[15])
+        cluster.start(1)
+        cluster.wait_for_state("raised", isr=[1, 2])
+        self.assertTrue(decode(cluster.stored_bytes(1, "raised"))[0] == records)
+
     def test_a_damaged_segment_does_not_expire_with_older_records_after_it(self):
         cluster = self.cluster
         cluster.create(

@@ -20,6 +20,7 @@ mod damage;
 mod delete;
 mod disk_space;
 mod divergence;
+mod last_batch;
 mod lead;
 mod mirror;
 mod missed_markers;
@@ -116,6 +117,8 @@ struct PartitionMutableState {
     saved_as_stray: Option<Box<(Option<LeaderEpoch>, std::ops::Range<Offset>)>>,
     /// The last epoch in which this replica has led since its log was opened.
     led_epoch: Option<LeaderEpoch>,
+    /// Whether the follower waits with its first fetch until it has compared its last batch with the leader's.
+    is_checking_last_batch: bool,
     /// The assignment that makes this replica the leader once its log agrees with tiered storage.
     awaiting_tier: Option<Box<RoleAssignment>>,
 }
@@ -309,6 +312,7 @@ impl Partition {
                 retention_checked: None,
                 saved_as_stray: None,
                 led_epoch: None,
+                is_checking_last_batch: false,
                 awaiting_tier: None,
             }),
             listeners: Arc::default(),

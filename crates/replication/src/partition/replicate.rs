@@ -30,10 +30,10 @@ pub(crate) enum ReplicatedAppendOutcome {
 }
 
 impl Partition {
-    /// Returns the replica's leader and log position, or `None` if it is the leader or the partition has none.
+    /// Returns the replica's leader and log position, or `None` if it has no leader to fetch from now.
     pub fn following(&self) -> Option<FollowerSnapshot> {
         let core = self.core.lock();
-        let (leader, leader_epoch) = core.state.following()?;
+        let (leader, leader_epoch) = core.state.following().filter(|_| !core.is_checking_last_batch)?;
         Some(FollowerSnapshot {
             leader,
             leader_epoch,

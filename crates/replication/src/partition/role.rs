@@ -84,6 +84,8 @@ impl Partition {
                 core.led_epoch = Some(epoch);
             }
             if let RoleTransition::BecameFollower { .. } = transition {
+                core.is_checking_last_batch =
+                    self.log.load().ends_with_unconfirmed_epoch() && self.shared.repair.peers().is_ok();
                 core.fail_pending_requests(RoleError::NotLeader, &mut after);
             }
             if let RoleTransition::BecameLeader { .. } | RoleTransition::BecameFollower { .. } = transition {
@@ -110,6 +112,7 @@ impl Partition {
                 log_change!(self, Follows, ?leader, %epoch, "following");
                 self.forget_empty_epochs();
                 self.notify_fetcher();
+                self.start_last_batch_check();
             }
             RoleTransition::Updated if regrouped => self.notify_fetcher(),
             RoleTransition::Updated | RoleTransition::Stale | RoleTransition::Failed => {}
@@ -128,7 +131,7 @@ impl Partition {
     }
 
     /// Tells the fetcher which leader to follow now.
-    fn notify_fetcher(&self) {
+    pub(super) fn notify_fetcher(&self) {
         if let Some(followers) = self.shared.followers() {
             followers.update(self.tp, self.following());
         }

@@ -48,7 +48,7 @@ impl RepairPeers {
         }
     }
 
-    pub(super) async fn read_range(
+    pub(crate) async fn read_range(
         &self,
         image: &ClusterImage,
         broker: BrokerId,

@@ -1,0 +1,89 @@
+//! Compares a follower's last batch with the leader's, if recovery could not confirm its leader epoch.
+//!
+//! No checksum covers that epoch. If damage has raised it to the next leader's, a fetch would not diverge, and the follower
+//! would keep an uncommitted batch in the place of a committed one.
+
+use std::time::Duration;
+
+use protocol::{BrokerId, LeaderEpoch, Offset, batch::BatchHeader};
+
+use super::Partition;
+use crate::repair::PeerError;
+
+const RETRY_DELAY: Duration = Duration::from_millis(250);
+
+impl Partition {
+    /// Starts the check if the new follower needs it. The follower fetches afterwards.
+    pub(super) fn start_last_batch_check(&self) {
+        let following = {
+            let core = self.core.lock();
+            core.state.following().filter(|_| core.is_checking_last_batch)
+        };
+        let Some((leader, epoch)) = following else {
+            return;
+        };
+        let (partition, stop) = (self.this(), self.shared.repair.stop.clone());
+        let check = async move {
+            while partition.is_following_in(epoch)
+                && partition.check_last_batch(leader, epoch).await.is_none()
+            {
+                tokio::time::sleep(RETRY_DELAY).await;
+            }
+        };
+        self.shared
+            .runtime
+            .spawn(async move { stop.run_until_cancelled(check).await });
+    }
+
+    fn is_following_in(&self, epoch: LeaderEpoch) -> bool {
+        self.core.lock().state.check_follows(epoch).is_ok()
+    }
+
+    /// Truncates the last batch if the leader has another one there. Returns `None` if the check must be repeated.
+    async fn check_last_batch(&self, leader: BrokerId, epoch: LeaderEpoch) -> Option<()> {
+        let position = self.core.lock().position(&self.log());
+        let end = position.log_end;
+        let last = self.read_for_repair(Offset(end.get() - 1)..end).await.ok()?;
+        // An earlier batch of the same epoch confirms it.
+        let first_of_epoch = BatchHeader::parse(&last.batches)
+            .ok()
+            .filter(|own| self.log().epoch_start(own.leader_epoch) == Some(own.base_offset));
+        if let Some(own) = first_of_epoch
+            && self.has_other_batch(leader, own).await?
+        {
+            self.truncate_for(epoch, position, (Some(own.leader_epoch), own.base_offset))
+                .await
+                .ok()?;
+        }
+        let partition = self.this();
+        // Role changes run on the serial executor too, so the fetcher gets its updates in order.
+        let released = self.strand.run(move || {
+            if partition.is_following_in(epoch) {
+                partition.core.lock().is_checking_last_batch = false;
+                partition.notify_fetcher();
+            }
+        });
+        released.await.ok()
+    }
+
+    /// Whether the leader is known to have other records in the place of `own`. Returns `None` without a response.
+    async fn has_other_batch(&self, leader: BrokerId, own: BatchHeader) -> Option<bool> {
+        let (image, peers) = (self.shared.image.load_full(), self.shared.repair.peers().ok()?);
+        // The second read finds a batch that ends after `own`.
+        for end in [own.next_offset(), Offset(i64::MAX)] {
+            let copies = match peers
+                .read_range(&image, leader, self.tp, &(own.base_offset..end))
+                .await
+            {
+                Err(PeerError::OlderRelease) => break,
+                read => read.ok()?,
+            };
+            let copy = copies.into_iter().find(|copy| !copy.is_stray)?;
+            if let Ok(other) = BatchHeader::parse(&copy.batches) {
+                let is_original = copy.is_intact && copy.compacted_offset <= own.base_offset.get();
+                return Some(is_original && other.crc != own.crc);
+            }
+        }
+        Some(false)
+    }
+}
