@@ -171,23 +171,39 @@ impl<'a> BatchRewriter<'a> {
             // Kafka rejects a producer's marker if its last one had a higher coordinator epoch.
             if marker.coordinator_epoch.get() > self.coordinator_epoch {
                 return patch_values(header, batch, |_, _| {
-                    Some((COORDINATOR_EPOCH_AT, self.coordinator_epoch))
+                    Some((COORDINATOR_EPOCH_AT, self.coordinator_epoch.to_be_bytes()))
                 });
             }
         } else if topic.as_str() == CONSUMER_OFFSETS
             && !header.is_control()
             && header.compression() == Ok(Compression::None)
         {
+            // Kafka hides an offset with another topic's id, but accepts the zero id.
+            patch_values(header, batch, |key, value| {
+                Some((self.unknown_topic_id_at(key, value)?, [0; 16]))
+            })?;
             // Only Kafka compresses this topic. A Java consumer stalls on a committed epoch above its leader's.
             return patch_values(header, batch, |key, value| {
                 if is_own_key(key) {
                     self.has_own_group_records.store(true, Ordering::Relaxed);
                 }
                 self.has_unknown_epoch(key, value)
-                    .then_some((COMMITTED_EPOCH_AT, -1))
+                    .then_some((COMMITTED_EPOCH_AT, (-1_i32).to_be_bytes()))
             });
         }
         Ok(())
+    }
+
+    /// The position of a committed offset's topic id, if its topic has another id in Kafka.
+    fn unknown_topic_id_at(&self, key: &[u8], value: &[u8]) -> Option<usize> {
+        let Ok(GroupStateChange::Offset(key, Some(offset))) = GroupStateChange::decode(key, Some(value))
+        else {
+            return None;
+        };
+        let id = offset
+            .topic_id
+            .filter(|id| self.kafka.topic_ids.get(&*key.topic) != Some(id))?;
+        value.windows(16).rposition(|bytes| bytes == id.0.as_bytes())
     }
 
     /// Whether the record is a committed offset with a leader epoch that its partition has not reached in Kafka.
@@ -204,24 +220,24 @@ impl<'a> BatchRewriter<'a> {
     }
 }
 
-/// Overwrites an `i32` in some values of an uncompressed batch, and renews the checksum. `choose` gets a record's key
-/// and value, and returns the position within the value and the new number.
-fn patch_values(
+/// Overwrites a field in some values of an uncompressed batch, and renews the checksum. `choose` gets a record's key
+/// and value, and returns the position within the value and the new bytes.
+fn patch_values<const N: usize>(
     header: &BatchHeader,
     batch: &mut [u8],
-    choose: impl Fn(&[u8], &[u8]) -> Option<(usize, i32)>,
+    choose: impl Fn(&[u8], &[u8]) -> Option<(usize, [u8; N])>,
 ) -> Result<(), String> {
     let mut patches = Vec::new();
     let mut records = RecordIterator::new(&batch[HEADER_LEN..], header, RequiredOffsetDeltaOrder::Ascending);
     while let Some((record, bytes)) = records.next_in_place().map_err(|error| error.to_string())? {
         if let (Some(key), Some(value)) = (record.key, record.value.map(|value| value.of(bytes)))
-            && let Some((at, number)) = choose(key.of(bytes), value)
+            && let Some((at, field)) = choose(key.of(bytes), value)
         {
-            patches.push((value.as_ptr().addr() - batch.as_ptr().addr() + at, number));
+            patches.push((value.as_ptr().addr() - batch.as_ptr().addr() + at, field));
         }
     }
-    for &(at, number) in &patches {
-        batch[at..at + size_of::<i32>()].copy_from_slice(&number.to_be_bytes());
+    for &(at, field) in &patches {
+        batch[at..at + N].copy_from_slice(&field);
     }
     if !patches.is_empty() {
         renew_crc(batch);

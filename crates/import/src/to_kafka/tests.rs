@@ -251,7 +251,8 @@ fn markers_and_committed_offsets_lose_the_epochs_that_kafka_does_not_know() {
             metadata: "".into(),
             commit_timestamp_ms: 1,
             expire_timestamp_ms: None,
-            topic_id: None,
+            // Kafka knows neither the epoch nor the id of a topic that was created in Ottla.
+            topic_id: epoch.map(|epoch| if epoch == EPOCH { ORDERS } else { TopicId::random() }),
         };
         GroupStateChange::Offset(key, Some(value))
     };
