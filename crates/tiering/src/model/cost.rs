@@ -21,7 +21,8 @@ const STEPS_PER_DAY: u32 = 288;
 
 /// The writes on the last of `days` days.
 async fn daily_writes(config: (&str, &str), days: u32) -> usize {
-    let (world, mut disks) = (World::new(0), Disks::formatted());
+    let world = World::new(0);
+    let mut disks = Disks::formatted(&world);
     world.lock().has_faults = false;
     disks.create_topic(
         &[config, ("local.retention.bytes", "0")],

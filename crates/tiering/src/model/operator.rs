@@ -194,7 +194,7 @@ impl Operator {
     /// Restores production's backup into a new cluster.
     async fn restore(&self) -> Verdict<Site> {
         let (site, source) = (
-            Site::start(&self.world, Disks::formatted()),
+            Site::start(&self.world, Disks::formatted(&self.world)),
             self.production.snapshot(),
         );
         sleep(INTERVAL).await;
@@ -367,7 +367,8 @@ fn check_uploads_kept(before: &Disks, after: &Disks) -> Verdict {
 }
 
 async fn run_seed(seed: u64) -> Verdict {
-    let (world, mut disks) = (World::new(seed), Disks::formatted());
+    let world = World::new(seed);
+    let mut disks = Disks::formatted(&world);
     world.lock().has_faults = false;
     disks.create_topic(&CONFIGS, &RestoreTieredTopic::default());
     disks.is_leading = true;

@@ -61,17 +61,18 @@ pub(super) struct Disks {
 }
 
 impl Disks {
-    /// A new cluster without topics.
-    pub(super) fn formatted() -> Self {
+    /// A new cluster without topics. Its ids decide the order of listings and the times of sweeps, so they come from the seed.
+    pub(super) fn formatted(world: &World) -> Self {
+        let id = || u128::from(world.below(u64::MAX)).to_be_bytes();
         let mut image = ClusterImage::default();
         image.lineage = Some(MetadataLogIdentity {
-            id: LineageId::random(),
+            id: LineageId::from_slice(&id()).unwrap(),
             since: Offset::ZERO,
         });
         image.features.insert(METADATA_VERSION.to_owned(), TIER_OWNERSHIP);
         let mut disks = Self {
             image: Arc::new(image),
-            topic: TopicId::random(),
+            topic: TopicId::from_slice(&id()).unwrap(),
             replicas: Default::default(),
             is_leading: false,
         };
