@@ -80,7 +80,7 @@ fn truncated_records(broker: &BrokerIntegrity) -> HealthProblem {
         "truncated-records",
         format!("Broker {id} truncated records that may have been acknowledged, and keeps them in {strays}."),
         format!(
-            "Read them with `ottla dump-log`, and produce those that you need again. Then run `ottla brokers remove-stray {id} NAME`."
+            "Read them with `ottla dump-log FILE`, and produce those that you need again. Then run `ottla brokers remove-stray {id} NAME`."
         ),
     )
 }
@@ -102,6 +102,6 @@ fn kept_journal(broker: &BrokerIntegrity) -> HealthProblem {
             "Broker {} could not replay a journal completely, and keeps {files}.",
             broker.broker_id
         ),
-        "The files may hold acknowledged records. Read them with `ottla dump-log`, and remove them if no records are missing.",
+        "The files may hold acknowledged records. Read them with `ottla dump-log FILE`, and remove them if no records are missing.",
     )
 }
