@@ -4,7 +4,7 @@
 #
 #   bench/compare.sh [--groups | --transactions | --workloads] [--quick] [--seconds 20] [--rounds 3] [--publish]
 #                    [--only ottla|kafka] [--out DIR] [--base-port P]
-#   bench/compare.sh --headline [OPTION…]      the README's table, starting with the keyed workload; --help lists its options
+#   bench/compare.sh --headline [OPTION…]      the headline table, starting with the keyed workload; --help lists its options
 #
 # --groups compares groups, commits, coordinators' failovers and the log cleaner instead of plain records, --transactions
 # what transactions take, --workloads small and compressed records, single ones and thousands of partitions too.

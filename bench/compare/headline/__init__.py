@@ -1,4 +1,4 @@
-"""The run behind the README's table: `bench/compare.sh --headline`. docs/benchmarks.md describes the method."""
+"""The run behind the headline table: `bench/compare.sh --headline`. docs/benchmarks.md describes the method."""
 
 from typing import Any
 

@@ -96,7 +96,7 @@ def warm_up(run: Run) -> str:
 
 
 def comparison(run: Run) -> str:
-    """The README's table."""
+    """The comparison with Kafka."""
     header = ("Workload", "Disk requests/s per broker", "Disk bytes per byte", "Brokers' CPU", "p50, ms", "p99, ms", "CPU ratio")
     rows = table(header, (comparison_cells(run, row) for row in ROWS))
     legend = "JIT is the share of Kafka's CPU time in that row that went into compiling its code." if "(JIT" in rows else ""
@@ -127,7 +127,7 @@ def p99_multiple(run: Run, partitions: int) -> str:
 
 
 def sync_cost(run: Run) -> str:
-    """The table of docs/benchmarks.md: Ottla without sync, which the README does not show."""
+    """The table of Ottla without sync."""
 
     def cells(partitions: int) -> list[str]:
         one = run.measurement("ottla", keyed_row(partitions, "keyed-no-sync"))

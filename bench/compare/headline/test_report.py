@@ -82,13 +82,13 @@ class Publishing(unittest.TestCase):
         root = Path(self.enterContext(tempfile.TemporaryDirectory()))
         (root / "bench/results").mkdir(parents=True)
         (root / "docs").mkdir()
-        for page in ("README.md", "docs/benchmarks.md"):
-            shutil.copy(ROOT / page, root / page)
+        page = "docs/benchmarks.md"
+        shutil.copy(ROOT / page, root / page)
         publish(run_of(keyed("ottla", 0.5), keyed("kafka", 1.0)), root)
         publish(run_of(keyed("ottla", 0.6)), root)
-        readme = (root / "README.md").read_text()
+        manual = (root / page).read_text()
         self.assertEqual(
-            [line for line in readme.splitlines() if line.startswith("| Keyed, 12 ")],
+            [line for line in manual.splitlines() if line.startswith("| Keyed, 12 ")],
             ["| Keyed, 12 partitions | 1,000 / – | 2.5 / – | 0.60 / – cores | 5.0 / – | 20 / – | Kafka not measured |"],
         )
-        self.assertTrue(readme.endswith((ROOT / "README.md").read_text()[-200:]))
+        self.assertTrue(manual.endswith((ROOT / page).read_text()[-200:]))

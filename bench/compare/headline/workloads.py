@@ -1,4 +1,4 @@
-"""Runs every workload of the README's table on one cluster."""
+"""Runs every workload of the headline table on one cluster."""
 
 import time
 from collections.abc import Callable
