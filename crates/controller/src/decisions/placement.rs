@@ -2,7 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use metadata::configs::{cordons, is_drained};
+use metadata::{
+    ClusterImage,
+    configs::{cordons, is_drained},
+};
 use protocol::{BrokerId, DirectoryId, TopicPartition};
 
 use super::{
@@ -41,6 +44,7 @@ pub enum NotEnoughBrokers {
 /// others. A drained or cordoned broker gets no replicas.
 #[derive(Debug)]
 pub struct ReplicaPlacer<'a> {
+    image: &'a ClusterImage,
     pub(super) space: FreeSpace<'a>,
     brokers: Vec<CandidateBroker>,
     directories: BTreeMap<BrokerId, DirectoryReplicaCounts>,
@@ -81,6 +85,7 @@ impl<'a> ReplicaPlacer<'a> {
         let filled = |directory| image.replica_counts.in_directory(directory);
         let brokers = &image.brokers;
         Self {
+            image,
             brokers: brokers
                 .values()
                 .filter(|broker| !is_drained(image, broker.id) && !cordons::covers_broker(image, broker.id))
@@ -233,9 +238,10 @@ impl<'a> ReplicaPlacer<'a> {
         mix(self.seed ^ u64::from(broker.get().unsigned_abs()))
     }
 
+    /// The rack that a replica on this broker occupies. A cordoned broker keeps its replicas, unlike a drained one.
     fn rack_of(&self, id: BrokerId) -> Option<&str> {
-        let broker = self.brokers.iter().find(|broker| broker.id == id)?;
-        broker.rack.as_deref()
+        let rack = self.image.brokers.get(&id)?.rack.as_deref();
+        rack.filter(|_| !is_drained(self.image, id))
     }
 
     /// Assigns a new replica of the partition to one of the broker's online directories. Among those where it fits

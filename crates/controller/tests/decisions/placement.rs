@@ -3,10 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use controller::decisions::{NotEnoughBrokers, ReplicaPlacer};
+use metadata::{ConfigResource, configs::cordons, records};
 use proptest::prelude::*;
 use protocol::BrokerId;
 
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, b, dir};
 
 const RACKS: [&str; 4] = ["a", "b", "c", "d"];
 
@@ -125,4 +126,20 @@ fn equal_racks_give_every_broker_the_same_share() {
             assert_eq!(spread(&replicas), 0, "seed {seed}: {replicas:?}");
         }
     }
+}
+
+#[test]
+fn a_replica_on_a_cordoned_broker_still_occupies_its_rack() {
+    let mut cluster = Cluster::with_brokers(&[1, 2, 3], |id| if id < 3 { "a" } else { "b" });
+    let tp = cluster.create("grows", &[1], &[]);
+    cluster.create("load", &[3], &[]);
+    let ids = dir(1).to_string();
+    cluster.commit_records(vec![records::config_record(
+        &ConfigResource::Broker(b(1)),
+        cordons::IDS_KEY,
+        Some(&ids),
+    )]);
+    assert!(cordons::covers_broker(&cluster.image, b(1)));
+    let grown = ReplicaPlacer::new(cluster.view(), 0).resize(tp, &[b(1)], 2, |_| true);
+    assert_eq!(grown, Some(vec![b(1), b(3)]));
 }

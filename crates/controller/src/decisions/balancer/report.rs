@@ -185,7 +185,8 @@ impl ReassignmentObstacle {
                 format!("Add a broker, or lower the replication factor with `ottla topics set-replication-factor {topic} FACTOR`.")
             }
             Self::NoSpace | Self::SharedRackNoSpace => {
-                "Add a broker or a disk, or free space by lowering retention; `ottla brokers describe` shows free space."
+                "Add a broker or a disk, or free space by lowering retention; `ottla brokers describe` shows free space. \
+                 Directories in cordoned.log.dirs offer none."
                     .to_owned()
             }
             Self::FileLimit(id) => format!("Raise the file limit of broker {id} and restart it, or add a broker."),
