@@ -175,7 +175,9 @@ impl PromotionAttempt<'_> {
         self.response.warnings.extend(groups.notes.warnings);
         let deferred = (groups.deferred > 0)
             .then(|| "some group coordinators of this cluster are not ready yet".to_owned());
-        let has_moved = client.list_offsets(&partitions, OffsetSpec::LogEnd).await? != source.ends;
+        // A former leader reports its log end too, but only the current one reports the high watermark.
+        let has_moved = client.list_offsets(&partitions, OffsetSpec::LogEnd).await? != source.ends
+            || client.list_offsets(&partitions, OffsetSpec::Latest).await? != source.ends;
         let written = has_moved.then(|| STILL_WRITTEN.to_owned());
         if self.is_blocked_by(groups.notes.problems.into_iter().chain(deferred).chain(written)) {
             return Ok(());
