@@ -1,9 +1,6 @@
 //! StreamsGroupHeartbeat handling. A heartbeat is checked completely before it changes anything.
 
-use std::{
-    hash::{DefaultHasher, Hash, Hasher},
-    sync::Arc,
-};
+use std::sync::Arc;
 
 use metadata::configs::{StreamsGroupSettings, list_items};
 use protocol::{
@@ -246,10 +243,8 @@ impl StreamsGroup {
         let kept = before.filter(|_| beat.body.topology.is_none());
         let member = membership::updated_metadata(kept.map(AsRef::as_ref), beat.body, caller);
         let stored = self.store.metadata();
-        let mut placement = DefaultHasher::new();
-        (settings.num_warmup_replicas, &settings.rack_aware_tags).hash(&mut placement);
         let mut group = StreamsGroupMetadata {
-            metadata_hash: beat.layout.metadata_hash ^ placement.finish().cast_signed(),
+            metadata_hash: beat.layout.metadata_hash ^ placement_hash(settings),
             is_ready: beat.layout.problem.is_none(),
             standby_replicas: settings.num_standby_replicas,
             ..stored.clone()
@@ -326,6 +321,17 @@ impl StreamsGroup {
         }
         statuses
     }
+}
+
+/// Hashes the settings that place warm-up and standby tasks, with FNV-1a. The result is stored, so it must not depend on
+/// the compiler's version.
+fn placement_hash(settings: &StreamsGroupSettings) -> i64 {
+    let warmups = (settings.num_warmup_replicas as u64).to_be_bytes();
+    let bytes = warmups.into_iter().chain(settings.rack_aware_tags.bytes());
+    let hash = bytes.fold(0xcbf2_9ce4_8422_2325_u64, |hash, byte| {
+        (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3)
+    });
+    hash.cast_signed()
 }
 
 /// The keys of the client tags by which standby tasks are spread.
