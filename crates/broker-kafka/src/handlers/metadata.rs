@@ -166,14 +166,26 @@ fn describe_partition(
     partition: &PartitionRegistration,
 ) -> MetadataResponsePartition {
     let seen = cluster_view::partition(view.nodes(), request.service.listener(), partition);
-    let error = seen.leader.err().unwrap_or(ErrorCode::None);
-    let error = known_codes::for_version(request.key, request.version, error);
+    let mut replicas = cluster_view::wire_ids(&partition.replicas);
+    let mut isr = cluster_view::wire_ids(&partition.isr);
+    if request.version == 0 {
+        // These clients expect every replica in the response's list of brokers.
+        let live = cluster_view::live_nodes(view.nodes(), request.service.listener());
+        for ids in [&mut replicas, &mut isr] {
+            ids.retain(|id| live.iter().any(|node| node.id.get() == id.0));
+        }
+    }
+    let error = match seen.leader {
+        Err(error) => known_codes::for_version(request.key, request.version, error),
+        Ok(_) if replicas.len() < partition.replicas.len() => ErrorCode::ReplicaNotAvailable,
+        Ok(_) => ErrorCode::None,
+    };
     MetadataResponsePartition::default()
         .with_error_code(error.code())
         .with_partition_index(index.get())
         .with_leader_id(seen.wire_leader())
         .with_leader_epoch(partition.leader_epoch.get())
-        .with_replica_nodes(cluster_view::wire_ids(&partition.replicas))
-        .with_isr_nodes(cluster_view::wire_ids(&partition.isr))
+        .with_replica_nodes(replicas)
+        .with_isr_nodes(isr)
         .with_offline_replicas(cluster_view::wire_ids(&seen.offline_replicas))
 }

@@ -370,3 +370,30 @@ fn cordoned_directories_get_no_new_replicas() {
         directories(&mut client) == [(true, 0), (false, 1)]
     });
 }
+
+#[test]
+fn only_metadata_version_0_omits_the_replica_of_a_stopped_broker() {
+    let (mut cluster, [mut client, _]) = start(&[]);
+    create_topic(&mut client, TOPIC, &[1, 2]);
+    cluster.stop(2);
+    let topic = m::metadata_request::MetadataRequestTopic::default().with_name(Some(topic_name(TOPIC)));
+    let request = m::MetadataRequest::default().with_topics(Some(vec![topic]));
+    wait_until("broker 2 is fenced", || {
+        client.call(1, &request).brokers.len() == 1
+    });
+    for (version, error, replicas) in [
+        (0, ErrorCode::ReplicaNotAvailable, ids(&[1])),
+        (1, ErrorCode::None, ids(&[1, 2])),
+    ] {
+        let partition = client
+            .call(version, &request)
+            .topics
+            .remove(0)
+            .partitions
+            .remove(0);
+        assert_eq!(
+            (partition.error_code, partition.replica_nodes),
+            (error.code(), replicas)
+        );
+    }
+}
