@@ -266,6 +266,9 @@ export interface AdminMethods {
   RestoreAccessRules: { request: RestoreAccessRulesRequest; response: RestoreAccessRulesResponse; kind: "single" };
   RestoreGroupOffsets: { request: RestoreGroupOffsetsRequest; response: RestoreGroupOffsetsResponse; kind: "single" };
   AdoptTieredObjects: { request: AdoptTieredObjectsRequest; response: AdoptTieredObjectsResponse; kind: "single" };
+  RestoreClusterState: { request: RestoreClusterStateRequest; response: RestoreClusterStateResponse; kind: "single" };
+  VerifyTierBackup: { request: VerifyTierBackupRequest; response: VerifyTierBackupResponse; kind: "single" };
+  ClaimTierStore: { request: ClaimTierStoreRequest; response: ClaimTierStoreResponse; kind: "single" };
   ListGroups: { request: ListGroupsRequest; response: ListGroupsResponse; kind: "single" };
   DescribeGroup: { request: DescribeGroupRequest; response: DescribeGroupResponse; kind: "single" };
   DescribeGroupLag: { request: DescribeGroupLagRequest; response: DescribeGroupLagResponse; kind: "single" };
@@ -1436,6 +1439,8 @@ export interface TieringBroker {
   error: string;
   unknownObjects: string[];
   damagedObject: string;
+  ownershipDoubt: string;
+  staleBackup: string;
 }
 
 export interface TieredTopicStatus {
@@ -1483,6 +1488,8 @@ export interface TierBackupTopic {
   partitions: number;
   tiered: boolean;
   deleted: boolean;
+  id: string;
+  lost: boolean;
 }
 
 export interface RestoreTopicRequest {
@@ -1492,6 +1499,10 @@ export interface RestoreTopicRequest {
   replicationFactor: number;
   deleted: boolean;
   validateOnly: boolean;
+  id: string;
+  cut: string;
+  latest: boolean;
+  onlyOnce: boolean;
 }
 
 export interface RestoreTopicResponse {
@@ -1499,20 +1510,26 @@ export interface RestoreTopicResponse {
   remoteBytes: string;
   existed: boolean;
   warnings: string[];
+  rolledBackPartitions: number;
 }
 
 export interface RestoreAccessRulesRequest {
   source: string;
+  again: boolean;
 }
 
 export interface RestoreAccessRulesResponse {
   acls: number;
   quotas: number;
+  wasFinished: boolean;
 }
 
 export interface RestoreGroupOffsetsRequest {
   source: string;
   topics: RestoredTopicEnds[];
+  cut: string;
+  latest: boolean;
+  again: boolean;
 }
 
 export interface RestoredTopicEnds {
@@ -1531,6 +1548,51 @@ export interface AdoptTieredObjectsRequest {
 }
 
 export type AdoptTieredObjectsResponse = Record<string, never>;
+
+export type ClusterStatePart = "CLUSTER_STATE_PART_UNSPECIFIED" | "CLUSTER_STATE_PART_SETTINGS" | "CLUSTER_STATE_PART_USERS" | "CLUSTER_STATE_PART_SCHEMAS";
+
+export interface RestoreClusterStateRequest {
+  source: string;
+  part: ClusterStatePart;
+  again: boolean;
+}
+
+export interface RestoreClusterStateResponse {
+  restored: number;
+  wasFinished: boolean;
+}
+
+export interface VerifyTierBackupRequest {
+  source: string;
+  topicId: string;
+  from?: TierVerifyPosition;
+  quick: boolean;
+  cut: string;
+}
+
+export interface TierVerifyPosition {
+  partition: number;
+  offset: string;
+}
+
+export interface VerifyTierBackupResponse {
+  problems: string[];
+  next?: TierVerifyPosition;
+  remoteBytes: string;
+  uploadedMs: string;
+  cut: string;
+  cutMs: string;
+  aliveMs: string;
+  omitted: string[];
+}
+
+export type TierClaimMode = "TIER_CLAIM_MODE_UNSPECIFIED" | "TIER_CLAIM_MODE_KEEP_UPLOADS" | "TIER_CLAIM_MODE_DISCARD_UPLOADS" | "TIER_CLAIM_MODE_REPLACE_STORE";
+
+export interface ClaimTierStoreRequest {
+  mode: TierClaimMode;
+}
+
+export type ClaimTierStoreResponse = Record<string, never>;
 
 export interface RecordsMethods {
   Produce: { request: ProduceRequest; response: ProduceResponse; kind: "single" };
