@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use metadata::configs::{min_insync_replicas, unclean_leader_election};
-use metadata::{ClusterImage, PartitionRegistration};
+use metadata::{ClusterImage, ElectionState, PartitionRegistration};
 use protocol::features::REPLICA_REPAIR;
 use protocol::grpc::v1::{MetadataRecord, ReplicaLogOutline, ReplicaLogReport};
 use protocol::{BrokerEpoch, BrokerId, LeaderEpoch, PartitionIndex, TopicId, TopicPartition};
@@ -170,22 +170,14 @@ fn compare(view: DecisionContext<'_>, logs: &ReportedLogs, tp: TopicPartition) -
                 has_prefix(log, base, base.log_end)
                     && (partition.elr.contains(id) || log.log_end > base.log_end && !is_void(log))
             };
-            // A restored leader may have taken writes with `acks=1` in the place of committed records.
-            let unverified = state
-                .unverified_epoch
-                .filter(|epoch| epoch.next() == partition.leader_epoch);
-            let was_overwritten = |(id, log): &&Candidate<'_>| {
-                !is_void(log)
-                    && !state.compared.contains(id)
-                    && complete.iter().any(|(_, leader)| {
-                        // The high watermark of a leader that has not restarted is exact.
-                        let uncommitted = state
-                            .uncommitted_epoch
-                            .or(unverified.filter(|_| leader.was_leader));
-                        uncommitted.is_some_and(|epoch| extends_inherited_log(log, leader, epoch))
-                    })
-            };
-            best(complete.iter().filter(was_overwritten), &state.incomplete)
+            // The high watermark of a leader that has not restarted is exact.
+            let unverified = state.unverified_epoch.filter(|epoch| {
+                epoch.next() == partition.leader_epoch && complete.iter().any(|(_, log)| log.was_leader)
+            });
+            state
+                .uncommitted_epoch
+                .or(unverified)
+                .and_then(|epoch| best_before_epoch(&complete, base, epoch, &state))
                 .or_else(|| best(complete.iter().filter(extends), &state.incomplete))
         }
         None if all.len() == registered_replicas(view, partition).count() => {
@@ -239,16 +231,44 @@ fn best<'a: 'b, 'b>(
         .max_by_key(|(id, log)| (last_epoch(log), log.log_end, !incomplete.contains(id)))
 }
 
-/// Whether `log` extends the log with which `leader` began `epoch`, and `leader` has no later record below its high watermark.
-fn extends_inherited_log(log: &ReplicaLogOutline, leader: &ReplicaLogOutline, epoch: LeaderEpoch) -> bool {
-    let first_own = leader.epochs.iter().rfind(|own| own.epoch >= epoch.get());
-    last_epoch(log) < Some(epoch)
-        && first_own.is_some_and(|own| {
-            // The outline may lack the epoch that the logs must share.
-            (epoch_before(leader, own.start_offset).is_some() || own.start_offset == leader.high_watermark)
-                && (leader.high_watermark..log.log_end).contains(&own.start_offset)
-                && has_prefix(log, leader, own.start_offset)
-        })
+/// Chooses the log that extends `base` furthest if the uncommitted records from `epoch` on are ignored in every log.
+/// A restored leader may have taken writes with `acks=1` in the place of committed records.
+fn best_before_epoch<'a>(
+    candidates: &[Candidate<'a>],
+    base: &ReplicaLogOutline,
+    epoch: LeaderEpoch,
+    state: &ElectionState,
+) -> Option<Candidate<'a>> {
+    let base_end = end_before_epoch(base, epoch)?;
+    let ranked = candidates.iter().rev().filter_map(|&(id, log)| {
+        let end = end_before_epoch(log, epoch)?;
+        let last = epoch_before(log, end);
+        let extends = end > base_end
+            && has_prefix(log, base, base_end)
+            && last >= state.unclean_epoch
+            && !state.compared.contains(&id);
+        let rank = (
+            last,
+            end,
+            last_epoch(log),
+            log.log_end,
+            !state.incomplete.contains(&id),
+        );
+        extends.then_some((rank, (id, log)))
+    });
+    ranked
+        .max_by_key(|&(rank, _)| rank)
+        .map(|(_, candidate)| candidate)
+}
+
+/// Where the records before `epoch` end. Returns `None` if that is unknown, or a later record is committed.
+fn end_before_epoch(log: &ReplicaLogOutline, epoch: LeaderEpoch) -> Option<i64> {
+    let Some(first) = log.epochs.iter().rfind(|entry| entry.epoch >= epoch.get()) else {
+        return Some(log.log_end);
+    };
+    let end = first.start_offset;
+    // The outline may lack the earlier epochs.
+    (end == log.high_watermark || end > log.high_watermark && epoch_before(log, end).is_some()).then_some(end)
 }
 
 fn last_epoch(log: &ReplicaLogOutline) -> Option<LeaderEpoch> {

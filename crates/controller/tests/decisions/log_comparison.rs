@@ -185,6 +185,32 @@ fn uncommitted_writes_of_a_restarted_leader_do_not_replace_older_records() {
 }
 
 #[test]
+fn uncommitted_writes_of_two_leaders_do_not_replace_older_records() {
+    for (complete, restored) in [(1, 2), (2, 1)] {
+        let mut fixture = Fixture::restarted("false");
+        fixture.tp = fixture.cluster.create("default", &[1, 2, 3], &[]);
+        for id in [3, 2, 1] {
+            fixture.cluster.fence(id);
+        }
+        let [first, second] = [1, 2].map(|id| {
+            fixture.cluster.restart(id);
+            assert_eq!(fixture.leader(), Some(id));
+            let epoch = fixture.cluster.partition(fixture.tp).leader_epoch.get();
+            fixture.cluster.fence(id);
+            let end = if id == restored { 10 } else { 40 };
+            log(&[(epoch, end), (0, 0)], 0, end + 1)
+        });
+        for id in [1, 2, 3] {
+            fixture.cluster.restart(id);
+        }
+        assert_eq!(
+            fixture.refuse([first, second, log(&[(0, 0)], 0, 20)]),
+            Some(complete)
+        );
+    }
+}
+
+#[test]
 fn an_earlier_unclean_election_does_not_excuse_a_new_loss() {
     let mut fixture = Fixture::stopped(REPLICA_REPAIR - 1, "false");
     fixture.cluster.finalize(REPLICA_REPAIR);
