@@ -44,11 +44,12 @@ impl Partition {
         let position = self.core.lock().position(&self.log());
         let end = position.log_end;
         let last = self.read_for_repair(Offset(end.get() - 1)..end).await.ok()?;
-        // An earlier batch of the same epoch confirms it.
+        // An earlier batch of the same epoch confirms it. A committed batch may differ through compaction.
         let first_of_epoch = BatchHeader::parse(&last.batches)
             .ok()
             .filter(|own| self.log().epoch_start(own.leader_epoch) == Some(own.base_offset));
         if let Some(own) = first_of_epoch
+            && own.next_offset().get() > last.high_watermark
             && self.has_other_batch(leader, own).await?
         {
             self.truncate_for(epoch, position, (Some(own.leader_epoch), own.base_offset))
@@ -80,7 +81,11 @@ impl Partition {
             };
             let copy = copies.into_iter().find(|copy| !copy.is_stray)?;
             if let Ok(other) = BatchHeader::parse(&copy.batches) {
-                let is_original = copy.is_intact && copy.compacted_offset <= own.base_offset.get();
+                // A leader that copied a compacted log has gaps above its own compacted offset.
+                let has_gap =
+                    other.base_offset > own.base_offset || other.record_count <= other.last_offset_delta;
+                let is_original =
+                    copy.is_intact && !has_gap && copy.compacted_offset <= own.base_offset.get();
                 return Some(is_original && other.crc != own.crc);
             }
         }
