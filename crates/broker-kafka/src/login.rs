@@ -10,7 +10,8 @@ use std::time::Duration;
 use bytes::{BufMut, Bytes, BytesMut};
 use futures::StreamExt;
 use kafka_protocol::messages::{
-    SaslAuthenticateRequest, SaslAuthenticateResponse, SaslHandshakeRequest, SaslHandshakeResponse,
+    ApiVersionsResponse, SaslAuthenticateRequest, SaslAuthenticateResponse, SaslHandshakeRequest,
+    SaslHandshakeResponse,
 };
 use kafka_protocol::protocol::{Decodable, HeaderVersion, StrBytes};
 use protocol::ApiKey;
@@ -344,7 +345,13 @@ impl LoginMessage {
             Self::UnknownVersions { correlation_id } if step.is_ok() => {
                 api_versions::unsupported(correlation_id).map(Some)
             }
-            Self::Versions(_) | Self::UnknownVersions { .. } | Self::Other => Ok(None),
+            // Only a rejected request gets here.
+            Self::Versions(checked) => {
+                let response = ApiVersionsResponse::default().with_error_code(code(step));
+                let version = checked.version.min(api_versions::NEWEST_RESPONSE_LAYOUT);
+                encode(checked.correlation_id, version, 0, &response).map(Some)
+            }
+            Self::UnknownVersions { .. } | Self::Other => Ok(None),
             Self::Handshake { reply, .. } => {
                 let names = settings.mechanisms.iter().copied().map(SaslMechanism::name);
                 let response = SaslHandshakeResponse::default()

@@ -37,7 +37,7 @@ pub(crate) const API: KafkaApi = KafkaApi::declared::<ApiVersionsRequest>(|reque
 });
 
 /// The last version that changed the response.
-const NEWEST_RESPONSE_LAYOUT: i16 = 4;
+pub(crate) const NEWEST_RESPONSE_LAYOUT: i16 = 4;
 
 fn handle(request: &RequestContext, message: &ApiVersionsRequest) -> ApiVersionsResponse {
     let response = ApiVersionsResponse::default();

@@ -117,6 +117,13 @@ async fn unauthenticated_clients_are_not_served() {
     let mut half_way = cluster.client().await;
     half_way.handshake(1, "PLAIN").await;
     assert!(!half_way.is_served().await);
+    let mut late = cluster.client().await;
+    late.handshake(1, "PLAIN").await;
+    let versions: Option<ApiVersionsResponse> = late
+        .ask(ApiKey::ApiVersions, 0, &ApiVersionsRequest::default())
+        .await;
+    assert_eq!(versions.expect("answered").error_code, OUT_OF_TURN);
+    assert!(late.is_closed().await);
 
     let mut large = cluster.client().await;
     large.send(&vec![0; 10_001]).await;
