@@ -13,6 +13,8 @@ pub struct LogConfig {
     pub segment_bytes: u32,
     /// `segment.ms`: a segment is rolled when its first batch is this old.
     pub segment_ms: Duration,
+    /// `segment.jitter.ms`: each segment is rolled up to this much earlier.
+    pub segment_jitter: Duration,
     /// `index.interval.bytes`: one index entry for about this many bytes of batches.
     pub index_interval_bytes: u32,
     /// `segment.index.bytes`: a segment is rolled when an index would grow past this many bytes.
@@ -60,6 +62,7 @@ impl Default for LogConfig {
         Self {
             segment_bytes: 1 << 30,
             segment_ms: 7 * DAY,
+            segment_jitter: Duration::ZERO,
             index_interval_bytes: 4096,
             segment_index_bytes: 10 << 20,
             retention_ms: Some(7 * DAY),
@@ -92,6 +95,10 @@ impl LogConfig {
     pub(crate) fn segment_ms(&self) -> i64 {
         let lag = self.max_compaction_lag.filter(|_| self.compact);
         millis(lag.map_or(self.segment_ms, |lag| lag.min(self.segment_ms)))
+    }
+
+    pub(crate) fn segment_jitter_ms(&self) -> i64 {
+        millis(self.segment_jitter)
     }
 
     pub(crate) fn min_compaction_lag_ms(&self) -> i64 {

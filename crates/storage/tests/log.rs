@@ -512,6 +512,28 @@ fn a_segment_rolls_by_age() {
 }
 
 #[test]
+fn jitter_rolls_segments_early_at_different_ages() {
+    let log = TestLog::new(LogConfig {
+        segment_ms: std::time::Duration::from_secs(10),
+        segment_jitter: std::time::Duration::from_secs(4),
+        ..LogConfig::default()
+    });
+    let mut created = 1_000_000;
+    lead(&log, valued("x", 5_000), 0);
+    log.roll(created).expect("roll");
+    let mut ages = Vec::new();
+    for _ in 0..5 {
+        lead(&log, valued("x", 5_000), 0);
+        let age = (0..=10_001_i64).find(|age| log.roll_if_due(created + age).expect("roll"));
+        let age = age.expect("jitter never delays a roll");
+        assert!(age > 6_000, "{age}");
+        ages.push(age);
+        created += age;
+    }
+    assert!(ages.iter().any(|age| *age != ages[0]), "{ages:?}");
+}
+
+#[test]
 fn a_renamed_directory_stays_open() {
     let log = TestLog::new(small());
     for _ in 0..30 {

@@ -36,18 +36,6 @@ pub static IGNORED_CONFIGS: &[ConfigDef] = &[
         ValidValues::AtLeast(524_288),
     ),
     ignored(
-        "log.roll.jitter.hours",
-        ConfigType::Int,
-        "0",
-        ValidValues::AtLeast(0),
-    ),
-    ignored(
-        "log.roll.jitter.ms",
-        ConfigType::Long,
-        "0",
-        ValidValues::AtLeast(0),
-    ),
-    ignored(
         "max.connections.per.ip.overrides",
         ConfigType::String,
         "",

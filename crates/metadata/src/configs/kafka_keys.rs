@@ -6,7 +6,7 @@ use super::{
 
 /// The Kafka keys whose default differs in Ottla. `docs/coming-from-kafka.md` and the key descriptions give the
 /// reasons.
-const OUR_DEFAULTS: [&str; 14] = [
+const OUR_DEFAULTS: [&str; 13] = [
     "broker.heartbeat.interval.ms",
     "broker.session.timeout.ms",
     "controller.listener.names",
@@ -16,7 +16,6 @@ const OUR_DEFAULTS: [&str; 14] = [
     "listener.security.protocol.map",
     "log.dir",
     "log.flush.interval.messages",
-    "log.roll.jitter.ms",
     "min.insync.replicas",
     "process.roles",
     "node.id",

@@ -1003,6 +1003,20 @@ pub static NODE_CONFIGS: &[ConfigDef] = &[
         "Default of the topic key `segment.ms`, in hours. Used if `log.roll.ms` is not set.",
     ),
     topic_default(
+        "log.roll.jitter.hours",
+        ConfigType::Int,
+        Some("0"),
+        ValidValues::AtLeast(0),
+        "Default of the topic key `segment.jitter.ms`, in hours. Used if `log.roll.jitter.ms` is not set.",
+    ),
+    topic_default(
+        "log.roll.jitter.ms",
+        ConfigType::Long,
+        None,
+        ValidValues::AtLeast(0),
+        "Default of the topic key `segment.jitter.ms`.",
+    ),
+    topic_default(
         "log.roll.ms",
         ConfigType::Long,
         None,

@@ -89,6 +89,8 @@ pub struct TopicSettings {
     pub segment_index_bytes: u32,
     /// `segment.ms`.
     pub segment_age: Duration,
+    /// `segment.jitter.ms`.
+    pub segment_jitter: Duration,
     /// `unclean.leader.election.enable`.
     pub unclean_leader_election: bool,
 }
@@ -138,6 +140,7 @@ impl TopicSettings {
             segment_bytes: lookup.size("segment.bytes"),
             segment_index_bytes: lookup.size("segment.index.bytes"),
             segment_age: lookup.duration("segment.ms"),
+            segment_jitter: lookup.duration("segment.jitter.ms"),
             unclean_leader_election: lookup.actual("unclean.leader.election.enable"),
         }
     }

@@ -24,17 +24,6 @@ const fn topic(
     }
 }
 
-/// Defines a Kafka topic key for a feature that Ottla lacks. Only values that leave the feature off are accepted.
-const fn neutral(
-    name: &'static str,
-    kind: ConfigType,
-    default: &'static str,
-    valid: ValidValues,
-    doc: &'static str,
-) -> ConfigDef {
-    topic(name, kind, default, valid, &[], doc)
-}
-
 /// `Long.MAX_VALUE`: Kafka's way of writing "never".
 const NEVER: &str = "9223372036854775807";
 
@@ -387,12 +376,16 @@ pub static TOPIC_CONFIGS: &[ConfigDef] = &[
         &[BrokerSynonym::of("log.index.size.max.bytes")],
         "The maximum size of an index file. The log rolls to a new segment when the index is full.",
     ),
-    neutral(
+    topic(
         "segment.jitter.ms",
         ConfigType::Long,
         "0",
         ValidValues::AtLeast(0),
-        "The random jitter that Kafka subtracts from `segment.ms`. It has no effect in Ottla.",
+        &[
+            BrokerSynonym::of("log.roll.jitter.ms"),
+            BrokerSynonym::scaled("log.roll.jitter.hours", 3_600_000),
+        ],
+        "The maximum jitter that is subtracted from `segment.ms`, so that partitions do not all roll at once.",
     ),
     topic(
         "segment.ms",

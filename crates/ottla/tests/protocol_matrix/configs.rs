@@ -235,7 +235,7 @@ fn config_changes_without_effect_are_accepted() {
     );
     for (key, neutral) in [
         ("remote.storage.enable", "false"),
-        ("segment.jitter.ms", "5"),
+        ("segment.jitter.ms", "0"),
         ("leader.replication.throttled.replicas", "*"),
         ("compression.gzip.level", "7"),
     ] {

@@ -430,6 +430,7 @@ fn log_config(settings: &TopicSettings, image: &ClusterImage) -> LogConfig {
     LogConfig {
         segment_bytes: settings.segment_bytes,
         segment_ms: settings.segment_age,
+        segment_jitter: settings.segment_jitter,
         index_interval_bytes: settings.index_interval_bytes,
         segment_index_bytes: settings.segment_index_bytes,
         retention_ms: settings.retention,

@@ -1,11 +1,13 @@
 //! Segment rolling and preallocation.
 
+use std::hash::{DefaultHasher, Hash, Hasher};
 use std::{fs::File, sync::Arc};
 
 use protocol::{Offset, batch::BatchHeader};
 use rustix::fs::FallocateFlags;
 
 use super::{CheckpointOffsets, Log, LogWriterState};
+use crate::LogConfig;
 use crate::error::StorageError;
 use crate::format::{FileKind, MAX_RELATIVE};
 use crate::fs::disk;
@@ -32,11 +34,23 @@ impl Log {
         self.check_usable(&writer)?;
         writer.now_ms = writer.now_ms.max(now_ms);
         let age = now_ms.saturating_sub(writer.created_ms);
-        let due = self.active().size() > 0 && age > self.config.load().segment_ms();
+        let due = self.active().size() > 0 && self.is_too_old(&self.config.load(), age);
         if due {
             self.roll_locked(&mut writer)?;
         }
         Ok(due)
+    }
+
+    /// Whether the active segment must roll at `age`. Its jitter is a hash of its location, so it needs no state.
+    fn is_too_old(&self, config: &LogConfig, age: i64) -> bool {
+        let max_age = config.segment_ms();
+        let max_jitter = config.segment_jitter_ms().min(max_age);
+        if max_jitter == 0 || age <= max_age - max_jitter {
+            return age > max_age;
+        }
+        let mut hasher = DefaultHasher::new();
+        (self.dir(), self.active().base().get()).hash(&mut hasher);
+        age > max_age - (hasher.finish() % max_jitter.unsigned_abs()) as i64
     }
 
     /// Rolls if `len` more bytes of these batches do not fit the active segment, by Kafka's rules.
@@ -77,7 +91,7 @@ impl Log {
         };
         let full = size + len > u64::from(config.segment_bytes).min(MAX_RELATIVE);
         if full
-            || age > config.segment_ms()
+            || self.is_too_old(&config, age)
             || active.indexes_full(config.segment_index_bytes)
             || too_far(active.base(), last)
         {
