@@ -53,6 +53,8 @@ pub struct ControllerConfig {
     pub bootstrap_servers: Vec<String>,
     /// Whether an operator formats an empty `log_dir`, or the node formats it automatically.
     pub formatting: StorageFormattingTrigger,
+    /// Problems in the node's configuration that forbid bootstrapping a new quorum. An existing quorum is not affected.
+    pub bootstrap_blockers: Vec<String>,
     /// The `host:port` at which other nodes reach this controller.
     pub address: String,
     /// `broker.session.timeout.ms`.
@@ -166,6 +168,7 @@ impl Controller {
             BootstrapChecks {
                 servers,
                 formatting: config.formatting,
+                blockers: config.bootstrap_blockers,
             },
             &config.raft,
         )

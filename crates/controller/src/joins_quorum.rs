@@ -53,6 +53,8 @@ pub(crate) struct BootstrapChecks {
     /// The addresses to probe, from `controller.quorum.bootstrap.servers`.
     pub(crate) servers: Vec<String>,
     pub(crate) formatting: StorageFormattingTrigger,
+    /// Problems in the configuration that forbid bootstrapping.
+    pub(crate) blockers: Vec<String>,
 }
 
 impl BootstrapChecks {

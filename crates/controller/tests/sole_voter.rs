@@ -38,6 +38,7 @@ fn config(dir: &Path) -> ControllerConfig {
         address: "127.0.0.1:1".to_owned(),
         bootstrap_servers: Vec::new(),
         formatting: controller::StorageFormattingTrigger::Manual,
+        bootstrap_blockers: Vec::new(),
         session_timeout: SESSION_TIMEOUT,
         rebalance_interval: None,
         defaults: NodeDefaults::default(),
@@ -294,4 +295,43 @@ async fn a_reachable_controller_that_formats_itself_waits_for_calls_before_it_bo
     running.active().await;
     assert!(started.elapsed().as_millis() >= 1500);
     running.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_blocker_prevents_only_a_new_quorum() {
+    let [manual, automatic] = [(); 2].map(|()| tempfile::tempdir().unwrap());
+    for dir in [&manual, &automatic] {
+        meta_properties::format(
+            dir.path(),
+            Some(&cluster_id()),
+            BrokerId(101),
+            DirectoryId::random(),
+        )
+        .unwrap();
+    }
+    let mut blocked = config(manual.path());
+    blocked.bootstrap_blockers.push("weak password".to_owned());
+    let error = start_error(blocked).await;
+    assert!(error.to_string().contains("weak password"), "{error}");
+
+    for (has_blocker, leads) in [(true, false), (false, true), (true, true)] {
+        let mut config = config(automatic.path());
+        config.formatting = controller::StorageFormattingTrigger::Automatic;
+        if has_blocker {
+            config.bootstrap_blockers.push("weak password".to_owned());
+        }
+        let stop = CancellationToken::new();
+        let handle = Controller::start(config, stop.clone()).await.unwrap();
+        let (mut active, mut waits) = (handle.active(), handle.waits());
+        if leads {
+            let elected = active.wait_for(|view| view.active.is_some());
+            timeout(TIMEOUT, elected).await.unwrap().unwrap();
+        } else {
+            let reported =
+                waits.wait_for(|why| why.as_ref().is_some_and(|why| why.contains("weak password")));
+            timeout(TIMEOUT, reported).await.unwrap().unwrap();
+        }
+        stop.cancel();
+        handle.stopped().await;
+    }
 }

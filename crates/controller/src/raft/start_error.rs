@@ -21,6 +21,9 @@ pub enum RaftStartError {
         /// The log's directory.
         directory: PathBuf,
     },
+    /// The configuration is tolerated only in an existing cluster.
+    #[error("this controller does not start a new cluster: {0}")]
+    BootstrapBlocked(String),
     /// The timeouts are inconsistent.
     #[error("Raft timings: {0}")]
     Settings(#[from] openraft::ConfigError),

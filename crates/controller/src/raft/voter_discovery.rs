@@ -236,6 +236,9 @@ impl VoterDiscovery {
 
     /// Bootstraps the quorum by writing the first entry of the metadata log, which lists the voters.
     async fn found(&self, directories: BTreeMap<BrokerId, DirectoryId>) -> Result<(), RaftStartError> {
+        if !self.checks.blockers.is_empty() {
+            return Err(RaftStartError::BootstrapBlocked(self.checks.blockers.join("; ")));
+        }
         let members: BTreeMap<u64, Voter> = directories
             .into_iter()
             .map(|(id, directory_id)| {
@@ -418,7 +421,16 @@ impl VoterDiscovery {
             decision => decision,
         };
         match decision {
-            BootstrapDecision::Bootstrap(directories) => self.found(directories).await?,
+            BootstrapDecision::Bootstrap(directories) => match self.found(directories).await {
+                // The controller keeps running, because an existing quorum may still contact it.
+                Err(blocked @ RaftStartError::BootstrapBlocked(_)) => {
+                    let reason = blocked.to_string();
+                    if self.waits.send_replace(Some(reason.clone())).as_ref() != Some(&reason) {
+                        tracing::error!("{reason}");
+                    }
+                }
+                result => result?,
+            },
             BootstrapDecision::Wait(reason) => return Ok(self.wait(&reason)),
         }
         Ok(false)

@@ -139,6 +139,7 @@ impl Quorum {
             address: seat.address.to_string(),
             bootstrap_servers: Vec::new(),
             formatting: controller::StorageFormattingTrigger::Manual,
+            bootstrap_blockers: Vec::new(),
             session_timeout,
             rebalance_interval: None,
             defaults: NodeDefaults::default(),

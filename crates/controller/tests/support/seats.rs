@@ -77,6 +77,7 @@ impl Seat {
             address: self.address.to_string(),
             bootstrap_servers: self.bootstrap_servers.clone(),
             formatting: self.formatting,
+            bootstrap_blockers: Vec::new(),
             session_timeout: SESSION_TIMEOUT,
             rebalance_interval: None,
             defaults: NodeDefaults::default(),

@@ -337,6 +337,12 @@ impl BitnamiVariables {
                 if let Some(entry) = jaas_entry(&mechanism, own, &users) {
                     draft.set_default(&key, &entry, SOURCE);
                     in_use.extend(users.into_iter().chain(own));
+                    if is_controller && mechanism == own_mechanism && own.is_some() && own_user.is_none() {
+                        draft.bootstrap_blockers.push(format!(
+                            "listener {name} accepts Bitnami's well-known default password, although other \
+                             passwords are configured. Set KAFKA_CONTROLLER_PASSWORD on every node"
+                        ));
+                    }
                 }
                 if let Some((user, password)) = own_user.filter(|_| mechanism == own_mechanism) {
                     scram.insert((mechanism, user), password);

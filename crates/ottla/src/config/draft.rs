@@ -13,6 +13,8 @@ pub(super) struct UnvalidatedNodeConfig {
     pub(super) sources: ConfigKeySources,
     /// Messages that tell the operator how configuration keys were translated or defaulted.
     pub(super) notices: Vec<String>,
+    /// Unsafe settings with which no new cluster starts. Nodes of an existing cluster only warn.
+    pub(super) bootstrap_blockers: Vec<String>,
 }
 
 impl UnvalidatedNodeConfig {

@@ -157,7 +157,7 @@ impl ConfigLayers {
         let mut errors = Vec::from_iter(self.complete(&mut draft, &mut properties).err());
         errors.extend(unapplied::reject_plugins(&draft.values).err());
         errors.extend(unapplied::reject_unmapped_listeners(&draft.values).err());
-        errors.extend(unapplied::reject_policies(&mut draft).err());
+        unapplied::report_policies(&mut draft);
         kafka_values::adapt(&mut draft, self.jvm_options.expose());
         for (key, value) in &draft.values {
             match add(&mut properties, key.clone(), value.clone()) {
@@ -196,6 +196,12 @@ impl ConfigLayers {
         properties.strange_variables = self.strange_variables;
         properties.sources = draft.sources;
         properties.notices = draft.notices;
+        for blocker in &draft.bootstrap_blockers {
+            properties.notices.push(format!(
+                "{blocker}. A controller does not start a new cluster like this"
+            ));
+        }
+        properties.bootstrap_blockers = draft.bootstrap_blockers;
         properties.notices.extend(super::tls::warnings(&properties));
         errors.extend(super::jaas_file::apply(&mut properties, self.jvm_options.expose()).err());
         (properties, errors)

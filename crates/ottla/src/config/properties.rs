@@ -22,6 +22,8 @@ pub(crate) struct Properties {
     pub(crate) ignored: Vec<IgnoredConfigEntry>,
     /// Messages that tell the operator how configuration keys were translated or defaulted.
     pub(crate) notices: Vec<String>,
+    /// Unsafe settings with which no new cluster starts. Nodes of an existing cluster only warn.
+    pub(crate) bootstrap_blockers: Vec<String>,
     /// The settings with which the node formats an empty directory at startup. `None` if it must be formatted with
     /// `ottla format`.
     pub(crate) auto_format: Option<AutoFormatSettings>,

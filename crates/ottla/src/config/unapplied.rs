@@ -1,7 +1,6 @@
 //! Ensures that a security setting is either applied or rejected, never silently ignored.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::Path;
 
 use anyhow::ensure;
 use broker::config::SecurityProtocol;
@@ -53,29 +52,17 @@ pub(super) fn reject_plugins(values: &ConfigValuesByKey) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Rejects a policy plugin, without which clients could make changes that Kafka denies. A node that is already
-/// formatted only warns, so that an upgrade does not stop a cluster that has always run without the policy.
-pub(super) fn reject_policies(draft: &mut UnvalidatedNodeConfig) -> anyhow::Result<()> {
+/// Reports a policy plugin, without which clients could make changes that Kafka denies. It is no error, because an
+/// existing cluster may always have run without the policy.
+pub(super) fn report_policies(draft: &mut UnvalidatedNodeConfig) {
     for key in ["alter.config.policy.class.name", "create.topic.policy.class.name"] {
         let Some(class) = draft.get(key) else { continue };
         let problem = format!(
             "{key}={class}: Ottla cannot load Java plugins, so the policy is not enforced. Restrict these requests \
              with ACLs, and remove the key"
         );
-        let dirs = [
-            draft.list("log.dirs"),
-            draft.list("log.dir"),
-            draft.list("metadata.log.dir"),
-        ]
-        .concat();
-        ensure!(
-            dirs.iter()
-                .any(|dir| Path::new(dir).join("meta.properties").exists()),
-            problem
-        );
-        draft.notices.push(problem);
+        draft.bootstrap_blockers.push(problem);
     }
-    Ok(())
 }
 
 /// Returns the listener names, in upper case, from a list such as `A://host:1,B://host:2` or `A:SSL,B:SSL`.
@@ -252,13 +239,11 @@ mod tests {
     }
 
     #[test]
-    fn a_policy_plugin_stops_a_new_node_but_not_an_upgrade() {
-        let (dir, mut draft) = (tempfile::tempdir().unwrap(), UnvalidatedNodeConfig::default());
-        draft.set("log.dirs", dir.path().to_str().unwrap(), "file");
-        draft.set("create.topic.policy.class.name", "com.example.Policy", "file");
-        reject_policies(&mut draft).unwrap_err();
-        std::fs::write(dir.path().join("meta.properties"), "").unwrap();
-        reject_policies(&mut draft).unwrap();
-        assert!(draft.notices[0].contains("not enforced"));
+    fn a_policy_plugin_stops_only_a_new_cluster() {
+        let values = [("create.topic.policy.class.name", "com.example.Policy".to_owned())];
+        let layers = crate::config::ConfigLayers::default().with_values(values);
+        let properties = layers.resolve().expect("a new node starts");
+        assert!(properties.notices.concat().contains("com.example.Policy"));
+        assert!(properties.bootstrap_blockers[0].contains("not enforced"));
     }
 }

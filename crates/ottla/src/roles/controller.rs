@@ -75,6 +75,7 @@ pub(super) async fn start(
             }
             Some(_) => controller::StorageFormattingTrigger::Automatic,
         },
+        bootstrap_blockers: node.properties.bootstrap_blockers.clone(),
         address: settings.advertised.to_string(),
         session_timeout: Duration::from_millis(number("broker.session.timeout.ms")?),
         rebalance_interval: if rebalance {

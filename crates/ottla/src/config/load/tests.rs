@@ -441,3 +441,16 @@ fn a_controller_hides_provided_values_from_admin_clients() {
     assert_eq!(admin.node_defaults.value("broker.rack"), Some("MARKER"));
     assert!(!format!("{described:?}").contains("MARKER"));
 }
+
+#[test]
+fn no_new_cluster_has_the_default_controller_password_beside_configured_ones() {
+    let map = "KAFKA_CFG_LISTENER_SECURITY_PROTOCOL_MAP=CLIENT:SASL_PLAINTEXT,INTERNAL:SASL_PLAINTEXT,CONTROLLER:SASL_PLAINTEXT";
+    for (more, blockers) in [
+        ("KAFKA_CLIENT_USERS=a", 0),
+        ("KAFKA_CLIENT_PASSWORDS=a", 1),
+        ("KAFKA_CLIENT_PASSWORDS=a KAFKA_CONTROLLER_PASSWORD=b", 0),
+    ] {
+        let properties = from_variables(&format!("{BITNAMI} {map} {more}")).expect(more);
+        assert_eq!(properties.bootstrap_blockers.len(), blockers, "{more}");
+    }
+}
