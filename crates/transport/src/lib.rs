@@ -51,3 +51,4 @@ pub use process_secret::ProcessSecret;
 pub use renewable::ReloadOutcome;
 pub use server::ServerTls;
 pub use store::{CertificateStoreError, StoreContents};
+pub use trust::leniency::observe_metadata_version;

@@ -203,9 +203,9 @@ impl CurrentServerTls {
             tracing::warn!(
                 trust_store = source.trust_place(),
                 certificates = trust.lenient_issuers.join(", "),
-                "these trusted certificates are not marked as CAs, but can issue others: reissue a CA with CA:TRUE and \
-                 keyCertSign, and a peer's certificate with CA:FALSE, or set ottla.inter.broker.listener.clients=true for \
-                 Kafka's rules"
+                "these trusted certificates are not marked as CAs. Below metadata.version 10 they can issue others, and \
+                 from then on only the issuer of this listener's certificate can: reissue a CA with CA:TRUE and \
+                 keyCertSign, and a peer's certificate with CA:FALSE"
             );
         }
         let required_trust = || {

@@ -8,6 +8,7 @@
 //! - a host name in the common name ([`host_name`]).
 
 pub(crate) mod host_name;
+pub(crate) mod leniency;
 mod path;
 mod verifiers;
 
@@ -46,6 +47,8 @@ pub(crate) struct TrustAnchors {
     authorities: Vec<CertificateDer<'static>>,
     /// Descriptions of the authorities that Java would only pin.
     pub(crate) lenient_issuers: Vec<String>,
+    /// The anchors that replace these when a listener's leniency ends.
+    strict: Option<Box<Self>>,
     roots: Arc<RootCertStore>,
     /// The verifier for client certificates, or `None` if the store has no CA certificates.
     client_verifier: Option<Arc<dyn ClientCertVerifier>>,
@@ -80,15 +83,27 @@ impl TrustAnchors {
         };
         let is_pem = |bytes: &[u8]| bytes.windows(PEM_START.len()).any(|window| window == PEM_START);
         let is_pem = texts.trust.as_ref().is_some_and(|bytes| is_pem(bytes));
-        Self::new(certificates, place, is_pem, source.lenient_issuers, own_chain)
-            .map(|trust| Some(Arc::new(trust)))
+        let mut trust = Self::new(
+            certificates,
+            place.clone(),
+            is_pem,
+            |_| source.lenient_issuers,
+            own_chain,
+        )?;
+        if !trust.lenient_issuers.is_empty() && !own_chain.is_empty() {
+            // The nodes must keep trusting each other.
+            let is_kept = |der: &[u8]| has_issued(der, own_chain);
+            let strict = Self::new(trust.certificates.clone(), place, is_pem, is_kept, own_chain)?;
+            trust.strict = Some(Box::new(strict));
+        }
+        Ok(Some(Arc::new(trust)))
     }
 
     fn new(
         certificates: Vec<CertificateDer<'static>>,
         place: String,
         is_pem: bool,
-        is_lenient: bool,
+        is_lenient: impl Fn(&[u8]) -> bool,
         own_chain: &[CertificateDer<'_>],
     ) -> Result<Self, TlsError> {
         if certificates.is_empty() {
@@ -102,18 +117,13 @@ impl TrustAnchors {
                 why: format!("certificate {}: {why}", at + 1),
             };
             let parsed = parse(der).ok_or_else(|| damaged(&"it is not X.509"))?;
-            // keytool's self-signed certificates look like unmarked CAs. Having issued this node's chain tells them apart.
-            let is_own_issuer = || {
-                own_chain
-                    .iter()
-                    .any(|own| !is_issuer(own, own) && has_signed(der, own))
-            };
             // A version 1 certificate cannot say that it is a CA, so only a root counts as one.
             let may_be_root = parsed.version() == X509Version::V1
-                || (is_pem && is_unmarked_authority(&parsed) && is_own_issuer());
+                || (is_pem && is_unmarked_authority(&parsed) && has_issued(der, own_chain));
             let is_ca = is_authority(&parsed) || (may_be_root && is_issuer(der, der));
             // Release 0.1.0 let every certificate of the store issue others.
-            let is_tolerated = !is_ca && is_pem && is_lenient && !denies_being_authority(&parsed);
+            let is_tolerated =
+                !is_ca && is_pem && is_lenient(der.as_ref()) && !denies_being_authority(&parsed);
             if is_tolerated {
                 lenient_issuers.push(describe(der));
             }
@@ -132,6 +142,7 @@ impl TrustAnchors {
             certificates,
             authorities,
             lenient_issuers,
+            strict: None,
             roots,
         })
     }
@@ -144,6 +155,11 @@ impl TrustAnchors {
         usage: ServerOrClientUsage,
         now: UnixTime,
     ) -> Result<(), Error> {
+        if let Some(strict) = &self.strict
+            && !leniency::applies(usage)
+        {
+            return strict.verify(leaf, intermediates, usage, now);
+        }
         let parsed = parse(leaf).ok_or(CertificateError::BadEncoding)?;
         if self.pinned.contains(leaf.as_ref()) {
             check_validity(&parsed, now)?;
@@ -198,6 +214,13 @@ impl TrustAnchors {
                 .iter()
                 .any(|der| constrains(der) && is_on_path(der))
     }
+}
+
+/// Whether `der` has issued a certificate in `chain`. This tells an unmarked CA from keytool's self-signed certificates.
+fn has_issued(der: &[u8], chain: &[CertificateDer<'_>]) -> bool {
+    chain
+        .iter()
+        .any(|own| !is_issuer(own, own) && has_signed(der, own))
 }
 
 /// Whether the certificate's extensions allow it to issue certificates.

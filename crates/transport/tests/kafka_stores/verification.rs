@@ -194,7 +194,10 @@ async fn a_pinned_certificate_is_trusted_and_can_issue_only_if_it_is_a_ca() {
 }
 
 #[tokio::test]
-async fn with_lenient_issuers_only_ca_false_keeps_a_trusted_certificate_from_issuing() {
+async fn lenient_issuers_last_until_the_upgrade_is_finalized() {
+    // The level is process-wide, so no other test may use a listener with lenient issuers.
+    transport::observe_metadata_version(8);
+    let mut running = Vec::new();
     let pki = with_server();
     let without_signing = format!("{CA}\nkeyUsage=digitalSignature");
     for (issuer, extensions, may_issue) in [
@@ -212,7 +215,20 @@ async fn with_lenient_issuers_only_ca_false_keeps_a_trusted_certificate_from_iss
         let server = ServerTls::new(settings).expect("valid stores");
         let result = handshake(&server, &pki.client("child.pem", "ca.crt"), "localhost").await;
         assert_eq!(result.is_ok(), may_issue, "{issuer} {extensions}");
+        running.push((server, pki.client("child.pem", "ca.crt")));
     }
+    transport::observe_metadata_version(10);
+    for (server, client) in running {
+        assert!(handshake(&server, &client, "localhost").await.is_err());
+    }
+
+    pki.issue("trusted", "trusted", LOCALHOST);
+    pki.issue("child", "trusted", LOCALHOST);
+    let mut settings = pki.settings("child.pem", "trusted.crt");
+    settings.lenient_issuers = true;
+    let node = ServerTls::new(settings).expect("valid stores");
+    let result = handshake(&node, &pki.client("child.pem", "trusted.crt"), "localhost").await;
+    assert!(result.is_ok(), "the nodes' own issuer stays one");
 }
 
 #[tokio::test]

@@ -183,6 +183,9 @@ impl MetadataImageStore {
     /// Makes `image` the current metadata image. Only the task that applies metadata images to the replicas may call
     /// this.
     pub fn publish(&self, image: Arc<ClusterImage>) {
+        if image.cluster_id.is_some() {
+            transport::observe_metadata_version(image.metadata_version());
+        }
         self.receive(&image);
         self.current.store(Arc::clone(&image));
         self.update_freshness(|freshness| freshness.on_applied(image.offset));
