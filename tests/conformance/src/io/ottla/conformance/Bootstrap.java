@@ -16,6 +16,7 @@ import org.apache.kafka.common.message.UpdateFeaturesRequestData;
 import org.apache.kafka.common.message.UpdateFeaturesResponseData;
 import org.apache.kafka.common.metadata.UserScramCredentialRecord;
 import org.apache.kafka.metadata.bootstrap.BootstrapMetadata;
+import org.apache.kafka.server.common.MetadataVersion;
 
 /** Gives a new cluster the users and feature levels with which the harness formatted its controllers. */
 final class Bootstrap {
@@ -47,7 +48,8 @@ final class Bootstrap {
 
     /** Ottla formats with its newest levels, so lower ones are requested once through the first broker. */
     synchronized void lowerFeatures(OttlaNode broker) throws IOException {
-        if (hasLoweredFeatures) {
+        // An older metadata.version implies lower levels, which the test did not ask for.
+        if (hasLoweredFeatures || metadata.metadataVersion() != MetadataVersion.latestTesting()) {
             return;
         }
         hasLoweredFeatures = true;

@@ -42,6 +42,9 @@ public final class LogViews {
     }
 
     private static Optional<Partition> partition(OttlaNode node, TopicPartition partition) throws IOException {
+        if (!node.isRunning()) {
+            return Optional.empty();
+        }
         return MetadataViews.partition(node, partition).flatMap(state -> log(node, partition, false).map(log -> new View<>(Partition.class)
                 .with("getLeaderEpoch", call -> state.leaderEpoch())
                 .with("inSyncReplicaIds", call -> Set.copyOf(state.isrNodes()))
@@ -51,7 +54,7 @@ public final class LogViews {
     }
 
     private static Optional<UnifiedLog> log(OttlaNode node, TopicPartition partition, boolean isFuture) {
-        return node.config().logDirs().stream().flatMap(directory -> files(new File(directory)))
+        return node.config().logDirs().stream().flatMap(directory -> files(new File(directory).getAbsoluteFile()))
                 .filter(file -> isFuture ? file.getName().startsWith(partition + ".") && file.getName().endsWith("-future")
                         : file.getName().equals(partition.toString()))
                 .findFirst().map(directory -> new View<>(UnifiedLog.class)
