@@ -1,6 +1,6 @@
 //! The traits through which the replicas of tiered partitions reach the object store and their leaders.
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 use std::sync::atomic::{AtomicBool, AtomicU32};
 use std::sync::{Arc, OnceLock};
 
@@ -28,6 +28,10 @@ pub trait RemoteLogReader: Send + Sync {
     /// Whether the broker has checked its store, and has not found it to be another one than the cluster's. A store that
     /// does not respond may be the right one.
     fn may_be_cluster_store(&self) -> bool;
+
+    /// Whether an object with records from `from` on is missing or has the wrong size. It is `false` if the store does not
+    /// respond within a few seconds.
+    fn lacks_objects(&self, pointer: TierPointer, from: Offset) -> BoxFuture<'static, bool>;
 
     /// Reads from memory, and returns `None` if a download is needed first. It never waits.
     fn read_cached(
@@ -66,13 +70,13 @@ pub trait RemoteLogReader: Send + Sync {
 /// The state with which a log continues after the uploaded records.
 #[derive(Clone, Debug)]
 pub struct TieredEnd {
-    /// The offset after the last uploaded record.
+    /// The offset after the last uploaded record, or the leader's local start if the store has lost later records.
     pub offset: Offset,
     /// The producers as of that offset.
     pub producers: ProducerState,
 }
 
-/// The channel through which a follower asks its leader for the [`TieredEnd`]. It does not use the object store, so
+/// The channel through which a follower asks its leader for the [`TieredEnd`]. It does not need the object store, so
 /// replicas are rebuilt during an outage too.
 pub trait TieredEndSource: Send + Sync {
     /// Returns the result of [`Partition::tiered_end`](crate::Partition::tiered_end) on `leader`, or why it failed.
@@ -92,6 +96,8 @@ pub(crate) struct SharedTierContext {
     pub(crate) leaders: OnceLock<Arc<dyn TieredEndSource>>,
     /// The fetch offsets whose records are being downloaded.
     pub(crate) downloads: Mutex<HashSet<(TopicPartition, Offset)>>,
+    /// For partitions that have lost an object, the offset below which followers copy all of the leader's local records.
+    pub(crate) copied_below: Mutex<HashMap<TopicPartition, Offset>>,
     /// `follower.fetch.last.tiered.offset.enable`.
     pub(crate) followers_skip: AtomicBool,
     /// `remote.fetch.max.wait.ms`.

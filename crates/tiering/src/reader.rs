@@ -17,7 +17,7 @@ use storage::{ReadCommittedResult, ReadOutcome, ReadRequest, TimestampedOffset};
 use tokio::runtime::Handle;
 use tokio::time::Instant;
 
-use crate::backup::find_successor;
+use crate::backup::{find_successor, missing_objects};
 use crate::cache::{Cache, CacheKey};
 use crate::format::{Block, Footer, MAX_MESSAGE_BYTES, Manifest, Page};
 use crate::rate::RateLimiter;
@@ -35,6 +35,9 @@ const READ_AHEAD_SEGMENTS: usize = 8;
 const LOG_INTERVAL: Duration = Duration::from_secs(10);
 /// How long a missing or damaged object is reported after it was last needed.
 const DAMAGE_LIFETIME: Duration = Duration::from_secs(900);
+
+/// How long a new replica waits for the check of the objects that it would skip.
+const SKIP_CHECK_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The position in the cache key of a manifest's substitute.
 const SUCCESSOR: u64 = u64::MAX;
@@ -537,6 +540,22 @@ fn block_key(segment: &RemoteSegment, listed: &RemoteBlock) -> CacheKey {
 impl RemoteLogReader for RemoteReader {
     fn may_be_cluster_store(&self) -> bool {
         self.is_usable.load(Ordering::Relaxed)
+    }
+
+    fn lacks_objects(&self, pointer: TierPointer, from: Offset) -> BoxFuture<'static, bool> {
+        let bucket = Arc::clone(&self.bucket);
+        Box::pin(async move {
+            let Some(summary) = &pointer.manifest else {
+                return false;
+            };
+            let search = missing_objects(&*bucket, summary, from.get());
+            let found = tokio::time::timeout(SKIP_CHECK_TIMEOUT, search).await;
+            let problems = found.ok().and_then(Result::ok).unwrap_or_default();
+            if let Some(problem) = problems.first() {
+                tracing::warn!(%problem, "the object store lacks uploaded records, so new replicas copy them");
+            }
+            !problems.is_empty()
+        })
     }
 
     fn read_cached(

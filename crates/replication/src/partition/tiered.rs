@@ -144,7 +144,26 @@ impl Partition {
         // The schema registry must not depend on the store.
         let may_skip =
             self.shared.tier.followers_skip.load(Ordering::Relaxed) && self.topic.as_str() != SCHEMAS_TOPIC;
-        pointer.precedes(start) && (follower_end < start || may_skip && is_far_behind())
+        let must_copy = || {
+            let below = self.shared.tier.copied_below.lock().get(&self.tp).copied();
+            below.is_some_and(|below| follower_end < below)
+        };
+        pointer.precedes(start) && (follower_end < start || may_skip && is_far_behind() && !must_copy())
+    }
+
+    /// Whether the store has lost records that the leader still has. A reassignment would then delete their last copy.
+    async fn has_last_copy(&self, pointer: &TierPointer) -> bool {
+        let start = self.log().log_start_offset();
+        let Some(reader) = self.shared.tier.reader.get().filter(|_| start < pointer.end()) else {
+            return false;
+        };
+        // A known outage must not delay new replicas.
+        let is_reachable = {
+            let image = self.shared.image.load();
+            let leader = image.partition(self.tp).and_then(|known| known.leader);
+            leader.is_some_and(|leader| image.can_use_store(leader))
+        };
+        !reader.may_be_cluster_store() || is_reachable && reader.lacks_objects(pointer.clone(), start).await
     }
 
     /// Returns the state with which a follower in leader epoch `epoch` continues after the uploaded records.
@@ -155,7 +174,12 @@ impl Partition {
             self.read_guard()
         };
         let pointer = self.tier_pointer().filter(TierPointer::has_remote_records);
-        let offset = pointer.ok_or(PartitionReadError::NotAvailable)?.end();
+        let pointer = pointer.ok_or(PartitionReadError::NotAvailable)?;
+        let mut offset = pointer.end();
+        if self.has_last_copy(&pointer).await {
+            self.shared.tier.copied_below.lock().insert(self.tp, offset);
+            offset = offset.min(self.log().log_start_offset());
+        }
         let read = self
             .read_guarded(read_guard, move |log| log.producers_at(offset))
             .await;

@@ -114,6 +114,31 @@ pub(crate) async fn find_successor(
     Ok(is_same.then_some(Manifest(manifest)))
 }
 
+/// Describes the objects that a manifest needs for the records from `from` on, and that are missing or have the wrong size.
+pub(crate) async fn missing_objects(
+    bucket: &dyn Bucket,
+    summary: &ManifestSummary,
+    from: i64,
+) -> Result<Vec<String>, StoreError> {
+    let mut manifest = match read_manifest(bucket, &summary.key, summary.manifest_bytes).await {
+        Err(error) if error.concerns_object() => return Ok(vec![error.to_string()]),
+        read => read?,
+    };
+    manifest.0.pages.retain(|page| page.end_offset > from);
+    manifest.0.segments.retain(|segment| segment.end_offset > from);
+    let (directory, _) = summary.key.rsplit_once('/').unwrap_or_default();
+    let listed = bucket.list(directory, usize::MAX).await?;
+    let found = FoundManifest {
+        manifest,
+        summary: summary.clone(),
+        problems: Vec::new(),
+        listed,
+    };
+    let mut problems = Vec::new();
+    found.existing_segments(bucket, &mut problems).await?;
+    Ok(problems)
+}
+
 /// Whether a failure to read one object leaves the others worth reading.
 pub(super) fn is_isolated(error: &StoreError) -> bool {
     error.concerns_object() || error.kind == StoreErrorKind::Denied
@@ -151,7 +176,7 @@ impl FoundManifest {
         for page in &self.manifest.0.pages {
             match read_page(bucket, page).await {
                 Err(error) if is_isolated(&error) => {
-                    problems.push(unreadable(page.base_offset, page.end_offset, &error))
+                    problems.push(unreadable(page.base_offset, page.end_offset, &error));
                 }
                 read => segments.extend(read?),
             }

@@ -30,7 +30,7 @@ use protocol::{CONSUMER_OFFSETS, PartitionIndex, TopicPartition};
 pub(crate) use cluster::back_up_metadata;
 pub use cut::{assemble_cut, covered_topics};
 pub(crate) use cut_store::compaction_limit;
-pub(crate) use manifests::{find_manifest, find_successor};
+pub(crate) use manifests::{find_manifest, find_successor, missing_objects};
 pub use restore::TopicRestore;
 
 use crate::context::{CommitError, TaskError, TierContext};
