@@ -121,8 +121,10 @@ async fn advance(
         token: rand::random(),
         previous_token: previous.token,
         recovery: image.last_recovery_start(),
+        // A broker that is down now may be the only live one at the next renewal.
         addresses: image
-            .live_brokers()
+            .brokers
+            .values()
             .flat_map(|broker| addresses(broker))
             .collect(),
         is_unconfirmed,
