@@ -55,6 +55,30 @@ class Clones(OwnershipTest):
         production.wait_for_column("orders", "local_start")
         self.assertEqual(production.values("orders"), [b"first", b"second"])
 
+    def test_discarded_uploads_are_not_restored_although_the_original_stays_idle(self):
+        production, staging = self.stopped_with_clone()
+        staging.resume()
+        staging.write("orders", b"staging")
+        staging.kill(*staging.nodes)
+        production.resume()
+        production.wait_for_problem("ottla tier claim")
+        production.ottla("tier", "claim", "--discard-uploads", "--yes")
+        self.wait_for_renewals(4)
+        production.kill(*production.nodes)
+        restored = self.cluster()
+        restored.ottla("tier", "restore")
+        self.assertEqual(restored.values("orders"), [b"first"])
+
+    def test_brokers_that_run_in_turns_are_not_taken_for_a_clone(self):
+        cluster = self.cluster(brokers=2)
+        cluster.create("orders", [1], EVICTED)
+        cluster.stop(1)
+        self.wait_for_renewals(2)
+        cluster.stop(2)
+        cluster.start(1)
+        self.wait_for_renewals(2)
+        self.assertNotIn("clone", str(cluster.rows("tier", "brokers")))
+
     def test_an_old_snapshot_continues_after_the_uploads_once_it_has_claimed_the_store(self):
         production, snapshot = self.stopped_with_clone()
         production.resume()

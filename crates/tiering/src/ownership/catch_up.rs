@@ -3,15 +3,15 @@
 use futures::future::try_join_all;
 use metadata::ClusterImage;
 use metadata::tiering::TieredTopic;
-use protocol::TopicPartition;
 use protocol::grpc::v1::tier_state_change::Kind;
 use protocol::grpc::v1::{ClusterBackup, TierCatchUp};
+use protocol::{LeaderEpoch, TopicPartition};
 
 use crate::backup::{
     CONCURRENCY, backed_up_epochs, cluster_directory, find_manifest, metadata_directory, read_newest,
 };
 use crate::context::{TaskError, TierContext};
-use crate::format::{ObjectName, partition_directory};
+use crate::format::{self, Manifest, ObjectKind, ObjectName, partition_directory};
 use crate::safeguard::Safeguard;
 
 pub(super) async fn catch_up_after_recovery(
@@ -111,17 +111,47 @@ async fn catch_up_partition(
         found => found?,
     };
     let pointer = topic.pointer(tp.partition);
-    let Some(found) = found.filter(|found| found.summary.sequence > pointer.sequence()) else {
+    let committed = pointer.manifest.as_ref();
+    let found = found.filter(|found| {
+        found.summary.sequence > pointer.sequence()
+            || !keeps_uploads && committed.is_some_and(|committed| committed.key != found.summary.key)
+    });
+    let Some(found) = found else {
         return Ok(());
     };
     tracing::warn!(
         partition = %tp, manifest = found.summary.key, committed_end = %pointer.end(), end = found.summary.end_offset,
         keeps_uploads, "the object store has a newer manifest than the metadata"
     );
+    let writer_epoch = ObjectName::parse(&found.summary.key).map_or(0, |name| name.epoch.get());
+    if !keeps_uploads {
+        // A restore takes the newest manifest, and an idle partition writes none. A copy of the committed one therefore hides
+        // the discarded ones.
+        let manifest = match committed {
+            Some(summary) => store
+                .reader
+                .readable_manifest(summary)
+                .await
+                .map(|read| Manifest::clone(&read)),
+            None => Ok(Manifest::default()),
+        };
+        match manifest {
+            Ok(manifest) => {
+                let sequence = found.summary.sequence.max(pointer.sequence()).saturating_add(1);
+                let name = ObjectName::new(ObjectKind::Manifest, sequence, LeaderEpoch(writer_epoch));
+                let key = format!("{directory}/{name}");
+                store.bucket.put(&key, format::encode(&manifest.0)).await?;
+            }
+            Err(error) if error.concerns_object() => {
+                store.reader.report(&error);
+            }
+            Err(error) => return Err(error.into()),
+        }
+    }
     let change = TierCatchUp {
         topic_id: tp.topic_id.to_vec().into(),
         partition: tp.partition.get(),
-        writer_epoch: ObjectName::parse(&found.summary.key).map_or(0, |name| name.epoch.get()),
+        writer_epoch,
         manifest: keeps_uploads.then_some(found.summary),
     };
     Ok(tier.alter_state(Kind::CatchUp(change)).await?)
