@@ -31,6 +31,33 @@ class LostObjects(TieringTest):
         wait_for("the replacement", lambda: not damaged.exists())
         cluster.ottla("tier", "verify")
 
+    def test_a_new_replica_copies_the_records_whose_object_is_missing(self):
+        cluster = self.cluster({"ottla.tier.delete.delay.ms": 3_600_000}, brokers=2)
+        for topic in ("whole", "partial"):
+            cluster.create(topic, [1], TIERED if topic == "whole" else EVICTED)
+            cluster.write(topic, b"old", until="tiered_end" if topic == "whole" else "local_start")
+            cluster.alter(topic, "local.retention.ms=-2")
+            intact = set(self.objects("segment"))
+            cluster.write(topic, b"last copy")
+            (missing,) = set(self.objects("segment")) - intact
+            missing.unlink()
+            cluster.ottla("partitions", "reassign", "--topic", topic, "--partition", 0, "--to", 2)
+            cluster.wait_for_state(topic, leader=2, isr=[2])
+            self.assertIn(b"last copy", cluster.stored_bytes(2, topic))
+            self.assertEqual(cluster.values(topic), [b"old", b"last copy"])
+
+    def test_damaged_backups_of_an_idle_cluster_are_written_again(self):
+        cluster = self.cluster({"ottla.tier.delete.delay.ms": 100})
+        cluster.create("orders", [1], TIERED)
+        cluster.register("orders-value", "cents")
+        cluster.ottla("groups", "reset-offsets", "billing", "--topic", "orders", "--to-offset", 0, "--execute")
+        for text in (b"cents", b"billing"):
+            self.wait_for_backup_of(text)
+        self.wait_for_renewals(3)
+        for path in self.objects("backup"):
+            path.write_bytes(b"damaged")
+        wait_for("an intact backup", lambda: cluster.ottla("tier", "verify", check=False).returncode == 0)
+
     def test_a_lost_store_causes_no_eviction_and_its_replacement_gets_the_local_records(self):
         cluster = self.cluster()
         cluster.create("orders", [1], EVICTED)

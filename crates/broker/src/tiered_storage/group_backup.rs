@@ -32,6 +32,7 @@ pub async fn back_up_groups(
 ) {
     // The leader epoch and the hash of each partition's last backup.
     let mut written = HashMap::new();
+    let mut last_rewrite = Instant::now();
     let (hasher, mut last_round) = (RandomState::new(), Instant::now());
     loop {
         let interval = BrokerTierSettings::resolve(&images.current(), &config.node_defaults).task_interval;
@@ -44,6 +45,12 @@ pub async fn back_up_groups(
             continue;
         }
         last_round = Instant::now();
+        if last_rewrite.elapsed()
+            >= BrokerTierSettings::resolve(&image, &config.node_defaults).sweep_interval()
+        {
+            // This replaces the backups of idle groups, which the store may have lost or damaged.
+            (written, last_rewrite) = (HashMap::new(), last_round);
+        }
         for (&index, partition) in topic
             .partitions
             .iter()

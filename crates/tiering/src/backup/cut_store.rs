@@ -183,7 +183,13 @@ impl Backups<'_> {
             .as_ref()
             .filter(|(version, _)| stored.last() == Some(version));
         cut.taken_ms = last.map_or(0, |(_, last)| last.taken_ms);
-        if last.is_none_or(|(_, last)| *last != cut) {
+        let is_unchanged = last.is_some_and(|(_, last)| *last == cut);
+        // An idle cluster would otherwise keep a damaged cut as its only one.
+        let is_stored = match listed.first() {
+            Some(newest) if is_unchanged => read_cut(bucket, newest, &mut Vec::new()).await?.is_some(),
+            _ => false,
+        };
+        if !is_stored {
             new.push(TierCut {
                 taken_ms: now_ms,
                 ..cut

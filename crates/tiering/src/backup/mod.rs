@@ -95,6 +95,8 @@ pub(crate) struct BackupState {
     /// A restore asks for the same backup once for each topic.
     last_read: Mutex<Option<(ListedObject, Arc<ClusterBackup>)>>,
     cuts: cut_store::CutState,
+    /// When the backup of the schemas was last found intact.
+    schemas_checked: Mutex<Option<tokio::time::Instant>>,
 }
 
 /// Whether the cluster has or has had tiered topics.

@@ -2,6 +2,7 @@
 
 use protocol::grpc::v1::SchemasBackup;
 use protocol::{LeaderEpoch, Offset, TopicId};
+use tokio::time::Instant;
 
 use super::{Backups, RestoreError, cluster_directory, read_first, version_key, versions, write_version};
 use crate::format;
@@ -20,20 +21,31 @@ fn version((epoch, end): (LeaderEpoch, Offset)) -> u64 {
 
 impl Backups<'_> {
     /// Whether the store has the records of `_schemas` up to `position`: its leader epoch and its end offset.
+    /// Their checksum is checked once per sweep interval.
     pub async fn has_schemas(
         self,
         topic: TopicId,
         position: (LeaderEpoch, Offset),
     ) -> Result<bool, RestoreError> {
-        let directory = schemas_directory(&cluster_directory(&self.0.controller.image()), topic);
-        match self
-            .bucket()?
-            .get(&version_key(&directory, version(position)), 0..1)
-            .await
-        {
-            Err(error) if error.concerns_object() => Ok(false),
-            read => Ok(read.map(|_| true)?),
+        let (image, store) = (self.0.controller.image(), self.0.configured_store()?);
+        let directory = schemas_directory(&cluster_directory(&image), topic);
+        let key = version_key(&directory, version(position));
+        let checked = *store.backups.schemas_checked.lock();
+        let is_due = checked.is_none_or(|at| at.elapsed() >= self.0.settings(&image).sweep_interval());
+        if !is_due {
+            return match store.bucket.get(&key, 0..1).await {
+                Err(error) if error.concerns_object() => Ok(false),
+                read => Ok(read.map(|_| true)?),
+            };
         }
+        let mut listed = versions(&*store.bucket, &directory).await?;
+        listed.retain(|object| object.key == key);
+        let is_intact = match read_first::<SchemasBackup>(&*store.bucket, &listed, &mut Vec::new()).await {
+            Err(error) if error.concerns_object() => false,
+            read => read?.is_some(),
+        };
+        *store.backups.schemas_checked.lock() = is_intact.then(Instant::now);
+        Ok(is_intact)
     }
 
     /// Writes the records of `_schemas` up to `position`, and then the backup of the metadata, which names them.
