@@ -1,6 +1,7 @@
 """What a restore brings back, and what it reports when it cannot."""
 
 import contextlib
+import shutil
 import subprocess
 from pathlib import Path
 
@@ -97,6 +98,16 @@ class Restore(TieringTest):
         self.assertEqual(new.values("intact"), [b"intact"])
         new.write("unlisted", b"later")
         self.assertEqual(new.values("unlisted"), [b"unlisted", b"later"])
+
+    def test_a_partition_that_is_newer_than_the_backup_is_named(self):
+        old = self.cluster()
+        old.create("orders", [1], TIERED)
+        old.write("orders", b"record")
+        old.wait_for_backup("orders")
+        old.kill(*old.nodes)
+        first = self.objects("segment")[0].parent
+        shutil.copytree(first, first.with_name("1"))
+        self.assertIn("a partition that the backup does not name", self.cluster().fails("tier", "restore"))
 
     def test_a_restore_asks_which_of_two_deleted_topics_is_meant(self):
         cluster = self.cluster({"ottla.tier.delete.delay.ms": 3_600_000})

@@ -100,6 +100,21 @@ impl TopicSource<'_> {
     pub(super) async fn inspect(self, partition: i32) -> Result<StoredPartition, StoreError> {
         let mut problems = Vec::new();
         let found = self.newest_manifest(partition, &mut problems).await?;
+        if partition + 1 == self.topic.partitions
+            && let Some(own) = self.topic.directories.first()
+        {
+            for directory in self.bucket.list_directories(own).await? {
+                let index = directory
+                    .rsplit('/')
+                    .next()
+                    .and_then(|name| name.parse::<i32>().ok());
+                if index > Some(partition) && has_objects(self.bucket, &directory).await? {
+                    problems.push(format!(
+                        "{directory} has records of a partition that the backup does not name, because it was added later"
+                    ));
+                }
+            }
+        }
         let reached = found.as_ref().map_or(0, |found| {
             found.summary.end_offset.max(found.summary.log_start_offset)
         });
