@@ -3,13 +3,14 @@
 use super::*;
 use harness::kafka_requests::{commit, committed, delete_records};
 
-/// Waits until a backup contains `text`.
-fn wait_for_backup(store: &FolderStore, text: &str) {
+/// Waits until a backup in the directory `kind` contains `text`.
+fn wait_for_backup(store: &FolderStore, kind: &str, text: &str) {
     let contains = |bytes: Vec<u8>| bytes.windows(text.len()).any(|window| window == text.as_bytes());
     wait_until(&format!("a backup has {text}"), || {
         store
             .objects("backup")
             .iter()
+            .filter(|path| path.iter().any(|part| part == kind))
             .any(|path| fs::read(path).is_ok_and(contains))
     });
 }
@@ -28,7 +29,7 @@ fn a_restore_copes_with_a_missing_last_object_and_with_a_default_that_conflicts_
     }
     set(&cluster, &["local.retention.bytes=2000000"]);
     cluster.run("configs alter --cluster --set log.retention.bytes=1234567");
-    wait_for_backup(&store, "1234567");
+    wait_for_backup(&store, "cluster", "1234567");
     cluster.kill(&nodes);
     cluster.wipe(&nodes);
     fs::remove_file(store.objects("segment").pop().unwrap()).unwrap();
@@ -58,8 +59,13 @@ fn a_group_resumes_on_the_same_bytes_after_every_disk_is_deleted() {
     let end = wait_until_only_remote(&cluster);
     commit(&cluster, "ahead", end + 10);
     let batches = batches_from(&cluster, 0);
-    for text in ["User:auditor", "ahead"] {
-        wait_for_backup(&store, text);
+    // A restore aborts the transactions after the last cut.
+    for (kind, text) in [
+        ("cluster", "User:auditor"),
+        ("groups", "ahead"),
+        ("cuts", "ahead"),
+    ] {
+        wait_for_backup(&store, kind, text);
     }
 
     cluster.kill(&nodes);
