@@ -59,7 +59,10 @@ pub fn to_markdown() -> String {
          `streams.version` instead of `group.coordinator.rebalance.protocols`.\n\n",
     );
     for key in KNOWN_BUT_ABSENT {
-        let _ = writeln!(page, "- `{key}`");
+        // These two are read outside the tables.
+        if !["broker.id", "principal.builder.class"].contains(key) {
+            let _ = writeln!(page, "- `{key}`");
+        }
     }
     for prefix in PREFIXES {
         let _ = writeln!(page, "- `{prefix}…`");
@@ -100,6 +103,7 @@ fn takes(valid: ValidValues) -> String {
         ValidValues::DefaultOr(least, limit) => format!("-1, {least} to {limit}"),
         ValidValues::OneOf(allowed) | ValidValues::OneOfAnyCase(allowed) => allowed.join(", "),
         ValidValues::AnyOf(allowed) => format!("{}, or empty", allowed.join(", ")),
+        ValidValues::Only([""], _) => "only empty".to_owned(),
         ValidValues::Only(neutral, _) => format!("only {}", neutral.join(", ")),
         ValidValues::OffsetReset => "latest, earliest, `by_duration:PnDTnHnMn.nS`".to_owned(),
         ValidValues::DeadLetterTopic => "a topic name that does not start with `__`, or empty".to_owned(),
