@@ -6,6 +6,7 @@ import java.net.InetSocketAddress;
 import java.util.Collection;
 import java.util.Map;
 import java.util.concurrent.CompletableFuture;
+import kafka.raft.KafkaRaftManager;
 import org.apache.kafka.common.metrics.Metrics;
 import org.apache.kafka.common.utils.Time;
 import org.apache.kafka.image.loader.MetadataLoader;
@@ -27,6 +28,8 @@ public class SharedServer {
     public MetaPropertiesEnsemble metaPropsEnsemble() { return directories; }
 
     public MetadataLoader loader() { return MetadataViews.loader(node); }
+
+    public KafkaRaftManager<?> raftManager() { return MetadataViews.raftManager(node); }
 
     public void stopForBroker() { node.stop(); }
 

@@ -5,6 +5,7 @@ import java.util.Collection;
 import java.util.List;
 import java.util.Map;
 import java.util.Optional;
+import java.util.OptionalInt;
 import java.util.Properties;
 import java.util.concurrent.CompletableFuture;
 import java.util.stream.Collectors;
@@ -33,6 +34,8 @@ import org.apache.kafka.image.loader.MetadataLoader;
 import org.apache.kafka.metadata.KRaftMetadataCache;
 import org.apache.kafka.metadata.LeaderAndIsr;
 import org.apache.kafka.metadata.LeaderRecoveryState;
+import org.apache.kafka.raft.KafkaRaftClient;
+import org.apache.kafka.raft.LeaderAndEpoch;
 import org.apache.kafka.raft.LogOffsetMetadata;
 import org.apache.kafka.raft.RaftLog;
 import org.apache.kafka.test.TestUtils;
@@ -79,7 +82,14 @@ public final class MetadataViews {
     /** The utilities wait until each broker's {@link #loader} has reached the end of this log. */
     public static KafkaRaftManager<?> raftManager(OttlaNode node) {
         RaftLog log = new View<>(RaftLog.class).with("endOffset", call -> new LogOffsetMetadata(quorum(node).highWatermark())).build();
-        return new View<>(KafkaRaftManager.class).with("raftLog", call -> log).build();
+        return new View<>(KafkaRaftManager.class).with("raftLog", call -> log).with("client", call -> raftClient(node)).build();
+    }
+
+    private static KafkaRaftClient<?> raftClient(OttlaNode node) {
+        return new View<>(KafkaRaftClient.class).with("leaderAndEpoch", call -> {
+            var quorum = quorum(node);
+            return new LeaderAndEpoch(quorum.leaderId() < 0 ? OptionalInt.empty() : OptionalInt.of(quorum.leaderId()), quorum.leaderEpoch());
+        }).build();
     }
 
     public static MetadataLoader loader(OttlaNode node) {

@@ -8,6 +8,7 @@ import java.nio.file.Files;
 import java.nio.file.Path;
 import java.util.ArrayList;
 import java.util.Base64;
+import java.util.HashMap;
 import java.util.HashSet;
 import java.util.List;
 import java.util.Map;
@@ -40,7 +41,10 @@ public final class OttlaNode {
 
     public OttlaNode(KafkaConfig config, String clusterId, CompletableFuture<Map<Integer, InetSocketAddress>> voters,
             ServerSocketFactory sockets) {
-        this.config = config;
+        // The tests choose request versions by this key, and Ottla has only the versions that Kafka has released.
+        Map<String, Object> properties = new HashMap<>(config.originals());
+        properties.put("unstable.api.versions.enable", "false");
+        this.config = new KafkaConfig(properties, false);
         this.clusterId = clusterId;
         this.voters = voters;
         try {

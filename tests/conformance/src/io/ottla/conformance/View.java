@@ -1,7 +1,9 @@
 package io.ottla.conformance;
 
+import java.lang.reflect.Modifier;
 import java.util.HashMap;
 import java.util.Map;
+import org.mockito.MockMakers;
 import org.mockito.Mockito;
 import org.mockito.stubbing.Answer;
 
@@ -21,7 +23,9 @@ final class View<T> {
     }
 
     T build() {
-        return Mockito.mock(type, Mockito.withSettings().stubOnly().defaultAnswer(call -> {
+        // Only the slower inline mock maker can replace a final class.
+        String maker = Modifier.isFinal(type.getModifiers()) ? MockMakers.INLINE : MockMakers.SUBCLASS;
+        return Mockito.mock(type, Mockito.withSettings().mockMaker(maker).stubOnly().defaultAnswer(call -> {
             String name = call.getMethod().getName();
             if (!methods.containsKey(name)) {
                 throw new NoSuchMethodError(type.getName() + "." + name + "()");
