@@ -21,7 +21,7 @@
       <artifactId>kafka_2.13</artifactId>
       <version>${kafka.version}</version>
       <exclusions>
-        <!-- Readers for the console producer; no broker loads it, and 4.4.0 was published without this jar. -->
+        <!-- Readers for the console producer; no broker loads them. -->
         <exclusion>
           <groupId>org.apache.kafka</groupId>
           <artifactId>kafka-tools-api</artifactId>
