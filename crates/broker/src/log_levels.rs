@@ -141,7 +141,7 @@ impl LogLevels {
                 None if parse_level(directive).is_some() => (ROOT, directive),
                 None => (directive, "TRACE"),
             };
-            if let Some(level) = crate_of(logger).and(parse_level(level)) {
+            if let Some(level) = crate_of(logger).and_then(|_| parse_level(level)) {
                 parsed.levels.insert(logger.to_owned(), level);
             } else {
                 parsed.other_directives.push(directive.to_owned());
@@ -160,7 +160,7 @@ impl LogLevels {
             .levels
             .get(OWN_CODE)
             .filter(|_| is_own)
-            .or(self.levels.get(ROOT));
+            .or_else(|| self.levels.get(ROOT));
         longest_prefix
             .map(|(_, level)| level)
             .or(inherited)

@@ -43,7 +43,7 @@ impl MovedVotersFile {
         match written.await.unwrap_or_else(|error| Err(error.into())) {
             Ok(moved) => self.stored = moved,
             Err(error) => {
-                tracing::warn!(%error, "cannot store the new addresses of other controllers; retrying")
+                tracing::warn!(%error, "cannot store the new addresses of other controllers; retrying");
             }
         }
     }

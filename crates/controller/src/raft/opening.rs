@@ -120,7 +120,7 @@ async fn check_vote(
     let last = store
         .pointers()
         .0
-        .or(snapshot.filter(|_| store.raft_id().is_none() && voted == 0));
+        .or_else(|| snapshot.filter(|_| store.raft_id().is_none() && voted == 0));
     let Some(last) = last.filter(|last| last.leader_id.term > voted) else {
         return Ok(());
     };

@@ -287,7 +287,10 @@ impl VoterDiscovery {
     pub(crate) async fn run(self, stop: CancellationToken) {
         let mut pause = PAUSE;
         let mut next_log_at = Instant::now();
-        if stop.run_until_cancelled(self.activate_recovery()).await.is_none() {
+        if Box::pin(stop.run_until_cancelled(self.activate_recovery()))
+            .await
+            .is_none()
+        {
             return;
         }
         let mut moved = MovedVotersFile::load(&self.log_dir, &self.voters).await;

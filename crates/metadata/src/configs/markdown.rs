@@ -103,7 +103,9 @@ fn takes(valid: ValidValues) -> String {
         ValidValues::DefaultOr(least, limit) => format!("-1, {least} to {limit}"),
         ValidValues::OneOf(allowed) | ValidValues::OneOfAnyCase(allowed) => allowed.join(", "),
         ValidValues::AnyOf(allowed) => format!("{}, or empty", allowed.join(", ")),
-        ValidValues::Only([""], _) => "only empty".to_owned(),
+        ValidValues::Only(["", others @ ..], _) => {
+            format!("only {}", [["empty"].as_slice(), others].concat().join(", "))
+        }
         ValidValues::Only(neutral, _) => format!("only {}", neutral.join(", ")),
         ValidValues::OffsetReset => "latest, earliest, `by_duration:PnDTnHnMn.nS`".to_owned(),
         ValidValues::DeadLetterTopic => "a topic name that does not start with `__`, or empty".to_owned(),

@@ -267,7 +267,7 @@ impl BitnamiVariables {
         let has_own_users = has_jaas_file || draft.values.keys().any(|key| key.ends_with("sasl.jaas.config"));
         let has_client_passwords = self
             .get("CLIENT_PASSWORDS")
-            .or(self.get("BROKER_PASSWORD"))
+            .or_else(|| self.get("BROKER_PASSWORD"))
             .is_some();
         let has_password = |role: &str| self.get(&format!("{role}_PASSWORD")).is_some();
         let allows_defaults = !(has_own_users

@@ -110,7 +110,7 @@ fn listener_tls(broker: &BrokerContext, listener: &str) -> Option<Arc<ServerTls>
         let names = list_items(config.node_defaults.value(key).unwrap_or(default));
         names.iter().any(|other| other.eq_ignore_ascii_case(&name))
     };
-    let is_inter_broker = match config.shared_listener.and(config.listeners.last()) {
+    let is_inter_broker = match config.shared_listener.and_then(|_| config.listeners.last()) {
         Some(shared) => shared.name == name,
         None => is_named_by("inter.broker.listener.name", "INTERNAL"),
     };
