@@ -1,6 +1,7 @@
 """A store that loses objects, is lost, denies one broker or one object, or demands other requests."""
 
 import shutil
+import tempfile
 
 from fixture import flip_bit, wait_for
 from mock_store import MockStore, error
@@ -45,6 +46,18 @@ class LostObjects(TieringTest):
             cluster.wait_for_state(topic, leader=2, isr=[2])
             self.assertIn(b"last copy", cluster.stored_bytes(2, topic))
             self.assertEqual(cluster.values(topic), [b"old", b"last copy"])
+
+    def test_a_new_replica_copies_the_local_records_during_an_outage(self):
+        cluster = self.cluster(brokers=2)
+        cluster.create("orders", [1], TIERED)
+        cluster.write("orders", b"last copy")
+        # A file in the folder's place fails every request. A broker may create the folder again first.
+        while not self.store.is_file():
+            self.store.rename(tempfile.mkdtemp(dir=self.folder))
+            self.store.touch()
+        cluster.ottla("partitions", "reassign", "--topic", "orders", "--partition", 0, "--to", 2)
+        cluster.wait_for_state("orders", leader=2, isr=[2])
+        self.assertIn(b"last copy", cluster.stored_bytes(2, "orders"))
 
     def test_damaged_backups_of_an_idle_cluster_are_written_again(self):
         cluster = self.cluster({"ottla.tier.delete.delay.ms": 100})

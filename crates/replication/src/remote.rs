@@ -29,9 +29,9 @@ pub trait RemoteLogReader: Send + Sync {
     /// does not respond may be the right one.
     fn may_be_cluster_store(&self) -> bool;
 
-    /// Whether an object with records from `from` on is missing or has the wrong size. It is `false` if the store does not
+    /// Whether an object with records from `from` on is missing or has the wrong size. It is also `true` if the store does not
     /// respond within a few seconds.
-    fn lacks_objects(&self, pointer: TierPointer, from: Offset) -> BoxFuture<'static, bool>;
+    fn may_lack_objects(&self, pointer: TierPointer, from: Offset) -> BoxFuture<'static, bool>;
 
     /// Reads from memory, and returns `None` if a download is needed first. It never waits.
     fn read_cached(
@@ -70,7 +70,7 @@ pub trait RemoteLogReader: Send + Sync {
 /// The state with which a log continues after the uploaded records.
 #[derive(Clone, Debug)]
 pub struct TieredEnd {
-    /// The offset after the last uploaded record, or the leader's local start if the store has lost later records.
+    /// The offset after the last uploaded record, or the leader's local start if the store may lack later records.
     pub offset: Offset,
     /// The producers as of that offset.
     pub producers: ProducerState,
@@ -96,7 +96,7 @@ pub(crate) struct SharedTierContext {
     pub(crate) leaders: OnceLock<Arc<dyn TieredEndSource>>,
     /// The fetch offsets whose records are being downloaded.
     pub(crate) downloads: Mutex<HashSet<(TopicPartition, Offset)>>,
-    /// For partitions that have lost an object, the offset below which followers copy all of the leader's local records.
+    /// For partitions that may have lost an object, the offset below which followers copy all of the leader's local records.
     pub(crate) copied_below: Mutex<HashMap<TopicPartition, Offset>>,
     /// `follower.fetch.last.tiered.offset.enable`.
     pub(crate) followers_skip: AtomicBool,

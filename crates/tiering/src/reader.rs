@@ -542,7 +542,7 @@ impl RemoteLogReader for RemoteReader {
         self.is_usable.load(Ordering::Relaxed)
     }
 
-    fn lacks_objects(&self, pointer: TierPointer, from: Offset) -> BoxFuture<'static, bool> {
+    fn may_lack_objects(&self, pointer: TierPointer, from: Offset) -> BoxFuture<'static, bool> {
         let bucket = Arc::clone(&self.bucket);
         Box::pin(async move {
             let Some(summary) = &pointer.manifest else {
@@ -550,7 +550,9 @@ impl RemoteLogReader for RemoteReader {
             };
             let search = missing_objects(&*bucket, summary, from.get());
             let found = tokio::time::timeout(SKIP_CHECK_TIMEOUT, search).await;
-            let problems = found.ok().and_then(Result::ok).unwrap_or_default();
+            let Ok(Ok(problems)) = found else {
+                return true;
+            };
             if let Some(problem) = problems.first() {
                 tracing::warn!(%problem, "the object store lacks uploaded records, so new replicas copy them");
             }

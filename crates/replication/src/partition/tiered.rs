@@ -151,19 +151,21 @@ impl Partition {
         pointer.precedes(start) && (follower_end < start || may_skip && is_far_behind() && !must_copy())
     }
 
-    /// Whether the store has lost records that the leader still has. A reassignment would then delete their last copy.
+    /// Whether the store may have lost records that the leader still has. A reassignment would then delete their last copy.
     async fn has_last_copy(&self, pointer: &TierPointer) -> bool {
         let start = self.log().log_start_offset();
         let Some(reader) = self.shared.tier.reader.get().filter(|_| start < pointer.end()) else {
             return false;
         };
-        // A known outage must not delay new replicas.
+        // During a known outage, new replicas start copying without waiting for the check.
         let is_reachable = {
             let image = self.shared.image.load();
             let leader = image.partition(self.tp).and_then(|known| known.leader);
             leader.is_some_and(|leader| image.can_use_store(leader))
         };
-        !reader.may_be_cluster_store() || is_reachable && reader.lacks_objects(pointer.clone(), start).await
+        !reader.may_be_cluster_store()
+            || !is_reachable
+            || reader.may_lack_objects(pointer.clone(), start).await
     }
 
     /// Returns the state with which a follower in leader epoch `epoch` continues after the uploaded records.
