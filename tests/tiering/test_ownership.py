@@ -41,11 +41,13 @@ class Clones(OwnershipTest):
 
     def test_a_clone_that_starts_first_deletes_nothing_and_the_original_claims_its_store_back(self):
         production, staging = self.stopped_with_clone()
+        backups = set(self.objects("backup"))
         staging.resume()
         staging.write("orders", b"staging")
         staging.ottla("topics", "delete", "--purge", "orders")
         self.wait_for_renewals(6)
         staging.wait_for_problem("may be a clone")
+        self.assertLessEqual(backups, set(self.objects("backup")))
         staging.kill(*staging.nodes)
         production.resume()
         production.wait_for_problem("ottla tier claim")

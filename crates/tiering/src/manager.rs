@@ -271,17 +271,13 @@ impl TieredStorage {
             "{}/{partition}",
             backup::groups_directory(&backup::cluster_directory(&image))
         );
-        let write = async {
-            let bucket = &*self.context.verified_store(&image)?.bucket;
-            Ok(backup::write_version(
-                bucket,
-                &directory,
-                epoch.get() as u64,
-                format::encode(groups),
-                is_first,
-            )
-            .await?)
-        };
+        let write = backup::write_version(
+            &self.context,
+            &directory,
+            epoch.get() as u64,
+            format::encode(groups),
+            is_first,
+        );
         self.note_result("back up group offsets", write.await)
     }
 

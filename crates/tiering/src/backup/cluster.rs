@@ -72,7 +72,7 @@ pub(crate) async fn back_up_metadata(tier: &TierContext) -> Result<(), TaskError
         .map_or(0, version_of)
         .saturating_add(1)
         .max(backup.metadata_offset as u64);
-    Ok(write_version(bucket, &directory, version, format::encode(&backup), true).await?)
+    write_version(tier, &directory, version, format::encode(&backup), true).await
 }
 
 /// Builds the backup of `image`, with the time of `previous` and with those of its topics that can still be restored.

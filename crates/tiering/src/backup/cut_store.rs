@@ -17,7 +17,7 @@ use tokio::time::Instant;
 use super::cut::{AwaitedUpload, Coverage, assemble_cut, awaited_uploads};
 use super::{
     BackupState, Backups, CONCURRENCY, RestoreError, back_up_metadata, cluster_directory, find_manifest,
-    read_first, version_key, version_of, versions,
+    prune_versions, read_first, version_key, version_of, versions,
 };
 use crate::context::RemoteStore;
 use crate::format::{self, partition_directory};
@@ -214,10 +214,7 @@ impl Backups<'_> {
             .into_iter()
             .map(|version| version_key(&directory, version))
             .collect();
-        if !keys.is_empty() {
-            bucket.delete(keys).await?;
-        }
-        Ok(())
+        Ok(prune_versions(self.0, keys).await?)
     }
 
     /// Applies the committed uploads to the `stored` cuts, and returns those that can go.

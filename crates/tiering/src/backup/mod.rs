@@ -35,6 +35,7 @@ pub use restore::TopicRestore;
 
 use crate::context::{CommitError, TaskError, TierContext};
 use crate::format::{self, MAX_MESSAGE_BYTES, ObjectName};
+use crate::ownership::delete_owned;
 use crate::store::{Bucket, ListedObject, StoreError};
 
 /// The number of partitions whose manifests are searched for at a time.
@@ -156,21 +157,29 @@ async fn versions(bucket: &dyn Bucket, directory: &str) -> Result<Vec<ListedObje
 
 /// Writes or overwrites a version of a backup. With `prune`, it then deletes all but the newest versions.
 pub(crate) async fn write_version(
-    bucket: &dyn Bucket,
+    tier: &TierContext,
     directory: &str,
     version: u64,
     backup: bytes::Bytes,
     prune: bool,
-) -> Result<(), StoreError> {
+) -> Result<(), TaskError> {
+    let image = tier.controller.image();
+    let bucket = &*tier.verified_store(&image)?.bucket;
     bucket.put(&version_key(directory, version), backup).await?;
     if prune {
         let old = versions(bucket, directory).await?.into_iter().skip(VERSIONS_KEPT);
         let old: Vec<_> = old.map(|object| object.key).collect();
-        if !old.is_empty() {
-            bucket.delete(old).await?;
-        }
+        prune_versions(tier, old).await?;
     }
     Ok(())
+}
+
+/// Deletes old versions, unless the ownership is in doubt: they may be the only ones that the real owner has written.
+async fn prune_versions(tier: &TierContext, keys: Vec<String>) -> Result<(), TaskError> {
+    match delete_owned(tier, keys).await {
+        Err(TaskError::OwnershipInDoubt) => Ok(()),
+        deleted => deleted,
+    }
 }
 
 /// Reads the first of `versions` that is intact, and adds the errors of the earlier ones to `skipped`. It fails if there

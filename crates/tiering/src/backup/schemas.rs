@@ -55,13 +55,10 @@ impl Backups<'_> {
         position: (LeaderEpoch, Offset),
         schemas: &SchemasBackup,
     ) -> Result<(), RestoreError> {
-        let image = self.0.controller.image();
-        let (bucket, directory) = (
-            &*self.0.verified_store(&image)?.bucket,
-            schemas_directory(&cluster_directory(&image), topic),
-        );
+        let cluster = cluster_directory(&self.0.controller.image());
+        let directory = schemas_directory(&cluster, topic);
         write_version(
-            bucket,
+            self.0,
             &directory,
             version(position),
             format::encode(schemas),

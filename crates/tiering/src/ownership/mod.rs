@@ -223,7 +223,7 @@ pub(crate) async fn check_deleting(tier: &TierContext, key: &str) -> Result<(), 
     is_adopted.then_some(()).ok_or(TaskError::OwnershipInDoubt)
 }
 
-/// Deletes segments, pages and manifests that may have been published. Nothing else does.
+/// Deletes segments, pages, manifests and backups that may have been published. Nothing else does.
 pub(crate) async fn delete_owned(tier: &TierContext, keys: Vec<String>) -> Result<(), TaskError> {
     let clusters: BTreeSet<String> = keys.iter().map(|key| cluster_of(key).to_owned()).collect();
     for cluster in &clusters {
