@@ -109,6 +109,19 @@ class Restore(TieringTest):
         shutil.copytree(first, first.with_name("1"))
         self.assertIn("a partition that the backup does not name", self.cluster().fails("tier", "restore"))
 
+    def test_the_loss_of_the_newest_schemas_is_named(self):
+        old = self.cluster()
+        old.create("orders", [1], TIERED)
+        for field in ("cents", "euros"):
+            old.register(f"{field}-value", field)
+            self.wait_for_backup_of(field.encode())
+        self.wait_for_renewals(3)
+        old.kill(*old.nodes)
+        max(self.store.glob("*/backup/schemas/*/*.backup")).unlink()
+        new = self.cluster()
+        for command in ("verify", "restore"):
+            self.assertIn("the newest backup of the schemas", new.fails("tier", command))
+
     def test_a_restore_asks_which_of_two_deleted_topics_is_meant(self):
         cluster = self.cluster({"ottla.tier.delete.delay.ms": 3_600_000})
         for count in (1, 2):

@@ -4,6 +4,7 @@
 //! LINEAGE/backup/cluster/OFFSET.backup            topics, ACLs, quotas and settings as of a metadata offset
 //! LINEAGE/backup/groups/PARTITION/EPOCH.backup    the committed offsets in one partition of __consumer_offsets
 //! LINEAGE/backup/schemas/TOPIC/POSITION.backup    the records of _schemas
+//! LINEAGE/backup/schema-positions/TOPIC/...       the same names, which reveal a missing version
 //! LINEAGE/backup/cuts/TIME.backup                 a moment at which no transaction was half committed
 //! ```
 //! The highest number is the newest backup, so a broker with old metadata cannot hide a later one.

@@ -4,7 +4,9 @@ use protocol::grpc::v1::SchemasBackup;
 use protocol::{LeaderEpoch, Offset, TopicId};
 use tokio::time::Instant;
 
-use super::{Backups, RestoreError, cluster_directory, read_first, version_key, versions, write_version};
+use super::{
+    Backups, RestoreError, cluster_directory, read_first, version_key, version_of, versions, write_version,
+};
 use crate::format;
 
 /// A version has the end offset in this many low bits, and the leader epoch above them.
@@ -12,6 +14,11 @@ pub(super) const OFFSET_BITS: u32 = 32;
 
 pub(super) fn schemas_directory(cluster: &str, topic: TopicId) -> String {
     format!("{cluster}/backup/schemas/{topic}")
+}
+
+/// Has a small object for each version of the schemas. Its name reveals the loss of that version.
+fn positions_directory(cluster: &str, topic: TopicId) -> String {
+    format!("{cluster}/backup/schema-positions/{topic}")
 }
 
 /// Orders the states of `_schemas`, also across a truncation.
@@ -37,6 +44,14 @@ impl Backups<'_> {
                 Err(error) if error.concerns_object() => Ok(false),
                 read => Ok(read.map(|_| true)?),
             };
+        }
+        let positions = positions_directory(&cluster_directory(&image), topic);
+        let written = versions(&*store.bucket, &positions).await?;
+        if !written
+            .iter()
+            .any(|object| version_of(object) == version(position))
+        {
+            return Ok(false);
         }
         let mut listed = versions(&*store.bucket, &directory).await?;
         listed.retain(|object| object.key == key);
@@ -65,10 +80,14 @@ impl Backups<'_> {
             true,
         )
         .await?;
+        let positions = positions_directory(&cluster, topic);
+        let text =
+            bytes::Bytes::from_static(b"This object's name is a version of the backup of the schemas.\n");
+        write_version(self.0, &positions, version(position), text, true).await?;
         Ok(super::back_up_metadata(self.0).await?)
     }
 
-    /// Reads the schemas in the backup of `source`, and adds the damaged versions to `problems`.
+    /// Reads the schemas in the backup of `source`, and adds the missing and damaged versions to `problems`.
     pub async fn schemas(
         self,
         source: &str,
@@ -77,7 +96,17 @@ impl Backups<'_> {
         let Ok(topic) = self.cluster_backup(source).await?.schemas_id.parse::<TopicId>() else {
             return Ok(None);
         };
-        let versions = versions(self.bucket()?, &schemas_directory(source, topic)).await?;
+        // A running source writes the position last, so it is listed first.
+        let written = versions(self.bucket()?, &positions_directory(source, topic)).await?;
+        let directory = schemas_directory(source, topic);
+        let versions = versions(self.bucket()?, &directory).await?;
+        let newest = written.first().map_or(0, version_of);
+        if versions.first().is_some_and(|found| version_of(found) < newest) {
+            problems.push(format!(
+                "the newest backup of the schemas, {}, is missing, so an older one is used. Import the later schemas with \
+                 their ids before any new schema is registered",
+version_key(&directory, newest)));
+        }
         match read_first(self.bucket()?, &versions, problems).await {
             Err(error) if error.concerns_object() => Ok(None),
             read => Ok(read?),
