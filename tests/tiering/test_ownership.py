@@ -114,6 +114,18 @@ class Adoption(OwnershipTest):
         self.wait_for_renewals(6)
         self.assertEqual(new.values("orders"), [b"first"])
 
+    def test_adoption_waits_for_another_restore_of_the_same_objects(self):
+        old = self.production()
+        old.kill(*old.nodes)
+        new, drill = self.cluster(), self.cluster()
+        (source,) = (row["backup"] for row in new.rows("tier", "backups"))
+        for cluster in (new, drill):
+            cluster.ottla("tier", "restore", "--from", source)
+        new.wait_for_backup("orders", count=3)
+        self.assertIn("another restore", drill.fails("tier", "adopt", "--all", "--yes"))
+        drill.kill(*drill.nodes)
+        new.ottla("tier", "adopt", "--all", "--yes")
+
     def test_a_rehearsal_needs_only_read_access_and_outlasts_the_manifest_that_it_restored(self):
         store = self.enterContext(MockStore())
         store.intercept = lambda r: "reader" in r.headers["Authorization"] and r.command != "GET" and error(403, "AccessDenied")

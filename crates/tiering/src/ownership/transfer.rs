@@ -4,16 +4,17 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use bytes::Bytes;
+use protocol::LineageId;
 use protocol::features::TIER_OWNERSHIP;
-use protocol::grpc::v1::TierClaimMode;
 use protocol::grpc::v1::tier_state_change::Kind;
 use protocol::grpc::v1::tiering_change::Change;
+use protocol::grpc::v1::{ClusterBackup, TierClaimMode};
 
 use super::catch_up::{cancel_outdated_purges, catch_up_partitions};
 use super::entries::{Holder, SILENT_INTERVALS, Standing, entry_key};
 use super::renewal::{ENTRY_TEXT, generation_above, supersede};
 use super::{cluster_of, list_owners, observe, owner_of};
-use crate::backup::{Backups, RestoreError, cluster_directory};
+use crate::backup::{Backups, RestoreError, cluster_directory, metadata_directory, read_newest};
 use crate::housekeeping::{marker_key, write_marker};
 use crate::safeguard::Safeguard;
 use crate::store::StoreErrorKind;
@@ -24,6 +25,8 @@ const MAX_WAIT: Duration = Duration::from_secs(20);
 const MAX_ADOPTIONS: usize = 64;
 /// The number of objects that are searched for a recent write by a cluster that does not renew its ownership.
 const MAX_SEARCHED_OBJECTS: usize = 200_000;
+
+const OWNER: &str = "the objects' owner";
 
 /// The last write of the cluster that owns a directory.
 #[derive(Debug, PartialEq, Eq)]
@@ -86,8 +89,8 @@ impl Backups<'_> {
             .ok_or_else(unlisted)
     }
 
-    /// Fails unless the owner of `source` has stopped writing to the store.
-    async fn check_stopped(self, source: &str) -> Result<(), RestoreError> {
+    /// Fails unless the owner of `source` has stopped writing to the store. The error calls it `role`.
+    async fn check_stopped(self, source: &str, role: &str) -> Result<(), RestoreError> {
         let Some(last) = self
             .last_write(source)
             .await?
@@ -99,7 +102,7 @@ impl Backups<'_> {
         let (mut left, cluster) = (last.window.saturating_sub(silence), &last.cluster);
         if left > MAX_WAIT {
             return Err(RestoreError::Invalid(format!(
-                "the objects' owner, the cluster with the backup {cluster}, wrote to the store {} s ago and may be running. \
+                "{role}, the cluster with the backup {cluster}, wrote to the store {} s ago and may be running. \
                  If it has stopped for good, repeat this in {} s",
                 silence.as_secs(),
                 left.as_secs() + 1
@@ -108,7 +111,7 @@ impl Backups<'_> {
         loop {
             if self.last_write(source).await?.is_some_and(|now| now != last) {
                 return Err(RestoreError::Invalid(format!(
-                    "the objects' owner, the cluster with the backup {cluster}, is running and needs them. Stop it for good \
+                    "{role}, the cluster with the backup {cluster}, is running and needs them. Stop it for good \
                      first; a rehearsal needs no ownership"
                 )));
             }
@@ -121,16 +124,58 @@ impl Backups<'_> {
         }
     }
 
+    /// Fails if the backup of another running cluster has a topic that was restored from one of `directories`.
+    async fn check_other_restores(
+        self,
+        directories: &BTreeSet<String>,
+        own: &str,
+    ) -> Result<(), RestoreError> {
+        if directories.is_empty() {
+            return Ok(());
+        }
+        let bucket = self.bucket()?;
+        for cluster in bucket.list_directories("").await? {
+            if cluster == own || cluster.parse::<LineageId>().is_err() {
+                continue;
+            }
+            let backup = match read_newest::<ClusterBackup>(bucket, &metadata_directory(&cluster)).await {
+                // A running cluster replaces a damaged backup.
+                Err(error) if error.concerns_object() => continue,
+                read => read?.unwrap_or_default(),
+            };
+            let needs_objects = backup.topics.iter().any(|topic| {
+                !topic.deleted
+                    && topic
+                        .directories
+                        .iter()
+                        .skip(1)
+                        .any(|inherited| directories.contains(inherited))
+            });
+            if needs_objects {
+                self.check_stopped(&cluster, "another restore of the objects")
+                    .await?;
+            }
+        }
+        Ok(())
+    }
+
     /// Lets a restored topic delete the objects that it was restored from. Their old cluster can no longer write or delete.
     pub async fn adopt(self, topic: &str) -> Result<(), RestoreError> {
         let image = self.0.controller.image();
         let (store, own) = (self.0.verified_store(&image)?, cluster_directory(&image));
-        let mut sources = BTreeSet::new();
+        let (mut sources, mut unowned) = (BTreeSet::new(), BTreeSet::new());
         if let Some(tiered) = image
             .topic_ids
             .get(topic)
             .and_then(|id| image.tiering.topics.get(id))
         {
+            unowned.extend(
+                tiered
+                    .inherited
+                    .iter()
+                    .filter(|inherited| !inherited.owned)
+                    .map(|inherited| inherited.directory.clone()),
+            );
             sources.extend(
                 tiered
                     .directories()
@@ -139,8 +184,9 @@ impl Backups<'_> {
         }
         sources.remove(&own);
         for source in &sources {
-            self.check_stopped(source).await?;
+            self.check_stopped(source, OWNER).await?;
         }
+        self.check_other_restores(&unowned, &own).await?;
         let holder = Holder::Adopter(own);
         for source in &sources {
             let newest = list_owners(&*store.bucket, source).await?.entries.pop();
@@ -178,7 +224,7 @@ impl Backups<'_> {
         tier.identified_store(&image)?;
         let (listing, standing, _) = observe(tier).await?;
         if matches!(standing, Standing::Superseded(_)) {
-            self.check_stopped(&cluster_directory(&image)).await?;
+            self.check_stopped(&cluster_directory(&image), OWNER).await?;
             catch_up_partitions(tier, &image, keeps_uploads).await?;
             cancel_outdated_purges(tier, &image, |_| keeps_uploads).await?;
         } else {
