@@ -105,7 +105,8 @@ impl Backups<'_> {
             problems.push(format!(
                 "the newest backup of the schemas, {}, is missing, so an older one is used. Import the later schemas with \
                  their ids before any new schema is registered",
-version_key(&directory, newest)));
+                version_key(&directory, newest)
+            ));
         }
         match read_first(self.bucket()?, &versions, problems).await {
             Err(error) if error.concerns_object() => Ok(None),
