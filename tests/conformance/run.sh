@@ -24,6 +24,7 @@ cp "$here/pom.xml" "$folder"
 export CLASSPATH="$folder/classes:$here/resources:$folder/libs/*"
 find "$here/src" -name '*.java' -exec javac -J-XX:TieredStopAtLevel=1 -proc:none -Xlint:all,-path,-classfile -Werror -d "$folder/classes" {} +
 if [ ! -s "$folder/tests.txt" ]; then
-  java -XX:TieredStopAtLevel=1 io.ottla.conformance.ListTests "$folder"/libs/kafka{_2.13,-server,-storage,-tools}-[0-9]*-test.jar >"$folder/tests.txt"
+  java -XX:TieredStopAtLevel=1 io.ottla.conformance.ListTests "$folder"/libs/kafka{_2.13,-server,-storage,-tools}-[0-9]*-test.jar >"$folder/tests.new"
+  mv "$folder/tests.new" "$folder/tests.txt"
 fi
 exec python3 -B "$here/suite.py" --folder "$folder" "$@"

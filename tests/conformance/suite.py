@@ -15,7 +15,7 @@ from pathlib import Path
 from worker import Worker
 
 HERE = Path(__file__).parent
-REASONS = ("jvm", "plugin", "wording", "deliberate", "open")
+REASONS = ("jvm", "plugin", "wording", "deliberate", "open", "skipped")
 # The first pattern that matches a class decides its area.
 AREAS = {
     "TLS, SASL and tokens": r"Ssl|Sasl|Gssapi|OAuth|DelegationToken|MultipleListeners|Scram",
@@ -34,7 +34,7 @@ AREAS = {
 class Expectation:
     reason: str
     # A regular expression for the failure, so that a case cannot start to fail at an earlier check unnoticed.
-    message: str = ""
+    message: str
 
 
 @dataclass
@@ -48,7 +48,7 @@ class Result:
 
     def is_expected(self) -> bool:
         if self.failure and self.expectation:
-            return bool(re.search(self.expectation.message, self.failure))
+            return bool(re.search(self.expectation.message, " ".join(self.failure.split())))
         return not self.failure and not self.expectation
 
 
@@ -63,17 +63,19 @@ def names_of(case: str) -> list[str]:
 
 def read_expected_failures() -> dict[str, Expectation]:
     expectations = {}
-    current = None
+    reason = message = ""
     for line in read_lines(HERE / "expected-failures.txt"):
-        label, _, text = line.partition(": ")
-        if label in REASONS:
-            current = Expectation(label)
-        elif current and label == "message":
-            current.message = text
-        elif current and not text:
-            expectations[line] = current
-        else:
+        word, _, text = line.partition(" ")
+        if word.removesuffix(":") in REASONS:
+            reason, message = word.removesuffix(":"), ""
+        elif word == "message:":
+            message = text
+        elif word.endswith(":") or not reason:
             sys.exit(f"expected-failures.txt: cannot read {line!r}; begin each group with one of {', '.join(REASONS)} and a colon")
+        elif word in expectations or not (text or message):
+            sys.exit(f"expected-failures.txt: list {word} once, followed by a part of its failure message")
+        else:
+            expectations[word] = Expectation(reason, re.escape(text.strip()) or message)
     return expectations
 
 
@@ -89,8 +91,13 @@ def run_method(worker: Worker, method: str, expectations: dict[str, Expectation]
             expectation = next((expectations[key] for key in names_of(case) if key in expectations), None)
             results.append(Result(case, failure, expectation, attempt, round(time.monotonic() - start)))
         if any(b"panicked at" in log.read_bytes() for log in logs.glob("*.log")):
+            print(f"{name}: a node panicked", flush=True)
             return [Result(name, "A node panicked", None, attempt, round(time.monotonic() - start))]
-        if all(result.is_expected() for result in results):
+        unexpected = [result for result in results if not result.is_expected()]
+        for result in unexpected:
+            outcome = result.failure or "passed, but is listed in expected-failures.txt"
+            print(f"{result.case}, attempt {attempt} of {attempts}: {outcome[:400]}", flush=True)
+        if not unexpected or any("exited by itself" in (result.failure or "") for result in unexpected):
             break
     if not any(result.failure for result in results):
         shutil.rmtree(logs)
@@ -140,7 +147,7 @@ def main() -> int:
 
     idle: queue.Queue[Worker] = queue.Queue()
     for _ in range(options.jobs):
-        idle.put(Worker())
+        idle.put(Worker(options.folder / "libs"))
     with (options.folder / "results.jsonl").open("w", buffering=1) as journal, ThreadPoolExecutor(options.jobs) as pool:
         def run(method: str) -> list[Result]:
             worker = idle.get()
@@ -150,8 +157,6 @@ def main() -> int:
                 idle.put(worker)
             for result in results:
                 journal.write(json.dumps(asdict(result)) + "\n")
-                if not result.is_expected():
-                    print(f"{result.case}: {(result.failure or 'passed, but is listed in expected-failures.txt')[:400]}", flush=True)
             return results
 
         results = [result for cases in pool.map(run, methods) for result in cases]

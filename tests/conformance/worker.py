@@ -8,7 +8,7 @@ import subprocess
 from pathlib import Path
 
 JAVA = [
-    "java", "-Xmx1g", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-XX:-UsePerfData",
+    "java", "-Xmx1g", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-XX:-UsePerfData", "-XX:-PrintWarnings",
     "--add-opens=java.security.jgss/sun.security.krb5=ALL-UNNAMED",
 ]
 # Some of Kafka's tests connect to arbitrary addresses, so the network has only loopback. The nodes end with the JVM, which is the
@@ -21,7 +21,9 @@ TIMEOUT_SECONDS = 300
 
 
 class Worker:
-    def __init__(self) -> None:
+    def __init__(self, libraries: Path) -> None:
+        # Without this agent, Mockito starts another JVM to attach it.
+        self.agent = next(libraries.glob("byte-buddy-agent-*.jar"))
         self.process: subprocess.Popen[str] | None = None
 
     def run(self, method: str, logs: Path) -> list[str | None]:
@@ -29,7 +31,7 @@ class Worker:
         shutil.rmtree(logs, ignore_errors=True)
         logs.mkdir(parents=True)
         if self.process is None:
-            options = [f"-Dottla.binary={Path(os.environ['OTTLA_BIN']).resolve()}", "-Djava.io.tmpdir=/dev/shm"]
+            options = [f"-Dottla.binary={Path(os.environ['OTTLA_BIN']).resolve()}", "-Djava.io.tmpdir=/dev/shm", f"-javaagent:{self.agent}"]
             self.process = subprocess.Popen([*ISOLATED, *JAVA, *options, "io.ottla.conformance.Worker"],
                                             stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
         assert self.process.stdin and self.process.stdout

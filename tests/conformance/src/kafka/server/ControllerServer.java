@@ -2,6 +2,7 @@ package kafka.server;
 
 import io.ottla.conformance.MetadataViews;
 import io.ottla.conformance.OttlaNode;
+import io.ottla.conformance.QuotaViews;
 import io.ottla.conformance.SecurityViews;
 import java.util.concurrent.CompletableFuture;
 import kafka.network.SocketServer;
@@ -11,6 +12,7 @@ import org.apache.kafka.controller.Controller;
 import org.apache.kafka.metadata.KafkaConfigSchema;
 import org.apache.kafka.metadata.bootstrap.BootstrapMetadata;
 import org.apache.kafka.server.authorizer.Authorizer;
+import org.apache.kafka.server.quota.QuotaFactory.QuotaManagers;
 import scala.Option;
 
 /** Replaces Kafka's class of this name with an Ottla process. */
@@ -45,6 +47,8 @@ public class ControllerServer {
     public Controller controller() { return MetadataViews.controller(node); }
 
     public KafkaRaftManager<?> raftManager() { return MetadataViews.raftManager(node); }
+
+    public QuotaManagers quotaManagers() { return QuotaViews.managers(node); }
 
     public Option<Plugin<Authorizer>> authorizerPlugin() { return SecurityViews.authorizer(node); }
 }

@@ -3,6 +3,7 @@ package kafka.server;
 import io.ottla.conformance.LogViews;
 import io.ottla.conformance.MetadataViews;
 import io.ottla.conformance.OttlaNode;
+import io.ottla.conformance.QuotaViews;
 import io.ottla.conformance.SecurityViews;
 import java.time.Duration;
 import kafka.network.SocketServer;
@@ -14,6 +15,7 @@ import org.apache.kafka.metadata.BrokerState;
 import org.apache.kafka.metadata.MetadataCache;
 import org.apache.kafka.security.CredentialProvider;
 import org.apache.kafka.server.authorizer.Authorizer;
+import org.apache.kafka.server.quota.QuotaFactory.QuotaManagers;
 import org.apache.kafka.storage.internals.log.LogManager;
 import scala.Option;
 
@@ -52,6 +54,8 @@ public interface KafkaBroker {
     default ReplicaManager replicaManager() { return LogViews.replicaManager(node()); }
 
     default Option<Plugin<Authorizer>> authorizerPlugin() { return SecurityViews.authorizer(node()); }
+
+    default QuotaManagers quotaManagers() { return QuotaViews.managers(node()); }
 
     default CredentialProvider credentialProvider() { return SecurityViews.credentials(node()); }
 

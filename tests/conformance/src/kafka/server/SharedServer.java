@@ -22,10 +22,12 @@ public class SharedServer {
             CompletableFuture<Map<Integer, InetSocketAddress>> voters, Collection<InetSocketAddress> bootstrapServers,
             FaultHandlerFactory faults, ServerSocketFactory sockets) {
         this.directories = directories;
-        node = new OttlaNode(config, directories.clusterId().orElseThrow(), voters, sockets);
+        node = new OttlaNode(config, directories, voters, sockets);
     }
 
     public MetaPropertiesEnsemble metaPropsEnsemble() { return directories; }
+
+    public KafkaConfig controllerConfig() { return node.config(); }
 
     public MetadataLoader loader() { return MetadataViews.loader(node); }
 

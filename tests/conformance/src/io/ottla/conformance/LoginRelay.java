@@ -4,14 +4,15 @@ import java.io.IOException;
 import java.net.InetAddress;
 import java.net.ServerSocket;
 import java.net.Socket;
+import java.util.function.Supplier;
 
 /**
- * Forwards plaintext connections to a SASL listener after logging in as one user. It takes the place of the principal builders with
- * which Kafka's authorizer tests choose a user by listener.
+ * Forwards plaintext connections to a SASL listener after logging in as a user. It takes the place of the principal builders with
+ * which Kafka's authorizer and quota tests choose that user.
  */
 final class LoginRelay implements AutoCloseable {
-    /** Connections from the listener's {@code port} reach the node's {@code target} port as {@code user}. */
-    record Route(int port, int target, String user) {}
+    /** Connections from the listener's {@code port} reach the node's {@code target} port as the current {@code user}. */
+    record Route(int port, int target, Supplier<String> user) {}
 
     private interface Task {
         void run() throws IOException;
@@ -31,7 +32,7 @@ final class LoginRelay implements AutoCloseable {
 
     private static void forward(Socket client, Route route) throws IOException {
         try (client; var node = new Connection(route.target())) {
-            node.logIn(route.user());
+            node.logIn(route.user().get());
             node.socket.setSoTimeout(0);
             client.setTcpNoDelay(true);
             spawn(() -> {

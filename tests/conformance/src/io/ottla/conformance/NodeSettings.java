@@ -3,6 +3,8 @@ package io.ottla.conformance;
 import java.io.IOException;
 import java.net.InetAddress;
 import java.net.InetSocketAddress;
+import java.nio.file.Files;
+import java.nio.file.Path;
 import java.util.ArrayList;
 import java.util.Collection;
 import java.util.HashMap;
@@ -29,6 +31,8 @@ final class NodeSettings {
     static final String ADAPTER_USER = "adapter";
     private static final String ADAPTER_LISTENER = "ADAPTER";
     private static final String PRINCIPAL_BUILDER = "principal.builder.class";
+    /** The users that a principal builder returns only after the nodes have started. */
+    private static final List<String> LATER_USERS = List.of("ThrottledPrincipal", "UnboundedPrincipal");
     private static final AtomicInteger PORTS_TAKEN = new AtomicInteger();
 
     final Properties properties = new Properties();
@@ -41,7 +45,7 @@ final class NodeSettings {
     private final List<String> listeners = new ArrayList<>();
     private final Map<String, String> protocols = new HashMap<>();
 
-    NodeSettings(KafkaConfig config, boolean isBroker, ServerSocketFactory sockets) throws IOException {
+    NodeSettings(KafkaConfig config, String clusterId, boolean isBroker, ServerSocketFactory sockets) throws IOException {
         try (var defaults = NodeSettings.class.getResourceAsStream("/node-defaults.properties")) {
             properties.load(defaults);
         }
@@ -53,6 +57,9 @@ final class NodeSettings {
         config.effectiveListenerSecurityProtocolMap().forEach((name, protocol) -> protocols.put(name.value(), protocol.name));
         Optional.ofNullable(System.getProperty("java.security.auth.login.config"))
                 .ifPresent(file -> properties.put("ottla.sasl.jaas.file", file));
+        if (config.getBoolean("remote.log.storage.system.enable")) {
+            properties.put("ottla.tier.url", Files.createDirectories(Path.of("tier-" + clusterId).toAbsolutePath()).toString());
+        }
 
         List<Endpoint> endpoints = CollectionConverters.asJava(config.listeners());
         boolean usesRelays = properties.containsKey(PRINCIPAL_BUILDER)
@@ -63,8 +70,7 @@ final class NodeSettings {
             ports.put(name, port);
             boolean servesClients = !config.controllerListenerNames().contains(name);
             if (usesRelays && servesClients) {
-                String user = userOf(config, name);
-                relays.add(new LoginRelay.Route(port, addPlainListener(name, user), user));
+                relays.add(new LoginRelay.Route(port, addPlainListener(name, userOf(config, name)), () -> userOf(config, name)));
                 continue;
             }
             listeners.add(address(endpoint));
@@ -114,6 +120,7 @@ final class NodeSettings {
         String prefix = "listener.name." + name.toLowerCase(Locale.ROOT);
         properties.put(prefix + ".sasl.enabled.mechanisms", "PLAIN");
         properties.put(prefix + ".plain.sasl.jaas.config", "org.apache.kafka.common.security.plain.PlainLoginModule required "
+                + LATER_USERS.stream().map(later -> "user_%s=\"%s\" ".formatted(later, Connection.PASSWORD)).collect(Collectors.joining())
                 + "username=\"%1$s\" password=\"%2$s\" user_%1$s=\"%2$s\";".formatted(user, Connection.PASSWORD));
         return port;
     }

@@ -12,6 +12,7 @@ import java.util.HashMap;
 import java.util.HashSet;
 import java.util.List;
 import java.util.Map;
+import java.util.Optional;
 import java.util.Set;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ConcurrentHashMap;
@@ -19,9 +20,12 @@ import java.util.concurrent.CopyOnWriteArrayList;
 import java.util.concurrent.locks.LockSupport;
 import java.util.stream.Collectors;
 import kafka.server.KafkaConfig;
+import org.apache.kafka.common.Uuid;
 import org.apache.kafka.common.protocol.ApiMessage;
 import org.apache.kafka.common.utils.Utils;
 import org.apache.kafka.metadata.bootstrap.BootstrapMetadata;
+import org.apache.kafka.metadata.properties.MetaProperties;
+import org.apache.kafka.metadata.properties.MetaPropertiesEnsemble;
 import org.apache.kafka.server.ServerSocketFactory;
 
 /** One Ottla process. A node with both roles is one process, so stopping either role stops both. */
@@ -34,21 +38,23 @@ public final class OttlaNode {
 
     private final KafkaConfig config;
     private final String clusterId;
+    private final Optional<Uuid> directoryId;
     private final CompletableFuture<Map<Integer, InetSocketAddress>> voters;
     private final NodeSettings settings;
     private final List<LoginRelay> relays = new ArrayList<>();
     private volatile Process process;
 
-    public OttlaNode(KafkaConfig config, String clusterId, CompletableFuture<Map<Integer, InetSocketAddress>> voters,
+    public OttlaNode(KafkaConfig config, MetaPropertiesEnsemble directories, CompletableFuture<Map<Integer, InetSocketAddress>> voters,
             ServerSocketFactory sockets) {
         // The tests choose request versions by this key, and Ottla has only the versions that Kafka has released.
         Map<String, Object> properties = new HashMap<>(config.originals());
         properties.put("unstable.api.versions.enable", "false");
         this.config = new KafkaConfig(properties, false);
-        this.clusterId = clusterId;
+        clusterId = directories.clusterId().orElseThrow();
+        directoryId = directories.metadataLogDir().map(directories.logDirProps()::get).flatMap(MetaProperties::directoryId);
         this.voters = voters;
         try {
-            settings = new NodeSettings(config, isBroker(), sockets);
+            settings = new NodeSettings(config, clusterId, isBroker(), sockets);
         } catch (IOException error) {
             throw new UncheckedIOException(error);
         }
@@ -93,7 +99,9 @@ public final class OttlaNode {
     }
 
     public void stop() {
-        RUNNING.remove(this);
+        if (RUNNING.remove(this) && !isRunning()) {
+            Worker.reportCrash("Node " + id() + " exited by itself with status " + process.exitValue());
+        }
         settings.releasePorts();
         if (process != null) {
             // After the test, a controlled shutdown would only take time.
@@ -106,6 +114,9 @@ public final class OttlaNode {
         }
         relays.forEach(relay -> Utils.closeQuietly(relay, "relay"));
     }
+
+    /** Stops the nodes that a test has left running. */
+    static void stopAll() { RUNNING.forEach(OttlaNode::stop); }
 
     public void awaitExit() {
         while (isRunning()) {
@@ -163,22 +174,25 @@ public final class OttlaNode {
         if (directories.isEmpty()) {
             return;
         }
-        for (String directory : directories) {
-            Utils.delete(Path.of(directory).toFile());
-        }
         List<String> arguments = new ArrayList<>(List.of("format", "--ignore-formatted", "--cluster-id=" + clusterId, "--config=" + file));
         if (config.getList("process.roles").contains("controller")) {
             arguments.addAll(BOOTSTRAPS.get(clusterId).formatArguments());
             if (voters.join().isEmpty()) {
-                // The harness makes its first controller the only voter of a dynamic quorum.
-                boolean isFirst = config.quorumConfig().bootstrapServers().get(0).endsWith(":" + port(config.controllerListenerNames().get(0)));
-                arguments.add(isFirst ? "--standalone" : "--no-initial-controllers");
+                arguments.add(Bootstrap.votersArgument(Path.of(config.metadataLogDir())));
             }
+        }
+        for (String directory : directories) {
+            Utils.delete(Path.of(directory).toFile());
         }
         process = launch(arguments);
         awaitExit();
         if (process.exitValue() != 0) {
             throw failure("could not be formatted");
+        }
+        // Tests name a voter by the directory id that the harness chose.
+        Path meta = Path.of(config.metadataLogDir(), "meta.properties");
+        if (!isBroker() && directoryId.isPresent()) {
+            Files.writeString(meta, Files.readString(meta).replaceFirst("directory\\.id=.*", "directory.id=" + directoryId.get()));
         }
     }
 
