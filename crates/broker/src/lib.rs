@@ -9,14 +9,14 @@
 //! Top-level modules import only those below them in this list:
 //!
 //! 1. `service`
-//! 2. `relay`
+//! 2. `relay`, `serving_node`
 //! 3. `context`
 //! 4. `monitoring`, `mirroring`, `share`, `tiered_storage`
 //! 5. `coordinators`, `partitions`
 //! 6. `clients`, `schema_cache`
 //! 7. `peers`
 //! 8. `control_plane`
-//! 9. `config`, `metric_names`
+//! 9. `config`, `log_levels`, `metric_names`
 
 #![allow(
     missing_docs,

@@ -9,14 +9,14 @@ use regex::Regex;
 
 /// From the lowest layer to the highest, as listed in `src/lib.rs`.
 const LAYERS: [&[&str]; 9] = [
-    &["config", "metric_names"],
+    &["config", "log_levels", "metric_names"],
     &["control_plane"],
     &["peers"],
     &["clients", "schema_cache"],
     &["coordinators", "partitions"],
     &["monitoring", "mirroring", "share", "tiered_storage"],
     &["context"],
-    &["relay"],
+    &["relay", "serving_node"],
     &["service"],
 ];
 

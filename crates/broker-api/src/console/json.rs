@@ -245,6 +245,7 @@ mod tests {
                     "Fetch",
                     "Search",
                     "Committed",
+                    "VerifyTierBackup",
                 ];
                 let bare = name.strip_prefix("Admin").unwrap_or(&name);
                 let expected = reads.iter().any(|word| bare.starts_with(word));

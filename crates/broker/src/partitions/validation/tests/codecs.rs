@@ -196,7 +196,7 @@ fn the_topic_limits_the_decompressed_size_of_each_record() {
         }
     );
     validate(around(&zeros(100_000), 0, 1), &rules(90_000)).expect("it is not compressed");
-    let many = batch::BatchBuilder::default().build_records(&[(None, Some(&[0; 100][..])); 50]);
+    let many = BatchBuilder::default().build_records(&[(None, Some(&[0; 100][..])); 50]);
     validate(compressed(&many, Compression::Gzip), &rules(200)).expect("each record is small");
 }
 
