@@ -6,7 +6,8 @@
 # OTTLA_BIN names a binary to use instead of a development build. The image's tests need root and BusyBox. The upgrade test needs
 # the last release's binary in OTTLA_RELEASED_BIN.
 set -euo pipefail
-cd "$(dirname "${BASH_SOURCE[0]}")/../.."
+root=$(cd "$(dirname "${BASH_SOURCE[0]}")/../.." && pwd)
+cd "$root"
 # shellcheck source=/dev/null
 . scripts/requirements.sh
 # shellcheck source=/dev/null
