@@ -104,6 +104,9 @@ fn forgotten(request: &RequestContext, message: &FetchRequest) -> Vec<ForgottenT
 }
 
 fn requested(request: &RequestContext, message: &FetchRequest) -> Vec<FetchTopic> {
+    // No log is truncated within an epoch. So a session that names its topic, and is past the end of the current epoch,
+    // has outlived that topic. It must reset its offset: a diverging epoch would skip the new topic's records.
+    let can_outlive_topic = request.version < 13 && message.session_epoch >= 0;
     let topics = message.topics.iter().map(|topic| FetchTopic {
         topic: topic_ref::by_version(request.version >= 13, &topic.topic, topic.topic_id),
         partitions: topic
@@ -114,7 +117,8 @@ fn requested(request: &RequestContext, message: &FetchRequest) -> Vec<FetchTopic
                 from: Offset(partition.fetch_offset),
                 max_bytes: usize::try_from(partition.partition_max_bytes).unwrap_or(0),
                 current_leader_epoch: LeaderEpoch::from_wire(partition.current_leader_epoch),
-                last_fetched_epoch: LeaderEpoch::from_wire(partition.last_fetched_epoch),
+                last_fetched_epoch: LeaderEpoch::from_wire(partition.last_fetched_epoch)
+                    .filter(|epoch| !can_outlive_topic || epoch.get() != partition.current_leader_epoch),
             })
             .collect(),
     });
