@@ -382,7 +382,7 @@ impl CoreBrokerComponents {
             let backups = broker::service::backup::back_up(Arc::clone(&context));
             tokio::spawn(self.stop.child_token().run_until_cancelled_owned(backups));
         }
-        let cordons = broker::control_plane::cordons::follow(Arc::clone(&context));
+        let cordons = broker::cordons::follow(Arc::clone(&context));
         tokio::spawn(self.stop.child_token().run_until_cancelled_owned(cordons));
         let following = follower::follow(Arc::clone(&context));
         tokio::spawn(self.stop.child_token().run_until_cancelled_owned(following));

@@ -9,7 +9,7 @@
 //! Top-level modules import only those below them in this list:
 //!
 //! 1. `service`
-//! 2. `relay`, `serving_node`
+//! 2. `cordons`, `relay`, `serving_node`
 //! 3. `context`
 //! 4. `monitoring`, `mirroring`, `share`, `tiered_storage`
 //! 5. `coordinators`, `partitions`
@@ -28,6 +28,7 @@ pub mod config;
 pub mod context;
 pub mod control_plane;
 pub mod coordinators;
+pub mod cordons;
 pub mod log_levels;
 pub mod metric_names;
 pub mod mirroring;

@@ -16,7 +16,7 @@ const LAYERS: [&[&str]; 9] = [
     &["coordinators", "partitions"],
     &["monitoring", "mirroring", "share", "tiered_storage"],
     &["context"],
-    &["relay", "serving_node"],
+    &["cordons", "relay", "serving_node"],
     &["service"],
 ];
 

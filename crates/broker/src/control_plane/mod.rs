@@ -3,7 +3,6 @@
 pub mod applied_metadata;
 pub mod clock;
 pub mod controller_client;
-pub mod cordons;
 pub mod directory_channel;
 pub mod identity;
 pub mod isr_channel;

@@ -236,7 +236,7 @@ impl CallerScopedBrokerService {
         };
         // A cordon is in effect when the response arrives. After a failure, a background task retries.
         if let ServingNode::Broker(broker) = self.node(AuthorizationGrant::FREE)
-            && let Err(error) = crate::control_plane::cordons::publish(broker).await
+            && let Err(error) = crate::cordons::publish(broker).await
         {
             tracing::debug!(%error, "cordoned.log.dirs is not published yet");
         }

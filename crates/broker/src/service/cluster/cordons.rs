@@ -8,7 +8,7 @@ use protocol::ErrorCode;
 use protocol::grpc::v1::{AlterConfigsResource, ConfigOp, KafkaError};
 use storage::LogDirLookup;
 
-use crate::control_plane::cordons::look_up;
+use crate::cordons::look_up;
 use crate::relay::kafka_error;
 use crate::service::{AuthorizationGrant, CallerScopedBrokerService};
 use crate::serving_node::ServingNode;
