@@ -329,8 +329,9 @@ class LoginTest(unittest.TestCase):
 
         def is_renewed() -> bool:
             send()
+            has_java_sent = any("producer_send_success" in line for line in java.lines)
             # Five clients with two connections each, which they make at first, and renew twice.
-            return self._logins() - before >= (5 if franz_go else 4) * 2 * 3 and java.lines != []
+            return self._logins() - before >= (5 if franz_go else 4) * 2 * 3 and has_java_sent
 
         wait_until(is_renewed, "logins are not renewed")
         self.assertEqual([producer.flush(PATIENCE) for producer in producers], [0] * len(producers))
