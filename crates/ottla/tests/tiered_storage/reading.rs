@@ -122,7 +122,9 @@ fn remote_records_read_like_local_ones_and_new_replicas_do_not_copy_them() {
     produce(&cluster, 0, &batch(&[b"tail"])).unwrap();
     let (second, everything) = (3 - first, batches_from(&cluster, large));
     move_to(&cluster, &[second]);
-    assert!((1..1000).contains(&local_bytes(&cluster, second)));
+    // The last record may have been uploaded too.
+    let copied = local_bytes(&cluster, second);
+    assert!(copied < 1000, "{copied} bytes were copied");
     assert_eq!(
         produce(&cluster, 0, &retried),
         Ok(retried_offset),
