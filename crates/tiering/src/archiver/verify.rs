@@ -101,7 +101,7 @@ async fn inspect(step: &StepContext<'_>, range: Range<Offset>, depth: Depth) -> 
 
 impl PartitionArchiver {
     /// Repairs what `finding` shows as lost. Fails with the object's error if the local log cannot replace it.
-    async fn mend(
+    async fn repair(
         &mut self,
         step: &StepContext<'_>,
         log: &impl LeaderLog,
@@ -161,16 +161,16 @@ impl PartitionArchiver {
         } else {
             Ok(Finding::IntactBelow(offset))
         };
-        let mended = match finding {
+        let repaired = match finding {
             Ok(Finding::IntactBelow(intact)) => {
                 log.evict_below(intact).await?;
                 // After an election, the high watermark may be below the tiered end for a while.
                 return Ok(log.position().is_some_and(|after| after.start > position.start));
             }
-            Ok(finding) => self.mend(step, log, position, finding).await,
+            Ok(finding) => self.repair(step, log, position, finding).await,
             Err(error) => Err(error),
         };
-        match mended {
+        match repaired {
             Ok(()) => Ok(true),
             Err(error @ TaskError::Commit(_)) => Err(error),
             Err(error) => {
@@ -250,11 +250,11 @@ impl PartitionArchiver {
             Finding::ManifestLost(_) => end,
         };
         if !matches!(finding, Finding::IntactBelow(_)) {
-            match self.mend(step, log, position, finding).await {
+            match self.repair(step, log, position, finding).await {
                 // It has been reported. Later objects may still be repairable.
                 Err(TaskError::Store(error))
                     if error.concerns_object() || error.kind == StoreErrorKind::Denied => {}
-                mended => return mended.map(|()| true),
+                repaired => return repaired.map(|()| true),
             }
         }
         self.audit = (from < next && next < end).then_some((next, depth));

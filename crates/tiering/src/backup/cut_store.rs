@@ -26,7 +26,7 @@ use crate::store::{Bucket, ListedObject, StoreError};
 
 /// The number of cuts beyond which a new one replaces the one before it.
 const MAX_CUTS: usize = 64;
-/// How often the search for a cut begins anew.
+/// How often the search for a cut restarts.
 const MAX_LISTINGS: u32 = 5;
 /// The number of renewal intervals by which a cut may be late.
 const LATE_INTERVALS: u32 = 10;

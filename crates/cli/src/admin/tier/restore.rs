@@ -20,7 +20,6 @@ pub(super) const SCHEMAS_TOPIC: &str = "_schemas";
 
 /// Arguments of `ottla tier restore`.
 #[derive(Debug, clap::Args)]
-#[allow(clippy::struct_excessive_bools, reason = "they are independent flags")]
 pub(super) struct RestoreArgs {
     /// The backup, as `ottla tier backups` lists it. It may be left out if only one backup fits.
     #[arg(long, value_name = "BACKUP", allow_hyphen_values = true)]
