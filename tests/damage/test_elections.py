@@ -11,7 +11,12 @@ def snapshot(cluster, broker):
     home, copy = cluster.home(broker), cluster.root / "snapshot"
     shutil.copytree(home, copy, ignore=shutil.ignore_patterns("*.tmp"))
 
-    def restore():
+    def restore(whole_volume=True):
+        # The snapshot of a volume keeps the creation times of its files.
+        for path in home.rglob("last-broker-epoch") if whole_volume else []:
+            older = copy / path.relative_to(home)
+            path.write_bytes(older.read_bytes())
+            path.rename(older)
         shutil.rmtree(home)
         copy.rename(home)
 
@@ -60,7 +65,7 @@ class ElectionTest(unittest.TestCase):
             restore = snapshot(cluster, 1)
             records += cluster.fill("orders", 1)
             for broker in (3, 2, 1):
-                cluster.stop(broker)
+                (cluster.kill if broker == 1 else cluster.stop)(broker)
                 shutil.rmtree(cluster.home(broker) / "hints")
             restore()
             cluster.start(1)
@@ -72,6 +77,30 @@ class ElectionTest(unittest.TestCase):
             cluster.wait_for_state("orders", isr=[1, 3])
             self.assertEqual(cluster.read("orders"), records)
             self.assertEqual(stray_records(cluster, 1, "orders"), uncommitted)
+
+    def check_a_restored_replica_waits(self, min_isr, end, whole_volume):
+        with Cluster() as cluster:
+            cluster.create("orders", [1, 2, 3], {"min.insync.replicas": min_isr})
+            records = cluster.fill("orders", 1)
+            restore = snapshot(cluster, 1)
+            cluster.stop(3)
+            records += cluster.fill("orders", 1)
+            cluster.stop(2)
+            shutil.rmtree(cluster.home(2) / "hints")
+            end(cluster, 1)
+            restore(whole_volume)
+            cluster.start(1, 3)
+            cluster.wait_until_ready(1, 3)
+            self.assertFalse(poll(lambda: cluster.state("orders").leader != -1, 1))
+            cluster.start(2)
+            cluster.wait_for_state("orders", isr=[1, 2, 3])
+            self.assertEqual(cluster.read("orders"), records)
+
+    def test_a_volume_that_was_restored_after_a_shutdown_does_not_lead_a_lagging_replica(self):
+        self.check_a_restored_replica_waits(2, Cluster.stop, whole_volume=True)
+
+    def test_files_that_were_restored_after_a_crash_do_not_lead_alone(self):
+        self.check_a_restored_replica_waits(1, Cluster.kill, whole_volume=False)
 
     def test_an_unreplicated_tail_is_kept_as_a_stray_and_reported(self):
         with Cluster() as cluster:

@@ -101,6 +101,8 @@ impl Broker {
             unusable_log_dirs: 1,
             max_replicas: Some(592),
             may_have_lost_data: true,
+            is_unclean_start: true,
+            has_copied_log_dir: false,
             static_flush_messages: None,
             damaged: Vec::new(),
             may_not_record_epoch: false,

@@ -21,7 +21,7 @@ use super::{
     directories::{DirectoryReplicaCounts, moved_to},
     features::check_levels,
     found_directories::{BrokerReportedLogDirs, ReplicaLogDirLocation, placeholder_for, version_of},
-    log_comparison::{last_member_lost_records, needs_comparison_first},
+    log_comparison::{compare_with_other_copies, last_member_lost_records, needs_comparison_first},
     partition_change::{PartitionChange, partitions_of},
 };
 
@@ -52,6 +52,7 @@ pub struct RegistrationResult {
 ///
 /// A replica whose acknowledged records were in a lost page cache also leaves the ISR and ELR. So does a damaged
 /// replica, if another registered member can replace it. If it was the last member, the replicas' logs are compared.
+/// The replicas of a broker that may have been restored from a snapshot of its last run are treated likewise.
 ///
 /// A broker whose binary does not support a finalized feature level is rejected, because it would misread the metadata
 /// log.
@@ -86,6 +87,9 @@ pub fn register(
     let damaged = topic_partitions(&request.damaged).map_err(RegisterError::Malformed)?;
     let flush_defaults = NodeDefaults::of_broker(id, static_flush(request));
     let directories = BrokerReportedLogDirs::of(request, &registration, known.map(|known| &**known));
+    // A snapshot of a running broker looks like a crash, which is unlikely after a controlled shutdown.
+    let may_be_restored = request.has_copied_log_dir
+        || request.is_unclean_start && known.is_some_and(|known| known.in_controlled_shutdown);
     let mut filling = DirectoryReplicaCounts::of(view, &registration);
     let mut new_records = vec![records::register_broker_record(&registration)];
     for tp in partitions_of(view, id) {
@@ -107,7 +111,8 @@ pub fn register(
         };
         let cache_gone =
             request.may_have_lost_data && flush_messages(view.image, change.topic(), &flush_defaults) != 1;
-        let replaceable = damaged.contains(&tp) && has_other_member(view, partition, id);
+        let is_suspect = may_be_restored && matches!(place, ReplicaLogDirLocation::Known(_));
+        let replaceable = (is_suspect || damaged.contains(&tp)) && has_other_member(view, partition, id);
         let is_member = partition.isr.contains(&id) || partition.elr.contains(&id);
         let change = change.with_state(|state| {
             if !state.is_comparing {
@@ -118,6 +123,8 @@ pub fn register(
             change.without_lost(id)
         } else if is_member && damaged.contains(&tp) && !is_absent(directory) {
             last_member_lost_records(view, change, id)
+        } else if is_member && is_suspect && request.has_copied_log_dir {
+            compare_with_other_copies(view, change, id)
         } else {
             change.without(id)
         };

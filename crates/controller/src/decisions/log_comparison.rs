@@ -89,8 +89,16 @@ pub(super) fn last_member_lost_records<'a>(
     change: PartitionChange<'a>,
     broker: BrokerId,
 ) -> PartitionChange<'a> {
+    compare_with_other_copies(view, change.with_incomplete(broker), broker)
+}
+
+/// Keeps the only member of the ISR and ELR from leading until all other replicas have reported their logs.
+pub(super) fn compare_with_other_copies<'a>(
+    view: DecisionContext<'_>,
+    change: PartitionChange<'a>,
+    broker: BrokerId,
+) -> PartitionChange<'a> {
     let has_other_copy = registered_replicas(view, change.old()).any(|id| id != broker);
-    let change = change.with_incomplete(broker);
     if has_other_copy && view.image.metadata_version() >= REPLICA_REPAIR {
         change.without_lost(broker).comparing()
     } else {

@@ -3,23 +3,25 @@
 //! - `clean-shutdown` is written last by a process that closed every log, and removed first by the next. It contains
 //!   that run's broker epoch (KIP-966).
 //! - `last-broker-epoch` is written at registration and kept. A directory with an older epoch than the controller's is
-//!   an old copy.
+//!   an old copy. The file also contains its own creation time, which a copy of it does not have.
 //! - `last-boot` contains the kernel's boot id, and is written once the controller knows of any earlier data loss.
 //!   After an unclean shutdown, the same id means that the page cache survived and there is no loss to report.
 
-use std::{fs, io, path::Path};
+use std::{fs, io, path::Path, time::UNIX_EPOCH};
 
 use protocol::BrokerEpoch;
 
 use crate::format::properties;
 use crate::format::properties::store_checked;
-use crate::fs::durable_file::{read_if_present, remove_durably};
+use crate::fs::durable_file::{read_if_present, remove_durably, temp_path};
 
 pub(crate) const MARKER: &str = "clean-shutdown";
 pub(super) const LAST_BOOT: &str = "last-boot";
 const LAST_EPOCH: &str = "last-broker-epoch";
 /// A key in `last-broker-epoch` that earlier versions ignore, and drop when they register.
 const CHECKED_COPIES: &str = "checked.copies";
+/// Another such key.
+const CREATED: &str = "created.ns";
 
 /// The contents of the clean-shutdown marker.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -83,7 +85,12 @@ pub fn write_last_epoch(dir: &Path, epoch: BrokerEpoch) -> io::Result<()> {
         ("broker.epoch", epoch.to_string()),
         (CHECKED_COPIES, true.to_string()),
     ];
-    match store_checked(&path, &pairs) {
+    // The temporary file keeps its creation time when it is written and renamed.
+    let temp = temp_path(&path);
+    let created = fs::File::create(&temp).ok().and_then(|_| creation_time(&temp));
+    let mut with_time = pairs.to_vec();
+    with_time.extend(created.map(|time| (CREATED, time)));
+    match store_checked(&path, &with_time) {
         Err(error) if error.kind() == io::ErrorKind::StorageFull && path.exists() => {
             // Most file systems need no space to overwrite the file's only sector.
             let text = properties::render_checked(&pairs);
@@ -94,6 +101,21 @@ pub fn write_last_epoch(dir: &Path, epoch: BrokerEpoch) -> io::Result<()> {
         }
         stored => stored,
     }
+}
+
+/// Whether the files in `dir` were copied since the last registration. A snapshot of the whole file system is not
+/// recognised, and neither is a copy on a file system without creation times.
+pub(crate) fn is_copy(dir: &Path) -> io::Result<bool> {
+    let path = dir.join(LAST_EPOCH);
+    let stored = read_if_present(&path)?.and_then(|bytes| load(&bytes, CREATED));
+    Ok(stored
+        .zip(creation_time(&path))
+        .is_some_and(|(stored, found)| stored != found))
+}
+
+fn creation_time(path: &Path) -> Option<String> {
+    let created = fs::metadata(path).and_then(|file| file.created()).ok()?;
+    Some(created.duration_since(UNIX_EPOCH).ok()?.as_nanos().to_string())
 }
 
 /// Whether the version that last registered with `dir` keeps checksummed copies of the checkpoint files.

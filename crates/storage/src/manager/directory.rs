@@ -24,8 +24,8 @@ use crate::format::checkpoint::{
     TopicIdsByPartition, encode_by_partition, parse_offset, parse_topic_id, read_checked,
 };
 use crate::format::clean_shutdown::{
-    CleanShutdown, forget_last_boot, keeps_checked_copies, read_last_boot, read_last_epoch, same_boot,
-    take_marker, write_last_boot, write_last_epoch,
+    CleanShutdown, forget_last_boot, is_copy, keeps_checked_copies, read_last_boot, read_last_epoch,
+    same_boot, take_marker, write_last_boot, write_last_epoch,
 };
 use crate::format::meta_properties::MetaProperties;
 use crate::format::{
@@ -178,6 +178,8 @@ pub(super) struct DirectoryStartupState {
     pub(super) same_boot: bool,
     /// The broker epoch under which it was last in use, where that is known.
     pub(super) epoch: Option<BrokerEpoch>,
+    /// Whether its files were copied while it was in use, or after a crash.
+    pub(super) is_unclean_copy: bool,
 }
 
 /// The partition directories and other relevant entries that were found in a log directory at startup.
@@ -290,6 +292,8 @@ impl DataDirectory {
         }
         let found = DirectoryStartupState {
             new: self.new,
+            is_unclean_copy: clean.as_ref().is_none_or(|clean| clean.broker_epoch.is_none())
+                && is_copy(path).map_err(io)?,
             clean,
             same_boot: self.new || last_boot.is_some_and(|last| same_boot(&last, boot_id)),
             epoch,

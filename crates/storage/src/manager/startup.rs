@@ -64,6 +64,8 @@ pub struct StartupReport {
     /// Whether the page cache has survived since the broker last ran: the machine has not rebooted since
     /// [`LogManager::losses_are_known`] recorded its boot id, or the directories are new.
     pub same_boot: bool,
+    /// Whether a directory's files were copied while it was in use, or after a crash.
+    pub has_unclean_copy: bool,
     /// Bytes that recovery read.
     pub scanned_bytes: u64,
     /// The bytes that recovery wrote again and synced, because they might have been only in the page cache.
@@ -590,6 +592,7 @@ impl StartupReport {
                 .filter(|_| used.iter().all(|found| epoch(found) == first_epoch)),
             log_dir_epochs: found.iter().map(|found| found.epoch).collect(),
             same_boot: used.iter().all(|found| found.same_boot),
+            has_unclean_copy: used.iter().any(|found| found.is_unclean_copy),
             scanned_bytes: 0,
             rewritten_bytes: 0,
             replayed_bytes: 0,

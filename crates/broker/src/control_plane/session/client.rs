@@ -431,6 +431,8 @@ impl ControllerSessionClient {
             metadata_epoch: last.map_or(-1, |last| last.epoch.get()),
             highest_controller_epoch: self.memory.highest_epoch.get(),
             may_have_lost_data: registration_info.may_have_lost_data,
+            is_unclean_start: registration_info.is_unclean_start,
+            has_copied_log_dir: registration_info.has_copied_log_dir,
             damaged: registration_info.damaged.iter().map(to_wire).collect(),
             unusable_log_dirs: u32::try_from(registration_info.unusable_log_dirs).unwrap_or(u32::MAX),
             static_flush_messages: registration_info.static_flush_messages.unwrap_or(0),
@@ -511,6 +513,8 @@ impl ControllerSessionClient {
                             info!(controller = %active.id, broker_epoch = %epoch, "registered");
                             // Report it only once: the registration that carried it is committed.
                             self.registration_info.may_have_lost_data = false;
+                            self.registration_info.is_unclean_start = false;
+                            self.registration_info.has_copied_log_dir = false;
                             self.registration_info.damaged.clear();
                             if session_protocol.is_trusted() {
                                 self.broker_epoch.send_replace(Some(epoch));

@@ -140,6 +140,10 @@ pub struct BrokerRegistrationInfo {
     pub max_replicas: Option<u32>,
     /// Whether records that the previous process acknowledged may have been lost.
     pub may_have_lost_data: bool,
+    /// Whether a log directory lacks the clean-shutdown marker of the last registration.
+    pub is_unclean_start: bool,
+    /// Whether such a directory is a copy of the one that was registered.
+    pub has_copied_log_dir: bool,
     /// `log.flush.interval.messages`, if this node's configuration file sets it. The controller must know which
     /// partitions were acknowledged from the page cache.
     pub static_flush_messages: Option<i64>,
