@@ -128,7 +128,13 @@ class UncheckedFieldsTest(unittest.TestCase):
         stale = stored_batches(segment)[-1]
         newer = stored_batches(cluster.segments(2, "raised")[-1])[-1]
         flip_bit(segment, stale.position + 15, stale.data[15] ^ newer.data[15])
+        # The first start stores the wrong epoch, and ends before it reaches a leader.
+        cluster.stop(101)
+        epochs = segment.with_name("leader-epoch-checkpoint")
         cluster.start(1)
+        wait_for("the recovery", lambda: f"{newer.data[15]} 1" in epochs.read_text())
+        cluster.kill(1)
+        cluster.start(101, 1)
         cluster.wait_for_state("raised", isr=[1, 2])
         self.assertTrue(decode(cluster.stored_bytes(1, "raised"))[0] == records)
 

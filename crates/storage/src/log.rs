@@ -121,8 +121,6 @@ pub struct Log {
     lost: AtomicBool,
     /// The log end offset and the recovery point with which the log was opened.
     opened_at: (Offset, Offset),
-    /// Whether the last batch had a later epoch than `leader-epoch-checkpoint` when the log was opened.
-    opened_with_unstored_epoch: bool,
     /// Whether the log is closed. It is set under the writer lock and never cleared.
     closed: AtomicBool,
     /// The health of the log directory that holds this log. Unset for a log without a manager.

@@ -1,4 +1,4 @@
-//! Compares a follower's last batch with the leader's, if recovery could not confirm its leader epoch.
+//! Compares a follower's last batch with the leader's after a restart, if it is uncommitted and begins a leader epoch.
 //!
 //! No checksum covers that epoch. If damage has raised it to the next leader's, a fetch would not diverge, and the follower
 //! would keep an uncommitted batch in the place of a committed one.
@@ -67,7 +67,7 @@ impl Partition {
         released.await.ok()
     }
 
-    /// Whether the leader is known to have other records in the place of `own`. Returns `None` without a response.
+    /// Whether `own` must give way to the leader's records at its offsets. Returns `None` without a response.
     async fn has_other_batch(&self, leader: BrokerId, own: BatchHeader) -> Option<bool> {
         let (image, peers) = (self.shared.image.load_full(), self.shared.repair.peers().ok()?);
         // The second read finds a batch that ends after `own`.
@@ -84,9 +84,12 @@ impl Partition {
                 // A leader that copied a compacted log has gaps above its own compacted offset.
                 let has_gap =
                     other.base_offset > own.base_offset || other.record_count <= other.last_offset_delta;
-                let is_original =
-                    copy.is_intact && !has_gap && copy.compacted_offset <= own.base_offset.get();
-                return Some(is_original && other.crc != own.crc);
+                let is_original = !has_gap && copy.compacted_offset <= own.base_offset.get();
+                // Only committed offsets are compacted. A member of the ISR or ELR has the right batch there, and any other
+                // replica can fetch it again.
+                let (partition, me) = (image.partition(self.tp)?, self.shared.broker);
+                let is_member = partition.isr.contains(&me) || partition.elr.contains(&me);
+                return Some(copy.is_intact && other.crc != own.crc && (is_original || !is_member));
             }
         }
         Some(false)

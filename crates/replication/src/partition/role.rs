@@ -84,8 +84,9 @@ impl Partition {
                 core.led_epoch = Some(epoch);
             }
             if let RoleTransition::BecameFollower { .. } = transition {
-                core.is_checking_last_batch =
-                    self.log.load().ends_with_unconfirmed_epoch() && self.shared.repair.peers().is_ok();
+                core.is_checking_last_batch = self.log.load().ends_as_opened()
+                    && core.state.high_watermark() < core.end
+                    && self.shared.repair.peers().is_ok();
                 core.fail_pending_requests(RoleError::NotLeader, &mut after);
             }
             if let RoleTransition::BecameLeader { .. } | RoleTransition::BecameFollower { .. } = transition {

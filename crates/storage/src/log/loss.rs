@@ -24,9 +24,9 @@ pub(super) fn is_noted(dir: &Path) -> Result<bool, StorageError> {
 }
 
 impl Log {
-    /// Whether the log still ends with a batch whose leader epoch recovery could not confirm. Not blocking.
-    pub fn ends_with_unconfirmed_epoch(&self) -> bool {
-        self.opened_with_unstored_epoch && self.opened_at.0 == self.log_end_offset()
+    /// Whether the log still ends with a batch of an earlier run. Not blocking.
+    pub fn ends_as_opened(&self) -> bool {
+        self.opened_at.0 == self.log_end_offset()
     }
 
     /// The recovery point, if the log ended below it when it was opened, and still ends there. Not blocking.

@@ -85,7 +85,6 @@ impl Log {
         let (orphans, last_deleted) = (std::mem::take(&mut found.orphans), found.last_deleted);
         let (summary, epochs_crc) = (found.epochs.summary, found.epochs.crc);
         files.set_gaps_below(found.epochs.gaps_below().unwrap_or(UNBOUNDED));
-        let stored_epochs = found.epochs.epochs.clone();
         let has_lost_ranges = !files.damage.load(dir)?;
         let mut opened = if was_empty {
             forget_all_snapshots(dir)?;
@@ -157,9 +156,6 @@ impl Log {
             first_dirty: compact::FirstDirtyOffset::open(dir)?,
             removals: compact::TombstoneRemovalCheckpoint::open(dir, end)?,
             generation: AtomicU64::new(0),
-            opened_with_unstored_epoch: stored_epochs.is_some_and(|stored| {
-                stored.epoch_at(Offset(end.0 - 1)) < opened.epochs.epoch_at(Offset(end.0 - 1))
-            }),
             epochs: RwLock::new(opened.epochs),
             summary: Mutex::new(summary.unwrap_or(LogSummary {
                 epochs_crc,
