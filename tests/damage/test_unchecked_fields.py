@@ -1,5 +1,6 @@
 """Damage that could pass for a leader change, for compaction or for retention."""
 
+import shutil
 import time
 import unittest
 
@@ -52,6 +53,23 @@ class UncheckedFieldsTest(unittest.TestCase):
         self.assertEqual(
             [record.offset for record in self.cluster.read("read")], [0, 4, 6, 7, 8]
         )
+
+    def test_a_batch_that_moved_inside_a_copied_gap_is_not_served(self):
+        cluster = self.cluster
+        self.move_a_batch_inside_a_gap("copied", mask=0)
+        cluster.stop(1)
+        shutil.rmtree(cluster.replica_dir(1, "copied"))
+        cluster.start(1)
+        cluster.wait_for_state("copied", isr=[1, 2])
+        cluster.produce("copied", [(b"e", b"value")], hours_ago(4))
+        cluster.stop(1)
+        segment = cluster.segments(1, "copied")[0]
+        flip_bit(segment, stored_batches(segment)[1].position + 7, 1)
+        cluster.start(1)
+        cluster.wait_for_state("copied", isr=[1, 2])
+        cluster.ottla("leaders", "elect")
+        offsets = [record.offset for record in cluster.read("copied")]
+        self.assertEqual(offsets, [0, 4, 6, 7, 8, 9])
 
     def test_a_batch_that_moved_below_its_predecessor_does_not_replace_it(self):
         self.move_a_batch_inside_a_gap("overtaken", batch=2, mask=4)

@@ -103,6 +103,8 @@ pub struct Log {
     /// The contents of the `log-summary` file. The lock is held while the file is written.
     summary: Mutex<LogSummary>,
     scrub_cursor: Mutex<Option<Box<scrub::ScrubCursor>>>,
+    /// The number of bytes that the active segment's `.compacted` file describes.
+    active_placed_bytes: AtomicU64,
     unexplained_gaps: Mutex<Vec<std::ops::Range<Offset>>>,
     /// Modified under the writer lock, except for expiration. This lock is held briefly and never during disk I/O, so
     /// reading the last stable offset does not wait for appends.

@@ -338,6 +338,9 @@ impl Log {
                 .count();
             let (now, later) = rest.split_at(fitting.max(1));
             let written = self.write(&mut writer, &batches, now)?;
+            if last_gap_end.is_some() {
+                self.extend_placement(&writer);
+            }
             info = Some(match info {
                 None => written,
                 Some(before) => AppendInfo {
@@ -396,6 +399,7 @@ impl Log {
             }
         }
         if position == 0 {
+            self.active_placed_bytes.store(0, Ordering::Release);
             writer.first_timestamp = Some(first.header.max_timestamp).filter(|&t| t >= 0);
         }
         writer.active_dirty = true;

@@ -162,6 +162,7 @@ impl Log {
                 gaps_below: None,
             })),
             scrub_cursor: Mutex::default(),
+            active_placed_bytes: AtomicU64::new(0),
             unexplained_gaps: Mutex::default(),
             producers: Mutex::new(opened.producers),
             verified: Mutex::default(),
@@ -201,6 +202,7 @@ impl Log {
         if !log.is_alone {
             let is_from_kafka =
                 summary.is_none() && !was_empty && dir.with_file_name(IMPORTED_EPOCHS_FILE).exists();
+            log.load_placement();
             log.check_segments(&orphans, has_lost_ranges, is_from_kafka)?;
         }
         Ok((log, opened.report))

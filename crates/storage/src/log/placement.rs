@@ -2,11 +2,11 @@
 //!
 //! Nothing else reveals a base offset that has moved inside a gap. The result is trusted as long as a verified checksum.
 
-use std::{fs::File, ops::Range, time::Instant};
+use std::{fs::File, ops::Range, sync::atomic::Ordering, time::Instant};
 
 use protocol::Offset;
 
-use super::{Log, verified::SegmentIdAndGeneration};
+use super::{Log, LogWriterState, verified::SegmentIdAndGeneration};
 use crate::verify::compacted::CompactedLayoutWriter;
 use crate::{error::StorageError, scan::BatchScanner, segment::Segment};
 
@@ -14,31 +14,60 @@ use crate::{error::StorageError, scan::BatchScanner, segment::Segment};
 const READS_AHEAD: u64 = 4;
 
 impl Log {
-    /// Writes the `.compacted` file of a scrubbed segment that ends at `end`, if it has none. Its gaps may be a leader's,
-    /// Kafka's or an earlier version's.
+    /// Writes the `.compacted` file of a segment that is scrubbed up to `end`, if it has none. Its gaps may be Kafka's or
+    /// an earlier version's.
     pub(super) fn record_placement(&self, segment: &Segment, end: Offset) -> Result<(), StorageError> {
         if !self.config.load().stores_gap_limit || !segment.compacted_layout().is_empty() {
             return Ok(());
         }
         let version = || (self.rewrite_count(), self.files.damage.changes());
-        let (before, file) = (version(), segment.file()?);
-        let (mut scanner, mut layout) = (
-            BatchScanner::new(&file, 0, segment.size()),
-            CompactedLayoutWriter::default(),
-        );
-        while let Ok(Some((header, position))) = scanner.next_header() {
-            layout.add(&header, position);
-        }
+        let before = version();
+        let layout = extended_layout(segment);
         let _structure = self.structure.lock();
+        let writer = self.writer.lock();
         self.check_open()?;
-        if version() == before
-            && scanner.position() == segment.size()
-            && segment.listed_end() == Some(end)
+        if let Some(layout) = layout
+            && version() == before
+            && self.segment_at(segment.base()).0.id() == segment.id()
+            && segment.compacted_layout().is_empty()
             && self.files.damage.first_in(segment.base()..end).is_none()
         {
-            segment.write_compacted_layout(&layout.into_bytes());
+            self.store_placement(&writer, segment, &layout);
         }
         Ok(())
+    }
+
+    /// Adds the batches that a follower has copied with gaps to the active segment's `.compacted` file.
+    pub(super) fn extend_placement(&self, writer: &LogWriterState) {
+        let active = self.active();
+        if self.config.load().stores_gap_limit
+            && self
+                .files
+                .damage
+                .first_in(active.base()..self.log_end_offset())
+                .is_none()
+            && let Some(layout) = extended_layout(&active)
+        {
+            self.store_placement(writer, &active, &layout);
+        }
+    }
+
+    fn store_placement(&self, _writer: &LogWriterState, segment: &Segment, layout: &[u8]) {
+        segment.write_compacted_layout(layout);
+        if segment.listed_end().is_none() {
+            self.active_placed_bytes.store(segment.size(), Ordering::Release);
+        }
+    }
+
+    /// Reads the active segment's `.compacted` file after recovery, and removes one that describes lost batches.
+    pub(super) fn load_placement(&self) {
+        let active = self.active();
+        let described = active.compacted_layout().described_bytes();
+        if described > active.size() {
+            active.remove_compacted_layout();
+        } else {
+            self.active_placed_bytes.store(described, Ordering::Release);
+        }
     }
 
     /// Whether the batches in `bytes` need no [`Self::check_placement`]. Not blocking.
@@ -54,6 +83,7 @@ impl Log {
         };
         segment.base() >= self.files.gaps_below()
             || segment.listed_end().is_none()
+                && bytes.start >= self.active_placed_bytes.load(Ordering::Acquire)
             || !self.config.load().stores_gap_limit
             || self.placed.lock().end(version, bytes.start, Instant::now()) >= bytes.end
     }
@@ -69,20 +99,25 @@ impl Log {
             return Ok(());
         }
         let (mut layout, size) = (segment.compacted_layout(), segment.size());
-        let mut checked = 0..size;
-        if segment
+        let fits = segment
             .listed_end()
-            .is_some_and(|end| layout.describes(end, size))
-        {
+            .map_or_else(|| layout.described_bytes() <= size, |end| layout.fits(end, size));
+        let described = if fits { layout.described_bytes() } else { 0 };
+        let mut checked = described..size;
+        if described > 0 && bytes.start <= described {
             // The read has passed the batch before `bytes`, which may have moved below the requested offset.
             let ahead = bytes.end + READS_AHEAD * (bytes.end - bytes.start);
-            checked = layout.blocks_around(&(bytes.start.saturating_sub(1)..ahead.min(size)));
+            checked = layout.blocks_around(&(bytes.start.saturating_sub(1)..ahead.min(described)));
             let mut scanner = BatchScanner::new(file, checked.start, checked.end);
             // Other damage is left to the read that meets it.
             while let Ok(Some((header, position))) = scanner.next_header() {
                 layout.add(&header, position);
             }
-            checked.end = scanner.position();
+            checked.end = if scanner.position() == described {
+                size
+            } else {
+                scanner.position()
+            };
             for damage in layout.shifted_blocks(segment.base()) {
                 segment.stored_range(&damage)?;
             }
@@ -94,4 +129,16 @@ impl Log {
         self.placed.lock().note(version, checked, Instant::now());
         Ok(())
     }
+}
+
+/// The segment's `.compacted` file with the batches that follow it, or `None` if they cannot be read.
+fn extended_layout(segment: &Segment) -> Option<Vec<u8>> {
+    let (stored, size, file) = (segment.compacted_layout(), segment.size(), segment.file().ok()?);
+    let from = Some(stored.described_bytes()).filter(|&from| from < size)?;
+    let mut scanner = BatchScanner::new(&file, from, size);
+    let mut layout = CompactedLayoutWriter::extending(&stored);
+    while let Some((header, position)) = scanner.next_header().ok()? {
+        layout.add(&header, position);
+    }
+    (scanner.position() == size).then(|| layout.into_bytes())
 }

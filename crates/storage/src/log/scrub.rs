@@ -81,7 +81,7 @@ impl Log {
             }
             None => {
                 segment.seek(&mut scanner, from)?;
-                if is_sealed && scanner.position() == 0 {
+                if scanner.position() == 0 {
                     layout = segment.compacted_layout();
                 }
                 is_sealed
@@ -136,7 +136,7 @@ impl Log {
                 segment.rebuild_indexes()?;
             }
             self.scrub_derived_files(&segment)?;
-            if has_gaps && is_sealed {
+            if has_gaps {
                 self.record_placement(&segment, end)?;
             }
         }

@@ -1,4 +1,4 @@
-//! The `.compacted` file, which describes the batches that compaction wrote to a segment. This module does no I/O.
+//! The `.compacted` file, which describes the batches of a segment, at least up to its last gap. This module does no I/O.
 //!
 //! The order of the batches cannot reveal a base offset that moved inside a gap. Nor can it reveal a copy of the segment
 //! from before the compaction, whose values would outlive their tombstones.
@@ -74,6 +74,18 @@ impl CompactedLayoutWriter {
         self.block.add(header, position);
     }
 
+    /// Continues the file that `stored` was read from.
+    pub(crate) fn extending(stored: &CompactedLayoutChecker) -> Self {
+        let mut writer = Self::default();
+        for (at, &block) in stored.blocks.iter().enumerate() {
+            if at > 0 {
+                writer.finish_block();
+            }
+            writer.block = block;
+        }
+        writer
+    }
+
     fn finish_block(&mut self) {
         let block = self.block.finish();
         self.block_start = block.end_position;
@@ -147,7 +159,7 @@ impl CompactedLayoutChecker {
             .blocks
             .partition_point(|block| block.end_position <= position);
         let block = self.blocks.get(by_position);
-        if block.is_none_or(|block| block.end_position <= self.seen.end_position) {
+        if block.is_some_and(|block| block.end_position <= self.seen.end_position) {
             let seen = self.seen.finish();
             match block.filter(|block| {
                 (block.end_position, block.contents_crc) == (seen.end_position, seen.contents_crc)
@@ -166,9 +178,23 @@ impl CompactedLayoutChecker {
             .is_some_and(|last| (last.end, last.end_position) == (end, size))
     }
 
+    /// The number of bytes at the start of the segment that the file describes.
+    pub(crate) fn described_bytes(&self) -> u64 {
+        self.blocks.last().map_or(0, |last| last.end_position)
+    }
+
+    /// Whether the file may describe such a segment, or its first batches.
+    pub(crate) fn fits(&self, end: Offset, size: u64) -> bool {
+        self.describes(end, size)
+            || self
+                .blocks
+                .last()
+                .is_some_and(|last| last.end < end && last.end_position < size)
+    }
+
     /// The damage in a segment of `size` bytes from `base` to `end`, once all its batches were added.
     pub(crate) fn damage(&self, (base, end): (Offset, Offset), size: u64) -> Vec<SegmentDamage> {
-        let is_same_file = self.describes(end, size);
+        let is_same_file = self.describes(end, size) || self.fits(end, size) && !self.has_other_batches;
         if self.has_more_records && (self.has_other_batches || !is_same_file) {
             let cause = CorruptionKind::OlderCopy;
             return vec![SegmentDamage {
