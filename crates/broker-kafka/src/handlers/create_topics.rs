@@ -25,7 +25,8 @@ pub(crate) const API: KafkaApi = KafkaApi::new(ApiKey::CreateTopics, 2, 7, |requ
     run(request, body, handle)
 });
 
-/// The configuration source codes for a topic override and for an inherited value.
+/// The configuration source codes for a topic override and for an inherited value. They apply if an older controller
+/// reports no sources.
 const SOURCE_TOPIC: i8 = 1;
 const SOURCE_DEFAULT: i8 = 5;
 
@@ -121,12 +122,17 @@ fn result(
     } else {
         result.with_topic_config_error_code(protocol::ErrorCode::TopicAuthorizationFailed.code())
     };
+    let mut sources = topic.config_sources.iter().map(|&source| source as i8);
     let configs = topic.configs.into_iter().map(|config| {
         let own = own_keys.contains(&(topic.name.clone(), config.key.clone()));
         CreatableTopicConfigs::default()
             .with_name(StrBytes::from_string(config.key))
             .with_value(config.value.map(StrBytes::from_string))
-            .with_config_source(if own { SOURCE_TOPIC } else { SOURCE_DEFAULT })
+            .with_config_source(
+                sources
+                    .next()
+                    .unwrap_or(if own { SOURCE_TOPIC } else { SOURCE_DEFAULT }),
+            )
     });
     let result = result
         .with_num_partitions(topic.partitions)

@@ -56,6 +56,7 @@ pub fn create_topics(
             partitions: -1,
             replication_factor: -1,
             configs: Vec::new(),
+            config_sources: Vec::new(),
         })
     });
     let reply = results.collect();
@@ -130,6 +131,7 @@ fn create_topic(
         topic_id: id.to_vec().into(),
         partitions: assignments.len() as i32,
         replication_factor: assignments.first().map_or(0, Vec::len) as i32,
+        config_sources: described.iter().map(|config| config.source as i32).collect(),
         configs: described
             .into_iter()
             .map(|config| ConfigEntry {

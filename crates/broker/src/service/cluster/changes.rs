@@ -129,6 +129,7 @@ impl CallerScopedBrokerService {
         for topic in &mut reply.topics {
             if !view.may_with_topic(&topic.name, Operation::DescribeConfigs) {
                 topic.configs.clear();
+                topic.config_sources.clear();
             }
         }
         reply.topics.extend(rejected);
