@@ -131,6 +131,15 @@ impl ClientQuotas {
         self.usage.lock().changes(&limit, now).debt(limit.rate, now)
     }
 
+    /// How many partitions the caller may create or delete within its mutation quota, if it has one.
+    pub(crate) fn mutation_balance(&self, caller: &Caller) -> Option<f64> {
+        let (limit, now) = (
+            self.limit(QuotaKey::ControllerMutationRate, caller)?,
+            Instant::now(),
+        );
+        Some(self.usage.lock().changes(&limit, now).balance(limit.rate, now))
+    }
+
     /// Charges created or deleted partitions to the caller's mutation quota.
     pub(crate) fn charge_changes(&self, caller: &Caller, partitions: usize) {
         if let Some(limit) = self.limit(QuotaKey::ControllerMutationRate, caller) {

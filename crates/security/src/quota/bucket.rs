@@ -32,6 +32,12 @@ impl MutationTokenBucket {
         self.left -= amount;
     }
 
+    /// The remaining tokens, which are negative while the bucket is overdrawn.
+    pub fn balance(&mut self, rate: f64, now: Instant) -> f64 {
+        self.fill(rate, now);
+        self.left
+    }
+
     /// The time until the bucket is no longer overdrawn.
     pub fn debt(&mut self, rate: f64, now: Instant) -> Duration {
         self.fill(rate, now);

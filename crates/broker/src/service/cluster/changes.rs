@@ -4,6 +4,7 @@
 
 use std::collections::BTreeMap;
 
+use metadata::configs::node_setting;
 use metadata::{ConfigResource, records};
 use protocol::ApiKey;
 use protocol::ErrorCode;
@@ -65,7 +66,33 @@ fn of_item(code: ErrorCode) -> KafkaError {
     kafka_error(code, "not authorized")
 }
 
+/// The error for a topic that follows those which used up the mutation quota.
+fn over_quota() -> KafkaError {
+    kafka_error(
+        ErrorCode::ThrottlingQuotaExceeded,
+        "the request's earlier topics used up the controller_mutation_rate quota; retry after the throttle time",
+    )
+}
+
 impl CallerScopedBrokerService {
+    /// Removes and returns the topics after the one that overdraws the caller's mutation quota. `partitions` estimates a
+    /// topic's cost. Only the controller's result is charged.
+    fn split_off_over_quota<T>(&self, topics: &mut Vec<T>, partitions: impl Fn(&T) -> usize) -> Vec<T> {
+        let balance = self
+            .node(AuthorizationGrant::FREE)
+            .quotas()
+            .mutation_balance(self.caller());
+        let Some(mut balance) = balance.filter(|_| self.caller().quota_policy != QuotaViolationPolicy::Delay)
+        else {
+            return Vec::new();
+        };
+        let last = topics.iter().position(|topic| {
+            balance -= partitions(topic) as f64;
+            balance < 0.0
+        });
+        last.map_or_else(Vec::new, |last| topics.split_off(last + 1))
+    }
+
     /// Rejects the change if the caller exceeds its controller mutation quota (KIP-599).
     pub(in crate::service) fn enforce_mutation_quota(&self, change: ApiKey) -> MetadataChangeResult<()> {
         if self.caller().quota_policy == QuotaViolationPolicy::Delay {
@@ -102,7 +129,7 @@ impl CallerScopedBrokerService {
         let view = self.view();
         // Create on the cluster covers every topic name.
         let all = view.may_with_cluster(Operation::Create);
-        let rejected = remove_rejected_items(&mut request.topics, |topic| {
+        let mut rejected = remove_rejected_items(&mut request.topics, |topic| {
             (!all && view.authorize_topic(&topic.name, Operation::Create).is_err()).then(|| CreatedTopic {
                 name: topic.name.clone(),
                 error: Some(of_item(ErrorCode::TopicAuthorizationFailed)),
@@ -111,6 +138,26 @@ impl CallerScopedBrokerService {
                 ..CreatedTopic::default()
             })
         });
+        if !is_validate_only {
+            let (image, defaults) = (self.image(), self.node(AuthorizationGrant::FREE).defaults());
+            let throttled = self.split_off_over_quota(&mut request.topics, |topic| {
+                match usize::try_from(topic.partitions) {
+                    _ if image.topic(&topic.name).is_some() => 0,
+                    Ok(partitions) => partitions,
+                    Err(_) if topic.assignments.is_empty() => {
+                        node_setting(&image, defaults, "num.partitions")
+                    }
+                    Err(_) => topic.assignments.len(),
+                }
+            });
+            rejected.extend(throttled.into_iter().map(|topic| CreatedTopic {
+                name: topic.name,
+                error: Some(over_quota()),
+                partitions: -1,
+                replication_factor: -1,
+                ..CreatedTopic::default()
+            }));
+        }
         let mut reply = if request.topics.is_empty() && !rejected.is_empty() {
             CreateTopicsReply::default()
         } else {
@@ -143,7 +190,17 @@ impl CallerScopedBrokerService {
     ) -> MetadataChangeResult<DeleteTopicsReply> {
         self.enforce_mutation_quota(ApiKey::DeleteTopics)?;
         let view = self.view();
-        let rejected = remove_rejected_items(&mut request.topics, |topic| rejected_deletion(&view, topic));
+        let mut rejected =
+            remove_rejected_items(&mut request.topics, |topic| rejected_deletion(&view, topic));
+        let throttled = self.split_off_over_quota(&mut request.topics, |topic| {
+            let topic = view.topic(&reference_to(topic), Operation::Delete);
+            topic.map_or(0, |topic| topic.partitions.len())
+        });
+        rejected.extend(throttled.into_iter().map(|topic| DeletedTopic {
+            name: topic.name,
+            topic_id: topic.topic_id,
+            error: Some(over_quota()),
+        }));
         let mut reply = if request.topics.is_empty() && !rejected.is_empty() {
             DeleteTopicsReply::default()
         } else {
@@ -177,13 +234,25 @@ impl CallerScopedBrokerService {
             .iter()
             .map(|topic| (topic.name.clone(), topic.count))
             .collect();
-        let rejected = remove_rejected_items(&mut request.topics, |topic| {
+        let mut rejected = remove_rejected_items(&mut request.topics, |topic| {
             let rejected = view.authorize_topic(&topic.name, Operation::Alter).err();
             rejected.map(|code| NamedError {
                 name: topic.name.clone(),
                 error: Some(of_item(code)),
             })
         });
+        let added = |topic: &str| {
+            let before = partitions_of(&view, topic, Operation::Alter)?;
+            usize::try_from(*wanted.get(topic)?).ok()?.checked_sub(before)
+        };
+        if !is_validate_only {
+            let throttled =
+                self.split_off_over_quota(&mut request.topics, |topic| added(&topic.name).unwrap_or(0));
+            rejected.extend(throttled.into_iter().map(|topic| NamedError {
+                name: topic.name,
+                error: Some(over_quota()),
+            }));
+        }
         let mut reply = if request.topics.is_empty() && !rejected.is_empty() {
             CreatePartitionsReply::default()
         } else {
@@ -197,12 +266,7 @@ impl CallerScopedBrokerService {
                 .topics
                 .iter()
                 .filter(|topic| succeeded(topic.error.as_ref()));
-            let created = grown.filter_map(|topic| {
-                let before = partitions_of(&view, &topic.name, Operation::Alter)?;
-                let after = usize::try_from(*wanted.get(&topic.name)?).ok()?;
-                Some(after.saturating_sub(before))
-            });
-            self.charge_changes(created.sum());
+            self.charge_changes(grown.filter_map(|topic| added(&topic.name)).sum());
         }
         reply.topics.extend(rejected);
         Ok(reply)
@@ -412,11 +476,7 @@ fn rejected_deletion(view: &AuthorizedMetadataView, topic: &WireTopicRef) -> Opt
     if view.may_with_cluster(Operation::Delete) {
         return None;
     }
-    let id = TopicId::from_slice(&topic.topic_id);
-    let reference = match id {
-        Some(id) if topic.name.is_empty() => TopicRef::Id(id),
-        _ => TopicRef::Name(topic.name.clone()),
-    };
+    let reference = reference_to(topic);
     // The controller reports unknown topics.
     let Err(code @ ErrorCode::TopicAuthorizationFailed) = view.topic(&reference, Operation::Delete) else {
         return None;
@@ -437,4 +497,12 @@ fn rejected_deletion(view: &AuthorizedMetadataView, topic: &WireTopicRef) -> Opt
         topic_id: topic.topic_id.clone(),
         error: Some(error),
     })
+}
+
+fn reference_to(topic: &WireTopicRef) -> TopicRef {
+    let id = TopicId::from_slice(&topic.topic_id);
+    match id {
+        Some(id) if topic.name.is_empty() => TopicRef::Id(id),
+        _ => TopicRef::Name(topic.name.clone()),
+    }
 }
