@@ -56,7 +56,7 @@ impl BoundPorts {
         let separate = config.listeners.len() - usize::from(config.shared_listener.is_some());
         let mut clients = Vec::new();
         for listener in &config.listeners[..separate] {
-            let port = BoundPort::bind(&listener.bind, tls(listener)?).await?;
+            let port = BoundPort::bind(&listener.bind, tls(config, listener)?).await?;
             clients.push((listener.name.clone(), port));
         }
         let internal = if let Some(shared) = config.listeners.get(separate) {
@@ -136,7 +136,7 @@ impl BoundPorts {
 }
 
 /// Loads a client listener's TLS keys and certificates.
-fn tls(listener: &ListenerConfig) -> Result<TlsMode, StartError> {
+fn tls(config: &BrokerConfig, listener: &ListenerConfig) -> Result<TlsMode, StartError> {
     let Some(settings) = &listener.tls else {
         return Ok(TlsMode::Never);
     };
@@ -144,7 +144,9 @@ fn tls(listener: &ListenerConfig) -> Result<TlsMode, StartError> {
         listener: listener.name.clone(),
         source,
     })?;
-    Ok(TlsMode::Always(Arc::new(tls)))
+    let tls = Arc::new(tls);
+    config.node_security.stores.register(&listener.name, &tls)?;
+    Ok(TlsMode::Always(tls))
 }
 
 fn with_port(address: &HostPort, bound: u16) -> HostPort {

@@ -68,6 +68,9 @@ use server::listener::BindError;
 /// Why a broker could not start.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
+    /// The TLS stores that were set at runtime cannot be used.
+    #[error(transparent)]
+    Stores(#[from] transport::StoreChangeError),
     /// A port could not be bound.
     #[error(transparent)]
     Bind(#[from] BindError),

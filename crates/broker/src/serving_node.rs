@@ -13,6 +13,7 @@ use security::acl::Authorizer;
 use security::delegation::DelegationTokenKey;
 use tokio::sync::watch;
 use tokio::time::Instant;
+use transport::ListenerStores;
 
 use crate::clients::memory::ClientMemoryPool;
 use crate::clients::quotas::ClientQuotas;
@@ -31,6 +32,8 @@ pub struct ControllerAdminConfig {
     pub node_id: BrokerId,
     /// The controller listener.
     pub listener: ListenerConfig,
+    /// The stores of the node's TLS listeners.
+    pub stores: Arc<ListenerStores>,
     /// The authorizer. Without one, every operation is allowed.
     pub authorizer: Option<Arc<Authorizer>>,
     /// `delegation.token.secret.key`.
@@ -128,6 +131,13 @@ impl ServingNode {
 
     pub(crate) fn delegation_token_key(&self) -> Option<&DelegationTokenKey> {
         either!(self, |node| node.config.delegation_token_key.as_ref())
+    }
+
+    pub(crate) fn stores(&self) -> &Arc<ListenerStores> {
+        match self {
+            Self::Broker(node) => &node.config.node_security.stores,
+            Self::Controller(node) => &node.config.stores,
+        }
     }
 
     pub(crate) fn listeners(&self) -> &[ListenerConfig] {

@@ -17,6 +17,7 @@ mod distinguished_name;
 mod host_port;
 mod keys;
 mod last_read;
+mod listener_stores;
 mod material;
 mod node;
 pub mod node_login;
@@ -41,6 +42,9 @@ pub use connect_failure::{ConnectFailure, TlsFailure};
 pub use dialer::Dialer;
 pub use host_port::HostPort;
 pub use last_read::LastReadTime;
+pub use listener_stores::{
+    ListenerStores, STORE_KEYS, StoreChangeError, StoreChanges, listener_of_store_key,
+};
 pub use material::{TlsError, cipher_suite_names};
 pub use node::NodeTls;
 pub use node_security::{InterNodeListenerSecurity, NodeAuthentication, NodeSecurity, NodeSecurityError};

@@ -11,7 +11,8 @@ use security::tls::{ClientAuth, NodeTlsSettings, PlaintextToTlsMigrationStage, T
 
 use crate::dialer::{OutgoingConnectionSecurity, OutgoingSaslLogin};
 use crate::{
-    Certificate, CertificateProblem, ClientTls, Dialer, NODE_URI, NodeTls, ProcessSecret, ServerTls, TlsError,
+    Certificate, CertificateProblem, ClientTls, Dialer, ListenerStores, NODE_URI, NodeTls, ProcessSecret,
+    ServerTls, StoreChangeError, TlsError,
 };
 
 /// The subject names of the CAs that `ottla certificates` and `ottla format-quorum` create.
@@ -24,6 +25,8 @@ pub struct NodeSecurity {
     pub brokers: InterNodeListenerSecurity,
     /// The controller listener.
     pub controllers: InterNodeListenerSecurity,
+    /// The stores of all of the node's TLS listeners, including those for clients.
+    pub stores: Arc<ListenerStores>,
     dialer: Dialer,
 }
 
@@ -146,8 +149,30 @@ impl NodeSecurity {
         Ok(Self {
             brokers: with_users(brokers.listener, &settings.brokers, &[&settings.controllers]),
             controllers: with_users(controllers.listener, &settings.controllers, &[]),
+            stores: Arc::default(),
             dialer: Dialer::of_node(to_brokers, to_controllers),
         })
+    }
+
+    /// Applies the stores that were set at runtime to both listeners, and lets requests change them.
+    pub fn with_stores(
+        mut self,
+        settings: &NodeSecuritySettings,
+        stores: ListenerStores,
+    ) -> Result<Self, StoreChangeError> {
+        let is_shared =
+            self.certificates().len() == 1 && self.brokers.tls.is_some() && self.controllers.tls.is_some();
+        for (listener, loaded) in [
+            (&settings.brokers, &self.brokers),
+            (&settings.controllers, &self.controllers),
+        ] {
+            // The other role's listener may only borrow the stores of the node's own.
+            if let Some(tls) = loaded.tls.as_ref().filter(|_| listener.is_local || !is_shared) {
+                stores.register(&listener.name, tls)?;
+            }
+        }
+        self.stores = Arc::new(stores);
+        Ok(self)
     }
 
     /// Makes the node prove its incarnation to the brokers that it calls.
@@ -223,7 +248,8 @@ fn load_second(
         return load(node, second);
     }
     let is_same = second.tls == first.tls && second.sasl.is_some() == first.sasl.is_some();
-    if is_same || (!second.is_local && loaded.listener.has_node_certificate()) {
+    // Ordinary stores are loaded twice, because a request may change those of one listener.
+    if loaded.listener.has_node_certificate() && (is_same || !second.is_local) {
         return Ok(loaded.clone());
     }
     load(node, second).or_else(|error| {

@@ -22,7 +22,7 @@ pub enum ReloadOutcome {
 /// A value that is built from TLS files and rebuilt when they change. It holds the most recent `T` that was built
 /// successfully.
 pub(crate) struct Reloadable<T> {
-    source: TlsMaterialSource,
+    source: ArcSwap<TlsMaterialSource>,
     current: ArcSwap<T>,
     seen: Mutex<LastLoadedTlsFiles>,
 }
@@ -42,7 +42,7 @@ impl<T> Reloadable<T> {
         let texts = source.read()?;
         Ok(Self {
             current: ArcSwap::from_pointee(make(&source, &texts)?),
-            source,
+            source: ArcSwap::from_pointee(source),
             seen: Mutex::new(LastLoadedTlsFiles {
                 accepted: texts,
                 rejected: None,
@@ -54,8 +54,19 @@ impl<T> Reloadable<T> {
         self.current.load_full()
     }
 
-    pub(crate) fn source(&self) -> &TlsMaterialSource {
-        &self.source
+    pub(crate) fn source(&self) -> Arc<TlsMaterialSource> {
+        self.source.load_full()
+    }
+
+    /// Switches to other files. `made` was built from `texts`, their contents.
+    pub(crate) fn replace(&self, source: TlsMaterialSource, texts: TlsFileContents, made: T) {
+        let mut seen = self.seen.lock();
+        self.source.store(Arc::new(source));
+        self.current.store(Arc::new(made));
+        *seen = LastLoadedTlsFiles {
+            accepted: texts,
+            rejected: None,
+        };
     }
 
     /// Reads the TLS files again and, if they have changed, rebuilds the value with `make`, which may reject them.
@@ -65,14 +76,15 @@ impl<T> Reloadable<T> {
         make: impl FnOnce(&TlsMaterialSource, &TlsFileContents, &T) -> Result<T, TlsError>,
     ) -> ReloadOutcome {
         let mut seen = self.seen.lock();
-        let (texts, error) = match self.source.read() {
+        let source = self.source();
+        let (texts, error) = match source.read() {
             Ok(texts) if texts == seen.accepted => {
                 return seen
                     .rejected
                     .take()
                     .map_or(ReloadOutcome::No, |_| ReloadOutcome::Yes);
             }
-            Ok(texts) => match make(&self.source, &texts, &self.current()) {
+            Ok(texts) => match make(&source, &texts, &self.current()) {
                 Ok(made) => {
                     self.current.store(Arc::new(made));
                     *seen = LastLoadedTlsFiles {

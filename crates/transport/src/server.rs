@@ -16,6 +16,7 @@ use crate::certificate::Certificate;
 use crate::client;
 use crate::keys::KeyEntry;
 use crate::material::{TlsError, provider, versions};
+use crate::problem::CertificateProblem;
 use crate::rejected_client::explained;
 use crate::renewable::{ReloadOutcome, Reloadable};
 use crate::source::{TlsFileContents, TlsMaterialSource};
@@ -52,6 +53,13 @@ struct CurrentServerTls {
     stores: StoreCertificates,
 }
 
+/// A key store and a trust store that are ready for use.
+pub(crate) struct LoadedStores {
+    source: TlsMaterialSource,
+    texts: TlsFileContents,
+    tls: CurrentServerTls,
+}
+
 impl fmt::Debug for ServerTls {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("ServerTls")
@@ -83,12 +91,7 @@ impl ServerTls {
         node: Option<ExpectedNodeIdentity>,
         outgoing: OutgoingConnections,
     ) -> Result<Self, TlsError> {
-        let source = TlsMaterialSource {
-            keys: Some(settings.keys.clone()),
-            trust: settings.trust.clone(),
-            passwords: settings.passwords.clone(),
-            lenient_issuers: settings.lenient_issuers,
-        };
+        let source = TlsMaterialSource::from(&settings);
         let material = Reloadable::new(source, |source, texts| {
             CurrentServerTls::new(&settings, outgoing, source, texts)
         })?;
@@ -126,7 +129,7 @@ impl ServerTls {
     pub fn validate(&self) -> Result<(), TlsError> {
         let stores = &self.material.current().stores;
         stores.validate(
-            self.material.source(),
+            &self.material.source(),
             self.node.as_ref(),
             unix_seconds(SystemTime::now()),
         )
@@ -138,30 +141,53 @@ impl ServerTls {
         let source = self.material.source();
         self.node
             .as_ref()
-            .map_or(Ok(()), |node| stores.check_node(source, node.id))
+            .map_or(Ok(()), |node| stores.check_node(&source, node.id))
     }
 
     pub(crate) fn client_config(&self) -> Option<Arc<ClientConfig>> {
         self.material.current().client.clone()
     }
 
-    /// The listener's settings.
-    pub fn settings(&self) -> &TlsSettings {
-        &self.settings
+    /// The stores of the node's static configuration.
+    pub(crate) fn configured_stores(&self) -> TlsMaterialSource {
+        TlsMaterialSource::from(&self.settings)
     }
 
-    /// Checks that the files as they are now could replace the stores in use.
-    pub fn check_files(&self) -> Result<(), TlsError> {
-        let (source, old) = (self.material.source(), self.material.current());
-        let new = CurrentServerTls::new(&self.settings, self.outgoing, source, &source.read()?)?;
-        let now = unix_seconds(SystemTime::now());
-        new.stores.validate_renewal(
-            &old.stores,
-            source,
-            self.node.as_ref(),
-            self.settings.renewal,
-            now,
-        )
+    pub(crate) fn has_node_certificates(&self) -> bool {
+        self.outgoing == OutgoingConnections::NodeCertificates
+    }
+
+    /// Reads stores for this listener, without using them yet.
+    pub(crate) fn load(&self, source: TlsMaterialSource) -> Result<LoadedStores, TlsError> {
+        let texts = source.read()?;
+        let tls = CurrentServerTls::new(&self.settings, self.outgoing, &source, &texts)?;
+        Ok(LoadedStores { source, texts, tls })
+    }
+
+    /// Checks that an administrator's request may replace the stores in use with `new`.
+    pub(crate) fn check_replacement(&self, new: &LoadedStores) -> Result<(), TlsError> {
+        let (old, now) = (self.material.current(), unix_seconds(SystemTime::now()));
+        let (stores, node) = (&new.tls.stores, self.node.as_ref());
+        let renewal = stores.validate_renewal(&old.stores, &new.source, node, self.settings.renewal, now);
+        match (self.outgoing, renewal) {
+            // Unlike a changed file, a request says that the clients are ready for another CA.
+            (
+                OutgoingConnections::None,
+                Err(TlsError::Invalid {
+                    problem: CertificateProblem::OtherAuthority { .. },
+                    ..
+                }),
+            ) => Ok(()),
+            (OutgoingConnections::Ordinary, Ok(())) => {
+                stores.check_mutual_trust(&new.source, (&old.stores, &self.material.source()), now)
+            }
+            (_, renewal) => renewal,
+        }
+    }
+
+    /// Uses `new` for new connections, and watches its files from now on.
+    pub(crate) fn install(&self, new: LoadedStores) {
+        self.material.replace(new.source, new.texts, new.tls);
     }
 
     /// Reads the files again, and uses them if they have changed and are valid.

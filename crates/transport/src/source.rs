@@ -3,18 +3,29 @@
 use std::fmt;
 use std::path::Path;
 
-use security::tls::{ClientTlsSettings, KeyStore, StorePasswords, TrustStore};
+use security::tls::{ClientTlsSettings, KeyStore, StorePasswords, TlsSettings, TrustStore};
 
 use crate::TlsError;
 
 /// The locations of a node's private key, its certificates and its trusted CAs.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct TlsMaterialSource {
     pub(crate) keys: Option<KeyStore>,
     pub(crate) trust: Option<TrustStore>,
     pub(crate) passwords: StorePasswords,
     /// Whether every certificate in a PEM trust store can issue others unless it has `CA:FALSE`.
     pub(crate) lenient_issuers: bool,
+}
+
+impl From<&TlsSettings> for TlsMaterialSource {
+    fn from(settings: &TlsSettings) -> Self {
+        Self {
+            keys: Some(settings.keys.clone()),
+            trust: settings.trust.clone(),
+            passwords: settings.passwords.clone(),
+            lenient_issuers: settings.lenient_issuers,
+        }
+    }
 }
 
 impl From<&ClientTlsSettings> for TlsMaterialSource {

@@ -102,6 +102,33 @@ impl StoreCertificates {
         Ok(())
     }
 
+    /// Checks that nodes with these stores accept each other and nodes with the old ones, and the reverse.
+    pub(crate) fn check_mutual_trust(
+        &self,
+        source: &TlsMaterialSource,
+        old: (&Self, &TlsMaterialSource),
+        now: i64,
+    ) -> Result<(), TlsError> {
+        let check = |(keys, keys_source): (&Self, &TlsMaterialSource),
+                     (trust, trust_source): (&Self, &TlsMaterialSource)| {
+            let mixed = Self {
+                chain: keys.chain.clone(),
+                certificate: keys.certificate.clone(),
+                trust: trust.trust.clone(),
+            };
+            let verified = mixed.verify_chain(trust_source, now);
+            verified.map_err(|problem| invalid(&keys_source.keys_place(), &keys.chain[0], problem))
+        };
+        // A node that did not trust its own certificate is no model of its peers.
+        if check(old, old).is_err() {
+            return Ok(());
+        }
+        let new = (self, source);
+        check(new, new)?;
+        check(new, old)?;
+        check(old, new)
+    }
+
     fn check_names(
         &self,
         old: &Self,

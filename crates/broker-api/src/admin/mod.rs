@@ -472,7 +472,7 @@ impl Admin for AdminService {
         let configs = described
             .into_iter()
             .map(|config| ConfigDescription {
-                name: config.name.to_owned(),
+                name: config.name.into_owned(),
                 value: config.value.unwrap_or_default(),
                 source: convert::config_source(config.source).to_owned(),
                 read_only: config.read_only,

@@ -4,6 +4,8 @@
 //! Any broker describes topics, groups and the cluster-wide default from its metadata image and its own static
 //! configuration. As in Kafka, a broker's configuration must be requested from that broker.
 
+use std::borrow::Cow;
+
 use kafka_protocol::{
     messages::{
         ApiKey, DescribeConfigsRequest, DescribeConfigsResponse,
@@ -55,6 +57,13 @@ async fn handle(request: RequestContext, message: DescribeConfigsRequest) -> Des
     DescribeConfigsResponse::default().with_results(results.collect())
 }
 
+fn wire_name(name: Cow<'static, str>) -> StrBytes {
+    match name {
+        Cow::Borrowed(name) => StrBytes::from_static_str(name),
+        Cow::Owned(name) => StrBytes::from_string(name),
+    }
+}
+
 fn describe(
     request: &RequestContext,
     wanted: &DescribeConfigsResource,
@@ -85,27 +94,27 @@ fn describe(
         };
         (code, error.to_string())
     })?;
-    configs.retain(|config| !(config.is_default && THROTTLES.contains(&config.name)));
+    configs.retain(|config| !(config.is_default && THROTTLES.contains(&&*config.name)));
     if let Some(mut alias) = configs.iter().find(|config| config.name == "node.id").cloned() {
-        alias.name = "broker.id";
+        alias.name = "broker.id".into();
         configs.push(alias);
     }
 
     Ok(configs
         .into_iter()
-        .filter(|config| is_wanted(config.name))
+        .filter(|config| is_wanted(&config.name))
         .map(|config| {
             let mut result = DescribeConfigsResourceResult::default()
-                .with_name(StrBytes::from_static_str(config.name))
+                .with_name(wire_name(config.name))
                 .with_value(config.value.clone().map(StrBytes::from_string))
                 .with_read_only(config.read_only)
                 .with_config_source(config.source as i8)
                 .with_is_sensitive(config.sensitive);
             if synonyms {
-                let synonyms = config.synonyms.iter().map(|synonym| {
+                let synonyms = config.synonyms.into_iter().map(|synonym| {
                     DescribeConfigsSynonym::default()
-                        .with_name(StrBytes::from_static_str(synonym.name))
-                        .with_value(Some(StrBytes::from_string(synonym.value.clone())))
+                        .with_name(wire_name(synonym.name))
+                        .with_value(synonym.value.map(StrBytes::from_string))
                         .with_source(synonym.source as i8)
                 });
                 result = result.with_synonyms(synonyms.collect());

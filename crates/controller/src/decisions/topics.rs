@@ -135,7 +135,7 @@ fn create_topic(
         configs: described
             .into_iter()
             .map(|config| ConfigEntry {
-                key: config.name.to_owned(),
+                key: config.name.into_owned(),
                 value: config.value,
             })
             .collect(),

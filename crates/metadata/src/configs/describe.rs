@@ -1,8 +1,12 @@
 //! A resource's effective configuration and the source of each value, as DescribeConfigs returns them.
 
+use std::borrow::Cow;
+use std::collections::{BTreeMap, BTreeSet};
+
 use super::{
     CLIENT_METRICS_CONFIGS, GROUP_CONFIGS, IGNORED_CONFIGS, NODE_CONFIGS, TOPIC_CONFIGS,
     def::{BrokerSynonym, ConfigDef, ConfigType, UpdateMode},
+    listener_keys::listener_def,
     resolve::{ConfigSource, NodeDefaults, SourcedValue, node_values, resource_values, topic_values},
     topic_settings::default_min_insync_replicas,
 };
@@ -12,7 +16,7 @@ use crate::{ClusterImage, ConfigResource};
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DescribedConfig {
     /// The key.
-    pub name: &'static str,
+    pub name: Cow<'static, str>,
     /// The effective value, if any.
     pub value: Option<String>,
     /// The source of the effective value.
@@ -35,9 +39,10 @@ pub struct DescribedConfig {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ConfigSynonym {
     /// The key's name in that source, such as `log.retention.ms` for the broker default of `retention.ms`.
-    pub name: &'static str,
+    pub name: Cow<'static, str>,
     /// The value, in the unit of measure (such as milliseconds) of the configuration key that is being described.
-    pub value: String,
+    /// `None` for a secret.
+    pub value: Option<String>,
     /// The value's source.
     pub source: ConfigSource,
 }
@@ -86,15 +91,7 @@ pub fn describe(
             .collect(),
         ConfigResource::Broker(_) => NODE_CONFIGS
             .iter()
-            .map(|def| {
-                let set = node_values(image, BrokerSynonym::of(def.name), node);
-                let built_in = def.default.map(|value| SourcedValue {
-                    source: ConfigSource::Default,
-                    key: def.name,
-                    value: value.to_owned(),
-                });
-                hide_if_secret(described(def, set.chain(built_in).collect()), node)
-            })
+            .map(|def| describe_node_key(image, def, node))
             .chain(IGNORED_CONFIGS.iter().filter_map(|def| {
                 let set: Vec<_> = node_values(image, BrokerSynonym::of(def.name), node).collect();
                 (!set.is_empty()).then(|| described(def, set))
@@ -116,6 +113,52 @@ pub fn describe(
     }
 }
 
+fn describe_node_key(image: &ClusterImage, def: &'static ConfigDef, node: &NodeDefaults) -> DescribedConfig {
+    let set = node_values(image, BrokerSynonym::of(def.name), node);
+    let built_in = def.default.map(|value| SourcedValue {
+        source: ConfigSource::Default,
+        key: def.name,
+        value: value.to_owned(),
+    });
+    hide_if_secret(described(def, set.chain(built_in).collect()), node)
+}
+
+/// Describes the per-listener keys that are set in a node's static configuration or in `dynamic`. The node-wide key's
+/// values follow as synonyms.
+pub fn describe_listeners(
+    image: &ClusterImage,
+    node: &NodeDefaults,
+    dynamic: &BTreeMap<String, String>,
+) -> Vec<DescribedConfig> {
+    let keys: BTreeSet<&String> = node.values().keys().chain(dynamic.keys()).collect();
+    let describe_key = |key: &String| {
+        let def = listener_def(key)?;
+        let sources = [
+            (ConfigSource::DynamicBroker, dynamic),
+            (ConfigSource::StaticBroker, node.values()),
+        ];
+        let found = sources.into_iter().filter_map(|(source, values)| {
+            let value = values.get(key)?.clone();
+            Some(SourcedValue {
+                source,
+                key: def.name,
+                value,
+            })
+        });
+        let mut config = described(def, found.collect());
+        config.name = key.clone().into();
+        config.read_only = true;
+        for synonym in &mut config.synonyms {
+            synonym.name.clone_from(&config.name);
+        }
+        config
+            .synonyms
+            .extend(describe_node_key(image, def, node).synonyms);
+        Some(hide_if_secret(config, node))
+    };
+    keys.into_iter().filter_map(describe_key).collect()
+}
+
 /// The effective value of one key of a resource, with defaults applied. Returns `None` if the key has no value or does
 /// not exist.
 pub fn effective_value(
@@ -131,18 +174,19 @@ pub fn effective_value(
 fn described(def: &'static ConfigDef, found: Vec<SourcedValue>) -> DescribedConfig {
     let source = found.first().map_or(ConfigSource::Default, |found| found.source);
     let sensitive = def.kind == ConfigType::Password;
-    // A secret's synonyms are omitted too, because each contains a value.
-    let found = if sensitive { Vec::new() } else { found };
     DescribedConfig {
-        name: def.name,
-        value: found.first().map(|found| found.value.clone()),
+        name: def.name.into(),
+        value: found
+            .first()
+            .filter(|_| !sensitive)
+            .map(|found| found.value.clone()),
         source,
         is_default: source == ConfigSource::Default,
         synonyms: found
             .into_iter()
             .map(|found| ConfigSynonym {
-                name: found.key,
-                value: found.value,
+                name: found.key.into(),
+                value: (!sensitive).then_some(found.value),
                 source: found.source,
             })
             .collect(),
@@ -156,7 +200,7 @@ fn described(def: &'static ConfigDef, found: Vec<SourcedValue>) -> DescribedConf
 /// Removes a broker's value that may contain a secret. Only free text can, and tools rely on the other values.
 fn hide_if_secret(mut config: DescribedConfig, node: &NodeDefaults) -> DescribedConfig {
     let is_text = config.read_only && matches!(config.kind, ConfigType::String | ConfigType::List);
-    if is_text && node.hidden.iter().any(|key| key == config.name) {
+    if is_text && node.hidden.iter().any(|key| *key == config.name) {
         config.value = None;
         config.synonyms.clear();
         config.sensitive = true;
@@ -197,7 +241,7 @@ mod tests {
         let synonyms: Vec<_> = retention
             .synonyms
             .iter()
-            .map(|s| (s.name, s.value.as_str()))
+            .map(|s| (&*s.name, s.value.as_deref().unwrap_or_default()))
             .collect();
         let expected = [
             ("retention.ms", "5"),
@@ -264,5 +308,29 @@ mod tests {
         };
         assert!(shows(&node));
         assert!(!shows(&node.hiding([key])));
+    }
+
+    #[test]
+    fn a_listeners_keys_are_described_without_secrets() {
+        let values = |pairs: &[(&str, &str)]| -> BTreeMap<String, String> {
+            let pairs = pairs.iter();
+            pairs
+                .map(|&(key, value)| (format!("listener.name.a.{key}"), value.to_owned()))
+                .collect()
+        };
+        let file = values(&[
+            ("plain.sasl.jaas.config", "MARKER"),
+            ("ssl.keystore.location", "MARKER"),
+            ("ssl.keystore.type", "PEM"),
+        ]);
+        let node = NodeDefaults::new(file).hiding(["listener.name.a.ssl.keystore.location".to_owned()]);
+        let dynamic = values(&[("ssl.key.password", "MARKER"), ("ssl.keystore.type", "PKCS12")]);
+        let described = describe_listeners(&ClusterImage::default(), &node, &dynamic);
+        assert!(!format!("{described:?}").contains("MARKER"));
+        let types = described[3]
+            .synonyms
+            .iter()
+            .filter_map(|synonym| synonym.value.as_deref());
+        assert_eq!(types.collect::<Vec<_>>(), ["PKCS12", "PEM", "JKS"]);
     }
 }

@@ -56,7 +56,7 @@ pub use client_metrics::{
 pub use connection_limits::{BrokerConnectionLimits, ListenerConnectionLimits, address_connection_rate};
 pub use def::list_items;
 pub use def::{BrokerSynonym, ConfigDef, ConfigError, ConfigType, HIDDEN, UpdateMode, ValidValues};
-pub use describe::{ConfigSynonym, DescribedConfig, describe, effective_value};
+pub use describe::{ConfigSynonym, DescribedConfig, describe, describe_listeners, effective_value};
 pub use different_defaults::{DIFFERENT_DEFAULTS, KafkaDefaultDifference};
 pub use disk_reserve::disk_reserve;
 pub use follower_cache::follower_cache_bytes;

@@ -14,7 +14,6 @@ use controller::quorum_recovery::{KnownNodes, SurvivingController, SurvivingCont
 use protocol::BrokerId;
 use server::listener::InterNodeAccessPolicy;
 use storage::format::meta_properties;
-use transport::NodeSecurity;
 
 use crate::config::{self, NodeConfig};
 use cli::admin::confirm;
@@ -58,10 +57,10 @@ impl RecoverQuorumArgs {
 
     async fn recover(self, node: NodeConfig) -> anyhow::Result<ExitCode> {
         let own = node.node_id;
+        let security = node.load_security()?;
         let settings = node.controller.with_context(|| {
             format!("node {own} is not a controller; run this command with a controller's configuration")
         })?;
-        let security = NodeSecurity::load(&node.node_security)?;
         let voters = node.voters.iter();
         let survivor = SurvivingController::open(SurvivingControllerConfig {
             node_id: own,

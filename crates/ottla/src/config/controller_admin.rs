@@ -1,8 +1,11 @@
 //! The settings with which a controller serves admin clients (KIP-919).
 
+use std::sync::Arc;
+
 use broker::config::{ListenerConfig, SecurityProtocol};
 use broker::serving_node::ControllerAdminConfig;
 use metadata::configs::NodeDefaults;
+use transport::ListenerStores;
 
 use super::node::delegation_token_key;
 use super::reader::ConfigReader;
@@ -16,6 +19,7 @@ impl NodeConfig {
     pub(crate) fn controller_admin(
         &self,
         controller: &ControllerSettings,
+        stores: Arc<ListenerStores>,
     ) -> anyhow::Result<ControllerAdminConfig> {
         let (reader, own) = (
             ConfigReader::new(&self.properties),
@@ -46,6 +50,7 @@ impl NodeConfig {
                 tls: own.tls.clone(),
                 sasl,
             },
+            stores,
             authorizer: self.authorizer.clone(),
             delegation_token_key: delegation_token_key(&reader),
             node_defaults: NodeDefaults::of_broker(self.node_id, self.properties.values.clone())

@@ -66,6 +66,14 @@ pub(crate) struct NodeConfig {
 }
 
 impl NodeConfig {
+    /// Reads the keys and certificates for connections between nodes, including those that were set at runtime.
+    pub(crate) fn load_security(&self) -> anyhow::Result<NodeSecurity> {
+        let log_dirs = self.broker.iter().flat_map(|broker| &broker.log_dirs);
+        let directories = log_dirs.chain(self.controller.iter().map(|controller| &controller.log_dir));
+        let stores = transport::ListenerStores::open(directories.cloned().collect())?;
+        Ok(NodeSecurity::load(&self.node_security)?.with_stores(&self.node_security, stores)?)
+    }
+
     /// Builds the node's configuration from its keys. Each value has already been validated on its own, and this checks
     /// that they are consistent with each other.
     pub(crate) fn from_properties(properties: Properties) -> anyhow::Result<Self> {

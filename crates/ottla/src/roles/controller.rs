@@ -130,7 +130,7 @@ pub(super) async fn start(
     let stop_port = CancellationToken::new();
     tokio::spawn(http::run_maintenance(metrics.clone(), stop_port.clone()));
     // The quorum must not depend on a keytab or a key file that only admin clients need.
-    let admin = controller_admin::start(node, settings, &handle)
+    let admin = controller_admin::start(node, settings, security, &handle)
         .inspect_err(|error| tracing::warn!("this controller serves no admin clients: {error:#}"));
     let port = tokio::spawn(listener::serve_with_admin(
         socket,

@@ -11,6 +11,7 @@ use controller::ControllerHandle;
 use protocol::BrokerId;
 use server::listener::KafkaService;
 use tokio::sync::watch;
+use transport::NodeSecurity;
 
 use crate::config::{ControllerSettings, NodeConfig};
 
@@ -18,6 +19,7 @@ use crate::config::{ControllerSettings, NodeConfig};
 pub(super) fn start(
     node: &NodeConfig,
     settings: &ControllerSettings,
+    security: &NodeSecurity,
     handle: &ControllerHandle,
 ) -> anyhow::Result<Arc<dyn KafkaService>> {
     let own = handle.identity();
@@ -48,7 +50,7 @@ pub(super) fn start(
         MetadataImageStore::new(),
     );
     let service = broker_lifecycle::controller_admin::service(
-        node.controller_admin(settings)?,
+        node.controller_admin(settings, Arc::clone(&security.stores))?,
         locator,
         store.clone(),
         quorum.subscribe(),

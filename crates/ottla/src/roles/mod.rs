@@ -15,7 +15,7 @@ use broker_lifecycle::Broker;
 use server::http;
 use server::listener::watch_certificate;
 use tokio_util::sync::CancellationToken;
-use transport::{NodeSecurity, ProcessSecret};
+use transport::ProcessSecret;
 
 use crate::config::NodeConfig;
 
@@ -62,7 +62,7 @@ async fn serve(node: NodeConfig) -> anyhow::Result<ExitCode> {
     let secret = ProcessSecret::generate();
     let incarnation = secret.incarnation();
 
-    let security = NodeSecurity::load(&node.node_security)?.with_process_secret(secret);
+    let security = node.load_security()?.with_process_secret(secret);
     for (name, certificate) in security.certificates() {
         tokio::spawn(watch_certificate(
             name.into(),

@@ -35,7 +35,7 @@ pub struct BrokerDiagnostics {
     identity: Arc<NodeIdentity>,
     locator: ControllerLocator,
     /// The TLS configuration of each client listener, by listener name.
-    pub(crate) client_tls: HashMap<String, Arc<ServerTls>>,
+    client_tls: HashMap<String, Arc<ServerTls>>,
     /// The size history of each log directory.
     growth: Mutex<HashMap<PathBuf, DiskGrowthTracker>>,
     /// The cached diagnosis, so that concurrent callers do not each open connections to every node.

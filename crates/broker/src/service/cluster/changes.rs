@@ -287,25 +287,30 @@ impl CallerScopedBrokerService {
                     error: Some(error),
                 })
         });
-        if let ServingNode::Broker(broker) = self.node(AuthorizationGrant::FREE) {
-            rejected.extend(super::key_stores::reload(broker, &mut request).await);
+        if !request.resources.is_empty() {
+            let resources = request.resources.iter();
+            self.audit_change(
+                "alter configs",
+                resources.map(|resource| resource.resource_name.as_str()),
+            );
         }
+        let node = self.node(AuthorizationGrant::FREE);
+        let stores = super::key_stores::take_changes(node, &mut request, &mut rejected).await;
         let mut reply = if request.resources.is_empty() && !rejected.is_empty() {
             AlterConfigsReply::default()
         } else {
-            let resources = request.resources.iter();
-            let names = resources.map(|resource| resource.resource_name.as_str());
-            self.audit_change("alter configs", names);
-            let controller = self.node(AuthorizationGrant::FREE).controller();
-            controller.alter_configs(request, deadline).await?
+            node.controller().alter_configs(request, deadline).await?
         };
+        reply.resources.extend(rejected);
+        if let Some(changes) = stores {
+            super::key_stores::commit(node, changes, &mut reply.resources).await;
+        }
         // A cordon is in effect when the response arrives. After a failure, a background task retries.
         if let ServingNode::Broker(broker) = self.node(AuthorizationGrant::FREE)
             && let Err(error) = crate::cordons::publish(broker).await
         {
             tracing::debug!(%error, "cordoned.log.dirs is not published yet");
         }
-        reply.resources.extend(rejected);
         Ok(reply)
     }
 

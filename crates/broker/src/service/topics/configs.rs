@@ -35,6 +35,17 @@ impl CallerScopedBrokerService {
             &ConfigResource::Broker(owner) if owner != me => {
                 Err(DescribeConfigsError::OtherBroker { me, owner })
             }
+            ConfigResource::Broker(_) => {
+                let node = self.node(grant);
+                let mut described = configs::describe(&image, resource, node.defaults());
+                // Kafka marks the node-wide key as changeable, although a request must name a listener.
+                for config in &mut described {
+                    config.read_only &= !transport::STORE_KEYS.contains(&&*config.name);
+                }
+                let dynamic = node.stores().overrides();
+                described.extend(configs::describe_listeners(&image, node.defaults(), &dynamic));
+                Ok(described)
+            }
             _ => Ok(configs::describe(&image, resource, self.node(grant).defaults())),
         }
     }

@@ -430,7 +430,10 @@ fn a_controller_hides_provided_values_from_admin_clients() {
     properties.provided.extend(["broker.rack".to_owned()]);
     let node = NodeConfig::from_properties(properties).expect("valid");
     let admin = node
-        .controller_admin(node.controller.as_ref().expect("controller role"))
+        .controller_admin(
+            node.controller.as_ref().expect("controller role"),
+            std::sync::Arc::default(),
+        )
         .expect("valid");
     let resource = metadata::ConfigResource::Broker(node.node_id);
     let described = metadata::configs::describe(
