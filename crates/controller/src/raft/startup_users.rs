@@ -25,6 +25,16 @@ pub struct StartupScramCredentials {
     pub offset: Option<Offset>,
 }
 
+/// The `metadata.version` that `records` finalize, if any.
+fn finalized_level(records: &[MetadataRecord]) -> Option<i16> {
+    records.iter().rev().find_map(|record| match &record.record {
+        Some(Record::Feature(feature)) if feature.name == protocol::features::METADATA_VERSION => {
+            feature.level.try_into().ok()
+        }
+        _ => None,
+    })
+}
+
 impl StartupScramCredentials {
     /// Collects the SCRAM users from `image`, or from the initial credentials `first` if the image is empty, and then
     /// applies the credential changes in the rest of the log.
@@ -36,6 +46,7 @@ impl StartupScramCredentials {
         if image.cluster_id.is_none() {
             users.apply(first);
         }
+        let mut level = image.cluster_id.as_ref().map(|_| image.metadata_version());
         let mut next = image.offset.map_or(0, |applied| applied.next().get() as u64);
         let end = store.pointers().0.map_or(0, |last| last.index + 1);
         // Raft reads the same entries, and reports those that are damaged.
@@ -46,11 +57,17 @@ impl StartupScramCredentials {
             for entry in &entries {
                 if let Payload::Normal(command) = &entry.payload
                     && let Ok(decoded) = MetadataEntry::decode(command.entry.clone())
-                    && users.apply(&decoded.records)
                 {
-                    users.offset = Some(Offset(entry.log_id.index as i64));
+                    level = level.max(finalized_level(&decoded.records));
+                    if users.apply(&decoded.records) {
+                        users.offset = Some(Offset(entry.log_id.index as i64));
+                    }
                 }
             }
+        }
+        // The level decides which CAs the listener trusts, so it counts from the same moment.
+        if let Some(level) = level {
+            transport::observe_metadata_version(level);
         }
         users
     }

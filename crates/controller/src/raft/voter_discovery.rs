@@ -152,6 +152,12 @@ impl VoterDiscovery {
             voters_offset: members.log_id().map_or(-1, |id| id.index as i64),
             raft_id: self.voters.own_raft_id(),
             lineage_id: lineage.unwrap_or_default().into(),
+            metadata_version: Some(
+                image
+                    .cluster_id
+                    .as_ref()
+                    .map_or(0, |_| image.metadata_version().into()),
+            ),
         }
     }
 
@@ -560,6 +566,7 @@ impl VoterDiscovery {
         let result = match prober::identify_node(&self.identity.dialer, address, hello).await {
             Ok(reply) => match self.identity.check_other(reply.hello.as_ref()) {
                 Ok(peer) => {
+                    observe_metadata_version(reply.quorum.as_ref());
                     let status = reply.quorum.as_ref().map(QuorumStatus::from);
                     Ok((
                         peer.node_id,
@@ -656,6 +663,7 @@ impl VoterDiscovery {
         match self.identity.check_other(reply.hello.as_ref()) {
             Ok(peer) if peer.node_id == voter => {
                 self.voters.on_probe_reply(voter, &address, peer.directory_id);
+                observe_metadata_version(reply.quorum.as_ref());
                 if !self.store.is_blank() {
                     let image = self.images.borrow().clone();
                     self.supersession.on_status(&image, reply.metadata).await;
@@ -673,5 +681,14 @@ impl VoterDiscovery {
                 })
             }
         }
+    }
+}
+
+/// Tells the listeners the level of a probed controller. It decides which CAs they trust, so a controller with an empty
+/// log needs it before it can accept its leader.
+fn observe_metadata_version(peer: Option<&QuorumStanding>) {
+    if let Some(peer) = peer.filter(|peer| peer.has_log) {
+        let level = peer.metadata_version.unwrap_or(1);
+        transport::observe_metadata_version(i16::try_from(level).unwrap_or(i16::MAX));
     }
 }
