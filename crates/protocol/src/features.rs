@@ -77,6 +77,10 @@ pub const NEWEST_METADATA_VERSION: i16 = TIER_OWNERSHIP;
 /// The level of `metadata.version` from which an ACL's host may be a name. An older node cannot apply such a record.
 pub const ACL_HOST_NAMES: i16 = 10;
 
+/// The level of `metadata.version` from which ACLs can restrict an unauthenticated controller listener. Earlier releases
+/// ignored them there, so they may not list every broker.
+pub const ANONYMOUS_NODE_ACLS: i16 = 10;
+
 /// The feature that maps a group id with a negative hash to a partition of `__consumer_offsets`. Level 1 uses Kafka's
 /// mapping, and level 0 that of commit b4c8e7f. New clusters start at 1. A cluster that already has the topic keeps its
 /// level, because its committed offsets would otherwise not be found.

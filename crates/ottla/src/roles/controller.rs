@@ -1,5 +1,6 @@
 //! The controller role: its Raft node, and the services on the controller listener.
 
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::time::Duration;
 
 use anyhow::Context;
@@ -8,7 +9,9 @@ use metadata::configs::{NodeDefaults, node_default};
 use metrics_exporter_prometheus::PrometheusHandle;
 use protocol::IncarnationId;
 use server::http::Readiness;
-use server::listener::{InterNodeAccessPolicy, InterNodeServices, ListenerServices, warn_of_exposure};
+use server::listener::{
+    ControllerListenerAccess, InterNodeAccessPolicy, InterNodeServices, ListenerServices, warn_of_exposure,
+};
 use server::{http, listener};
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
@@ -120,7 +123,13 @@ pub(super) async fn start(
     }
     tokio::spawn(quorum_watch::watch(&handle, node.voters.clone(), stopping));
     let users = handle.startup_users();
-    let policy = InterNodeAccessPolicy::new(security.controllers.clone(), node.authorizer.clone());
+    let mut policy = InterNodeAccessPolicy::new(security.controllers.clone(), node.authorizer.clone());
+    if node.authorizer.is_some() && !security.controllers.is_authenticated() {
+        policy = policy.of_controller(ControllerListenerAccess {
+            own_addresses: own_addresses(node, settings).await,
+            voters: handle.voters(),
+        });
+    }
     let services = ListenerServices::for_nodes(InterNodeServices {
         web: http::router(metrics.clone(), readiness, handle.routes()),
         policy: policy
@@ -144,6 +153,19 @@ pub(super) async fn start(
         port,
         stop_port,
     })
+}
+
+/// The addresses from which this machine connects to its own controller.
+async fn own_addresses(node: &NodeConfig, settings: &ControllerSettings) -> Vec<IpAddr> {
+    let mut addresses: Vec<IpAddr> = vec![Ipv4Addr::LOCALHOST.into(), Ipv6Addr::LOCALHOST.into()];
+    let listed = node.voters.iter().find(|voter| voter.id == node.node_id);
+    let listed = listed.map_or(&settings.listen, |voter| &voter.address);
+    for name in [settings.advertised.to_string(), listed.to_string()] {
+        if let Ok(resolved) = tokio::net::lookup_host(name).await {
+            addresses.extend(resolved.map(|address| address.ip()));
+        }
+    }
+    addresses
 }
 
 impl RunningController {

@@ -87,6 +87,22 @@ impl AuthorizationDecision<'_> {
     }
 }
 
+impl AclSet {
+    /// Whether an ACL allows `principal` to do `operation` to `resource` from some address.
+    pub fn allows_from_some_host(
+        &self,
+        principal: &Principal,
+        operation: Operation,
+        resource: AclResource<'_>,
+    ) -> bool {
+        self.about(resource.resource_type, resource.name)
+            .flat_map(|(_, _, rules)| [rules.get(principal.as_str()), rules.get(Principal::WILDCARD)])
+            .flatten()
+            .flatten()
+            .any(|rule| rule.permission == Permission::Allow && matches_allowance(rule.operation, operation))
+    }
+}
+
 impl Authorizer {
     /// Whether `client` may do `operation` to `resource`, and why.
     pub fn decide<'a>(

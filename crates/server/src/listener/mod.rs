@@ -5,6 +5,7 @@
 //! then told apart by `routing`, and `admission` keeps the clients' limits away from nodes.
 
 mod admission;
+mod anonymous_nodes;
 mod bind;
 mod gate;
 mod node_calls;
@@ -33,6 +34,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use tracing::{debug, warn};
 
+pub use anonymous_nodes::ControllerListenerAccess;
 pub use bind::{BindError, bind};
 pub use gate::{ConnectionLimiter, ConnectionLimits, MetadataImageSource};
 pub use node_calls::NodeCallRights;

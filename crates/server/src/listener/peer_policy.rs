@@ -2,7 +2,7 @@
 //!
 //! | Authentication | A node is |
 //! |---|---|
-//! | none | anyone |
+//! | none | anyone, unless `anonymous_nodes` requires ClusterAction |
 //! | node certificates | the holder of a certificate with a node URI |
 //! | client certificates, SASL | an authenticated principal with ClusterAction on the cluster |
 //!
@@ -29,7 +29,7 @@ use tonic::Status;
 use transport::{InterNodeListenerSecurity, NodeAuthentication, PeerCertificateIdentity};
 
 use super::node_calls::{CallerKind, DIAGNOSIS, NodeCallRights, may_be_broker};
-use super::{MetadataImageSource, Peer};
+use super::{ControllerListenerAccess, MetadataImageSource, Peer};
 use crate::login_failures::LoginFailures;
 
 /// What the policy of an inter-broker listener knows in addition to that of a controller listener.
@@ -49,6 +49,7 @@ pub struct InterNodeAccessPolicy {
     pub(super) listener: InterNodeListenerSecurity,
     authorizer: Option<Arc<Authorizer>>,
     broker: Option<BrokerListenerAccess>,
+    controller: Option<ControllerListenerAccess>,
     images: Option<Box<dyn MetadataImageSource>>,
     /// The SCRAM users that are accepted during startup, and the offset that the metadata image must reach before its
     /// users replace them.
@@ -112,6 +113,7 @@ impl InterNodeAccessPolicy {
             listener,
             authorizer,
             broker: None,
+            controller: None,
             images: None,
             startup_users: (ScramCredentials::new(), None),
             failures: LoginFailures::default(),
@@ -124,6 +126,13 @@ impl InterNodeAccessPolicy {
     #[must_use]
     pub fn of_broker(mut self, access: BrokerListenerAccess) -> Self {
         self.broker = Some(access);
+        self
+    }
+
+    /// Makes this the policy of a running controller's listener.
+    #[must_use]
+    pub fn of_controller(mut self, access: ControllerListenerAccess) -> Self {
+        self.controller = Some(access);
         self
     }
 
@@ -207,7 +216,11 @@ impl InterNodeAccessPolicy {
             (NodeAuthentication::NodeCertificate, _) => return Err(InterNodeAccessError::NoNodeCertificate),
             _ => {}
         }
-        match self.authenticate(peer, login)? {
+        let anonymous = || {
+            let (controller, image) = (self.controller.as_ref()?, self.image()?);
+            controller.needs_acl(peer, &image).then_some(&peer.principal)
+        };
+        match self.authenticate(peer, login)?.or_else(anonymous) {
             Some(principal) if !self.is_allowed(principal, peer.address, Operation::ClusterAction) => {
                 Err(InterNodeAccessError::ClusterActionDenied(principal.clone()))
             }
