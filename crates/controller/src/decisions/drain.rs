@@ -32,11 +32,22 @@ pub fn drain(view: DecisionContext<'_>, broker: BrokerId) -> Result<ControllerRe
     let can_take = |other: &&Arc<BrokerRegistration>| {
         other.id != broker && other.is_eligible() && !is_drained(view.image, other.id)
     };
-    let left = view.image.brokers.values().filter(can_take).count();
+    let others = view.image.brokers.values().filter(can_take).map(|other| other.id);
+    let (cordoned, open): (Vec<_>, Vec<_>) =
+        others.partition(|&id| metadata::configs::cordons::covers_broker(view.image, id));
+    let left = open.len();
     let mut too_large: Vec<_> = partitions_of(view, broker)
         .filter(|&tp| {
             let partition = view.image.partition(tp);
-            partition.is_some_and(|partition| partition.target().len() > left)
+            // A cordoned broker keeps its replicas, and takes no others.
+            partition.is_some_and(|partition| {
+                partition
+                    .target()
+                    .iter()
+                    .filter(|id| !cordoned.contains(id))
+                    .count()
+                    > left
+            })
         })
         .filter_map(|tp| Some(view.image.topics.get(&tp.topic_id)?.name.to_string()))
         .collect();
