@@ -249,6 +249,10 @@ impl StreamsGroup {
             standby_replicas: settings.num_standby_replicas,
             ..stored.clone()
         };
+        // The assignment interval batches changes of membership. An administrator's change need not wait for it.
+        if before.is_some() && group.standby_replicas != stored.standby_replicas {
+            self.assigns_not_before_ms = fx.now.instant_ms;
+        }
         if group != stored
             || before
                 .is_none_or(|before| before.process_id != member.process_id || before.tags != member.tags)
