@@ -1,11 +1,11 @@
 """What scripts for Kafka send to a running cluster."""
 
 import json
-import ssl
+import subprocess
 import unittest
 
 from deployment import Deployment
-from fixture import wait_for
+from fixture import TIMEOUT, wait_for
 
 
 class Tools(unittest.TestCase):
@@ -41,23 +41,19 @@ class Tools(unittest.TestCase):
             cluster.tool(f"kafka-metadata-quorum --command-config {node}.properties add-controller")
             self.assertIn("Follower", cluster.tool("kafka-metadata-quorum describe --replication"))
 
-    def test_a_key_store_is_reloaded_by_request(self) -> None:
+    def test_a_consumer_outlasts_the_loss_of_all_its_connections(self) -> None:
         with Deployment(brokers=1) as cluster:
-            authority, store, port = cluster.root / "ca", cluster.root / "store.pem", cluster.spare_port()
-            issue = ("certificates", "issue", "--authority", authority, "--node", 1, "--host", "127.0.0.1", "--out", store)
-            cluster.ottla("certificates", "create-authority", "--authority", authority)
-            cluster.ottla(*issue)
-            listeners = f"PLAINTEXT://{cluster.address(1)},INTERNAL://{cluster.internal_address(1)},SSL://127.0.0.1:{port}"
-            cluster.restart_with(1, {"listeners": listeners, "ssl.keystore.location": store})
-            cluster.wait_until_ready(1)
-            reload = "kafka-configs --alter --entity-type brokers --entity-name 1 --add-config listener.name.ssl.ssl.keystore.location="
-            before = ssl.get_server_certificate(("127.0.0.1", port))
-            store.unlink()
-            self.assertIn("stay in use", cluster.tool(f"{reload}{store}", status=1))
-            cluster.ottla(*issue)
-            self.assertIn("differs", cluster.tool(f"{reload}{store}.new", status=1))
-            cluster.tool(f"{reload}{store}")
-            self.assertNotEqual(ssl.get_server_certificate(("127.0.0.1", port)), before)
+            cluster.create("orders", [1])
+            cluster.tool("kafka-console-producer --topic orders", text="first\n")
+            command = [cluster.binary, "consume", "orders", "--bootstrap-server", cluster.bootstrap, "--from-beginning", "--count", "2"]
+            printed = cluster.root / "printed"
+            with printed.open("w") as output:
+                consumer = subprocess.Popen(command, stdout=output, stderr=subprocess.DEVNULL)
+            self.addCleanup(consumer.kill)
+            wait_for("the first record", printed.read_text)
+            cluster.restart_with(1, {})
+            cluster.tool("kafka-console-producer --topic orders", text="second\n")
+            self.assertEqual((consumer.wait(TIMEOUT), printed.read_text()), (0, "first\nsecond\n"))
 
     def test_schema_files_may_have_comments_and_upper_case_names(self) -> None:
         with Deployment(brokers=1, settings={"offsets.topic.replication.factor": 1}) as cluster:

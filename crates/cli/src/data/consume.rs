@@ -38,6 +38,8 @@ const COMMIT_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The timeout for reading metadata, and for a lookup by time.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(30);
+/// How long a consumer without a group waits for any broker to return.
+const RECONNECT_TIMEOUT: Duration = Duration::from_secs(15);
 /// How long the consumer's final offset commit at exit is retried while the group is rebalancing.
 const FINAL_COMMIT_TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -376,6 +378,11 @@ impl ConsumeArgs {
                         eprint_line!("ottla: {text}");
                     }
                 }
+                // librdkafka also reports this while it reconnects, and the event may be older than a new connection.
+                Some(Err(KafkaError::MessageConsumption(RDKafkaErrorCode::AllBrokersDown)))
+                    if consumer
+                        .fetch_metadata(self.topics.first().map(String::as_str), RECONNECT_TIMEOUT)
+                        .is_ok() => {}
                 Some(Err(error)) => {
                     // The records that were read so far are still printed and committed.
                     commit_before_exit(consumer)?;
