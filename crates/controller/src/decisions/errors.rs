@@ -216,13 +216,13 @@ pub enum DrainError {
     NotRegistered(BrokerId),
     /// Too few brokers would remain for the broker's replicas.
     #[error(
-        "without broker {broker} there are {left} live brokers, and these topics have more replicas than that: {topics}. Add \
+        "without broker {broker} there are {left} live brokers that take replicas, and these topics have more replicas than that: {topics}. Add \
          a broker, or give them fewer replicas (ottla topics set-replication-factor)"
     )]
     TooFewLeft {
         /// The broker.
         broker: BrokerId,
-        /// The number of other live brokers that are not drained.
+        /// The number of other live brokers that are neither drained nor cordoned.
         left: usize,
         /// The topics whose replication factor exceeds the number of remaining brokers.
         topics: String,

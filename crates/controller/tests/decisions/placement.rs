@@ -2,10 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use controller::decisions::{NotEnoughBrokers, ReplicaPlacer};
+use controller::decisions::{NotEnoughBrokers, ReplicaPlacer, drain};
 use metadata::{ConfigResource, configs::cordons, records};
 use proptest::prelude::*;
-use protocol::BrokerId;
+use protocol::grpc::v1::{FeatureRecord, metadata_record::Record};
+use protocol::{BrokerId, features};
 
 use crate::cluster::{Cluster, b, dir};
 
@@ -142,4 +143,27 @@ fn a_replica_on_a_cordoned_broker_still_occupies_its_rack() {
     assert!(cordons::covers_broker(&cluster.image, b(1)));
     let grown = ReplicaPlacer::new(cluster.view(), 0).resize(tp, &[b(1)], 2, |_| true);
     assert_eq!(grown, Some(vec![b(1), b(3)]));
+}
+
+#[test]
+fn a_drain_needs_a_broker_that_is_not_cordoned() {
+    let mut cluster = Cluster::with_brokers(&[1, 2, 3], |_| "a");
+    cluster.create("stays", &[1, 2], &[]);
+    let level = FeatureRecord {
+        name: features::METADATA_VERSION.to_owned(),
+        level: features::NEWEST_METADATA_VERSION.into(),
+    };
+    cluster.commit_records(vec![records::record(Record::Feature(level))]);
+    for (cordoned, has_room) in [(2, true), (3, false)] {
+        let (broker, ids) = (
+            ConfigResource::Broker(b(cordoned)),
+            dir(cordoned as u128).to_string(),
+        );
+        cluster.commit_records(vec![records::config_record(
+            &broker,
+            cordons::IDS_KEY,
+            Some(&ids),
+        )]);
+        assert_eq!(drain(cluster.view(), b(1)).is_ok(), has_room);
+    }
 }
