@@ -105,7 +105,7 @@ suite_damage() {
   tests/damage/run.sh matrix --rounds 2 --cases 40
 }
 
-suite deployments default "$python_tools" "second starts, renewals, Kafka's tools and the image's scripts"
+suite deployments default "openssl $python_tools" "second starts, renewals, Kafka's tools and the image's scripts"
 suite_deployments() { tests/deployments/run.sh; }
 
 suite backup default "openssl $python_tools" "a restore under an exactly-once application, and a clone beside its original"

@@ -10,8 +10,11 @@ from own_cluster import GROUP_TIMES, OwnCluster
 _CASES = (
     "bootstrapControllers",
     "clientMetrics",
+    "cooperativeRebalance",
     "deadLetters",
     "delegationToken",
+    "deletedRecords",
+    "offsetReset",
     "offsetsByTime",
     "patternInClient",
     "patternOnBroker",

@@ -15,14 +15,14 @@ BROKER_FILES = {
     ".lock", "meta.properties", "recovery-point-offset-checkpoint", "log-start-offset-checkpoint", "cleaner-offset-checkpoint",
     "topic-id-checkpoint", "*.journal", "*.journal-files", "clean-shutdown", "closed-segments", "last-boot", "last-broker-epoch",
     "registering", "applied-metadata", "last-metadata", "accepted-recovery", "quorum-voters",
-    "hints/conf", "hints/db", "hints/snap.*", "scrub-progress", "recovery-point-offset-checkpoint.checked",
+    "hints/conf", "hints/db", "hints/snap.*", "scrub-progress", "listener-stores", "recovery-point-offset-checkpoint.checked",
     "log-start-offset-checkpoint.checked", "cleaner-offset-checkpoint.checked", "topic-id-checkpoint.checked",
 }  # fmt: skip
 METADATA_LOG_FILES = {
     ".lock", "quorum-state", "backup-quorum-state", "*.log", "*.index", "*.timeindex", "*.summary", "*.snapshot", "*.checkpoint",
     "leader-epoch-checkpoint", "log-checkpoint", "log-checkpoint.checked", "log-summary",
 }  # fmt: skip
-CONTROLLER_FILES = {"meta.properties", "moved-voters", *(f"__cluster_metadata-0/{kind}" for kind in METADATA_LOG_FILES)}
+CONTROLLER_FILES = {"meta.properties", "moved-voters", "listener-stores", *(f"__cluster_metadata-0/{kind}" for kind in METADATA_LOG_FILES)}
 # Files that are being written or removed. No start reads them.
 TEMPORARY = re.compile(r"\.(tmp|deleted|cleaned|swap|generating)$")
 

@@ -1,8 +1,33 @@
 """The cluster of the damage tests, with what a deployment changes between starts."""
 
+import socket
+import ssl
+import struct
 import subprocess
 
 from fixture import TIMEOUT, Cluster, wait_for
+
+INCREMENTAL_ALTER_CONFIGS = 44
+
+
+def alter_config(address: str, resource: tuple[int, int], key: str, value: str, tls: ssl.SSLContext | None = None) -> int | None:
+    """Sets a key of a (type, node) resource. Returns the error code, or None if the node closed the connection.
+
+    librdkafka can neither name a logger nor connect to a controller.
+    """
+
+    def string(text: str) -> bytes:
+        return struct.pack(">h", len(text)) + text.encode()
+
+    request = struct.pack(">hhi", INCREMENTAL_ALTER_CONFIGS, 0, 1) + string("test")
+    request += struct.pack(">ib", 1, resource[0]) + string(str(resource[1]))
+    request += struct.pack(">i", 1) + string(key) + b"\0" + string(value) + b"\0"
+    host, port = address.split(":")
+    plain = socket.create_connection((host, int(port)), TIMEOUT)
+    with tls.wrap_socket(plain, server_hostname=host) if tls else plain as connection, connection.makefile("rb") as reader:
+        connection.sendall(struct.pack(">i", len(request)) + request)
+        response = reader.read(18)
+    return int.from_bytes(response[16:], "big") if response else None
 
 
 class Deployment(Cluster):

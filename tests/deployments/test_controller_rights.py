@@ -1,38 +1,44 @@
 """Permissions that differ between a controller's listener and a broker's."""
 
-import socket
-import struct
+import contextlib
+import http.client
 import unittest
+from http import HTTPStatus
 
-from deployment import Deployment
+from deployment import Deployment, alter_config
 from fixture import TIMEOUT, wait_for
 
-INCREMENTAL_ALTER_CONFIGS, BROKER_LOGGER, CLUSTER_AUTHORIZATION_FAILED = 44, 8, 31
-
-
-def string(text: str) -> bytes:
-    return struct.pack(">h", len(text)) + text.encode()
+BROKER_LOGGER, CLUSTER_AUTHORIZATION_FAILED = 8, 31
+OPEN_AUTHORIZER = {
+    "authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+    "allow.everyone.if.no.acl.found": "true",
+}
 
 
 def set_log_level(address: str, node: int) -> int | None:
-    """Returns the error code, or None if the node closed the connection. librdkafka cannot name a logger."""
-    request = struct.pack(">hhi", INCREMENTAL_ALTER_CONFIGS, 0, 1) + string("test")
-    request += struct.pack(">ib", 1, BROKER_LOGGER) + string(str(node))
-    request += struct.pack(">i", 1) + string("storage") + b"\0" + string("WARN") + b"\0"
-    host, port = address.split(":")
-    with socket.create_connection((host, int(port)), TIMEOUT) as connection, connection.makefile("rb") as reader:
-        connection.sendall(struct.pack(">i", len(request)) + request)
-        response = reader.read(18)
-    return int.from_bytes(response[16:], "big") if response else None
+    return alter_config(address, (BROKER_LOGGER, node), "storage", "WARN")
+
+
+def admits_node_call(address: str, source: str) -> bool:
+    with contextlib.closing(http.client.HTTPConnection(address, timeout=TIMEOUT, source_address=(source, 0))) as connection:
+        connection.request("POST", "/ottla.v1.Node/Probe")
+        return connection.getresponse().status != HTTPStatus.FORBIDDEN
 
 
 class ControllerRights(unittest.TestCase):
+    def test_host_acls_limit_node_calls_unless_the_internal_port_is_separate(self) -> None:
+        with Deployment(brokers=1, settings=OPEN_AUTHORIZER) as cluster:
+            allow = ["acls", "add", "--principal", "User:ANONYMOUS", "--cluster", "--operation"]
+            controller = cluster.internal_address(101)
+            cluster.ottla(*allow, "alter")
+            self.assertTrue(admits_node_call(controller, "127.0.0.3"))
+            cluster.ottla(*allow, "cluster-action", "--host", "127.0.0.2")
+            self.assertEqual([admits_node_call(controller, f"127.0.0.{host}") for host in (1, 2, 3)], [True, True, False])
+            cluster.restart_with(1, {"ottla.inter.broker.listener.clients": "false"})
+            wait_for("an open port", lambda: admits_node_call(controller, "127.0.0.3"))
+
     def test_log_levels_need_cluster_action(self) -> None:
-        settings = {
-            "authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
-            "allow.everyone.if.no.acl.found": "true",
-        }
-        with Deployment(brokers=1, settings=settings) as cluster:
+        with Deployment(brokers=1, settings=OPEN_AUTHORIZER) as cluster:
             allow = ["acls", "add", "--principal", "User:ANONYMOUS", "--cluster", "--operation"]
             controller = cluster.internal_address(101)
             cluster.ottla(*allow, "alter")

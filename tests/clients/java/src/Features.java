@@ -91,6 +91,28 @@ public final class Features {
         }
     }
 
+    void cooperativeRebalance() throws Exception {
+        deliver("a", "group.protocol", "classic", "partition.assignment.strategy", "org.apache.kafka.clients.consumer.CooperativeStickyAssignor");
+    }
+
+    void deletedRecords() throws Exception {
+        send("deleted", "kept");
+        admin.deleteRecords(Map.of(first, RecordsToDelete.beforeOffset(1))).all().get();
+        try (var consumer = consumer()) {
+            consumer.assign(List.of(first));
+            expect(consumer, "kept");
+        }
+    }
+
+    void offsetReset() throws Exception {
+        deliver("again");
+        admin.alterConsumerGroupOffsets(name, Map.of(first, new OffsetAndMetadata(0))).all().get();
+        try (var consumer = consumer("auto.offset.reset", "latest")) {
+            consumer.subscribe(List.of(name));
+            expect(consumer, "again");
+        }
+    }
+
     void offsetsByTime() throws Exception {
         long now = System.currentTimeMillis();
         try (var producer = producer(); var consumer = consumer("auto.offset.reset", "by_duration:PT1H")) {

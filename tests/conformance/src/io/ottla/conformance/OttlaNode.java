@@ -49,7 +49,16 @@ public final class OttlaNode {
         // The tests choose request versions by this key, and Ottla has only the versions that Kafka has released.
         Map<String, Object> properties = new HashMap<>(config.originals());
         properties.put("unstable.api.versions.enable", "false");
-        this.config = new KafkaConfig(properties, false);
+        this.config = new KafkaConfig(properties, false) {
+            @Override
+            public Map<String, Object> originals() {
+                Map<String, Object> all = super.originals();
+                if (isRunning() && isBroker() && all.containsKey("ssl.keystore.location")) {
+                    all.putAll(SecurityViews.changedStores(OttlaNode.this));
+                }
+                return all;
+            }
+        };
         clusterId = directories.clusterId().orElseThrow();
         directoryId = directories.metadataLogDir().map(directories.logDirProps()::get).flatMap(MetaProperties::directoryId);
         this.voters = voters;

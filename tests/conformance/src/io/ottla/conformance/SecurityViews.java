@@ -1,17 +1,23 @@
 package io.ottla.conformance;
 
 import java.io.IOException;
+import java.io.UncheckedIOException;
 import java.util.List;
+import java.util.Map;
 import java.util.concurrent.CompletableFuture;
+import java.util.stream.Collectors;
 import org.apache.kafka.clients.admin.ScramMechanism;
 import org.apache.kafka.common.acl.AclBinding;
 import org.apache.kafka.common.acl.AclBindingFilter;
+import org.apache.kafka.common.config.ConfigResource;
 import org.apache.kafka.common.internals.Plugin;
 import org.apache.kafka.common.message.CreateAclsRequestData;
 import org.apache.kafka.common.message.CreateAclsResponseData;
 import org.apache.kafka.common.message.DeleteAclsRequestData;
 import org.apache.kafka.common.message.DeleteAclsResponseData;
 import org.apache.kafka.common.message.DescribeAclsResponseData;
+import org.apache.kafka.common.message.DescribeConfigsRequestData;
+import org.apache.kafka.common.message.DescribeConfigsResponseData;
 import org.apache.kafka.common.message.DescribeDelegationTokenRequestData;
 import org.apache.kafka.common.message.DescribeDelegationTokenResponseData;
 import org.apache.kafka.common.message.DescribeUserScramCredentialsRequestData;
@@ -98,5 +104,18 @@ public final class SecurityViews {
             return CompletableFuture.completedFuture(new AclDeleteResult(result.matchingAcls().stream()
                     .map(DeleteAclsResponse::aclBinding).map(AclDeleteResult.AclBindingDeleteResult::new).toList()));
         }).toList();
+    }
+
+    /** The locations of the listeners' stores, for which the tests wait after a change. */
+    static Map<String, String> changedStores(OttlaNode node) {
+        var broker = new DescribeConfigsRequestData.DescribeConfigsResource()
+                .setResourceType(ConfigResource.Type.BROKER.id()).setResourceName(String.valueOf(node.id()));
+        try {
+            DescribeConfigsResponseData response = node.send(new DescribeConfigsRequestData().setResources(List.of(broker)), 4);
+            return response.results().get(0).configs().stream().filter(entry -> entry.name().matches("listener[.].*store[.]location"))
+                    .collect(Collectors.toMap(entry -> entry.name(), entry -> entry.value()));
+        } catch (IOException error) {
+            throw new UncheckedIOException(error);
+        }
     }
 }
