@@ -61,19 +61,17 @@ suite_rust() {
   "${cargo_test[@]}" --lib --bins --test '[a-g]*' || status=$?
   wait $! || status=$?
   cat "$work/second-half"
-  "${cargo_test[@]}" --doc
   return $status
 }
 
 suite s3 default "weed curl" "tiered storage on an S3 server"
 suite_s3() { scripts/with-s3.sh cargo test --workspace --locked --test tiered_storage -- --ignored; }
 
-suite clippy default clippy "clippy and rustdoc"
+suite clippy default clippy "Rust lints"
 suite_clippy() {
   local level=--cap-lints=warn
   if enforces_rust_lints; then level=--deny=warnings; fi
   nice -n 19 cargo clippy --workspace --all-targets --locked -- $level
-  RUSTDOCFLAGS=$level nice -n 19 cargo doc "${as_tested[@]}" --no-deps --locked --quiet
 }
 
 suite clients default "$client_tools" "stock clients, Kafka's tools, Kafka Streams and a mirror link from Kafka"
@@ -115,6 +113,14 @@ suite chaos default "" "30 seconds of faults, and a loss that the checker must n
 suite_chaos() {
   scripts/chaos.sh --debug --seconds 30 --seed 1
   scripts/chaos.sh --debug --control
+}
+
+suite rustdoc full "" "the links and examples in the crates' documentation"
+suite_rustdoc() {
+  local level=--cap-lints=warn
+  if enforces_rust_lints; then level=--deny=warnings; fi
+  RUSTDOCFLAGS=$level cargo doc "${as_tested[@]}" --no-deps --locked --quiet
+  cargo test --workspace --locked --doc
 }
 
 suite clients-full full "go $client_tools" "every client scenario, and the comparisons with Kafka"

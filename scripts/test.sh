@@ -107,7 +107,7 @@ run_suite() {
 for name in "${selected[@]}"; do
   [ -z "${result[$name]:-}" ] || continue
   if [ "$name" = clippy ] && [ -e "$work/storage-tests" ]; then
-    # The next suites mostly wait, so clippy and rustdoc use the idle CPU time. Cargo locks its directory meanwhile, which is why
+    # The next suites mostly wait, so clippy uses the idle CPU time. Cargo locks its directory meanwhile, which is why
     # the suites are given the binaries that the tests have built.
     STORAGE_TESTS_BIN=$(cat "$work/storage-tests")
     export STORAGE_TESTS_BIN OTTLA_BIN=${OTTLA_BIN:-${CARGO_TARGET_DIR:-$PWD/target}/debug/ottla}
