@@ -179,7 +179,7 @@ impl ConfigCheckReport {
                         .map(Into::into),
                 ),
                 Ok(None) if is_controllers && auto_format.is_none() => self.notices.push(format!(
-                    "{} is not formatted: run `ottla format` before the first start",
+                    "{} is not formatted: run `ottla format` before the first start, unless `ottla import kafka` will fill it",
                     dir.display()
                 )),
                 Ok(None) => {}
