@@ -19,6 +19,8 @@ pub(super) struct SaslLogin {
     pub(super) scram: Option<ScramMechanism>,
     pub(super) user: String,
     pub(super) password: Secret,
+    /// Whether the user and password are a delegation token's id and HMAC.
+    pub(super) is_token: bool,
 }
 
 impl SaslLogin {
@@ -36,7 +38,10 @@ impl SaslLogin {
             }
             Some(mechanism) => {
                 let nonce = format!("{:032x}", rand::random::<u128>());
-                let client = ScramClient::new(mechanism, &self.user, self.password.clone(), &nonce);
+                let mut client = ScramClient::new(mechanism, &self.user, self.password.clone(), &nonce);
+                if self.is_token {
+                    client = client.with_extension("tokenauth=true");
+                }
                 let challenge = send_token(connection, client.message().into()).await?;
                 let proof = client
                     .prove(&challenge.auth_bytes)

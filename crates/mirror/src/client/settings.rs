@@ -7,6 +7,7 @@ use properties::address::parse_address;
 use properties::client_file::{
     self, read_client_properties, security_protocol, tls_settings, user_and_password,
 };
+use security::jaas::LoginModule;
 use security::sasl::SaslMechanism;
 use transport::{ClientTls, HostPort};
 
@@ -123,9 +124,19 @@ fn login(properties: &HashMap<String, String>) -> anyhow::Result<SaslLogin> {
         ),
     };
     let (user, password) = user_and_password(properties)?;
+    let module = properties
+        .get("sasl.jaas.config")
+        .and_then(|text| LoginModule::parse(text).ok());
+    let is_token = module.is_some_and(|module| {
+        module
+            .options
+            .get("tokenauth")
+            .is_some_and(|value| value.expose().eq_ignore_ascii_case("true"))
+    });
     Ok(SaslLogin {
         scram,
         user,
         password,
+        is_token,
     })
 }
