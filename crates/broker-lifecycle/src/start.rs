@@ -313,6 +313,7 @@ impl CoreBrokerComponents {
         let client_memory = self.config.client_memory_bytes.unwrap_or_else(memory::usual);
         let groups = GroupCoordinator::start(groups, self.stop.child_token());
         let mirrors = MirrorDependencies {
+            schemas: Arc::clone(&schemas),
             node_id: me,
             images: self.images.clone(),
             replicas: Arc::clone(&replicas.manager),

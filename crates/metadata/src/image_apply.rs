@@ -506,7 +506,7 @@ impl ClusterImage {
             self.elections.remove(&tp);
         }
         self.topic_ids.remove(&topic.name);
-        self.mirrors.remove_topic(id);
+        self.mirrors.remove_topic(id, topic.name.as_str());
         self.tiering.remove_topic(id);
         self.configs.remove(&ConfigResource::Topic(topic.name.clone()));
         Ok(())

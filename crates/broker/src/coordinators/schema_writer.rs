@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use metadata::configs::{SCHEMA_REGISTRY_KEY, SCHEMAS_TOPIC, is_registry_topic};
 use metadata::{ClusterImage, Topic};
+use mirror::link::reversal::schema_id_floor;
 use protocol::batch::{BatchBuilder, KeyValue};
 use protocol::features::{METADATA_VERSION, SCHEMA_REGISTRY};
 use protocol::{LeaderEpoch, PartitionIndex, TopicPartition};
@@ -124,8 +125,8 @@ impl SchemaWriter {
             let turn = timeout_at(deadline, self.turn.lock()).await;
             let _turn = turn.map_err(|_| unchanged("earlier changes are still waiting"))?;
             let (partition, epoch, snapshot) = self.at_log_end(deadline).await?;
-            let planning =
-                tokio::task::spawn_blocking(move || rest::plan(&snapshot.registry, &request, &|_| true));
+            let registry = snapshot.registry.with_id_floor(schema_id_floor(epoch.get()));
+            let planning = tokio::task::spawn_blocking(move || rest::plan(&registry, &request, &|_| true));
             let planned = planning.await.map_err(internal_error)??;
             self.append(&partition, epoch, &planned.records, deadline).await?;
             Ok(planned.into_bytes())

@@ -5,8 +5,9 @@ use std::sync::Arc;
 
 use futures::future::join_all;
 use metadata::ClusterImage;
-use mirror::client::KafkaClient;
+use mirror::client::{ClientError, KafkaClient};
 use mirror::link::status::describe_link;
+use mirror::link::topics::skipped_topics;
 use mirror::link::{LinkSelection, NamePattern};
 use protocol::grpc::v1::{
     AlterLinkChange, AlterMirrorLinkRequest, BeginTruncationChange, CreateLinkChange,
@@ -61,9 +62,14 @@ impl MirrorManager {
                 settings.replication_factor
             )));
         }
-        let source = KafkaClient::new(client_settings(&settings).await?.0)
-            .metadata(None)
-            .await?;
+        let client = KafkaClient::new(client_settings(&settings).await?.0);
+        let source = client.metadata(None).await?;
+        let mut warnings = skipped_topics(&selection, &source);
+        if let Err(error @ ClientError::UnsupportedApi { .. }) = client.list_transactions().await {
+            warnings.push(format!(
+                "the link cannot be promoted until the source is upgraded: {error}"
+            ));
+        }
         let existed = self.image().mirrors.links.contains_key(&request.name);
         let low_ids = has_issued_low_producer_ids(&self.image()).then(|| LOW_PRODUCER_IDS.to_owned());
         let change = Change::CreateLink(CreateLinkChange {
@@ -82,7 +88,7 @@ impl MirrorManager {
             source_cluster_id: source.cluster_id.to_string(),
             topics: topics.map(ToString::to_string).collect(),
             existed,
-            warnings: low_ids.into_iter().collect(),
+            warnings: low_ids.into_iter().chain(warnings).collect(),
         })
     }
 
@@ -187,6 +193,7 @@ impl MirrorManager {
                 leader_epoch: report.leader_epoch,
                 offset: repair.offset,
                 discard_all: repair.discard_all,
+                resume_at: repair.resume_at,
             });
             Some((resync, change))
         });
@@ -247,6 +254,9 @@ impl MirrorManager {
 }
 
 fn describe_repair(repair: MirrorRepair, log_end: i64) -> String {
+    if let Some(offset) = repair.resume_at {
+        return format!("keep the copied records, and continue at offset {offset}");
+    }
     let saved = format!(
         "move the records from offset {} on to a stray replica",
         repair.offset

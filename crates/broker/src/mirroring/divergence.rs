@@ -1,18 +1,24 @@
-//! Finds out why the source does not accept a mirror's log end as a fetch position.
+//! Compares a mirror's log with the source's, when a fetch does not show that one continues the other.
 
+use std::ops::{ControlFlow, Range};
 use std::time::Duration;
 
+use bytes::Bytes;
 use futures::StreamExt as _;
 use mirror::client::{FetchLimits, FetchPosition, OffsetSpec};
 use mirror::link::copy::CopyFailure;
+use mirror::verify::{ClusterSide, TailComparison, TailOutcome};
 use protocol::{ErrorCode, Offset};
+use replication::{ClientReadRequest, FetchIsolation};
 
-use super::fetcher::{FetchAssignment, PendingFetch, SHORT_BACKOFF};
+use super::fetcher::{FetchAssignment, FetchKind, PendingFetch, SHORT_BACKOFF};
 
 /// The maximum number of fetches in the search for the last common offset. Each goes back at least one leader epoch.
 const MAX_PROBES: usize = 64;
-/// The number of partitions that are diagnosed at a time. Each may hold a connection and one batch.
+/// The number of partitions that are diagnosed at a time. Each may hold a connection and one read of each log.
 const CONCURRENCY: usize = 4;
+/// The size of one read in a comparison of the bytes.
+const READ_BYTES: i32 = 1 << 20;
 const PROBE_LIMITS: FetchLimits = FetchLimits {
     max_wait: Duration::ZERO,
     min_bytes: 0,
@@ -20,8 +26,8 @@ const PROBE_LIMITS: FetchLimits = FetchLimits {
     partition_max_bytes: 1,
 };
 
-/// Handles the partitions whose fetch was out of range or diverged. A log that has never had a record moves to the
-/// source's log start offset, unless this leader has seen the source's log start at 0. Any other fails.
+/// Handles the partitions that have failed before, or whose fetch was out of range, diverged or returned another last
+/// batch. Each of them fails, or is found to match the source.
 pub(super) async fn diagnose(assignment: &FetchAssignment, mismatched: &[&PendingFetch<'_>]) {
     if mismatched.is_empty() {
         return;
@@ -65,46 +71,132 @@ pub(super) async fn diagnose(assignment: &FetchAssignment, mismatched: &[&Pendin
 async fn diagnose_partition(
     assignment: &FetchAssignment,
     fetch: &PendingFetch<'_>,
-    source: std::ops::Range<Offset>,
+    source: Range<Offset>,
 ) -> Result<(), String> {
     let (log_start, log_end) = (fetch.position.log_start, fetch.position.log_end);
-    let has_fetched = fetch
-        .route
-        .partition
-        .state
-        .lock()
-        .progress
-        .source_high_watermark()
-        .is_some();
-    if log_end == Offset::ZERO && source.start > log_end && !has_fetched {
+    let state = &fetch.route.partition.state;
+    let (is_covered, known) = {
+        let mut state = state.lock();
+        state.compared_in = None;
+        state.progress.on_source_end(source.end);
+        (
+            state.progress.on_source_start(log_end, source.start),
+            state.progress.failure(),
+        )
+    };
+    if !is_covered {
+        return Ok(());
+    }
+    if source.start > log_end {
+        state.lock().progress.on_logs_match(false);
+        if log_end > Offset::ZERO {
+            return Err(format!(
+                "the source returns no records after the accepted gap at offset {log_end}"
+            ));
+        }
         tracing::info!(partition = %fetch.route.partition.name, offset = %source.start, "the mirror starts at the source's log start offset");
         let started = fetch.replica.start_mirror_at(fetch.position, source.start).await;
         return started.map_err(|error| error.to_string());
     }
-    if source.start > log_end {
-        fetch.fail(CopyFailure::RecordsLost {
+    let by_epochs = last_common_offset(assignment, fetch, source.clone()).await?;
+    let suspect = match known {
+        Some(CopyFailure::Diverged { offset, .. }) => offset,
+        _ => by_epochs,
+    };
+    let common = log_start.max(source.start)..by_epochs.min(source.end);
+    let diverge = |offset| {
+        fetch.fail(CopyFailure::Diverged {
+            offset,
+            log_start,
             log_end,
-            source_start: source.start,
-        });
-        return Ok(());
+        })
+    };
+    if by_epochs < log_end {
+        // The comparison may fail, or find an earlier offset.
+        diverge(by_epochs);
     }
-    let offset = last_common_offset(assignment, fetch, source).await?;
-    if offset == log_end {
-        return Err("the source accepts the log end offset only at times".to_owned());
+    match compare(assignment, fetch, TailComparison::new(common, suspect)).await? {
+        TailOutcome::Failed(why) => return Err(why),
+        TailOutcome::Different(offset) => diverge(offset),
+        _ if by_epochs < log_end => {}
+        _ if source.end < log_end => {
+            return Err("its high watermark is below the mirror's log end".to_owned());
+        }
+        _ if known.is_none() && fetch.kind != FetchKind::Overlap => {
+            return Err("the source accepts the log end offset only at times".to_owned());
+        }
+        outcome => {
+            let mut state = state.lock();
+            state
+                .progress
+                .on_logs_match(matches!(outcome, TailOutcome::Equal(from) if from >= suspect));
+            state.compared_in = Some(fetch.session);
+        }
     }
-    fetch.fail(CopyFailure::Diverged {
-        offset,
-        log_start,
-        log_end,
-    });
     Ok(())
+}
+
+/// Reads the mirror's committed batches from `from` on, and at least one.
+pub(super) async fn read_mirror(
+    fetch: &PendingFetch<'_>,
+    from: Offset,
+    max_bytes: usize,
+) -> Result<Bytes, String> {
+    let request = ClientReadRequest {
+        from,
+        max_bytes,
+        min_one_batch: true,
+        isolation: FetchIsolation::ReadUncommitted,
+        current_leader_epoch: Some(fetch.position.leader_epoch),
+        last_fetched_epoch: None,
+        from_follower_ok: false,
+    };
+    let read = fetch.replica.read(request).await;
+    read.map(|found| found.records).map_err(|error| error.to_string())
+}
+
+async fn compare(
+    assignment: &FetchAssignment,
+    fetch: &PendingFetch<'_>,
+    mut comparison: TailComparison,
+) -> Result<TailOutcome, String> {
+    let limits = FetchLimits {
+        max_bytes: READ_BYTES,
+        partition_max_bytes: READ_BYTES,
+        ..PROBE_LIMITS
+    };
+    loop {
+        let (side, offset) = match comparison.next_read() {
+            ControlFlow::Continue(read) => read,
+            ControlFlow::Break(outcome) => return Ok(outcome),
+        };
+        let batches = if side == ClusterSide::Target {
+            read_mirror(fetch, offset, READ_BYTES as usize).await?
+        } else {
+            let position = FetchPosition {
+                offset,
+                last_fetched_epoch: None,
+                ..fetch.to_request()
+            };
+            let response = assignment
+                .client
+                .fetch(assignment.leader, &[position], limits)
+                .await;
+            let fetched = response
+                .map_err(|error| error.to_string())?
+                .pop()
+                .ok_or("its response omits the partition")?;
+            fetched.result.map_err(|error| error.to_string())?.batches
+        };
+        comparison.on_read(side, batches);
+    }
 }
 
 /// Searches backwards for the offset below which the mirror's log matches the source's, as a follower does (KIP-279).
 async fn last_common_offset(
     assignment: &FetchAssignment,
     fetch: &PendingFetch<'_>,
-    source: std::ops::Range<Offset>,
+    source: Range<Offset>,
 ) -> Result<Offset, String> {
     let (log, log_start) = (fetch.replica.log(), fetch.position.log_start);
     let mut offset = fetch.position.log_end;

@@ -8,18 +8,17 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
-use metadata::configs::TopicSettings;
 use metadata::mirrors::WriteAccess;
 use mirror::client::{BrokerError, FetchLimits, FetchPosition, FetchedRecords, KafkaClient};
-use mirror::link::copy::{CopyFailure, has_compaction_gap};
-use protocol::{BrokerId, ErrorCode, LeaderEpoch};
-use replication::{
-    FetchIsolation, MirrorAppendError, MirrorCommit, MirrorPosition, Partition, merge_hand_offs,
-};
+use mirror::link::copy::{CopyFailure, gap_batch};
+use protocol::grpc::v1::{StoreCopyStateChange, mirror_change::Change};
+use protocol::{BrokerId, ErrorCode, LeaderEpoch, Offset};
+use replication::{MirrorAppendError, MirrorCommit, MirrorPosition, Partition, merge_hand_offs};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::link::{CopiedPartition, RunningLink};
+use super::compaction::CompactionCheck;
+use super::link::{CopiedPartition, RunningLink, SourceSession};
 use super::{MirrorManager, divergence};
 use crate::control_plane::clock::wall_ms;
 
@@ -38,6 +37,8 @@ const BUSY_FOR: Duration = Duration::from_secs(5);
 /// The delays before a partition is fetched again after a transient error, and after any other error or failure.
 pub(super) const SHORT_BACKOFF: Duration = Duration::from_millis(200);
 pub(super) const LONG_BACKOFF: Duration = Duration::from_secs(5);
+/// How long copying waits for the controller to store a state. The next fetch tries again.
+const STORE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The partitions of one fetcher.
 #[derive(Debug)]
@@ -62,6 +63,19 @@ pub(super) struct PendingFetch<'a> {
     pub(super) route: &'a Route,
     pub(super) replica: Arc<Partition>,
     pub(super) position: MirrorPosition,
+    pub(super) session: SourceSession,
+    pub(super) kind: FetchKind,
+}
+
+/// Where a fetch begins.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum FetchKind {
+    /// At the log end.
+    Continue,
+    /// At the last batch, which must be equal in both logs.
+    Overlap,
+    /// At the end of a gap that an operator has accepted.
+    Skip(Offset),
 }
 
 impl PendingFetch<'_> {
@@ -69,24 +83,61 @@ impl PendingFetch<'_> {
         FetchPosition {
             partition: self.route.partition.name.clone(),
             topic_id: self.route.partition.source_topic_id,
-            offset: self.position.log_end,
+            offset: match self.kind {
+                FetchKind::Continue => self.position.log_end,
+                FetchKind::Overlap => Offset(self.position.log_end.0 - 1),
+                FetchKind::Skip(offset) => offset,
+            },
             current_leader_epoch: self.route.source_epoch,
-            last_fetched_epoch: self.position.last_epoch,
+            last_fetched_epoch: self
+                .position
+                .last_epoch
+                .filter(|_| self.kind == FetchKind::Continue),
         }
     }
 
-    /// Stops copying the partition. It is fetched again now and then, in case the source gets its records back.
+    /// Stops copying the partition. It is compared again now and then, in case the source gets its records back.
     pub(super) fn fail(&self, failure: CopyFailure) {
-        let partition = &self.route.partition;
-        let mut state = partition.state.lock();
-        if state.progress.failure().map(|old| std::mem::discriminant(&old))
-            != Some(std::mem::discriminant(&failure))
-        {
-            tracing::error!(partition = %partition.name, %failure, "the mirror cannot continue");
-        }
-        state.progress.on_failure(failure);
-        (state.retry_at, state.is_behind) = (Some(Instant::now() + LONG_BACKOFF), false);
+        self.route.partition.state.lock().progress.on_failure(failure);
     }
+
+    /// Reduces a response to the batches that follow the log end.
+    async fn screen(&self, mut records: FetchedRecords) -> Screened {
+        let log_end = self.position.log_end;
+        if records.diverging_epoch.is_some() || self.route.partition.state.lock().progress.failure().is_some()
+        {
+            return Screened::Mismatch;
+        }
+        match self.kind {
+            FetchKind::Continue => {}
+            // Other partitions have filled the response.
+            _ if records.batches.is_empty() && records.high_watermark > self.to_request().offset => {
+                return Screened::Omitted;
+            }
+            FetchKind::Overlap => match divergence::read_mirror(self, Offset(log_end.0 - 1), 1).await {
+                Ok(last) if !last.is_empty() && records.batches.starts_with(&last) => {
+                    records.batches = records.batches.slice(last.len()..)
+                }
+                _ => return Screened::Mismatch,
+            },
+            FetchKind::Skip(end) => {
+                let epoch = self.position.last_epoch.unwrap_or(LeaderEpoch::ZERO);
+                if let Some(mut batches) = gap_batch(log_end..end, epoch, &records.batches) {
+                    batches.extend_from_slice(&records.batches);
+                    records.batches = batches.into();
+                }
+            }
+        }
+        self.route.partition.state.lock().compared_in = Some(self.session);
+        Screened::Follows(records)
+    }
+}
+
+/// How a response relates to the mirror's log.
+enum Screened {
+    Follows(FetchedRecords),
+    Mismatch,
+    Omitted,
 }
 
 struct Fetcher {
@@ -96,6 +147,7 @@ struct Fetcher {
     next_full_request: Instant,
     /// The commits of the previous response's batches.
     commits: Vec<MirrorCommit>,
+    compaction: CompactionCheck,
 }
 
 /// Fetches until the assignment's sender is dropped.
@@ -109,6 +161,7 @@ pub(super) async fn run(
         link,
         next_full_request: Instant::now(),
         commits: Vec::new(),
+        compaction: CompactionCheck::default(),
     };
     while assignment.has_changed().is_ok() {
         fetcher.link.wait_for_rate_limit().await;
@@ -133,6 +186,7 @@ impl Fetcher {
                 self.link.routes_outdated.notify_one();
                 let message = format!("cannot read the source: {error}");
                 for route in &assignment.routes {
+                    route.partition.state.lock().compared_in = None;
                     route.partition.on_error(
                         message.clone(),
                         error.is_retriable(),
@@ -146,30 +200,80 @@ impl Fetcher {
             .iter()
             .map(|fetch| (&fetch.route.partition.name, fetch))
             .collect();
-        let (mut accepted, mut mismatched) = (Vec::new(), Vec::new());
+        let (mut accepted, mut mismatched, mut omitted) = (Vec::new(), Vec::new(), Vec::new());
+        let (generation, mut bytes) = (assignment.client.generation(), 0);
         for fetched in response {
             let Some(&fetch) = by_name.get(&fetched.partition) else {
                 continue;
             };
+            bytes += fetched.result.as_ref().map_or(0, |records| records.batches.len());
             match fetched.result {
-                Ok(records) if records.diverging_epoch.is_some() => mismatched.push(fetch),
+                // The client may have repeated the request on a broker that has restarted.
+                Ok(_) if fetch.kind == FetchKind::Continue && fetch.session.0 != generation => {}
+                Ok(records) => match fetch.screen(records).await {
+                    Screened::Follows(records) => accepted.push((fetch, records)),
+                    Screened::Mismatch => mismatched.push(fetch),
+                    Screened::Omitted => omitted.push(fetch),
+                },
                 Err(error) if error.is(ErrorCode::OffsetOutOfRange) => mismatched.push(fetch),
-                Ok(records) if self.has_all_tombstones(fetch, &records, sent_ms).await => {
-                    accepted.push((fetch, records));
-                }
-                Ok(_) => {}
                 Err(error) => self.on_partition_error(fetch, &error),
             }
         }
-        let bytes = accepted.iter().map(|(_, records)| records.batches.len()).sum();
+        if bytes == 0 {
+            // The response had room, so the source's compaction has removed the end of these logs.
+            mismatched.append(&mut omitted);
+        }
         self.link.on_fetched(sent, bytes);
+        let accepted = self
+            .compaction
+            .filter(&self.manager, &assignment.client, accepted, sent_ms)
+            .await;
         let commits = self.append(accepted, sent_ms).await;
         divergence::diagnose(assignment, &mismatched).await;
+        self.store_states(&pending).await;
         // A partition that takes longer is left out of the next request.
         let _ = timeout(BUSY_WAIT, join_all(std::mem::replace(&mut self.commits, commits))).await;
         if bytes == 0 {
             // A source that responds at once without records must not be polled in a tight loop.
             tokio::time::sleep_until(sent + BUSY_WAIT).await;
+        }
+    }
+
+    /// Stores new failures and start offsets in the metadata, and delays the next fetch of failed partitions.
+    async fn store_states(&self, pending: &[PendingFetch<'_>]) {
+        let (mut changed, mut changes) = (Vec::new(), Vec::new());
+        for fetch in pending {
+            let partition = &fetch.route.partition;
+            let mut state = partition.state.lock();
+            if let Some(failure) = state.progress.failure() {
+                if state.stored.failure.is_none() {
+                    tracing::error!(partition = %partition.name, %failure, "the mirror cannot continue");
+                }
+                (state.retry_at, state.is_behind) = (Some(Instant::now() + LONG_BACKOFF), false);
+            }
+            let wanted = state.progress.stored();
+            if wanted != state.stored {
+                changed.push((partition, wanted));
+                changes.push(Change::StoreCopyState(StoreCopyStateChange {
+                    topic_id: partition.tp.topic_id.to_vec().into(),
+                    partition: partition.tp.partition.get(),
+                    leader_epoch: partition.leader_epoch.get(),
+                    state: Some(wanted),
+                }));
+            }
+        }
+        if changes.is_empty() {
+            return;
+        }
+        // An older controller rejects the change, which is then repeated until that controller is upgraded.
+        if let Ok(Ok(results)) =
+            timeout(STORE_TIMEOUT, self.manager.alter(&self.link.name, changes, false)).await
+        {
+            for ((partition, stored), result) in changed.into_iter().zip(results) {
+                if result.code == 0 {
+                    partition.state.lock().stored = stored;
+                }
+            }
         }
     }
 
@@ -194,8 +298,18 @@ impl Fetcher {
             if !is_busy && !is_full {
                 continue;
             }
-            match self.prepare(route) {
-                Ok(fetch) if fetch.position.high_watermark >= must_commit => pending.push((served_at, fetch)),
+            // Only committed batches can be read for a comparison.
+            let needed = |fetch: &PendingFetch<'_>| {
+                if fetch.kind == FetchKind::Overlap {
+                    fetch.position.log_end
+                } else {
+                    must_commit
+                }
+            };
+            match self.prepare(route, (assignment.client.generation(), route.source_epoch)) {
+                Ok(fetch) if fetch.position.high_watermark >= needed(&fetch) => {
+                    pending.push((served_at, fetch))
+                }
                 Ok(_) => {
                     let why =
                         "the copied records are not being committed; check the partition's in-sync replicas";
@@ -208,7 +322,7 @@ impl Fetcher {
         (pending.into_iter().map(|(_, fetch)| fetch).collect(), any_busy)
     }
 
-    fn prepare<'a>(&self, route: &'a Route) -> Result<PendingFetch<'a>, String> {
+    fn prepare<'a>(&self, route: &'a Route, session: SourceSession) -> Result<PendingFetch<'a>, String> {
         let not_ready = || "this broker's replica is not ready to lead".to_owned();
         let replica = self
             .manager
@@ -221,10 +335,23 @@ impl Fetcher {
             return Err(not_ready());
         }
         replica.check_room().map_err(|full| full.to_string())?;
+        let mut state = route.partition.state.lock();
+        if state.compared_in != Some(session) {
+            (state.compared_in, state.is_behind) = (None, true);
+        }
+        let kind = match state.progress.gap_end(position.log_end) {
+            Some(end) => FetchKind::Skip(end),
+            None if state.compared_in.is_none() && position.log_start < position.log_end => {
+                FetchKind::Overlap
+            }
+            None => FetchKind::Continue,
+        };
         Ok(PendingFetch {
             route,
             replica,
             position,
+            session,
+            kind,
         })
     }
 
@@ -247,6 +374,7 @@ impl Fetcher {
     }
 
     fn on_partition_error(&self, fetch: &PendingFetch<'_>, error: &BrokerError) {
+        fetch.route.partition.state.lock().compared_in = None;
         // The router finds out whether the topic was recreated.
         let is_transient = error.is_retriable() || error.is(ErrorCode::InconsistentTopicId);
         if is_transient {
@@ -262,68 +390,6 @@ impl Fetcher {
             .route
             .partition
             .on_error(message, is_transient, backoff(is_transient));
-    }
-
-    /// Checks that compaction cannot have removed a tombstone or marker that the mirror needs. If it can, the partition
-    /// fails.
-    async fn has_all_tombstones(
-        &self,
-        fetch: &PendingFetch<'_>,
-        records: &FetchedRecords,
-        now_ms: i64,
-    ) -> bool {
-        let (partition, position) = (&fetch.route.partition, fetch.position);
-        if position.log_start == position.log_end {
-            partition.state.lock().progress.note_complete_as_of(now_ms);
-            return true;
-        }
-        if !has_compaction_gap(&records.batches, position.log_end) {
-            return true;
-        }
-        let settings = TopicSettings::resolve(
-            &self.manager.image(),
-            &partition.name.topic,
-            &self.manager.broker.node_defaults,
-        );
-        let retention_ms = i64::try_from(settings.delete_retention.as_millis()).unwrap_or(i64::MAX);
-        let may_miss = || {
-            partition
-                .state
-                .lock()
-                .progress
-                .may_miss_tombstones(now_ms, retention_ms)
-        };
-        if !settings.cleanup_policy.compact || !may_miss() {
-            return true;
-        }
-        // A new leader does not know when the copy was last complete, but what follows the log's end is newer than the
-        // log's records.
-        if position.high_watermark < position.log_end {
-            return false;
-        }
-        match fetch
-            .replica
-            .max_timestamp(None, FetchIsolation::ReadUncommitted)
-            .await
-        {
-            Ok(Some(newest)) if newest.timestamp <= now_ms => partition
-                .state
-                .lock()
-                .progress
-                .note_complete_as_of(newest.timestamp),
-            Ok(_) => {}
-            Err(error) => {
-                partition.on_error(error.to_string(), true, SHORT_BACKOFF);
-                return false;
-            }
-        }
-        let has_all = !may_miss();
-        if !has_all {
-            fetch.fail(CopyFailure::TombstonesMissed {
-                log_end: position.log_end,
-            });
-        }
-        has_all
     }
 
     /// Appends the batches, follows the source's log start offsets, and returns the commits to wait for.
@@ -361,6 +427,9 @@ impl Fetcher {
                 let mut state = partition.state.lock();
                 state.progress.on_copied(sent_ms, records.high_watermark, log_end);
                 state.is_behind = log_end < records.high_watermark;
+                if !state.is_behind && log_end > before.log_start {
+                    state.progress.on_caught_up(fetch.route.source_epoch);
+                }
                 if log_end > before.log_end {
                     (state.served_at, state.must_commit) = (Some(Instant::now()), before.log_end);
                 }

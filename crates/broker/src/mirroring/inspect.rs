@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use metadata::ClusterImage;
+use metadata::configs::TopicSettings;
 use mirror::link::reports::LinkReports;
 use protocol::grpc::v1::{
     MirrorOpenTransaction, MirrorPartitionReport, MirrorProducerReport, RelayInspectMirrorReply,
@@ -54,7 +55,8 @@ impl MirrorManager {
         tp: TopicPartition,
         now_ms: i64,
     ) -> Option<MirrorPartitionReport> {
-        let position = self.broker.replicas.partition(tp).ok()?.mirror_position().ok()?;
+        let replica = self.broker.replicas.partition(tp).ok()?;
+        let position = replica.mirror_position().ok()?;
         let mut report = MirrorPartitionReport {
             topic_id: tp.topic_id.to_vec().into(),
             partition: tp.partition.get(),
@@ -71,12 +73,25 @@ impl MirrorManager {
         };
         let copied = link.partitions.lock().get(&tp).cloned();
         if let Some(copied) = copied.filter(|copied| copied.leader_epoch == position.leader_epoch) {
-            let progress = &copied.state.lock().progress;
+            let state = copied.state.lock();
+            let progress = &state.progress;
+            report.unconfirmed = state.compared_in.is_none();
             report.source_high_watermark = progress.source_high_watermark().map(protocol::Offset::get);
             report.problem = progress.problem(now_ms).unwrap_or_default();
-            report.repair = progress
-                .failure()
-                .map(|failure| failure.repair(link.settings.own_retention));
+            report.repair = progress.failure().map(|failure| {
+                let own_retention = link.settings.own_retention;
+                let settings =
+                    TopicSettings::resolve(&self.image(), replica.topic(), &self.broker.node_defaults);
+                let can_skip = own_retention
+                    && position.log_start < position.log_end
+                    && position.last_epoch.is_some()
+                    && !settings.cleanup_policy.compact
+                    && replica.log().open_transactions().is_empty();
+                failure
+                    .skip()
+                    .filter(|_| can_skip)
+                    .unwrap_or_else(|| failure.repair(own_retention))
+            });
         }
         Some(report)
     }

@@ -10,7 +10,7 @@ use metadata::mirrors::{MirrorLink, MirrorTopic};
 use mirror::client::NamedPartition;
 use mirror::link::copy::CopyProgress;
 use parking_lot::Mutex;
-use protocol::grpc::v1::{MirrorLinkSettings, MirrorSyncReport};
+use protocol::grpc::v1::{MirrorCopyState, MirrorLinkSettings, MirrorSyncReport};
 use protocol::{BrokerId, ClusterId, LeaderEpoch, Offset, TopicId, TopicPartition};
 use tokio::sync::Notify;
 use tokio::time::Instant;
@@ -54,10 +54,17 @@ pub(super) struct CopiedPartition {
     pub(super) state: Mutex<CopyState>,
 }
 
+/// The client's generation and the source's leader epoch. The source's log cannot be replaced while both stay the same.
+pub(super) type SourceSession = (u64, Option<LeaderEpoch>);
+
 /// The progress of a partition's copy, and when the fetcher includes it in a request.
 #[derive(Debug)]
 pub(super) struct CopyState {
     pub(super) progress: CopyProgress,
+    /// The part of the progress that the controller has.
+    pub(super) stored: MirrorCopyState,
+    /// The session in which the log's end was found equal to the source's. In any other, it is compared again.
+    pub(super) compared_in: Option<SourceSession>,
     /// The partition is not fetched before this time, after an error.
     pub(super) retry_at: Option<Instant>,
     /// When it last received batches. Requests list the partition that has waited longest first.

@@ -6,6 +6,7 @@
 //! [`mirror::link`].
 
 mod admin;
+mod compaction;
 mod divergence;
 mod fetcher;
 mod import;
@@ -53,6 +54,7 @@ pub struct MirrorDependencies {
     pub peers: PeerConnections,
     pub groups: GroupCoordinator,
     pub transactions: TransactionCoordinator,
+    pub schemas: Arc<crate::schema_cache::SchemaCache>,
     pub node_defaults: metadata::configs::NodeDefaults,
 }
 

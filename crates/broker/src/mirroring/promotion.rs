@@ -7,19 +7,22 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use metadata::configs::SCHEMAS_TOPIC;
 use metadata::{ClusterImage, Topic};
 use mirror::client::OffsetSpec;
 use mirror::link::groups::GroupOffsetPlanner;
 use mirror::link::promotion::{
-    PromotionCheck, STILL_WRITTEN, SourceState, check_topics, named_partitions, plan_transactional_ids,
-    producer_id_conflict, transactional_ids_to_describe,
+    PromotionCheck, STILL_WRITTEN, SourceState, check_topics, failover_warnings, named_partitions,
+    plan_transactional_ids, producer_id_conflict, transactional_ids_to_describe,
 };
 use mirror::link::reports::LinkReports;
-use mirror::link::topics::uncopied_topics;
+use mirror::link::reversal::failover_epoch;
+use mirror::link::status::skipped_records;
+use mirror::link::topics::{skipped_topics, uncopied_topics};
 use mirror::link::{NamePattern, abridged};
 use protocol::grpc::v1::{
-    BeginPromotionChange, CompletePromotionChange, ImportedTransactionalId, PromoteMirrorRequest,
-    PromoteMirrorResponse, mirror_change::Change,
+    BeginPromotionChange, CompletePromotionChange, ImportedTransactionalId, MirrorTopicState,
+    PromoteMirrorRequest, PromoteMirrorResponse, mirror_change::Change,
 };
 use protocol::{ErrorCode, TopicId};
 use tokio::time::{Instant, sleep_until};
@@ -30,6 +33,8 @@ use super::{MirrorManager, MirrorOperationError, OperationResult};
 
 /// How long the source's end offsets must stand still.
 const QUIET_PERIOD: Duration = Duration::from_secs(1);
+/// How long a failover waits for this broker to read `_schemas`.
+const SCHEMAS_TIMEOUT: Duration = Duration::from_secs(5);
 
 struct PromotionAttempt<'a> {
     manager: &'a MirrorManager,
@@ -117,9 +122,28 @@ impl PromotionAttempt<'_> {
         !self.response.blockers.is_empty()
     }
 
+    /// Reads the source's topics, including hidden ones, and warns about what the link has left out. A source without the
+    /// APIs that a promotion needs fails here, before any topic changes its state.
+    async fn survey(&mut self, sync: &LinkSync<'_>) -> OperationResult<mirror::client::ClusterMetadata> {
+        let (image, name) = (self.manager.image(), &self.request.name);
+        let mut source = sync.client.metadata(None).await?;
+        if image
+            .mirrors
+            .topics_of(name)
+            .all(|(_, topic)| topic.state == MirrorTopicState::Mirroring)
+        {
+            sync.client.list_transactions().await?;
+        }
+        let warnings = &mut self.response.warnings;
+        warnings.extend(sync.add_hidden_topics(&mut source).await);
+        warnings.extend(skipped_topics(&sync.selection, &source));
+        warnings.extend(skipped_records(&image, name));
+        Ok(source)
+    }
+
     async fn promote(&mut self, sync: &LinkSync<'_>) -> OperationResult<()> {
         let (client, is_real) = (&sync.client, !self.request.validate_only);
-        let metadata = client.metadata(None).await?;
+        let metadata = self.survey(sync).await?;
         let (image, pending) = self.begin().await?;
         let uncopied = uncopied_topics(
             &image,
@@ -205,7 +229,7 @@ impl PromotionAttempt<'_> {
         let Ok(sync) = LinkSync::new(self.manager, link).await else {
             return Ok(());
         };
-        let Ok(source) = sync.client.metadata(None).await else {
+        let Ok(source) = self.survey(&sync).await else {
             return Ok(());
         };
         let uncopied = uncopied_topics(&image, &link.name, &sync.selection, &self.pattern, &source);
@@ -273,6 +297,16 @@ impl PromotionAttempt<'_> {
         let reports = self.manager.collect_reports(&image, name, &ids).await;
         let mut check = check_topics(&image, &pending, &reports, None);
         self.response.warnings.extend(producer_id_conflict(&reports));
+        if self.request.validate_only {
+            // Only a dry run still sees the fetchers' state, which ends when the failover begins.
+            self.response
+                .warnings
+                .extend(failover_warnings(&image, &pending, &reports));
+        }
+        self.response.warnings.extend(skipped_records(&image, name));
+        let unsynced = reports.sync.iter().flat_map(|sync| &sync.problems);
+        self.response.warnings.extend(unsynced.cloned());
+        self.skip_schema_ids(&image, &mut check).await;
         self.response.aborted.clone_from(&reports.open_transactions);
         let lags = reports
             .partitions
@@ -301,6 +335,37 @@ impl PromotionAttempt<'_> {
             return Ok(());
         }
         self.complete(check, &reports).await
+    }
+
+    /// Raises the leader epoch of `_schemas` so far that the registry skips the ids that the source may have assigned.
+    async fn skip_schema_ids(&mut self, image: &ClusterImage, check: &mut PromotionCheck) {
+        let id = image.topic(SCHEMAS_TOPIC).map(|topic| topic.id);
+        let Some(topic) = check
+            .topics
+            .iter_mut()
+            .find(|topic| TopicId::from_slice(&topic.topic_id) == id)
+        else {
+            return;
+        };
+        let snapshot = self
+            .manager
+            .broker
+            .schemas
+            .current(Instant::now() + SCHEMAS_TIMEOUT)
+            .await;
+        let highest_id = snapshot
+            .ok()
+            .map(|snapshot| snapshot.registry.highest_id_of_all());
+        let current = topic.leader_epochs.first().copied().unwrap_or(0);
+        let epoch = highest_id.and_then(|highest_id| failover_epoch(current, highest_id));
+        topic.source_leader_epoch = epoch.or_else(|| failover_epoch(current, 0)).unwrap_or(0);
+        let ids = match epoch {
+            Some(epoch) => format!("new schema ids begin above {epoch}"),
+            None => "the highest schema id is unknown or too high to skip ahead, so their ids may be assigned again".to_owned(),
+        };
+        self.response.warnings.push(format!(
+            "topic {SCHEMAS_TOPIC}: the source's last schemas may be missing, and {ids}; run `ottla schemas adopt`, and restart the producers that use them"
+        ));
     }
 
     async fn complete(&self, check: PromotionCheck, reports: &LinkReports) -> OperationResult<()> {

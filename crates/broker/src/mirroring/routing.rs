@@ -206,6 +206,12 @@ fn new_partition(
         .get(&tp)
         .filter(|partition| partition.emptied);
     let created_ms = if mirror.demoted { 0 } else { mirror.since_ms };
+    let stored = image
+        .mirrors
+        .partitions
+        .get(&tp)
+        .map(|partition| partition.copy)
+        .unwrap_or_default();
     Some(Arc::new(CopiedPartition {
         tp,
         name: NamedPartition {
@@ -215,7 +221,10 @@ fn new_partition(
         source_topic_id: mirror.source_topic_id,
         leader_epoch,
         state: Mutex::new(CopyState {
-            progress: CopyProgress::new(emptied.map_or(created_ms, |partition| partition.truncated_ms)),
+            progress: CopyProgress::new(emptied.map_or(created_ms, |partition| partition.truncated_ms))
+                .restored(&stored),
+            stored,
+            compared_in: None,
             retry_at: None,
             served_at: None,
             is_behind: true,

@@ -3,18 +3,19 @@
 //! One broker does this for each link. Two may overlap after a failure, which is harmless: the controller and the
 //! coordinators check each change against their own state, and the next round corrects an outdated one.
 
-use std::collections::{BTreeMap, BTreeSet, HashSet};
+use std::collections::{BTreeSet, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use metadata::ClusterImage;
-use mirror::client::{ClusterMetadata, GroupType, KafkaClient, NamedPartition, OffsetSpec};
+use mirror::client::{ClusterMetadata, GroupType, KafkaClient, OffsetSpec};
 use mirror::link::groups::{GroupOffsetPlanner, GroupSyncRound, is_active};
+use mirror::link::promotion::promotion_points;
 use mirror::link::reports::LinkReports;
-use mirror::link::topics::{TopicPlanner, topics_to_sync, uncopied_topics};
+use mirror::link::topics::{TopicPlanner, skipped_topics, topics_to_sync, uncopied_topics};
 use mirror::link::{LinkNotes, LinkSelection, NamePattern, abridged, access};
 use protocol::grpc::v1::{MirrorSyncReport, mirror_change::Change};
-use protocol::{BrokerId, ErrorCode, Offset, PartitionIndex};
+use protocol::{BrokerId, ErrorCode};
 use tokio::time::{Instant, sleep};
 
 use super::link::RunningLink;
@@ -59,6 +60,8 @@ struct SyncMemory {
     full: Option<(Instant, LinkNotes)>,
     /// When the current series of retriable errors from the source began.
     failing_since: Option<Instant>,
+    /// The time and the warning of the last search for hidden topics, if it found none that the link selects.
+    searched: Option<(Instant, Option<String>)>,
 }
 
 /// The broker that syncs a link. Different links tend to get different brokers.
@@ -106,9 +109,21 @@ async fn round(
 ) -> Option<MirrorSyncReport> {
     let (mut notes, mut groups_at_source) = (LinkNotes::default(), Vec::new());
     let is_complete = manager.image().mirrors.is_complete(&link.name);
+    let mut unselected = Vec::new();
     let synced = async {
         let sync = LinkSync::new(manager, link).await?;
-        let source = sync.client.metadata(None).await?;
+        let mut source = sync.client.metadata(None).await?;
+        memory.searched.take_if(|(at, _)| at.elapsed() >= FULL_INTERVAL);
+        if memory.searched.is_none() {
+            let warning = sync.add_hidden_topics(&mut source).await;
+            let has_found = source
+                .topics
+                .iter()
+                .any(|(name, topic)| topic.is_err() && sync.selection.has_topic(name.as_str()));
+            memory.searched = (!has_found).then(|| (Instant::now(), warning));
+        }
+        unselected = skipped_topics(&sync.selection, &source);
+        unselected.extend(memory.searched.as_ref().and_then(|(_, warning)| warning.clone()));
         let (grown, problems) = topics_to_sync(&manager.image(), &link.name, &sync.selection, &source, false);
         let recent = memory
             .full
@@ -159,6 +174,7 @@ async fn round(
     } else {
         memory.failing_since = None;
     }
+    notes.warnings.extend(unselected);
     groups_at_source.truncate(MAX_GROUPS_LISTED);
     Some(MirrorSyncReport {
         problems: abridged(notes.problems),
@@ -177,11 +193,20 @@ impl<'a> LinkSync<'a> {
         })
     }
 
+    /// Adds the topics that the link's user may not describe. Returns a warning if it cannot look for them.
+    pub(super) async fn add_hidden_topics(&self, source: &mut ClusterMetadata) -> Option<String> {
+        let error = self.client.add_hidden_topics(source).await.err()?;
+        Some(format!(
+            "cannot look for topics that the link's user may not see, which needs Describe on the source cluster: {error}"
+        ))
+    }
+
     /// Creates new topics and partitions, and updates the settings of all topics.
     pub(super) async fn copy_topics(&self, source: &ClusterMetadata) -> OperationResult<LinkNotes> {
         let image = self.manager.image();
         let (names, mut problems) = topics_to_sync(&image, &self.link.name, &self.selection, source, true);
-        let mut planner = TopicPlanner::new(&image, self.link.settings.own_retention);
+        let mut planner = TopicPlanner::new(&image, self.link.settings.own_retention)
+            .with_defaults(&self.manager.broker.node_defaults);
         for names in names.chunks(CHUNK) {
             let (mut changed, mut changes) = (Vec::new(), Vec::new());
             for (name, configs) in self.client.topic_configs(names).await? {
@@ -337,31 +362,7 @@ impl<'a> LinkSync<'a> {
 
     /// Describes the records that the source has beyond the promotion points. No consumer of this cluster gets them.
     async fn writes_after_promotion(&self, source: &ClusterMetadata) -> OperationResult<Vec<String>> {
-        let image = self.manager.image();
-        let promoted = image
-            .mirrors
-            .topics_of(&self.link.name)
-            .filter(|(_, mirror)| mirror.is_promoted());
-        let mut points = BTreeMap::new();
-        for (id, mirror) in promoted {
-            let name = image.topics.get(&id).map(|topic| &topic.name);
-            let Some((name, Ok(topic))) = name.and_then(|name| source.topics.get_key_value(name)) else {
-                continue;
-            };
-            let count = if topic.id == mirror.source_topic_id {
-                topic.partitions.len()
-            } else {
-                0
-            };
-            // A partition that the source added after the promotion has no record here.
-            points.extend((0..count as i32).map(PartitionIndex).map(|partition| {
-                let named = NamedPartition {
-                    topic: name.clone(),
-                    partition,
-                };
-                (named, mirror.promotion_offset(partition).unwrap_or(Offset::ZERO))
-            }));
-        }
+        let points = promotion_points(&self.manager.image(), &self.link.name, source);
         let partitions: Vec<_> = points.keys().cloned().collect();
         let ends = self.client.list_offsets(&partitions, OffsetSpec::Latest).await?;
         let beyond = ends.into_iter().filter_map(|(name, end)| {

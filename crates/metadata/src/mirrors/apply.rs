@@ -64,10 +64,19 @@ impl ClusterImage {
             .get(name)
             .map(|old| (old.acls.clone(), old.quotas.clone()));
         let (acls, quotas) = owned.unwrap_or_default();
+        let names = mirrors
+            .links
+            .get(name)
+            .map(|old| (old.deleted_topics.clone(), old.local_topics.clone()));
+        let (mut deleted_topics, mut local_topics) = names.unwrap_or_default();
+        deleted_topics.extend(record.deleted_topics.iter().cloned());
+        local_topics.extend(record.local_topics.iter().cloned());
         let link = MirrorLink {
             settings: Arc::new(settings.clone()),
             source_cluster_id,
             paused: record.paused,
+            deleted_topics,
+            local_topics,
             acls,
             quotas,
         };
@@ -98,6 +107,10 @@ impl ClusterImage {
                 "topic {id} must have a promotion point exactly if it is promoted"
             ));
         }
+        if let (Some(link), Some(restored)) = (self.mirrors.links.get_mut(&topic.link), self.topics.get(&id))
+        {
+            link.deleted_topics.remove(restored.name.as_str());
+        }
         self.mirrors.topics.insert(id, Arc::new(topic));
         Ok(())
     }
@@ -115,6 +128,8 @@ impl ClusterImage {
             truncated_ms: record.truncated_ms,
             emptied: record.emptied,
             diverged: record.diverged.clone(),
+            copy: record.copy.unwrap_or_default(),
+            tombstone_horizon_ms: record.tombstone_horizon_ms,
         };
         self.mirrors.partitions.insert(tp, Arc::new(partition));
         Ok(())

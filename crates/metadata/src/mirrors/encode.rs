@@ -1,15 +1,15 @@
 //! Builds the metadata records of mirror links.
 
 use protocol::grpc::v1::{
-    LeaderEpochRecord, MetadataRecord, MirrorLinkRecord, MirrorLinkSettings, MirrorOwnershipRecord,
-    MirrorPartitionRecord, MirrorTopicRecord, ProducerIdRangeRecord, ReadOnlyTopicRecord,
-    metadata_record::Record,
+    LeaderEpochRecord, MetadataRecord, MirrorCopyState, MirrorLinkRecord, MirrorLinkSettings,
+    MirrorOwnershipRecord, MirrorPartitionRecord, MirrorTopicRecord, ProducerIdRangeRecord,
+    ReadOnlyTopicRecord, metadata_record::Record,
 };
 use protocol::{ClusterId, LeaderEpoch, ProducerId, TopicId, TopicPartition};
 use security::acl::AclBinding;
 use security::quota::{QuotaEntity, QuotaKey};
 
-use super::{MirrorPartition, MirrorTopic};
+use super::{MirrorLink, MirrorPartition, MirrorTopic};
 use crate::records::record;
 use crate::{ClusterImage, access};
 
@@ -42,7 +42,31 @@ pub fn link_record(
         settings: Some(settings.clone()),
         source_cluster_id: source.to_string(),
         paused,
+        ..MirrorLinkRecord::default()
     }))
+}
+
+/// The records that add `topics` to a link's local topics.
+pub fn local_topics_records(name: &str, link: &MirrorLink, topics: &[String]) -> Vec<MetadataRecord> {
+    name_records(name, link, topics, |record| &mut record.local_topics)
+}
+
+/// Repeats the link's record, with a bounded number of `topics` in the list that `field` selects.
+fn name_records(
+    name: &str,
+    link: &MirrorLink,
+    topics: &[String],
+    field: fn(&mut MirrorLinkRecord) -> &mut Vec<String>,
+) -> Vec<MetadataRecord> {
+    const NAMES_PER_RECORD: usize = 1_000;
+    let records = topics.chunks(NAMES_PER_RECORD).map(|topics| {
+        let mut made = link_record(name, &link.settings, &link.source_cluster_id, link.paused);
+        if let Some(Record::MirrorLink(record)) = &mut made.record {
+            field(record).extend_from_slice(topics);
+        }
+        made
+    });
+    records.collect()
 }
 
 /// The record that removes a link. Its remaining topics become ordinary topics.
@@ -72,7 +96,7 @@ impl MirrorTopic {
     }
 }
 
-/// The record that sets a mirror partition's truncation state.
+/// The record that sets a mirror partition's state.
 pub fn partition_record(tp: TopicPartition, partition: &MirrorPartition) -> MetadataRecord {
     record(Record::MirrorPartition(partition.to_record(tp)))
 }
@@ -86,6 +110,8 @@ impl MirrorPartition {
             truncated_ms: self.truncated_ms,
             emptied: self.emptied,
             diverged: self.diverged.clone(),
+            copy: Some(self.copy).filter(|copy| *copy != MirrorCopyState::default()),
+            tombstone_horizon_ms: self.tombstone_horizon_ms,
         }
     }
 }
@@ -136,6 +162,12 @@ pub(crate) fn snapshot_records(image: &ClusterImage) -> impl Iterator<Item = Met
             &link.source_cluster_id,
             link.paused,
         )];
+        let [local, deleted] =
+            [&link.local_topics, &link.deleted_topics].map(|names| names.iter().cloned().collect::<Vec<_>>());
+        records.extend(local_topics_records(&name, &link, &local));
+        records.extend(name_records(&name, &link, &deleted, |record| {
+            &mut record.deleted_topics
+        }));
         records.extend(
             link.acls
                 .iter()

@@ -10,7 +10,8 @@ use std::sync::Arc;
 
 use imbl::{OrdMap, OrdSet};
 use protocol::grpc::v1::{
-    DivergedRecords, MirrorLinkSettings, MirrorPromotionPoint, MirrorTopicState, MirrorTruncation,
+    DivergedRecords, MirrorCopyState, MirrorFailure, MirrorFailureKind, MirrorLinkSettings,
+    MirrorPromotionPoint, MirrorTopicState, MirrorTruncation,
 };
 use protocol::{ClusterId, Offset, PartitionIndex, TopicId, TopicPartition};
 use security::acl::AclBinding;
@@ -18,8 +19,8 @@ use security::quota::{QuotaEntity, QuotaKey};
 
 pub(crate) use encode::snapshot_records;
 pub use encode::{
-    acl_ownership_record, leader_epoch_record, link_record, partition_record, producer_id_range_record,
-    quota_ownership_record, read_only_record, remove_link_record, topic_record,
+    acl_ownership_record, leader_epoch_record, link_record, local_topics_records, partition_record,
+    producer_id_range_record, quota_ownership_record, read_only_record, remove_link_record, topic_record,
 };
 
 /// The mirror links of a cluster. Every topic in it exists, and so does that topic's link.
@@ -29,7 +30,7 @@ pub struct MirrorImage {
     pub links: OrdMap<String, MirrorLink>,
     /// The links' topics by their id in this cluster, including promoted ones.
     pub topics: OrdMap<TopicId, Arc<MirrorTopic>>,
-    /// The partitions of those topics that are being truncated or have been.
+    /// The partitions of those topics that have any state.
     pub partitions: OrdMap<TopicPartition, Arc<MirrorPartition>>,
     /// The topics that reject produced records while another cluster promotes its mirrors of them.
     pub read_only_topics: OrdSet<TopicId>,
@@ -44,6 +45,10 @@ pub struct MirrorLink {
     pub source_cluster_id: ClusterId,
     /// Whether an operator has paused the link.
     pub paused: bool,
+    /// The names of its promoted topics that were deleted. The link does not copy them again.
+    pub deleted_topics: OrdSet<String>,
+    /// The names of this cluster's other topics at the link's promotions. A reversed link leaves them out.
+    pub local_topics: OrdSet<String>,
     /// The ACLs that the link created.
     pub acls: OrdSet<AclBinding>,
     /// The quotas that the link created.
@@ -91,7 +96,7 @@ impl MirrorTopic {
     }
 }
 
-/// The state of a mirror partition that is being truncated or has been.
+/// The state of a mirror partition that its log does not show.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct MirrorPartition {
     /// The truncation in progress.
@@ -102,6 +107,10 @@ pub struct MirrorPartition {
     pub emptied: bool,
     /// The records that were last moved to a stray replica.
     pub diverged: Option<DivergedRecords>,
+    /// What its leaders have learned about the source.
+    pub copy: MirrorCopyState,
+    /// Earlier settings allowed the source to remove the tombstones from before this time, in milliseconds since 1970.
+    pub tombstone_horizon_ms: i64,
 }
 
 /// Who may append to a partition's leader.
@@ -140,7 +149,11 @@ impl MirrorImage {
     /// Whether the link has topics and all of them are promoted. Such a link no longer copies topics, ACLs or quotas.
     pub fn is_complete(&self, link: &str) -> bool {
         let mut topics = self.topics_of(link).peekable();
-        topics.peek().is_some() && topics.all(|(_, topic)| topic.is_promoted())
+        let had_topics = self
+            .links
+            .get(link)
+            .is_some_and(|link| !link.deleted_topics.is_empty());
+        (had_topics || topics.peek().is_some()) && topics.all(|(_, topic)| topic.is_promoted())
     }
 
     /// Whether the link has a topic that was this cluster's own before a failback or reversal.
@@ -160,6 +173,12 @@ impl MirrorImage {
         self.partitions.get(&tp)?.truncation
     }
 
+    /// Why an unpromoted partition cannot continue its copy.
+    pub fn failure(&self, tp: TopicPartition) -> Option<MirrorFailure> {
+        self.unpromoted(tp.topic_id)?;
+        self.partitions.get(&tp)?.copy.failure
+    }
+
     /// Who may append to the partition.
     pub fn write_access(&self, tp: TopicPartition) -> WriteAccess {
         match self.unpromoted(tp.topic_id) {
@@ -170,8 +189,12 @@ impl MirrorImage {
         }
     }
 
-    /// Forgets a deleted topic.
-    pub(crate) fn remove_topic(&mut self, id: TopicId) {
+    /// Forgets a deleted topic. Its link keeps the name if it was promoted.
+    pub(crate) fn remove_topic(&mut self, id: TopicId, name: &str) {
+        let promoted = self.topics.get(&id).filter(|topic| topic.is_promoted());
+        if let Some(link) = promoted.and_then(|topic| self.links.get_mut(&topic.link)) {
+            link.deleted_topics.insert(name.to_owned());
+        }
         self.read_only_topics.remove(&id);
         self.detach_topic(id);
     }
@@ -188,10 +211,24 @@ impl MirrorImage {
     }
 
     /// Cancels all truncations, for a quorum recovery. The lost entries may have ended a truncation and promoted the
-    /// topic, so that repeating the truncation would remove acknowledged records.
+    /// topic, so that repeating the truncation would remove acknowledged records. The partitions stall until an operator
+    /// repeats it, because some replicas may still have the old records.
     pub(crate) fn cancel_truncations(&mut self) {
         for (tp, partition) in self.partitions.clone() {
+            let Some(truncation) = partition.truncation else {
+                continue;
+            };
+            let failure = MirrorFailure {
+                kind: MirrorFailureKind::TruncationCancelled.into(),
+                offset: truncation.offset,
+                end_offset: truncation.offset,
+                discard_all: truncation.discard_all,
+            };
             let cancelled = MirrorPartition {
+                copy: MirrorCopyState {
+                    failure: Some(failure),
+                    ..partition.copy
+                },
                 truncation: None,
                 ..MirrorPartition::clone(&partition)
             };

@@ -55,7 +55,7 @@ pub(super) fn check(
                 .map(|user| &user.name)
                 .filter(|name| !existing.contains(name)),
             "These users have SCRAM credentials, which cannot be read over the Kafka protocol.",
-            "Unless you import the cluster offline, set their passwords with `ottla users set-password`.",
+            "Unless you import the cluster offline, copy them from KRaft's metadata log with `ottla users import`, or run `ottla users set-password`.",
         );
     }
 }

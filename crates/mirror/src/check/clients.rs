@@ -7,7 +7,7 @@ use protocol::ErrorCode;
 use super::FindingLevel::{Blocker, Note, Warning};
 use super::observation::broker_configs;
 use super::{FindingCollector, SourceObservation, TargetObservation, topics::report_failure};
-use crate::client::{ConfigEntry, GroupType};
+use crate::client::{ClientError, ConfigEntry, GroupType};
 
 /// Kafka's default for `transaction.max.timeout.ms`.
 const DEFAULT_MAX_TRANSACTION_TIMEOUT_MS: i64 = 900_000;
@@ -101,6 +101,11 @@ fn check_groups(
 }
 
 fn check_transactions(source: &SourceObservation, findings: &mut FindingCollector) {
+    if let Err(error @ ClientError::UnsupportedApi { .. }) = &source.transactions {
+        let next_step = "Upgrade the source to Kafka 3.0 or later. A link from it cannot be promoted.";
+        findings.add(Blocker, "version", ["the source"], error, next_step);
+        return;
+    }
     let transactions = findings.inspected("transaction", "the transactional ids", &source.transactions);
     let open = || {
         transactions

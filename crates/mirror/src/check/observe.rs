@@ -98,7 +98,7 @@ pub async fn observe_target(client: &KafkaClient) -> Result<TargetObservation, C
 }
 
 fn is_internal(topic: &TopicName) -> bool {
-    topic.is_internal() || ["__share_group_state", "__cluster_metadata"].contains(&topic.as_str())
+    crate::link::is_internal_topic(topic.as_str())
 }
 
 async fn observe_brokers(

@@ -75,6 +75,18 @@ fn check_availability(source: &SourceObservation, findings: &mut FindingCollecto
             report_failure(findings, name, "DESCRIBE", error);
         }
     }
+    let without_id = source
+        .metadata
+        .topics
+        .iter()
+        .filter(|(_, topic)| topic.as_ref().is_ok_and(|topic| topic.id.is_zero()));
+    findings.add(
+        Blocker,
+        "version",
+        without_id.map(|(name, _)| name),
+        "These topics have no topic id, which a link needs.",
+        "Set inter.broker.protocol.version to 2.8 or later.",
+    );
     let problem = "These topics have replicas on disk, but are not visible to the principal.";
     let next_step = "Allow DESCRIBE on them. If they were just created or deleted, run the check again.";
     findings.add(Blocker, "permission", &source.hidden_topics, problem, next_step);

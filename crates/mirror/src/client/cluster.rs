@@ -192,6 +192,32 @@ impl KafkaClient {
         self.retrying(|| self.metadata_once(topics)).await
     }
 
+    /// Adds the topics that the principal may not describe to a listing of all topics, each with its error. They are
+    /// found in the brokers' log directories. After an error, those of the other brokers are still added.
+    pub async fn add_hidden_topics(&self, metadata: &mut ClusterMetadata) -> Result<(), ClientError> {
+        let (mut unlisted, mut outcome) = (std::collections::BTreeSet::new(), Ok(()));
+        for &broker in metadata.brokers.keys() {
+            match self.log_sizes(broker).await {
+                Ok(directories) => {
+                    let replicas = directories.into_iter().flat_map(|directory| directory.replicas);
+                    unlisted.extend(
+                        replicas
+                            .map(|(partition, _)| partition.topic)
+                            .filter(|name| !metadata.topics.contains_key(name)),
+                    );
+                }
+                Err(error) => outcome = Err(error),
+            }
+        }
+        if !unlisted.is_empty() {
+            // The others were just created or deleted.
+            let mut named = self.metadata(Some(&Vec::from_iter(unlisted))).await?.topics;
+            named.retain(|_, topic| topic.as_ref().is_err_and(BrokerError::is_authorization_failure));
+            metadata.topics.extend(named);
+        }
+        outcome
+    }
+
     pub(super) async fn metadata_once(
         &self,
         topics: Option<&[TopicName]>,

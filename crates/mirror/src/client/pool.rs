@@ -3,6 +3,7 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     fmt,
+    sync::atomic::{AtomicU64, Ordering},
     sync::{Arc, OnceLock},
     time::Duration,
 };
@@ -35,6 +36,7 @@ struct ClientState {
     preferred: Mutex<Option<HostPort>>,
     /// The idle connections, by `host:port`.
     idle: Mutex<BTreeMap<String, Vec<BrokerConnection>>>,
+    generation: AtomicU64,
 }
 
 /// The parameters of a call, apart from its request.
@@ -91,6 +93,7 @@ impl KafkaClient {
             brokers: Mutex::default(),
             preferred: Mutex::default(),
             idle: Mutex::default(),
+            generation: AtomicU64::new(rand::random()),
         }))
     }
 
@@ -104,6 +107,12 @@ impl KafkaClient {
     /// The client's settings.
     pub fn settings(&self) -> &ClientSettings {
         &self.0.settings
+    }
+
+    /// A number that changes whenever a connection fails, and differs between clients. While it stays the same, no broker
+    /// that the client keeps calling can have restarted.
+    pub fn generation(&self) -> u64 {
+        self.0.generation.load(Ordering::Relaxed)
     }
 
     /// Whether any broker has been reached so far.
@@ -229,7 +238,12 @@ impl KafkaClient {
             settings.request_timeout.saturating_add(options.max_wait),
             call,
         )
-        .await?;
+        .await
+        .inspect_err(|error| {
+            if error.is_retriable() {
+                self.0.generation.fetch_add(1, Ordering::Relaxed);
+            }
+        })?;
         let mut idle = self.0.idle.lock();
         let idle = idle.entry(address.to_string()).or_default();
         if idle.len() < MAX_IDLE_CONNECTIONS {

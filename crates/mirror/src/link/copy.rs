@@ -1,17 +1,19 @@
-//! The state of one partition's copy, on its leader. It lives in memory: a new leader finds a failure again with its
-//! first fetch, because the log end is the only checkpoint.
+//! The state of one partition's copy, on its leader. Failures and the start offset are also stored in the metadata,
+//! because the source may no longer show them to the next leader.
 
-use protocol::Offset;
-use protocol::batch::BatchHeader;
-use protocol::grpc::v1::MirrorRepair;
+use metadata::ClusterImage;
+use protocol::batch::{BatchBuilder, BatchHeader, emptied};
+use protocol::grpc::v1::{MirrorCopyState, MirrorFailure, MirrorFailureKind, MirrorRepair};
+use protocol::{LeaderEpoch, Offset, TopicPartition};
 
 /// How long an error that may pass, such as a leader change at the source, lasts before it is reported.
 const TRANSIENT_ERROR_MS: i64 = 10_000;
 
-/// Why a partition cannot continue from its log end. It stays as it is until an operator runs `ottla mirror resync`.
+/// Why a partition cannot continue from its log end. It ends with `ottla mirror resync`, or when the source has the
+/// same records again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum CopyFailure {
-    /// The source was truncated, as after an unclean election.
+    /// The source was truncated, as after an unclean election or a restore.
     #[error(
         "the source does not have the records at offsets {offset} to {}; `ottla mirror resync` moves them to a stray \
          replica and continues",
@@ -46,26 +48,109 @@ pub enum CopyFailure {
         /// The mirror's log end offset.
         log_end: Offset,
     },
+    /// Some replicas may have records that the others have removed.
+    #[error(
+        "a quorum recovery cancelled its truncation at offset {offset}; `ottla mirror resync` repeats it, and `ottla mirror \
+         failover` keeps the records if the topic had been promoted"
+    )]
+    TruncationCancelled {
+        /// The first offset to remove.
+        offset: Offset,
+        /// Whether the earlier records were to be removed too.
+        discard_all: bool,
+    },
+}
+
+impl From<MirrorFailure> for CopyFailure {
+    fn from(stored: MirrorFailure) -> Self {
+        let (offset, end, discard_all) = (
+            Offset(stored.offset),
+            Offset(stored.end_offset),
+            stored.discard_all,
+        );
+        match stored.kind() {
+            MirrorFailureKind::Diverged => Self::Diverged {
+                offset,
+                log_start: if discard_all { offset } else { Offset::ZERO },
+                log_end: end,
+            },
+            MirrorFailureKind::RecordsLost => Self::RecordsLost {
+                log_end: offset,
+                source_start: end,
+            },
+            MirrorFailureKind::TombstonesMissed => Self::TombstonesMissed { log_end: offset },
+            MirrorFailureKind::TruncationCancelled => Self::TruncationCancelled { offset, discard_all },
+        }
+    }
+}
+
+impl From<CopyFailure> for MirrorFailure {
+    fn from(failure: CopyFailure) -> Self {
+        let (kind, offset, end, discard_all) = match failure {
+            CopyFailure::Diverged {
+                offset,
+                log_start,
+                log_end,
+            } => (MirrorFailureKind::Diverged, offset, log_end, offset <= log_start),
+            CopyFailure::RecordsLost {
+                log_end,
+                source_start,
+            } => (MirrorFailureKind::RecordsLost, log_end, source_start, true),
+            CopyFailure::TombstonesMissed { log_end } => {
+                (MirrorFailureKind::TombstonesMissed, log_end, log_end, true)
+            }
+            CopyFailure::TruncationCancelled { offset, discard_all } => (
+                MirrorFailureKind::TruncationCancelled,
+                offset,
+                offset,
+                discard_all,
+            ),
+        };
+        Self {
+            kind: kind.into(),
+            offset: offset.get(),
+            end_offset: end.get(),
+            discard_all,
+        }
+    }
 }
 
 impl CopyFailure {
+    /// The failure that the metadata holds for a partition.
+    pub fn stored(image: &ClusterImage, tp: TopicPartition) -> Option<Self> {
+        image.mirrors.failure(tp).map(Self::from)
+    }
+
     /// The truncation after which copying can continue. With `own_retention`, the mirror may have the only copy of
     /// older records, so none is discarded without a copy.
     pub fn repair(self, own_retention: bool) -> MirrorRepair {
-        let (offset, discard_all) = match self {
-            Self::Diverged {
-                offset, log_start, ..
-            } => (offset, offset <= log_start),
-            Self::RecordsLost { log_end, .. } | Self::TombstonesMissed { log_end } => (log_end, true),
-        };
+        let MirrorFailure {
+            offset, discard_all, ..
+        } = self.into();
         MirrorRepair {
-            offset: if discard_all && own_retention {
-                0
-            } else {
-                offset.get()
-            },
+            offset: if discard_all && own_retention { 0 } else { offset },
             discard_all,
+            resume_at: None,
         }
+    }
+
+    /// The repair that keeps the mirror's records and skips the lost ones. It is valid only if no lost record can be a
+    /// tombstone or a marker for those that are kept.
+    pub fn skip(self) -> Option<MirrorRepair> {
+        let Self::RecordsLost {
+            log_end,
+            source_start,
+        } = self
+        else {
+            return None;
+        };
+        // One batch has to cover the gap.
+        i32::try_from(source_start.distance_from(log_end)?).ok()?;
+        Some(MirrorRepair {
+            offset: log_end.get(),
+            discard_all: false,
+            resume_at: Some(source_start.get()),
+        })
     }
 }
 
@@ -76,6 +161,10 @@ pub struct CopyProgress {
     /// The last error, with the time from which it is reported.
     error: Option<(i64, String)>,
     failure: Option<CopyFailure>,
+    /// The source may have deleted the records below this offset before they were copied.
+    start_offset: Option<Offset>,
+    /// The source's leader epoch when the copy first had all of its records.
+    caught_up_in: Option<LeaderEpoch>,
     /// The mirror has seen every tombstone for its records that was written before this time.
     complete_as_of_ms: i64,
     /// The source's high watermark at a later time. Reaching it advances `complete_as_of_ms`.
@@ -91,9 +180,81 @@ impl CopyProgress {
         }
     }
 
+    /// Continues from what earlier leaders have stored.
+    #[must_use]
+    pub fn restored(self, stored: &MirrorCopyState) -> Self {
+        Self {
+            failure: stored.failure.map(CopyFailure::from),
+            start_offset: stored.start_offset.map(Offset),
+            ..self
+        }
+    }
+
+    /// What the metadata must hold for the next leader.
+    pub fn stored(&self) -> MirrorCopyState {
+        MirrorCopyState {
+            failure: self.failure.map(MirrorFailure::from),
+            start_offset: self.start_offset.map(Offset::get),
+        }
+    }
+
+    /// The end of the accepted gap that follows `log_end`, if there is one.
+    pub fn gap_end(&self, log_end: Offset) -> Option<Offset> {
+        self.start_offset
+            .filter(|&start| log_end > Offset::ZERO && start > log_end)
+    }
+
+    /// Handles the source's log start offset, and returns whether the copy may continue from there. Only the first one
+    /// that an empty log sees may be above its end.
+    pub fn on_source_start(&mut self, log_end: Offset, source_start: Offset) -> bool {
+        if log_end == Offset::ZERO {
+            self.start_offset.get_or_insert(source_start);
+        }
+        let is_covered = source_start <= log_end || Some(source_start) <= self.start_offset;
+        if !is_covered {
+            self.on_failure(CopyFailure::RecordsLost {
+                log_end,
+                source_start,
+            });
+        }
+        is_covered
+    }
+
+    /// Handles a comparison that found neither a gap nor a difference. A divergence ends only if some of the records in
+    /// question are equal again, and not because the source has deleted its own.
+    pub fn on_logs_match(&mut self, has_equal_records: bool) {
+        self.failure.take_if(|failure| match failure {
+            CopyFailure::RecordsLost { .. } => true,
+            CopyFailure::Diverged { .. } => has_equal_records,
+            CopyFailure::TombstonesMissed { .. } | CopyFailure::TruncationCancelled { .. } => false,
+        });
+    }
+
+    /// Notes the source's high watermark while nothing can be copied.
+    pub fn on_source_end(&mut self, end: Offset) {
+        self.source_high_watermark = Some(end);
+    }
+
+    /// Notes that the copy has all records that the source's leader of `source_epoch` has.
+    pub fn on_caught_up(&mut self, source_epoch: Option<LeaderEpoch>) {
+        self.caught_up_in = self.caught_up_in.or(source_epoch);
+    }
+
+    /// Handles a compaction gap in batches of `batch_epoch`. A source that gains records from before the epoch in which
+    /// the copy had caught up is a mirror itself. If it has a new epoch, it may have been copied again after missing
+    /// tombstones, so having kept up with it proves nothing.
+    pub fn on_compaction_gap(&mut self, batch_epoch: LeaderEpoch, source_epoch: Option<LeaderEpoch>) {
+        if Some(batch_epoch) < self.caught_up_in && self.caught_up_in < source_epoch {
+            (self.complete_as_of_ms, self.target) = (0, None);
+        }
+    }
+
     /// Handles a successful fetch that was sent at `sent_ms`, after whose append the log ends at `log_end`.
     pub fn on_copied(&mut self, sent_ms: i64, source_high_watermark: Offset, log_end: Offset) {
-        (self.error, self.failure) = (None, None);
+        self.error = None;
+        if log_end == Offset::ZERO {
+            self.start_offset.get_or_insert(log_end);
+        }
         if source_high_watermark.get() < 0 {
             return;
         }
@@ -129,12 +290,23 @@ impl CopyProgress {
         self.error = Some((reported_from.min(earlier), message));
     }
 
-    /// Handles a fetch that showed that the copy cannot continue.
+    /// Handles a fetch that showed that the copy cannot continue. An earlier failure stays unless the new one's repair
+    /// covers it, or a later fetch would show it again.
     pub fn on_failure(&mut self, failure: CopyFailure) {
-        (self.error, self.failure) = (None, Some(failure));
+        use CopyFailure::{Diverged, RecordsLost, TombstonesMissed};
+        self.error = None;
+        self.failure = Some(match (self.failure, failure) {
+            (None | Some(RecordsLost { .. }), _) => failure,
+            (Some(Diverged { offset: known, .. }), Diverged { offset, .. }) if offset < known => failure,
+            // The repair saves the records from this offset on.
+            (Some(TombstonesMissed { log_end }), Diverged { offset, .. }) => TombstonesMissed {
+                log_end: log_end.min(offset),
+            },
+            (Some(known), _) => known,
+        });
     }
 
-    /// The failure that the last complete fetch showed.
+    /// Why the copy cannot continue.
     pub fn failure(&self) -> Option<CopyFailure> {
         self.failure
     }
@@ -161,4 +333,20 @@ pub fn has_compaction_gap(mut batches: &[u8], mut from: Offset) -> bool {
         (from, batches) = (header.next_offset(), &batches[header.size..]);
     }
     false
+}
+
+/// A batch without records that covers the accepted `gap` up to the first of `batches`, as compaction leaves them. The
+/// log then has no hole that could be taken for a lost segment.
+pub fn gap_batch(gap: std::ops::Range<Offset>, leader_epoch: LeaderEpoch, batches: &[u8]) -> Option<Vec<u8>> {
+    // The source's log may start inside a batch.
+    let end = BatchHeader::parse(batches).map_or(gap.end, |first| first.base_offset.min(gap.end));
+    let count = i32::try_from(end.distance_from(gap.start)?)
+        .ok()
+        .filter(|&count| count > 0)?;
+    let builder = BatchBuilder {
+        base_offset: gap.start,
+        leader_epoch,
+        ..BatchBuilder::default()
+    };
+    Some(emptied(&builder.build(&[], count)).to_vec())
 }

@@ -7,13 +7,14 @@ pub mod copy;
 pub mod groups;
 pub mod promotion;
 pub mod reports;
+pub mod reversal;
 mod selection;
 pub mod status;
 #[cfg(test)]
 mod tests;
 pub mod topics;
 
-pub use selection::{InvalidPattern, LinkSelection, NamePattern};
+pub use selection::{InvalidPattern, LinkSelection, NamePattern, is_internal_topic};
 
 /// The maximum number of problems, and of warnings, that are reported for one link.
 const MAX_NOTES: usize = 20;
@@ -47,20 +48,25 @@ pub fn abridged(mut messages: Vec<String>) -> Vec<String> {
 
 /// Collects the subjects that share a message, so that a problem of 10,000 partitions takes one line.
 #[derive(Debug, Default)]
-struct GroupedMessages(std::collections::BTreeMap<String, (String, usize)>);
+struct GroupedMessages(std::collections::BTreeMap<String, (Vec<String>, usize)>);
 
 impl GroupedMessages {
+    /// The maximum number of subjects that one line names.
+    const MAX_SUBJECTS: usize = 20;
+
     fn add(&mut self, subject: impl std::fmt::Display, message: &str) {
-        match self.0.get_mut(message) {
-            Some((_, others)) => *others += 1,
-            None => drop(self.0.insert(message.to_owned(), (subject.to_string(), 0))),
+        let (named, others) = self.0.entry(message.to_owned()).or_default();
+        if named.len() < Self::MAX_SUBJECTS {
+            named.push(subject.to_string());
+        } else {
+            *others += 1;
         }
     }
 
     fn into_lines(self) -> Vec<String> {
-        let lines = self.0.into_iter().map(|(message, (first, others))| match others {
-            0 => format!("{first}: {message}"),
-            _ => format!("{first} and {others} more: {message}"),
+        let lines = self.0.into_iter().map(|(message, (named, others))| match others {
+            0 => format!("{}: {message}", named.join(", ")),
+            _ => format!("{} and {others} more: {message}", named.join(", ")),
         });
         lines.collect()
     }

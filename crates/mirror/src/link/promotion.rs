@@ -8,6 +8,7 @@ use protocol::grpc::v1::{ImportedTransactionalId, MirrorOpenTransaction, TopicPr
 use protocol::{Offset, TopicName, TopicPartition};
 
 use super::GroupedMessages;
+use super::copy::CopyFailure;
 use super::reports::LinkReports;
 use super::topics::{MISSING, RECREATED, highest_leader_epoch};
 use crate::client::{
@@ -114,6 +115,70 @@ pub fn check_topics(
     check
 }
 
+/// Names the partitions that a failover takes over although they are stalled, lag, or have an unknown lag.
+pub fn failover_warnings(image: &ClusterImage, topics: &[Arc<Topic>], reports: &LinkReports) -> Vec<String> {
+    let mut warnings = GroupedMessages::default();
+    for topic in topics {
+        for &partition in topic.partitions.keys() {
+            let (tp, name) = (
+                TopicPartition::new(topic.id, partition),
+                format!("{}-{partition}", topic.name),
+            );
+            let report = reports.partitions.get(&tp);
+            let problem = CopyFailure::stored(image, tp).map(|failure| failure.to_string());
+            let problem = problem
+                .or_else(|| report.map(|report| report.problem.clone()))
+                .unwrap_or_default();
+            // The advice after the semicolon applies only to a mirror.
+            if let Some(cause) = problem.split(';').next().filter(|cause| !cause.is_empty()) {
+                warnings.add(&name, &format!("stalled before the failover: {cause}"));
+            }
+            match report.and_then(|report| Some((report.log_end, report.source_high_watermark?))) {
+                Some((end, source_end)) if end < source_end => {
+                    warnings.add(
+                        format_args!("{name} at offsets {end} to {}", source_end - 1),
+                        "these records were not copied",
+                    );
+                }
+                Some(_) => {}
+                None => warnings.add(
+                    name,
+                    "the source's end offset is unknown, so records may be missing",
+                ),
+            }
+        }
+    }
+    warnings.into_lines()
+}
+
+/// The offset from which each source partition of a promoted topic has records that this cluster lacks.
+pub fn promotion_points(
+    image: &ClusterImage,
+    link: &str,
+    source: &ClusterMetadata,
+) -> BTreeMap<NamedPartition, Offset> {
+    let mut points = BTreeMap::new();
+    for (id, mirror) in image
+        .mirrors
+        .topics_of(link)
+        .filter(|(_, mirror)| mirror.is_promoted())
+    {
+        let name = image.topics.get(&id).map(|topic| &topic.name);
+        let Some((name, Ok(topic))) = name.and_then(|name| source.topics.get_key_value(name)) else {
+            continue;
+        };
+        // Nothing was copied of a partition that the source has added, or of a topic that it has created again.
+        points.extend((0..topic.partitions.len() as i32).map(|index| {
+            let named = NamedPartition::new(name, index);
+            let copied = mirror
+                .promotion_offset(named.partition)
+                .filter(|_| topic.id == mirror.source_topic_id);
+            (named, copied.unwrap_or(Offset::ZERO))
+        }));
+    }
+    points
+}
+
 /// The source's internal topics that have an offline partition. The source's listings silently omit what it holds.
 fn offline_coordinators(source: &ClusterMetadata) -> impl Iterator<Item = &TopicName> {
     let offline = source.topics.iter().filter(|(_, topic)| {
@@ -170,6 +235,9 @@ fn check_partition(
     let Some(source) = source else {
         return Ok((report.log_end, report.leader_epoch));
     };
+    if let Some(failure) = CopyFailure::stored(image, tp) {
+        return Err(failure.to_string());
+    }
     if !report.problem.is_empty() {
         return Err(report.problem.clone());
     }
@@ -195,7 +263,7 @@ fn check_partition(
         Err(format!(
             "a transaction{producer} is open at the source since offset {stable}; {END_TRANSACTION}"
         ))
-    } else if report.source_high_watermark != Some(end) {
+    } else if report.unconfirmed || report.source_high_watermark != Some(end) {
         // Only a fetch from the log end shows that the two logs have not diverged.
         Err("its leader has not compared its log with the source's yet".to_owned())
     } else {

@@ -1,6 +1,9 @@
-//! Which topics and groups a link copies.
+//! Which topics and groups a link copies. `check` and `verify` select topics in the same way.
+
+use std::collections::BTreeSet;
 
 use protocol::grpc::v1::MirrorLinkSettings;
+use protocol::{CONSUMER_OFFSETS, TRANSACTION_STATE};
 use regex::{Regex, RegexBuilder};
 
 /// The maximum length of a pattern. It is enough for a list of a thousand names.
@@ -45,11 +48,27 @@ impl NamePattern {
     }
 }
 
+/// Whether a cluster keeps its own state in this topic. No pattern selects it.
+pub fn is_internal_topic(name: &str) -> bool {
+    matches!(
+        name,
+        CONSUMER_OFFSETS
+            | TRANSACTION_STATE
+            | "__share_group_state"
+            | "__cluster_metadata"
+            | "__remote_log_metadata"
+    )
+}
+
 /// The compiled patterns of a link.
 #[derive(Clone, Debug)]
 pub struct LinkSelection {
     topics: NamePattern,
     excluded_topics: Option<NamePattern>,
+    /// The source's own topics, if the link is reversed.
+    excluded_names: BTreeSet<String>,
+    /// Whether the pattern for topics contains `__`.
+    has_underscores: bool,
     groups: NamePattern,
 }
 
@@ -62,17 +81,37 @@ impl LinkSelection {
             excluded_topics: excluded
                 .map(|pattern| NamePattern::new("excluded topics", pattern))
                 .transpose()?,
+            excluded_names: settings
+                .reversal
+                .iter()
+                .flat_map(|reversal| &reversal.excluded_topics)
+                .cloned()
+                .collect(),
+            has_underscores: settings.topics.contains("__"),
             groups: NamePattern::new("groups", &settings.groups)?,
         })
     }
 
-    /// Whether the link copies this topic. Names that begin with `__` belong to the source's own internal topics.
+    /// Whether the link copies this topic. A name that begins with `__` usually belongs to a tool of the source's
+    /// cluster, so the pattern must ask for such names.
     pub fn has_topic(&self, name: &str) -> bool {
+        (self.has_underscores || !name.starts_with("__")) && self.matches(name)
+    }
+
+    /// Whether the topic is left out only because its name begins with `__`. Every command names such topics.
+    pub fn skips_topic(&self, name: &str) -> bool {
+        !self.has_underscores && name.starts_with("__") && self.matches(name)
+    }
+
+    fn matches(&self, name: &str) -> bool {
         let is_excluded = self
             .excluded_topics
             .as_ref()
             .is_some_and(|pattern| pattern.matches(name));
-        !name.starts_with("__") && !is_excluded && self.topics.matches(name)
+        !is_internal_topic(name)
+            && !is_excluded
+            && !self.excluded_names.contains(name)
+            && self.topics.matches(name)
     }
 
     /// Whether the link copies this group's offsets.

@@ -8,7 +8,9 @@ use protocol::grpc::v1::{
     MirrorTopicDescription, MirrorTopicState,
 };
 
+use super::copy::CopyFailure;
 use super::reports::LinkReports;
+use super::reversal::other_topics;
 use super::{GroupedMessages, abridged};
 
 /// Describes a link, in as much detail as the request asks for.
@@ -61,7 +63,20 @@ pub fn describe_link(
     } else {
         "mirroring"
     };
+    let (local_topics, added_topics) = if request.include_topics {
+        other_topics(image, name, link)
+    } else {
+        (Vec::new(), Vec::new())
+    };
     MirrorLinkDescription {
+        local_topics,
+        added_topics,
+        deleted_topics: link
+            .deleted_topics
+            .iter()
+            .filter(|_| request.include_topics)
+            .cloned()
+            .collect(),
         name: name.to_owned(),
         settings: Some(MirrorLinkSettings::clone(&link.settings)),
         source_cluster_id: link.source_cluster_id.to_string(),
@@ -72,7 +87,7 @@ pub fn describe_link(
         lag: lag.filter(|_| reports.sync.is_some() || !topics.is_empty()),
         copied_bytes: reports.copied_bytes,
         problems: abridged(problems),
-        warnings: sync.warnings,
+        warnings: [skipped_records(image, name), sync.warnings].concat(),
         groups_at_source: sync.groups_at_source,
         topics: if request.include_topics {
             topics
@@ -80,6 +95,33 @@ pub fn describe_link(
             Vec::new()
         },
     }
+}
+
+/// Names the partitions whose copy lacks records that the source had deleted before the first fetch or a resync. The
+/// newest topics come first, because their records were probably written while the link existed.
+pub fn skipped_records(image: &ClusterImage, link: &str) -> Vec<String> {
+    let skipped = image.mirrors.partitions.iter().filter_map(|(tp, partition)| {
+        let mirror = image
+            .mirrors
+            .unpromoted(tp.topic_id)
+            .filter(|mirror| mirror.link == link)?;
+        let start = partition.copy.start_offset.filter(|&start| start > 0)?;
+        let newest_first = std::cmp::Reverse(mirror.since_ms.max(partition.truncated_ms));
+        Some((
+            newest_first,
+            &image.topics.get(&tp.topic_id)?.name,
+            tp.partition,
+            start,
+        ))
+    });
+    let mut lines = GroupedMessages::default();
+    for (_, topic, partition, start) in skipped.collect::<std::collections::BTreeSet<_>>() {
+        lines.add(
+            format_args!("{topic}-{partition} below offset {start}"),
+            "the source had deleted records before the link could copy them",
+        );
+    }
+    lines.into_lines()
 }
 
 fn describe_topic(
@@ -102,7 +144,8 @@ fn describe_topic(
             partition: index.get(),
             high_watermark: report.map(|report| report.high_watermark),
             source_high_watermark: report.and_then(|report| report.source_high_watermark),
-            problem: problem.to_owned(),
+            problem: CopyFailure::stored(image, tp)
+                .map_or_else(|| problem.to_owned(), |failure| failure.to_string()),
             truncating: state.is_some_and(|state| state.truncation.is_some()),
             diverged: state.and_then(|state| state.diverged.clone()),
         }
@@ -113,7 +156,8 @@ fn describe_topic(
             .source_high_watermark?
             .saturating_sub(partition.high_watermark?);
         // The bound keeps the sums from overflowing, whatever offsets a source reports.
-        Some(lag.clamp(0, 1 << 40))
+        // A stalled partition is not up to date, whatever its last fetch showed.
+        Some(lag.clamp(0, 1 << 40)).filter(|&lag| lag > 0 || partition.problem.is_empty())
     });
     MirrorTopicDescription {
         name: topic.name.to_string(),

@@ -344,6 +344,8 @@ fn transient_errors_are_reported_late_and_failures_name_their_range() {
         [80, 0]
     );
     progress.on_copied(0, Offset(80), Offset(80));
+    assert_eq!(progress.failure(), Some(lost));
+    progress.on_logs_match(false);
     assert_eq!(progress.problem(i64::MAX), None);
 }
 
@@ -556,7 +558,7 @@ fn a_link_has_no_lag_until_every_leader_has_fetched() {
     );
     assert_eq!(
         describe(&image(None), |report| report.problem = "denied".to_owned()),
-        "stalled Some(0)"
+        "stalled None"
     );
     assert_eq!(
         describe(&image(Some(80)), |report| report.source_high_watermark = None),

@@ -2,25 +2,35 @@
 
 use std::collections::BTreeMap;
 
-use metadata::configs::{ConfigScope, SCHEMA_REGISTRY_KEY, SCHEMA_VALIDATION_KEYS, TIERING_KEY, validate};
-use metadata::{ClusterImage, ConfigResource};
+use metadata::configs::{
+    ConfigScope, NodeDefaults, SCHEMA_REGISTRY_KEY, SCHEMA_VALIDATION_KEYS, TIERING_KEY, TopicSettings,
+    validate,
+};
+use metadata::{ClusterImage, ConfigResource, records};
 use protocol::TopicName;
 use protocol::grpc::v1::{ConfigEntry as ConfigChange, SyncTopicChange};
 
 use super::{GroupedMessages, LinkSelection, NamePattern};
-use crate::client::{ClusterMetadata, ConfigEntry, ConfigSource, TopicMetadata};
+use crate::client::{BrokerError, ClusterMetadata, ConfigEntry, ConfigSource, TopicMetadata};
 
-/// The keys that decide which records a topic keeps. They are set here even if the source has them only as defaults,
+/// The keys that decide which records a topic accepts and keeps. They are set here even if the source has them only as defaults,
 /// because this cluster's defaults may differ.
-const PINNED_KEYS: [&str; 7] = [
+const PINNED_KEYS: [&str; 10] = [
     "cleanup.policy",
     "delete.retention.ms",
+    "max.compaction.lag.ms",
     "max.message.bytes",
+    "message.timestamp.after.max.ms",
+    "message.timestamp.before.max.ms",
     "message.timestamp.type",
     "min.compaction.lag.ms",
     "retention.bytes",
     "retention.ms",
 ];
+/// The key that limits timestamps in both directions before Kafka 3.6.
+const TIMESTAMP_DIFFERENCE_KEY: &str = "message.timestamp.difference.max.ms";
+/// A century in milliseconds. It replaces a negative `delete.retention.ms`, with which Redpanda keeps all tombstones.
+const KEEP_TOMBSTONES_MS: &str = "3155760000000";
 /// The keys about durability. They are copied when the topic is created, and then belong to this cluster's operator.
 const INITIAL_KEYS: [&str; 4] = [
     "flush.messages",
@@ -47,7 +57,8 @@ pub const RECREATED: &str = "the topic was deleted and created again at the sour
      Delete the topic here to copy the new one, or keep it with `ottla mirror failover`";
 /// Why a mirror topic stops if the source no longer lists it.
 pub const MISSING: &str = "the source no longer has the topic, or the link's user may not describe it; its records are \
-     kept here. Delete the topic here, or keep it with `ottla mirror failover`";
+     kept here. If the source has it, allow that user to read it. Otherwise delete the topic here, or keep it with \
+     `ottla mirror failover`";
 
 /// Classifies one of the source's topics.
 pub fn relation(
@@ -64,12 +75,51 @@ pub fn relation(
         (Some(_), Some(mirror)) if mirror.source_topic_id != source.id => TopicRelation::Conflict(RECREATED),
         (Some(topic), Some(_)) => TopicRelation::Mirrored(topic.partitions.len()),
         _ if source.is_internal || !selection.has_topic(name.as_str()) => TopicRelation::Ignored,
+        _ if was_deleted(image, link, name) => TopicRelation::Ignored,
         (Some(_), None) => TopicRelation::Conflict(
             "this cluster has another topic with that name; delete it, or exclude it with `ottla mirror create --replace \
              --exclude-topics`",
         ),
         (None, _) => TopicRelation::New,
     }
+}
+
+fn was_deleted(image: &ClusterImage, link: &str, name: &TopicName) -> bool {
+    image
+        .mirrors
+        .links
+        .get(link)
+        .is_some_and(|link| link.deleted_topics.contains(name.as_str()))
+}
+
+/// Whether the link has promoted a topic of this name, so that it no longer needs access to it.
+fn has_moved(image: &ClusterImage, link: &str, name: &TopicName) -> bool {
+    let mirror = image
+        .topic(name.as_str())
+        .and_then(|topic| image.mirrors.topics.get(&topic.id));
+    mirror.is_some_and(|mirror| mirror.is_promoted()) || was_deleted(image, link, name)
+}
+
+fn undescribed(error: &BrokerError) -> String {
+    if error.is_authorization_failure() {
+        "the link's user may not describe it at the source; allow Read and DescribeConfigs there, or exclude it with `ottla \
+         mirror create --replace --exclude-topics`".to_owned()
+    } else {
+        format!("the source does not describe it: {error}")
+    }
+}
+
+/// Names the source's topics that are left out only because their names begin with `__`.
+pub fn skipped_topics(selection: &LinkSelection, source: &ClusterMetadata) -> Vec<String> {
+    let mut warnings = GroupedMessages::default();
+    for name in source
+        .topics
+        .keys()
+        .filter(|name| selection.skips_topic(name.as_str()))
+    {
+        warnings.add(format_args!("topic {name}"), "left out, because the name begins with __; to select it, pass a --topics pattern that contains __");
+    }
+    warnings.into_lines()
 }
 
 /// The topics whose configuration must be read to sync the link, and the problems of those that cannot be copied. Unless
@@ -97,11 +147,8 @@ pub fn topics_to_sync(
             Ok((_, TopicRelation::Conflict(why))) if why != RECREATED => {
                 problems.add(format_args!("topic {name}"), why);
             }
-            Err(error) if selection.has_topic(name.as_str()) => {
-                problems.add(
-                    format_args!("topic {name}"),
-                    &format!("the source does not describe it: {error}"),
-                );
+            Err(error) if selection.has_topic(name.as_str()) && !has_moved(image, link, name) => {
+                problems.add(format_args!("topic {name}"), &undescribed(error));
             }
             _ => {}
         }
@@ -136,7 +183,7 @@ pub fn uncopied_topics(
             }
             Ok((_, TopicRelation::New)) => "it is not copied yet".to_owned(),
             Ok((_, TopicRelation::Conflict(why))) => why.to_owned(),
-            Err(error) if selection.has_topic(name.as_str()) => format!("the source does not describe it: {error}"),
+            Err(error) if selection.has_topic(name.as_str()) && !has_moved(image, link, name) => undescribed(error),
             _ => continue,
         };
         problems.add(format_args!("topic {name}"), &why);
@@ -149,6 +196,7 @@ pub fn uncopied_topics(
 pub struct TopicPlanner<'a> {
     image: &'a ClusterImage,
     own_retention: bool,
+    defaults: Option<&'a NodeDefaults>,
     skipped: GroupedMessages,
 }
 
@@ -158,8 +206,36 @@ impl<'a> TopicPlanner<'a> {
         Self {
             image,
             own_retention,
+            defaults: None,
             skipped: GroupedMessages::default(),
         }
+    }
+
+    /// Sets this cluster's defaults. A demoted topic then gets no override for a value that it inherits already, so it
+    /// has its old configuration after a second reversal.
+    #[must_use]
+    pub fn with_defaults(mut self, defaults: &'a NodeDefaults) -> Self {
+        self.defaults = Some(defaults);
+        self
+    }
+
+    fn inherits(&self, name: &TopicName, key: &str, value: Option<&str>) -> bool {
+        let (image, resource) = (self.image, ConfigResource::Topic(name.clone()));
+        let mirror = image
+            .topic(name.as_str())
+            .and_then(|topic| image.mirrors.topics.get(&topic.id));
+        let Some(defaults) = self
+            .defaults
+            .filter(|_| mirror.is_some_and(|mirror| mirror.demoted))
+        else {
+            return false;
+        };
+        let settings = |image: &ClusterImage| TopicSettings::resolve(image, name, defaults);
+        PINNED_KEYS.contains(&key)
+            && image.config(&resource, key).is_none()
+            && image
+                .speculate(&[records::config_record(&resource, key, value)])
+                .is_ok_and(|pinned| settings(&pinned) == settings(image))
     }
 
     /// The change that creates or updates a topic, or `None` if it matches the source.
@@ -172,9 +248,9 @@ impl<'a> TopicPlanner<'a> {
         let local = self.image.topic(name.as_str());
         let resource = ConfigResource::Topic(name.clone());
         let wanted = self.wanted_configs(name, configs, local.is_none());
-        let changed = wanted
-            .into_iter()
-            .filter(|(key, value)| self.image.config(&resource, key) != *value);
+        let changed = wanted.into_iter().filter(|(key, value)| {
+            self.image.config(&resource, key) != *value && !self.inherits(name, key, *value)
+        });
         let configs: Vec<_> = changed
             .map(|(key, value)| ConfigChange {
                 key: key.to_owned(),
@@ -213,12 +289,29 @@ impl<'a> TopicPlanner<'a> {
             if key.ends_with(".throttled.replicas") || (is_initial && !is_new) {
                 continue;
             }
+            // Each cluster's operator turns these on. A standby that lacks them must not turn them off in the old primary.
+            if (key == SCHEMA_REGISTRY_KEY || SCHEMA_VALIDATION_KEYS.contains(&key))
+                && self
+                    .image
+                    .config(&ConfigResource::Topic(name.clone()), key)
+                    .is_some()
+            {
+                continue;
+            }
+            if key == TIMESTAMP_DIFFERENCE_KEY {
+                continue;
+            }
             if entry.source != ConfigSource::Topic && !PINNED_KEYS.contains(&key) {
                 wanted.insert(key, None);
                 continue;
             }
             let Some(value) = entry.value.as_deref() else {
                 continue;
+            };
+            let value = if key == "delete.retention.ms" && value.starts_with('-') {
+                KEEP_TOMBSTONES_MS
+            } else {
+                value
             };
             let skipped = match validate(ConfigScope::Topic, key, value) {
                 Err(error) => error.to_string(),
@@ -248,6 +341,20 @@ impl<'a> TopicPlanner<'a> {
                 format_args!("topic {name}"),
                 &format!("a setting is not copied: {skipped}"),
             );
+        }
+        // From Kafka 3.6 to 3.9, the old key applies in each direction whose own key is unlimited.
+        let difference = ConfigEntry::value_of(configs, TIMESTAMP_DIFFERENCE_KEY);
+        for key in [
+            "message.timestamp.after.max.ms",
+            "message.timestamp.before.max.ms",
+        ] {
+            let is_unlimited =
+                ConfigEntry::value_of(configs, key).is_none_or(|value| value.parse::<i64>() == Ok(i64::MAX));
+            if is_unlimited
+                && difference.is_some_and(|value| validate(ConfigScope::Topic, key, value).is_ok())
+            {
+                wanted.insert(key, difference);
+            }
         }
         wanted
     }

@@ -9,6 +9,7 @@ mod plan;
 mod reader;
 mod records;
 mod report;
+mod tail;
 #[cfg(test)]
 mod tests;
 
@@ -18,6 +19,7 @@ use futures::{StreamExt, stream};
 use protocol::TopicName;
 
 pub use report::{ClusterSide, Difference, OffsetRanges, PartitionReport, VerifyOutcome};
+pub use tail::{TailComparison, TailOutcome};
 
 use crate::client::{ClientError, KafkaClient, NamedPartition};
 use comparison::PartitionComparison;

@@ -38,6 +38,8 @@ pub(super) async fn plan(
 ) -> Result<(Vec<PartitionPlan>, Vec<(NamedPartition, PartitionReport)>), VerifyError> {
     let unreadable = |side| move |error| VerifyError::Unreadable { side, error };
     let mut source_metadata = source.metadata(None).await.map_err(unreadable(Source))?;
+    // A comparison needs no right on the cluster. Without one, the caller warns that it cannot look for hidden topics.
+    let _ = source.add_hidden_topics(&mut source_metadata).await;
     let topics = &mut source_metadata.topics;
     topics.retain(|name, topic| is_selected(name) && !topic.as_ref().is_ok_and(|topic| topic.is_internal));
     let names: Vec<TopicName> = topics.keys().cloned().collect();

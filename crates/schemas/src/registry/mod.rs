@@ -91,6 +91,8 @@ pub struct Registry {
     referrers: OrdSet<(VersionKey, VersionKey)>,
     /// The highest id that each context has ever used.
     highest_ids: OrdMap<Arc<str>, i32>,
+    /// New ids are above this one in every context.
+    id_floor: i32,
     /// By subject or context. The global settings have the empty name.
     configs: OrdMap<String, SubjectConfig>,
     modes: OrdMap<String, RegistryMode>,
@@ -196,6 +198,20 @@ impl Registry {
 
     pub(crate) fn highest_id(&self, context: &str) -> i32 {
         self.highest_ids.get(context).copied().unwrap_or(0)
+    }
+
+    /// The highest id that any context has ever used.
+    pub fn highest_id_of_all(&self) -> i32 {
+        self.highest_ids.values().copied().max().unwrap_or(0)
+    }
+
+    /// A snapshot that assigns only ids above `id_floor`, because another cluster may have assigned lower ones.
+    #[must_use]
+    pub fn with_id_floor(&self, id_floor: i32) -> Self {
+        Self {
+            id_floor,
+            ..self.clone()
+        }
     }
 
     /// The version of `subject` that has this schema, even if it is soft-deleted.

@@ -405,7 +405,7 @@ impl Registry {
                 Ok(known.id)
             }
             None => {
-                let next = self.highest_id(context).checked_add(1);
+                let next = self.highest_id(context).max(self.id_floor).checked_add(1);
                 next.ok_or_else(|| {
                     not_permitted(format!(
                         "The context {context} has no id left; use another context."

@@ -3,7 +3,9 @@
 use std::{io::Write, num::NonZeroU64, process::ExitCode};
 
 use anyhow::Context;
-use mirror::check::{CheckFinding, CheckReport, CheckVerdict, evaluate, observe_source, observe_target};
+use mirror::check::{
+    CheckFinding, CheckReport, CheckVerdict, FindingLevel, evaluate, observe_source, observe_target,
+};
 use serde_json::{Value, json};
 
 use super::{INCONCLUSIVE, SourceArgs};
@@ -24,7 +26,7 @@ pub(super) struct CheckArgs {
 
 impl CheckArgs {
     pub(super) fn run(&self, connection: &ConnectionArgs) -> anyhow::Result<ExitCode> {
-        let source = self.source.client()?;
+        let (source, selection) = (self.source.client()?, self.source.selection()?);
         let has_target = connection.bootstrap_server.is_some() || connection.command_config.is_some();
         let target = has_target.then(|| connection.kafka_client()).transpose()?;
         let report = block_on(async {
@@ -32,12 +34,33 @@ impl CheckArgs {
                 Some(target) => Some(observe_target(target).await.context("cannot read the target")?),
                 None => None,
             };
-            let source = observe_source(&source, |topic| self.source.selects(topic)).await;
-            anyhow::Ok(evaluate(
-                &source.context("cannot read the source")?,
+            let observed = observe_source(&source, |topic| selection.has_topic(topic.as_str())).await;
+            let mut report = evaluate(
+                &observed.context("cannot read the source")?,
                 target.as_ref(),
                 self.copy_rate,
-            ))
+            );
+            let names = source
+                .metadata(None)
+                .await
+                .context("cannot read the source")?
+                .topics
+                .into_keys();
+            let subjects: Vec<_> = names
+                .map(|name| name.to_string())
+                .filter(|name| selection.skips_topic(name))
+                .collect();
+            if !subjects.is_empty() {
+                report.findings.push(CheckFinding {
+                    level: FindingLevel::Warning,
+                    check: "topic-name",
+                    subjects,
+                    problem: "A link leaves out these topics, because their names begin with __.".to_owned(),
+                    next_step: "To check and copy them, pass a --topics pattern that contains __, such as '.*|__.*'.",
+                });
+                report.findings.sort_by_key(|finding| finding.level);
+            }
+            anyhow::Ok(report)
         })??;
         match connection.output {
             OutputFormat::Table => lines(&report, self.copy_rate)

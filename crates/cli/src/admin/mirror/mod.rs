@@ -7,7 +7,8 @@ mod verify;
 use std::{path::PathBuf, process::ExitCode};
 
 use mirror::client::{ClientSettings, KafkaClient};
-use protocol::TopicName;
+use mirror::link::LinkSelection;
+use protocol::grpc::v1::MirrorLinkSettings;
 use regex::Regex;
 
 use super::ConnectionArgs;
@@ -76,6 +77,9 @@ struct SourceArgs {
     /// A regular expression that must match a topic's whole name. [default: all topics except the internal ones]
     #[arg(long, value_name = "REGEX", value_parser = whole_name_pattern)]
     topics: Option<Regex>,
+    /// A regular expression for topics to leave out.
+    #[arg(long, value_name = "REGEX", value_parser = whole_name_pattern)]
+    exclude_topics: Option<Regex>,
 }
 
 fn whole_name_pattern(pattern: &str) -> Result<Regex, regex::Error> {
@@ -89,9 +93,14 @@ impl SourceArgs {
         Ok(KafkaClient::new(ClientSettings::read(&self.source_config, None)?))
     }
 
-    fn selects(&self, topic: &TopicName) -> bool {
-        self.topics
-            .as_ref()
-            .is_none_or(|pattern| pattern.is_match(topic.as_str()))
+    /// The topics that a link with the same patterns copies.
+    fn selection(&self) -> anyhow::Result<LinkSelection> {
+        let [topics, exclude_topics] = [&self.topics, &self.exclude_topics]
+            .map(|pattern| pattern.as_ref().map(Regex::to_string).unwrap_or_default());
+        Ok(LinkSelection::new(&MirrorLinkSettings {
+            topics,
+            exclude_topics,
+            ..MirrorLinkSettings::default()
+        })?)
     }
 }

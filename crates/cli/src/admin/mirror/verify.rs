@@ -5,7 +5,8 @@ use std::time::{Duration, Instant};
 use std::{collections::BTreeMap, convert::Infallible, process::ExitCode};
 
 use indicatif::ProgressBar;
-use mirror::client::NamedPartition;
+use mirror::client::{KafkaClient, NamedPartition};
+use mirror::link::{LinkSelection, topics::skipped_topics};
 use mirror::verify::{OffsetRanges, PartitionReport, VerifyOutcome, VerifyProgress, verify};
 use serde_json::{Value, json};
 
@@ -22,18 +23,23 @@ pub(super) struct VerifyArgs {
 impl VerifyArgs {
     pub(super) fn run(&self, connection: &ConnectionArgs) -> anyhow::Result<ExitCode> {
         let (source, target) = (self.source.client()?, connection.kafka_client()?);
+        let selection = self.source.selection()?;
         let (progress, spinner, started) = (
             VerifyProgress::default(),
             ProgressBar::new_spinner(),
             Instant::now(),
         );
         let reports = block_on(async {
-            tokio::select! {
-                reports = verify(&source, &target, |topic| self.source.selects(topic), &progress) => reports,
+            let reports = tokio::select! {
+                reports = verify(&source, &target, |topic| selection.has_topic(topic.as_str()), &progress) => reports,
                 never = show_progress(&progress, &spinner, started) => match never {},
+            };
+            spinner.finish_and_clear();
+            if reports.is_ok() {
+                warn_about_other_topics(&source, &selection).await;
             }
+            reports
         });
-        spinner.finish_and_clear();
         let reports = reports??;
         match connection.output {
             OutputFormat::Json => all_partitions(&reports).print(OutputFormat::Json),
@@ -52,6 +58,20 @@ impl VerifyArgs {
                 INCONCLUSIVE.into()
             }
         })
+    }
+}
+
+/// Names the topics that were left out by default, and says so if hidden topics cannot be found.
+async fn warn_about_other_topics(source: &KafkaClient, selection: &LinkSelection) {
+    let searched = async {
+        let mut metadata = source.metadata(None).await?;
+        for warning in skipped_topics(selection, &metadata) {
+            eprint_line!("warning: {warning}");
+        }
+        source.add_hidden_topics(&mut metadata).await
+    };
+    if let Err(error) = searched.await {
+        eprint_line!("warning: cannot look for topics that the principal may not see: {error}");
     }
 }
 

@@ -105,6 +105,7 @@ impl<'a> LinkDecision<'a> {
             Change::SyncAcl(change) => self.sync_acl(change),
             Change::SyncQuota(change) => self.sync_quota(change),
             Change::RaiseEpoch(change) => self.raise_epoch(change),
+            Change::StoreCopyState(change) => self.store_copy_state(change),
             Change::BeginTruncation(change) => self.begin_truncation(change),
             Change::AdvanceTruncation(change) => self.advance_truncation(change),
             Change::BeginPromotion(change) => self.begin_promotion(change),

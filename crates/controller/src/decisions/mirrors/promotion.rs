@@ -6,13 +6,15 @@ use protocol::grpc::v1::{
     BeginPromotionChange, CompletePromotionChange, DemoteTopicChange, MirrorPromotionPoint, MirrorTopicState,
     MirrorTruncation, ReadOnlyTopicRecord, TopicPromotion,
 };
-use protocol::{LeaderEpoch, TRANSACTION_STATE, TopicId, TopicPartition};
+use protocol::{LeaderEpoch, ProducerId, TRANSACTION_STATE, TopicId, TopicPartition};
 
 use super::{ChangeResult, EPOCH_HEADROOM, LinkDecision, MirrorError, epoch_above, new_epochs};
 
 /// How far a promotion raises the leader epochs. A source that keeps running after a failover needs this many elections
 /// before it issues the same epochs. Until then, its clients can move here without seeing an epoch go back.
 const PROMOTION_EPOCH_GAP: i32 = 10_000;
+/// The fewest producer ids that a failover skips. It skips up to 16 times as many, so that two clusters do not move in step.
+const FAILOVER_PRODUCER_ID_GAP: u64 = 1 << 32;
 
 fn state_while_promoting(failover: bool) -> MirrorTopicState {
     if failover {
@@ -55,6 +57,18 @@ impl LinkDecision<'_> {
         for promotion in &change.topics {
             records.extend(self.promote_topic(promotion, change.failover)?);
         }
+        if !records.is_empty() {
+            records.extend(self.note_local_topics()?);
+            if change.failover {
+                // A standby that was restored from the source's backup counts only slightly ahead of the source.
+                let gap = FAILOVER_PRODUCER_ID_GAP + self.inputs.seed % (15 * FAILOVER_PRODUCER_ID_GAP);
+                let start = ProducerId(self.image().next_producer_id.get().saturating_add_unsigned(gap));
+                records.push(mirrors::producer_id_range_record(
+                    start,
+                    self.image().shared_producer_ids_end,
+                ));
+            }
+        }
         // A coordinator's epoch is its partition's leader epoch. Partitions reject markers with a lower epoch than the
         // source's coordinators wrote.
         let lowest = epoch_above(change.coordinator_epoch, 0)?;
@@ -68,6 +82,22 @@ impl LinkDecision<'_> {
             }));
         }
         Ok(records)
+    }
+
+    /// Records which topics this cluster has for itself. Later ones belong to the applications that move here.
+    fn note_local_topics(self) -> ChangeResult {
+        let (image, link) = (self.image(), self.link()?);
+        let local = image.topics.values().filter(|topic| {
+            image
+                .mirrors
+                .topics
+                .get(&topic.id)
+                .is_none_or(|mirror| mirror.link != self.name)
+                && !topic.name.is_internal()
+                && !link.local_topics.contains(topic.name.as_str())
+        });
+        let names: Vec<_> = local.map(|topic| topic.name.to_string()).collect();
+        Ok(mirrors::local_topics_records(self.name, link, &names))
     }
 
     fn promote_topic(self, promotion: &TopicPromotion, failover: bool) -> ChangeResult {
@@ -91,6 +121,12 @@ impl LinkDecision<'_> {
             return Err(MirrorError::conflict(
                 topic,
                 "is being truncated; wait until `ottla mirror status` shows it mirroring",
+            ));
+        }
+        if !failover && partitions_of(topic).any(|tp| self.image().mirrors.failure(tp).is_some()) {
+            return Err(MirrorError::conflict(
+                topic,
+                "differs from its source; run `ottla mirror resync`",
             ));
         }
         let epochs: Vec<_> = topic

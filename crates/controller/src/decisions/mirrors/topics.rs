@@ -1,12 +1,13 @@
 //! Creates mirror topics, and keeps their partition counts, configuration and leader epochs in step with the source.
 
-use metadata::Topic;
+use metadata::configs::{NodeDefaults, TopicSettings};
 use metadata::mirrors::{self, MirrorLink, MirrorTopic};
+use metadata::{ClusterImage, Topic};
 use protocol::grpc::v1::{
-    AlterConfig, AlterConfigsRequest, AlterConfigsResource, ConfigOp, ConfigResourceType, MirrorTopicState,
-    NewPartitions, NewTopic, RaiseEpochChange, SyncTopicChange,
+    AlterConfig, AlterConfigsRequest, AlterConfigsResource, ConfigOp, ConfigResourceType, MetadataRecord,
+    MirrorTopicState, NewPartitions, NewTopic, RaiseEpochChange, SyncTopicChange,
 };
-use protocol::{PartitionIndex, TopicId, TopicPartition};
+use protocol::{CONSUMER_OFFSETS, PartitionIndex, TRANSACTION_STATE, TopicId, TopicPartition};
 
 use super::{ChangeResult, EPOCH_HEADROOM, LinkDecision, MirrorError, epoch_above};
 use crate::decisions::topics::{new_partition_records, new_topic_records};
@@ -21,7 +22,7 @@ impl LinkDecision<'_> {
         let source_id = TopicId::from_slice(&change.source_topic_id).filter(|id| !id.is_zero());
         let source_id =
             source_id.ok_or_else(|| MirrorError::Invalid("the source's topic has no id".to_owned()))?;
-        if change.name.starts_with("__") || change.partitions < 1 {
+        if [CONSUMER_OFFSETS, TRANSACTION_STATE].contains(&change.name.as_str()) || change.partitions < 1 {
             return Err(MirrorError::Invalid(
                 "an internal or empty topic cannot be mirrored".to_owned(),
             ));
@@ -72,6 +73,11 @@ impl LinkDecision<'_> {
         if self.image().mirrors.is_complete(self.name) {
             return Err(MirrorError::Conflict(
                 "the link's topics are all promoted, so it copies no new ones".to_owned(),
+            ));
+        }
+        if link.deleted_topics.contains(&change.name) {
+            return Err(MirrorError::Conflict(
+                "it was promoted and then deleted, so the link does not copy it again".to_owned(),
             ));
         }
         let replication_factor = match link.settings.replication_factor {
@@ -133,6 +139,8 @@ impl LinkDecision<'_> {
         };
         let mut altered = alter_configs(self.view, &request);
         MirrorError::first_of(altered.reply.into_iter().filter_map(|result| result.error))?;
+        let image = self.image().speculate(&altered.records)?;
+        altered.records.extend(self.keep_tombstone_horizon(topic, &image));
         let present = topic.partitions.len() as i32;
         if change.partitions > present {
             let more = NewPartitions {
@@ -140,7 +148,6 @@ impl LinkDecision<'_> {
                 count: change.partitions.min(present + MAX_NEW_PARTITIONS),
                 assignments: Vec::new(),
             };
-            let image = self.image().speculate(&altered.records)?;
             let view = crate::decisions::DecisionContext {
                 image: &image,
                 ..self.view
@@ -150,6 +157,33 @@ impl LinkDecision<'_> {
                 .extend(new_partition_records(view, &more, self.inputs.seed)?);
         }
         Ok(altered.records)
+    }
+
+    /// Records how far the old settings allowed the source to remove tombstones, if those in `next` allow less.
+    fn keep_tombstone_horizon(self, topic: &Topic, next: &ClusterImage) -> Vec<MetadataRecord> {
+        let [old, new] = [self.image(), next].map(|image| {
+            let settings = TopicSettings::resolve(image, &topic.name, &NodeDefaults::default());
+            let retention_ms = i64::try_from(settings.delete_retention.as_millis()).unwrap_or(i64::MAX);
+            settings
+                .cleanup_policy
+                .compact
+                .then(|| self.inputs.now_ms.saturating_sub(retention_ms))
+        });
+        let Some(horizon_ms) = old.filter(|_| new < old) else {
+            return Vec::new();
+        };
+        let records = topic.partitions.keys().map(|&index| {
+            let tp = TopicPartition::new(topic.id, index);
+            let mut partition = next
+                .mirrors
+                .partitions
+                .get(&tp)
+                .map(|old| (**old).clone())
+                .unwrap_or_default();
+            partition.tombstone_horizon_ms = partition.tombstone_horizon_ms.max(horizon_ms);
+            mirrors::partition_record(tp, &partition)
+        });
+        records.collect()
     }
 
     pub(super) fn raise_epoch(self, change: &RaiseEpochChange) -> ChangeResult {

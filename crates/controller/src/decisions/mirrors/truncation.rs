@@ -4,12 +4,27 @@
 //! leader reports the end of each step, and copying resumes after the second.
 
 use metadata::mirrors::{self, MirrorPartition};
-use protocol::grpc::v1::{AdvanceTruncationChange, BeginTruncationChange, MirrorTruncation};
+use protocol::grpc::v1::{
+    AdvanceTruncationChange, BeginTruncationChange, MirrorCopyState, MirrorTruncation, StoreCopyStateChange,
+};
 use protocol::{LeaderEpoch, PartitionIndex, TopicPartition};
 
 use super::{ChangeResult, LinkDecision, MirrorError, epoch_above};
 
 impl LinkDecision<'_> {
+    /// Stores or clears the failure that calls for a truncation. Only the current leader may do that.
+    pub(super) fn store_copy_state(self, change: &StoreCopyStateChange) -> ChangeResult {
+        let (tp, old) = self.partition_in_epoch(&change.topic_id, change.partition, change.leader_epoch)?;
+        let copy = change.state.unwrap_or_default();
+        if old.truncation.is_some() || old.copy == copy {
+            return Ok(Vec::new());
+        }
+        Ok(vec![mirrors::partition_record(
+            tp,
+            &MirrorPartition { copy, ..old },
+        )])
+    }
+
     pub(super) fn begin_truncation(self, change: &BeginTruncationChange) -> ChangeResult {
         let (tp, old) = self.partition_in_epoch(&change.topic_id, change.partition, change.leader_epoch)?;
         if old.truncation.is_some() {
@@ -30,6 +45,11 @@ impl LinkDecision<'_> {
             truncated_ms: self.inputs.now_ms,
             emptied: false,
             diverged: None,
+            copy: MirrorCopyState {
+                failure: None,
+                start_offset: change.resume_at.or(old.copy.start_offset),
+            },
+            ..old
         };
         in_new_epoch(tp, &truncating, change.leader_epoch)
     }
@@ -44,6 +64,9 @@ impl LinkDecision<'_> {
                 truncation.saved = true;
                 truncation.discard_all |= change.discard_all;
                 partition.emptied = truncation.discard_all;
+                if partition.emptied {
+                    partition.copy.start_offset = None;
+                }
                 partition.diverged.clone_from(&change.diverged);
             }
         }

@@ -4,7 +4,7 @@ use std::process::ExitCode;
 
 use protocol::grpc::v1::{CreateMirrorLinkRequest, MirrorLinkSettings};
 
-use super::LinkArgs;
+use super::{LinkArgs, describe};
 use crate::admin::output::OutputTable;
 use crate::admin::{AuthenticatedAdminClient, OutputFormat, response_of};
 use crate::printable::eprint_line;
@@ -65,11 +65,44 @@ pub(super) fn bytes_per_second(text: &str) -> Result<u64, String> {
 }
 
 impl CreateArgs {
+    /// The options that the link had and this command line lacks.
+    fn dropped_options(&self, old: &MirrorLinkSettings) -> Vec<&'static str> {
+        let options = [
+            ("--topics", !old.topics.is_empty() && self.topics.is_none()),
+            (
+                "--exclude-topics",
+                !old.exclude_topics.is_empty() && self.exclude_topics.is_none(),
+            ),
+            ("--groups", !old.groups.is_empty() && self.groups.is_none()),
+            (
+                "--replication-factor",
+                old.replication_factor > 0 && self.replication_factor.is_none(),
+            ),
+            (
+                "--rate-limit",
+                old.bytes_per_second > 0 && self.rate_limit.is_none(),
+            ),
+            ("--skip-acls", old.skip_acls && !self.skip_acls),
+            ("--skip-quotas", old.skip_quotas && !self.skip_quotas),
+        ];
+        options
+            .into_iter()
+            .filter_map(|(option, is_dropped)| is_dropped.then_some(option))
+            .collect()
+    }
+
     pub(super) async fn run(
         self,
         client: &mut AuthenticatedAdminClient,
         format: OutputFormat,
     ) -> anyhow::Result<ExitCode> {
+        let old = if self.replace {
+            describe(client, &self.link.name, false).await?.links.pop()
+        } else {
+            None
+        };
+        let old = old.and_then(|link| link.settings).unwrap_or_default();
+        let dropped = self.dropped_options(&old);
         let request = CreateMirrorLinkRequest {
             name: self.link.name.clone(),
             settings: Some(MirrorLinkSettings {
@@ -83,12 +116,19 @@ impl CreateArgs {
                 own_retention: self.own_retention,
                 skip_acls: self.skip_acls,
                 skip_quotas: self.skip_quotas,
+                reversal: old.reversal,
             }),
             validate_only: self.link.dry_run,
             replace: self.replace,
             follow_retention: self.follow_retention,
         };
         let created = response_of(client.create_mirror_link(request).await)?;
+        if !dropped.is_empty() {
+            eprint_line!(
+                "warning: --replace resets the options that are not repeated: {}",
+                dropped.join(", ")
+            );
+        }
         for warning in &created.warnings {
             eprint_line!("warning: {warning}");
         }

@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail};
 use mirror::link::promotion::PRODUCER_ID_CONFLICT;
+use mirror::link::reversal::reverse_settings;
 use protocol::grpc::v1::{
     AlterMirrorLinkRequest, CreateMirrorLinkRequest, DeleteMirrorLinkRequest, DemoteTopicsRequest,
     KafkaError, MirrorLinkDescription, MirrorLinkSettings, MirrorTopicDescription, PromoteMirrorRequest,
@@ -148,12 +149,11 @@ impl<'a> ClusterPair<'a> {
         let reverse = MirrorLinkSettings {
             source_config: arguments.reverse_config.unwrap_or_default(),
             source_servers: arguments.reverse_servers.unwrap_or_default(),
-            replication_factor: 0,
-            ..link
-                .as_ref()
-                .and_then(|link| link.settings.clone())
-                .unwrap_or_default()
+            ..link.as_ref().map(reverse_settings).unwrap_or_default()
         };
+        if let Some(link) = &link {
+            print_other_topics(link);
+        }
         let mut pair = Self {
             name,
             local,
@@ -347,6 +347,28 @@ impl<'a> ClusterPair<'a> {
             self.name
         );
         Ok(ExitCode::SUCCESS)
+    }
+}
+
+/// Names the topics whose treatment the list of the link's topics does not show.
+fn print_other_topics(link: &MirrorLinkDescription) {
+    for (topics, what) in [
+        (
+            &link.local_topics,
+            "this cluster's own topics are not copied to the peer",
+        ),
+        (
+            &link.added_topics,
+            "these topics match the link's patterns, and are copied to the peer too",
+        ),
+        (
+            &link.deleted_topics,
+            "these promoted topics were deleted here; delete them on the peer, or a later reversal copies them back",
+        ),
+    ] {
+        if !topics.is_empty() {
+            eprint_line!("{what}: {}", topics.join(", "));
+        }
     }
 }
 

@@ -112,7 +112,12 @@ impl LinkArgs {
     fn report(&self, done: &str) {
         let name = &self.name;
         if self.dry_run {
-            eprint_line!("dry run: nothing was changed; without --dry-run, link {name} {done}");
+            let planned = match done.split_once(' ') {
+                Some(("is", rest)) => format!("would be {rest}"),
+                Some(("has", rest)) => format!("would have {rest}"),
+                _ => done.to_owned(),
+            };
+            eprint_line!("dry run: nothing was changed; link {name} {planned}");
         } else {
             eprint_line!("link {name} {done}");
         }
@@ -215,10 +220,11 @@ async fn resync(
     } else if !link.dry_run {
         for partition in &partitions {
             eprint_line!(
-                "{}-{}: {}",
+                "{}-{}: {}. Action: {}",
                 partition.topic,
                 partition.partition,
-                partition.problem
+                partition.problem,
+                partition.action
             );
         }
         confirm(yes)?;

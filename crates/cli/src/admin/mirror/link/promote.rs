@@ -184,6 +184,8 @@ impl FailoverArgs {
                 response.lag
             );
         }
+        print_warnings(&response);
+        let printed = std::mem::take(&mut response.warnings);
         if self.link.dry_run {
             for blocker in &response.blockers {
                 eprint_line!("waiting: {blocker}");
@@ -193,6 +195,7 @@ impl FailoverArgs {
             request.validate_only = false;
             let mut failover = Promotion::new(request, self.timeout.deadline());
             response = failover.finish(client).await?;
+            response.warnings.retain(|warning| !printed.contains(warning));
             // Once the topics are promoted, the call waits for their leaders to write the abort markers.
             failover.finish(client).await?;
         }
