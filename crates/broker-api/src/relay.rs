@@ -15,7 +15,9 @@ use protocol::grpc::v1::{
     RelaySyncShareWindowsReply, RelaySyncShareWindowsRequest, RelayTieredEndReply, RelayTieredEndRequest,
     RelayWriteMarkersReply, RelayWriteMarkersRequest,
 };
-use protocol::grpc::v1::{RelayCutReply, RelayCutRequest};
+use protocol::grpc::v1::{
+    RelayCutReply, RelayCutRequest, RelayTieredFollowerReply, RelayTieredFollowerRequest,
+};
 use protocol::{BrokerId, LeaderEpoch, Offset, TopicId};
 use tokio::time::Instant;
 use tonic::{Request, Response, Status};
@@ -272,6 +274,21 @@ impl Relay for InterBrokerForwardingService {
             offset: end.offset.get(),
             producer_snapshot: end.producers.snapshot_bytes().into(),
         }))
+    }
+
+    async fn use_tiered_follower(
+        &self,
+        request: Request<RelayTieredFollowerRequest>,
+    ) -> Result<Response<RelayTieredFollowerReply>, Status> {
+        let request = request.into_inner();
+        self.send_hello(request.hello.as_ref())?;
+        let replica = self
+            .broker
+            .replicas
+            .partition(topic_partition(&request.topic_id, request.partition)?);
+        let replica = replica.map_err(|code| Status::unavailable(code.to_string()))?;
+        let reply = replica.serve_tiered_leader(request).await;
+        reply.map(Response::new).map_err(Status::unavailable)
     }
 
     type WriteMarkersStream = BoxStream<'static, Result<RelayWriteMarkersReply, Status>>;

@@ -15,7 +15,7 @@ use super::{StartError, recovered};
 use broker::control_plane::directory_channel::AssignReplicasToDirsSender;
 use broker::control_plane::isr_channel::ControllerIsrChannel;
 use broker::peers::PeerConnections;
-use broker::tiered_storage::{ControllerTierChannel, LeaderTieredEnds};
+use broker::tiered_storage::{ControllerTierChannel, RelayTierPeers};
 
 /// The name of the store for high watermark checkpoints, in the first log directory.
 const HIGH_WATERMARK_CACHE_NAME: &str = "hints";
@@ -82,7 +82,7 @@ async fn start_tiering(
     };
     let tiering = TieredStorage::start(parts, base.stop.child_token()).await?;
     let peers = PeerConnections::new(Arc::clone(&base.identity), base.images.clone());
-    replicas.set_tiered_storage(Arc::new(LeaderTieredEnds(peers)), tiering.reader());
+    replicas.set_tiered_storage(Arc::new(RelayTierPeers(peers)), tiering.reader());
     Ok(tiering)
 }
 

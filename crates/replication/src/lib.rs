@@ -56,7 +56,7 @@ pub use partition::{
     PartitionStatus, PendingAppendHandle, ProduceAppendRequest, ReplicaRole, SavedRecords,
     TIERED_SEGMENT_BYTES, TieredOutcomes, TrafficCounters, TrafficCounts,
 };
-pub use remote::{RemoteLogReader, RemoteReadFailed, TieredEnd, TieredEndSource};
+pub use remote::{RemoteLogReader, RemoteReadFailed, TierPeers, TieredEnd};
 pub use repair::{RepairService, RepairState, ReplicaDamage, ReplicaIntegrity, SkipError};
 pub use scrub::{ScrubStatus, VerifiedRange};
 pub use shared::LeadershipLease;

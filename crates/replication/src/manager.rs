@@ -153,14 +153,14 @@ impl ReplicaManager {
         debug_assert!(first, "the fetcher is set only once");
     }
 
-    /// Connects the tiered partitions to their leaders and, if this broker has one, to the object store. Only the first
+    /// Connects the tiered partitions to their other replicas and, if this broker has one, to the object store. Only the first
     /// call has an effect.
     pub fn set_tiered_storage(
         &self,
-        leaders: Arc<dyn crate::TieredEndSource>,
+        peers: Arc<dyn crate::TierPeers>,
         reader: Option<Arc<dyn crate::RemoteLogReader>>,
     ) {
-        self.shared.tier.leaders.get_or_init(|| leaders);
+        self.shared.tier.peers.get_or_init(|| peers);
         if let Some(reader) = reader {
             self.shared.tier.reader.get_or_init(|| reader);
         }

@@ -33,9 +33,11 @@ mod status;
 mod tail;
 mod throttling;
 mod tiered;
+mod tiered_follower;
 mod traffic;
 mod transactions;
 
+use std::sync::atomic::AtomicI32;
 use std::sync::{Arc, Weak};
 
 use arc_swap::ArcSwap;
@@ -82,6 +84,8 @@ pub struct Partition {
     core: Mutex<PartitionMutableState>,
     listeners: Arc<ProgressListeners>,
     traffic: TrafficCounters,
+    /// The last leader epoch in which this follower had no records below the leader's local log, or −1.
+    aligned_epoch: AtomicI32,
     pub(crate) repair: RepairTracker,
     me: Weak<Self>,
 }
@@ -317,6 +321,7 @@ impl Partition {
             }),
             listeners: Arc::default(),
             traffic: TrafficCounters::default(),
+            aligned_epoch: AtomicI32::new(-1),
             repair: RepairTracker::default(),
             me: Weak::clone(me),
             log: ArcSwap::new(log),

@@ -7,8 +7,10 @@ use std::sync::{Arc, OnceLock};
 use futures::future::BoxFuture;
 use metadata::tiering::TierPointer;
 use parking_lot::Mutex;
+use protocol::grpc::v1::{RelayTieredFollowerReply, RelayTieredFollowerRequest};
 use protocol::{BrokerId, LeaderEpoch, Offset, TopicPartition};
 use storage::{ProducerState, ReadCommittedResult, ReadRequest, TimestampedOffset};
+use tokio::time::Instant;
 
 use crate::{EpochEndOffset, PartitionReadError};
 
@@ -32,6 +34,10 @@ pub trait RemoteLogReader: Send + Sync {
     /// Whether an object with records from `from` on is missing or has the wrong size. It is also `true` if the store does not
     /// respond within a few seconds.
     fn may_lack_objects(&self, pointer: TierPointer, from: Offset) -> BoxFuture<'static, bool>;
+
+    /// Verifies the checksums of the records from `from` on for a few seconds, and returns the offset that it has reached.
+    /// It is `None` if an object is missing or damaged, or the store fails.
+    fn intact_below(&self, pointer: TierPointer, from: Offset) -> BoxFuture<'static, Option<Offset>>;
 
     /// Reads from memory, and returns `None` if a download is needed first. It never waits.
     fn read_cached(
@@ -76,9 +82,16 @@ pub struct TieredEnd {
     pub producers: ProducerState,
 }
 
-/// The channel through which a follower asks its leader for the [`TieredEnd`]. It does not need the object store, so
+/// The channel through which a tiered partition's replicas call each other. It does not need the object store, so
 /// replicas are rebuilt during an outage too.
-pub trait TieredEndSource: Send + Sync {
+pub trait TierPeers: Send + Sync {
+    /// Returns the result of [`Partition::serve_tiered_leader`](crate::Partition::serve_tiered_leader) on `follower`.
+    fn use_follower(
+        &self,
+        follower: BrokerId,
+        request: RelayTieredFollowerRequest,
+    ) -> BoxFuture<'static, Result<RelayTieredFollowerReply, String>>;
+
     /// Returns the result of [`Partition::tiered_end`](crate::Partition::tiered_end) on `leader`, or why it failed.
     fn tiered_end(
         &self,
@@ -93,11 +106,13 @@ pub trait TieredEndSource: Send + Sync {
 pub(crate) struct SharedTierContext {
     /// Unset on a broker without an object store.
     pub(crate) reader: OnceLock<Arc<dyn RemoteLogReader>>,
-    pub(crate) leaders: OnceLock<Arc<dyn TieredEndSource>>,
+    pub(crate) peers: OnceLock<Arc<dyn TierPeers>>,
     /// The fetch offsets whose records are being downloaded.
     pub(crate) downloads: Mutex<HashSet<(TopicPartition, Offset)>>,
     /// For partitions that may have lost an object, the offset below which followers copy all of the leader's local records.
     pub(crate) copied_below: Mutex<HashMap<TopicPartition, Offset>>,
+    /// How far the unfinished checks before a skip have read the store, and when.
+    pub(crate) skip_checks: Mutex<HashMap<TopicPartition, (Offset, Instant)>>,
     /// `follower.fetch.last.tiered.offset.enable`.
     pub(crate) followers_skip: AtomicBool,
     /// `remote.fetch.max.wait.ms`.

@@ -3,7 +3,9 @@
 use std::ops::Range;
 
 use futures::future::try_join_all;
-use protocol::grpc::v1::{RemoteBlock, RemoteSegment, TierPageSummary};
+use protocol::Offset;
+use protocol::grpc::v1::{ManifestSummary, RemoteBlock, RemoteSegment, TierPageSummary};
+use tokio::time::Instant;
 
 use crate::format::{Footer, MAX_MESSAGE_BYTES, Manifest, Page};
 use crate::store::{Bucket, StoreError};
@@ -96,4 +98,31 @@ pub(crate) async fn check_segment(
         try_join_all(checks).await?;
     }
     Ok(())
+}
+
+/// Checks the records from `from` on, and returns the offset that it has reached. It begins no further segment after `deadline`.
+pub(crate) async fn check_records(
+    bucket: &dyn Bucket,
+    summary: &ManifestSummary,
+    from: Offset,
+    deadline: Instant,
+) -> Result<Offset, StoreError> {
+    let mut manifest = read_manifest(bucket, &summary.key, summary.manifest_bytes)
+        .await?
+        .0;
+    manifest.pages.retain(|page| page.end_offset > from.get());
+    for index in 0..=manifest.pages.len() {
+        let mut segments = match manifest.pages.get(index) {
+            Some(page) => read_page(bucket, page).await?,
+            None => std::mem::take(&mut manifest.segments),
+        };
+        segments.retain(|segment| segment.end_offset > from.get());
+        for segment in &segments {
+            check_segment(bucket, segment, from.get()..segment.end_offset).await?;
+            if Instant::now() >= deadline {
+                return Ok(Offset(segment.end_offset));
+            }
+        }
+    }
+    Ok(Offset(summary.end_offset))
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use protocol::{LeaderEpoch, Offset};
-use replication::{LeaderLogView, Partition};
+use replication::{LeaderLogView, Partition, TierPeers};
 use storage::format::TransactionIndexEntry;
 use storage::{Log, ProducerState, ReadRequest, SegmentSpan, StorageError};
 use tokio::runtime::Handle;
@@ -50,6 +50,11 @@ pub(crate) trait LeaderLog: Sync {
         &self,
         range: Range<Offset>,
     ) -> impl Future<Output = Result<(Vec<TransactionIndexEntry>, ProducerState), TaskError>> + Send;
+
+    /// The channel to the followers, if there are any.
+    fn peers(&self) -> Option<Arc<dyn TierPeers>> {
+        None
+    }
 
     /// Deletes the local records below `offset`.
     fn evict_below(&self, offset: Offset) -> impl Future<Output = Result<(), TaskError>> + Send;
@@ -146,6 +151,10 @@ impl LeaderLog for ReplicaLog {
             ))
         };
         self.guarded(&self.foreground, read).await?.map_err(log_error)
+    }
+
+    fn peers(&self) -> Option<Arc<dyn TierPeers>> {
+        self.partition.tier_peers()
     }
 
     async fn evict_below(&self, offset: Offset) -> Result<(), TaskError> {

@@ -15,11 +15,13 @@ use protocol::{LeaderEpoch, Offset};
 use replication::{EpochEndOffset, RemoteLogReader, RemoteReadFailed, TieredOutcomes};
 use storage::{ReadCommittedResult, ReadOutcome, ReadRequest, TimestampedOffset};
 use tokio::runtime::Handle;
-use tokio::time::Instant;
+use tokio::sync::Semaphore;
+use tokio::time::{Instant, timeout, timeout_at};
 
 use crate::backup::{find_successor, missing_objects};
 use crate::cache::{Cache, CacheKey};
 use crate::format::{Block, Footer, MAX_MESSAGE_BYTES, Manifest, Page};
+use crate::integrity::check_records;
 use crate::rate::RateLimiter;
 use crate::store::{Bucket, StoreError, StoreErrorKind, StoreFuture};
 use crate::{metric_names, rollback};
@@ -38,6 +40,10 @@ const DAMAGE_LIFETIME: Duration = Duration::from_secs(900);
 
 /// How long a new replica waits for the check of the objects that it would skip.
 const SKIP_CHECK_TIMEOUT: Duration = Duration::from_secs(5);
+/// The timeout for reading records back, which covers the object that was begun last.
+const READ_BACK_TIMEOUT: Duration = Duration::from_secs(20);
+/// The number of partitions whose records are read back for new replicas at a time.
+const SKIP_CHECKS: usize = 4;
 
 /// The position in the cache key of a manifest's substitute.
 const SUCCESSOR: u64 = u64::MAX;
@@ -89,6 +95,7 @@ pub(crate) struct RemoteReader {
     pub(crate) rate: Arc<RateLimiter>,
     failures: Arc<Mutex<ReadFailures>>,
     is_usable: Arc<AtomicBool>,
+    skip_checks: Arc<Semaphore>,
     runtime: Handle,
 }
 
@@ -106,6 +113,7 @@ impl RemoteReader {
             rate: Arc::new(RateLimiter::unlimited()),
             failures: Arc::default(),
             is_usable: Arc::default(),
+            skip_checks: Arc::new(Semaphore::new(SKIP_CHECKS)),
             runtime,
         }
     }
@@ -549,7 +557,7 @@ impl RemoteLogReader for RemoteReader {
                 return false;
             };
             let search = missing_objects(&*bucket, summary, from.get());
-            let found = tokio::time::timeout(SKIP_CHECK_TIMEOUT, search).await;
+            let found = timeout(SKIP_CHECK_TIMEOUT, search).await;
             let Ok(Ok(problems)) = found else {
                 return true;
             };
@@ -558,6 +566,21 @@ impl RemoteLogReader for RemoteReader {
             }
             !problems.is_empty()
         })
+    }
+
+    fn intact_below(&self, pointer: TierPointer, from: Offset) -> BoxFuture<'static, Option<Offset>> {
+        let (reader, deadline) = (self.clone(), Instant::now() + SKIP_CHECK_TIMEOUT);
+        let check = self.lookup(async move {
+            let (Some(summary), Ok(_turn)) = (
+                &pointer.manifest,
+                timeout_at(deadline, reader.skip_checks.acquire()).await,
+            ) else {
+                return Ok(Some(from));
+            };
+            let check = check_records(&*reader.bucket, summary, from.max(pointer.log_start), deadline);
+            timeout(READ_BACK_TIMEOUT, check).await.ok().transpose()
+        });
+        check.map(|reached| reached.ok().flatten()).boxed()
     }
 
     fn read_cached(

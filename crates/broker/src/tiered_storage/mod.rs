@@ -3,11 +3,11 @@
 mod commit_hold;
 mod commits;
 mod group_backup;
-mod tiered_end;
+mod peers;
 
 pub use commit_hold::CommitHold;
 pub(crate) use commit_hold::writes_to_tiered_topic;
 pub use commits::ControllerTierChannel;
 pub use group_backup::back_up_groups;
 pub(crate) use group_backup::snapshot_groups;
-pub use tiered_end::LeaderTieredEnds;
+pub use peers::RelayTierPeers;

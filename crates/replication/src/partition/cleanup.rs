@@ -88,9 +88,8 @@ impl Partition {
         };
         let deleted = match self.tier_pointer() {
             _ if offset > high_watermark => Ok(()),
-            Some(pointer) => self
-                .log()
-                .advance_log_start(offset.min(pointer.evictable_below())),
+            // Uploaded records go only after they have been read back.
+            Some(pointer) => self.log().advance_log_start(offset.min(pointer.log_start)),
             None => self.shared.logs.delete_if_expired(&self.log(), offset),
         };
         if let Err(error) = deleted {

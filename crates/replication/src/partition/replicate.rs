@@ -82,6 +82,7 @@ impl Partition {
         report: impl FnOnce(ReplicatedAppendOutcome) + Send + 'static,
     ) {
         let log = self.log.load();
+        let log_start = self.start_to_follow(leader_epoch, log_start, log.log_start_offset());
         let deletes_records = log_start > log.log_start_offset();
         if batches.is_empty() && !deletes_records {
             return report(match self.apply_high_watermark(leader_epoch, high_watermark) {
@@ -204,7 +205,7 @@ impl Partition {
     }
 
     /// Advances the log start offset to the leader's, but not past this replica's high watermark.
-    fn follow_log_start(&self, log_start: Offset) -> Result<(), ReplicationError> {
+    pub(super) fn follow_log_start(&self, log_start: Offset) -> Result<(), ReplicationError> {
         let target = log_start.min(self.core.lock().state.high_watermark());
         let log = self.log();
         if target <= log.log_start_offset() {

@@ -6,12 +6,14 @@
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use metadata::configs::SCHEMAS_TOPIC;
 use metadata::tiering::TierPointer;
 use protocol::batch::{BatchHeader, EndMarker, TransactionOutcome, TransactionVersion};
 use protocol::{CoordinatorEpoch, LeaderEpoch, Offset, ProducerId};
 use storage::{AppendOrigin, LeaderAppend, Log, ProducerState, ReadRequest, StorageError};
+use tokio::time::Instant;
 
 use super::{ActionsAfterUnlock, Partition, RoleAssignment};
 use crate::shared::SharedReplicaContext;
@@ -22,6 +24,9 @@ use crate::{
 /// The maximum `segment.bytes` of a tiered log. It is also the size of the uploaded objects, and the amount of uploaded
 /// data that an outdated follower still copies instead of skipping it.
 pub const TIERED_SEGMENT_BYTES: u32 = 128 << 20;
+
+/// The pause after which an unfinished check before a skip begins again.
+const SKIP_CHECK_LIFETIME: Duration = Duration::from_secs(120);
 
 /// A leader's log, with its offsets at one moment.
 #[derive(Clone, Debug)]
@@ -152,20 +157,41 @@ impl Partition {
     }
 
     /// Whether the store may have lost records that the leader still has. A reassignment would then delete their last copy.
-    async fn has_last_copy(&self, pointer: &TierPointer) -> bool {
-        let start = self.log().log_start_offset();
-        let Some(reader) = self.shared.tier.reader.get().filter(|_| start < pointer.end()) else {
-            return false;
+    /// It fails while the check is unfinished, and the follower's next request continues it.
+    async fn has_last_copy(&self, pointer: &TierPointer) -> Result<bool, PartitionReadError> {
+        let (start, tier) = (self.log().log_start_offset(), &self.shared.tier);
+        let Some(reader) = tier.reader.get().filter(|_| start < pointer.end()) else {
+            return Ok(false);
         };
+        let image = self.shared.image.load_full();
         // During a known outage, new replicas start copying without waiting for the check.
-        let is_reachable = {
-            let image = self.shared.image.load();
-            let leader = image.partition(self.tp).and_then(|known| known.leader);
-            leader.is_some_and(|leader| image.can_use_store(leader))
+        if !reader.may_be_cluster_store() || !image.can_use_store(self.shared.broker) {
+            return Ok(true);
+        }
+        // Replacing a follower must stay fast. The leader keeps its copy, and reads it back before it evicts or leaves.
+        let leader_stays = image.partition(self.tp).is_some_and(|known| {
+            !known.removing.contains(&self.shared.broker) && known.adding.len() <= known.removing.len()
+        });
+        if leader_stays && self.log().bytes_between(start, pointer.end()) > TIERED_SEGMENT_BYTES.into() {
+            return Ok(reader.may_lack_objects(pointer.clone(), start).await);
+        }
+        let from = {
+            let mut checks = tier.skip_checks.lock();
+            checks.retain(|_, (_, at)| at.elapsed() < SKIP_CHECK_LIFETIME);
+            checks
+                .get(&self.tp)
+                .map_or(start, |&(reached, _)| reached.max(start))
         };
-        !reader.may_be_cluster_store()
-            || !is_reachable
-            || reader.may_lack_objects(pointer.clone(), start).await
+        match reader.intact_below(pointer.clone(), from).await {
+            Some(reached) if reached < pointer.end() => {
+                tier.skip_checks.lock().insert(self.tp, (reached, Instant::now()));
+                Err(PartitionReadError::NotAvailable)
+            }
+            finished => {
+                tier.skip_checks.lock().remove(&self.tp);
+                Ok(finished.is_none())
+            }
+        }
     }
 
     /// Returns the state with which a follower in leader epoch `epoch` continues after the uploaded records.
@@ -178,7 +204,7 @@ impl Partition {
         let pointer = self.tier_pointer().filter(TierPointer::has_remote_records);
         let pointer = pointer.ok_or(PartitionReadError::NotAvailable)?;
         let mut offset = pointer.end();
-        if self.has_last_copy(&pointer).await {
+        if self.has_last_copy(&pointer).await? {
             self.shared.tier.copied_below.lock().insert(self.tp, offset);
             offset = offset.min(self.log().log_start_offset());
         }
@@ -208,7 +234,7 @@ impl Partition {
         let leaders = self
             .shared
             .tier
-            .leaders
+            .peers
             .get()
             .ok_or(ReplicationError::UnknownTieredEnd)?;
         let TieredEnd { offset, producers } = leaders.tiered_end(leader, self.tp, epoch).await.map_err(|error| {

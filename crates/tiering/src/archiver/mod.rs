@@ -6,11 +6,12 @@
 
 mod cleanup;
 mod compact;
+mod followers;
 mod publish;
 mod repair;
 mod verify;
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
 use metadata::ClusterImage;
@@ -20,7 +21,7 @@ use protocol::batch::BatchHeader;
 use protocol::features::TIER_OWNERSHIP;
 use protocol::grpc::v1::tiering_change::Change;
 use protocol::grpc::v1::{ManifestSummary, TierCommit};
-use protocol::{LeaderEpoch, Offset, TopicPartition};
+use protocol::{BrokerEpoch, BrokerId, LeaderEpoch, Offset, PartitionEpoch, TopicPartition};
 use storage::SegmentSpan;
 use tokio::time::Instant;
 
@@ -132,6 +133,8 @@ pub(crate) struct PartitionArchiver {
     last_repair: Option<(Offset, Instant)>,
     /// The tiered end when this leader first had records to upload, and their timestamp if an earlier leader received them.
     inherited_tail: Option<(Offset, Option<i64>)>,
+    /// The followers that had no records below the leader's log, and the epochs in which they said so.
+    aligned_followers: HashMap<BrokerId, (BrokerEpoch, PartitionEpoch)>,
     failed_runs: u32,
     /// The sequence number of the last manifest for which the store was searched for a newer one.
     searched: Option<u64>,
@@ -156,6 +159,7 @@ impl PartitionArchiver {
             audit: None,
             last_repair: None,
             inherited_tail: None,
+            aligned_followers: HashMap::new(),
             failed_runs: 0,
             searched: None,
             has_read_manifest: false,
@@ -198,8 +202,8 @@ impl PartitionArchiver {
         if let Some(commit) = self.unconfirmed.take() {
             self.commit(tier, commit).await?;
         }
-        let mut has_published = false;
-        for _ in 0..MAX_STEPS {
+        let (mut has_published, mut has_evicted_follower, mut follower) = (false, false, None);
+        for index in 0..MAX_STEPS {
             // The position is read before the metadata, which then shows every commit that allowed an eviction.
             let (Some(position), image) = (log.position(), tier.controller.image()) else {
                 return Ok(false);
@@ -226,6 +230,9 @@ impl PartitionArchiver {
                 topic: Arc::clone(topic),
                 image: Arc::clone(&image),
             };
+            if index == 0 {
+                follower = self.longest_follower(&step, log, position).await;
+            }
             let segments = log.segments().await?;
             let mut planner = PartitionPlanner {
                 pointer: &step.pointer,
@@ -255,7 +262,17 @@ impl PartitionArchiver {
                     .await?;
                 continue;
             }
-            if self.continue_audit(&step, log, position).await? {
+            if let Some(follower) = &follower {
+                let longer = follower.last_position();
+                if self.continue_audit(&step, follower, longer).await? {
+                    continue;
+                }
+                // One step per run leaves time for uploads.
+                if !has_evicted_follower && self.evict(&step, follower, longer, position.start).await? {
+                    has_evicted_follower = true;
+                    continue;
+                }
+            } else if self.continue_audit(&step, log, position).await? {
                 continue;
             }
             // The schema registry must not depend on the store. Compaction would evict its records too.
@@ -271,7 +288,7 @@ impl PartitionArchiver {
                     urgency.low_space = false;
                     continue;
                 }
-            } else if settings.compaction.is_none() {
+            } else if settings.compaction.is_none() && follower.is_none() {
                 self.eviction_failure = None;
             }
             planner.urgency.flush |= self.is_inherited_tail_due(log, &planner).await;
@@ -300,7 +317,9 @@ impl PartitionArchiver {
             if has_published || !is_due {
                 // Deletions and compaction get their turn even while uploads never catch up.
                 self.clean_up(&step).await;
-                return Ok(!stays_local && self.compact(&step, log, (position, settings)).await? || is_due);
+                return Ok(has_evicted_follower
+                    || !stays_local && self.compact(&step, log, (position, settings)).await?
+                    || is_due);
             }
             let commit = self.publish(&step, log, &planner, upload).await?;
             self.commit(tier, commit).await?;

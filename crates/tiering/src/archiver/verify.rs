@@ -125,7 +125,7 @@ impl PartitionArchiver {
             store.reader.report(&error);
             return Err(error.into());
         };
-        tracing::warn!(partition = %step.tp, %error, "replacing an object from the local log");
+        tracing::warn!(partition = %step.tp, %error, "replacing an object from a replica's log");
         self.compactor = crate::compaction::RemoteCompactor::default();
         self.request_audit(Depth::Footers);
         self.commit(step.tier, commit).await?;

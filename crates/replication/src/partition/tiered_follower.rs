@@ -1,0 +1,142 @@
+//! A follower that has uploaded records below its leader's local log.
+//!
+//! A leader's start advances only over records that it has read back from the store. But it may have begun its epoch without some
+//! records, because it skipped them. A follower keeps those until the leader has verified them, or has uploaded them again.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use protocol::features::TIER_OWNERSHIP;
+use protocol::grpc::v1::{
+    RelayTieredFollowerReply, RelayTieredFollowerRequest, RemoteAbortedTransaction, TieredFollowerAction,
+};
+use protocol::{LeaderEpoch, Offset};
+use storage::{Log, ReadRequest, StorageError};
+
+use super::Partition;
+use crate::TierPeers;
+
+/// The size of the batches in one response.
+const READ_BYTES: usize = 1 << 20;
+
+fn read(
+    log: &Log,
+    action: TieredFollowerAction,
+    from: Offset,
+    upper: Offset,
+) -> Result<RelayTieredFollowerReply, StorageError> {
+    let mut reply = RelayTieredFollowerReply::default();
+    if action == TieredFollowerAction::Read {
+        reply.batches = log
+            .read(ReadRequest {
+                from,
+                upper,
+                max_bytes: READ_BYTES,
+                min_one_batch: true,
+            })?
+            .bytes;
+    } else {
+        for entry in log.aborted_overlapping(from, upper)? {
+            reply.aborted.push(RemoteAbortedTransaction {
+                producer_id: entry.producer_id.get(),
+                first_offset: entry.first_offset.get(),
+                marker_offset: entry.last_offset.get(),
+            });
+        }
+        reply.producer_snapshot = log.producers_at(upper)?.snapshot_bytes().into();
+    }
+    Ok(reply)
+}
+
+impl Partition {
+    /// The channel to the partition's other replicas.
+    pub fn tier_peers(&self) -> Option<Arc<dyn TierPeers>> {
+        self.shared.tier.peers.get().cloned()
+    }
+
+    /// Whether this follower has had no records below the leader's log at some time in `epoch`.
+    fn is_aligned(&self, epoch: LeaderEpoch, leader_start: Offset, own_start: Offset) -> bool {
+        let was_aligned = self.aligned_epoch.load(Ordering::Relaxed) == epoch.get();
+        if !was_aligned && leader_start <= own_start {
+            self.aligned_epoch.fetch_max(epoch.get(), Ordering::Relaxed);
+        }
+        was_aligned || leader_start <= own_start
+    }
+
+    /// The offset below which a follower deletes its records.
+    pub(super) fn start_to_follow(
+        &self,
+        epoch: LeaderEpoch,
+        leader_start: Offset,
+        own_start: Offset,
+    ) -> Offset {
+        if self.is_aligned(epoch, leader_start, own_start) {
+            return leader_start;
+        }
+        let image = self.shared.image.load();
+        // The leader of an earlier release would never evict them.
+        let pointer = image
+            .tiering
+            .pointer(self.tp)
+            .filter(|_| image.metadata_version() >= TIER_OWNERSHIP);
+        pointer.map_or(leader_start, |pointer| leader_start.min(pointer.log_start))
+    }
+
+    /// Handles a request from the leader of a tiered partition. It fails unless this replica follows in that leader epoch.
+    pub async fn serve_tiered_leader(
+        &self,
+        request: RelayTieredFollowerRequest,
+    ) -> Result<RelayTieredFollowerReply, String> {
+        let (epoch, from, until) = (
+            LeaderEpoch(request.leader_epoch),
+            Offset(request.from),
+            Offset(request.until),
+        );
+        let (guard, stable) = {
+            let core = self.core.lock();
+            core.state
+                .check_follows(epoch)
+                .map_err(|error| error.to_string())?;
+            let log = self.log();
+            (
+                self.read_guard(),
+                log.last_stable_offset(core.state.high_watermark().max(log.log_start_offset())),
+            )
+        };
+        let pointer = self.tier_pointer().ok_or("the topic is not tiered")?;
+        let mut reply = RelayTieredFollowerReply::default();
+        match request.action() {
+            TieredFollowerAction::Describe => {
+                reply.follows_evictions = self.is_aligned(epoch, until, self.log().log_start_offset());
+            }
+            TieredFollowerAction::Evict => {
+                let (partition, until) = (self.this(), until.min(pointer.evictable_below()));
+                let evicted = self.strand.run(move || {
+                    partition.core.lock().state.check_follows(epoch)?;
+                    partition.follow_log_start(until)
+                });
+                evicted
+                    .await
+                    .map_err(|busy| busy.to_string())?
+                    .map_err(|error| error.to_string())?;
+            }
+            _ if from > until || until > stable => {
+                return Err(format!(
+                    "the offsets {from} to {until} are not below the last stable offset {stable}"
+                ));
+            }
+            action => {
+                let found = self
+                    .read_guarded(guard, move |log| read(log, action, from, until))
+                    .await;
+                let found = found
+                    .map_err(|busy| busy.to_string())?
+                    .map_err(|_| "the log was truncated")?;
+                reply = found.map_err(|error| error.to_string())?;
+            }
+        }
+        (reply.local_start_offset, reply.last_stable_offset) =
+            (self.log().log_start_offset().get(), stable.get());
+        Ok(reply)
+    }
+}
