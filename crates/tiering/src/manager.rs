@@ -24,7 +24,7 @@ use crate::archiver::start_commit;
 use crate::backup::Backups;
 use crate::context::{CommitError, ObjectSizes, RemoteStore, TaskError, TierContext, TierController};
 use crate::housekeeping::{Purger, StoreCheck, owned_clusters, unknown_directories};
-use crate::ownership::{Renewal, housekeeper};
+use crate::ownership::{Renewal, housekeeper, identify_disk, watch_sources};
 use crate::scheduler::{Scheduler, TrackedPartition};
 use crate::store::{StoreClient, StoreSettings, StoreSettingsError};
 use crate::{backup, format};
@@ -310,6 +310,8 @@ impl TieredStorage {
                 "reload the store's credentials",
                 store.bucket.reload().await.map_err(Into::into),
             );
+            // The check below reports a store that fails.
+            let _ = timeout(RECHECK.1, watch_sources(&self.context, &image)).await;
             let result = check.run(&self.context, store, (self.node_id, &self.url)).await;
             match &result {
                 Ok(_) if std::mem::take(&mut has_logged) => {
@@ -352,6 +354,10 @@ impl TieredStorage {
     async fn keep_ownership(self: Arc<Self>) {
         const TASK: &str = "renew the store's ownership";
         let (tier, mut renewal, mut renewed) = (&self.context, Renewal::default(), None::<Instant>);
+        let logs = Arc::clone(&self.logs);
+        let mut disk = tokio::task::spawn_blocking(move || identify_disk(&logs))
+            .await
+            .unwrap_or_default();
         loop {
             sleep(if self.has_store() {
                 OWNERSHIP_POLL
@@ -365,6 +371,14 @@ impl TieredStorage {
             }
             if let Some(store) = &tier.store {
                 store.backups.observe(&image, tier.settings(&image));
+                (disk.broker_id, disk.broker_epoch) =
+                    (self.node_id.get(), self.replicas.broker_epoch().get());
+                // The next round repeats it after a failure.
+                if !image.tiering.state.disks.contains(&disk)
+                    && tier.alter_state(Kind::Disk(disk)).await.is_err()
+                {
+                    continue;
+                }
             }
             let is_ready = tier.identified_store(&image).is_ok();
             if is_ready != image.can_use_store(self.node_id) {

@@ -858,10 +858,12 @@ impl Admin for AdminService {
         &self,
         request: Request<AdoptTieredObjectsRequest>,
     ) -> Result<Response<AdoptTieredObjectsResponse>, Status> {
-        self.service(&request)
-            .adopt_tiered_objects(request.into_inner().topic)
+        let wanted = request.get_ref();
+        let stopped_restores = self
+            .service(&request)
+            .adopt_tiered_objects(&wanted.topic, wanted.abandon_other_restores)
             .await?;
-        Ok(Response::new(AdoptTieredObjectsResponse {}))
+        Ok(Response::new(AdoptTieredObjectsResponse { stopped_restores }))
     }
 
     async fn describe_mirror_links(

@@ -4,8 +4,8 @@ use protocol::features::TIER_OWNERSHIP;
 use protocol::grpc::v1::metadata_record::Record;
 use protocol::grpc::v1::tier_state_change::Kind;
 use protocol::grpc::v1::{
-    ManifestSummary, MetadataRecord, RestoreStepRecord, TierCatchUp, TierPurgeState, TierStateChange,
-    TierStateRecord,
+    ManifestSummary, MetadataRecord, RestoreStepRecord, TierBrokerDisk, TierCatchUp, TierPurgeState,
+    TierStateChange, TierStateRecord,
 };
 use protocol::{BrokerId, LeaderEpoch, Offset};
 
@@ -45,6 +45,17 @@ pub fn state_records(
                 ready.push(broker.get());
                 ready.sort_unstable();
             }
+        }
+        Kind::Disk(disk) => {
+            let disks = &mut state.disks;
+            disks.retain(|known| {
+                known.broker_id != broker.get() && image.brokers.contains_key(&BrokerId(known.broker_id))
+            });
+            disks.push(TierBrokerDisk {
+                broker_id: broker.get(),
+                ..*disk
+            });
+            disks.sort_unstable_by_key(|known| known.broker_id);
         }
         Kind::ReplaceStore(change) => {
             let current = tiering.store.as_deref().unwrap_or_default();

@@ -127,7 +127,7 @@ fn a_group_resumes_on_the_same_bytes_after_every_disk_is_deleted() {
     assert_eq!(consume(&cluster, "undeleted"), format!("{VISIBLE}new\n"));
 
     cluster.run("configs alter --cluster --delete ottla.tier.delete.delay.ms");
-    cluster.run("tier adopt --all --yes");
+    cluster.run("tier adopt --all --abandon-other-restores --yes");
     cluster.run("topics delete --purge undeleted");
     wait_until("all segments are deleted", || store.objects("segment").is_empty());
 }

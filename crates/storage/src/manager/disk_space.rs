@@ -47,6 +47,14 @@ impl LogManager {
         space.collect()
     }
 
+    /// The online directory with the lowest id, and its path. Not blocking.
+    pub fn lowest_directory(&self) -> Option<(DirectoryId, &std::path::Path)> {
+        let online = self.directories.iter().filter(|home| !home.is_offline());
+        online
+            .map(|home| (home.id(), home.path()))
+            .min_by_key(|&(id, _)| id)
+    }
+
     /// The device id of the directory's file system. Directories with the same id share their space. Not blocking.
     pub fn device_of(&self, directory: DirectoryId) -> Option<u64> {
         self.directories[self.online(directory)?].device

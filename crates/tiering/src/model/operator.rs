@@ -258,7 +258,7 @@ impl Operator {
     async fn rehearse(&mut self) -> Verdict {
         let drill = self.restore().await?;
         for _ in 0..=self.world.below(2) {
-            let _ = Backups(&drill.tier).adopt(TOPIC).await;
+            let _ = Backups(&drill.tier).adopt(TOPIC, true).await;
         }
         delete_topic(&drill);
         sleep(INTERVAL * 8).await;
@@ -271,7 +271,7 @@ impl Operator {
         self.production = self.restore().await?;
         for _ in 0..=self.world.below(2) {
             Backups(&self.production.tier)
-                .adopt(TOPIC)
+                .adopt(TOPIC, true)
                 .await
                 .map_err(|error| error.to_string())?;
         }

@@ -3,9 +3,8 @@
 
 use std::time::Duration;
 
-use metadata::{BrokerRegistration, ClusterImage};
+use protocol::LineageId;
 use protocol::grpc::v1::TierOwner;
-use protocol::{BrokerId, LineageId};
 
 use crate::store::ListedObject;
 
@@ -43,6 +42,14 @@ pub(super) fn entry_key(cluster: &str, generation: u64, holder: &Holder) -> Stri
 /// The object with which a copy that is not the owner shows that it is running.
 pub(super) fn dispute_key(cluster: &str, token: u64) -> String {
     format!("{}/{token:016x}.dispute", owner_directory(cluster))
+}
+
+/// Stands for the restores with read-only credentials, which leave no trace in the store.
+pub(super) const UNKNOWN_RESTORE: &str = "unknown";
+
+/// The object that makes an adopter of `cluster` keep its objects for another restore.
+pub(super) fn restore_key(cluster: &str, restore: &str) -> String {
+    format!("{}/{restore}.restore", owner_directory(cluster))
 }
 
 impl OwnerEntry {
@@ -95,6 +102,8 @@ pub(super) struct OwnerListing {
     /// Oldest first.
     pub(super) entries: Vec<OwnerEntry>,
     pub(super) disputes: Vec<ListedObject>,
+    /// The other restores for which an adopter keeps the objects, each with the time of the adoption.
+    pub(super) restores: Vec<(String, i64)>,
 }
 
 impl OwnerListing {
@@ -104,10 +113,16 @@ impl OwnerListing {
             .filter_map(|object| OwnerEntry::parse(cluster, object))
             .collect();
         entries.sort_unstable();
+        let restores = listed.iter().filter_map(|object| {
+            let name = object.key.rsplit('/').next()?.strip_suffix(".restore")?;
+            Some((name.to_owned(), object.modified_ms))
+        });
+        let restores = restores.collect();
         listed.retain(|object| object.key.rsplit('.').next() == Some("dispute"));
         Self {
             entries,
             disputes: listed,
+            restores,
         }
     }
 
@@ -137,43 +152,6 @@ impl OwnerListing {
             Standing::Owner
         }
     }
-}
-
-/// The hashes of a broker's addresses.
-pub(super) fn addresses(broker: &BrokerRegistration) -> Vec<u32> {
-    let advertised = broker
-        .endpoints
-        .first()
-        .map(|first| format!("{}:{}", first.host, first.port));
-    let all = advertised.iter().chain([&broker.internal_address]);
-    all.map(|address| crc32c::crc32c(address.as_bytes())).collect()
-}
-
-fn has_known_address(image: &ClusterImage, broker: &BrokerRegistration) -> bool {
-    let owner = image.tiering.state.owner.as_ref();
-    owner.is_none_or(|owner| {
-        addresses(broker)
-            .iter()
-            .any(|address| owner.addresses.contains(address))
-    })
-}
-
-/// Whether all live brokers have other addresses than at the last renewal. The cluster has then been moved or cloned.
-pub(super) fn has_moved(image: &ClusterImage) -> bool {
-    image.live_brokers().next().is_some()
-        && !image
-            .live_brokers()
-            .any(|broker| has_known_address(image, broker))
-}
-
-/// The broker that renews the ownership, writes the backup and purges deleted topics. Known addresses come first, so that a
-/// clone renews nothing until the registrations of the original's brokers have expired.
-pub(crate) fn housekeeper(image: &ClusterImage) -> Option<BrokerId> {
-    let ready = image
-        .live_brokers()
-        .filter(|broker| image.can_use_store(broker.id));
-    let first = ready.min_by_key(|broker| (!has_known_address(image, broker), broker.id));
-    first.map(|broker| broker.id)
 }
 
 #[cfg(test)]

@@ -5,11 +5,12 @@
 //! superseded. No write is conditional: two copies that renew at once both see both entries, and agree on the winner.
 
 mod catch_up;
+mod continuity;
 mod entries;
 mod renewal;
 mod transfer;
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::time::Duration;
 
 use metadata::ClusterImage;
@@ -19,8 +20,9 @@ use protocol::features::TIER_OWNERSHIP;
 use protocol::grpc::v1::TierOwner;
 use tokio::time::Instant;
 
-pub(crate) use self::entries::housekeeper;
-use self::entries::{Holder, OwnerListing, SILENT_INTERVALS, Standing, has_moved, owner_directory};
+use self::continuity::has_moved;
+pub(crate) use self::continuity::{housekeeper, identify_disk};
+use self::entries::{Holder, OwnerListing, SILENT_INTERVALS, Standing, UNKNOWN_RESTORE, owner_directory};
 pub(crate) use self::renewal::Renewal;
 use crate::backup::cluster_directory;
 use crate::context::{TaskError, TierContext};
@@ -39,8 +41,8 @@ struct Observed {
     checked: Option<Instant>,
     /// The generation and the time since which this process has found the cluster to be the owner.
     owner_since: Option<(u64, Instant)>,
-    /// For other clusters' directories, whether this cluster has adopted them, and when that was checked.
-    adoptions: HashMap<String, (bool, Instant)>,
+    /// For other clusters' directories, their owners, when those were listed, and whether this cluster had adopted them.
+    sources: HashMap<String, (OwnerListing, Instant, bool)>,
 }
 
 /// What a broker knows about the owners in its store.
@@ -49,6 +51,105 @@ pub(crate) struct OwnershipState(Mutex<Observed>);
 
 fn owner_of(image: &ClusterImage) -> TierOwner {
     image.tiering.state.owner.clone().unwrap_or_default()
+}
+
+/// Whether `since_ms` is set and less than `delay` away. A clock that has jumped does not prolong the delay.
+fn is_within(since_ms: i64, delay: Duration, now_ms: i64) -> bool {
+    since_ms != 0 && u128::from(now_ms.abs_diff(since_ms)) < delay.as_millis()
+}
+
+/// How long released objects are kept. After a reboot of all brokers, the cluster may be a clone whose original needs time to return.
+pub(crate) fn delete_delay(image: &ClusterImage, settings: BrokerTierSettings) -> Duration {
+    match &image.tiering.state.owner {
+        Some(owner) if owner.rebooted_ms != 0 => settings.sweep_interval(),
+        _ => settings.delete_delay,
+    }
+}
+
+/// Whether a purge waits for the same reason. Further reboots do not postpone it without end.
+pub(crate) fn is_purge_delayed(tier: &TierContext, directory: &str) -> bool {
+    let image = tier.controller.image();
+    image.tiering.state.owner.as_ref().is_some_and(|owner| {
+        let since_ms = owner.delayed_purges.get(directory).unwrap_or(&owner.rebooted_ms);
+        is_within(
+            *since_ms,
+            tier.settings(&image).sweep_interval(),
+            tier.clock.cluster_ms(),
+        )
+    })
+}
+
+/// Why the cluster `own` must not delete the objects that it has adopted from `source`.
+fn adoption_doubt(listing: &OwnerListing, source: &str, own: &str) -> Option<String> {
+    // An adoption by an earlier release has left no entry.
+    if listing
+        .newest()
+        .is_some_and(|newest| newest.holder != Holder::Adopter(own.to_owned()))
+    {
+        return Some(format!(
+            "another cluster has become the owner of the adopted objects in {source}. Stop that cluster, and run \
+             `ottla tier adopt TOPIC` again"
+        ));
+    }
+    let (other, _) = listing
+        .restores
+        .iter()
+        .find(|(name, _)| name != own && name != UNKNOWN_RESTORE)?;
+    Some(format!(
+        "the cluster with the backup {other} was also restored from the objects in {source}, and may return. If it is gone \
+         for good, run `ottla tier adopt --all --abandon-other-restores`"
+    ))
+}
+
+/// The other clusters whose objects this one reads or purges, and whether it has adopted any of them.
+fn sources(image: &ClusterImage) -> BTreeMap<String, bool> {
+    let inherited = image.tiering.topics.values().flat_map(|topic| &topic.inherited);
+    let purged = image.tiering.purges.keys().map(|directory| (directory, true));
+    let mut sources = BTreeMap::<String, bool>::new();
+    for (directory, is_owned) in inherited
+        .map(|known| (&known.directory, known.owned))
+        .chain(purged)
+    {
+        *sources.entry(cluster_of(directory).to_owned()).or_default() |= is_owned;
+    }
+    sources.remove(&cluster_directory(image));
+    sources
+}
+
+/// Lists the owners of another cluster's directory, unless that was done within `max_age`.
+async fn owners_of_source(
+    tier: &TierContext,
+    (source, is_adopted): (&str, bool),
+    max_age: Duration,
+) -> Result<OwnerListing, TaskError> {
+    let (store, began) = (tier.configured_store()?, Instant::now());
+    let known = store.ownership.0.lock().sources.get(source).cloned();
+    if let Some((listing, ..)) =
+        known.filter(|(_, listed, was_adopted)| listed.elapsed() < max_age && *was_adopted == is_adopted)
+    {
+        return Ok(listing);
+    }
+    let listing = list_owners(&*store.bucket, source).await?;
+    store
+        .ownership
+        .0
+        .lock()
+        .sources
+        .insert(source.to_owned(), (listing.clone(), began, is_adopted));
+    Ok(listing)
+}
+
+/// Checks who owns the objects from which topics were restored. It needs only read access.
+pub(crate) async fn watch_sources(tier: &TierContext, image: &ClusterImage) -> Result<(), TaskError> {
+    for (source, is_adopted) in sources(image) {
+        owners_of_source(
+            tier,
+            (&source, is_adopted),
+            tier.settings(image).renewal_interval(),
+        )
+        .await?;
+    }
+    Ok(())
 }
 
 fn dispute_lifetime(settings: BrokerTierSettings) -> Duration {
@@ -95,7 +196,7 @@ impl OwnershipState {
                     .to_owned(),
             }),
             _ if has_moved(image) && Safeguard::Ownership.is_on() => Err(
-                "all brokers have new addresses, so this cluster may be a clone, and waits for its original to appear in the \
+                "all brokers have new addresses or copied disks, so this cluster may be a clone, and waits for its original to appear in the \
                  store. If it was only moved, run `ottla tier claim`"
                     .to_owned(),
             ),
@@ -113,7 +214,7 @@ impl OwnershipState {
             )
         } else {
             owner_of(image).is_unconfirmed.then_some(
-                "all brokers got new addresses at once, so this cluster may be a clone of the store's owner. If it was only \
+                "all brokers got new addresses or copied disks at once, so this cluster may be a clone of the store's owner. If it was only \
                  moved, run `ottla tier claim`",
             )
         }
@@ -122,12 +223,20 @@ impl OwnershipState {
     /// Why some or all deletions have stopped, and the remedy.
     pub(crate) fn doubt(&self, image: &ClusterImage) -> Option<String> {
         self.own_doubt(image).map(str::to_owned).or_else(|| {
-            let observed = self.0.lock();
-            let (source, _) = observed.adoptions.iter().find(|(_, (is_adopted, _))| !is_adopted)?;
-            Some(format!(
-                "another cluster has become the owner of the adopted objects in {source}. Stop that cluster, and run \
-                 `ottla tier adopt TOPIC` again"
-            ))
+            let (observed, own, sources) = (self.0.lock(), cluster_directory(image), sources(image));
+            sources.keys().find_map(|source| {
+                let (listing, _, is_adopted) = observed.sources.get(source)?;
+                if *is_adopted {
+                    return adoption_doubt(listing, source, &own);
+                }
+                match &listing.newest()?.holder {
+                    Holder::Adopter(other) if *other != own && !sources.contains_key(other) => Some(format!(
+                        "the cluster with the backup {other} has adopted the objects in {source}, which this cluster reads, and \
+                         may delete them. If this cluster is the one to keep, stop the other one and run `ottla tier adopt --all`"
+                    )),
+                    _ => None,
+                }
+            })
         })
     }
 }
@@ -202,25 +311,17 @@ pub(crate) async fn check_deleting(tier: &TierContext, key: &str) -> Result<(), 
     if source == own {
         return Ok(());
     }
-    let known = store.ownership.0.lock().adoptions.get(source).copied();
-    let is_adopted = match known.filter(|(_, checked)| checked.elapsed() < lease) {
-        Some((is_adopted, _)) => is_adopted,
-        None => {
-            let (began, listing) = (Instant::now(), list_owners(&*store.bucket, source).await?);
-            // An adoption by an earlier release has left no entry.
-            let is_adopted = listing
-                .newest()
-                .is_none_or(|newest| newest.holder == Holder::Adopter(own));
-            store
-                .ownership
-                .0
-                .lock()
-                .adoptions
-                .insert(source.to_owned(), (is_adopted, began));
-            is_adopted
-        }
+    let (listing, delay) = (
+        owners_of_source(tier, (source, true), lease).await?,
+        tier.settings(&image).sweep_interval(),
+    );
+    let is_recent = |(name, adopted_ms): &(String, i64)| {
+        name == UNKNOWN_RESTORE && is_within(*adopted_ms, delay, tier.clock.cluster_ms())
     };
-    is_adopted.then_some(()).ok_or(TaskError::OwnershipInDoubt)
+    if listing.restores.iter().any(is_recent) || adoption_doubt(&listing, source, &own).is_some() {
+        return Err(TaskError::OwnershipInDoubt);
+    }
+    Ok(())
 }
 
 /// Deletes segments, pages, manifests and backups that may have been published. Nothing else does.

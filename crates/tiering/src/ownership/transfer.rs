@@ -11,7 +11,7 @@ use protocol::grpc::v1::tiering_change::Change;
 use protocol::grpc::v1::{ClusterBackup, TierClaimMode};
 
 use super::catch_up::{cancel_outdated_purges, catch_up_partitions};
-use super::entries::{Holder, SILENT_INTERVALS, Standing, entry_key};
+use super::entries::{Holder, SILENT_INTERVALS, Standing, UNKNOWN_RESTORE, entry_key, restore_key};
 use super::renewal::{ENTRY_TEXT, generation_above, supersede};
 use super::{cluster_of, list_owners, observe, owner_of};
 use crate::backup::{Backups, RestoreError, cluster_directory, metadata_directory, read_newest};
@@ -124,14 +124,15 @@ impl Backups<'_> {
         }
     }
 
-    /// Fails if the backup of another running cluster has a topic that was restored from one of `directories`.
-    async fn check_other_restores(
+    /// Finds the other clusters whose backups have a topic that was restored from one of `directories`. Fails if one is running.
+    async fn other_restores(
         self,
         directories: &BTreeSet<String>,
         own: &str,
-    ) -> Result<(), RestoreError> {
+    ) -> Result<Vec<String>, RestoreError> {
+        let mut stopped = Vec::new();
         if directories.is_empty() {
-            return Ok(());
+            return Ok(stopped);
         }
         let bucket = self.bucket()?;
         for cluster in bucket.list_directories("").await? {
@@ -154,13 +155,17 @@ impl Backups<'_> {
             if needs_objects {
                 self.check_stopped(&cluster, "another restore of the objects")
                     .await?;
+                stopped.push(cluster);
             }
         }
-        Ok(())
+        Ok(stopped)
     }
 
     /// Lets a restored topic delete the objects that it was restored from. Their old cluster can no longer write or delete.
-    pub async fn adopt(self, topic: &str) -> Result<(), RestoreError> {
+    ///
+    /// Unless the operator `abandons_others`, the objects stay for the stopped restores, which are returned. They also stay for one
+    /// sweep interval, in which a restore with read-only credentials can report the adoption.
+    pub async fn adopt(self, topic: &str, abandons_others: bool) -> Result<Vec<String>, RestoreError> {
         let image = self.0.controller.image();
         let (store, own) = (self.0.verified_store(&image)?, cluster_directory(&image));
         let (mut sources, mut unowned) = (BTreeSet::new(), BTreeSet::new());
@@ -186,11 +191,30 @@ impl Backups<'_> {
         for source in &sources {
             self.check_stopped(source, OWNER).await?;
         }
-        self.check_other_restores(&unowned, &own).await?;
+        let mut stopped = self.other_restores(&unowned, &own).await?;
+        stopped.retain(|cluster| !abandons_others && !sources.contains(cluster));
         let holder = Holder::Adopter(own);
         for source in &sources {
-            let newest = list_owners(&*store.bucket, source).await?.entries.pop();
-            if newest.as_ref().is_none_or(|newest| newest.holder != holder) {
+            let mut listing = list_owners(&*store.bucket, source).await?;
+            let newest = listing.entries.pop();
+            let is_new = newest.as_ref().is_none_or(|newest| newest.holder != holder);
+            let mut kept_for = stopped.clone();
+            kept_for.extend((is_new && !abandons_others).then(|| UNKNOWN_RESTORE.to_owned()));
+            for restore in kept_for {
+                store
+                    .bucket
+                    .put(&restore_key(source, &restore), ENTRY_TEXT)
+                    .await?;
+            }
+            if abandons_others && !listing.restores.is_empty() {
+                let keys = listing
+                    .restores
+                    .iter()
+                    .map(|(name, _)| restore_key(source, name))
+                    .collect();
+                store.bucket.delete(keys).await?;
+            }
+            if is_new {
                 let generation = generation_above(newest.map_or(0, |newest| newest.generation));
                 store
                     .bucket
@@ -198,11 +222,12 @@ impl Backups<'_> {
                     .await?;
             }
         }
-        Ok(self
-            .0
+        store.ownership.0.lock().sources.clear();
+        self.0
             .controller
             .alter(Change::AdoptTopic(topic.to_owned()))
-            .await?)
+            .await?;
+        Ok(stopped)
     }
 
     /// Makes this cluster the owner of its own directory, or gives it a new store.
@@ -244,7 +269,8 @@ impl Backups<'_> {
         let mut attempts = 0;
         loop {
             // The housekeeper's renewal may come first.
-            let owner = owner_of(&*tier.current_image().await?);
+            let mut owner = owner_of(&*tier.current_image().await?);
+            owner.rebooted_ms = 0;
             let result = supersede(tier, &listing, &owner, false).await;
             attempts += 1;
             if result.is_ok() || attempts == 3 {

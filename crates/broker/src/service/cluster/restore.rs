@@ -284,11 +284,15 @@ impl CallerScopedBrokerService {
         Ok(response)
     }
 
-    /// Lets a restored topic delete the objects that it was restored from.
-    pub async fn adopt_tiered_objects(&self, topic: String) -> RestoreResult<()> {
+    /// Lets a restored topic delete the objects that it was restored from, and returns the stopped restores that need them too.
+    pub async fn adopt_tiered_objects(
+        &self,
+        topic: &str,
+        abandons_others: bool,
+    ) -> RestoreResult<Vec<String>> {
         let (backups, _) = self.backups()?;
-        self.audit_change("adopt tiered objects", [topic.as_str()]);
-        Ok(backups.adopt(&topic).await?)
+        self.audit_change("adopt tiered objects", [topic]);
+        Ok(backups.adopt(topic, abandons_others).await?)
     }
 
     /// Checks a part of a backup.

@@ -58,6 +58,9 @@ enum TierCommand {
         /// Adopt the objects of every restored topic.
         #[arg(long)]
         all: bool,
+        /// Do not keep the objects for stopped or read-only clusters that were also restored from them.
+        #[arg(long)]
+        abandon_other_restores: bool,
         /// Do not ask for confirmation.
         #[arg(long)]
         yes: bool,
@@ -90,7 +93,12 @@ impl TierArgs {
             TierCommand::Brokers => status::brokers(&mut client, format).await,
             TierCommand::Backups { topics } => restore::list_backups(&mut client, topics, format).await,
             TierCommand::Restore(arguments) => arguments.run(&mut client, format).await,
-            TierCommand::Adopt { topics, all, yes } => adopt(&mut client, topics, all, yes, format).await,
+            TierCommand::Adopt {
+                topics,
+                all,
+                abandon_other_restores,
+                yes,
+            } => adopt(&mut client, topics, all, abandon_other_restores, yes, format).await,
             TierCommand::Verify(arguments) => arguments.run(&mut client, format).await,
             TierCommand::Claim { discard_uploads, yes } => {
                 let mode = if discard_uploads {
@@ -145,6 +153,7 @@ async fn adopt(
     client: &mut AuthenticatedAdminClient,
     mut topics: Vec<String>,
     all: bool,
+    abandon_other_restores: bool,
     yes: bool,
     format: super::OutputFormat,
 ) -> anyhow::Result<ExitCode> {
@@ -154,7 +163,7 @@ async fn adopt(
             described
                 .topics
                 .into_iter()
-                .filter(|topic| topic.has_read_only_objects)
+                .filter(|topic| topic.has_read_only_objects || abandon_other_restores)
                 .map(|topic| topic.name),
         );
     }
@@ -167,8 +176,16 @@ async fn adopt(
         super::confirm(yes)?;
     }
     for topic in topics {
-        let request = AdoptTieredObjectsRequest { topic: topic.clone() };
-        response_of(client.adopt_tiered_objects(request).await)?;
+        let request = AdoptTieredObjectsRequest {
+            topic: topic.clone(),
+            abandon_other_restores,
+        };
+        for other in response_of(client.adopt_tiered_objects(request).await)?.stopped_restores {
+            eprint_line!(
+                "warning: the stopped cluster with the backup {other} was also restored from the objects of {topic}, so they \
+                 are not deleted. If it is gone for good, repeat this with --abandon-other-restores"
+            );
+        }
         format.print_progress(format_args!("topic {topic} owns its objects"));
     }
     if format == super::OutputFormat::Json {
