@@ -60,7 +60,7 @@ use broker::schema_cache::SchemaCache;
 use broker::service::hanging_monitor;
 use broker::service::schemas::follower;
 use broker::share::SharePartitionManager;
-use broker::tiered_storage::{CommitHold, back_up_groups};
+use broker::tiered_storage::CommitHold;
 use server::http;
 use server::http::{MetricsPage, RemovableMetricSeries};
 use server::listener::BindError;
@@ -324,17 +324,6 @@ impl CoreBrokerComponents {
             node_defaults: self.config.node_defaults.clone(),
         };
         let tiering = Arc::clone(&replicas.tiering);
-        if tiering.has_store() {
-            let (images, config) = (self.images.clone(), Arc::clone(&self.config));
-            let backups = back_up_groups(
-                Arc::clone(&tiering),
-                groups.clone(),
-                Arc::clone(&replicas.manager),
-                images,
-                config,
-            );
-            tokio::spawn(self.stop.child_token().run_until_cancelled_owned(backups));
-        }
         let context = Arc::new(BrokerContext {
             tiering,
             commit_hold: CommitHold::default(),
@@ -385,6 +374,8 @@ impl CoreBrokerComponents {
         let markers = write_markers(Arc::clone(&context), marker_orders, self.stop.child_token());
         tokio::spawn(markers);
         if context.tiering.has_store() {
+            let offsets = broker::service::backup::back_up_groups(Arc::clone(&context));
+            tokio::spawn(self.stop.child_token().run_until_cancelled_owned(offsets));
             let backups = broker::service::backup::back_up(Arc::clone(&context));
             tokio::spawn(self.stop.child_token().run_until_cancelled_owned(backups));
         }

@@ -8,6 +8,5 @@ mod peers;
 pub use commit_hold::CommitHold;
 pub(crate) use commit_hold::writes_to_tiered_topic;
 pub use commits::ControllerTierChannel;
-pub use group_backup::back_up_groups;
-pub(crate) use group_backup::snapshot_groups;
+pub(crate) use group_backup::{snapshot_groups, uploaded_offset};
 pub use peers::RelayTierPeers;

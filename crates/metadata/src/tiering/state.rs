@@ -12,7 +12,7 @@ use protocol::{BrokerId, LeaderEpoch, Offset};
 use super::commit::MAX_KEY_BYTES;
 use super::{is_inside, pointer_record, purge_record, store_record};
 use crate::records::{record, topic_partition};
-use crate::{ClusterImage, mirrors};
+use crate::{ClusterImage, access, mirrors};
 
 /// Validates a change from `broker`, and returns its records. There are none if it has been applied already.
 pub fn state_records(
@@ -73,6 +73,18 @@ pub fn state_records(
                 made.push(purge_record(directory, TierPurgeState::Ended));
             }
         }
+        Kind::DiscardedGeneration(generation) => state.discarded_generation = *generation,
+        Kind::LostAcl(change) => {
+            if image
+                .acls
+                .contains(&access::acl_from_record(change.acl.as_ref())?)
+                == change.removed
+            {
+                made.push(record(Record::Acl(change.clone())));
+            }
+        }
+        Kind::LostQuota(change) => made.push(record(Record::ClientQuota(change.clone()))),
+        Kind::LostCredential(change) => made.push(record(Record::ScramCredential(change.clone()))),
         Kind::CaughtUpRecovery(start) => state.caught_up_recovery = *start,
         Kind::RestoreStep(step) => {
             if step.len() > 2 * MAX_KEY_BYTES {

@@ -131,6 +131,7 @@ fn topic_backup(image: &ClusterImage, node: &NodeDefaults, topic: &Topic) -> Top
     let overrides = image.configs.get(&ConfigResource::Topic(topic.name.clone()));
     let mut backup = TopicBackup {
         name: topic.name.to_string(),
+        topic_id: topic.id.to_string(),
         partitions: topic.partitions.len() as i32,
         replication_factor: topic
             .partitions
@@ -225,7 +226,7 @@ fn settings(image: &ClusterImage) -> Vec<ConfigRecord> {
     settings
 }
 
-fn cluster_backup(image: &ClusterImage, node: &NodeDefaults) -> ClusterBackup {
+pub(crate) fn cluster_backup(image: &ClusterImage, node: &NodeDefaults) -> ClusterBackup {
     let topics = image.topic_ids.values().filter_map(|id| image.topics.get(id));
     let topics = topics.filter(|topic| !topic.name.is_internal());
     let quotas = image.client_quotas.iter().flat_map(|(entity, values)| {

@@ -259,7 +259,7 @@ mod tests {
             [GroupOffsetsBackup {
                 groups,
                 has_transactions,
-                partition: 0,
+                ..GroupOffsetsBackup::default()
             }]
         };
         let cut = cut();

@@ -28,7 +28,7 @@ use prost::Message;
 use protocol::grpc::v1::ClusterBackup;
 use protocol::{CONSUMER_OFFSETS, PartitionIndex, TopicPartition};
 
-pub(crate) use cluster::back_up_metadata;
+pub(crate) use cluster::{back_up_metadata, cluster_backup};
 pub use cut::{assemble_cut, covered_topics};
 pub(crate) use cut_store::compaction_limit;
 pub(crate) use manifests::{find_manifest, find_successor, missing_objects};

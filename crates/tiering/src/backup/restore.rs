@@ -202,6 +202,40 @@ impl Backups<'_> {
         Ok(groups)
     }
 
+    /// Reads this cluster's backup of a partition of `__consumer_offsets`. It is empty if there is none, or if it was discarded.
+    /// It fails while the backup may be another copy's.
+    pub async fn own_groups(self, partition: PartitionIndex) -> Result<GroupOffsetsBackup, RestoreError> {
+        let image = self.0.controller.image();
+        let state = &image.tiering.state;
+        // After a recovery, consumers can read long before the cluster may write to the store.
+        let is_recovered = state
+            .owner
+            .as_ref()
+            .is_some_and(|owner| owner.recovery != image.last_recovery_start());
+        let store = if is_recovered && !image.is_behind_store() {
+            self.0.identified_store(&image)?
+        } else {
+            self.0.verified_store(&image)?
+        };
+        let directory = format!("{}/{partition}", groups_directory(&cluster_directory(&image)));
+        let stored = match read_newest::<GroupOffsetsBackup>(&*store.bucket, &directory).await {
+            Err(error) if error.concerns_object() => None,
+            read => read?,
+        };
+        Ok(stored
+            .filter(|stored| stored.generation > state.discarded_generation)
+            .unwrap_or_default())
+    }
+
+    /// The groups that a restore of this cluster would bring back.
+    pub async fn own_restorable_groups(self) -> Result<Vec<GroupBackup>, RestoreError> {
+        let request = RestoreGroupOffsetsRequest {
+            source: cluster_directory(&self.0.controller.image()),
+            ..RestoreGroupOffsetsRequest::default()
+        };
+        self.groups(&request, &mut Vec::new()).await
+    }
+
     /// Reads the groups that a restore brings back, and adds the damaged objects to `problems`.
     pub async fn groups(
         self,

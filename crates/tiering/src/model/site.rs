@@ -186,6 +186,7 @@ impl Disks {
                     .collect();
                 vec![tiering::topic_record(self.topic, &topic.directory, &owned)]
             }
+            Change::LostSettings(_) => unreachable!("the operator changes no settings"),
             Change::RestoreTopic(_) => unreachable!("the operator creates restored topics"),
         })
     }

@@ -1,16 +1,18 @@
 //! Updates metadata that is older than the store: after a quorum recovery, and when a cluster claims its directory back.
 
-use futures::future::try_join_all;
+use futures::future::{join_all, try_join_all};
 use metadata::ClusterImage;
 use metadata::tiering::TieredTopic;
 use protocol::grpc::v1::tier_state_change::Kind;
 use protocol::grpc::v1::{ClusterBackup, TierCatchUp};
-use protocol::{LeaderEpoch, TopicPartition};
+use protocol::{ErrorCode, LeaderEpoch, TopicPartition};
 
+use super::lost_changes::lost_changes;
 use crate::backup::{
-    CONCURRENCY, backed_up_epochs, cluster_directory, find_manifest, metadata_directory, read_newest,
+    CONCURRENCY, backed_up_epochs, cluster_backup, cluster_directory, find_manifest, metadata_directory,
+    read_newest,
 };
-use crate::context::{TaskError, TierContext};
+use crate::context::{CommitError, TaskError, TierContext};
 use crate::format::{self, Manifest, ObjectKind, ObjectName, partition_directory};
 use crate::safeguard::Safeguard;
 
@@ -21,15 +23,19 @@ pub(super) async fn catch_up_after_recovery(
     if let Some(recovery) = image.recoveries.last().filter(|_| Safeguard::CatchUp.is_on()) {
         catch_up_partitions(tier, image, true).await?;
         let lost = recovery.base.next().get()..recovery.start.get();
-        cancel_outdated_purges(tier, image, |offset| lost.contains(&offset)).await?;
+        catch_up_metadata(tier, image, |offset| lost.contains(&offset)).await?;
     }
     Ok(tier
         .alter_state(Kind::CaughtUpRecovery(image.last_recovery_start()))
         .await?)
 }
 
-/// Cancels the purges of topics that were brought back in the lost metadata. `is_lost` judges the backup's metadata offset.
-pub(super) async fn cancel_outdated_purges(
+/// The number of lost changes that are sent to the controller at a time.
+const CHANGES_AT_A_TIME: usize = 1000;
+
+/// Takes ACLs, quotas, users and settings from a newer backup, and cancels the purges of topics that it shows in use.
+/// `is_lost` judges the backup's metadata offset.
+pub(super) async fn catch_up_metadata(
     tier: &TierContext,
     image: &ClusterImage,
     is_lost: impl FnOnce(i64) -> bool,
@@ -42,6 +48,34 @@ pub(super) async fn cancel_outdated_purges(
     };
     if !is_lost(backup.metadata_offset) {
         return Ok(());
+    }
+    // The backup of an earlier release has no offset, and lacks kinds of state without saying so.
+    let mut changes = lost_changes(&cluster_backup(image, &tier.node), &backup);
+    changes.retain(|_| backup.metadata_offset > 0);
+    for chunk in changes.chunks(CHANGES_AT_A_TIME) {
+        tracing::warn!(
+            changes = chunk.len(),
+            "taking ACLs, quotas, users and settings from the newer backup in the object store"
+        );
+        let sent: Vec<_> = chunk
+            .iter()
+            .map(|change| tier.controller.alter(change.clone()))
+            .collect();
+        for result in join_all(sent).await {
+            match result {
+                // Tiered partitions must not stay offline because one setting has become invalid.
+                Err(CommitError::Rejected {
+                    code: ErrorCode::PolicyViolation,
+                    message,
+                }) => {
+                    tracing::error!(
+                        error = message,
+                        "cannot take a change from the backup; repeat it by hand"
+                    );
+                }
+                result => result?,
+            }
+        }
     }
     for topic in backup.topics {
         for directory in topic.directories {

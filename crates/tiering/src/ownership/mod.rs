@@ -7,6 +7,7 @@
 mod catch_up;
 mod continuity;
 mod entries;
+mod lost_changes;
 mod renewal;
 mod transfer;
 

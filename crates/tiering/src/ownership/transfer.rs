@@ -10,7 +10,7 @@ use protocol::grpc::v1::tier_state_change::Kind;
 use protocol::grpc::v1::tiering_change::Change;
 use protocol::grpc::v1::{ClusterBackup, TierClaimMode};
 
-use super::catch_up::{cancel_outdated_purges, catch_up_partitions};
+use super::catch_up::{catch_up_metadata, catch_up_partitions};
 use super::entries::{Holder, SILENT_INTERVALS, Standing, UNKNOWN_RESTORE, entry_key, restore_key};
 use super::renewal::{ENTRY_TEXT, generation_above, supersede};
 use super::{cluster_of, list_owners, observe, owner_of};
@@ -251,7 +251,12 @@ impl Backups<'_> {
         if matches!(standing, Standing::Superseded(_)) {
             self.check_stopped(&cluster_directory(&image), OWNER).await?;
             catch_up_partitions(tier, &image, keeps_uploads).await?;
-            cancel_outdated_purges(tier, &image, |_| keeps_uploads).await?;
+            catch_up_metadata(tier, &image, |_| keeps_uploads).await?;
+            if let Some(discarded) = listing.newest().filter(|_| !keeps_uploads) {
+                // The other copy may have committed a renewal that it has not written.
+                tier.alter_state(Kind::DiscardedGeneration(discarded.generation + 1))
+                    .await?;
+            }
         } else {
             let window = tier.settings(&image).renewal_interval() * SILENT_INTERVALS;
             if listing

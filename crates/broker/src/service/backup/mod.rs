@@ -1,6 +1,7 @@
-//! The parts of the backup that need the whole cluster: its consistent cuts, and the schema registry.
+//! The parts of the backup that need the whole cluster: its consistent cuts, the group offsets and the schema registry.
 
 mod cut;
+mod groups;
 pub(super) mod schemas;
 
 use std::sync::Arc;
@@ -12,6 +13,7 @@ use protocol::{PartitionIndex, TopicPartition};
 use tokio::time::{Instant, sleep};
 
 pub use self::cut::run_phase;
+pub use self::groups::back_up_groups;
 use crate::context::BrokerContext;
 
 /// How often the broker checks whether a backup is due. A new schema must reach the store before the records that use it.

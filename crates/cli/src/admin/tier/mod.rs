@@ -131,7 +131,8 @@ async fn claim(
         }
         _ => {
             "This cluster will delete objects that another copy of it may need. Records that the copy has uploaded replace \
-             this cluster's at the same offsets, unless you pass --discard-uploads."
+             this cluster's at the same offsets, and so do its ACLs, settings and later group offsets, unless you pass \
+             --discard-uploads."
         }
     };
     eprint_line!("{consequence}");

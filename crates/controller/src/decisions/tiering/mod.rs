@@ -7,14 +7,14 @@ use metadata::tiering::{self, TierCommitError};
 use metadata::{ApplyError, ClusterImage};
 use protocol::features::TIERED_STORAGE;
 use protocol::grpc::v1::{
-    AlterTieringRequest, KafkaError, MetadataRecord, RegisterTierStore, TierPurgeRecord, TierPurgeState,
-    tiering_change::Change,
+    AlterConfigsRequest, AlterConfigsResource, AlterTieringRequest, KafkaError, MetadataRecord,
+    RegisterTierStore, TierPurgeRecord, TierPurgeState, tiering_change::Change,
 };
 use protocol::{BrokerEpoch, BrokerId, ErrorCode, TopicId};
 
 pub(super) use self::topics::records_for_config;
 use super::errors::ToKafkaErrorCode;
-use super::{ControllerResult, DecisionContext, TopicError, kafka_error, success};
+use super::{ControllerResult, DecisionContext, TopicError, alter_configs, kafka_error, success};
 
 /// The maximum number of changes in one request.
 const MAX_CHANGES: usize = 10_000;
@@ -93,6 +93,7 @@ pub fn alter_tiering(
             Some(Change::State(change)) => {
                 tiering::state_records(&image, broker, change).map_err(TieringError::Conflict)
             }
+            Some(Change::LostSettings(change)) => lost_settings(view, change),
             None => Err(TieringError::Invalid("the kind of change is unknown".to_owned())),
         };
         match decided.and_then(|made| Ok((image.speculate(&made)?, made))) {
@@ -105,6 +106,23 @@ pub fn alter_tiering(
         }
     }
     Ok(ControllerResult { records, reply })
+}
+
+fn lost_settings(view: DecisionContext<'_>, change: &AlterConfigsResource) -> ChangeResult {
+    let request = AlterConfigsRequest {
+        resources: vec![change.clone()],
+        ..AlterConfigsRequest::default()
+    };
+    let altered = alter_configs(view, &request);
+    match altered
+        .reply
+        .into_iter()
+        .filter_map(|result| result.error)
+        .find(|error| error.code != 0)
+    {
+        Some(error) => Err(TieringError::Conflict(error.message)),
+        None => Ok(altered.records),
+    }
 }
 
 fn register_store(image: &ClusterImage, change: &RegisterTierStore) -> ChangeResult {

@@ -1,0 +1,168 @@
+//! Backs up the offsets of the groups that this broker coordinates. A coordinator whose log has lost commits first takes them from
+//! the backup that it would replace.
+
+use std::collections::{HashMap, HashSet};
+use std::hash::{BuildHasher, RandomState};
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::{Context, ensure};
+use metadata::ClusterImage;
+use metadata::configs::BrokerTierSettings;
+use prost::Message;
+use protocol::grpc::v1::{GroupBackup, ImportedGroup, ImportedOffset};
+use protocol::{CONSUMER_OFFSETS, LeaderEpoch, PartitionIndex, TopicPartition};
+use replication::LeaderLogView;
+use tokio::time::{Instant, sleep};
+
+use crate::context::BrokerContext;
+use crate::tiered_storage::{snapshot_groups, uploaded_offset};
+
+/// How often the task checks whether a backup is due. The interval between backups can change at any time.
+const POLL: Duration = Duration::from_secs(1);
+
+/// Writes each `__consumer_offsets` partition's offsets once per task interval, if they have changed.
+pub async fn back_up_groups(broker: Arc<BrokerContext>) {
+    // Each partition's last backup, and the leader epoch in which its log was compared with the store.
+    let (mut written, mut compared) = (HashMap::new(), HashMap::new());
+    let (hasher, mut last_round, mut last_rewrite) = (RandomState::new(), Instant::now(), Instant::now());
+    loop {
+        let settings = BrokerTierSettings::resolve(&broker.images.current(), &broker.config.node_defaults);
+        sleep(settings.task_interval.clamp(Duration::from_millis(10), POLL)).await;
+        let image = broker.images.current();
+        let Some(topic) = image
+            .topic(CONSUMER_OFFSETS)
+            .filter(|_| !image.tiering.topics.is_empty())
+        else {
+            continue;
+        };
+        let (is_due, mut restorable) = (last_round.elapsed() >= settings.task_interval, None);
+        if is_due {
+            last_round = Instant::now();
+        }
+        if last_rewrite.elapsed() >= settings.sweep_interval() {
+            // This replaces the backups of idle groups, which the store may have lost or damaged.
+            (written, last_rewrite) = (HashMap::new(), Instant::now());
+        }
+        for &index in topic.partitions.keys() {
+            let tp = TopicPartition::new(topic.id, index);
+            let Some(view) = broker
+                .replicas
+                .partition(tp)
+                .ok()
+                .and_then(|replica| replica.leader_log())
+            else {
+                continue;
+            };
+            let epoch = view.leader_epoch;
+            if compared.get(&index) != Some(&epoch) {
+                if let Err(error) = catch_up(&broker, index, &view, &mut restorable).await {
+                    tracing::debug!(partition = %index, %error, "cannot compare the group offsets with their backup; will retry");
+                    continue;
+                }
+                compared.insert(index, epoch);
+            }
+            if !is_due {
+                continue;
+            }
+            let Some(mut backup) = snapshot_groups(&broker.groups, &broker.replicas, &image, tp).await else {
+                continue;
+            };
+            let owner = image.tiering.state.owner.as_ref();
+            // A store that has been replaced lacks the earlier backups.
+            let version = (
+                epoch,
+                hasher.hash_one((&image.tiering.store, owner.is_some(), backup.encode_to_vec())),
+            );
+            // The snapshot may be newer than `view`.
+            let after = broker
+                .replicas
+                .partition(tp)
+                .ok()
+                .and_then(|replica| replica.leader_log());
+            (backup.leader_epoch, backup.high_watermark) =
+                (epoch.get(), after.unwrap_or(view).high_watermark.get());
+            backup.generation = owner.map_or(0, |owner| owner.generation);
+            let previous = written.get(&index).copied();
+            let is_first = previous.is_none_or(|(previous_epoch, _)| previous_epoch != epoch);
+            if previous != Some(version)
+                && broker
+                    .tiering
+                    .back_up_groups((index, epoch), &backup, is_first)
+                    .await
+            {
+                written.insert(index, version);
+            }
+        }
+    }
+}
+
+/// Moves the groups of a partition forward to where a restore would put them, if its log is older than its backup. `restorable`
+/// keeps those offsets for the other partitions.
+async fn catch_up(
+    broker: &BrokerContext,
+    index: PartitionIndex,
+    view: &LeaderLogView,
+    restorable: &mut Option<Vec<GroupBackup>>,
+) -> anyhow::Result<()> {
+    let backups = broker.tiering.backups();
+    let stored = backups.own_groups(index).await?;
+    let known = view.log.end_offset_for_epoch(LeaderEpoch(stored.leader_epoch));
+    if stored.groups.is_empty() || known.map_or(view.end, |(_, end)| end).get() >= stored.high_watermark {
+        return Ok(());
+    }
+    if restorable.is_none() {
+        *restorable = Some(
+            backups
+                .own_restorable_groups()
+                .await
+                .context("cannot read the backup")?,
+        );
+    }
+    let (image, ids): (_, HashSet<_>) = (
+        broker.images.current(),
+        stored.groups.iter().map(|group| &group.group_id).collect(),
+    );
+    let imports: Vec<_> = restorable
+        .iter()
+        .flatten()
+        .filter(|group| ids.contains(&group.group_id))
+        .filter_map(|group| import_of(&image, group))
+        .collect();
+    let groups = imports.len();
+    for (group, error) in broker.mirrors.import_groups(imports).await {
+        ensure!(!error.is_retriable(), "group {group}: {error}");
+        tracing::warn!(group, %error, "cannot give a group its newer offsets from the backup; it will read records again");
+    }
+    tracing::warn!(partition = %index, groups, "{CONSUMER_OFFSETS} has lost commits; took them from the backup in the object store");
+    Ok(())
+}
+
+fn import_of(image: &ClusterImage, group: &GroupBackup) -> Option<ImportedGroup> {
+    let offsets = group
+        .offsets
+        .iter()
+        .chain(&group.share_offsets)
+        .map(|stored| ImportedOffset {
+            topic: stored.topic.clone(),
+            partition: stored.partition,
+            offset: uploaded_offset(
+                image,
+                &stored.topic,
+                PartitionIndex(stored.partition),
+                stored.uploaded_offset,
+            ),
+            leader_epoch: -1,
+            metadata: stored.metadata.clone(),
+            ..ImportedOffset::default()
+        });
+    let offsets: Vec<_> = offsets
+        .filter(|offset| image.topic(&offset.topic).is_some())
+        .collect();
+    (!offsets.is_empty()).then(|| ImportedGroup {
+        group_id: group.group_id.clone(),
+        consumer_protocol: group.consumer_protocol,
+        share_group: !group.share_offsets.is_empty(),
+        offsets,
+    })
+}
