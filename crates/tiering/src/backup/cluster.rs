@@ -15,9 +15,9 @@ use super::{
     cluster_directory, has_objects, is_backed_up, metadata_directory, read_first, version_of, versions,
     write_version,
 };
-use crate::context::{TaskError, TierContext};
+use crate::context::{RemoteStore, TaskError, TierContext};
 use crate::format;
-use crate::store::{Bucket, ListedObject, StoreError};
+use crate::store::{ListedObject, StoreError};
 
 /// The newest version in the store when this broker last looked.
 #[derive(Debug, Default)]
@@ -58,13 +58,13 @@ pub(crate) async fn back_up_metadata(tier: &TierContext) -> Result<(), TaskError
     }
     if !stored.is_damaged
         && stored.object.is_some()
-        && successor(bucket, &image, &tier.node, &stored.backup).await? == stored.backup
+        && successor(store, &image, &tier.node, &stored.backup).await? == stored.backup
     {
         return Ok(());
     }
     // A broker with old metadata must not hide a later backup.
     let image = tier.current_image().await?;
-    let mut backup = successor(bucket, &image, &tier.node, &stored.backup).await?;
+    let mut backup = successor(store, &image, &tier.node, &stored.backup).await?;
     (backup.written_ms, backup.metadata_offset) =
         (tier.clock.cluster_ms(), image.offset.map_or(0, Offset::get));
     let version = versions
@@ -77,7 +77,7 @@ pub(crate) async fn back_up_metadata(tier: &TierContext) -> Result<(), TaskError
 
 /// Builds the backup of `image`, with the time of `previous` and with those of its topics that can still be restored.
 async fn successor(
-    bucket: &dyn Bucket,
+    store: &RemoteStore,
     image: &ClusterImage,
     node: &NodeDefaults,
     previous: &ClusterBackup,
@@ -96,7 +96,7 @@ async fn successor(
         };
         partitions.insert(own, topic.partitions);
         let is_purged = image.tiering.purges.contains_key(own);
-        if seen.insert(own.clone()) && (is_purged || has_objects(bucket, own).await?) {
+        if seen.insert(own.clone()) && (is_purged || has_objects(&*store.bucket, own).await?) {
             let deleted = is_purged || topic.deleted;
             backup.topics.push(TopicBackup {
                 deleted,
@@ -124,6 +124,8 @@ async fn successor(
             ..topic.clone()
         }));
     }
+    let known = store.backups.schemas_key.lock().clone();
+    backup.schemas_key = super::schemas::newest_key(&backup.schemas_id, [&previous.schemas_key, &known]);
     Ok(backup)
 }
 
@@ -255,6 +257,7 @@ pub(crate) fn cluster_backup(image: &ClusterImage, node: &NodeDefaults) -> Clust
             .unwrap_or_default(),
         written_ms: 0,
         metadata_offset: 0,
+        schemas_key: String::new(),
         next_producer_id: image.next_producer_id.get(),
         topics: topics.map(|topic| topic_backup(image, node, topic)).collect(),
         acls: image.acls.iter().map(|acl| access::acl_to_wire(&acl)).collect(),

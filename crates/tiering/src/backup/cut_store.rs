@@ -55,7 +55,7 @@ struct WrittenCuts {
     awaited: HashMap<u64, Vec<AwaitedUpload>>,
 }
 
-fn cuts_directory(cluster: &str) -> String {
+pub(super) fn cuts_directory(cluster: &str) -> String {
     format!("{cluster}/backup/cuts")
 }
 
@@ -183,6 +183,7 @@ impl Backups<'_> {
             .as_ref()
             .filter(|(version, _)| stored.last() == Some(version));
         cut.taken_ms = last.map_or(0, |(_, last)| last.taken_ms);
+        cut.schemas_key.clone_from(&store.backups.schemas_key.lock());
         let is_unchanged = last.is_some_and(|(_, last)| *last == cut);
         // An idle cluster would otherwise keep a damaged cut as its only one.
         let is_stored = match listed.first() {

@@ -4,7 +4,6 @@
 //! LINEAGE/backup/cluster/OFFSET.backup            topics, ACLs, quotas and settings as of a metadata offset
 //! LINEAGE/backup/groups/PARTITION/EPOCH.backup    the committed offsets in one partition of __consumer_offsets
 //! LINEAGE/backup/schemas/TOPIC/POSITION.backup    the records of _schemas
-//! LINEAGE/backup/schema-positions/TOPIC/...       the same names, which reveal a missing version
 //! LINEAGE/backup/cuts/TIME.backup                 a moment at which no transaction was half committed
 //! ```
 //! The highest number is the newest backup, so a broker with old metadata cannot hide a later one.
@@ -97,6 +96,8 @@ pub(crate) struct BackupState {
     /// A restore asks for the same backup once for each topic.
     last_read: Mutex<Option<(ListedObject, Arc<ClusterBackup>)>>,
     cuts: cut_store::CutState,
+    /// The last backup of the schemas that this broker wrote or found.
+    schemas_key: Mutex<String>,
     /// When the backup of the schemas was last found intact.
     schemas_checked: Mutex<Option<tokio::time::Instant>>,
 }

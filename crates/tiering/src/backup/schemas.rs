@@ -1,11 +1,12 @@
 //! The backup of the schema registry. `_schemas` need not be tiered, so the registry never depends on the store.
 
-use protocol::grpc::v1::SchemasBackup;
+use protocol::grpc::v1::{SchemasBackup, TierCut};
 use protocol::{LeaderEpoch, Offset, TopicId};
 use tokio::time::Instant;
 
+use super::cut_store::cuts_directory;
 use super::{
-    Backups, RestoreError, cluster_directory, read_first, version_key, version_of, versions, write_version,
+    Backups, RestoreError, cluster_directory, read_first, read_newest, version_key, versions, write_version,
 };
 use crate::format;
 
@@ -16,9 +17,12 @@ pub(super) fn schemas_directory(cluster: &str, topic: TopicId) -> String {
     format!("{cluster}/backup/schemas/{topic}")
 }
 
-/// Has a small object for each version of the schemas. Its name reveals the loss of that version.
-fn positions_directory(cluster: &str, topic: TopicId) -> String {
-    format!("{cluster}/backup/schema-positions/{topic}")
+/// The newest of those `keys` that belong to the topic with this id, or an empty string.
+pub(super) fn newest_key(topic_id: &str, keys: [&str; 2]) -> String {
+    let of_topic = keys
+        .into_iter()
+        .filter(|key| key.rsplit('/').nth(1) == Some(topic_id));
+    of_topic.max().unwrap_or_default().to_owned()
 }
 
 /// Orders the states of `_schemas`, also across a truncation.
@@ -42,16 +46,12 @@ impl Backups<'_> {
         if !is_due {
             return match store.bucket.get(&key, 0..1).await {
                 Err(error) if error.concerns_object() => Ok(false),
-                read => Ok(read.map(|_| true)?),
+                Err(error) => Err(error.into()),
+                Ok(_) => {
+                    *store.backups.schemas_key.lock() = key;
+                    Ok(true)
+                }
             };
-        }
-        let positions = positions_directory(&cluster_directory(&image), topic);
-        let written = versions(&*store.bucket, &positions).await?;
-        if !written
-            .iter()
-            .any(|object| version_of(object) == version(position))
-        {
-            return Ok(false);
         }
         let mut listed = versions(&*store.bucket, &directory).await?;
         listed.retain(|object| object.key == key);
@@ -60,6 +60,9 @@ impl Backups<'_> {
             read => read?.is_some(),
         };
         *store.backups.schemas_checked.lock() = is_intact.then(Instant::now);
+        if is_intact {
+            *store.backups.schemas_key.lock() = key;
+        }
         Ok(is_intact)
     }
 
@@ -80,10 +83,7 @@ impl Backups<'_> {
             true,
         )
         .await?;
-        let positions = positions_directory(&cluster, topic);
-        let text =
-            bytes::Bytes::from_static(b"This object's name is a version of the backup of the schemas.\n");
-        write_version(self.0, &positions, version(position), text, true).await?;
+        *self.0.configured_store()?.backups.schemas_key.lock() = version_key(&directory, version(position));
         Ok(super::back_up_metadata(self.0).await?)
     }
 
@@ -93,19 +93,22 @@ impl Backups<'_> {
         source: &str,
         problems: &mut Vec<String>,
     ) -> Result<Option<SchemasBackup>, RestoreError> {
-        let Ok(topic) = self.cluster_backup(source).await?.schemas_id.parse::<TopicId>() else {
+        let backup = self.cluster_backup(source).await?;
+        let Ok(topic) = backup.schemas_id.parse::<TopicId>() else {
             return Ok(None);
         };
-        // A running source writes the position last, so it is listed first.
-        let written = versions(self.bucket()?, &positions_directory(source, topic)).await?;
+        // A running source writes the schemas before it names them, so they are listed last.
+        let cut = match read_newest::<TierCut>(self.bucket()?, &cuts_directory(source)).await {
+            Err(error) if error.concerns_object() => TierCut::default(),
+            read => read?.unwrap_or_default(),
+        };
         let directory = schemas_directory(source, topic);
         let versions = versions(self.bucket()?, &directory).await?;
-        let newest = written.first().map_or(0, version_of);
-        if versions.first().is_some_and(|found| version_of(found) < newest) {
+        let newest = newest_key(&backup.schemas_id, [&backup.schemas_key, &cut.schemas_key]);
+        if versions.first().map_or("", |found| &found.key) < newest.as_str() {
             problems.push(format!(
-                "the newest backup of the schemas, {}, is missing, so an older one is used. Import the later schemas with \
-                 their ids before any new schema is registered",
-                version_key(&directory, newest)
+                "the newest backup of the schemas, {newest}, is missing. Import the schemas that are not restored with their \
+                 ids before any new schema is registered"
             ));
         }
         match read_first(self.bucket()?, &versions, problems).await {

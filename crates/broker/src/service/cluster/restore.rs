@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::try_join_all;
+use metadata::tiering::READ_ONLY_STORE;
 use protocol::ErrorCode;
 use protocol::grpc::v1::tiering_change::Change;
 use protocol::grpc::v1::{
@@ -30,7 +31,7 @@ pub(super) const TIMEOUT: Duration = Duration::from_secs(30);
 pub(super) const VISIBLE_MS: u32 = 10_000;
 /// The maximum number of ACLs or quotas in one request to the controller.
 pub(super) const CHANGES_PER_REQUEST: usize = 5_000;
-/// How long a restore tries to back up its result. After that, the next regular cut does.
+/// How long a restore tries to back up its result before it reports the failure.
 const FIRST_CUT_TIMEOUT: Duration = Duration::from_secs(10);
 /// The maximum number of groups whose failure is listed.
 const MAX_FAILURES: usize = 100;
@@ -274,11 +275,13 @@ impl CallerScopedBrokerService {
         response.failures.truncate(MAX_FAILURES);
         // The clients start next. A second disaster must not go back to a cut without these offsets.
         let deadline = Instant::now() + FIRST_CUT_TIMEOUT;
-        while total > 0
-            && backups.is_writable()
-            && Instant::now() < deadline
-            && back_up_now(self.broker(grant)).await.is_err()
-        {
+        let keeps_backup =
+            !image.tiering.topics.is_empty() && image.tiering.store.as_deref() != Some(READ_ONLY_STORE);
+        while keeps_backup && let Err(error) = back_up_now(self.broker(grant)).await {
+            if Instant::now() >= deadline {
+                response.backup_error = format!("{error:#}");
+                break;
+            }
             tokio::time::sleep(Duration::from_millis(200)).await;
         }
         Ok(response)

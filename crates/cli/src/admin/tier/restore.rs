@@ -301,7 +301,7 @@ impl RestoreArgs {
         result.is_ok()
     }
 
-    /// Returns whether all groups were restored.
+    /// Returns whether all groups were restored and backed up.
     async fn restore_groups(
         &self,
         client: &mut AuthenticatedAdminClient,
@@ -326,7 +326,13 @@ impl RestoreArgs {
         for failure in &groups.failures {
             eprint_line!("ottla: a group's offsets are not restored: {failure}");
         }
-        Ok(groups.failures.is_empty())
+        if !groups.backup_error.is_empty() {
+            eprint_line!(
+                "ottla: the restored cluster has no backup of its own yet: {}. Repeat the command before the clients start",
+                groups.backup_error
+            );
+        }
+        Ok(groups.failures.is_empty() && groups.backup_error.is_empty())
     }
 
     /// Returns the end offsets of the tiered topics, and whether any topic is missing or incomplete.
