@@ -1,48 +1,76 @@
 //! The kinds of state that a cluster has, and what each way of moving a cluster does with them.
 //!
 //! Nothing here has a wildcard. A new field of the image or a new configuration resource does not compile until it has a kind,
-//! and a new kind does not compile until it has a decision for the backup, the mirror link, the import and the export.
+//! and a new kind does not compile until it has a decision for the backup, the mirror link, the import and the export. Each of
+//! those commands tells the operator which kinds it leaves behind.
 
 use protocol::{CONSUMER_OFFSETS, TRANSACTION_STATE};
 
 use crate::configs::SCHEMAS_TOPIC;
 use crate::{ClusterImage, ConfigResource};
 
-/// A kind of state that users create.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum StateKind {
+macro_rules! state_kinds {
+    ($($(#[$doc:meta])* $kind:ident: $name:literal, [$backup:ident, $link:ident, $import:ident, $export:ident];)*) => {
+        /// A kind of state that users create.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+        pub enum StateKind {
+            $($(#[$doc])* $kind,)*
+        }
+
+        impl StateKind {
+            /// Every kind.
+            pub const ALL: &[Self] = &[$(Self::$kind),*];
+
+            /// What each way of moving a cluster does with this kind.
+            pub fn treatment(self) -> StateTreatment {
+                match self {
+                    $(Self::$kind => StateTreatment {
+                        name: $name,
+                        backup: Carried::$backup,
+                        mirror_link: Carried::$link,
+                        import: Carried::$import,
+                        export: Carried::$export,
+                    },)*
+                }
+            }
+        }
+    };
+}
+
+// The columns are the backup, the mirror link, the import and the export.
+state_kinds! {
     /// Topics with their records. A backup has the records of tiered topics only.
-    Topics,
+    Topics: "topics", [Yes, Yes, Yes, Yes];
     /// Topics' configuration.
-    TopicSettings,
+    TopicSettings: "topic settings", [Yes, Yes, Yes, No];
     /// Deleted topics that can still be restored.
-    DeletedTopics,
+    DeletedTopics: "deleted topics", [OnRequest, No, No, No];
     /// The schema registry.
-    Schemas,
+    Schemas: "schemas", [Yes, Yes, Yes, Yes];
     /// Consumer groups' committed offsets.
-    GroupOffsets,
+    GroupOffsets: "group offsets", [Yes, Yes, Yes, Yes];
     /// Share groups' start offsets.
-    ShareOffsets,
+    ShareOffsets: "share groups' offsets", [Yes, Yes, No, No];
     /// Groups' configuration.
-    GroupSettings,
+    GroupSettings: "group settings", [Yes, No, Yes, No];
     /// Transactional ids with their producer epochs.
-    TransactionalIds,
+    TransactionalIds: "transactional ids", [No, Yes, Yes, Yes];
     /// The range of producer ids that have been issued.
-    ProducerIds,
+    ProducerIds: "issued producer ids", [Yes, Yes, Yes, No];
     /// ACLs.
-    Acls,
+    Acls: "ACLs", [Yes, Yes, Yes, No];
     /// Client quotas.
-    Quotas,
+    Quotas: "quotas", [Yes, Yes, Yes, No];
     /// SCRAM credentials.
-    Users,
+    Users: "SCRAM users", [OnRequest, OnRequest, Yes, No];
     /// Delegation tokens.
-    DelegationTokens,
+    DelegationTokens: "delegation tokens", [No, No, Yes, No];
     /// Client metrics subscriptions.
-    ClientMetrics,
+    ClientMetrics: "client metrics subscriptions", [Yes, No, Yes, No];
     /// Dynamic configuration of brokers.
-    BrokerSettings,
+    BrokerSettings: "dynamic broker settings", [No, No, Yes, No];
     /// Mirror links.
-    MirrorLinks,
+    MirrorLinks: "mirror links", [No, No, No, No];
 }
 
 /// Whether a kind of state reaches the other cluster.
@@ -72,34 +100,13 @@ pub struct StateTreatment {
 }
 
 impl StateKind {
-    /// What each way of moving a cluster does with this kind.
-    pub fn treatment(self) -> StateTreatment {
-        use Carried::{No, OnRequest, Yes};
-        let (name, [backup, mirror_link, import, export]) = match self {
-            Self::Topics => ("topics", [Yes, Yes, Yes, Yes]),
-            Self::TopicSettings => ("topic settings", [Yes, Yes, Yes, No]),
-            Self::DeletedTopics => ("deleted topics", [OnRequest, No, No, No]),
-            Self::Schemas => ("schemas", [Yes, Yes, Yes, Yes]),
-            Self::GroupOffsets => ("group offsets", [Yes, Yes, Yes, Yes]),
-            Self::ShareOffsets => ("share groups' offsets", [Yes, Yes, No, No]),
-            Self::GroupSettings => ("group settings", [Yes, No, Yes, No]),
-            Self::TransactionalIds => ("transactional ids", [No, Yes, Yes, Yes]),
-            Self::ProducerIds => ("issued producer ids", [Yes, Yes, Yes, No]),
-            Self::Acls => ("ACLs", [Yes, Yes, Yes, No]),
-            Self::Quotas => ("quotas", [Yes, Yes, Yes, No]),
-            Self::Users => ("SCRAM users", [OnRequest, OnRequest, Yes, No]),
-            Self::DelegationTokens => ("delegation tokens", [No, No, Yes, No]),
-            Self::ClientMetrics => ("client metrics subscriptions", [Yes, No, Yes, No]),
-            Self::BrokerSettings => ("dynamic broker settings", [No, No, Yes, No]),
-            Self::MirrorLinks => ("mirror links", [No, No, No, No]),
-        };
-        StateTreatment {
-            name,
-            backup,
-            mirror_link,
-            import,
-            export,
-        }
+    /// The names of those `kinds` that a `way` of moving a cluster never carries.
+    pub fn left_behind(kinds: &[Self], way: fn(&StateTreatment) -> Carried) -> Vec<&'static str> {
+        let treatments = kinds.iter().map(|kind| kind.treatment());
+        treatments
+            .filter(|treatment| way(treatment) == Carried::No)
+            .map(|treatment| treatment.name)
+            .collect()
     }
 
     /// The kind of a resource's configuration.

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use futures::future::join_all;
 use metadata::ClusterImage;
+use metadata::state_kinds::StateKind;
 use mirror::client::{ClientError, KafkaClient};
 use mirror::link::status::describe_link;
 use mirror::link::topics::skipped_topics;
@@ -89,6 +90,10 @@ impl MirrorManager {
             topics: topics.map(ToString::to_string).collect(),
             existed,
             warnings: low_ids.into_iter().chain(warnings).collect(),
+            not_copied: StateKind::left_behind(StateKind::ALL, |kind| kind.mirror_link)
+                .into_iter()
+                .map(str::to_owned)
+                .collect(),
         })
     }
 

@@ -8,9 +8,10 @@ use broker::control_plane::session::read_stored_metadata;
 use cli::printable::print_line;
 use import::to_kafka::{self, ExportCounts, ExportPlan, ExportRequest, ReplicaInventory, StoppedOttlaBroker};
 use indicatif::HumanBytes;
+use metadata::state_kinds::StateKind;
 
 use super::copy_progress::with_progress;
-use super::import_kafka::{KafkaNodeArgs, print_warnings};
+use super::import_kafka::{KafkaNodeArgs, print_left_behind, print_warnings};
 
 /// The steps of an export.
 #[derive(Debug, clap::Subcommand)]
@@ -101,6 +102,7 @@ impl ExportKafkaArgs {
         for dir in plan.kept_in() {
             print_line!("old files:   {}", dir.display());
         }
+        print_left_behind(&StateKind::left_behind(StateKind::ALL, |kind| kind.export));
         print_warnings(plan.warnings());
         if self.dry_run {
             print_warnings(&with_progress(bytes, |progress| plan.verify(progress))?);

@@ -10,6 +10,7 @@ use import::from_kafka::{ImportPlan, OttlaNodePaths};
 use indicatif::{HumanBytes, HumanDuration};
 use metadata::ConfigResource;
 use metadata::configs::{NodeDefaults, TopicSettings};
+use metadata::state_kinds::StateKind;
 
 use super::copy_progress::with_progress;
 use super::format::QuorumArguments;
@@ -130,6 +131,12 @@ pub(super) fn print_warnings(warnings: &[String]) {
     }
 }
 
+pub(super) fn print_left_behind(kinds: &[&str]) {
+    if !kinds.is_empty() {
+        print_line!("not copied:  {}", kinds.join(", "));
+    }
+}
+
 fn print_summary(plan: &ImportPlan, node: &NodeConfig) {
     let (image, log) = (plan.image(), plan.kafka_log());
     let partitions: usize = image.topics.values().map(|topic| topic.partitions.len()).sum();
@@ -144,6 +151,9 @@ fn print_summary(plan: &ImportPlan, node: &NodeConfig) {
         log.metadata.scram_credentials().count(),
         image.client_quotas.len()
     );
+    print_left_behind(&StateKind::left_behind(&StateKind::present_in(image), |kind| {
+        kind.import
+    }));
     print_warnings(plan.warnings());
     if node.broker.is_none() {
         return;

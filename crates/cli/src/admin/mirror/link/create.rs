@@ -132,6 +132,9 @@ impl CreateArgs {
         for warning in &created.warnings {
             eprint_line!("warning: {warning}");
         }
+        if !created.not_copied.is_empty() {
+            eprint_line!("a link does not copy: {}", created.not_copied.join(", "));
+        }
         let (count, source) = (created.topics.len(), created.source_cluster_id);
         let mut rows = OutputTable::new(["topic"]);
         for topic in created.topics {
