@@ -317,6 +317,7 @@ impl CoreBrokerComponents {
             node_id: me,
             images: self.images.clone(),
             replicas: Arc::clone(&replicas.manager),
+            tiering: Arc::clone(&replicas.tiering),
             controller: self.controller.clone(),
             peers: peers.clone(),
             groups: groups.clone(),

@@ -52,7 +52,7 @@ pub use listeners::ListenerSubscription;
 pub use manager::{LogDirectory, ReplicaLogDescription, ReplicaManager, ReplicaManagerConfig};
 pub use partition::{
     Acks, ClientReadRequest, DiskFullError, EndTransaction, EpochEndOffset, FetchAttempt, FetchIsolation,
-    FetchedRecords, LeaderLogView, MirrorCommit, MirrorPosition, Partition, PartitionOffsets,
+    FetchedRecords, LeaderLogView, MirrorCommit, MirrorEpochs, MirrorPosition, Partition, PartitionOffsets,
     PartitionStatus, PendingAppendHandle, ProduceAppendRequest, ReplicaRole, SavedRecords,
     TIERED_SEGMENT_BYTES, TieredOutcomes, TrafficCounters, TrafficCounts,
 };

@@ -34,6 +34,7 @@ mod tail;
 mod throttling;
 mod tiered;
 mod tiered_follower;
+mod tiered_mirror;
 mod traffic;
 mod transactions;
 
@@ -56,6 +57,7 @@ pub use status::{PartitionOffsets, PartitionStatus, ReplicaRole};
 pub(crate) use tail::TailCacheMemoryBudget;
 pub(crate) use throttling::ThrottleConfig;
 pub use tiered::{LeaderLogView, TIERED_SEGMENT_BYTES, TieredOutcomes};
+pub use tiered_mirror::MirrorEpochs;
 pub use traffic::{TrafficCounters, TrafficCounts};
 pub use transactions::EndTransaction;
 

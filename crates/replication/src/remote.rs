@@ -65,6 +65,12 @@ pub trait RemoteLogReader: Send + Sync {
         pointer: TierPointer,
     ) -> BoxFuture<'static, Result<Option<i64>, RemoteReadFailed>>;
 
+    /// Lists the leader epochs of the uploaded records with their first offsets, oldest first.
+    fn epochs(
+        &self,
+        pointer: TierPointer,
+    ) -> BoxFuture<'static, Result<Vec<(LeaderEpoch, Offset)>, RemoteReadFailed>>;
+
     /// Finds the end of a leader epoch, if a later epoch has been uploaded.
     fn end_of_epoch(
         &self,

@@ -30,6 +30,7 @@ mod scheduler;
 mod search;
 mod store;
 
+pub use archiver::RemoteTruncation;
 pub use context::{CommitError, TierController};
 pub use manager::{StartError, TieredStorage, TieredStorageDependencies};
 pub use scheduler::add_usage;

@@ -258,6 +258,16 @@ impl TieredStorage {
         Ok(partition.offsets().log_start.max(start))
     }
 
+    /// Deletes a mirror's records below its source's log start offset, whether or not it is tiered. The link repeats it after a failure.
+    pub async fn follow_source_start(&self, partition: &Partition, start: Option<Offset>) {
+        if partition.tier_pointer().is_some() {
+            // Copying must continue while the controllers are down.
+            let _ = timeout(Duration::from_millis(500), self.delete_records(partition, start)).await;
+        } else {
+            let _ = partition.delete_records(start).await;
+        }
+    }
+
     /// Writes the committed offsets of a partition of `__consumer_offsets` that this broker leads in `epoch`. `is_first`
     /// says that it is the first time in that epoch. Returns whether it succeeded.
     pub async fn back_up_groups(

@@ -71,7 +71,7 @@ impl From<StoreError> for LookupError {
 
 impl LookupError {
     /// The error of a lookup with [`Access::Download`].
-    fn into_store_error(self) -> StoreError {
+    pub(crate) fn into_store_error(self) -> StoreError {
         match self {
             Self::Store(error) => error,
             Self::NotCached => unreachable!("the lookup was allowed to download"),
@@ -387,7 +387,7 @@ impl RemoteReader {
     }
 
     /// Like [`Self::segment_with`] for an offset below the tiered end, and also returns the segment's footer.
-    async fn locate(
+    pub(crate) async fn locate(
         &self,
         pointer: &TierPointer,
         offset: Offset,
@@ -623,6 +623,23 @@ impl RemoteLogReader for RemoteReader {
     ) -> BoxFuture<'static, Result<Option<i64>, RemoteReadFailed>> {
         let reader = self.clone();
         self.lookup(async move { reader.find_largest_timestamp(&pointer).await })
+    }
+
+    fn epochs(
+        &self,
+        pointer: TierPointer,
+    ) -> BoxFuture<'static, Result<Vec<(LeaderEpoch, Offset)>, RemoteReadFailed>> {
+        let reader = self.clone();
+        self.lookup(async move {
+            let Some(summary) = &pointer.manifest else {
+                return Ok(Vec::new());
+            };
+            let manifest = reader.readable_manifest(summary).await?;
+            let epochs = manifest.0.epochs.iter();
+            Ok(epochs
+                .map(|start| (LeaderEpoch(start.epoch), Offset(start.start_offset)))
+                .collect())
+        })
     }
 
     fn end_of_epoch(

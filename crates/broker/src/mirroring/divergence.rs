@@ -198,7 +198,12 @@ async fn last_common_offset(
     fetch: &PendingFetch<'_>,
     source: Range<Offset>,
 ) -> Result<Offset, String> {
-    let (log, log_start) = (fetch.replica.log(), fetch.position.log_start);
+    let log = fetch
+        .replica
+        .mirror_epochs()
+        .await
+        .map_err(|error| error.to_string())?;
+    let log_start = fetch.position.log_start;
     let mut offset = fetch.position.log_end;
     for _ in 0..MAX_PROBES {
         if offset < log_start || offset < source.start {

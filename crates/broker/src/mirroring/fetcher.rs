@@ -438,7 +438,12 @@ impl Fetcher {
                 .log_start_offset
                 .map(|start| start.min(before.high_watermark));
             if start > Some(before.log_start) && !self.link.settings.own_retention {
-                deletions.push(fetch.replica.delete_records(start));
+                deletions.push(
+                    self.manager
+                        .broker
+                        .tiering
+                        .follow_source_start(&fetch.replica, start),
+                );
             }
         }
         // After an error, the next response shows the log start offset again.

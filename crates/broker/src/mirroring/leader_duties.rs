@@ -140,7 +140,12 @@ async fn save(
     let (tp, topic, offset) = (replica.tp(), replica.topic().clone(), Offset(truncation.offset));
     // Compaction has removed earlier records in favour of those that are now cut off, so the rest is incomplete.
     let is_incomplete = offset < position.log_end && replica.log().config().compact;
-    let discard_all = is_incomplete || offset < position.log_start;
+    let remote = manager
+        .broker
+        .tiering
+        .prepare_truncation(&replica, position, truncation)
+        .await?;
+    let discard_all = is_incomplete || remote.discard_all || offset < position.log_start;
     // Only the source's retention makes it safe to discard records without a copy.
     let from = if discard_all && link.settings.own_retention {
         Offset::ZERO
@@ -164,6 +169,7 @@ async fn save(
     Ok(AdvanceTruncationChange {
         diverged,
         discard_all,
+        tier: remote.commit,
         ..report(tp, position.leader_epoch)
     })
 }

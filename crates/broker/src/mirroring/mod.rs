@@ -50,6 +50,7 @@ pub struct MirrorDependencies {
     pub node_id: BrokerId,
     pub images: MetadataImageStore,
     pub replicas: Arc<ReplicaManager>,
+    pub tiering: Arc<tiering::TieredStorage>,
     pub controller: ControllerClient,
     pub peers: PeerConnections,
     pub groups: GroupCoordinator,

@@ -58,7 +58,7 @@ impl ClusterImage {
         if let Some(manifest) = &record.manifest {
             new.manifest = Some(Arc::new(manifest.clone()));
         }
-        if new.log_start < old.log_start || new.end() < old.end() {
+        if !record.is_truncation && (new.log_start < old.log_start || new.end() < old.end()) {
             return contradiction(format!("{tp}: the log start offset or the tiered end decreases"));
         }
         Arc::make_mut(topic).pointers.insert(tp.partition, new);

@@ -1,6 +1,7 @@
 //! The rule that accepts or rejects a leader's commit. The controller applies it, and so do tests without a controller.
 
-use protocol::grpc::v1::{MetadataRecord, TierCommit};
+use protocol::grpc::v1::metadata_record::Record;
+use protocol::grpc::v1::{MetadataRecord, MirrorTruncation, TierCommit, TierPointerRecord};
 use protocol::{BrokerId, ErrorCode, Offset, TopicPartition};
 
 use super::{is_inside, pointer_record};
@@ -15,7 +16,7 @@ pub enum TierCommitError {
     /// The topic was deleted, or its tiering was turned off.
     #[error("{0} is not tiered to that directory any more")]
     NotTiered(TopicPartition),
-    /// The sender does not lead the partition in that leader epoch.
+    /// The sender does not lead the partition in that leader epoch, or the partition is being truncated.
     #[error("the broker does not lead {0} in that leader epoch")]
     Fenced(TopicPartition),
     /// Another manifest has been committed since the sender read the pointer.
@@ -51,7 +52,10 @@ pub fn commit_records(
     let (Some(topic), Some(partition)) = (topic, image.partition(tp)) else {
         return Err(TierCommitError::NotTiered(tp));
     };
-    if partition.leader != Some(broker) || partition.leader_epoch.get() != commit.leader_epoch {
+    if partition.leader != Some(broker)
+        || partition.leader_epoch.get() != commit.leader_epoch
+        || image.mirrors.truncation(tp).is_some()
+    {
         return Err(TierCommitError::Fenced(tp));
     }
     let pointer = topic.pointer(tp.partition);
@@ -80,4 +84,61 @@ pub fn commit_records(
         return Ok(Vec::new());
     }
     Ok(vec![pointer_record(tp, log_start, manifest)])
+}
+
+/// Returns the record that removes a mirror's uploaded records from its pointer, and lowers `truncation` to the new tiered end.
+/// Without a commit, it checks that the truncation cuts off none.
+pub fn truncation_records(
+    image: &ClusterImage,
+    tp: TopicPartition,
+    commit: Option<&TierCommit>,
+    truncation: &mut MirrorTruncation,
+) -> Result<Vec<MetadataRecord>, TierCommitError> {
+    let Some(topic) = image.tiering.topics.get(&tp.topic_id) else {
+        return Ok(Vec::new());
+    };
+    let (pointer, limit) = (
+        topic.pointer(tp.partition),
+        if truncation.discard_all {
+            0
+        } else {
+            truncation.offset
+        },
+    );
+    let beyond =
+        || TierCommitError::Invalid(format!("{tp} would keep uploaded records beyond offset {limit}"));
+    let Some(commit) = commit.filter(|commit| commit.directory == topic.directory) else {
+        return if pointer.evictable_below().get() > limit {
+            Err(beyond())
+        } else {
+            Ok(Vec::new())
+        };
+    };
+    if let Some(manifest) = &commit.manifest {
+        if commit.previous_sequence != pointer.sequence() || manifest.sequence <= pointer.sequence() {
+            return Err(TierCommitError::Superseded(tp));
+        }
+        if manifest.key.len() > MAX_KEY_BYTES || !is_inside(&manifest.key, &topic.directory) {
+            return Err(TierCommitError::Invalid(
+                "the manifest is not in the topic's directory".to_owned(),
+            ));
+        }
+    }
+    let end = commit
+        .manifest
+        .as_ref()
+        .map_or_else(|| pointer.end().get(), |manifest| manifest.end_offset);
+    if end > limit || !(0..=end).contains(&commit.log_start_offset) {
+        return Err(beyond());
+    }
+    if !truncation.discard_all {
+        truncation.offset = end;
+    }
+    Ok(vec![records::record(Record::TierPointer(TierPointerRecord {
+        topic_id: tp.topic_id.to_vec().into(),
+        partition: tp.partition.get(),
+        log_start_offset: commit.log_start_offset,
+        manifest: commit.manifest.clone(),
+        is_truncation: true,
+    }))])
 }

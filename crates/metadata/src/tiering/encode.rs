@@ -40,6 +40,7 @@ pub fn pointer_record(
         partition: tp.partition.get(),
         log_start_offset: log_start.get(),
         manifest: manifest.cloned(),
+        is_truncation: false,
     }))
 }
 

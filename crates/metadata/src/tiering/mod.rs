@@ -19,7 +19,7 @@ use protocol::grpc::v1::{
 };
 use protocol::{BrokerId, Offset, PartitionIndex, TopicId, TopicPartition};
 
-pub use commit::{TierCommitError, commit_records};
+pub use commit::{TierCommitError, commit_records, truncation_records};
 pub(crate) use encode::snapshot_records;
 pub use encode::{pointer_record, purge_record, store_record, topic_record, untiered_record};
 pub use state::state_records;
@@ -55,7 +55,7 @@ pub struct TieredTopic {
     pub pointers: OrdMap<PartitionIndex, TierPointer>,
 }
 
-/// The committed state of a tiered partition. Neither of its offsets ever decreases.
+/// The committed state of a tiered partition. Only a mirror's truncation lowers its offsets.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct TierPointer {
     /// The offset below which retention or DeleteRecords has deleted the records, both local and remote.
@@ -163,6 +163,13 @@ impl TieringImage {
 }
 
 impl ClusterImage {
+    /// Why a topic cannot be both tiered and a mirror yet. An older broker would not truncate its uploaded records.
+    pub fn tiered_mirror_obstacle(&self) -> Option<String> {
+        (self.metadata_version() < TIER_OWNERSHIP).then(|| format!(
+            "a tiered mirror needs metadata.version {TIER_OWNERSHIP}: once every node runs this version, run `ottla features upgrade`"
+        ))
+    }
+
     /// The start offset of the last quorum recovery, or 0.
     pub fn last_recovery_start(&self) -> i64 {
         self.recoveries.last().map_or(0, |recovery| recovery.start.get())

@@ -88,9 +88,9 @@ fn check_topic_entry(
     let definition = TOPIC_CONFIGS.iter().find(|definition| definition.name == key);
     match (key, value) {
         ("remote.storage.enable", "true") => {
-            let problem = "These topics use tiered storage. A mirror keeps all of their records on its disks, and the size estimate omits the remote ones.";
+            let problem = "These topics use tiered storage. Their mirrors are tiered only if this cluster has an object store, and the size estimate omits the remote records.";
             let next_step =
-                "Make room for the remote records, and set remote.storage.enable=true after the promotion.";
+                "Set ottla.tier.url before you create the link, or make room for the remote records.";
             findings.add(Warning, "tiered-storage", topics, problem, next_step);
             return;
         }

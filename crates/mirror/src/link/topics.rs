@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use metadata::configs::{
     ConfigScope, NodeDefaults, SCHEMA_REGISTRY_KEY, SCHEMA_VALIDATION_KEYS, TIERING_KEY, TopicSettings,
-    validate,
+    is_tiering_key, validate,
 };
 use metadata::{ClusterImage, ConfigResource, records};
 use protocol::TopicName;
@@ -281,6 +281,21 @@ impl<'a> TopicPlanner<'a> {
         is_new: bool,
     ) -> BTreeMap<&'c str, Option<&'c str>> {
         let mut wanted = BTreeMap::new();
+        let is_tiered = self
+            .image
+            .topic_ids
+            .get(name)
+            .is_some_and(|id| self.image.tiering.topics.contains_key(id));
+        let becomes_tiered = is_new
+            && self.image.tiering.store.is_some()
+            && self.image.tiered_mirror_obstacle().is_none()
+            && configs.iter().any(|entry| {
+                entry.name == TIERING_KEY
+                    && entry
+                        .value
+                        .as_deref()
+                        .is_some_and(|value| value.trim().eq_ignore_ascii_case("true"))
+            });
         for entry in configs {
             let key = entry.name.as_str();
             let is_initial =
@@ -301,7 +316,13 @@ impl<'a> TopicPlanner<'a> {
             if key == TIMESTAMP_DIFFERENCE_KEY {
                 continue;
             }
-            if entry.source != ConfigSource::Topic && !PINNED_KEYS.contains(&key) {
+            // Each cluster has its own store, so its operator decides about a tiered mirror's uploads and local copies.
+            if is_tiered && is_tiering_key(key) || becomes_tiered && key == "remote.log.copy.disable" {
+                continue;
+            }
+            let limits_disk =
+                becomes_tiered && key.starts_with("local.retention.") && entry.value.as_deref() != Some("-2");
+            if entry.source != ConfigSource::Topic && !PINNED_KEYS.contains(&key) && !limits_disk {
                 wanted.insert(key, None);
                 continue;
             }
@@ -315,8 +336,12 @@ impl<'a> TopicPlanner<'a> {
             };
             let skipped = match validate(ConfigScope::Topic, key, value) {
                 Err(error) => error.to_string(),
-                Ok(()) if key == TIERING_KEY && value.trim().eq_ignore_ascii_case("true") => {
-                    format!("a mirror cannot be tiered; set {TIERING_KEY}=true after its promotion")
+                Ok(())
+                    if key == TIERING_KEY && !becomes_tiered && value.trim().eq_ignore_ascii_case("true") =>
+                {
+                    format!(
+                        "the mirror keeps all records on its disks; give this cluster an object store, and set {TIERING_KEY}=true"
+                    )
                 }
                 // This cluster's registry may lack the source's schemas, and its operator decides when it takes over.
                 Ok(()) if key == SCHEMA_REGISTRY_KEY && value.trim().eq_ignore_ascii_case("true") => {
@@ -354,6 +379,23 @@ impl<'a> TopicPlanner<'a> {
                 && difference.is_some_and(|value| validate(ConfigScope::Topic, key, value).is_ok())
             {
                 wanted.insert(key, difference);
+            }
+        }
+        for (local_key, total_key) in [
+            ("local.retention.ms", "retention.ms"),
+            ("local.retention.bytes", "retention.bytes"),
+        ] {
+            // A local retention above the source's new total would make the controller reject all of the topic's changes.
+            let resource = ConfigResource::Topic(name.clone());
+            let limits = [
+                self.image.config(&resource, local_key),
+                wanted.get(total_key).copied().flatten(),
+            ];
+            if let [Some(local), Some(total @ 0..)] = limits.map(|limit| limit?.trim().parse::<i64>().ok())
+                && is_tiered
+                && (local == -1 || local > total)
+            {
+                wanted.insert(local_key, Some("-2"));
             }
         }
         wanted

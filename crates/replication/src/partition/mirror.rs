@@ -8,7 +8,7 @@ use metadata::mirrors::WriteAccess;
 use protocol::batch::BatchHeader;
 use protocol::grpc::v1::MirrorTruncation;
 use protocol::{LeaderEpoch, Offset};
-use storage::AppendError;
+use storage::{AppendError, ReadRequest, StorageError};
 use tokio::sync::oneshot;
 
 use super::{ActionsAfterUnlock, Partition, append_following};
@@ -24,7 +24,7 @@ pub struct MirrorPosition {
     pub leader_epoch: LeaderEpoch,
     /// Who may append in that epoch.
     pub access: WriteAccess,
-    /// The log start offset.
+    /// The log start offset, which includes the records in tiered storage.
     pub log_start: Offset,
     /// The log end offset, from which copying continues.
     pub log_end: Offset,
@@ -58,10 +58,10 @@ impl Partition {
         Ok(MirrorPosition {
             leader_epoch: core.state.check_append(None)?,
             access: core.state.write_access(),
-            log_start: view.start,
+            log_start: self.visible_start(view.start).min(view.end),
             log_end: view.end,
             high_watermark: core.state.high_watermark().max(view.start),
-            last_epoch: core.last_epoch,
+            last_epoch: core.last_epoch.or_else(|| self.uploaded_epoch_before(view.end)),
             all_followers_fetched: core.state.all_followers_fetched()?,
         })
     }
@@ -187,10 +187,20 @@ impl Partition {
         if first_offset >= position.log_end {
             return Ok(None);
         }
+        let read = |log: &storage::Log, request: ReadRequest| {
+            if !self.is_only_remote(request.from) {
+                return log.read(request);
+            }
+            let read =
+                tokio::runtime::Handle::current().block_on(self.read_mirrored(request.from..request.upper));
+            read.map_err(|error| {
+                StorageError::io("download the records of", &log.dir())(std::io::Error::other(error))
+            })
+        };
         let saved = self
             .shared
             .logs
-            .save_diverged(self.tp, first_offset..position.log_end);
+            .save_diverged_with(self.tp, first_offset..position.log_end, read);
         Ok(Some(SavedRecords {
             path: saved.map_err(|error| MirrorAppendError::Storage(error.to_string()))?,
             first_offset,

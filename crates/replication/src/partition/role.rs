@@ -43,6 +43,13 @@ impl Partition {
 
     /// Applies the role and configuration. Runs on the partition's serial executor.
     fn apply_assignment(&self, role_assignment: &RoleAssignment) {
+        // The truncation may leave a tiered log shorter than its uploaded records.
+        if let Some(truncation) = role_assignment
+            .truncation
+            .filter(|_| self.tier_pointer().is_some())
+        {
+            self.truncate_mirror(truncation, role_assignment.registration.leader_epoch);
+        }
         self.take_role(role_assignment, self.must_reconcile_with_tier(role_assignment));
     }
 
@@ -56,6 +63,11 @@ impl Partition {
         }
         if let Some(truncation) = role_assignment.truncation {
             self.truncate_mirror(truncation, role_assignment.registration.leader_epoch);
+        }
+        if role_assignment.access.is_mirror()
+            && role_assignment.registration.leader == Some(self.shared.broker)
+        {
+            self.continue_uploaded_epoch();
         }
         let mut after = ActionsAfterUnlock::default();
         let (transition, regrouped) = {

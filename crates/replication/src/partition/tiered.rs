@@ -1,8 +1,8 @@
 //! A replica of a tiered partition: evicting local records, and continuing a log from the tiered end.
 //!
 //! The log holds only the local records, and the leader replicates its start offset as for any other partition. The
-//! records below it are found through the partition's [`TierPointer`] in the metadata. Tiered records are never
-//! truncated, so a log that ends below the tiered end can always be discarded.
+//! records below it are found through the partition's [`TierPointer`] in the metadata. No election truncates
+//! tiered records, so a log that ends below the tiered end can always be discarded.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -338,7 +338,11 @@ impl Partition {
         );
         !continues
             && (self.shared.image.load().is_behind_store()
-                || !matches!(mismatch(&self.log(), &pointer), Ok(None)))
+                || match mismatch(&self.log(), &pointer) {
+                    Ok(None) => false,
+                    Ok(Some(TierMismatch::Markers)) => !assignment.access.is_mirror(),
+                    _ => true,
+                })
     }
 
     /// Whether the replica has been elected, and leads only after [`Partition::reconcile_with_tier`].
@@ -389,7 +393,12 @@ impl Partition {
                 log.restart_with_producers(offset, outcomes.open.clone())
             })?;
         }
-        for open in log.open_transactions() {
+        // A mirror gets its markers from the source.
+        for open in log
+            .open_transactions()
+            .into_iter()
+            .filter(|_| !assignment.access.is_mirror())
+        {
             let uploaded = outcomes
                 .open
                 .get(open.producer_id)

@@ -14,7 +14,7 @@ use super::strays::{StrayReason, store_reason};
 use crate::error::StorageError;
 use crate::format::{FileKind, partition_metadata};
 use crate::fs::disk;
-use crate::log::{Log, ReadRequest};
+use crate::log::{Log, ReadOutcome, ReadRequest};
 
 /// The bytes that are read and written at a time.
 const CHUNK_BYTES: usize = 1 << 20;
@@ -28,6 +28,16 @@ impl LogManager {
         &self,
         partition: TopicPartition,
         range: Range<Offset>,
+    ) -> Result<PathBuf, StorageError> {
+        self.save_diverged_with(partition, range, Log::read)
+    }
+
+    /// Like [`Self::save_diverged`], with a function that also reads records which are not in the log.
+    pub fn save_diverged_with(
+        &self,
+        partition: TopicPartition,
+        range: Range<Offset>,
+        read: impl Fn(&Log, ReadRequest) -> Result<ReadOutcome, StorageError>,
     ) -> Result<PathBuf, StorageError> {
         let hosted = self.replicas.read().hosted.get(&partition).cloned();
         let (Some(hosted), Some(name)) = (hosted, self.name_of(partition)) else {
@@ -43,7 +53,7 @@ impl LogManager {
             ..PartitionOffsets::default()
         };
         disk::create_dir(&incomplete)?;
-        let saved = copy_batches(&hosted.log, range.clone(), &incomplete)
+        let saved = copy_batches(|request| read(&hosted.log, request), range.clone(), &incomplete)
             .and_then(|()| {
                 partition_metadata::store(&incomplete, partition.topic_id)
                     .map_err(StorageError::io("write", &incomplete))
@@ -71,11 +81,15 @@ impl LogManager {
 }
 
 /// Writes the log's intact batches in `range` to synced segment files in `dir`.
-fn copy_batches(log: &Log, range: Range<Offset>, dir: &Path) -> Result<(), StorageError> {
+fn copy_batches(
+    read: impl Fn(ReadRequest) -> Result<ReadOutcome, StorageError>,
+    range: Range<Offset>,
+    dir: &Path,
+) -> Result<(), StorageError> {
     let mut from = range.start;
     let mut segment: Option<(File, PathBuf, u64)> = None;
     while from < range.end {
-        let read = log.read(ReadRequest {
+        let read = read(ReadRequest {
             from,
             upper: range.end,
             max_bytes: CHUNK_BYTES,

@@ -9,6 +9,7 @@ mod compact;
 mod followers;
 mod publish;
 mod repair;
+mod truncate;
 mod verify;
 
 use std::collections::{HashMap, HashSet};
@@ -25,6 +26,7 @@ use protocol::{BrokerEpoch, BrokerId, LeaderEpoch, Offset, PartitionEpoch, Topic
 use storage::SegmentSpan;
 use tokio::time::Instant;
 
+pub use self::truncate::RemoteTruncation;
 use self::verify::Depth;
 use crate::compaction::RemoteCompactor;
 use crate::context::{CommitError, TaskError, TaskFailure, TierContext};
@@ -217,6 +219,7 @@ impl PartitionArchiver {
             if image
                 .partition(self.tp)
                 .is_none_or(|partition| partition.leader_epoch != position.epoch)
+                || image.mirrors.truncation(self.tp).is_some()
             {
                 return Ok(false);
             }

@@ -13,10 +13,12 @@ use protocol::grpc::v1::{
     TierRollback,
 };
 
-/// The topics that a cut waits for. One whose uploads are delayed or disabled would hold back the backup of all others.
+/// The topics that a cut waits for. One whose uploads are delayed or disabled would hold back the backup of all others. A mirror's
+/// markers come from its source, so they cannot be held back.
 pub fn covered_topics(image: &ClusterImage, node: &NodeDefaults) -> BTreeSet<TopicId> {
     let topics = image.tiering.topics.keys().filter_map(|id| image.topics.get(id));
     let prompt = topics
+        .filter(|topic| image.mirrors.unpromoted(topic.id).is_none())
         .filter(|topic| TopicTierSettings::resolve(image, &topic.name, node).uploads == UploadPolicy::Prompt);
     prompt.map(|topic| topic.id).collect()
 }

@@ -142,7 +142,8 @@ impl TopicSource<'_> {
         if has_transactions && matches!(self.coverage, Coverage::Unknown) && !self.is_latest {
             problems.push(
                 "no cut covers the topic, so its transactions may be incomplete, and their offsets may be ahead. A cut needs \
-                 metadata.version 10, and uploads that are neither delayed nor disabled; `ottla tier restore --latest` does without"
+                 metadata.version 10, a topic that is no mirror, and uploads that are neither delayed nor disabled; \
+                 `ottla tier restore --latest` does without"
                     .to_owned(),
             );
         }

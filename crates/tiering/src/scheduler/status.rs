@@ -215,6 +215,7 @@ impl TieredStorage {
             topics,
             pending_purges: image.tiering.purges.len() as u32,
             unavailable: Vec::new(),
+            allows_mirrors: image.tiered_mirror_obstacle().is_none(),
         }
     }
 }

@@ -174,9 +174,10 @@ impl LinkDecision<'_> {
                 "the topic is internal, or an offset is negative".to_owned(),
             ));
         }
-        if self.image().tiering.topics.contains_key(&topic.id) {
-            let why = "is tiered, and a mirror cannot be: its uploaded records could not be truncated";
-            return Err(MirrorError::conflict(topic, why));
+        if self.image().tiering.topics.contains_key(&topic.id)
+            && let Some(why) = self.image().tiered_mirror_obstacle()
+        {
+            return Err(MirrorError::conflict(topic, &format!("is tiered, and {why}")));
         }
         if let Some(old) = self.image().mirrors.topics.get(&topic.id) {
             match &old.promotion {

@@ -33,8 +33,9 @@ impl LinkDecision<'_> {
                     .value
                     .as_deref()
                     .is_some_and(|value| value.trim().eq_ignore_ascii_case("true"))
-        }) {
-            return Err(MirrorError::Invalid("a mirror topic cannot be tiered".to_owned()));
+        }) && let Some(why) = self.image().tiered_mirror_obstacle()
+        {
+            return Err(MirrorError::Invalid(why));
         }
         let (id, present, mut records) = match self.image().topic(&change.name) {
             Some(topic) => (

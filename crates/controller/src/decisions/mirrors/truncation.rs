@@ -57,12 +57,16 @@ impl LinkDecision<'_> {
     pub(super) fn advance_truncation(self, change: &AdvanceTruncationChange) -> ChangeResult {
         let (tp, mut partition) =
             self.partition_in_epoch(&change.topic_id, change.partition, change.leader_epoch)?;
+        let mut records = Vec::new();
         match &mut partition.truncation {
             None => return Ok(Vec::new()),
             Some(truncation) if truncation.saved => partition.truncation = None,
             Some(truncation) => {
                 truncation.saved = true;
                 truncation.discard_all |= change.discard_all;
+                records =
+                    metadata::tiering::truncation_records(self.image(), tp, change.tier.as_ref(), truncation)
+                        .map_err(|error| MirrorError::Invalid(error.to_string()))?;
                 partition.emptied = truncation.discard_all;
                 if partition.emptied {
                     partition.copy.start_offset = None;
@@ -70,7 +74,8 @@ impl LinkDecision<'_> {
                 partition.diverged.clone_from(&change.diverged);
             }
         }
-        in_new_epoch(tp, &partition, change.leader_epoch)
+        records.extend(in_new_epoch(tp, &partition, change.leader_epoch)?);
+        Ok(records)
     }
 
     /// The state of an unpromoted mirror partition that is still in the given leader epoch.

@@ -27,9 +27,11 @@ pub(in crate::decisions) fn records_for_config(
     if is_tiered {
         return Ok(Vec::new());
     }
-    if image.mirrors.unpromoted(id).is_some() {
+    if image.mirrors.unpromoted(id).is_some()
+        && let Some(why) = image.tiered_mirror_obstacle()
+    {
         return Err(ConfigError::Conflict(format!(
-            "topic {name} is a mirror, whose records may still be truncated: set {TIERING_KEY} after its promotion"
+            "topic {name} is a mirror, and {why}"
         )));
     }
     // A node with both roles may not have registered its store yet.

@@ -189,7 +189,7 @@ impl<'a> ClusterPair<'a> {
             .source_cluster_id)
     }
 
-    /// Fails if the peer could not make one of the link's topics a mirror, because it is tiered there.
+    /// Fails if the peer could not make one of the link's topics a mirror, because it is tiered there and the peer is too old.
     async fn check_not_tiered(&mut self) -> anyhow::Result<()> {
         // An older peer has no tiered topics. After any other error, the demotion still rejects them.
         let (Some(link), Ok(described)) = (
@@ -200,6 +200,9 @@ impl<'a> ClusterPair<'a> {
         ) else {
             return Ok(());
         };
+        if described.get_ref().allows_mirrors {
+            return Ok(());
+        }
         let tiered: HashSet<_> = described
             .get_ref()
             .topics
@@ -209,9 +212,8 @@ impl<'a> ClusterPair<'a> {
         match link.topics.iter().find(|topic| tiered.contains(&topic.name)) {
             None => Ok(()),
             Some(topic) => bail!(
-                "nothing was changed, because topic {} is tiered on the peer, and a tiered topic cannot become a mirror. \
-                 Promote the link instead. Then save any records that only the peer's topic has, delete that topic, and \
-                 create a new link in the other direction",
+                "nothing was changed, because topic {} is tiered on the peer, and a tiered mirror needs metadata.version 10. \
+                 Upgrade the peer, and run `ottla features upgrade` there",
                 topic.name
             ),
         }
