@@ -141,6 +141,9 @@ suite_queues() {
   for scenario in api_versions administration share streams; do tests/queues/run.sh $scenario; done
 }
 
+suite mirroring full "$python_tools" "gaps, restored sources, failovers and reversals of mirror links"
+suite_mirroring() { tests/mirroring/run.sh; }
+
 suite migration full "$client_tools" "imports, exports and mirror links with real Kafka clusters"
 suite_migration() { tests/migration/run.sh; }
 

@@ -1,0 +1,145 @@
+"""A gap or a divergence stalls the link until it is repaired, whatever happens in between."""
+
+import shutil
+
+from fixture import MirrorTest, values, wait_for
+
+COMPACTED = {"cleanup.policy": "compact", "segment.ms": 100, "min.cleanable.dirty.ratio": 0}
+
+
+class RecordsTest(MirrorTest):
+    def setUp(self):
+        self.east, self.west = self.site(), self.site()
+
+    def save(self, name):
+        self.east.stop()
+        shutil.copytree(self.east.data, self.east.root / name)
+        self.east.start()
+
+    def restore(self, name):
+        self.east.stop()
+        shutil.rmtree(self.east.data)
+        shutil.copytree(self.east.root / name, self.east.data)
+        self.east.start()
+
+    def delete_before(self, offset):
+        self.east.ottla("topics", "delete-records", "t", "--partition", 0, "--before-offset", offset, "--yes")
+
+    def keep_tombstones(self, millis):
+        self.east.ottla("configs", "alter", "--topic", "t", "--set", f"delete.retention.ms={millis}")
+
+    def erase_key(self):
+        """Deletes the key `gone` at the source, and waits until its tombstone is gone too."""
+        self.east.produce("t", [None], key="gone")
+        wait_for("compaction", lambda: self.east.produce("t", ["x"], key="kept") or self.keys(self.east) == {b"kept"})
+
+    def keys(self, site):
+        return {key for _, key, _ in site.read("t")}
+
+    def link_after_backup(self):
+        self.east.create("t")
+        self.east.produce("t", values("saved", 7))
+        self.save("backup")
+        self.east.produce("t", values("unsaved", 9))
+        self.west.link(self.east)
+
+    def link_compacted(self, retention_ms):
+        self.east.create("t", COMPACTED | {"delete.retention.ms": retention_ms})
+        self.east.produce("t", ["secret"], key="gone")
+        self.west.link(self.east)
+
+    def test_a_restore_is_found_although_epochs_and_offsets_match(self):
+        self.link_after_backup()
+        self.west.pause()
+        self.restore("backup")
+        self.east.produce("t", values("other", 12))
+        self.west.mirror("resume")
+        self.west.wait_for_status("offsets 7 to 15")
+        self.west.mirror("promote", "--dry-run", succeeds=False)
+        self.west.mirror("resync", "--yes")
+        self.west.mirror("promote")
+        self.assertEqual(self.west.read("t"), self.east.read("t"))
+
+    def test_a_divergence_outlasts_its_evidence_and_ends_when_the_records_return(self):
+        self.link_after_backup()
+        self.save("complete")
+        self.restore("backup")
+        self.west.wait_for_status("offsets 7 to 15")
+        self.west.stop()
+        self.east.produce("t", values("other", 12))
+        self.delete_before(16)
+        self.west.start()
+        wait_for("the blocker", lambda: "offsets 7 to 15" in self.west.mirror("promote", "--dry-run", succeeds=False))
+        self.assertIn("t-0: stalled", self.west.mirror("failover", "--dry-run"))
+        self.restore("complete")
+        self.west.mirror("promote")
+        self.assertEqual(self.west.read("t"), self.east.read("t"))
+
+    def test_an_empty_mirror_does_not_skip_records(self):
+        self.east.create("t")
+        self.west.link(self.east)
+        self.west.stop()
+        self.east.produce("t", values("v", 9))
+        self.delete_before(4)
+        self.west.start()
+        self.west.wait_for_status("deleted the records at offsets 0 to 3")
+        self.west.mirror("resync", "--yes")
+        self.assertIn("t-0 below offset 4", self.west.mirror("promote"))
+        self.assertEqual(self.west.read("t"), self.east.read("t"))
+
+    def test_an_archive_keeps_its_records_across_gaps(self):
+        self.east.create("t")
+        self.east.produce("t", values("old", 10))
+        self.west.link(self.east, "--own-retention")
+        expected = set(self.east.read("t"))
+        # The source's log starts inside a later batch, inside the next batch, and at its end.
+        for start in (17, 22, 40):
+            self.west.pause()
+            self.east.produce("t", values("new", 10), batch=5)
+            self.delete_before(start)
+            expected |= set(self.east.read("t"))
+            self.west.mirror("resume")
+            self.west.wait_for_status(f"to {start - 1} before they were copied")
+            self.assertIn("keep the copied records", self.west.mirror("resync", "--yes"))
+            self.west.mirror("status", "--wait-for-lag", 0)
+        self.west.stop()
+        self.west.start()
+        self.west.mirror("promote")
+        self.west.produce("t", ["last"])
+        self.assertLessEqual(expected | {(40, None, b"last")}, set(self.west.read("t")))
+
+    def test_a_longer_retention_does_not_hide_a_missed_tombstone(self):
+        self.link_compacted(500)
+        self.west.pause()
+        self.erase_key()
+        self.keep_tombstones(3_600_000)
+        self.west.mirror("resume")
+        wait_for("the setting", lambda: self.west.overrides("t")["delete.retention.ms"] == "3600000")
+        self.west.stop()
+        self.west.start()
+        self.west.wait_for_status("removed tombstones")
+        self.west.mirror("resync", "--yes")
+        self.west.mirror("promote")
+        self.assertEqual(self.keys(self.west), {b"kept"})
+
+    def test_a_retention_that_was_shortened_during_a_pause_counts(self):
+        self.link_compacted(3_600_000)
+        self.west.pause()
+        self.keep_tombstones(500)
+        self.erase_key()
+        self.west.mirror("resume")
+        self.west.wait_for_status("removed tombstones")
+
+    def test_the_mirror_of_a_resynced_mirror_stalls_too(self):
+        self.link_compacted(5_000)
+        north = self.site()
+        north.link(self.west)
+        self.west.pause()
+        self.erase_key()
+        self.keep_tombstones(3_600_000)
+        self.west.mirror("resume")
+        for site in (self.west, north):
+            site.wait_for_status("mirror resync")
+            site.mirror("resync", "--yes")
+            site.mirror("status", "--wait-for-lag", 0)
+            self.assertEqual(self.keys(site), {b"kept"})

@@ -1,0 +1,74 @@
+"""Which topics a link selects, who owns them after a promotion, and what a change of roles keeps."""
+
+from fixture import MirrorTest, values, wait_for
+
+
+class TopicsTest(MirrorTest):
+    def test_every_command_names_hidden_and_skipped_topics(self):
+        east, west = self.site(users=["link"]), self.site()
+        for topic in ("open", "secret", "__tool"):
+            east.create(topic)
+        for resource in ("--topic=open", "--topic=__tool", "--cluster"):
+            east.ottla("acls", "add", "--principal", "User:link", "--operation", "all", resource)
+        source = ("--source-config", east.client_file("link"))
+        outputs = [west.ottla("mirror", "check", *source, succeeds=False)]
+        west.mirror("create", *source)
+        outputs.append(west.mirror("status", "--wait-for-lag", 0, succeeds=False))
+        outputs.append(west.ottla("mirror", "verify", *source, succeeds=False))
+        for output in outputs:
+            self.assertIn("secret", output)
+            self.assertIn("__tool", output)
+        self.assertIn("secret", west.mirror("promote", "--dry-run", succeeds=False))
+
+        selection = ("--topics", ".*|__.*", "--exclude-topics", "secret")
+        west.mirror("create", "--replace", *source, *selection)
+        self.assertIn("not repeated: --topics, --exclude-topics", west.mirror("create", "--replace", "--dry-run", *source))
+        self.assertIn("__tool", west.mirror("promote"))
+        self.assertIn("2 equal", west.ottla("mirror", "verify", *source, *selection))
+
+    def test_a_promoted_topic_stays_deleted_and_late_writes_are_reported(self):
+        east, west = self.site({"log.cleaner.max.compaction.lag.ms": 7_200_000}), self.site()
+        for topic in ("dropped", "recreated", "waiting"):
+            east.create(topic)
+        east.produce("recreated", values("v", 5))
+        west.link(east)
+        self.assertEqual(west.overrides("waiting")["max.compaction.lag.ms"], "7200000")
+        west.mirror("promote", "--topics", "dropped|recreated")
+        west.delete("dropped")
+        east.create("later")
+        wait_for("a sync", lambda: "later" in west.topics())
+        west.mirror("promote")
+        self.assertNotIn("dropped", west.topics())
+        east.delete("recreated")
+        east.create("recreated")
+        east.produce("recreated", values("late", 2))
+        west.wait_for_status("recreated-0: the source has records at offsets 0 to 1")
+
+    def test_reversing_twice_changes_nothing(self):
+        east, west = self.site(), self.site()
+        first_id = east.register("t-value", "int")
+        east.create("t", {"confluent.value.schema.validation": "true"})
+        west.create("own")
+        before = [east.overrides(topic) for topic in ("t", "_schemas")]
+        west.link(east)
+        self.assertIn("not copied to the peer: own", west.turn("reverse", east))
+        east.turn("reverse", west)
+        self.assertEqual([east.overrides(topic) for topic in ("t", "_schemas")], before)
+        self.assertNotIn("own", east.topics())
+        west.produce("own", ["writable"])
+        self.assertEqual(east.register("u-value", "long"), first_id + 1)
+
+    def test_no_schema_id_is_assigned_twice_through_two_failovers(self):
+        east, west = self.site(), self.site()
+        ids = [east.register("copied", "int")]
+        west.link(east)
+        for lost, standby, types in ((east, west, ("long", "float")), (west, east, ("bytes", "string"))):
+            standby.pause()
+            ids.append(lost.register(types[0], types[0]))
+            self.assertIn("schemas adopt", standby.mirror("failover", "--yes"))
+            standby.ottla("schemas", "adopt")
+            ids.append(standby.register(types[1], types[1]))
+            standby.create(types[1])
+            standby.turn("failback", lost, "--yes")
+            self.assertIn(types[1], lost.topics(), "a topic from after the failover is copied back")
+        self.assertEqual(ids, sorted(set(ids)))
