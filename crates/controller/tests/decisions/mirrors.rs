@@ -276,6 +276,34 @@ fn a_promotion_raises_epochs_and_ends_every_influence_of_the_source() {
 }
 
 #[test]
+fn a_stored_failure_blocks_a_promotion_but_not_a_failover() {
+    use protocol::grpc::v1::{MirrorCopyState, MirrorFailure, StoreCopyStateChange};
+    let mut cluster = mirroring();
+    let store = |leader_epoch| {
+        Change::StoreCopyState(StoreCopyStateChange {
+            topic_id: SOURCE_ID.to_vec().into(),
+            partition: 0,
+            leader_epoch,
+            state: Some(MirrorCopyState {
+                failure: Some(MirrorFailure::default()),
+                start_offset: None,
+            }),
+        })
+    };
+    let (current, issued) = (epoch(&cluster, FIRST), cluster.image.next_producer_id.get());
+    assert_eq!(
+        change(&mut cluster, store(current - 1)),
+        ErrorCode::FencedLeaderEpoch
+    );
+    assert_eq!(change(&mut cluster, store(current)), ErrorCode::None);
+    change(&mut cluster, begin(false));
+    assert_eq!(complete(&mut cluster, false), ErrorCode::PolicyViolation);
+    change(&mut cluster, begin(true));
+    assert_eq!(complete(&mut cluster, true), ErrorCode::None);
+    assert!(cluster.image.producer_id_range_start.get() >= issued + (1 << 32));
+}
+
+#[test]
 fn resuming_cancels_a_failover() {
     let mut cluster = mirroring();
     change(&mut cluster, begin(true));

@@ -161,6 +161,105 @@ fn patterns_match_whole_names_and_never_internal_topics() {
 }
 
 #[test]
+fn a_stored_failure_ends_only_when_the_source_disproves_it() {
+    let (offset, log_end) = (Offset(10), Offset(80));
+    let lost = CopyFailure::RecordsLost {
+        log_end,
+        source_start: Offset(90),
+    };
+    for (failure, expected) in [
+        (lost, [false, false]),
+        (
+            CopyFailure::Diverged {
+                offset,
+                log_start: Offset::ZERO,
+                log_end,
+            },
+            [true, false],
+        ),
+        (CopyFailure::TombstonesMissed { log_end }, [true, true]),
+        (
+            CopyFailure::TruncationCancelled {
+                offset,
+                discard_all: true,
+            },
+            [true, true],
+        ),
+    ] {
+        let mut leader = CopyProgress::default();
+        leader.on_failure(failure);
+        leader.on_failure(lost);
+        let mut next = CopyProgress::default().restored(&leader.stored());
+        next.on_copied(0, log_end, log_end);
+        assert_eq!(next.failure(), Some(failure));
+        let remains = [false, true].map(|has_equal_records| {
+            next.on_logs_match(has_equal_records);
+            next.failure().is_some()
+        });
+        assert_eq!(remains, expected, "{failure:?}");
+    }
+}
+
+#[test]
+fn a_deleted_promoted_topic_is_not_copied_again_after_a_snapshot() {
+    let selection = LinkSelection::new(&MirrorLinkSettings::default()).unwrap();
+    let source = source(&[("orders", source_topic(topic_id(), 1))]);
+    for (promoted_at, copied) in [(None, 1), (Some(80), 0)] {
+        let removal =
+            protocol::grpc::v1::metadata_record::Record::RemoveTopic(protocol::grpc::v1::RemoveTopicRecord {
+                topic_id: topic_id().to_vec().into(),
+            });
+        let image = image(promoted_at).speculate(&[records::record(removal)]).unwrap();
+        let (header, entries) = metadata::snapshot_entries(&image);
+        let mut reader = metadata::SnapshotReader::new(&header).unwrap();
+        entries.for_each(|entry| reader.entry(&entry).unwrap());
+        assert_eq!(
+            topics_to_sync(&reader.finish(), "old", &selection, &source, true)
+                .0
+                .len(),
+            copied
+        );
+    }
+}
+
+#[test]
+fn each_failover_skips_the_schema_ids_of_the_last_one() {
+    use super::reversal::{failover_epoch, schema_id_floor};
+    for highest_id in [0, 999_999, 50_000_000] {
+        let first = failover_epoch(EPOCH, highest_id).unwrap();
+        let second = failover_epoch(first, highest_id).unwrap();
+        assert!(schema_id_floor(first) > highest_id + 100_000 && schema_id_floor(second) > first + 100_000);
+    }
+    assert_eq!(
+        (schema_id_floor(EPOCH), failover_epoch(EPOCH, i32::MAX)),
+        (0, None)
+    );
+}
+
+#[test]
+fn settings_of_older_and_other_brokers_are_translated() {
+    let configs = [
+        ("message.timestamp.difference.max.ms", "7"),
+        ("message.timestamp.before.max.ms", "5"),
+        ("delete.retention.ms", "-1"),
+    ];
+    let configs = configs.map(|(name, value)| ConfigEntry {
+        name: name.to_owned(),
+        value: Some(value.to_owned()),
+        source: ConfigSource::Default,
+    });
+    let change = TopicPlanner::new(&image(None), false)
+        .plan(&name("new"), &source_topic(topic_id(), 1), &configs)
+        .unwrap();
+    let values: Vec<_> = change
+        .configs
+        .into_iter()
+        .filter_map(|config| config.value)
+        .collect();
+    assert_eq!(values, ["3155760000000", "7", "5"]);
+}
+
+#[test]
 fn settings_are_pinned_copied_removed_or_left_alone() {
     let image = image(None);
     let configs = [

@@ -92,3 +92,51 @@ impl TailComparison {
         self.window.on_read(side, read);
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::ops::ControlFlow;
+
+    use protocol::batch::BatchBuilder;
+
+    use super::*;
+
+    /// Compares two logs with one record per letter. A space is a record that compaction has removed.
+    fn compare(source: &str, target: &str) -> TailOutcome {
+        let end = Offset(target.len() as i64);
+        let mut comparison = TailComparison::new(Offset::ZERO..end, end);
+        loop {
+            let (side, from) = match comparison.next_read() {
+                ControlFlow::Continue(read) => read,
+                ControlFlow::Break(outcome) => return outcome,
+            };
+            let log = if side == Source { source } else { target };
+            let next = (0..)
+                .zip(log.bytes())
+                .find(|&(offset, value)| offset >= from.0 && value != b' ');
+            let batch = next.map(|(offset, value)| {
+                let builder = BatchBuilder {
+                    base_offset: Offset(offset),
+                    ..BatchBuilder::default()
+                };
+                builder.build_records(&[(None, Some(&[value][..]))])
+            });
+            comparison.on_read(side, batch.unwrap_or_default().into());
+        }
+    }
+
+    #[test]
+    fn the_comparison_goes_back_to_the_last_equal_record() {
+        for (source, expected) in [
+            ("abcdefgh", TailOutcome::Equal(Offset(6))),
+            ("abcd   ", TailOutcome::Equal(Offset(3))),
+            ("abXXXXXX", TailOutcome::Different(Offset(2))),
+            ("abcX   X", TailOutcome::Different(Offset(3))),
+            ("XXXXXXX", TailOutcome::Different(Offset(0))),
+            ("       h", TailOutcome::NothingInCommon),
+        ] {
+            assert_eq!(compare(source, "abcdefg"), expected, "{source}");
+        }
+        assert_eq!(compare("", ""), TailOutcome::NothingInCommon);
+    }
+}
