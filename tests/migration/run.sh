@@ -9,6 +9,8 @@
 #   VERSION:same_address  Copies one node over a mirror link, and gives Ottla its address. Java and librdkafka clients continue.
 #   VERSION:under_load    Moves a Streams application, a KIP-848 group and an idempotent producer from three brokers over a mirror
 #                         link, with a broker killed on each side. Then runs `ottla mirror verify`, also on an altered batch.
+#   VERSION:round_trip    Moves one node to Ottla, to a standby and back, and back to Kafka. Compares records, positions and
+#                         rights after each move.
 #   disaster_recovery     Fails over, fails back and reverses between two Ottla clusters under load.
 #
 # Kafka's jars come from Maven Central. OTTLA_BIN names a binary to use instead of a development build.
@@ -22,7 +24,7 @@ cd "$root"
 require java javac mvn openssl python3
 
 target=${CARGO_TARGET_DIR:-$root/target}
-[ $# -gt 0 ] || set -- 4.4.0:single 4.4.0:dedicated 3.9.1:combined 4.4.0:same_address 4.4.0:under_load disaster_recovery
+[ $# -gt 0 ] || set -- 4.4.0:single 4.4.0:dedicated 3.9.1:combined 4.4.0:same_address 4.4.0:under_load 4.4.0:round_trip disaster_recovery
 if [ -z "${OTTLA_BIN:-}" ]; then
   cargo build --quiet --bin ottla
   OTTLA_BIN=$target/debug/ottla
@@ -45,6 +47,11 @@ for scenario in "$@"; do
   fetch_jars bench/kafka/pom.xml "$kafka" -Dkafka.version="${scenario%:*}"
   case ${scenario#*:} in
     same_address) "$python" -m live.same_address "$OTTLA_BIN" "$kafka/libs" ;;
+    round_trip)
+      clients=$target/bench/kafka-tools-$(kafka_version tests/clients/java/pom.xml)
+      fetch_jars tests/clients/java/pom.xml "$clients"
+      OTTLA_BIN=$OTTLA_BIN PYTHONPATH=$PYTHONPATH:tests "$python" -m live.round_trip "$kafka/libs/*:$clients/libs/*"
+      ;;
     under_load)
       clients=$target/bench/kafka-tools-$(kafka_version tests/clients/java/pom.xml)
       fetch_jars tests/clients/java/pom.xml "$clients"
