@@ -15,9 +15,16 @@ import unittest
 import urllib.request
 from collections.abc import Callable, Iterable
 from pathlib import Path
-from typing import Any
+from typing import Any, Self
 
-from confluent_kafka import OFFSET_BEGINNING, Consumer, KafkaError, KafkaException, Producer, TopicPartition
+from confluent_kafka import (
+    OFFSET_BEGINNING,
+    Consumer,
+    KafkaError,
+    KafkaException,
+    Producer,
+    TopicPartition,
+)
 from confluent_kafka.admin import AdminClient, ConfigResource, NewTopic
 
 TIMEOUT = 120
@@ -88,7 +95,7 @@ class Site:
         reservation.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
         return f"127.0.0.1:{reservation.getsockname()[1]}"
 
-    def __enter__(self) -> "Site":
+    def __enter__(self) -> Self:
         with contextlib.ExitStack() as cleanup:
             cleanup.push(self)
             self.config.write_text("".join(f"{key}={value}\n" for key, value in self.settings.items()))

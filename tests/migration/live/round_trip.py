@@ -12,8 +12,20 @@ import subprocess
 import sys
 from typing import Any
 
-from confluent_kafka import Consumer, Producer, ShareConsumer, TopicCollection, TopicPartition
-from confluent_kafka.admin import AclBinding, AdminClient, AlterConfigOpType, ConfigEntry, ConfigResource
+from confluent_kafka import (
+    Consumer,
+    Producer,
+    ShareConsumer,
+    TopicCollection,
+    TopicPartition,
+)
+from confluent_kafka.admin import (
+    AclBinding,
+    AdminClient,
+    AlterConfigOpType,
+    ConfigEntry,
+    ConfigResource,
+)
 from mirroring.fixture import TIMEOUT, Site, values, wait_for
 
 USERS = ("mover", "app")
