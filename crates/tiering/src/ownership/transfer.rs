@@ -164,10 +164,13 @@ impl Backups<'_> {
     /// Lets a restored topic delete the objects that it was restored from. Their old cluster can no longer write or delete.
     ///
     /// Unless the operator `abandons_others`, the objects stay for the stopped restores, which are returned. They also stay for one
-    /// sweep interval, in which a restore with read-only credentials can report the adoption.
+    /// sweep interval, in which a restore with read-only credentials can report the adoption. An empty `topic` only abandons them.
     pub async fn adopt(self, topic: &str, abandons_others: bool) -> Result<Vec<String>, RestoreError> {
         let image = self.0.controller.image();
         let (store, own) = (self.0.verified_store(&image)?, cluster_directory(&image));
+        if abandons_others && topic.is_empty() {
+            return self.abandon_other_restores().await.map(|()| Vec::new());
+        }
         let (mut sources, mut unowned) = (BTreeSet::new(), BTreeSet::new());
         if let Some(tiered) = image
             .topic_ids
@@ -195,8 +198,7 @@ impl Backups<'_> {
         stopped.retain(|cluster| !abandons_others && !sources.contains(cluster));
         let holder = Holder::Adopter(own);
         for source in &sources {
-            let mut listing = list_owners(&*store.bucket, source).await?;
-            let newest = listing.entries.pop();
+            let newest = list_owners(&*store.bucket, source).await?.entries.pop();
             let is_new = newest.as_ref().is_none_or(|newest| newest.holder != holder);
             let mut kept_for = stopped.clone();
             kept_for.extend((is_new && !abandons_others).then(|| UNKNOWN_RESTORE.to_owned()));
@@ -205,14 +207,6 @@ impl Backups<'_> {
                     .bucket
                     .put(&restore_key(source, &restore), ENTRY_TEXT)
                     .await?;
-            }
-            if abandons_others && !listing.restores.is_empty() {
-                let keys = listing
-                    .restores
-                    .iter()
-                    .map(|(name, _)| restore_key(source, name))
-                    .collect();
-                store.bucket.delete(keys).await?;
             }
             if is_new {
                 let generation = generation_above(newest.map_or(0, |newest| newest.generation));
@@ -227,7 +221,33 @@ impl Backups<'_> {
             .controller
             .alter(Change::AdoptTopic(topic.to_owned()))
             .await?;
+        if abandons_others {
+            self.abandon_other_restores().await?;
+        }
         Ok(stopped)
+    }
+
+    /// Stops keeping the adopted objects for other restores, also those of deleted topics. Fails if such a cluster runs again.
+    async fn abandon_other_restores(self) -> Result<(), RestoreError> {
+        let (bucket, image) = (self.bucket()?, self.0.controller.image());
+        let own = cluster_directory(&image);
+        for source in super::sources(&image).into_keys() {
+            let listing = list_owners(bucket, &source).await?;
+            if listing
+                .newest()
+                .is_none_or(|newest| newest.holder != Holder::Adopter(own.clone()))
+            {
+                continue;
+            }
+            for (other, _) in listing.restores {
+                if other != own && other != UNKNOWN_RESTORE {
+                    self.check_stopped(&other, "another restore of the objects")
+                        .await?;
+                }
+                bucket.delete(vec![restore_key(&source, &other)]).await?;
+            }
+        }
+        Ok(())
     }
 
     /// Makes this cluster the owner of its own directory, or gives it a new store.

@@ -164,7 +164,7 @@ async fn adopt(
             described
                 .topics
                 .into_iter()
-                .filter(|topic| topic.has_read_only_objects || abandon_other_restores)
+                .filter(|topic| topic.has_read_only_objects)
                 .map(|topic| topic.name),
         );
     }
@@ -175,6 +175,14 @@ async fn adopt(
             topics.join(", ")
         );
         super::confirm(yes)?;
+    } else if abandon_other_restores {
+        eprint_line!("Other clusters that were restored from the adopted objects will lose those records.");
+        super::confirm(yes)?;
+        let request = AdoptTieredObjectsRequest {
+            topic: String::new(),
+            abandon_other_restores,
+        };
+        response_of(client.adopt_tiered_objects(request).await)?;
     }
     for topic in topics {
         let request = AdoptTieredObjectsRequest {
