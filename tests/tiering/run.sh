@@ -2,9 +2,10 @@
 # Tests tiered storage as a backup, with real processes and stock clients.
 #
 #   tests/tiering/run.sh                  a sample
-#   tests/tiering/run.sh faults [NAME…]   ownership, restores, lost stores and deadlines, or the named unittest cases
+#   tests/tiering/run.sh faults [NAME…]   ownership, restores, lost stores, mirrors and deadlines, or the named unittest cases
 #   tests/tiering/run.sh credentials      keys, tokens and workload identities against mocks, in a namespace with only loopback
 #   tests/tiering/run.sh servers          SeaweedFS and Azurite over TLS on loopback
+#   tests/tiering/run.sh overhead         measures what cuts and verified evictions cost
 #   tests/tiering/run.sh image IMAGE      a container of IMAGE tiers to an https store
 #
 # OTTLA_BIN names a binary to use instead of a development build, and PYTHON an interpreter that has the clients.
@@ -22,8 +23,10 @@ unittest=("${PYTHON:-${venv:?}/bin/python}" -m unittest --verbose)
 
 case ${1:-sample} in
   sample) DISASTERS=1 exec "${unittest[@]}" test_bank test_ownership.Clones.test_a_clone_deletes_nothing ;;
+  overhead) exec "${unittest[0]}" tests/tiering/overhead.py ;;
   faults)
-    [ $# -gt 1 ] || set -- faults test_ownership test_restore test_store test_guarantees test_bank
+    require user-namespaces
+    [ $# -gt 1 ] || set -- faults test_ownership test_restore test_store test_guarantees test_mirrors test_bank
     exec "${unittest[@]}" "${@:2}"
     ;;
   credentials)

@@ -4,7 +4,7 @@ import shutil
 
 from fixture import wait_for
 from mock_store import MockStore, error
-from tiered import EVICTED, TieringTest
+from tiered import ACL, EVICTED, SECURED, TieringTest
 
 
 class OwnershipTest(TieringTest):
@@ -19,7 +19,8 @@ class OwnershipTest(TieringTest):
 class Clones(OwnershipTest):
     def stopped_with_clone(self):
         production = self.production()
-        self.wait_for_renewals(1)
+        production.commit("billing", "orders", 0)
+        self.wait_for_renewals(2)
         for node in production.nodes:
             production.stop(node)
         return production, self.clone(production)
@@ -57,15 +58,45 @@ class Clones(OwnershipTest):
         production.wait_for_column("orders", "local_start")
         self.assertEqual(production.values("orders"), [b"first", b"second"])
 
+    def test_a_clone_with_the_addresses_of_its_stopped_original_deletes_nothing(self):
+        production, staging = self.stopped_with_clone()
+        staging._client_ports, staging._internal_ports = production._client_ports, production._internal_ports
+        segments = self.objects("segment")
+        staging.resume()
+        staging.ottla("topics", "delete", "--purge", "orders")
+        self.wait_for_renewals(6)
+        staging.wait_for_problem("copied disks")
+        self.assertEqual(self.objects("segment"), segments)
+
+    def test_deletions_are_delayed_after_all_brokers_were_rebooted(self):
+        cluster = self.production({"ottla.tier.delete.delay.ms": 3000})
+        self.wait_for_renewals(2)
+        cluster.stop(1)
+        boot_id, rebooted = self.folder / "boot_id", self.folder / "rebooted"
+        boot_id.write_text("another boot\n")
+        command = f'mount --bind {boot_id} /proc/sys/kernel/random/boot_id && exec {cluster.binary} "$@"'
+        rebooted.write_text(f"#!/bin/sh\nexec unshare --map-root-user --mount sh -c '{command}' sh \"$@\"\n")
+        rebooted.chmod(0o755)
+        cluster.binary = rebooted
+        cluster.resume()
+        cluster.ottla("topics", "delete", "--purge", "orders")
+        self.wait_for_renewals(7)
+        self.assertTrue(self.objects("segment"))
+        cluster.ottla("tier", "claim", "--yes")
+        wait_for("the purge", lambda: not self.objects("segment"), timeout=30)
+
     def test_discarded_uploads_are_not_restored_although_the_original_stays_idle(self):
         production, staging = self.stopped_with_clone()
         staging.resume()
         staging.write("orders", b"staging")
+        staging.commit("billing", "orders", 1)
+        self.wait_for_renewals(2)
         staging.kill(*staging.nodes)
         production.resume()
         production.wait_for_problem("ottla tier claim")
         production.ottla("tier", "claim", "--discard-uploads", "--yes")
         self.wait_for_renewals(4)
+        self.assertEqual(production.committed("billing", "orders"), 0)
         production.kill(*production.nodes)
         restored = self.cluster()
         restored.ottla("tier", "restore")
@@ -85,11 +116,13 @@ class Clones(OwnershipTest):
         production, snapshot = self.stopped_with_clone()
         production.resume()
         production.write("orders", b"second")
+        production.commit("billing", "orders", 2)
         self.wait_for_renewals(2)
         production.kill(*production.nodes)
         snapshot.resume()
         snapshot.wait_for_problem("another copy")
         snapshot.ottla("tier", "claim", "--yes")
+        wait_for("the newer offset", lambda: snapshot.committed("billing", "orders") == 2)
         snapshot.write("orders", b"third")
         self.assertEqual(snapshot.values("orders"), [b"first", b"second", b"third"])
 
@@ -124,7 +157,14 @@ class Adoption(OwnershipTest):
         new.wait_for_backup("orders", count=3)
         self.assertIn("another restore", drill.fails("tier", "adopt", "--all", "--yes"))
         drill.kill(*drill.nodes)
-        new.ottla("tier", "adopt", "--all", "--yes")
+        self.assertIn("the stopped cluster", new.ottla("tier", "adopt", "--all", "--yes").stderr)
+        new.ottla("configs", "alter", "--cluster", "--set", "ottla.tier.delete.delay.ms=10")
+        new.ottla("topics", "delete", "--purge", "orders")
+        new.wait_for_problem("may return")
+        self.wait_for_renewals(4)
+        self.assertTrue(self.objects("segment"))
+        new.ottla("tier", "adopt", "--all", "--abandon-other-restores", "--yes")
+        wait_for("the purge", lambda: not self.objects("segment"))
 
     def test_a_rehearsal_needs_only_read_access_and_outlasts_the_manifest_that_it_restored(self):
         store = self.enterContext(MockStore())
@@ -141,15 +181,28 @@ class Adoption(OwnershipTest):
         drill.resume()
         self.assertEqual(drill.values("orders"), [b"first", b"drill"])
         self.assertIn("an earlier restore ended at offset 1", drill.fails("tier", "restore"))
+        production.kill(*production.nodes)
+        new = self.cluster(store.settings() | {"ottla.tier.delete.delay.ms": 3000})
+        new.ottla("tier", "restore")
+        new.ottla("tier", "adopt", "--all", "--yes")
+        new.ottla("topics", "delete", "--purge", "orders")
+        wait_for("the warning", lambda: "has adopted" in drill.ottla("doctor", "--interval", 1, check=False).stdout)
+        wait_for("the purge of the new objects", lambda: "deleted the remote segments" in new.log(1))
+        self.assertEqual(len(store.segments()), 2)
 
 
 class QuorumRecovery(TieringTest):
     def test_the_store_wins_over_recovered_metadata(self):
-        cluster = self.cluster(brokers=2)
-        cluster.create("orders", [1, 2], EVICTED)
+        cluster = self.cluster(SECURED | {"offsets.topic.replication.factor": 2}, brokers=2)
+        cluster.ottla("acls", "add", *ACL)
+        cluster.create("orders", [1, 2], EVICTED | {"retention.ms": 3_600_000})
+        cluster.commit("billing", "orders", 0)
         cluster.write("orders", b"known", until="local_start")
         cluster.stop(2)
         cluster.write("orders", b"unknown")
+        cluster.ottla("acls", "remove", *ACL)
+        cluster.alter("orders", "retention.ms=7200000")
+        cluster.commit("billing", "orders", 2)
         cluster.create("unseen", [1], EVICTED)
         cluster.write("unseen", b"only in the store")
         cluster.wait_for_backup("unseen")
@@ -166,6 +219,10 @@ class QuorumRecovery(TieringTest):
         elect = ("partitions", "recover", "orders", "--yes")
         wait_for("a leader", lambda: cluster.ottla(*elect, check=False) and cluster.state("orders").leader == 2)
         cluster.write("orders", b"new")
+        self.assertEqual(cluster.rows("acls", "list"), [])
+        self.assertIn("7200000", cluster.ottla("configs", "describe", "--topic", "orders").stdout)
+        cluster.ottla("partitions", "recover", "__consumer_offsets", "--yes", check=False)
+        wait_for("the newer offset", lambda: cluster.committed("billing", "orders") == 2)
         self.assertEqual(cluster.values("orders"), [b"known", b"unknown", b"new"])
         wait_for("the lost topic", lambda: cluster.ottla("tier", "restore", "--topic", "unseen", check=False).returncode == 0)
         self.assertEqual(cluster.values("unseen"), [b"only in the store"])

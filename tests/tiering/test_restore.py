@@ -7,15 +7,8 @@ from pathlib import Path
 
 from confluent_kafka import Consumer, TopicPartition
 from fixture import TIMEOUT, flip_bit
-from tiered import TIERED, TieringTest
-
-SECURED = {"authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer", "super.users": "User:ANONYMOUS"}
-ACL = ("--principal", "User:leaver", "--operation", "read", "--topic", "orders")
-
-
-def send(producer, topic, value):
-    producer.produce(topic, value, b"key")
-    producer.flush(TIMEOUT)
+from mock_store import MockStore, error
+from tiered import ACL, SECURED, TIERED, TieringTest, send
 
 
 class Restore(TieringTest):
@@ -118,9 +111,22 @@ class Restore(TieringTest):
         self.wait_for_renewals(3)
         old.kill(*old.nodes)
         max(self.store.glob("*/backup/schemas/*/*.backup")).unlink()
+        max(self.store.glob("*/backup/cluster/*.backup")).unlink()
         new = self.cluster()
         for command in ("verify", "restore"):
             self.assertIn("the newest backup of the schemas", new.fails("tier", command))
+
+    def test_a_restore_fails_until_the_new_cluster_has_its_own_backup(self):
+        store = self.enterContext(MockStore())
+        old = self.cluster(store.settings())
+        old.create("orders", [1], TIERED)
+        old.wait_for_backup("orders")
+        old.kill(*old.nodes)
+        new = self.cluster(store.settings())
+        store.intercept = lambda request: request.command == "PUT" and "/cuts/" in request.key and error(403, "AccessDenied")
+        self.assertIn("no backup of its own", new.fails("tier", "restore"))
+        store.intercept = lambda _: None
+        new.ottla("tier", "restore")
 
     def test_a_restore_asks_which_of_two_deleted_topics_is_meant(self):
         cluster = self.cluster({"ottla.tier.delete.delay.ms": 3_600_000})

@@ -3,9 +3,9 @@
 import shutil
 import tempfile
 
-from fixture import flip_bit, wait_for
+from fixture import TIMEOUT, flip_bit, wait_for
 from mock_store import MockStore, error
-from tiered import EVICTED, TIERED, TieringTest
+from tiered import EVICTED, TIERED, TieringTest, send
 
 
 class LostObjects(TieringTest):
@@ -32,7 +32,7 @@ class LostObjects(TieringTest):
         wait_for("the replacement", lambda: not damaged.exists())
         cluster.ottla("tier", "verify")
 
-    def test_a_new_replica_copies_the_records_whose_object_is_missing(self):
+    def test_a_new_replica_copies_the_records_whose_object_is_missing_or_damaged(self):
         cluster = self.cluster({"ottla.tier.delete.delay.ms": 3_600_000}, brokers=2)
         for topic in ("whole", "partial"):
             cluster.create(topic, [1], TIERED if topic == "whole" else EVICTED)
@@ -40,8 +40,11 @@ class LostObjects(TieringTest):
             cluster.alter(topic, "local.retention.ms=-2")
             intact = set(self.objects("segment"))
             cluster.write(topic, b"last copy")
-            (missing,) = set(self.objects("segment")) - intact
-            missing.unlink()
+            (lost,) = set(self.objects("segment")) - intact
+            if topic == "whole":
+                flip_bit(lost, 70)
+            else:
+                lost.unlink()
             cluster.ottla("partitions", "reassign", "--topic", topic, "--partition", 0, "--to", 2)
             cluster.wait_for_state(topic, leader=2, isr=[2])
             self.assertIn(b"last copy", cluster.stored_bytes(2, topic))
@@ -91,6 +94,42 @@ class LostObjects(TieringTest):
         restored = self.cluster()
         restored.ottla("tier", "restore")
         self.assertEqual(restored.values("orders"), [b"also local", b"new"])
+
+
+class LastCopyOnFollower(TieringTest):
+    def setUp(self):
+        """Broker 2 is the preferred leader, and has skipped the records that broker 1 has."""
+        super().setUp()
+        self.site = cluster = self.cluster({"ottla.tier.delete.delay.ms": 3_600_000, "auto.leader.rebalance.enable": "false"}, brokers=2)
+        cluster.create("orders", [1], TIERED)
+        producer = cluster.transactional("app")
+        for value, end in ((b"aborted", producer.abort_transaction), (b"committed", producer.commit_transaction)):
+            producer.begin_transaction()
+            send(producer, "orders", value)
+            end(TIMEOUT)
+        wait_for("the last marker", lambda: cluster.list_offset("orders", -1) == 4)
+        cluster.wait_for_column("orders", "tiered_end")
+        cluster.ottla("partitions", "reassign", "--topic", "orders", "--partition", 0, "--to", "2,1")
+        cluster.wait_for_state("orders", leader=1, isr=[1, 2])
+        self.assertEqual(cluster.stored_bytes(2, "orders"), b"")
+
+    def check_repaired(self):
+        self.site.alter("orders", "local.retention.ms=1")
+        self.site.write("orders", b"later", until="local_start")
+        wait_for("the follower's eviction", lambda: not self.site.stored_bytes(1, "orders"))
+        self.assertEqual(self.site.values("orders"), [b"committed", b"later"])
+
+    def test_a_damaged_object_is_uploaded_again_from_the_follower(self):
+        for segment in self.objects("segment"):
+            flip_bit(segment, 70)
+        self.site.elect_preferred("orders")
+        self.check_repaired()
+
+    def test_a_replaced_store_gets_the_records_of_the_follower(self):
+        self.store.rename(self.folder / "lost")
+        self.site.elect_preferred("orders")
+        self.site.ottla("tier", "replace-store", "--yes")
+        self.check_repaired()
 
 
 class Denials(TieringTest):

@@ -31,6 +31,13 @@ FAST = {
 }
 TIERED = {"remote.storage.enable": "true", "retention.ms": -1}
 EVICTED = TIERED | {"local.retention.ms": 1}
+SECURED = {"authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer", "super.users": "User:ANONYMOUS"}
+ACL = ("--principal", "User:leaver", "--operation", "read", "--topic", "orders")
+
+
+def send(producer, topic, value):
+    producer.produce(topic, value, b"key")
+    producer.flush(TIMEOUT)
 
 
 class TieredCluster(Cluster):
@@ -107,6 +114,13 @@ class TieredCluster(Cluster):
 
     def values(self, topic, **options):
         return [record.value() for record in self.committed_records(topic, **options)]
+
+    def commit(self, group, topic, offset):
+        self.ottla("groups", "reset-offsets", group, "--topic", topic, "--to-offset", offset, "--execute")
+
+    def committed(self, group, topic):
+        with contextlib.closing(Consumer(self.client | {"group.id": group})) as consumer:
+            return consumer.committed([TopicPartition(topic, 0)], TIMEOUT)[0].offset
 
     def register(self, subject, field):
         path = self.root / "schema.avsc"

@@ -1,0 +1,69 @@
+"""Mirror links between clusters whose records are only in the object store."""
+
+from fixture import TIMEOUT, wait_for
+from tiered import EVICTED, TieringTest, send
+
+
+class TieredMirrors(TieringTest):
+    def link(self, configs=EVICTED, replicas=(1,)):
+        primary, standby = self.cluster(brokers=len(replicas)), self.cluster()
+        primary.create("orders", list(replicas), configs)
+        primary.write("orders", b"first", until="local_start")
+        standby.ottla("mirror", "create", "dr", "--source-servers", primary.bootstrap)
+        self.wait_for_copy(primary, standby)
+        return primary, standby
+
+    def wait_for_copy(self, source, mirror):
+        wait_for("the copy", lambda: mirror.list_offset("orders", -1) == source.list_offset("orders", -1))
+
+    def turn(self, command, mirror, source):
+        mirror.ottla("mirror", command, "dr", "--peer-bootstrap-server", source.bootstrap, "--reverse-servers", mirror.bootstrap, "--yes")
+
+    def check_equal(self, source, mirror, values):
+        self.wait_for_copy(source, mirror)
+        mirror.wait_for_column("orders", "local_start")
+        self.assertEqual(mirror.values("orders"), values)
+
+    def test_a_mirror_is_tiered_follows_deletions_and_reverses_twice(self):
+        primary, standby = self.link()
+        self.check_equal(primary, standby, [b"first"])
+        standby.stop(1)
+        standby.resume()
+        primary.write("orders", b"second")
+        primary.ottla("topics", "delete-records", "orders", "--partition", 0, "--before-offset", 1, "--yes")
+        wait_for("the deletion", lambda: standby.list_offset("orders", -2) == 1)
+        self.turn("reverse", standby, primary)
+        standby.write("orders", b"third")
+        self.turn("reverse", primary, standby)
+        primary.write("orders", b"fourth")
+        for cluster in (primary, standby):
+            self.check_equal(primary, cluster, [b"second", b"third", b"fourth"])
+
+    def test_a_failback_removes_and_saves_uploaded_records_and_keeps_the_earlier_objects(self):
+        primary, standby = self.link(replicas=(1, 2))
+        common = set(self.objects("segment"))
+        producer = primary.transactional("app")
+        producer.begin_transaction()
+        send(producer, "orders", b"aborted by the failover")
+        self.wait_for_copy(primary, standby)
+        standby.ottla("mirror", "failover", "dr", "--yes")
+        producer.commit_transaction(TIMEOUT)
+        primary.write("orders", b"diverged", until="local_start")
+        standby.write("orders", b"second", b"third")
+        self.turn("failback", standby, primary)
+        self.check_equal(standby, primary, [b"first", b"second", b"third"])
+        primary.wait_for_state("orders", isr=[1, 2])
+        self.assertTrue(any(b"diverged" in path.read_bytes() for path in primary.root.glob("*/*stray*/*.log")))
+        self.turn("reverse", primary, standby)
+        self.wait_for_renewals(10)
+        self.assertLessEqual(common, set(self.objects("segment")))
+        primary.ottla("tier", "verify")
+
+    def test_a_failback_brings_back_the_value_that_compaction_replaced_by_a_diverged_one(self):
+        primary, standby = self.link(EVICTED | {"cleanup.policy": "compact", "max.compaction.lag.ms": 500})
+        standby.ottla("mirror", "failover", "dr", "--yes")
+        primary.produce("orders", [(b"first", b"diverged")])
+        wait_for("compaction", lambda: primary.values("orders") == [b"diverged"])
+        standby.write("orders", b"second", b"third")
+        self.turn("failback", standby, primary)
+        self.check_equal(standby, primary, [b"first", b"second", b"third"])
