@@ -17,7 +17,8 @@ class TieredMirrors(TieringTest):
         wait_for("the copy", lambda: mirror.list_offset("orders", -1) == source.list_offset("orders", -1))
 
     def turn(self, command, mirror, source):
-        mirror.ottla("mirror", command, "dr", "--peer-bootstrap-server", source.bootstrap, "--reverse-servers", mirror.bootstrap, "--yes")
+        servers = ("--peer-bootstrap-server", source.bootstrap, "--reverse-servers", mirror.bootstrap)
+        mirror.ottla("mirror", command, "dr", *servers, *(["--yes"] if command == "failback" else []))
 
     def check_equal(self, source, mirror, values):
         self.wait_for_copy(source, mirror)

@@ -125,6 +125,16 @@ class LastCopyOnFollower(TieringTest):
         self.site.elect_preferred("orders")
         self.check_repaired()
 
+    def test_a_follower_that_returns_behind_the_leaders_start_is_used_before_it_skips(self):
+        self.site.stop(1)
+        for segment in self.objects("segment"):
+            flip_bit(segment, 70)
+        self.site.alter("orders", "local.retention.ms=1")
+        self.site.write("orders", b"later", until="local_start")
+        self.site.resume()
+        self.site.wait_for_state("orders", isr=[1, 2])
+        self.assertEqual(self.site.values("orders"), [b"committed", b"later"])
+
     def test_a_replaced_store_gets_the_records_of_the_follower(self):
         self.store.rename(self.folder / "lost")
         self.site.elect_preferred("orders")

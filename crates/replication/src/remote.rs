@@ -1,6 +1,7 @@
 //! The traits through which the replicas of tiered partitions reach the object store and their leaders.
 
 use std::collections::{HashMap, HashSet};
+use std::ops::Range;
 use std::sync::atomic::{AtomicBool, AtomicU32};
 use std::sync::{Arc, OnceLock};
 
@@ -38,6 +39,9 @@ pub trait RemoteLogReader: Send + Sync {
     /// Verifies the checksums of the records from `from` on for a few seconds, and returns the offset that it has reached.
     /// It is `None` if an object is missing or damaged, or the store fails.
     fn intact_below(&self, pointer: TierPointer, from: Offset) -> BoxFuture<'static, Option<Offset>>;
+
+    /// Whether a few seconds of reading find an object with records in `range` that is missing or damaged.
+    fn finds_loss(&self, pointer: TierPointer, range: Range<Offset>) -> BoxFuture<'static, bool>;
 
     /// Reads from memory, and returns `None` if a download is needed first. It never waits.
     fn read_cached(
@@ -119,6 +123,8 @@ pub(crate) struct SharedTierContext {
     pub(crate) copied_below: Mutex<HashMap<TopicPartition, Offset>>,
     /// How far the unfinished checks before a skip have read the store, and when.
     pub(crate) skip_checks: Mutex<HashMap<TopicPartition, (Offset, Instant)>>,
+    /// When each follower that keeps its outdated log for a lost object first and last found that loss.
+    pub(crate) last_copies: Mutex<HashMap<TopicPartition, (Instant, Instant)>>,
     /// `follower.fetch.last.tiered.offset.enable`.
     pub(crate) followers_skip: AtomicBool,
     /// `remote.fetch.max.wait.ms`.

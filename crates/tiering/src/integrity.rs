@@ -100,23 +100,26 @@ pub(crate) async fn check_segment(
     Ok(())
 }
 
-/// Checks the records from `from` on, and returns the offset that it has reached. It begins no further segment after `deadline`.
+/// Checks the records in `range`, and returns the offset that it has reached. It begins no further segment after `deadline`.
 pub(crate) async fn check_records(
     bucket: &dyn Bucket,
     summary: &ManifestSummary,
-    from: Offset,
+    range: Range<Offset>,
     deadline: Instant,
 ) -> Result<Offset, StoreError> {
+    let (from, until) = (range.start, range.end.get());
     let mut manifest = read_manifest(bucket, &summary.key, summary.manifest_bytes)
         .await?
         .0;
-    manifest.pages.retain(|page| page.end_offset > from.get());
+    manifest
+        .pages
+        .retain(|page| page.end_offset > from.get() && page.base_offset < until);
     for index in 0..=manifest.pages.len() {
         let mut segments = match manifest.pages.get(index) {
             Some(page) => read_page(bucket, page).await?,
             None => std::mem::take(&mut manifest.segments),
         };
-        segments.retain(|segment| segment.end_offset > from.get());
+        segments.retain(|segment| segment.end_offset > from.get() && segment.base_offset < until);
         for segment in &segments {
             check_segment(bucket, segment, from.get()..segment.end_offset).await?;
             if Instant::now() >= deadline {
@@ -124,5 +127,5 @@ pub(crate) async fn check_records(
             }
         }
     }
-    Ok(Offset(summary.end_offset))
+    Ok(range.end)
 }

@@ -1,6 +1,7 @@
 //! Reads manifests, pages, footers and blocks through the caches, and serves consumers' fetches from them.
 
 use std::any::Any;
+use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -577,10 +578,39 @@ impl RemoteLogReader for RemoteReader {
             ) else {
                 return Ok(Some(from));
             };
-            let check = check_records(&*reader.bucket, summary, from.max(pointer.log_start), deadline);
+            let check = check_records(
+                &*reader.bucket,
+                summary,
+                from.max(pointer.log_start)..pointer.end(),
+                deadline,
+            );
             timeout(READ_BACK_TIMEOUT, check).await.ok().transpose()
         });
         check.map(|reached| reached.ok().flatten()).boxed()
+    }
+
+    fn finds_loss(&self, pointer: TierPointer, range: Range<Offset>) -> BoxFuture<'static, bool> {
+        let (reader, deadline) = (self.clone(), Instant::now() + SKIP_CHECK_TIMEOUT);
+        let search = self.lookup(async move {
+            let Some(summary) = &pointer.manifest else {
+                return Ok(false);
+            };
+            let search = async {
+                if !missing_objects(&*reader.bucket, summary, range.start.get())
+                    .await?
+                    .is_empty()
+                {
+                    return Ok(true);
+                }
+                let _turn = reader.skip_checks.acquire().await;
+                check_records(&*reader.bucket, summary, range, deadline)
+                    .await
+                    .map(|_| false)
+            };
+            let found = timeout_at(deadline, search).await;
+            Ok(found.is_ok_and(|found| found.unwrap_or_else(|error: StoreError| error.concerns_object())))
+        });
+        search.map(|found| found == Ok(true)).boxed()
     }
 
     fn read_cached(

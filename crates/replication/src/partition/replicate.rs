@@ -272,6 +272,11 @@ impl Partition {
         validated: LogPosition,
         diverged: (Option<LeaderEpoch>, Offset),
     ) -> Result<LogPosition, ReplicationError> {
+        if let (None, leader_start) = diverged
+            && self.keeps_last_copy(leader_start).await
+        {
+            return Err(ReplicationError::Busy);
+        }
         let partition = self.this();
         let cut = self
             .strand

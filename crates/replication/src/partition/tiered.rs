@@ -241,6 +241,9 @@ impl Partition {
             tracing::warn!(topic = %self.topic, partition = %self.tp.partition, %leader, %error, "cannot get the tiered end from the leader; will retry");
             ReplicationError::UnknownTieredEnd
         })?;
+        if self.log().log_end_offset() < offset && self.keeps_last_copy(offset).await {
+            return Err(ReplicationError::Busy);
+        }
         let partition = self.this();
         let restarted = self.strand.run(move || {
             let log_end = {

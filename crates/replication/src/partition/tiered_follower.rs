@@ -5,6 +5,7 @@
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use protocol::features::TIER_OWNERSHIP;
 use protocol::grpc::v1::{
@@ -12,12 +13,17 @@ use protocol::grpc::v1::{
 };
 use protocol::{LeaderEpoch, Offset};
 use storage::{Log, ReadRequest, StorageError};
+use tokio::time::Instant;
 
 use super::Partition;
 use crate::TierPeers;
 
 /// The size of the batches in one response.
 const READ_BYTES: usize = 1 << 20;
+/// How long an outdated follower waits for the leader to upload a lost object from it. The partition lacks a replica meanwhile.
+const REPAIR_WAIT: Duration = Duration::from_secs(600);
+/// The interval between its checks of the store.
+const RECHECK: Duration = Duration::from_secs(5);
 
 fn read(
     log: &Log,
@@ -80,6 +86,47 @@ impl Partition {
             .pointer(self.tp)
             .filter(|_| image.metadata_version() >= TIER_OWNERSHIP);
         pointer.map_or(leader_start, |pointer| leader_start.min(pointer.log_start))
+    }
+
+    /// Whether a follower must keep the log that it was told to discard, because the store has lost records below `leader_start`.
+    pub(super) async fn keeps_last_copy(&self, leader_start: Offset) -> bool {
+        let (image, tier) = (self.shared.image.load_full(), &self.shared.tier);
+        let (Some(pointer), Some(reader)) = (image.tiering.pointer(self.tp), tier.reader.get()) else {
+            return false;
+        };
+        let committed = self.core.lock().state.high_watermark();
+        let range = self.log().log_start_offset().max(pointer.log_start)
+            ..committed.min(leader_start).min(pointer.end());
+        let known = tier.last_copies.lock().remove(&self.tp);
+        // Replicas are rebuilt during an outage too.
+        if range.is_empty()
+            || image.metadata_version() < TIER_OWNERSHIP
+            || !image.can_use_store(self.shared.broker)
+        {
+            return false;
+        }
+        let (since, checked) = match known.filter(|(_, checked)| checked.elapsed() < REPAIR_WAIT) {
+            Some((since, checked)) if checked.elapsed() < RECHECK => (since, checked),
+            _ if !reader.finds_loss(pointer, range.clone()).await => return false,
+            known => (
+                known.map_or_else(Instant::now, |(since, _)| since),
+                Instant::now(),
+            ),
+        };
+        if since.elapsed() >= REPAIR_WAIT {
+            let (logs, tp) = (Arc::clone(&self.shared.logs), self.tp);
+            if let Ok(Ok(path)) = tokio::task::spawn_blocking(move || logs.save_diverged(tp, range)).await {
+                tracing::error!(topic = %self.topic, partition = %tp.partition, path = %path.display(), "a lost object was not uploaded again; its records are kept in a stray replica");
+                return false;
+            }
+            tier.last_copies.lock().insert(tp, (Instant::now(), checked));
+            return true;
+        }
+        if known.is_none() {
+            tracing::warn!(topic = %self.topic, partition = %self.tp.partition, "the object store has lost records that this outdated replica has; waiting for the leader to upload them");
+        }
+        tier.last_copies.lock().insert(self.tp, (since, checked));
+        true
     }
 
     /// Handles a request from the leader of a tiered partition. It fails unless this replica follows in that leader epoch.

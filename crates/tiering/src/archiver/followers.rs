@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
+use protocol::batch::BatchHeader;
 use protocol::features::TIER_OWNERSHIP;
 use protocol::grpc::v1::{RelayTieredFollowerReply, RelayTieredFollowerRequest, TieredFollowerAction};
 use protocol::{BrokerId, Offset, ProducerId, TopicPartition};
@@ -27,8 +28,8 @@ pub(super) struct FollowerLog {
     peers: Arc<dyn TierPeers>,
     id: BrokerId,
     tp: TopicPartition,
-    /// Any other follower may have diverged, so nothing is uploaded from it.
-    is_in_sync: bool,
+    /// Whether its records are known to be the uploaded ones. Nothing is uploaded from a follower that may have diverged.
+    matches_store: bool,
     /// The leader's position, with the follower's start and last stable offset.
     position: Mutex<LeaderPosition>,
 }
@@ -36,6 +37,23 @@ pub(super) struct FollowerLog {
 impl FollowerLog {
     pub(super) fn last_position(&self) -> LeaderPosition {
         *self.position.lock()
+    }
+
+    /// Whether the batch before `end` has the epoch that the manifest lists. All earlier batches then match too.
+    async fn has_uploaded_epoch(&self, step: &StepContext<'_>, end: Offset) -> Option<bool> {
+        let reader = &step.tier.store.as_ref()?.reader;
+        let manifest = reader
+            .readable_manifest(step.pointer.manifest.as_ref()?)
+            .await
+            .ok()?;
+        let uploaded = manifest
+            .0
+            .epochs
+            .iter()
+            .rfind(|start| start.start_offset < end.get())?
+            .epoch;
+        let last = BatchHeader::parse(&self.read(Offset(end.get() - 1)..end).await.ok()?).ok()?;
+        Some(last.leader_epoch.get() == uploaded)
     }
 
     async fn call(
@@ -56,7 +74,7 @@ impl FollowerLog {
         let reply = reply.map_err(|why| TaskError::Log(format!("broker {}: {why}", self.id)))?;
         let mut position = self.position.lock();
         position.start = Offset(reply.local_start_offset);
-        position.stable = if self.is_in_sync {
+        position.stable = if self.matches_store {
             Offset(reply.last_stable_offset)
         } else {
             position.start
@@ -129,11 +147,11 @@ impl PartitionArchiver {
             if self.aligned_followers.get(&id) == Some(&epochs) {
                 continue;
             }
-            let follower = FollowerLog {
+            let mut follower = FollowerLog {
                 peers: Arc::clone(&peers),
                 id,
                 tp: self.tp,
-                is_in_sync: partition.isr.contains(&id),
+                matches_store: partition.isr.contains(&id),
                 position: Mutex::new(leader),
             };
             let describe = follower.call(TieredFollowerAction::Describe, leader.start..leader.start);
@@ -145,11 +163,15 @@ impl PartitionArchiver {
             } else if leader.start <= step.pointer.log_start {
                 follower.evict_below(leader.start).await.ok()?;
             } else if reply.local_start_offset < reply.last_stable_offset {
+                let end = Offset(reply.last_stable_offset).min(step.pointer.end());
+                if !follower.matches_store && follower.has_uploaded_epoch(step, end).await == Some(true) {
+                    (follower.matches_store, follower.position.get_mut().stable) = (true, end);
+                }
                 longer.push(follower);
             }
         }
         longer
             .into_iter()
-            .min_by_key(|follower| (!follower.is_in_sync, follower.last_position().start))
+            .min_by_key(|follower| (!follower.matches_store, follower.last_position().start))
     }
 }
