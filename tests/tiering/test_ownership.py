@@ -20,6 +20,7 @@ class Clones(OwnershipTest):
     def stopped_with_clone(self):
         production = self.production()
         production.commit("billing", "orders", 0)
+        production.register("orders-value", "cents")
         self.wait_for_renewals(2)
         for node in production.nodes:
             production.stop(node)
@@ -89,6 +90,7 @@ class Clones(OwnershipTest):
         production, staging = self.stopped_with_clone()
         staging.resume()
         staging.write("orders", b"staging")
+        staging.register("people-value", "age")
         staging.commit("billing", "orders", 1)
         self.wait_for_renewals(2)
         staging.kill(*staging.nodes)
@@ -97,6 +99,7 @@ class Clones(OwnershipTest):
         production.ottla("tier", "claim", "--discard-uploads", "--yes")
         self.wait_for_renewals(4)
         self.assertEqual(production.committed("billing", "orders"), 0)
+        self.assertIsNone(production.http_get(1, "/schemas/ids/2"))
         production.kill(*production.nodes)
         restored = self.cluster()
         restored.ottla("tier", "restore")
@@ -117,12 +120,14 @@ class Clones(OwnershipTest):
         production.resume()
         production.write("orders", b"second")
         production.commit("billing", "orders", 2)
+        production.register("people-value", "age")
         self.wait_for_renewals(2)
         production.kill(*production.nodes)
         snapshot.resume()
         snapshot.wait_for_problem("another copy")
         snapshot.ottla("tier", "claim", "--yes")
         wait_for("the newer offset", lambda: snapshot.committed("billing", "orders") == 2)
+        self.assertIn("age", snapshot.schema(2))
         snapshot.write("orders", b"third")
         self.assertEqual(snapshot.values("orders"), [b"first", b"second", b"third"])
 

@@ -12,7 +12,7 @@ use metadata::{ClusterImage, Topic};
 use mirror::link::reversal::schema_id_floor;
 use protocol::batch::{BatchBuilder, KeyValue};
 use protocol::features::{METADATA_VERSION, SCHEMA_REGISTRY};
-use protocol::{LeaderEpoch, PartitionIndex, TopicPartition};
+use protocol::{LeaderEpoch, Offset, PartitionIndex, TopicPartition};
 use replication::{Acks, Partition, PartitionAppendError, ProduceAppendRequest, ReplicaManager};
 use schemas::limits::RECORD_BYTES;
 use schemas::rest::{self, RestRequest};
@@ -132,6 +132,21 @@ impl SchemaWriter {
             Ok(planned.into_bytes())
         });
         changed.await.map_err(internal_error)?
+    }
+
+    /// Appends records that the log has lost, provided that it still ends at `end`.
+    pub(crate) async fn append_lost(
+        &self,
+        end: Offset,
+        records: &[RegistryRecord],
+        deadline: Instant,
+    ) -> Result<(), RegistryError> {
+        let _turn = self.turn.lock().await;
+        let (partition, epoch, snapshot) = self.at_log_end(deadline).await?;
+        if snapshot.position.map(|(_, offset)| offset) != Some(end) {
+            return Err(unchanged("it has changed meanwhile"));
+        }
+        self.append(&partition, epoch, records, deadline).await
     }
 
     /// Waits until the whole log is committed and applied.

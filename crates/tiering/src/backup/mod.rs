@@ -33,7 +33,7 @@ pub(crate) use cut_store::compaction_limit;
 pub(crate) use manifests::{find_manifest, find_successor, missing_objects};
 pub use restore::TopicRestore;
 
-use crate::context::{CommitError, TaskError, TierContext};
+use crate::context::{CommitError, RemoteStore, TaskError, TierContext};
 use crate::format::{self, MAX_MESSAGE_BYTES, ObjectName};
 use crate::ownership::delete_owned;
 use crate::store::{Bucket, ListedObject, StoreError};
@@ -80,6 +80,19 @@ impl std::fmt::Debug for Backups<'_> {
 impl<'a> Backups<'a> {
     pub(crate) fn bucket(self) -> Result<&'a dyn Bucket, RestoreError> {
         Ok(&*self.0.configured_store()?.bucket)
+    }
+
+    /// Returns the store, unless this cluster's backup in it may be another copy's. After a recovery, clients return long before the
+    /// cluster may write to the store.
+    fn own_store(self, image: &ClusterImage) -> Result<&'a RemoteStore, TaskError> {
+        let owner = image.tiering.state.owner.as_ref();
+        if owner.is_some_and(|owner| owner.recovery != image.last_recovery_start())
+            && !image.is_behind_store()
+        {
+            self.0.identified_store(image)
+        } else {
+            self.0.verified_store(image)
+        }
     }
 
     /// Whether the cluster keeps a backup, and this broker may write to it now.

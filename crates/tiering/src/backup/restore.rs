@@ -207,16 +207,7 @@ impl Backups<'_> {
     pub async fn own_groups(self, partition: PartitionIndex) -> Result<GroupOffsetsBackup, RestoreError> {
         let image = self.0.controller.image();
         let state = &image.tiering.state;
-        // After a recovery, consumers can read long before the cluster may write to the store.
-        let is_recovered = state
-            .owner
-            .as_ref()
-            .is_some_and(|owner| owner.recovery != image.last_recovery_start());
-        let store = if is_recovered && !image.is_behind_store() {
-            self.0.identified_store(&image)?
-        } else {
-            self.0.verified_store(&image)?
-        };
+        let store = self.own_store(&image)?;
         let directory = format!("{}/{partition}", groups_directory(&cluster_directory(&image)));
         let stored = match read_newest::<GroupOffsetsBackup>(&*store.bucket, &directory).await {
             Err(error) if error.concerns_object() => None,

@@ -1,12 +1,14 @@
 //! The backup of the schema registry. `_schemas` need not be tiered, so the registry never depends on the store.
 
+use metadata::configs::{SCHEMAS_TOPIC, is_registry_topic};
 use protocol::grpc::v1::{SchemasBackup, TierCut};
 use protocol::{LeaderEpoch, Offset, TopicId};
 use tokio::time::Instant;
 
 use super::cut_store::cuts_directory;
 use super::{
-    Backups, RestoreError, cluster_directory, read_first, read_newest, version_key, versions, write_version,
+    Backups, RestoreError, cluster_directory, read_first, read_newest, version_key, version_of, versions,
+    write_version,
 };
 use crate::format;
 
@@ -64,6 +66,51 @@ impl Backups<'_> {
             *store.backups.schemas_key.lock() = key;
         }
         Ok(is_intact)
+    }
+
+    /// Returns this cluster's newest backup of the schemas, if an earlier leader wrote it from a longer log than that at `position`.
+    pub async fn lost_schemas(
+        self,
+        (epoch, end): (LeaderEpoch, Offset),
+    ) -> Result<Option<SchemasBackup>, RestoreError> {
+        let image = self.0.controller.image();
+        // A mirror is truncated on purpose.
+        let topic = image.topic(SCHEMAS_TOPIC).filter(|topic| {
+            is_registry_topic(&image, &topic.name) && image.mirrors.unpromoted(topic.id).is_none()
+        });
+        let Some(topic) = topic.filter(|_| image.tiering.state.owner.is_some()) else {
+            return Ok(None);
+        };
+        let bucket = &*self.own_store(&image)?.bucket;
+        let mut listed = versions(bucket, &schemas_directory(&cluster_directory(&image), topic.id)).await?;
+        listed.truncate(1);
+        listed.retain(|newest| {
+            let stored = version_of(newest);
+            stored < version((epoch, Offset::ZERO))
+                && i64::from(stored as u32) > end.get()
+                && !self.is_finished(&newest.key)
+        });
+        match read_first(bucket, &listed, &mut Vec::new()).await {
+            Err(error) if error.concerns_object() => Ok(None),
+            read => Ok(read?),
+        }
+    }
+
+    /// Records that nothing more is to be taken from the newest backup of the schemas.
+    pub async fn dismiss_lost_schemas(self) -> Result<(), RestoreError> {
+        let image = self.0.controller.image();
+        let Some(topic) = image.topic(SCHEMAS_TOPIC) else {
+            return Ok(());
+        };
+        let listed = versions(
+            self.bucket()?,
+            &schemas_directory(&cluster_directory(&image), topic.id),
+        )
+        .await?;
+        match listed.first() {
+            Some(newest) => self.finish(newest.key.clone()).await,
+            None => Ok(()),
+        }
     }
 
     /// Writes the records of `_schemas` up to `position`, and then the backup of the metadata, which names them.

@@ -273,6 +273,7 @@ impl Backups<'_> {
             catch_up_partitions(tier, &image, keeps_uploads).await?;
             catch_up_metadata(tier, &image, |_| keeps_uploads).await?;
             if let Some(discarded) = listing.newest().filter(|_| !keeps_uploads) {
+                self.dismiss_lost_schemas().await?;
                 // The other copy may have committed a renewal that it has not written.
                 tier.alter_state(Kind::DiscardedGeneration(discarded.generation + 1))
                     .await?;

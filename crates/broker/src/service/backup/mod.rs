@@ -22,18 +22,29 @@ const POLL: Duration = Duration::from_millis(200);
 /// Takes a cut once per renewal interval on the housekeeper, and backs up every change to `_schemas` on its leader.
 pub async fn back_up(broker: Arc<BrokerContext>) {
     let (backups, mut last_round, mut last_schemas) = (broker.tiering.backups(), None::<Instant>, None);
+    // The leader epoch in which `_schemas` was compared with its backup.
+    let mut compared = None;
     loop {
         sleep(POLL).await;
-        if !backups.is_writable() {
-            continue;
-        }
         let image = broker.images.current();
         let led = image.topic(SCHEMAS_TOPIC).and_then(|topic| {
             let partition = broker
                 .replicas
                 .partition(TopicPartition::new(topic.id, PartitionIndex(0)));
-            Some((topic.id, partition.ok()?.leader_log()?.high_watermark))
+            let view = partition.ok()?.leader_log()?;
+            Some(((topic.id, view.leader_epoch), view.high_watermark))
         });
+        if let Some((term, _)) = led.filter(|(term, _)| compared != Some(*term)) {
+            match schemas::catch_up(&broker).await {
+                Ok(()) => compared = Some(term),
+                Err(error) => {
+                    tracing::debug!(%error, "cannot compare the schemas with their backup; will retry")
+                }
+            }
+        }
+        if !backups.is_writable() {
+            continue;
+        }
         // After a failure, the housekeeper's next round writes them.
         if std::mem::replace(&mut last_schemas, led) != led
             && led.is_some()

@@ -14,6 +14,7 @@ use protocol::grpc::v1::{EarliestOffset, LatestOffset, OffsetQuery, SchemaRecord
 use protocol::records::{DecompressionLimits, RecordIterator, RequiredOffsetDeltaOrder, open};
 use protocol::{BrokerId, LeaderEpoch, Offset, PartitionIndex, TopicPartition};
 use replication::{Acks, FetchIsolation};
+use schemas::RegistryRecord;
 use tokio::time::{Instant, sleep};
 
 use crate::context::BrokerContext;
@@ -145,6 +146,42 @@ async fn read(broker: &Arc<BrokerContext>, log: &SchemaLog) -> anyhow::Result<Ve
     Ok(records)
 }
 
+/// Appends the records that `_schemas` has lost and its backup has, so that their ids are not assigned again. Runs on its leader.
+pub(super) async fn catch_up(broker: &Arc<BrokerContext>) -> anyhow::Result<()> {
+    let (log, backups) = (locate(broker).await?, broker.tiering.backups());
+    let Some(stored) = backups.lost_schemas((log.epoch, log.offsets.end)).await? else {
+        return Ok(());
+    };
+    let known = read(broker, &log).await?;
+    // Repeating records in their order changes nothing, so the first match is safe.
+    let common = known.last().map_or(Some(0), |last| {
+        Some(stored.records.iter().position(|record| record == last)? + 1)
+    });
+    if let Some(common) = common {
+        let lost: Vec<_> = stored.records[common..]
+            .iter()
+            .map(|record| RegistryRecord {
+                key: record.key.to_vec(),
+                value: record.value.as_deref().map(<[u8]>::to_vec),
+            })
+            .collect();
+        let appended = broker
+            .schema_writer
+            .append_lost(log.offsets.end, &lost, Instant::now() + TIMEOUT)
+            .await;
+        appended.map_err(|error| anyhow!("{error}"))?;
+        tracing::warn!(
+            records = lost.len(),
+            "{SCHEMAS_TOPIC} has lost records; took them from the backup in the object store"
+        );
+    } else {
+        tracing::error!(
+            "{SCHEMAS_TOPIC} has lost records and differs from its backup, so an id may name two schemas; check the newest subjects"
+        );
+    }
+    Ok(backups.dismiss_lost_schemas().await?)
+}
+
 /// Writes the committed records to the store, unless it has them.
 pub(super) async fn back_up(broker: &Arc<BrokerContext>) -> anyhow::Result<()> {
     if broker.images.current().topic(SCHEMAS_TOPIC).is_none() {
@@ -153,6 +190,10 @@ pub(super) async fn back_up(broker: &Arc<BrokerContext>) -> anyhow::Result<()> {
     let (log, backups) = (locate(broker).await?, broker.tiering.backups());
     let position = (log.epoch, log.offsets.end);
     if !backups.has_schemas(log.tp.topic_id, position).await? {
+        ensure!(
+            backups.lost_schemas(position).await?.is_none(),
+            "{SCHEMAS_TOPIC} has lost records, which its leader has not taken from the backup yet"
+        );
         let records = read(broker, &log).await?;
         backups
             .write_schemas(log.tp.topic_id, position, &SchemasBackup { records })
