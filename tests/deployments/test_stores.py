@@ -30,6 +30,16 @@ class NodeCertificates(Deployment):
             self.settings["ssl.keystore.location"] = self.settings["ssl.truststore.location"].with_name(f"{node}.pem")
             super().start(node)
 
+    def replace_controller(self, node: int) -> None:
+        wait_for("the removal", lambda: self.ottla("quorum", "remove", node, check=False).returncode == 0)
+        self.kill(node)
+        identity = dict(line.split("=") for line in (self.home(node) / "meta.properties").read_text().splitlines() if "=" in line)
+        shutil.rmtree(self.home(node))
+        config = self.root / f"{node}.properties"
+        self.ottla("format", "--config", config, f"--cluster-id={identity['cluster.id']}", "--no-initial-controllers")
+        self.start(node)
+        wait_for("the new voter", lambda: self.ottla("quorum", "add", self.internal_address(node), check=False).returncode == 0)
+
 
 class Stores(unittest.TestCase):
     def setUp(self) -> None:
@@ -106,6 +116,13 @@ class Stores(unittest.TestCase):
             cluster.tool(f"{change}{self.trust}")
             self.assertIn("can only reload", cluster.tool(f"{change}{shutil.copy(self.trust, self.folder / 'copy')}", status=1))
 
+    def test_a_controller_with_a_node_certificate_joins_the_quorum(self) -> None:
+        for node in "1", "101", "102":
+            self.issue(node)
+        with NodeCertificates(brokers=1, controllers=2, settings={"ssl.truststore.location": self.trust}) as cluster:
+            cluster.replace_controller(102)
+            self.assertIn("Follower", cluster.tool("kafka-metadata-quorum describe --replication"))
+
     @unittest.skipUnless(os.environ.get("OTTLA_RELEASED_BIN"), "needs the last release")
     def test_a_controller_that_is_replaced_during_an_upgrade_trusts_unmarked_authorities(self) -> None:
         nodes = ("1", "101", "102", "103")
@@ -115,14 +132,9 @@ class Stores(unittest.TestCase):
         settings = {"ssl.truststore.location": self.trust}
         with NodeCertificates(brokers=1, controllers=3, settings=settings, binary=os.environ["OTTLA_RELEASED_BIN"]) as cluster:
             cluster.binary = os.environ["OTTLA_BIN"]
-            cluster.ottla("quorum", "remove-voter", 103)
-            cluster.kill(103)
-            identity = dict(line.split("=") for line in (cluster.home(103) / "meta.properties").read_text().splitlines() if "=" in line)
-            shutil.rmtree(cluster.home(103))
-            config = cluster.root / "103.properties"
-            cluster.ottla("format", "--config", config, f"--cluster-id={identity['cluster.id']}", "--no-initial-controllers")
-            cluster.start(103)
-            add = ("quorum", "add-voter", 103, cluster.internal_address(103))
-            wait_for("the new voter", lambda: cluster.ottla(*add, check=False).returncode == 0)
+            for node in 101, 102:
+                cluster.restart_with(node, {})
+                cluster.expect_quorum(f"after-{node}")
+            cluster.replace_controller(103)
             cluster.kill(101)
             cluster.expect_quorum("orders")

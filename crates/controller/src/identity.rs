@@ -123,6 +123,10 @@ impl NodeIdentity {
     pub fn check(&self, hello: Option<&InternalHello>) -> Result<VerifiedPeer, HandshakeError> {
         let hello = hello.ok_or(HandshakeError::Missing)?;
         check_caller(BrokerId(hello.node_id))?;
+        self.verify(hello)
+    }
+
+    fn verify(&self, hello: &InternalHello) -> Result<VerifiedPeer, HandshakeError> {
         self.local().check(hello)?;
         let peer = BrokerId(hello.node_id);
         Ok(VerifiedPeer {
@@ -136,7 +140,19 @@ impl NodeIdentity {
 
     /// Like [`NodeIdentity::check`], but also rejects another process that has this controller's node id.
     pub fn check_other(&self, hello: Option<&InternalHello>) -> Result<VerifiedPeer, HandshakeError> {
-        let peer = self.check(hello)?;
+        self.reject_own_id(self.check(hello)?)
+    }
+
+    /// Like [`NodeIdentity::check_other`], for the hello in a response. It is not compared with the certificate of the
+    /// node whose request is being handled.
+    pub(crate) fn check_responder(
+        &self,
+        hello: Option<&InternalHello>,
+    ) -> Result<VerifiedPeer, HandshakeError> {
+        self.reject_own_id(self.verify(hello.ok_or(HandshakeError::Missing)?)?)
+    }
+
+    fn reject_own_id(&self, peer: VerifiedPeer) -> Result<VerifiedPeer, HandshakeError> {
         if peer.node_id == self.node_id && peer.incarnation != self.incarnation {
             return Err(HandshakeError::OwnId(peer.node_id));
         }

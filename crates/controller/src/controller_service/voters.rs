@@ -195,7 +195,7 @@ fn validate(
     let hello = reply.hello.as_ref();
     let peer = service
         .identity
-        .check_other(hello)
+        .check_responder(hello)
         .map_err(|rejected| rejected.to_string())?;
     let (node_id, directory_id) = (peer.node_id, peer.directory_id);
     if let Some(wanted) = DirectoryId::from_slice(&request.directory_id)

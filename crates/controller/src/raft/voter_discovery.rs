@@ -564,7 +564,7 @@ impl VoterDiscovery {
         // Without a Raft id, the caller is taken for a broker.
         hello.raft_id = Some(self.voters.own_raft_id());
         let result = match prober::identify_node(&self.identity.dialer, address, hello).await {
-            Ok(reply) => match self.identity.check_other(reply.hello.as_ref()) {
+            Ok(reply) => match self.identity.check_responder(reply.hello.as_ref()) {
                 Ok(peer) => {
                     observe_metadata_version(reply.quorum.as_ref());
                     let status = reply.quorum.as_ref().map(QuorumStatus::from);
@@ -660,7 +660,7 @@ impl VoterDiscovery {
                 };
             }
         };
-        match self.identity.check_other(reply.hello.as_ref()) {
+        match self.identity.check_responder(reply.hello.as_ref()) {
             Ok(peer) if peer.node_id == voter => {
                 self.voters.on_probe_reply(voter, &address, peer.directory_id);
                 observe_metadata_version(reply.quorum.as_ref());
