@@ -111,6 +111,7 @@ pub fn seeds() -> Vec<(String, Vec<u8>)> {
         commit_timestamp_ms: 1_600_000_000_000,
         expire_timestamp_ms: None,
         topic_id: None,
+        origin: None,
     };
     let brief = OffsetValue {
         leader_epoch: None,
@@ -275,6 +276,7 @@ fn share_group() -> Vec<Vec<u8>> {
         state_epoch: 3,
         leader_epoch: Some(LeaderEpoch(7)),
         sequence: 1,
+        origin: None,
         window: Some(StoredShareWindow {
             start_offset: 300,
             ranges: vec![range],

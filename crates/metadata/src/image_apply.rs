@@ -577,6 +577,7 @@ impl ClusterImage {
     fn change_acl(&mut self, record: &AclRecord) -> RecordApplyResult {
         let acl = access::acl_from_record(record.acl.as_ref())?;
         let changed = if record.removed {
+            self.mirrors.orphaned_acls.remove(&acl);
             self.acls.remove(&acl)
         } else {
             self.acls.insert(&acl)

@@ -50,7 +50,7 @@ state_kinds! {
     /// Consumer groups' committed offsets.
     GroupOffsets: "group offsets", [Yes, Yes, Yes, Yes];
     /// Share groups' start offsets.
-    ShareOffsets: "share groups' offsets", [Yes, Yes, No, No];
+    ShareOffsets: "share groups' offsets", [Yes, Yes, Yes, No];
     /// Groups' configuration.
     GroupSettings: "group settings", [Yes, No, Yes, No];
     /// Transactional ids with their producer epochs.

@@ -77,6 +77,9 @@ pub const NEWEST_METADATA_VERSION: i16 = TIER_OWNERSHIP;
 /// The level of `metadata.version` from which an ACL's host may be a name. An older node cannot apply such a record.
 pub const ACL_HOST_NAMES: i16 = 10;
 
+/// The level of `metadata.version` from which every group coordinator records which offsets a mirror link wrote.
+pub const OFFSET_ORIGINS: i16 = 10;
+
 /// The level of `metadata.version` from which ACLs can restrict an unauthenticated controller listener. Earlier releases
 /// ignored them there, so they may not list every broker.
 pub const ANONYMOUS_NODE_ACLS: i16 = 10;

@@ -4,9 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use coordinator::group::{
-    AuthorizedTopicsFilter, GroupReply, GroupRequest, ImportGroup, ImportOffset, RequestingClientInfo,
-};
+use coordinator::group::{AuthorizedTopicsFilter, GroupReply, GroupRequest, RequestingClientInfo};
 use coordinator::transaction::{
     ImportTransactionalId, ProducerIdAndEpoch, TransactionRequest, TransactionStatus,
 };
@@ -14,10 +12,11 @@ use futures::StreamExt as _;
 use futures::future::join_all;
 use kafka_protocol::protocol::StrBytes;
 use prost::Message;
-use protocol::grpc::v1::{ImportedGroup, ImportedTransactionalId, RelayImportReply, RelayImportRequest};
-use protocol::{
-    BrokerId, ErrorCode, LeaderEpoch, Offset, PartitionIndex, ProducerEpoch, ProducerId, TRANSACTION_STATE,
+use protocol::grpc::v1::{
+    GroupPositionReport, GroupPositionScan, ImportedGroup, ImportedTransactionalId, RelayImportReply,
+    RelayImportRequest,
 };
+use protocol::{BrokerId, CONSUMER_OFFSETS, ErrorCode, ProducerEpoch, ProducerId, TRANSACTION_STATE};
 use tokio::time::timeout;
 
 use super::MirrorManager;
@@ -32,6 +31,27 @@ const IMPORT_TIMEOUT: Duration = Duration::from_secs(15);
 /// The ids that were not imported, each with its error.
 pub(crate) type ImportErrors = Vec<(String, ErrorCode)>;
 
+fn caller() -> RequestingClientInfo {
+    RequestingClientInfo {
+        client_id: StrBytes::from_static_str("ottla-mirror"),
+        client_host: StrBytes::new(),
+        api_version: 0,
+        topics: AuthorizedTopicsFilter::All,
+    }
+}
+
+/// Adds a coordinator's reports to `positions`, and returns its error code.
+fn collect_positions(reply: GroupReply, positions: &mut Vec<GroupPositionReport>) -> ErrorCode {
+    match reply {
+        GroupReply::Import(Ok(reports)) => {
+            positions.extend(reports);
+            ErrorCode::None
+        }
+        GroupReply::Import(Err(error)) => error,
+        _ => ErrorCode::UnknownServerError,
+    }
+}
+
 impl MirrorManager {
     /// Runs an import at this broker's coordinators.
     pub async fn import_here(&self, request: RelayImportRequest) -> RelayImportReply {
@@ -39,17 +59,18 @@ impl MirrorManager {
         let groups: Vec<_> = request
             .groups
             .into_iter()
-            .map(|group| self.import_group(group))
+            .map(|group| self.broker.groups.call(caller(), GroupRequest::Import(group)))
             .collect();
         let ids: Vec<_> = request
             .transactional_ids
             .into_iter()
             .map(|id| self.import_transactional_id(id))
             .collect();
+        let mut positions = Vec::new();
         let mut reply = RelayImportReply {
             group_errors: futures::stream::iter(groups)
                 .buffered(CONCURRENCY)
-                .map(code)
+                .map(|reply| code(collect_positions(reply, &mut positions)))
                 .collect()
                 .await,
             transactional_id_errors: futures::stream::iter(ids)
@@ -57,8 +78,21 @@ impl MirrorManager {
                 .map(code)
                 .collect()
                 .await,
-            forget_error: 0,
+            ..RelayImportReply::default()
         };
+        if let Some(scan) = request.scan {
+            let mut scanned = 0;
+            for shard in self
+                .broker
+                .groups
+                .call_all(&caller(), &GroupRequest::ScanPositions(Arc::new(scan)))
+                .await
+            {
+                scanned += u32::from(collect_positions(shard, &mut positions) == ErrorCode::None);
+            }
+            reply.scanned_partitions = Some(scanned);
+        }
+        reply.positions = positions;
         if !request.forgotten_producer_ids.is_empty() {
             let ids = request
                 .forgotten_producer_ids
@@ -75,31 +109,31 @@ impl MirrorManager {
         reply
     }
 
-    async fn import_group(&self, group: ImportedGroup) -> ErrorCode {
-        let offsets = group.offsets.into_iter().map(|offset| ImportOffset {
-            topic: offset.topic.into(),
-            partition: PartitionIndex(offset.partition),
-            offset: Offset(offset.offset),
-            leader_epoch: LeaderEpoch::from_wire(offset.leader_epoch),
-            metadata: offset.metadata,
-            rewind_before_ms: offset.rewind_before_ms,
-        });
-        let request = GroupRequest::Import(ImportGroup {
-            group_id: group.group_id,
-            consumer_protocol: group.consumer_protocol,
-            share_group: group.share_group,
-            offsets: offsets.collect(),
-        });
-        let caller = RequestingClientInfo {
-            client_id: StrBytes::from_static_str("ottla-mirror"),
-            client_host: StrBytes::new(),
-            api_version: 0,
-            topics: AuthorizedTopicsFilter::All,
+    /// Runs a scan at all group coordinators. Returns their reports, and whether all of them took part.
+    pub(super) async fn scan_positions(&self, scan: GroupPositionScan) -> (Vec<GroupPositionReport>, bool) {
+        let image = self.image();
+        let Some(topic) = image.topic(CONSUMER_OFFSETS).filter(|_| !scan.topics.is_empty()) else {
+            return (Vec::new(), true);
         };
-        match self.broker.groups.call(caller, request).await {
-            GroupReply::Import(error) => error,
-            _ => ErrorCode::UnknownServerError,
+        let mut led = BTreeMap::<Option<BrokerId>, u32>::new();
+        for partition in topic.partitions.values() {
+            *led.entry(partition.leader).or_default() += 1;
         }
+        let request = &RelayImportRequest {
+            scan: Some(scan),
+            ..RelayImportRequest::default()
+        };
+        let replies = join_all(led.into_iter().map(|(leader, count)| async move {
+            let reply = self.send_import(leader?, request.clone()).await?;
+            // A broker of an earlier release cannot scan. Its offsets go back through `rewind_before_ms`.
+            reply
+                .scanned_partitions
+                .is_none_or(|scanned| scanned == count)
+                .then_some(reply.positions)
+        }))
+        .await;
+        let is_complete = replies.iter().all(Option::is_some);
+        (replies.into_iter().flatten().flatten().collect(), is_complete)
     }
 
     async fn import_transactional_id(&self, id: ImportedTransactionalId) -> ErrorCode {
@@ -125,8 +159,16 @@ impl MirrorManager {
 
     /// Imports groups at their coordinators.
     pub(crate) async fn import_groups(&self, imports: Vec<ImportedGroup>) -> ImportErrors {
+        self.import_and_report_groups(imports).await.0
+    }
+
+    /// Like [`Self::import_groups`], and also returns the positions that the coordinators have left unchanged.
+    pub(super) async fn import_and_report_groups(
+        &self,
+        imports: Vec<ImportedGroup>,
+    ) -> (ImportErrors, Vec<GroupPositionReport>) {
         if imports.is_empty() {
-            return Vec::new();
+            return (Vec::new(), Vec::new());
         }
         // Without the topic, no group has a coordinator.
         let image = self
@@ -146,8 +188,13 @@ impl MirrorManager {
             groups,
             ..RelayImportRequest::default()
         };
-        self.deliver(routed.collect(), request, |reply| reply.group_errors)
-            .await
+        let positions = parking_lot::Mutex::new(Vec::new());
+        let codes = |reply: RelayImportReply| {
+            positions.lock().extend(reply.positions);
+            reply.group_errors
+        };
+        let errors = self.deliver(routed.collect(), request, codes).await;
+        (errors, positions.into_inner())
     }
 
     /// Imports transactional ids at their coordinators.
@@ -214,7 +261,7 @@ impl MirrorManager {
         &self,
         items: Vec<(Option<BrokerId>, String, T)>,
         request: fn(Vec<T>) -> RelayImportRequest,
-        codes: fn(RelayImportReply) -> Vec<i32>,
+        codes: impl Fn(RelayImportReply) -> Vec<i32> + Copy,
     ) -> ImportErrors {
         let mut by_coordinator: BTreeMap<Option<BrokerId>, Vec<(String, T)>> = BTreeMap::new();
         for (coordinator, id, item) in items {

@@ -1,12 +1,13 @@
 //! What the leader of a link's partition does without the source: the steps of a truncation, and aborting the source's
 //! open transactions after a promotion. Both follow from the metadata and the log alone, so a new leader resumes them.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
 use metadata::mirrors::{MirrorTopic, WriteAccess};
+use mirror::link::groups::{position_warnings, truncation_scan};
 use protocol::batch::{EndMarker, TransactionOutcome, TransactionVersion};
 use protocol::grpc::v1::{AdvanceTruncationChange, DivergedRecords, MirrorTruncation, mirror_change::Change};
 use protocol::{BrokerId, CoordinatorEpoch, LeaderEpoch, Offset, ProducerEpoch, TopicPartition};
@@ -37,6 +38,7 @@ pub(super) async fn run(manager: Arc<MirrorManager>, link: Arc<RunningLink>) {
         let image = Arc::clone(&images.borrow_and_update());
         let earlier = std::mem::take(&mut finished);
         let (mut reports, mut aborts, mut errors) = (Vec::new(), Vec::new(), HashMap::new());
+        let mut truncated = Vec::new();
         let (mut has_work, mut interval) = (false, INTERVAL);
         for (tp, mirror) in led_partitions(&image, &link.name, manager.broker.node_id) {
             let truncation = image.mirrors.truncation(tp);
@@ -68,7 +70,7 @@ pub(super) async fn run(manager: Arc<MirrorManager>, link: Arc<RunningLink>) {
                         .then_some((tp, epoch))
                 }),
                 Some(truncation) if truncation.saved && position.all_followers_fetched => {
-                    reports.push(report(tp, epoch));
+                    truncated.push((tp, epoch));
                 }
                 Some(truncation) if truncation.saved => {
                     let is_down = |id: &BrokerId| image.brokers.get(id).is_none_or(|broker| broker.fenced);
@@ -105,6 +107,12 @@ pub(super) async fn run(manager: Arc<MirrorManager>, link: Arc<RunningLink>) {
                 }
             }
         }
+        if lower_positions(&manager, &image, &truncated).await {
+            reports.extend(truncated.iter().map(|&(tp, epoch)| report(tp, epoch)));
+        } else {
+            let why = "its truncation waits for this cluster's group coordinators; `ottla health` shows offline partitions";
+            errors.extend(truncated.iter().map(|&(tp, _)| (tp, why.to_owned())));
+        }
         *link.truncation_errors.lock() = errors;
         finished
             .aborted
@@ -118,6 +126,22 @@ pub(super) async fn run(manager: Arc<MirrorManager>, link: Arc<RunningLink>) {
             return;
         }
     }
+}
+
+/// Lowers all groups' positions in logs that have been truncated and are not refilled yet. Returns whether that is done.
+async fn lower_positions(
+    manager: &MirrorManager,
+    image: &metadata::ClusterImage,
+    truncated: &[(TopicPartition, LeaderEpoch)],
+) -> bool {
+    let scan = truncation_scan(image, truncated.iter().map(|&(tp, _)| tp));
+    let (positions, is_complete) = manager.scan_positions(scan).await;
+    if is_complete {
+        for groups in position_warnings(image, &positions, &BTreeSet::new()) {
+            tracing::warn!(groups, "a mirror's truncation has lowered group offsets");
+        }
+    }
+    is_complete
 }
 
 fn report(tp: TopicPartition, epoch: LeaderEpoch) -> AdvanceTruncationChange {

@@ -17,6 +17,8 @@ mod promotion;
 mod routing;
 mod source;
 mod sync;
+mod sync_access;
+mod sync_groups;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -10,7 +10,7 @@ use std::time::Duration;
 use metadata::configs::SCHEMAS_TOPIC;
 use metadata::{ClusterImage, Topic};
 use mirror::client::OffsetSpec;
-use mirror::link::groups::GroupOffsetPlanner;
+use mirror::link::groups::{GroupOffsetPlanner, failover_scan, position_warnings};
 use mirror::link::promotion::{
     PromotionCheck, STILL_WRITTEN, SourceState, check_topics, failover_warnings, named_partitions,
     plan_transactional_ids, producer_id_conflict, transactional_ids_to_describe,
@@ -176,7 +176,7 @@ impl PromotionAttempt<'_> {
             return Ok(());
         }
         if is_real {
-            let mut notes = sync.copy_access().await;
+            let mut notes = sync.copy_access(&source.metadata).await;
             notes.extend(sync.copy_topics(&source.metadata).await?);
             // These problems may concern other topics, and no record depends on them.
             self.response
@@ -193,11 +193,20 @@ impl PromotionAttempt<'_> {
             == pending.len();
         let transactional_ids = self.transactional_ids(sync, &pending, &reports, is_last).await?;
         let groups = sync
-            .copy_groups(&mut GroupOffsetPlanner::default(), Some(&reports), !is_real)
+            .copy_groups(
+                &mut GroupOffsetPlanner::default(),
+                &source.metadata,
+                Some(&reports),
+                !is_real,
+            )
             .await?;
         self.response.group_count = groups.copied as i32;
         self.response.warnings.extend(groups.notes.warnings);
-        let deferred = (groups.deferred > 0)
+        if !is_real {
+            self.repeat_sync_warnings(&reports);
+        }
+        let deferred = groups
+            .is_deferred
             .then(|| "some group coordinators of this cluster are not ready yet".to_owned());
         // A former leader reports its log end too, but only the current one reports the high watermark.
         let has_moved = client.list_offsets(&partitions, OffsetSpec::LogEnd).await? != source.ends
@@ -321,6 +330,10 @@ impl PromotionAttempt<'_> {
             )
         });
         self.response.lag = lags.fold(0, i64::saturating_add);
+        if check.blockers.is_empty() {
+            self.limit_positions(&image, &ids, &check).await;
+        }
+        self.repeat_sync_warnings(&reports);
         if self.is_blocked_by(check.blockers.drain(..)) || self.request.validate_only {
             return Ok(());
         }
@@ -335,6 +348,44 @@ impl PromotionAttempt<'_> {
             return Ok(());
         }
         self.complete(check, &reports).await
+    }
+
+    /// Adds what the last sync has left out, for an attempt that copies nothing itself.
+    fn repeat_sync_warnings(&mut self, reports: &LinkReports) {
+        for warning in reports.sync.iter().flat_map(|sync| &sync.warnings) {
+            if !self.response.warnings.contains(warning) {
+                self.response.warnings.push(warning.clone());
+            }
+        }
+    }
+
+    /// Lowers the positions beyond a failover's promotion points, and names the groups that were ahead of the copy.
+    async fn limit_positions(
+        &mut self,
+        image: &ClusterImage,
+        topics: &BTreeSet<TopicId>,
+        check: &PromotionCheck,
+    ) {
+        let mut scan = failover_scan(image, &check.topics);
+        scan.validate_only = self.request.validate_only;
+        let (positions, is_complete) = self.manager.scan_positions(scan).await;
+        self.response
+            .warnings
+            .extend(position_warnings(image, &positions, &BTreeSet::new()));
+        if !is_complete {
+            // Only a truncation can have left a position beyond the log's end.
+            let was_truncated = image
+                .mirrors
+                .partitions
+                .iter()
+                .any(|(tp, state)| state.truncated_ms > 0 && topics.contains(&tp.topic_id));
+            let notes = if was_truncated {
+                &mut self.response.blockers
+            } else {
+                &mut self.response.warnings
+            };
+            notes.push("some group coordinators of this cluster are unavailable, so their groups' offsets are not checked".to_owned());
+        }
     }
 
     /// Raises the leader epoch of `_schemas` so far that the registry skips the ids that the source may have assigned.

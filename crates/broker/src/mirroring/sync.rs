@@ -3,24 +3,21 @@
 //! One broker does this for each link. Two may overlap after a failure, which is harmless: the controller and the
 //! coordinators check each change against their own state, and the next round corrects an outdated one.
 
-use std::collections::{BTreeSet, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use metadata::ClusterImage;
-use mirror::client::{ClusterMetadata, GroupType, KafkaClient, OffsetSpec};
-use mirror::link::groups::{GroupOffsetPlanner, GroupSyncRound, is_active};
+use mirror::client::{ClusterMetadata, KafkaClient, OffsetSpec};
+use mirror::link::groups::GroupOffsetPlanner;
 use mirror::link::promotion::promotion_points;
-use mirror::link::reports::LinkReports;
 use mirror::link::topics::{TopicPlanner, skipped_topics, topics_to_sync, uncopied_topics};
-use mirror::link::{LinkNotes, LinkSelection, NamePattern, abridged, access};
+use mirror::link::{LinkNotes, LinkSelection, NamePattern, abridged};
+use protocol::BrokerId;
 use protocol::grpc::v1::{MirrorSyncReport, mirror_change::Change};
-use protocol::{BrokerId, ErrorCode};
 use tokio::time::{Instant, sleep};
 
 use super::link::RunningLink;
 use super::{MirrorManager, MirrorOperationError, OperationResult};
-use crate::control_plane::clock::wall_ms;
 
 /// The pause between two rounds, each of which copies new topics and partitions and the group offsets. It is longer if
 /// rounds are slow, so that they take at most a fifth of the time.
@@ -30,7 +27,7 @@ const FULL_INTERVAL: Duration = Duration::from_secs(30);
 /// How long retriable errors from the source last before they are reported.
 const TRANSIENT_ERROR_TIME: Duration = Duration::from_secs(10);
 /// The number of topics or groups whose details are held in memory at a time.
-const CHUNK: usize = 1_000;
+pub(super) const CHUNK: usize = 1_000;
 /// The maximum number of groups that the status names.
 const MAX_GROUPS_LISTED: usize = 1_000;
 
@@ -40,16 +37,6 @@ pub(super) struct LinkSync<'a> {
     pub(super) link: &'a RunningLink,
     pub(super) selection: LinkSelection,
     pub(super) client: KafkaClient,
-}
-
-/// The result of copying group offsets.
-#[derive(Debug, Default)]
-pub(super) struct GroupSyncOutcome {
-    pub(super) notes: LinkNotes,
-    /// The groups whose coordinator in this cluster was unavailable.
-    pub(super) deferred: usize,
-    pub(super) copied: usize,
-    pub(super) at_source: Vec<String>,
 }
 
 /// What a sync remembers from round to round.
@@ -144,15 +131,17 @@ async fn round(
             notes.problems.extend(problems);
         } else {
             // The ACLs come first, so that they protect a new topic from the start.
-            notes.extend(sync.copy_access().await);
+            notes.extend(sync.copy_access(&source).await);
             notes.extend(sync.copy_topics(&source).await?);
             // A round with a problem is repeated in full, so that the status shows its remedy soon.
             memory.full = notes.problems.is_empty().then(|| (Instant::now(), notes.clone()));
         }
         notes.problems.extend(sync.writes_after_promotion(&source).await?);
-        let groups = sync.copy_groups(&mut memory.offsets, None, false).await?;
+        let groups = sync
+            .copy_groups(&mut memory.offsets, &source, None, false)
+            .await?;
         notes.extend(groups.notes);
-        groups_at_source = groups.at_source;
+        groups_at_source = groups.at_source.into_iter().collect();
         Ok::<_, MirrorOperationError>(())
     };
     if let Err(error) = synced.await {
@@ -229,135 +218,6 @@ impl<'a> LinkSync<'a> {
         }
         let warnings = planner.into_warnings();
         Ok(LinkNotes { problems, warnings })
-    }
-
-    /// Copies ACLs and quotas, unless the link skips them.
-    pub(super) async fn copy_access(&self) -> LinkNotes {
-        let (image, settings) = (self.manager.image(), &self.link.settings);
-        let mut notes = LinkNotes::default();
-        let link = &self.link.name;
-        let mut plans = Vec::new();
-        if !settings.skip_acls {
-            let listed = self.client.acls().await;
-            plans.push((
-                "ACLs",
-                "--skip-acls",
-                listed.map(|acls| access::plan_acls(&image, link, &self.selection, &acls)),
-            ));
-        }
-        if !settings.skip_quotas {
-            let listed = self.client.quotas().await;
-            plans.push((
-                "quotas",
-                "--skip-quotas",
-                listed.map(|quotas| access::plan_quotas(&image, link, &quotas)),
-            ));
-        }
-        for (what, flag, plan) in plans {
-            let plan = match plan {
-                Ok(plan) => plan,
-                Err(error) => {
-                    notes.problems.push(format!(
-                        "cannot read the source's {what}: {error}; a link with {flag} leaves them out"
-                    ));
-                    continue;
-                }
-            };
-            notes.warnings.extend(plan.warnings);
-            match self.manager.alter(&self.link.name, plan.changes, false).await {
-                Ok(results) => {
-                    let rejected = results.into_iter().filter(|result| result.code != 0);
-                    notes.warnings.extend(
-                        rejected.map(|result| format!("one of the {what} is not copied: {}", result.message)),
-                    );
-                }
-                Err(error) => notes
-                    .problems
-                    .push(format!("cannot store the source's {what}: {error}")),
-            }
-        }
-        notes
-    }
-
-    /// Copies the offsets of the groups that have no members in this cluster. With `validate_only`, it only counts them.
-    ///
-    /// A partition without a report is skipped, so a promotion passes the complete `reports` that it has checked.
-    pub(super) async fn copy_groups(
-        &self,
-        planner: &mut GroupOffsetPlanner,
-        reports: Option<&LinkReports>,
-        validate_only: bool,
-    ) -> OperationResult<GroupSyncOutcome> {
-        let mut groups = self.client.list_groups().await?;
-        groups.retain(|group| {
-            !matches!(group.group_type, GroupType::Other(_)) && self.selection.has_group(&group.group_id)
-        });
-        planner.retain(&groups);
-        let mut outcome = GroupSyncOutcome::default();
-        if groups.is_empty() {
-            return Ok(outcome);
-        }
-        let image = self.manager.image();
-        let reports = match reports {
-            Some(reports) => reports,
-            None => {
-                &self
-                    .manager
-                    .collect_reports(&image, &self.link.name, &BTreeSet::new())
-                    .await
-            }
-        };
-        for groups in groups.chunks(CHUNK) {
-            let round = GroupSyncRound {
-                image: &image,
-                link: &self.link.name,
-                reports,
-                now_ms: wall_ms(),
-            };
-            let committed = self.client.group_offsets(groups).await?;
-            let (mut imports, mut active) = (Vec::new(), HashSet::new());
-            for group in groups {
-                let id = &group.group_id;
-                match committed.get(id) {
-                    Some(Ok(offsets)) => {
-                        let Some(import) = planner.plan(round, group, offsets) else {
-                            continue;
-                        };
-                        if is_active(group) && !import.offsets.is_empty() {
-                            active.insert(id);
-                            outcome.at_source.push(id.clone());
-                        }
-                        imports.push(import);
-                    }
-                    Some(Err(error)) if !error.is(ErrorCode::GroupIdNotFound) => {
-                        outcome.notes.problems.push(format!(
-                            "group {id:?}: the source does not return its offsets: {error}"
-                        ));
-                    }
-                    _ => {}
-                }
-            }
-            outcome.copied += imports.len();
-            if validate_only {
-                continue;
-            }
-            for (id, error) in self.manager.import_groups(imports).await {
-                outcome.copied -= 1;
-                match error {
-                    ErrorCode::NonEmptyGroup if active.contains(&id) => outcome.notes.warnings.push(format!(
-                        "group {id:?} has members in both clusters, so its records are consumed twice; its offsets are not copied"
-                    )),
-                    ErrorCode::NonEmptyGroup => {}
-                    error if error.is_retriable() => outcome.deferred += 1,
-                    error => outcome.notes.problems.push(format!("group {id:?}: its offsets cannot be stored: {error}")),
-                }
-            }
-        }
-        if outcome.deferred > 0 {
-            let groups = outcome.deferred;
-            outcome.notes.warnings.push(format!("the offsets of {groups} groups are not copied yet, because their coordinators here are unavailable"));
-        }
-        Ok(outcome)
     }
 
     /// Describes the records that the source has beyond the promotion points. No consumer of this cluster gets them.

@@ -190,6 +190,7 @@ impl GroupRequestHandler<'_> {
             }
             GroupRequest::Import(import) if import.share_group => self.import_share_group(&import),
             GroupRequest::Import(import) => self.import(&import),
+            GroupRequest::ScanPositions(scan) => self.scan_positions(&scan),
         }
     }
 

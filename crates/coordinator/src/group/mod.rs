@@ -28,6 +28,7 @@ mod ids;
 mod import;
 mod offsets;
 mod pending_offsets;
+mod positions;
 mod record_bounds;
 pub mod records;
 mod replies;
@@ -48,7 +49,6 @@ pub use config::{ConsumerGroupOverrides, GroupConfig, MigrationPolicy, PerGroupS
 pub use consumer::{PersistedConsumerGroupState, PersistedMemberState};
 pub use hidden_topics::hide_topics;
 pub use ids::{GenerationId, GroupEpoch, GroupId, InstanceId, MemberId};
-pub use import::{ImportGroup, ImportOffset};
 pub use records::{CoordinatorRecord, RecordError};
 pub use request::{
     AuthorizedTopicsFilter, DeferredGroupResponse, EventTime, GroupCoordinatorResult, GroupReply,

@@ -301,6 +301,7 @@ impl CommitValidator<'_> {
                 .topic_by_name(topic)
                 .filter(|_| self.expire_timestamp_ms.is_none())
                 .map(|topic| topic.id),
+            origin: None,
         };
         Ok(GroupStateChange::Offset(key, Some(value)))
     }

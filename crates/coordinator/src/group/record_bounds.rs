@@ -93,6 +93,7 @@ fn needs_group_id(request: &GroupRequest) -> bool {
         | GroupRequest::FetchOffsets { .. }
         | GroupRequest::Describe(_)
         | GroupRequest::List(_)
+        | GroupRequest::ScanPositions(_)
         | GroupRequest::Import(_)
         | GroupRequest::Delete(_) => false,
     }

@@ -22,7 +22,9 @@ use protocol::messages::streams_group_describe_response::DescribedGroup as Descr
 use protocol::messages::streams_group_heartbeat_request::StreamsGroupHeartbeatRequest;
 use protocol::{
     ErrorCode,
-    grpc::v1::{ShareWindowOperation, ShareWindowResult},
+    grpc::v1::{
+        GroupPositionReport, GroupPositionScan, ImportedGroup, ShareWindowOperation, ShareWindowResult,
+    },
 };
 use uuid::Uuid;
 
@@ -157,8 +159,10 @@ pub enum GroupRequest {
     StreamsHeartbeat(Box<StreamsGroupHeartbeatRequest>),
     /// One group of a StreamsGroupDescribe 0–1.
     DescribeStreams(StrBytes),
-    /// A group that a mirror link copies from its source.
-    Import(super::ImportGroup),
+    /// A group that a mirror link copies from its source, or that comes from a backup.
+    Import(ImportedGroup),
+    /// Lowers and lists all groups' positions in mirror topics. The response is [`GroupReply::Import`].
+    ScanPositions(Arc<GroupPositionScan>),
 }
 
 /// The response to the [`GroupRequest`] variant of the same name.
@@ -206,8 +210,8 @@ pub enum GroupReply {
     StreamsHeartbeat(Box<StreamsHeartbeatReply>),
     /// One group's part of StreamsGroupDescribe.
     DescribeStreams(DescribedStreamsGroup),
-    /// The result of an import. A group that has members here gets NON_EMPTY_GROUP.
-    Import(ErrorCode),
+    /// The positions that an import has left unchanged, or that a scan has found.
+    Import(Result<Vec<GroupPositionReport>, ErrorCode>),
 }
 
 impl GroupRequest {
@@ -237,7 +241,7 @@ impl GroupRequest {
             Self::SyncShareWindows { operations, .. } => refusals::windows(operations.len(), error),
             Self::StreamsHeartbeat(_) => streams::heartbeat_error(error, None),
             Self::DescribeStreams(group) => streams::describe_error(group, error, None),
-            Self::Import(_) => GroupReply::Import(error),
+            Self::Import(_) | Self::ScanPositions(_) => GroupReply::Import(Err(error)),
         }
     }
 
@@ -266,7 +270,7 @@ impl GroupRequest {
         }
     }
 
-    /// Returns the request's group id, or `None` for ListGroups.
+    /// Returns the request's group id, or `None` if it concerns all groups.
     pub fn group_id(&self) -> Option<&str> {
         match self {
             Self::Join { body, .. } => Some(&body.group_id),
@@ -287,7 +291,7 @@ impl GroupRequest {
             Self::StreamsHeartbeat(body) => Some(&body.group_id),
             Self::DescribeStreams(group) => Some(group),
             Self::Import(import) => Some(&import.group_id),
-            Self::List(_) => None,
+            Self::List(_) | Self::ScanPositions(_) => None,
         }
     }
 
@@ -307,6 +311,7 @@ impl GroupRequest {
             | Self::DeleteShareOffsets(_)
             | Self::SyncShareWindows { .. }
             | Self::Import(_)
+            | Self::ScanPositions(_)
             | Self::Delete(_) => true,
             Self::Heartbeat(_)
             | Self::FetchOffsets { .. }

@@ -193,7 +193,7 @@ impl GroupWithOffsets {
     }
 
     /// Whether the group may be deleted automatically: it has neither members nor pending members.
-    fn is_abandoned(&self) -> bool {
+    pub(super) fn is_abandoned(&self) -> bool {
         match &self.group {
             Group::Classic(group) => group.is_abandoned(),
             Group::Streams(group) => group.is_empty(),

@@ -253,6 +253,7 @@ fn markers_and_committed_offsets_lose_the_epochs_that_kafka_does_not_know() {
             expire_timestamp_ms: None,
             // Kafka knows neither the epoch nor the id of a topic that was created in Ottla.
             topic_id: epoch.map(|epoch| if epoch == EPOCH { ORDERS } else { TopicId::random() }),
+            origin: None,
         };
         GroupStateChange::Offset(key, Some(value))
     };

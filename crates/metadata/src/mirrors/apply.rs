@@ -48,8 +48,13 @@ impl ClusterImage {
     pub(crate) fn set_mirror_link(&mut self, record: &MirrorLinkRecord) -> RecordApplyResult {
         let (name, mirrors) = (&record.name, &mut self.mirrors);
         let Some(settings) = &record.settings else {
-            if mirrors.links.remove(name).is_none() {
+            let Some(link) = mirrors.links.remove(name) else {
                 return contradiction(format!("mirror link {name:?} does not exist"));
+            };
+            for acl in link.acls.iter().filter(|acl| self.acls.contains(acl)) {
+                mirrors
+                    .orphaned_acls
+                    .insert(acl.clone(), link.source_cluster_id.clone());
             }
             let topics: Vec<_> = mirrors.topics_of(name).map(|(id, _)| id).collect();
             for id in topics {

@@ -150,7 +150,30 @@ pub fn read_only_record(id: TopicId, read_only: bool) -> MetadataRecord {
     }))
 }
 
-/// The records that rebuild the image's mirror state. They must follow the topics and the next producer id.
+/// Rebuilds the orphaned ACLs by creating and deleting a link, which needs no record type of its own.
+fn orphaned_acl_records(image: &ClusterImage) -> Vec<MetadataRecord> {
+    /// No operator can choose this name.
+    const LINK: &str = "-deleted";
+    let orphans: Vec<_> = image.mirrors.orphaned_acls.iter().collect();
+    let mut records = Vec::new();
+    for same_source in orphans.chunk_by(|a, b| a.1 == b.1) {
+        records.push(link_record(
+            LINK,
+            &MirrorLinkSettings::default(),
+            same_source[0].1,
+            true,
+        ));
+        records.extend(
+            same_source
+                .iter()
+                .map(|(acl, _)| acl_ownership_record(LINK, acl, false)),
+        );
+        records.push(remove_link_record(LINK));
+    }
+    records
+}
+
+/// The records that rebuild the image's mirror state. They must follow the topics, the ACLs and the next producer id.
 pub(crate) fn snapshot_records(image: &ClusterImage) -> impl Iterator<Item = MetadataRecord> + use<> {
     let mirrors = image.mirrors.clone();
     let start = image.producer_id_range_start;
@@ -185,6 +208,7 @@ pub(crate) fn snapshot_records(image: &ClusterImage) -> impl Iterator<Item = Met
     let read_only = mirrors.read_only_topics.into_iter();
     range
         .into_iter()
+        .chain(orphaned_acl_records(image))
         .chain(links)
         .chain(topics)
         .chain(partitions.map(|(tp, partition)| partition_record(tp, &partition)))

@@ -34,6 +34,8 @@ pub struct MirrorImage {
     pub partitions: OrdMap<TopicPartition, Arc<MirrorPartition>>,
     /// The topics that reject produced records while another cluster promotes its mirrors of them.
     pub read_only_topics: OrdSet<TopicId>,
+    /// The existing ACLs that deleted links have copied, each with its source. The next link to that source takes them over.
+    pub orphaned_acls: OrdMap<AclBinding, ClusterId>,
 }
 
 /// A link to a source cluster.
@@ -135,6 +137,15 @@ impl WriteAccess {
 }
 
 impl MirrorImage {
+    /// Whether a current or deleted link has copied the ACL from the cluster `source`.
+    pub fn is_copied_from(&self, acl: &AclBinding, source: &ClusterId) -> bool {
+        self.orphaned_acls.get(acl) == Some(source)
+            || self
+                .links
+                .values()
+                .any(|link| link.source_cluster_id == *source && link.acls.contains(acl))
+    }
+
     /// The topic's state, if it is a mirror that has not been promoted.
     pub fn unpromoted(&self, id: TopicId) -> Option<&Arc<MirrorTopic>> {
         self.topics.get(&id).filter(|topic| !topic.is_promoted())

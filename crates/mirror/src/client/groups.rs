@@ -1,20 +1,20 @@
 //! Reads groups, their members and their committed offsets.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use kafka_protocol::messages::describe_share_group_offsets_request::DescribeShareGroupOffsetsRequestGroup;
-use kafka_protocol::messages::describe_share_group_offsets_response::DescribeShareGroupOffsetsResponseGroup;
 use kafka_protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
 use kafka_protocol::messages::offset_fetch_response::OffsetFetchResponseGroup;
 use kafka_protocol::messages::{
     ApiKey, ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse, DescribeGroupsRequest,
-    DescribeGroupsResponse, DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsResponse, GroupId,
-    ListGroupsRequest, OffsetFetchRequest, OffsetFetchResponse,
+    DescribeGroupsResponse, GroupId, ListGroupsRequest, OffsetFetchRequest, OffsetFetchResponse,
 };
+use protocol::messages::describe_share_group_offsets_request::DescribeShareGroupOffsetsRequestGroup;
+use protocol::messages::describe_share_group_offsets_response::DescribeShareGroupOffsetsResponseGroup;
+use protocol::messages::{DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsResponse};
 use protocol::{ErrorCode, LeaderEpoch, Offset, TopicName};
 
 use super::routing::CoordinatorType;
-use super::{BrokerError, ClientError, KafkaClient, NamedPartition, ResultsByKey, wire};
+use super::{BrokerError, ClientError, KafkaClient, NamedPartition, OffsetSpec, ResultsByKey, wire};
 
 /// The most groups in one request. It is small because one group can have thousands of members and offsets.
 const GROUPS_PER_REQUEST: usize = 20;
@@ -101,6 +101,9 @@ pub struct CommittedOffset {
     pub leader_epoch: Option<LeaderEpoch>,
     /// The consumer's own metadata.
     pub metadata: String,
+    /// Set for a share group without lag, which has finished all records below this offset. Kafka stores the start offset
+    /// late, so `offset` may be lower.
+    pub finished_until: Option<Offset>,
 }
 
 impl KafkaClient {
@@ -176,7 +179,7 @@ impl KafkaClient {
         };
         let mut results = self.committed_offsets(&ids(false), false).await?;
         let share_groups = ids(true);
-        match self.share_start_offsets(&share_groups).await {
+        match self.share_progress(&share_groups).await {
             Ok(offsets) => results.extend(offsets),
             // Kafka 4.0 lists share groups but lacks this API. That must not hold up the other groups.
             Err(error) => {
@@ -187,19 +190,46 @@ impl KafkaClient {
         Ok(results)
     }
 
+    /// Reads share groups' start offsets. A lag of 0 proves that a group has finished the records that existed before.
+    async fn share_progress(
+        &self,
+        groups: &[String],
+    ) -> Result<ResultsByKey<String, Vec<CommittedOffset>>, ClientError> {
+        let first = self.share_start_offsets(groups).await?;
+        let finished: BTreeSet<_> = first
+            .values()
+            .flatten()
+            .flatten()
+            .filter(|offset| offset.finished_until.is_some())
+            .map(|offset| offset.partition.clone())
+            .collect();
+        if finished.is_empty() {
+            return Ok(first);
+        }
+        let finished: Vec<_> = finished.into_iter().collect();
+        let ends = self.list_offsets(&finished, OffsetSpec::LastStable).await?;
+        let mut second = self.share_start_offsets(groups).await?;
+        for offset in second.values_mut().flatten().flatten() {
+            if let (Some(until), Some(Ok(end))) = (&mut offset.finished_until, ends.get(&offset.partition)) {
+                *until = offset.offset.max(*end);
+            }
+        }
+        Ok(second)
+    }
+
     async fn share_start_offsets(
         &self,
         groups: &[String],
     ) -> Result<ResultsByKey<String, Vec<CommittedOffset>>, ClientError> {
         let locate = |groups| self.coordinators(CoordinatorType::Group, groups);
         let request = |chunk: &[String]| {
-            let group = |id| {
-                DescribeShareGroupOffsetsRequestGroup::default()
-                    .with_group_id(id)
-                    .with_topics(None)
+            let group = |id: &String| DescribeShareGroupOffsetsRequestGroup {
+                group_id: wire(id),
+                topics: None,
             };
-            DescribeShareGroupOffsetsRequest::default()
-                .with_groups(group_ids(chunk).into_iter().map(group).collect())
+            DescribeShareGroupOffsetsRequest {
+                groups: chunk.iter().map(group).collect(),
+            }
         };
         let parse = |response: DescribeShareGroupOffsetsResponse| {
             let groups = response.groups.iter();
@@ -305,6 +335,7 @@ fn start_offsets(
                 offset: Offset(partition.start_offset),
                 leader_epoch: None,
                 metadata: String::new(),
+                finished_until: (partition.lag == 0).then_some(Offset(partition.start_offset)),
             }));
         }
     }
@@ -324,6 +355,7 @@ fn offsets(group: &OffsetFetchResponseGroup) -> Result<Vec<CommittedOffset>, Bro
                     offset: Offset(partition.committed_offset),
                     leader_epoch: LeaderEpoch::from_wire(partition.committed_leader_epoch),
                     metadata: partition.metadata.as_deref().unwrap_or_default().to_owned(),
+                    finished_until: None,
                 });
             }
         }

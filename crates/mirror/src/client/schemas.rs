@@ -260,7 +260,7 @@ pub(super) const SCHEMAS: &[ResponseSchema] = &[
     ),
     ResponseSchema::new(
         ApiKey::DescribeShareGroupOffsets,
-        0..=0,
+        0..=1,
         &[
             THROTTLE_TIME,
             all(array(&Struct(&[
@@ -269,9 +269,10 @@ pub(super) const SCHEMAS: &[ResponseSchema] = &[
                     all(STR),  // topic
                     all(UUID), // topic id
                     all(array(&Struct(&[
-                        all(I32), // partition
-                        all(I64), // start offset
-                        all(I32), // leader epoch
+                        all(I32),      // partition
+                        all(I64),      // start offset
+                        all(I32),      // leader epoch
+                        since(1, I64), // lag
                         ERROR_CODE,
                         ERROR_MESSAGE,
                     ]))),

@@ -44,6 +44,11 @@ impl From<anyhow::Error> for SettingsError {
 }
 
 impl ClientSettings {
+    /// The name with which the client logs in over SASL.
+    pub fn user(&self) -> Option<&str> {
+        self.login.as_ref().map(|login| login.user.as_str())
+    }
+
     /// Reads a properties file and the stores that it names, with blocking I/O. `bootstrap_servers` overrides the file's
     /// `bootstrap.servers`. Unrelated keys are ignored, so a file for Kafka's tools works unchanged.
     pub fn read(file: &Path, bootstrap_servers: Option<&str>) -> Result<Self, SettingsError> {

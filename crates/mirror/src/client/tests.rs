@@ -114,7 +114,7 @@ fn every_schema_agrees_with_the_decoder_and_rejects_damage() {
         check_schema::<kafka::ListGroupsRequest>,
         check_schema::<kafka::DescribeGroupsRequest>,
         check_schema::<kafka::ConsumerGroupDescribeRequest>,
-        check_schema::<kafka::DescribeShareGroupOffsetsRequest>,
+        check_schema::<protocol::messages::DescribeShareGroupOffsetsRequest>,
         check_schema::<kafka::OffsetFetchRequest>,
         check_schema::<kafka::ListTransactionsRequest>,
         check_schema::<kafka::DescribeTransactionsRequest>,

@@ -3,6 +3,7 @@
 //! The broker's `mirroring` module does the I/O around them, and the controller validates the changes that they plan.
 
 pub mod access;
+mod acls;
 pub mod copy;
 pub mod groups;
 pub mod promotion;

@@ -71,6 +71,11 @@ pub fn describe_link(
     MirrorLinkDescription {
         local_topics,
         added_topics,
+        revoked_acls: if request.include_topics {
+            super::access::revoked_acls(image, link)
+        } else {
+            Vec::new()
+        },
         deleted_topics: link
             .deleted_topics
             .iter()

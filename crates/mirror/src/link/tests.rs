@@ -373,7 +373,7 @@ fn acls_are_copied_denials_first_and_without_the_write_block() {
         ..MirrorLinkSettings::default()
     };
     let selection = LinkSelection::new(&settings).unwrap();
-    let plan = plan_acls(&image, "old", &selection, &listing);
+    let plan = plan_acls(&image, "old", &selection, &source(&[]), &listing);
     let expected = [(deny, false), (allow, false), (gone, true)].map(|(acl, removed)| {
         let acl = Some(access::acl_to_wire(&acl));
         Change::SyncAcl(protocol::grpc::v1::AclRecord { acl, removed })
@@ -388,15 +388,18 @@ fn acls_are_copied_denials_first_and_without_the_write_block() {
         acl(2, "*", "User:bob", 3),
         acl(2, "gone", "User:eve", 3),
     ];
-    let plan = plan_acls(&own, "old", &selection, &listing);
+    let plan = plan_acls(&own, "old", &selection, &source(&[]), &listing);
     assert_eq!(
         plan.changes.len(),
         2,
         "the wildcard is added, and the link's own ACL is removed"
     );
-    assert!(plan.warnings[0].contains("own topic a:"), "{plan:?}");
+    assert!(plan.warnings[0].contains("own topic a"), "{plan:?}");
     (listing.has_authorizer, listing.bindings) = (false, Vec::new());
-    assert_eq!(plan_acls(&image, "old", &selection, &listing).changes, []);
+    assert_eq!(
+        plan_acls(&image, "old", &selection, &source(&[]), &listing).changes,
+        []
+    );
 }
 
 #[test]
@@ -449,7 +452,7 @@ fn transient_errors_are_reported_late_and_failures_name_their_range() {
 }
 
 #[test]
-fn offsets_are_limited_to_the_copy_and_rewound_only_after_a_reset() {
+fn offsets_are_limited_to_the_copy_and_created_after_a_promotion_only_for_running_consumers() {
     let mut planner = GroupOffsetPlanner::default();
     let mut plan = |image: &ClusterImage, state: &str, offset, now_ms| {
         let group = GroupListing {
@@ -463,12 +466,14 @@ fn offsets_are_limited_to_the_copy_and_rewound_only_after_a_reset() {
             offset: Offset(offset),
             leader_epoch: Some(LeaderEpoch(5)),
             metadata: String::new(),
+            finished_until: None,
         };
         let reports = &reports(image, |_| {});
         let import = planner.plan(
             GroupSyncRound {
                 image,
                 link: "old",
+                source: &source(&[("orders", source_topic(topic_id(), 1))]),
                 reports,
                 now_ms,
             },
@@ -478,16 +483,13 @@ fn offsets_are_limited_to_the_copy_and_rewound_only_after_a_reset() {
         Some((
             import.offsets[0].offset,
             import.offsets[0].leader_epoch,
-            import.offsets[0].rewind_before_ms,
+            import.offsets[0].source?.offset,
         ))
     };
-    assert_eq!(plan(&image(None), "Empty", 20, 3_000), Some((20, 5, SINCE_MS)));
-    assert_eq!(plan(&image(None), "Stable", 30, 4_000), Some((30, 5, 4_000)));
-    assert_eq!(plan(&image(None), "Stable", 90, 5_000), Some((80, -1, 4_000)));
-    assert_eq!(plan(&image(None), "Empty", 10, 6_000), Some((10, 5, 6_000)));
-    assert_eq!(plan(&image(None), "Empty", 10, 7_000), Some((10, 5, 6_000)));
+    assert_eq!(plan(&image(None), "Empty", 20, 3_000), Some((20, 5, 20)));
+    assert_eq!(plan(&image(None), "Stable", 90, 5_000), Some((80, -1, 90)));
     assert_eq!(plan(&image(Some(70)), "Empty", 10, 8_000), None);
-    assert_eq!(plan(&image(Some(70)), "Empty", 75, 9_000), Some((70, -1, 0)));
+    assert_eq!(plan(&image(Some(70)), "Empty", 75, 9_000), Some((70, -1, 75)));
 }
 
 #[test]

@@ -164,5 +164,6 @@ fn import_of(image: &ClusterImage, group: &GroupBackup) -> Option<ImportedGroup>
         consumer_protocol: group.consumer_protocol,
         share_group: !group.share_offsets.is_empty(),
         offsets,
+        deleted_offsets: Vec::new(),
     })
 }

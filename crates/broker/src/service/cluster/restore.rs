@@ -213,7 +213,7 @@ impl CallerScopedBrokerService {
                     // The epoch of a record that was not uploaded would look like a truncation.
                     leader_epoch: -1,
                     metadata: offset.metadata,
-                    rewind_before_ms: 0,
+                    ..ImportedOffset::default()
                 })
             });
             let offsets: Vec<_> = offsets.collect();
@@ -222,6 +222,7 @@ impl CallerScopedBrokerService {
                 consumer_protocol: group.consumer_protocol,
                 share_group,
                 offsets,
+                deleted_offsets: Vec::new(),
             }));
         }
         self.audit_change("restore group offsets", [request.source.as_str()]);

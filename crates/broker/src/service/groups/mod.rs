@@ -289,6 +289,7 @@ fn required_operation(requested: &GroupRequest) -> Operation {
         GroupRequest::Delete(_)
         | GroupRequest::DeleteOffsets(_)
         | GroupRequest::DeleteShareOffsets(_)
+        | GroupRequest::ScanPositions(_)
         | GroupRequest::Import(_) => Operation::Delete,
     }
 }

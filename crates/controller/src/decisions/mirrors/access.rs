@@ -1,13 +1,14 @@
 //! Copies ACLs and quotas from a link's source. A link changes and removes only those that it owns.
 //!
-//! It owns what it created. After a failback or reversal it also adopts those that equal the source's, because the
+//! It owns what it created, and the ACLs that other links have copied from the same source.
+//! After a failback or reversal it also adopts those that equal the source's, because the
 //! source's are copies of them, and a revocation there must take effect here.
 
 use metadata::{access, mirrors};
 use protocol::grpc::v1::{
     AclRecord, AlterClientQuota, AlterClientQuotasRequest, AlterQuotaValue, ClientQuotaRecord,
 };
-use security::acl::ResourceType;
+use security::acl::{Permission, ResourceType};
 use security::quota::QuotaKey;
 
 use super::{ChangeResult, LinkDecision, MirrorError};
@@ -28,11 +29,17 @@ impl LinkDecision<'_> {
         }
         let (is_owned, exists) = (link.acls.contains(&acl), self.image().acls.contains(&acl));
         let mut records = Vec::new();
-        if change.removed && is_owned {
-            records.extend(exists.then(|| access::remove_acl_record(&acl)));
-            records.push(mirrors::acl_ownership_record(self.name, &acl, true));
+        let state = &self.image().mirrors;
+        let is_copy = state.is_copied_from(&acl, &link.source_cluster_id);
+        if change.removed && is_copy {
+            let is_needed = acl.permission == Permission::Deny
+                && state.links.iter().any(|(name, other)| {
+                    name != self.name && other.acls.contains(&acl) && !state.is_complete(name)
+                });
+            records.extend((exists && !is_needed).then(|| access::remove_acl_record(&acl)));
+            records.extend(is_owned.then(|| mirrors::acl_ownership_record(self.name, &acl, true)));
         } else if !change.removed
-            && (!exists || (!is_owned && self.image().mirrors.has_demoted_topics(self.name)))
+            && (!exists || (!is_owned && (is_copy || state.has_demoted_topics(self.name))))
         {
             records.extend((!exists).then(|| access::acl_record(&acl)));
             records.push(mirrors::acl_ownership_record(self.name, &acl, false));

@@ -41,6 +41,11 @@ impl LinkDecision<'_> {
                 offset: change.offset,
                 discard_all: change.discard_all,
                 saved: false,
+                common_end: old
+                    .copy
+                    .failure
+                    .map(|failure| failure.offset)
+                    .filter(|&end| change.offset == 0 && end > 0),
             }),
             truncated_ms: self.inputs.now_ms,
             emptied: false,
@@ -62,11 +67,15 @@ impl LinkDecision<'_> {
             None => return Ok(Vec::new()),
             Some(truncation) if truncation.saved => partition.truncation = None,
             Some(truncation) => {
+                let requested = truncation.offset;
                 truncation.saved = true;
                 truncation.discard_all |= change.discard_all;
                 records =
                     metadata::tiering::truncation_records(self.image(), tp, change.tier.as_ref(), truncation)
                         .map_err(|error| MirrorError::Invalid(error.to_string()))?;
+                if truncation.offset < requested {
+                    truncation.common_end.get_or_insert(requested);
+                }
                 partition.emptied = truncation.discard_all;
                 if partition.emptied {
                     partition.copy.start_offset = None;

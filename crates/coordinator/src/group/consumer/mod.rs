@@ -198,7 +198,8 @@ impl ConsumerGroup {
                 changes.push(ConsumerGroupChange::Target(id.clone(), None));
             }
         }
-        if records.target_epoch.is_some() {
+        // Kafka requires this tombstone even of a group that never had a target assignment.
+        if records.target_epoch.is_some() || records.group.is_some() {
             changes.push(ConsumerGroupChange::TargetEpoch(None));
         }
         for (id, member) in &records.members {

@@ -11,6 +11,7 @@
 mod consumer;
 mod group_metadata;
 mod offset_commit;
+mod origin;
 mod share;
 #[cfg(test)]
 mod tests;
@@ -23,6 +24,7 @@ pub use consumer::{
 };
 pub use group_metadata::{GroupMetadata, MemberMetadata};
 pub use offset_commit::{OffsetKey, OffsetValue, RetainedOffsetKey};
+pub use origin::{PositionOrigin, PositionWriter};
 pub use share::{ShareGroupChange, ShareGroupMetadata, ShareMember, ShareWindowRecord};
 
 pub use super::streams::records::StreamsGroupChange;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use protocol::{LeaderEpoch, Offset, PartitionIndex, ProducerId, TopicId};
 
-use super::{super::ids::GroupId, RecordError};
+use super::{super::ids::GroupId, PositionOrigin, RecordError};
 use crate::wire::{WireReader, WireWriter};
 
 const TOPIC_ID_TAG: u32 = 0;
@@ -85,6 +85,8 @@ pub struct OffsetValue {
     pub expire_timestamp_ms: Option<i64>,
     /// The topic that had the name at the commit. Records of earlier releases, and those with an expiry time, lack it.
     pub topic_id: Option<TopicId>,
+    /// What a mirror link knows about the offset. Records with an expiry time lack it.
+    pub origin: Option<Box<PositionOrigin>>,
 }
 
 impl OffsetValue {
@@ -108,10 +110,12 @@ impl OffsetValue {
         } else {
             None
         };
-        let mut topic_id = None;
+        let (mut topic_id, mut origin) = (None, None);
         reader.known_tagged_fields(|tag, mut field| {
             if tag == TOPIC_ID_TAG {
                 topic_id = Some(field.uuid()?).filter(|id| !id.is_nil()).map(TopicId);
+            } else if tag == PositionOrigin::TAG {
+                origin = Some(Box::new(PositionOrigin::read(&mut field)?));
             }
             Ok::<_, RecordError>(())
         })?;
@@ -123,17 +127,19 @@ impl OffsetValue {
             commit_timestamp_ms,
             expire_timestamp_ms,
             topic_id,
+            origin,
         })
     }
 
     /// Encodes version 3, or version 1 if there is an expiry time. Only version 1 has that field, and it has no leader
-    /// epoch. A topic id needs version 4.
+    /// epoch. Tagged fields need version 4.
     pub(super) fn encode(&self) -> Bytes {
         let mut writer = WireWriter::default();
-        let version = match (self.expire_timestamp_ms, self.topic_id) {
+        let tags = u32::from(self.topic_id.is_some()) + u32::from(self.origin.is_some());
+        let version = match (self.expire_timestamp_ms, tags) {
             (Some(_), _) => 1,
-            (None, None) => 3,
-            (None, Some(_)) => 4,
+            (None, 0) => 3,
+            (None, _) => 4,
         };
         writer.i16(version);
         writer.flexible = version >= 4;
@@ -145,8 +151,14 @@ impl OffsetValue {
         writer.i64(self.commit_timestamp_ms);
         if let Some(at) = self.expire_timestamp_ms {
             writer.i64(at);
-        } else if let Some(id) = self.topic_id {
-            writer.tagged_field(TOPIC_ID_TAG, |field| field.uuid(id.0));
+        } else if tags > 0 {
+            writer.tagged_fields(tags);
+            if let Some(id) = self.topic_id {
+                writer.next_tagged_field(TOPIC_ID_TAG, |field| field.uuid(id.0));
+            }
+            if let Some(origin) = &self.origin {
+                writer.next_tagged_field(PositionOrigin::TAG, |field| origin.write(field));
+            }
         }
         writer.finish()
     }

@@ -11,7 +11,7 @@ use protocol::{
     grpc::v1::{ShareRange, ShareRecordState, StoredShareWindow},
 };
 
-use super::RecordError;
+use super::{PositionOrigin, RecordError};
 use crate::{
     group::{
         assignor::Assignment,
@@ -80,6 +80,8 @@ pub struct ShareWindowRecord {
     pub sequence: i64,
     /// `None` until the group has a start offset.
     pub window: Option<StoredShareWindow>,
+    /// What a mirror link knows about the window.
+    pub origin: Option<PositionOrigin>,
 }
 
 // The generated window type has only integers, but prost does not derive `Eq` for messages with repeated messages.
@@ -147,6 +149,7 @@ impl ShareWindowRecord {
                 Some(ranges) => Some(read_window(reader, ranges)?),
                 None => None,
             },
+            origin: None,
         })
     }
 }
@@ -251,6 +254,14 @@ fn read_value<'a, T>(
     value: Option<&'a [u8]>,
     body: impl FnOnce(&mut WireReader<'a>) -> Result<T, RecordError>,
 ) -> Result<Option<T>, RecordError> {
+    Ok(read_value_with_origin(key, value, body)?.map(|(read, _)| read))
+}
+
+fn read_value_with_origin<'a, T>(
+    key: i16,
+    value: Option<&'a [u8]>,
+    body: impl FnOnce(&mut WireReader<'a>) -> Result<T, RecordError>,
+) -> Result<Option<(T, Option<PositionOrigin>)>, RecordError> {
     let Some(value) = value else {
         return Ok(None);
     };
@@ -261,9 +272,15 @@ fn read_value<'a, T>(
     }
     reader.flexible = true;
     let read = body(&mut reader)?;
-    reader.tagged_fields()?;
+    let mut origin = None;
+    reader.known_tagged_fields(|tag, mut field| {
+        if tag == PositionOrigin::TAG {
+            origin = Some(PositionOrigin::read(&mut field)?);
+        }
+        Ok::<_, WireError>(())
+    })?;
     reader.end()?;
-    Ok(Some(read))
+    Ok(Some((read, origin)))
 }
 
 impl ShareGroupChange {
@@ -286,7 +303,8 @@ impl ShareGroupChange {
             ),
             WINDOW_KEY => Self::Window(
                 TopicPartition::new(TopicId(key.uuid()?), read_partition(&mut key)?),
-                read_value(version, value, ShareWindowRecord::read)?.map(Arc::new),
+                read_value_with_origin(version, value, ShareWindowRecord::read)?
+                    .map(|(record, origin)| Arc::new(ShareWindowRecord { origin, ..record })),
             ),
             _ => return Err(RecordError::UnsupportedKey(version)),
         };
@@ -317,7 +335,12 @@ impl ShareGroupChange {
                 begin_key(WINDOW_KEY);
                 key.uuid(partition.topic_id.0);
                 key.i32(partition.partition.0);
-                value.as_ref()?.write(&mut writer);
+                let record = value.as_ref()?;
+                record.write(&mut writer);
+                if let Some(origin) = &record.origin {
+                    writer.tagged_field(PositionOrigin::TAG, |field| origin.write(field));
+                    return Some(writer.finish());
+                }
             }
         }
         writer.no_tagged_fields();

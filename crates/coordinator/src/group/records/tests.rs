@@ -31,6 +31,7 @@ fn offset_value() -> OffsetValue {
         commit_timestamp_ms: 0x0102_0304,
         expire_timestamp_ms: None,
         topic_id: None,
+        origin: None,
     }
 }
 
@@ -303,6 +304,7 @@ proptest! {
             commit_timestamp_ms: at,
             expire_timestamp_ms: expire,
             topic_id: (expire.is_none() && at > 0).then_some(protocol::TopicId(uuid::Uuid::from_u128(7))),
+            origin: None,
         };
         let change = GroupStateChange::Offset(offset_key(), Some(value));
         let record = change.encode();

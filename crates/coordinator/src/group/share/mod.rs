@@ -7,6 +7,7 @@
 //! coordinator, so resetting or deleting a group's progress is one write.
 
 mod assignor;
+mod import;
 mod membership;
 mod offsets;
 mod requests;

@@ -1,4 +1,4 @@
-//! Reads, resets, imports and deletes a share group's start offsets.
+//! Reads, resets and deletes a share group's start offsets.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -21,8 +21,7 @@ use protocol::{ErrorCode, LeaderEpoch, Offset, PartitionIndex, TopicPartition, g
 use super::{ShareGroup, StateEpochs};
 use crate::group::{
     effects::GroupEventContext,
-    import::ImportOffset,
-    records::{ShareGroupChange, ShareWindowRecord},
+    records::{PositionOrigin, ShareGroupChange, ShareWindowRecord},
     topics::{TopicView, TopicsView},
 };
 
@@ -67,10 +66,11 @@ impl ShareGroup {
 
     /// Replaces a window with an empty one and fences its holder. A negative offset leaves the start to
     /// `share.auto.offset.reset`.
-    fn reset(
+    pub(super) fn reset(
         &mut self,
         (topic, partition): (&TopicView, PartitionIndex),
         start_offset: i64,
+        origin: Option<PositionOrigin>,
         epochs: &mut StateEpochs,
         fx: &mut GroupEventContext<'_>,
     ) {
@@ -80,6 +80,7 @@ impl ShareGroup {
             state_epoch: epochs.issue(),
             leader_epoch: None,
             sequence: 0,
+            origin,
             window: (start_offset >= 0).then_some(StoredShareWindow {
                 start_offset,
                 ranges: Vec::new(),
@@ -130,7 +131,7 @@ impl ShareGroup {
         });
         let response = AlterShareGroupOffsetsResponse::default().with_responses(topics.collect());
         for ((_, partition), (topic, start_offset)) in resets {
-            self.reset((topic, partition), start_offset, epochs, fx);
+            self.reset((topic, partition), start_offset, None, epochs, fx);
         }
         response
     }
@@ -164,39 +165,5 @@ impl ShareGroup {
         let response = DeleteShareGroupOffsetsResponse::default().with_responses(topics.collect());
         self.delete_windows(|topic, _| deleted.contains(&topic), fx);
         response
-    }
-
-    /// Sets the start offsets of an empty group to those from a backup or another cluster. An offset moves back only if
-    /// the import allows rewinding, and no consumer has fetched here since the offset was set.
-    pub(super) fn import(
-        &mut self,
-        offsets: &[ImportOffset],
-        epochs: &mut StateEpochs,
-        fx: &mut GroupEventContext<'_>,
-    ) -> ErrorCode {
-        let view = &fx.topics.view;
-        let mut error = ErrorCode::None;
-        for new in offsets {
-            let Some(topic) = view
-                .topic_by_name(&new.topic)
-                .filter(|topic| topic.has(new.partition))
-            else {
-                // This broker may not have seen the new topic yet. The caller retries.
-                error = ErrorCode::UnknownTopicOrPartition;
-                continue;
-            };
-            let stored = self
-                .stored
-                .windows
-                .get(&TopicPartition::new(topic.id, new.partition));
-            let start = stored.and_then(|stored| stored.window.as_ref());
-            let start = Offset(start.map_or(-1, |window| window.start_offset));
-            let may_rewind =
-                new.rewind_before_ms > 0 && stored.is_none_or(|stored| stored.leader_epoch.is_none());
-            if start < new.offset || (start > new.offset && may_rewind) {
-                self.reset((topic, new.partition), new.offset.get(), epochs, fx);
-            }
-        }
-        error
     }
 }

@@ -6,14 +6,17 @@ use kafka_protocol::{
     },
     protocol::StrBytes,
 };
-use protocol::{ErrorCode, features::SHARE_GROUPS, grpc::v1::ShareWindowOperation};
+use protocol::{
+    ErrorCode,
+    features::SHARE_GROUPS,
+    grpc::v1::{ImportedGroup, ShareWindowOperation},
+};
 
 use super::{ShareGroup, StateEpochs, membership};
 use crate::group::{
     effects::GroupEventContext,
     handling::GroupRequestHandler,
     ids::{GroupEpoch, GroupId},
-    import::ImportGroup,
     request::GroupReply,
     shard::{Group, GroupWithOffsets},
 };
@@ -134,12 +137,14 @@ impl GroupRequestHandler<'_> {
         self.respond_after_commit(reply);
     }
 
-    pub(in super::super) fn import_share_group(&mut self, import: &ImportGroup) {
-        let error = match self.empty_share_group(&import.group_id, IfMissing::Create) {
-            Ok((group, epochs, mut fx)) => group.import(&import.offsets, epochs, &mut fx),
-            Err(error) => error.error,
+    pub(in super::super) fn import_share_group(&mut self, import: &ImportedGroup) {
+        let reports = match self.share_group(&import.group_id, IfMissing::Create) {
+            Ok((group, epochs, mut fx)) => group.import(import, epochs, &mut fx),
+            Err(error) => Err(error.error),
         };
-        self.respond_after_commit(GroupReply::Import(error));
+        self.respond_after_commit(GroupReply::Import(
+            reports.map(|reports| reports.finish(&import.group_id, true)),
+        ));
     }
 
     pub(in super::super) fn sync_share_windows(&mut self, id: &str, operations: Vec<ShareWindowOperation>) {

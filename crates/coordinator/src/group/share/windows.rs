@@ -85,6 +85,7 @@ impl ShareGroup {
             state_epoch: epochs.issue(),
             leader_epoch: Some(leader_epoch),
             sequence: 0,
+            origin: stored.and_then(|stored| stored.origin),
             window,
         };
         let loaded = ShareWindowResult {
@@ -126,6 +127,7 @@ impl ShareGroup {
             leader_epoch: stored.leader_epoch,
             sequence: write.sequence,
             window: write.window,
+            origin: None,
         };
         let change = ShareGroupChange::Window(at, Some(Arc::new(record)));
         let encoded = self.change(change.clone()).encode();

@@ -10,7 +10,7 @@ use kafka_protocol::messages::{
 };
 use proptest::prelude::*;
 use protocol::{
-    ErrorCode, Offset, PartitionIndex,
+    ErrorCode, Offset,
     grpc::v1::{
         ShareRange, ShareRecordState, ShareWindowOperation, ShareWindowResult, ShareWindowWrite,
         StoredShareWindow,
@@ -18,7 +18,8 @@ use protocol::{
 };
 
 use super::bench::{self, Bench, error_of, text, topic_id};
-use crate::group::{GroupConfig, GroupReply, GroupRequest, GroupShard, ImportGroup, ImportOffset};
+use super::import::{group_at, truncation};
+use crate::group::{GroupConfig, GroupReply, GroupRequest, GroupShard};
 
 fn config() -> GroupConfig {
     GroupConfig {
@@ -396,36 +397,24 @@ fn a_restorable_topic_keeps_its_windows_until_it_is_purged() {
 }
 
 #[test]
-fn an_import_does_not_undo_local_progress() {
+fn a_loaded_window_follows_its_source_and_a_truncation() {
     let mut bench = bench_with(config());
-    let import = |bench: &mut Bench, share_group, offset, rewind_before_ms| {
-        let offsets = vec![ImportOffset {
-            topic: "t".into(),
-            partition: PartitionIndex(0),
-            offset: Offset(offset),
-            leader_epoch: None,
-            metadata: String::new(),
-            rewind_before_ms,
-        }];
-        let group = ImportGroup {
-            group_id: "g".to_owned(),
-            consumer_protocol: false,
-            share_group,
-            offsets,
-        };
+    let import = |bench: &mut Bench, share_group, offset, read_ms| {
+        let mut group = group_at(offset, read_ms);
+        group.share_group = share_group;
         (
             error_of(&bench.ask(0, GroupRequest::Import(group))),
-            self::offsets(bench)[0].0,
+            offsets(bench)[0].0,
         )
     };
-    assert_eq!(import(&mut bench, true, 30, 0), (ErrorCode::None, 30));
-    assert_eq!(import(&mut bench, true, 20, 0), (ErrorCode::None, 30));
-    assert_eq!(import(&mut bench, true, 20, 1), (ErrorCode::None, 20));
+    assert_eq!(import(&mut bench, true, 30, Some(1)), (ErrorCode::None, 30));
+    assert_eq!(import(&mut bench, true, 20, None), (ErrorCode::None, 30));
     sync(&mut bench, 0, None);
-    assert_eq!(import(&mut bench, true, 10, 1), (ErrorCode::None, 20));
+    assert_eq!(import(&mut bench, true, 20, Some(2)), (ErrorCode::None, 20));
+    bench.ask(0, truncation(10));
     assert_eq!(
-        import(&mut bench, false, 50, 1),
-        (ErrorCode::InconsistentGroupProtocol, 20)
+        import(&mut bench, false, 50, Some(3)),
+        (ErrorCode::InconsistentGroupProtocol, 10)
     );
 }
 

@@ -34,6 +34,7 @@ fn commit(group: usize) -> CoordinatorRecord {
         commit_timestamp_ms: 1,
         expire_timestamp_ms: None,
         topic_id: None,
+        origin: None,
     };
     GroupStateChange::Offset(key, Some(value)).encode()
 }

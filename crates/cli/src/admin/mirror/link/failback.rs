@@ -12,9 +12,9 @@ use anyhow::{Context, bail};
 use mirror::link::promotion::PRODUCER_ID_CONFLICT;
 use mirror::link::reversal::reverse_settings;
 use protocol::grpc::v1::{
-    AlterMirrorLinkRequest, CreateMirrorLinkRequest, DeleteMirrorLinkRequest, DemoteTopicsRequest,
-    KafkaError, MirrorLinkDescription, MirrorLinkSettings, MirrorTopicDescription, PromoteMirrorRequest,
-    SetTopicsReadOnlyRequest,
+    Acl, AdminAclFilter, AlterMirrorLinkRequest, CreateMirrorLinkRequest, DeleteMirrorLinkRequest,
+    DemoteTopicsRequest, KafkaError, MirrorLinkDescription, MirrorLinkSettings, MirrorTopicDescription,
+    PromoteMirrorRequest, RemoveAclsRequest, SetTopicsReadOnlyRequest,
 };
 
 use super::promote::{Promotion, TimeoutArgs, print_warnings};
@@ -271,9 +271,41 @@ impl<'a> ClusterPair<'a> {
         self.set_peer_read_only(false, false).await
     }
 
+    /// Removes the peer's originals of the copied ACLs that were revoked here. Its link would take them for its own.
+    async fn revoke_on_peer(&mut self, revoked: &[Acl]) -> anyhow::Result<()> {
+        for acl in revoked {
+            let acl = mirror::link::access::acl_from_wire(acl).map_err(anyhow::Error::msg)?;
+            let filter = AdminAclFilter {
+                resource_type: acl.resource_type.to_string(),
+                pattern_type: acl.pattern_type.to_string(),
+                resource_name: acl.resource_name.clone(),
+                principal: acl.principal.to_string(),
+                host: acl.host.clone(),
+                operation: acl.operation.to_string(),
+                permission: acl.permission.to_string(),
+            };
+            let response = response_of(
+                self.peer
+                    .remove_acls(RemoveAclsRequest { filter: Some(filter) })
+                    .await,
+            )?;
+            match failure(response.error.as_ref()) {
+                Some(error) => {
+                    eprint_line!("warning: the peer keeps an ACL that was revoked here: {acl}: {error}")
+                }
+                None if response.removed.is_empty() => {}
+                None => eprint_line!("revoked on the peer too: {acl}"),
+            }
+        }
+        Ok(())
+    }
+
     /// Makes the peer a mirror of this cluster's promoted topics, and deletes the link here.
     async fn turn_around(&mut self, require_read_only: bool) -> anyhow::Result<()> {
-        let topics = describe_one(self.local, self.name, false).await?.topics;
+        let MirrorLinkDescription {
+            topics, revoked_acls, ..
+        } = describe_one(self.local, self.name, false).await?;
+        self.revoke_on_peer(&revoked_acls).await?;
         self.create_reverse_link(false).await?;
         for topics in topics.chunks(TOPICS_PER_CALL) {
             let without_details = |topic: &MirrorTopicDescription| MirrorTopicDescription {

@@ -1,0 +1,60 @@
+//! The part of a link's sync that copies ACLs and quotas.
+
+use mirror::client::ClusterMetadata;
+use mirror::link::{LinkNotes, access};
+
+use super::sync::LinkSync;
+
+impl LinkSync<'_> {
+    /// Copies ACLs and quotas, unless the link skips them.
+    pub(super) async fn copy_access(&self, source: &ClusterMetadata) -> LinkNotes {
+        let (image, settings) = (self.manager.image(), &self.link.settings);
+        let mut notes = LinkNotes::default();
+        let link = &self.link.name;
+        let mut plans = Vec::new();
+        if !settings.skip_acls {
+            let listed = self.client.acls().await;
+            plans.push((
+                "ACLs",
+                "--skip-acls",
+                listed.map(|acls| access::plan_acls(&image, link, &self.selection, source, &acls)),
+            ));
+        }
+        if !settings.skip_quotas {
+            let listed = self.client.quotas().await;
+            plans.push((
+                "quotas",
+                "--skip-quotas",
+                listed.map(|quotas| access::plan_quotas(&image, link, &quotas)),
+            ));
+        }
+        for (what, flag, plan) in plans {
+            let plan = match plan {
+                Ok(plan) => plan,
+                Err(error) => {
+                    notes.problems.push(format!(
+                        "cannot read the source's {what}: {error}; a link with {flag} leaves them out"
+                    ));
+                    continue;
+                }
+            };
+            notes.warnings.extend(plan.warnings);
+            match self.manager.alter(&self.link.name, plan.changes, false).await {
+                Ok(results) => {
+                    let rejected = results.into_iter().filter(|result| result.code != 0);
+                    notes.warnings.extend(
+                        rejected.map(|result| format!("one of the {what} is not copied: {}", result.message)),
+                    );
+                }
+                Err(error) => notes
+                    .problems
+                    .push(format!("cannot store the source's {what}: {error}")),
+            }
+        }
+        let user = self.client.settings().user();
+        notes
+            .warnings
+            .extend(user.and_then(|user| access::link_user_warning(&self.manager.image(), link, user)));
+        notes
+    }
+}

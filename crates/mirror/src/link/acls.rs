@@ -1,0 +1,356 @@
+//! Plans the changes that copy the source's ACLs.
+//!
+//! An ALLOW is copied only together with the DENYs that limit it. A link leaves alone the ACLs that concern only promoted
+//! topics, and copies nothing that would give a principal the rights of this cluster's own users.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use metadata::mirrors::MirrorLink;
+use metadata::{ClusterImage, access};
+use protocol::grpc::v1::{Acl, AclRecord, mirror_change::Change};
+use security::Principal;
+use security::acl::{AclBinding, Operation, PatternType, Permission, ResourceType};
+
+use super::access::AccessPlan;
+use super::{GroupedMessages, LinkSelection};
+use crate::client::{AclListing, ClusterMetadata};
+
+/// Whose resources an ACL concerns.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum AclScope {
+    /// At least one that the link copies, or may copy later.
+    Mirrored,
+    /// Only promoted topics.
+    Promoted,
+    /// One topic or group that the link does not copy.
+    Other,
+}
+
+/// The prefix of the names that a wildcard or prefixed ACL matches.
+fn prefix_of(acl: &AclBinding) -> Option<&str> {
+    match acl.pattern_type {
+        PatternType::Prefixed => Some(&acl.resource_name),
+        PatternType::Literal => (acl.resource_name == "*").then_some(""),
+    }
+}
+
+fn matching<'a>(topics: &'a BTreeSet<&'a str>, acl: &'a AclBinding) -> impl Iterator<Item = &'a str> {
+    let prefix = prefix_of(acl);
+    let from = topics.range(prefix.unwrap_or(&acl.resource_name)..).copied();
+    from.take_while(move |name| {
+        acl.resource_type == ResourceType::Topic
+            && prefix.map_or(*name == acl.resource_name, |prefix| name.starts_with(prefix))
+    })
+}
+
+fn is_for_everybody(acl: &AclBinding) -> bool {
+    acl.principal.as_str() == Principal::WILDCARD
+}
+
+/// Whether an ACL stops everybody from writing. That is how a Kafka topic is made read-only before a promotion, so it
+/// must not follow the producers here.
+fn blocks_all_writes(acl: &AclBinding) -> bool {
+    (acl.resource_type, acl.operation, acl.permission)
+        == (ResourceType::Topic, Operation::Write, Permission::Deny)
+        && acl.host == "*"
+        && is_for_everybody(acl)
+}
+
+/// The part of `deny` that limits an ALLOW for the same resource. It leaves this cluster's other principals alone.
+fn limit_of(deny: &AclBinding, allow: &AclBinding) -> Option<AclBinding> {
+    let overlaps = [allow.operation, Operation::All].contains(&deny.operation)
+        || allow.operation == Operation::All
+        || allow.operation.implies(deny.operation);
+    if is_for_everybody(deny) {
+        overlaps.then(|| AclBinding {
+            principal: allow.principal.clone(),
+            ..deny.clone()
+        })
+    } else {
+        (overlaps && (is_for_everybody(allow) || allow.principal == deny.principal)).then(|| deny.clone())
+    }
+}
+
+struct AclPlanner<'a> {
+    image: &'a ClusterImage,
+    link: &'a MirrorLink,
+    selection: &'a LinkSelection,
+    source: BTreeSet<&'a AclBinding>,
+    /// The link's unpromoted topics, including those that it is about to create.
+    mirrored: BTreeSet<&'a str>,
+    /// The promoted topics of all links, including deleted ones.
+    promoted: BTreeSet<&'a str>,
+    /// The topics of no link.
+    own: BTreeSet<&'a str>,
+    /// The principals with rights that do not come from the source.
+    local_principals: BTreeSet<String>,
+    warnings: GroupedMessages,
+}
+
+impl<'a> AclPlanner<'a> {
+    fn classify(&mut self, link: &str, source: &'a ClusterMetadata) {
+        let image = self.image;
+        for topic in image.topics.values().filter(|topic| !topic.name.is_internal()) {
+            let names = match image.mirrors.topics.get(&topic.id) {
+                None => &mut self.own,
+                Some(mirror) if mirror.is_promoted() => &mut self.promoted,
+                Some(mirror) if mirror.link == link => &mut self.mirrored,
+                Some(_) => continue,
+            };
+            names.insert(topic.name.as_str());
+        }
+        self.promoted
+            .extend(self.link.deleted_topics.iter().map(String::as_str));
+        for name in source.topics.keys().map(protocol::TopicName::as_str) {
+            if self.selection.has_topic(name) && image.topic(name).is_none() && !self.promoted.contains(name)
+            {
+                self.mirrored.insert(name);
+            }
+        }
+        let local = image.acls.iter().filter(|acl| {
+            acl.permission == Permission::Allow
+                && (acl.resource_type == ResourceType::Cluster
+                    || !(self.source.contains(acl) || self.is_copy(acl)))
+        });
+        self.local_principals = local.map(|acl| acl.principal.to_string()).collect();
+    }
+
+    fn is_copy(&self, acl: &AclBinding) -> bool {
+        self.image
+            .mirrors
+            .is_copied_from(acl, &self.link.source_cluster_id)
+    }
+
+    fn scope(&self, acl: &AclBinding) -> AclScope {
+        let name = acl.resource_name.as_str();
+        match acl.resource_type {
+            _ if matching(&self.mirrored, acl).next().is_some() => AclScope::Mirrored,
+            _ if matching(&self.promoted, acl).next().is_some() => AclScope::Promoted,
+            _ if prefix_of(acl).is_some() => AclScope::Mirrored,
+            ResourceType::Topic if self.image.topic(name).is_some() || !self.selection.has_topic(name) => {
+                AclScope::Other
+            }
+            ResourceType::Group if !self.selection.has_group(name) => AclScope::Other,
+            _ => AclScope::Mirrored,
+        }
+    }
+
+    /// Whether an ACL could give its principal a delegation token of one of this cluster's own users.
+    fn reaches_local_users(&self, acl: &AclBinding) -> bool {
+        match (acl.permission, acl.resource_type) {
+            (Permission::Allow, ResourceType::DelegationToken) => true,
+            (Permission::Allow, ResourceType::User) => {
+                prefix_of(acl).is_some()
+                    || self.local_principals.contains(&acl.resource_name)
+                    || self
+                        .local_principals
+                        .contains(&format!("User:{}", acl.resource_name))
+            }
+            _ => false,
+        }
+    }
+
+    /// The source's ACLs for the link's resources.
+    fn select(&mut self) -> BTreeSet<AclBinding> {
+        let mut wanted = BTreeSet::new();
+        for &acl in &self.source {
+            let why = match self.scope(acl) {
+                _ if acl.resource_type == ResourceType::Cluster => {
+                    "ACLs on the cluster resource are not copied; add those that you need with `ottla acls add`"
+                }
+                _ if self.reaches_local_users(acl) => {
+                    "not copied, because it would reach the delegation tokens of this cluster's own users; add it with `ottla acls add` \
+                     if you need it"
+                }
+                AclScope::Other => continue,
+                _ if blocks_all_writes(acl) => {
+                    "not copied, because it would stop all producers after the promotion"
+                }
+                AclScope::Promoted => "not copied, because a promoted topic's ACLs belong to this cluster",
+                AclScope::Mirrored => {
+                    wanted.insert(acl.clone());
+                    continue;
+                }
+            };
+            if !self.image.acls.contains(acl) {
+                self.warnings.add(acl, why);
+            }
+        }
+        wanted
+    }
+
+    /// The DENYs that keep copied wildcard and prefix ALLOWs from reaching further than they do at the source.
+    fn limits(&self, wanted: &BTreeSet<AclBinding>) -> BTreeSet<AclBinding> {
+        let kept = self
+            .link
+            .acls
+            .iter()
+            .filter(|acl| self.scope(acl) == AclScope::Promoted && self.image.acls.contains(acl));
+        let mut allows = BTreeMap::<_, Vec<_>>::new();
+        for acl in wanted
+            .iter()
+            .chain(kept)
+            .filter(|acl| acl.permission == Permission::Allow)
+        {
+            if let Some(prefix) = prefix_of(acl) {
+                allows.entry((acl.resource_type, prefix)).or_default().push(acl);
+            }
+        }
+        let mut limits = BTreeSet::new();
+        for &deny in self
+            .source
+            .iter()
+            .filter(|acl| acl.permission == Permission::Deny)
+        {
+            let (scope, name) = (self.scope(deny), deny.resource_name.as_str());
+            // The topics of a later wave are made read-only in the same way.
+            let is_write_block =
+                blocks_all_writes(deny) && !self.own.contains(name) && !super::is_internal_topic(name);
+            if scope == AclScope::Mirrored || is_write_block {
+                continue;
+            }
+            let broader =
+                (0..=name.len()).filter_map(|end| allows.get(&(deny.resource_type, name.get(..end)?)));
+            // A right that a promoted topic has already is not taken away.
+            let limited = broader
+                .flatten()
+                .filter(|allow| scope == AclScope::Other || !self.image.acls.contains(allow));
+            limits.extend(limited.filter_map(|allow| limit_of(deny, allow)));
+        }
+        limits
+    }
+
+    /// Whether a copied ACL that is not wanted any more is removed.
+    fn is_removed(&self, acl: &AclBinding) -> bool {
+        let (scope, is_at_source) = (self.scope(acl), self.source.contains(acl));
+        if self.link.acls.contains(acl) {
+            return scope != AclScope::Promoted && (acl.permission == Permission::Allow || !is_at_source);
+        }
+        // Another link may have copied it for topics that have become this cluster's own.
+        let is_for_own_topics =
+            matching(&self.own, acl).next().is_some() && matching(&self.mirrored, acl).next().is_none();
+        acl.permission == Permission::Allow && scope == AclScope::Mirrored && !is_for_own_topics
+    }
+
+    /// Warns about an ACL that this cluster has after the changes.
+    fn review(&mut self, acl: &AclBinding, is_wanted: bool) {
+        let other = matching(&self.own, acl)
+            .chain(matching(&self.promoted, acl))
+            .next();
+        let message = match other {
+            Some(topic) if is_wanted => format!("it follows the source, and also applies to this cluster's own topic {topic}"),
+            _ if is_wanted || self.source.contains(acl) => return,
+            _ if self.is_copy(acl) && acl.permission == Permission::Allow => {
+                "the source has revoked it, but it stays for resources that the link does not copy; remove it with `ottla acls remove`".to_owned()
+            }
+            _ if matching(&self.mirrored, acl).next().is_some() => {
+                "it applies to mirror topics, and the source does not have it".to_owned()
+            }
+            _ => return,
+        };
+        self.warnings.add(acl, &message);
+    }
+}
+
+/// Plans to add the source's ACLs, and to remove the copies of those that it no longer has.
+pub fn plan_acls(
+    image: &ClusterImage,
+    name: &str,
+    selection: &LinkSelection,
+    topics: &ClusterMetadata,
+    source: &AclListing,
+) -> AccessPlan {
+    // A source without an authorizer says nothing about which ACLs should exist.
+    let Some(link) = image.mirrors.links.get(name).filter(|_| source.has_authorizer) else {
+        return AccessPlan::default();
+    };
+    let mut planner = AclPlanner {
+        image,
+        link,
+        selection,
+        source: source.bindings.iter().collect(),
+        mirrored: BTreeSet::new(),
+        promoted: BTreeSet::new(),
+        own: BTreeSet::new(),
+        local_principals: BTreeSet::new(),
+        warnings: GroupedMessages::default(),
+    };
+    planner.classify(name, topics);
+    for acl in &source.unsupported {
+        planner
+            .warnings
+            .add(acl, "not copied, because Ottla cannot store this ACL");
+    }
+    let wanted = planner.select();
+    let limits = planner.limits(&wanted);
+    let adopts = image.mirrors.has_demoted_topics(name);
+    let mut changes = Vec::new();
+    for acl in wanted.union(&limits) {
+        let is_adopted = planner.is_copy(acl) || (adopts && wanted.contains(acl));
+        if !image.acls.contains(acl) || (is_adopted && !link.acls.contains(acl)) {
+            changes.push((acl.clone(), false));
+        }
+        planner.review(acl, true);
+    }
+    let known: BTreeSet<_> = image.acls.iter().chain(link.acls.iter().cloned()).collect();
+    for acl in known
+        .iter()
+        .filter(|acl| !wanted.contains(acl) && !limits.contains(acl))
+    {
+        let exists = image.acls.contains(acl);
+        if planner.is_copy(acl) && planner.is_removed(acl) {
+            // The promoted topics keep their ALLOWs, so they keep their part of a DENY too.
+            let protected =
+                matching(&planner.promoted, acl).filter(|_| exists && acl.permission == Permission::Deny);
+            changes.extend(protected.map(|topic| {
+                (
+                    AclBinding {
+                        pattern_type: PatternType::Literal,
+                        resource_name: topic.to_owned(),
+                        ..acl.clone()
+                    },
+                    false,
+                )
+            }));
+            changes.push((acl.clone(), true));
+        } else if exists {
+            planner.review(acl, false);
+        }
+    }
+    // The changes may take several requests. In this order, no state in between allows what neither end allows.
+    changes.sort_by_key(|(acl, removed)| match (acl.permission, removed) {
+        (Permission::Deny, false) => 0,
+        (Permission::Allow, false) => 1,
+        (Permission::Allow, true) => 2,
+        (Permission::Deny, true) => 3,
+    });
+    let changes = changes.into_iter().map(|(acl, removed)| {
+        let acl = Some(access::acl_to_wire(&acl));
+        Change::SyncAcl(AclRecord { acl, removed })
+    });
+    AccessPlan {
+        changes: changes.collect(),
+        warnings: planner.warnings.into_lines(),
+    }
+}
+
+/// The copied ALLOWs that an operator has removed here. A failback removes them at the source too.
+pub fn revoked_acls(image: &ClusterImage, link: &MirrorLink) -> Vec<Acl> {
+    let revoked = link
+        .acls
+        .iter()
+        .filter(|acl| acl.permission == Permission::Allow && !image.acls.contains(acl));
+    revoked.map(access::acl_to_wire).collect()
+}
+
+/// Points out the copied rights of the user as which the link logs in at the source.
+pub fn link_user_warning(image: &ClusterImage, link: &str, user: &str) -> Option<String> {
+    let principal = format!("User:{user}");
+    let mut copied = image.mirrors.links.get(link)?.acls.iter();
+    copied
+        .any(|acl| acl.permission == Permission::Allow && acl.principal.as_str() == principal && image.acls.contains(acl))
+        .then(|| format!(
+            "the ACLs of the link's own user are copied too; unless the link will be reversed, remove those of {principal} with \
+             `ottla acls remove` after the last promotion"
+        ))
+}
