@@ -59,7 +59,7 @@ impl Log {
         }
     }
 
-    /// Reads the active segment's `.compacted` file after recovery, and removes one that describes lost batches.
+    /// Reads the active segment's `.compacted` file after recovery or truncation. Removes one that describes lost batches.
     pub(super) fn load_placement(&self) {
         let active = self.active();
         let described = active.compacted_layout().described_bytes();

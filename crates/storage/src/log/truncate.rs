@@ -61,11 +61,11 @@ impl Log {
         self.override_checkpoints(end)?;
 
         self.lower_end(&mut writer, end);
-        target.remove_compacted_layout();
         target.set_size(cut.position);
         target.set_indexes(cut.indexes);
         target.set_aborted(aborted);
         self.segments.store(Arc::new(segments[..=at].to_vec()));
+        self.load_placement();
         *self.producers.lock() = producers;
         writer.unsynced.retain(|segment| segment.base() < target.base());
         writer.unsynced_snapshots.retain(|&snapshot| snapshot <= end);

@@ -101,3 +101,25 @@ fn a_scrub_records_the_offsets_of_a_segment_without_a_compacted_file() {
     scrub(&log);
     assert_eq!(ranges(&log), [(1, 5)]);
 }
+
+#[test]
+fn a_truncation_keeps_the_compacted_file_of_the_batches_below_it() {
+    let source = overwritten();
+    compacted(&source);
+    put(&source, "d", Some("uncommitted"));
+    let log = TestLog::new(LogConfig {
+        stores_gap_limit: true,
+        ..config()
+    });
+    for base in [0, 8] {
+        let bytes = fs::read(FileKind::Log.path(&source.dir(), Offset(base))).unwrap();
+        log.append_as_follower(bytes.into()).unwrap();
+    }
+    let layout = FileKind::Log
+        .path(&log.dir(), Offset(0))
+        .with_extension("compacted");
+    log.truncate_to(Offset(8)).unwrap();
+    assert!(layout.exists());
+    log.truncate_to(Offset(7)).unwrap();
+    assert!(!layout.exists());
+}
