@@ -10,7 +10,7 @@ use metadata::ClusterImage;
 use mirror::client::{ClusterMetadata, KafkaClient, OffsetSpec};
 use mirror::link::groups::GroupOffsetPlanner;
 use mirror::link::promotion::promotion_points;
-use mirror::link::topics::{TopicPlanner, skipped_topics, topics_to_sync, uncopied_topics};
+use mirror::link::topics::{TopicPlanner, skipped_topics, topics_to_sync, uncopied_topics, unwatched_topics};
 use mirror::link::{LinkNotes, LinkSelection, NamePattern, abridged};
 use protocol::BrokerId;
 use protocol::grpc::v1::{MirrorSyncReport, mirror_change::Change};
@@ -96,7 +96,7 @@ async fn round(
 ) -> Option<MirrorSyncReport> {
     let (mut notes, mut groups_at_source) = (LinkNotes::default(), Vec::new());
     let is_complete = manager.image().mirrors.is_complete(&link.name);
-    let mut unselected = Vec::new();
+    let mut topic_warnings = Vec::new();
     let synced = async {
         let sync = LinkSync::new(manager, link).await?;
         let mut source = sync.client.metadata(None).await?;
@@ -109,8 +109,9 @@ async fn round(
                 .any(|(name, topic)| topic.is_err() && sync.selection.has_topic(name.as_str()));
             memory.searched = (!has_found).then(|| (Instant::now(), warning));
         }
-        unselected = skipped_topics(&sync.selection, &source);
-        unselected.extend(memory.searched.as_ref().and_then(|(_, warning)| warning.clone()));
+        topic_warnings = skipped_topics(&sync.selection, &source);
+        topic_warnings.extend(unwatched_topics(&manager.image(), &link.name, &source));
+        topic_warnings.extend(memory.searched.as_ref().and_then(|(_, warning)| warning.clone()));
         let (grown, problems) = topics_to_sync(&manager.image(), &link.name, &sync.selection, &source, false);
         let recent = memory
             .full
@@ -163,7 +164,7 @@ async fn round(
     } else {
         memory.failing_since = None;
     }
-    notes.warnings.extend(unselected);
+    notes.warnings.extend(topic_warnings);
     groups_at_source.truncate(MAX_GROUPS_LISTED);
     Some(MirrorSyncReport {
         problems: abridged(notes.problems),

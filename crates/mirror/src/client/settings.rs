@@ -145,3 +145,25 @@ fn login(properties: &HashMap<String, String>) -> anyhow::Result<SaslLogin> {
         is_token,
     })
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn tokenauth_selects_a_delegation_token() {
+        for (option, expected) in [
+            ("", false),
+            ("tokenauth=\"true\"", true),
+            ("tokenauth=false", false),
+        ] {
+            let module = format!("ScramLoginModule required username=id password=hmac {option};");
+            let properties = [
+                ("sasl.mechanism", "SCRAM-SHA-256"),
+                ("sasl.jaas.config", module.as_str()),
+            ];
+            let properties = properties.map(|(key, value)| (key.to_owned(), value.to_owned()));
+            assert_eq!(login(&properties.into()).unwrap().is_token, expected);
+        }
+    }
+}

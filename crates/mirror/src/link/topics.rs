@@ -109,6 +109,26 @@ fn undescribed(error: &BrokerError) -> String {
     }
 }
 
+/// Names the promoted topics in which the link can no longer look for late writes at the source.
+pub fn unwatched_topics(image: &ClusterImage, link: &str, source: &ClusterMetadata) -> Vec<String> {
+    let mut warnings = GroupedMessages::default();
+    let promoted = image
+        .mirrors
+        .topics_of(link)
+        .filter(|(_, mirror)| mirror.is_promoted());
+    for topic in promoted.filter_map(|(id, _)| image.topics.get(&id)) {
+        if let Some(Err(error)) = source.topics.get(&topic.name) {
+            warnings.add(
+                format_args!("topic {}", topic.name),
+                &format!(
+                    "writes at the source would go unnoticed, because it does not describe the topic: {error}"
+                ),
+            );
+        }
+    }
+    warnings.into_lines()
+}
+
 /// Names the source's topics that are left out only because their names begin with `__`.
 pub fn skipped_topics(selection: &LinkSelection, source: &ClusterMetadata) -> Vec<String> {
     let mut warnings = GroupedMessages::default();
