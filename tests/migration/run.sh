@@ -48,9 +48,10 @@ for scenario in "$@"; do
   case ${scenario#*:} in
     same_address) "$python" -m live.same_address "$OTTLA_BIN" "$kafka/libs" ;;
     round_trip)
-      clients=$target/bench/kafka-tools-$(kafka_version tests/clients/java/pom.xml)
-      fetch_jars tests/clients/java/pom.xml "$clients"
-      OTTLA_BIN=$OTTLA_BIN PYTHONPATH=$PYTHONPATH:tests "$python" -m live.round_trip "$kafka/libs/*:$clients/libs/*"
+      # Earlier versions of the tool cannot reset a share group to an offset.
+      again mvn --batch-mode --quiet --file bench/kafka/pom.xml dependency:copy \
+        -Dartifact="org.apache.kafka:kafka-tools:${scenario%:*}" -DoutputDirectory="$kafka/tools"
+      OTTLA_BIN=$OTTLA_BIN PYTHONPATH=$PYTHONPATH:tests "$python" -m live.round_trip "$kafka/libs/*:$kafka/tools/*"
       ;;
     under_load)
       clients=$target/bench/kafka-tools-$(kafka_version tests/clients/java/pom.xml)

@@ -130,6 +130,14 @@ class RecordsTest(MirrorTest):
         self.west.mirror("resume")
         self.west.wait_for_status("removed tombstones")
 
+    def test_nothing_is_copied_under_a_compaction_that_the_source_has_ended(self):
+        self.link_compacted(3_600_000)
+        self.east.ottla("configs", "alter", "--topic", "t", "--set", "cleanup.policy=delete")
+        wait_for("the setting", lambda: self.east.produce("t", ["x"], key="k") or self.west.overrides("t")["cleanup.policy"] == "delete")
+        self.west.mirror("promote")
+        # The first records may be copied under settings that the fetcher read within the last second.
+        self.assertLessEqual(set(self.east.read("t")[6:]), set(self.west.read("t")))
+
     def test_the_mirror_of_a_resynced_mirror_stalls_too(self):
         self.link_compacted(5_000)
         north = self.site()

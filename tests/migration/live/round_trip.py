@@ -50,7 +50,9 @@ class Kafka(Site):
         return ["java", "-Xmx512m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-cp", sys.argv[1], *arguments]
 
     def tool(self, *arguments: Any) -> str:
-        return subprocess.run(self.java(*arguments), check=True, stdout=subprocess.PIPE, text=True, timeout=TIMEOUT).stdout
+        result = subprocess.run(self.java(*arguments), check=False, capture_output=True, text=True, timeout=TIMEOUT)
+        assert result.returncode == 0, result.stdout + result.stderr
+        return result.stdout
 
     def format(self, cluster_id: str) -> None:
         self.tool("kafka.tools.StorageTool", "format", f"--cluster-id={cluster_id}", "--config", self.config)
