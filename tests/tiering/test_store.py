@@ -126,7 +126,7 @@ class LastCopyOnFollower(TieringTest):
         self.check_repaired()
 
     def test_a_follower_that_returns_behind_the_leaders_start_is_used_before_it_skips(self):
-        self.site.stop(1)
+        self.site.kill(1)
         for segment in self.objects("segment"):
             flip_bit(segment, 70)
         self.site.alter("orders", "local.retention.ms=1")

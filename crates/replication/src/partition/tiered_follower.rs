@@ -94,15 +94,12 @@ impl Partition {
         let (Some(pointer), Some(reader)) = (image.tiering.pointer(self.tp), tier.reader.get()) else {
             return false;
         };
-        let committed = self.core.lock().state.high_watermark();
-        let range = self.log().log_start_offset().max(pointer.log_start)
-            ..committed.min(leader_start).min(pointer.end());
+        // The high watermark may be out of date after a restart.
+        let log = self.log();
+        let range = log.log_start_offset().max(pointer.log_start)
+            ..log.log_end_offset().min(leader_start).min(pointer.end());
         let known = tier.last_copies.lock().remove(&self.tp);
-        // Replicas are rebuilt during an outage too.
-        if range.is_empty()
-            || image.metadata_version() < TIER_OWNERSHIP
-            || !image.can_use_store(self.shared.broker)
-        {
+        if range.is_empty() || image.metadata_version() < TIER_OWNERSHIP {
             return false;
         }
         let (since, checked) = match known.filter(|(_, checked)| checked.elapsed() < REPAIR_WAIT) {
@@ -139,18 +136,20 @@ impl Partition {
             Offset(request.from),
             Offset(request.until),
         );
+        let pointer = self.tier_pointer().ok_or("the topic is not tiered")?;
         let (guard, stable) = {
             let core = self.core.lock();
             core.state
                 .check_follows(epoch)
                 .map_err(|error| error.to_string())?;
             let log = self.log();
+            // Uploaded offsets are committed, and the leader checks that this log has not diverged.
+            let committed = core.state.high_watermark().max(core.end.min(pointer.end()));
             (
                 self.read_guard(),
-                log.last_stable_offset(core.state.high_watermark().max(log.log_start_offset())),
+                log.last_stable_offset(committed.max(log.log_start_offset())),
             )
         };
-        let pointer = self.tier_pointer().ok_or("the topic is not tiered")?;
         let mut reply = RelayTieredFollowerReply::default();
         match request.action() {
             TieredFollowerAction::Describe => {
