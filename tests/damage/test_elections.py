@@ -3,7 +3,7 @@
 import shutil
 import unittest
 
-from fixture import Cluster, decode, poll, wait_for
+from fixture import HOUR_MS, Cluster, decode, poll, wait_for
 
 
 def snapshot(cluster, broker):
@@ -101,6 +101,21 @@ class ElectionTest(unittest.TestCase):
 
     def test_files_that_were_restored_after_a_crash_do_not_lead_alone(self):
         self.check_a_restored_replica_waits(1, Cluster.kill, whole_volume=False)
+
+    def test_a_last_batch_that_the_leader_has_compacted_does_not_become_a_stray(self):
+        with Cluster(settings={"log.cleaner.backoff.ms": 200}) as cluster:
+            cluster.create("state", [1, 2, 3], {"cleanup.policy": "compact", "min.cleanable.dirty.ratio": 0, "segment.ms": HOUR_MS})
+            cluster.produce("state", [(b"key", b"old")], HOUR_MS)
+            for broker in (3, 2, 1):
+                cluster.stop(broker)
+            shutil.rmtree(cluster.home(3) / "hints")
+            cluster.start(1, 2)
+            for hour in (1, 1, 5, 9):
+                cluster.produce("state", [(b"key", b"new")], hour * HOUR_MS)
+            wait_for("the compaction", lambda: cluster.read("state")[0].offset > 0)
+            cluster.start(3)
+            cluster.wait_for_state("state", isr=[1, 2, 3])
+            self.assertEqual(stray_records(cluster, 3, "state"), [])
 
     def test_an_unreplicated_tail_is_kept_as_a_stray_and_reported(self):
         with Cluster() as cluster:

@@ -118,9 +118,9 @@ struct PartitionMutableState {
     /// The leader epoch and the offset of the last unscheduled retention check. Such a check runs when a follower
     /// reports a log start offset above the leader's.
     retention_checked: Option<(LeaderEpoch, Offset)>,
-    /// The last epoch and the offsets of the records that were last copied to a stray, so that a retried truncation
-    /// does not copy them again.
-    saved_as_stray: Option<Box<(Option<LeaderEpoch>, std::ops::Range<Offset>)>>,
+    /// The last epoch and the offsets of the records that a truncation need not copy to a stray, because they are
+    /// copied already or the leader has compacted them.
+    released: Option<Box<(Option<LeaderEpoch>, std::ops::Range<Offset>)>>,
     /// The last epoch in which this replica has led since its log was opened.
     led_epoch: Option<LeaderEpoch>,
     /// Whether the follower waits with its first fetch until it has compared its last batch with the leader's.
@@ -316,7 +316,7 @@ impl Partition {
                 copying: ThrottleConfig::default(),
                 hinted: remembered.unwrap_or(Offset::ZERO),
                 retention_checked: None,
-                saved_as_stray: None,
+                released: None,
                 led_epoch: None,
                 is_checking_last_batch: false,
                 awaiting_tier: None,

@@ -21,9 +21,7 @@ impl Partition {
     ) -> Result<(), ReplicationError> {
         let (last_epoch, high_watermark) = {
             let core = self.core.lock();
-            if records.is_empty()
-                || core.saved_as_stray.as_deref() == Some(&(core.last_epoch, records.clone()))
-            {
+            if records.is_empty() || core.released.as_deref() == Some(&(core.last_epoch, records.clone())) {
                 return Ok(());
             }
             (core.last_epoch, core.state.high_watermark())
@@ -45,7 +43,7 @@ impl Partition {
                     topic = %self.topic, partition = %self.tp.partition, %from, %end, %high_watermark, stray = %stray.display(),
                     "the leader lacks records that may have been committed; keeping them as a stray replica"
                 );
-                self.core.lock().saved_as_stray = Some(Box::new((last_epoch, records)));
+                self.core.lock().released = Some(Box::new((last_epoch, records)));
                 Ok(())
             }
             TruncationDecision::Refuse => Err(self.refuse_truncation(leader_epoch, from)),

@@ -67,7 +67,8 @@ impl Repair for RepairService {
         let request = request.into_inner();
         let (_, tp) = self.accept(request.hello, request.partition)?;
         let range = Offset(request.start_offset)..Offset(request.end_offset);
-        if range.start < Offset::ZERO || range.is_empty() {
+        // An empty range asks only for the epoch at its end.
+        if range.start < Offset::ZERO || range.end < range.start {
             return Err(Status::invalid_argument(format!(
                 "invalid offset range {} to {}",
                 range.start, range.end
