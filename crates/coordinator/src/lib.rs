@@ -17,6 +17,7 @@
 
 pub mod group;
 pub mod group_runtime;
+pub mod kafka_share_state;
 pub mod metric_names;
 #[cfg(test)]
 mod random;

@@ -123,6 +123,17 @@ impl GroupCoordinator {
 
     async fn ask(&self, group: &str, call: GroupRequestWithCaller) -> Result<GroupReply, ErrorCode> {
         let image = self.images.current();
+        let uses_share_offsets = matches!(
+            call.request,
+            GroupRequest::ShareHeartbeat(_)
+                | GroupRequest::SyncShareWindows { .. }
+                | GroupRequest::DescribeShareOffsets(_)
+                | GroupRequest::AlterShareOffsets(_)
+                | GroupRequest::DeleteShareOffsets(_)
+        );
+        if uses_share_offsets && !coordinator::kafka_share_state::pending_partitions(&image).is_empty() {
+            return Err(ErrorCode::CoordinatorLoadInProgress);
+        }
         let reply = self.shards.ask(&image, group, call).await?;
         let kind = match &reply {
             reply if reply.has_final_error() => StaleCoordinatorResponseSeverity::FinalError,

@@ -11,6 +11,7 @@ mod divergence;
 mod fetcher;
 mod import;
 mod inspect;
+mod kafka_share_state;
 mod leader_duties;
 mod link;
 mod promotion;
@@ -96,6 +97,10 @@ impl MirrorManager {
             broker,
             links: Mutex::default(),
         });
+        tokio::spawn(
+            stop.clone()
+                .run_until_cancelled_owned(kafka_share_state::run(Arc::clone(&manager))),
+        );
         tokio::spawn(stop.run_until_cancelled_owned(Arc::clone(&manager).follow_links()));
         manager
     }

@@ -221,6 +221,7 @@ impl ImportPlan {
             progress,
             new_producer_ids: first..first.saturating_add(translate::PRODUCER_ID_RANGE),
             has_unsupported_groups: AtomicBool::new(false),
+            has_unreadable_share_state: AtomicBool::new(false),
         }
     }
 
@@ -307,9 +308,13 @@ impl ImportPlan {
 }
 
 fn group_warning(copier: &ReplicaCopier<'_>) -> Option<String> {
-    let warning = "__consumer_offsets has Kafka's records of share groups or streams groups, which Ottla will skip. Streams \
-                   applications keep their committed offsets. Share groups lose their progress: note their start offsets with \
-                   kafka-share-groups first, and set them again with --reset-offsets";
+    if copier.has_unreadable_share_state.load(Ordering::Relaxed) {
+        let warning = "__share_group_state has records that Ottla cannot read, such as those of Kafka 4.0. Their share groups lose \
+                       their progress: set their start offsets with `ottla groups reset-offsets` before their consumers start";
+        return Some(warning.to_owned());
+    }
+    let warning = "the members of share groups and streams groups must join again. Streams applications keep their committed \
+                   offsets, and share groups continue at their first unfinished record";
     copier
         .has_unsupported_groups
         .load(Ordering::Relaxed)

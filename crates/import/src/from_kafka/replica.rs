@@ -11,6 +11,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use coordinator::group::RecordError;
 use coordinator::group::records::GroupStateChange;
+use coordinator::kafka_share_state::{KafkaShareState, SHARE_GROUP_STATE};
 use protocol::batch::BatchHeader;
 use protocol::{CONSUMER_OFFSETS, LeaderEpoch, Offset, TRANSACTION_STATE, TopicId};
 use storage::format::checkpoint::PartitionName;
@@ -46,6 +47,8 @@ pub(super) struct ReplicaCopier<'a> {
     pub(super) new_producer_ids: Range<i64>,
     /// Set if `__consumer_offsets` has records of share groups or streams groups.
     pub(super) has_unsupported_groups: AtomicBool,
+    /// Set if `__share_group_state` has records in an unknown format.
+    pub(super) has_unreadable_share_state: AtomicBool,
 }
 
 impl ReplicaCopier<'_> {
@@ -176,6 +179,12 @@ impl ReplicaCopier<'_> {
                     },
                 )
             }
+            SHARE_GROUP_STATE => for_each_record(header, batch, |_, key, value| {
+                let is_unreadable = KafkaShareState::default().replay(key, value).is_err();
+                self.has_unreadable_share_state
+                    .fetch_or(is_unreadable, Ordering::Relaxed);
+                Ok(())
+            }),
             TRANSACTION_STATE => for_each_record(header, batch, |offset, key, value| {
                 let decoded = coordinator::transaction::record::decode(key, value);
                 decoded.map(drop).map_err(|error| unreadable(offset, &error))

@@ -7,6 +7,7 @@
 use std::collections::BTreeSet;
 
 use controller::decisions::awaited_directory;
+use coordinator::kafka_share_state::{SHARE_GROUP_STATE, pending_key};
 use metadata::configs::{ConfigError, ConfigScope, TOPIC_CONFIGS, validate};
 use metadata::{BrokerRegistration, ConfigResource, PartitionRegistration, access, records};
 use prost::Message;
@@ -174,6 +175,14 @@ impl TranslatedMetadata {
                     tp,
                     &leaderless(kafka, partition, lineage),
                 ));
+                if name.as_str() == SHARE_GROUP_STATE {
+                    let resource = ConfigResource::Topic(name.clone());
+                    self.records.push(records::config_record(
+                        &resource,
+                        &pending_key(tp.partition),
+                        Some("true"),
+                    ));
+                }
             }
         }
     }

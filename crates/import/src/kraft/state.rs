@@ -139,6 +139,19 @@ impl KafkaMetadata {
         self.configs.get(&(TOPIC_RESOURCE, topic.to_string()))?.get(key)
     }
 
+    /// Whether a topic without its own retention or cleanup setting has this value, unless Kafka's files set another.
+    pub(crate) fn is_topic_default(&self, key: &str, value: &str) -> bool {
+        let built_in = match key {
+            "cleanup.policy" => "delete",
+            "retention.bytes" => "-1",
+            "retention.ms" => "604800000",
+            _ => return false,
+        };
+        let defaults = self.configs.get(&(BROKER_RESOURCE, String::new()));
+        let dynamic = defaults.and_then(|defaults| defaults.get(&format!("log.{key}")));
+        dynamic.map_or(built_in, String::as_str) == value
+    }
+
     /// Whether the dynamic configuration lets Kafka elect any replica of the topic. Kafka's files may also allow that.
     pub(crate) fn allows_unclean_election(&self, topic: &TopicName) -> bool {
         const KEY: &str = "unclean.leader.election.enable";

@@ -4,6 +4,7 @@
 //! Ottla's leader epochs lowered to Kafka's. Kafka can then no longer tell from epochs where two replicas differ. Every
 //! replica therefore gets the same, complete log, or else is emptied and copied again by Kafka.
 
+mod group_records;
 mod inventory;
 mod ottla_broker;
 mod rewrite;
@@ -14,7 +15,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::path::{Path, PathBuf};
 
-use protocol::{BrokerId, LeaderEpoch, LineageId, Offset, PartitionIndex, TopicId, TopicPartition};
+use coordinator::kafka_share_state::SHARE_GROUP_STATE;
+use protocol::{
+    BrokerId, CONSUMER_OFFSETS, LeaderEpoch, LineageId, Offset, PartitionIndex, TRANSACTION_STATE, TopicId,
+    TopicPartition,
+};
 use sha2::{Digest, Sha256};
 use storage::format::checkpoint::{CLEANER_OFFSETS, LOG_START_OFFSETS, PartitionName, RECOVERY_POINTS};
 use storage::format::partition_metadata;
@@ -137,7 +142,8 @@ impl ExportPlan {
         let local = request.brokers.iter().map(|broker| broker.inventory().clone());
         let cluster = ClusterInventory::new(request.inventories.drain(..).chain(local))?;
         let mut topics: Vec<_> = cluster.newest().topics.iter().collect();
-        topics.retain(|(name, _)| !request.skipped_topics.contains(*name));
+        topics.retain(|(name, _)| !request.skipped_topics.contains(*name) && *name != SHARE_GROUP_STATE);
+        let replaces_groups = topics.iter().any(|(name, _)| *name == CONSUMER_OFFSETS);
         let warnings = compare_topics(&kafka.log.metadata, &topics, &request.skipped_topics)?;
 
         let mut partitions = Vec::new();
@@ -203,6 +209,9 @@ impl ExportPlan {
             }
         }
         reject_all(problems)?;
+        if replaces_groups && !plan.request.skipped_topics.contains(SHARE_GROUP_STATE) {
+            plan.empty_share_state()?;
+        }
         plan.dirs.retain(|dir| !dir.is_complete);
         // Every topic is named. After a mirror link, the many partitions of the internal topics always differ.
         for (topic, partitions) in &plan.diverged {
@@ -280,6 +289,33 @@ impl ExportPlan {
         )
     }
 
+    /// Moves Kafka's share state aside. Its groups are replaced, and its epochs would fence new groups with their names.
+    fn empty_share_state(&mut self) -> Result<()> {
+        let metadata = &self.kafka.log.metadata;
+        let Some(&id) = metadata.topic_ids.get(SHARE_GROUP_STATE) else {
+            return Ok(());
+        };
+        let topic = &metadata.topics[&id];
+        for (&index, partition) in &topic.partitions {
+            let name = (topic.name.clone(), PartitionIndex(index));
+            if let Some((dir, current)) = find_replica(&mut self.dirs, &name, id)?
+                && current.bounds.end > 0
+            {
+                let is_staged = files::exists(&dir.staged.join(files::dir_name(&name)))?;
+                dir.replacements.push(ReplicaReplacement {
+                    name,
+                    kafka_epoch: LeaderEpoch(partition.leader_epoch),
+                    source: None,
+                    is_staged,
+                });
+            }
+        }
+        self.warnings.push(format!(
+            "Kafka's own share groups are removed, and the replicas of {SHARE_GROUP_STATE} are moved aside"
+        ));
+        Ok(())
+    }
+
     /// Decides what happens to this broker's replica of a partition. `best` are the bounds of the complete log, which
     /// Ottla's broker `holder` has.
     fn add_partition(&mut self, topic: &str, tp: TopicPartition, holder: i32, best: LogBounds) -> Result<()> {
@@ -312,7 +348,9 @@ impl ExportPlan {
                 dir.swap.work_dir.display()
             );
         }
-        if dir.is_complete || (current.bounds == best && (is_same_topic || best.end == 0)) {
+        // Kafka's share groups must go together with their state.
+        let is_filtered = topic == CONSUMER_OFFSETS && metadata.topic(SHARE_GROUP_STATE).is_some();
+        if dir.is_complete || (current.bounds == best && ((is_same_topic && !is_filtered) || best.end == 0)) {
             self.counts.unchanged += 1;
             return Ok(());
         }
@@ -409,11 +447,24 @@ fn compare_topics(
     skipped: &BTreeSet<String>,
 ) -> Result<Vec<String>> {
     let mut problems = Vec::new();
+    let mut assumes_defaults = false;
     let mut differences: BTreeMap<String, Vec<&str>> = BTreeMap::new();
     for (name, topic) in topics {
         let count = topic.partitions.len();
         let Some(kafka_topic) = kafka.topic(name) else {
-            problems.push(format!("Kafka has no topic {name}. Start Kafka and create it with {count} partitions, or use --skip-topics"));
+            // Kafka must create its internal topics itself, because they need their own settings.
+            let advice = match name.as_str() {
+                CONSUMER_OFFSETS => format!(
+                    "with offsets.topic.num.partitions={count}, and run `kafka-consumer-groups --describe --group any`, which creates it"
+                ),
+                TRANSACTION_STATE => format!(
+                    "with transaction.state.log.num.partitions={count}, and run `kafka-transactions describe --transactional-id any`, which creates it"
+                ),
+                _ => format!("and create it with {count} partitions"),
+            };
+            problems.push(format!(
+                "Kafka has no topic {name}. Start Kafka {advice}, or use --skip-topics"
+            ));
             continue;
         };
         if kafka_topic.partitions.len() != count {
@@ -427,7 +478,10 @@ fn compare_topics(
                 topic.retention.get(key),
                 kafka.topic_config(&kafka_topic.name, key),
             );
-            if own != theirs {
+            if theirs.is_none() && own.is_some_and(|own| kafka.is_topic_default(key, own)) {
+                // A mirror link sets these keys on every topic.
+                assumes_defaults = true;
+            } else if own != theirs {
                 let [own, theirs] = [own, theirs].map(|value| value.map_or("the default", String::as_str));
                 let difference = format!("{key} is {own} in Ottla, but Kafka keeps {theirs}");
                 differences.entry(difference).or_default().push(name.as_str());
@@ -440,14 +494,17 @@ fn compare_topics(
         .topic_ids
         .keys()
         .filter(|name| !exported.contains(name.as_str()) && !skipped.contains(name.as_str()));
-    for name in left {
+    for name in left.filter(|name| name.as_str() != SHARE_GROUP_STATE) {
         let difference = "Ottla has no such topic, so Kafka's stays as it is".to_owned();
         differences.entry(difference).or_default().push(name.as_str());
     }
     let warnings = differences
         .into_iter()
         .map(|(difference, topics)| format!("{difference}: {}", topics.join(", ")));
-    Ok(warnings.collect())
+    let unseen = "the export cannot see Kafka's server.properties; check that its defaults delete no records that you need";
+    Ok(warnings
+        .chain(assumes_defaults.then(|| unseen.to_owned()))
+        .collect())
 }
 
 impl ReplicaReplacement {

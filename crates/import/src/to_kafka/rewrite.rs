@@ -1,20 +1,21 @@
 //! Copies a replica's segments, and lowers the epochs in them to those that Kafka's metadata knows.
 //!
-//! No batch changes its size or its offsets. Indexes and producer snapshots are not copied, because Kafka rebuilds them
+//! No batch changes its offsets. Indexes and producer snapshots are not copied, because Kafka rebuilds them
 //! from the batches when an index is missing.
 
 use std::fs::File;
 use std::io::{BufWriter, Write};
 use std::path::Path;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Mutex, PoisonError};
 
-use coordinator::group::records::{GroupStateChange, is_own_key};
+use coordinator::group::records::GroupStateChange;
 use protocol::batch::{BatchHeader, Compression, EndMarker, HEADER_LEN, placed_prefix, renew_crc};
 use protocol::records::{RecordIterator, RequiredOffsetDeltaOrder};
 use protocol::{CONSUMER_OFFSETS, LeaderEpoch, Offset, ProducerId, TRANSACTION_STATE, TopicName};
 use storage::format::epochs::EpochCache;
 use storage::format::{EPOCH_CHECKPOINT_FILE, FileKind};
 
+use super::group_records::GroupRecordFilter;
 use super::stored_log::StoredLog;
 use crate::error::{Result, io_error, reject};
 use crate::from_kafka::translate::PRODUCER_ID_RANGE;
@@ -35,8 +36,7 @@ pub(super) struct BatchRewriter<'a> {
     kafka: &'a KafkaMetadata,
     /// The lowest epoch that any of Kafka's transaction coordinators has.
     coordinator_epoch: i32,
-    /// Set if `__consumer_offsets` has records of share groups or streams groups.
-    has_own_group_records: AtomicBool,
+    warnings: Mutex<Vec<String>>,
 }
 
 impl<'a> BatchRewriter<'a> {
@@ -52,17 +52,16 @@ impl<'a> BatchRewriter<'a> {
         Self {
             kafka,
             coordinator_epoch,
-            has_own_group_records: AtomicBool::new(false),
+            warnings: Mutex::default(),
         }
     }
 
     /// Warnings about the batches that were copied or verified so far.
     pub(super) fn warnings(&self) -> Vec<String> {
-        let warning = "__consumer_offsets has Ottla's records of share groups or streams groups, which Kafka will skip. \
-                       Streams applications keep their committed offsets. Share groups lose their progress: set their \
-                       start offsets with kafka-share-groups --reset-offsets before their consumers start";
-        let has_records = self.has_own_group_records.load(Ordering::Relaxed);
-        has_records.then(|| warning.to_owned()).into_iter().collect()
+        self.warnings
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .clone()
     }
 
     /// Verifies every batch of `source`, and writes the rewritten log into `target` if there is one. `epoch` is the
@@ -77,6 +76,15 @@ impl<'a> BatchRewriter<'a> {
         let (mut end, mut epochs) = (Offset::ZERO, EpochCache::default());
         for &(stored, start) in source.epochs.entries() {
             epochs.assign_if_newer(stored.min(epoch), start);
+        }
+        let filter = (topic.as_str() == CONSUMER_OFFSETS)
+            .then(|| GroupRecordFilter::scan(&source.dir, ADVICE))
+            .transpose()?;
+        if let Some(filter) = &filter {
+            self.warnings
+                .lock()
+                .unwrap_or_else(PoisonError::into_inner)
+                .extend(filter.warnings());
         }
         for segment in segments::list(&source.dir)? {
             let mut reader = BatchReader::open(&segment.path, ADVICE)?;
@@ -101,7 +109,13 @@ impl<'a> BatchRewriter<'a> {
                 let rewritten = self.rewrite(topic, epoch, &header, reader.batch());
                 rewritten.map_err(|problem| reader.invalid(problem))?;
                 if let Some((file, path)) = &mut output {
-                    file.write_all(reader.batch()).map_err(io_error("write", path))?;
+                    let thinned = filter
+                        .as_ref()
+                        .map_or(Ok(None), |filter| filter.thinned(&header, reader.batch()));
+                    let thinned = thinned.map_err(|problem| reader.invalid(problem))?;
+                    let whole = &*reader.batch();
+                    file.write_all(thinned.as_deref().unwrap_or(whole))
+                        .map_err(io_error("write", path))?;
                 }
                 progress.add(header.size);
             }
@@ -184,9 +198,6 @@ impl<'a> BatchRewriter<'a> {
             })?;
             // Only Kafka compresses this topic. A Java consumer stalls on a committed epoch above its leader's.
             return patch_values(header, batch, |key, value| {
-                if is_own_key(key) {
-                    self.has_own_group_records.store(true, Ordering::Relaxed);
-                }
                 self.has_unknown_epoch(key, value)
                     .then_some((COMMITTED_EPOCH_AT, (-1_i32).to_be_bytes()))
             });

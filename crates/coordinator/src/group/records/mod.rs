@@ -64,11 +64,6 @@ pub enum RecordError {
     ShareWindow,
 }
 
-/// Whether a key has one of Ottla's own record types, which Kafka skips.
-pub fn is_own_key(key: &[u8]) -> bool {
-    WireReader::new(key).i16().is_ok_and(|version| version >= 1000)
-}
-
 /// Counts the new target assignments of KIP-848 groups in these records.
 pub fn new_targets(records: &[CoordinatorRecord]) -> u64 {
     /// The encoded key version of `ConsumerGroupTargetAssignmentMetadataKey`.
