@@ -11,6 +11,7 @@
 #                         link, with a broker killed on each side. Then runs `ottla mirror verify`, also on an altered batch.
 #   VERSION:round_trip    Moves one node to Ottla, to a standby and back, and back to Kafka. Compares records, positions and
 #                         rights after each move.
+#   VERSION:groups        Gives groups random histories before and after an import, and lets Kafka load their export.
 #   disaster_recovery     Fails over, fails back and reverses between two Ottla clusters under load.
 #
 # Kafka's jars come from Maven Central. OTTLA_BIN names a binary to use instead of a development build.
@@ -24,7 +25,7 @@ cd "$root"
 require java javac mvn openssl python3
 
 target=${CARGO_TARGET_DIR:-$root/target}
-[ $# -gt 0 ] || set -- 4.4.0:single 4.4.0:dedicated 3.9.1:combined 4.4.0:same_address 4.4.0:under_load 4.4.0:round_trip disaster_recovery
+[ $# -gt 0 ] || set -- 4.4.0:single 4.4.0:dedicated 3.9.1:combined 4.4.0:same_address 4.4.0:under_load 4.4.0:round_trip 4.4.0:groups disaster_recovery
 if [ -z "${OTTLA_BIN:-}" ]; then
   cargo build --quiet --bin ottla
   OTTLA_BIN=$target/debug/ottla
@@ -47,11 +48,13 @@ for scenario in "$@"; do
   fetch_jars bench/kafka/pom.xml "$kafka" -Dkafka.version="${scenario%:*}"
   case ${scenario#*:} in
     same_address) "$python" -m live.same_address "$OTTLA_BIN" "$kafka/libs" ;;
-    round_trip)
+    round_trip | groups)
+      module=live.round_trip
+      [ "${scenario#*:}" = round_trip ] || module=offline.group_histories
       # Earlier versions of the tool cannot reset a share group to an offset.
       again mvn --batch-mode --quiet --file bench/kafka/pom.xml dependency:copy \
         -Dartifact="org.apache.kafka:kafka-tools:${scenario%:*}" -DoutputDirectory="$kafka/tools"
-      OTTLA_BIN=$OTTLA_BIN PYTHONPATH=$PYTHONPATH:tests "$python" -m live.round_trip "$kafka/libs/*:$kafka/tools/*"
+      OTTLA_BIN=$OTTLA_BIN PYTHONPATH=$PYTHONPATH:tests "$python" -m "$module" "$kafka/libs/*:$kafka/tools/*"
       ;;
     under_load)
       clients=$target/bench/kafka-tools-$(kafka_version tests/clients/java/pom.xml)

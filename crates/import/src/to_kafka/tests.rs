@@ -233,7 +233,7 @@ fn a_broker_that_may_have_records_in_its_journal_is_rejected() {
 }
 
 #[test]
-fn markers_and_committed_offsets_lose_the_epochs_that_kafka_does_not_know() {
+fn group_records_lose_the_epochs_and_histories_that_kafka_does_not_know() {
     let id = TopicId::random();
     let machine = KafkaMachine::new(&[topic(CONSUMER_OFFSETS, id), partition(id, 0, &[1])]);
     write_replica(&machine.path("kafka/disk0/__consumer_offsets-0"), id, &[]);
@@ -268,6 +268,15 @@ fn markers_and_committed_offsets_lose_the_epochs_that_kafka_does_not_know() {
         let record = commit(Some(epoch)).encode();
         log.extend(batch_of(offset, OTTLA_EPOCH, &record.key, &record.value.unwrap()));
     }
+    // Kafka must get neither its old share group, nor a KIP-848 group that was deleted without a target assignment.
+    log.extend(batch_of(3, OTTLA_EPOCH, b"\0\x0b\0\x01g", b"\0\0"));
+    let history = BatchBuilder {
+        base_offset: Offset(4),
+        leader_epoch: LeaderEpoch(OTTLA_EPOCH),
+        ..BatchBuilder::default()
+    };
+    let key = Some(&b"\0\x03\0\x01g"[..]);
+    log.extend(history.build_records(&[(key, Some(&[0; 7][..])), (key, None)]));
     write_segment(&ottla.dirs[0].join("__consumer_offsets-0"), 0, &log);
     export(ottla.request(&machine)).unwrap();
 

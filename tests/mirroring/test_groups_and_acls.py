@@ -1,0 +1,81 @@
+"""Groups' positions and ACLs across a mirror link. tests/mirror-model tries many more orders of these events."""
+
+import contextlib
+
+from confluent_kafka import Consumer, TopicPartition
+from fixture import TIMEOUT, MirrorTest, Site, values, wait_for
+
+
+def consumer(site: Site, group: str) -> contextlib.closing[Consumer]:
+    return contextlib.closing(Consumer(site.client() | {"group.id": group, "enable.auto.commit": False}))
+
+
+def commit(site: Site, group: str, offset: int) -> None:
+    with consumer(site, group) as client:
+        wait_for("a commit", lambda: client.commit(offsets=[TopicPartition("orders", 0, offset)], asynchronous=False))
+
+
+def position(site: Site, group: str) -> int:
+    with consumer(site, group) as client:
+        return max(-1, client.committed([TopicPartition("orders", 0)], TIMEOUT)[0].offset)
+
+
+def read_acl(user: str, topic: str) -> list[str]:
+    return ["--principal", f"User:{user}", "--operation", "read", "--topic", topic]
+
+
+class GroupsAndAcls(MirrorTest):
+    def setUp(self) -> None:
+        self.east, self.west = self.site(users=["eve"]), self.site(users=["eve"])
+        self.east.create("orders")
+        self.east.produce("orders", values("order", 10))
+
+    def test_a_promotion_keeps_each_groups_last_write(self) -> None:
+        east, west = self.east, self.west
+        expected = {"reset-there": 2, "reset-here": 3, "deleted": -1, "busy": 9, "ahead": 10}
+        for group in expected:
+            commit(east, group, 8)
+        west.link(east)
+        wait_for("the offsets", lambda: all(position(west, group) == 8 for group in expected))
+        west.create("invoices")
+        member = self.enterContext(consumer(west, "busy"))
+        member.subscribe(["invoices"])
+        wait_for("an assignment", lambda: member.poll(0.2) or member.assignment())
+        commit(east, "ahead", 50)
+        west.wait_for_status('"ahead" in orders: its offset was beyond the end of the copy')
+        west.pause()
+        commit(east, "reset-there", 2)
+        commit(west, "reset-here", 3)
+        commit(east, "busy", 9)
+        east.admin.delete_consumer_groups(["deleted"])["deleted"].result()
+        west.mirror("resume")
+        self.assertIn('"reset-here" in orders: it keeps an offset', west.mirror("promote"))
+        self.assertEqual({group: position(west, group) for group in expected}, expected)
+
+    def test_a_failback_lowers_unknown_groups_and_repeats_revocations(self) -> None:
+        east, west = self.east, self.west
+        east.ottla("acls", "add", *read_acl("eve", "orders"))
+        west.link(east)
+        west.mirror("failover", "--yes")
+        west.ottla("acls", "remove", *read_acl("eve", "orders"))
+        east.produce("orders", values("lost", 5))
+        commit(east, "late", 15)
+        self.assertIn("revoked on the peer too", west.turn("failback", east, "--yes"))
+        self.assertEqual(position(east, "late"), 10)
+        self.assertNotIn("User:eve", east.ottla("acls", "list"))
+
+    def test_a_revocation_between_two_links_arrives_with_the_denials(self) -> None:
+        east, west = self.east, self.west
+        east.ottla("acls", "add", *read_acl("eve", "orders"))
+        west.link(east)
+        west.mirror("delete", "--delete-topics", "--yes")
+        west.stop()
+        west.start()
+        east.ottla("acls", "remove", *read_acl("eve", "orders"))
+        east.ottla("acls", "add", *read_acl("analyst", "*"))
+        east.ottla("acls", "add", *read_acl("*", "payroll"), "--deny")
+        west.link(east, "--exclude-topics", "payroll")
+        acls = west.ottla("acls", "list")
+        self.assertNotIn("User:eve", acls)
+        (denial,) = (line for line in acls.splitlines() if "payroll" in line)
+        self.assertIn("User:analyst", denial)
