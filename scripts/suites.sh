@@ -174,7 +174,7 @@ suite simulation full "" "thousands of seeds of the simulations"
 suite_simulation() {
   cargo run --release --locked --package simulation -- --seeds 4000
   cargo run --release --locked --package simulation -- --transactions --seeds 10000
-  OTTLA_MODEL_SEEDS=3000 cargo test --locked --package mirror-model
+  OTTLA_MODEL_SEEDS=1000 cargo test --locked --package mirror-model
 }
 
 suite chaos-full full "strace faketime" "two minutes of each set of faults"

@@ -1,6 +1,6 @@
 """Gives groups random histories in Kafka and then in Ottla, exports them, and lets Kafka load the result.
 
-It also checks that a share group keeps its progress through the import, and can be reset after the export.
+It also checks that a share group keeps its progress through a link and the import, and can be reset after the export.
 The arguments are the class path of Kafka's broker and tools, and optionally a seed. OTTLA_BIN names the binary.
 """
 
@@ -18,7 +18,7 @@ from confluent_kafka import (
     TopicPartition,
 )
 from confluent_kafka.admin import AlterConfigOpType, ConfigEntry, ConfigResource
-from live.round_trip import Kafka
+from live.round_trip import Kafka, share_start
 from mirroring.fixture import TIMEOUT, Site, values, wait_for
 
 GROUPS = values("group-", 16)
@@ -89,14 +89,13 @@ def positions(site: Site) -> dict[str, int]:
 
 
 def work(site: Site, expected: range) -> None:
-    """Checks which jobs the share group gets, and leaves as many for the next cluster."""
+    """Checks which jobs the share group gets."""
     delivered: list[int] = []
     with contextlib.closing(ShareConsumer(site.client() | {"group.id": "workers"})) as worker:
         worker.subscribe(["jobs"])
         wait_for("jobs", lambda: delivered.extend(job.offset() for job in worker.poll(1)) or expected[-1] in delivered)
         worker.commit_sync()
     assert delivered == list(expected), delivered
-    site.produce("jobs", values("job", len(expected)))
 
 
 def main() -> None:
@@ -112,10 +111,16 @@ def main() -> None:
             altered.result()
         Producer(kafka.client() | {"transactional.id": "first"}).init_transactions(TIMEOUT)
         work(kafka, range(10))
+        with Site() as linked:
+            linked.link(kafka)
+            linked.mirror("promote")
+            assert share_start(linked) == 10, "a share group without lag must be copied at the partition's end"
+        kafka.produce("jobs", values("job", 10))
         run_histories(kafka, f"kafka {seed}", 3)
         kafka.stop()
         with Imported(kafka) as ottla:
             work(ottla, range(10, 20))
+            ottla.produce("jobs", values("job", 10))
             run_histories(ottla, f"ottla {seed}", 10)
             expected = positions(ottla)
             ottla.stop()

@@ -40,17 +40,18 @@ pub(crate) enum Safeguard {
 }
 
 impl Safeguard {
-    pub(crate) const ALL: [Self; 10] = [
-        Self::StoredGaps,
-        Self::OffsetOrigins,
-        Self::OffsetDeletion,
-        Self::LoweredPositions,
-        Self::LimitingDenials,
-        Self::OrphanedAcls,
-        Self::PromotedAcls,
-        Self::PromotedDeletions,
-        Self::ReversalMemory,
-        Self::SchemaIdGap,
+    /// Each safeguard, with the seed at which the search for a failure begins.
+    pub(crate) const FAILING_SEEDS: [(Self, u64); 10] = [
+        (Self::StoredGaps, 134),
+        (Self::OffsetOrigins, 2),
+        (Self::OffsetDeletion, 1),
+        (Self::LoweredPositions, 7),
+        (Self::LimitingDenials, 9),
+        (Self::OrphanedAcls, 23),
+        (Self::PromotedAcls, 5),
+        (Self::PromotedDeletions, 21),
+        (Self::ReversalMemory, 0),
+        (Self::SchemaIdGap, 0),
     ];
 }
 

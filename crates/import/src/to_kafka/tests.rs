@@ -345,10 +345,7 @@ fn producer_ids_that_kafka_will_issue_are_rejected() {
                 "payments",
                 idempotent.build_records(&[(Some(b"key"), Some(b"value"))]),
             ),
-            export_with(
-                protocol::TRANSACTION_STATE,
-                batch_of(0, 0, b"\0\0\0\x01t", &transaction),
-            ),
+            export_with(TRANSACTION_STATE, batch_of(0, 0, b"\0\0\0\x01t", &transaction)),
         ] {
             if producer_id == 5000 {
                 assert_rejected(result, "producer id 5000, which Kafka has not issued");

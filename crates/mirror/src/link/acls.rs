@@ -238,17 +238,23 @@ impl<'a> AclPlanner<'a> {
             .chain(matching(&self.promoted, acl))
             .next();
         let message = match other {
-            Some(topic) if is_wanted => format!("it follows the source, and also applies to this cluster's own topic {topic}"),
+            Some(topic) if is_wanted => {
+                let subject = format!("{acl}, which matches this cluster's own topic {topic}");
+                return self.warnings.add(
+                    subject,
+                    "it follows the source, also for topics that the link does not copy",
+                );
+            }
             _ if is_wanted || self.source.contains(acl) => return,
             _ if self.is_copy(acl) && acl.permission == Permission::Allow => {
-                "the source has revoked it, but it stays for resources that the link does not copy; remove it with `ottla acls remove`".to_owned()
+                "the source has revoked it, but it stays for resources that the link does not copy; remove it with `ottla acls remove`"
             }
             _ if matching(&self.mirrored, acl).next().is_some() => {
-                "it applies to mirror topics, and the source does not have it".to_owned()
+                "it applies to mirror topics, and the source does not have it"
             }
             _ => return,
         };
-        self.warnings.add(acl, &message);
+        self.warnings.add(acl, message);
     }
 }
 
