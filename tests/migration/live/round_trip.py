@@ -202,7 +202,8 @@ def move_around(kafka: Kafka, east: Site, west: Site) -> None:
     east.ottla("export", "kafka", "--ottla-dirs", east.data, "--log-dirs", kafka.data, "--replace-diverged")
     kafka.start()
     reset = ("--reset-offsets", "--group", "workers", "--topic", "jobs", "--to-offset", str(start), "--execute")
-    print(kafka.tool("org.apache.kafka.tools.consumer.group.ShareGroupCommand", "--bootstrap-server", kafka.address, *reset))
+    output = kafka.tool("org.apache.kafka.tools.consumer.group.ShareGroupCommand", "--bootstrap-server", kafka.address, *reset)
+    assert "Error" not in output, output
     applications.move_to(kafka, "exported")
 
 
