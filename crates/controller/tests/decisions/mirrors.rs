@@ -529,3 +529,31 @@ fn a_failover_does_not_use_the_log_end_of_an_earlier_leader() {
     assert_eq!(change(&mut cluster, outdated), ErrorCode::PolicyViolation);
     assert_eq!(complete(&mut cluster, true), ErrorCode::None);
 }
+
+#[test]
+fn only_a_link_to_the_same_source_revokes_the_acls_of_a_deleted_link() {
+    let sync = |removed| {
+        let acl = Acl {
+            resource_type: 2,
+            pattern_type: 3,
+            resource_name: "orders".to_owned(),
+            principal: "User:eve".to_owned(),
+            host: "*".to_owned(),
+            operation: 3,
+            permission: 3,
+        };
+        Change::SyncAcl(AclRecord {
+            acl: Some(acl),
+            removed,
+        })
+    };
+    let mut cluster = Cluster::with_brokers(&[1], |_| "");
+    cluster.finalize(MIRROR_LINKS);
+    for (source, removed, left) in [("east", false, 1), ("north", true, 1), ("east", true, 0)] {
+        let delete = Change::DeleteLink(DeleteLinkChange::default());
+        for step in [create_link(source, "", false), sync(removed), delete] {
+            assert_eq!(change(&mut cluster, step), ErrorCode::None);
+        }
+        assert_eq!(cluster.image.acls.len(), left, "{source}");
+    }
+}
