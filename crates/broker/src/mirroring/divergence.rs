@@ -209,7 +209,10 @@ async fn last_common_offset(
         if offset < log_start || offset < source.start {
             break;
         }
-        let epoch = log.epoch_at(Offset(offset.0 - 1)).filter(|_| offset > log_start);
+        let follows_gap = fetch.route.partition.state.lock().progress.follows_gap(offset);
+        let epoch = log
+            .epoch_at(Offset(offset.0 - 1))
+            .filter(|_| offset > log_start && !follows_gap);
         let probe = FetchPosition {
             offset,
             last_fetched_epoch: epoch,

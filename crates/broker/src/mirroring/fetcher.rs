@@ -110,6 +110,9 @@ impl PendingFetch<'_> {
         }
         match self.kind {
             FetchKind::Continue => {}
+            FetchKind::Skip(end) if records.log_start_offset.is_some_and(|start| start < end) => {
+                return Screened::Mismatch;
+            }
             // Other partitions have filled the response.
             _ if records.batches.is_empty() && records.high_watermark > self.to_request().offset => {
                 return Screened::Omitted;
@@ -210,6 +213,7 @@ impl Fetcher {
             match fetched.result {
                 // The client may have repeated the request on a broker that has restarted.
                 Ok(_) if fetch.kind == FetchKind::Continue && fetch.session.0 != generation => {}
+                Ok(records) if self.fail_if_start_went_back(fetch, &records) => {}
                 Ok(records) => match fetch.screen(records).await {
                     Screened::Follows(records) => accepted.push((fetch, records)),
                     Screened::Mismatch => mismatched.push(fetch),
@@ -237,6 +241,29 @@ impl Fetcher {
             // A source that responds at once without records must not be polled in a tight loop.
             tokio::time::sleep_until(sent + BUSY_WAIT).await;
         }
+    }
+
+    /// Finds a restored source for an empty log, which has no batch to compare: the source has records at offsets that it
+    /// had deleted. That shows nothing if this cluster's own retention may have emptied the log.
+    fn fail_if_start_went_back(&self, fetch: &PendingFetch<'_>, records: &FetchedRecords) -> bool {
+        let (log_start, log_end) = (fetch.position.log_start, fetch.position.log_end);
+        let Some(offset) = records.log_start_offset.filter(|&start| start < log_start) else {
+            return false;
+        };
+        if log_start < log_end || self.link.settings.own_retention {
+            return false;
+        }
+        let image = self.manager.image();
+        let mirror = image.mirrors.topics.get(&fetch.route.partition.tp.topic_id);
+        if mirror.is_none_or(|mirror| mirror.demoted) {
+            return false;
+        }
+        fetch.fail(CopyFailure::Diverged {
+            offset,
+            log_start,
+            log_end,
+        });
+        true
     }
 
     /// Stores new failures and start offsets in the metadata, and delays the next fetch of failed partitions.
@@ -330,7 +357,7 @@ impl Fetcher {
             .replicas
             .partition(route.partition.tp)
             .map_err(|_| not_ready())?;
-        let position = replica.mirror_position().map_err(|_| not_ready())?;
+        let mut position = replica.mirror_position().map_err(|_| not_ready())?;
         if (position.leader_epoch, position.access) != (route.partition.leader_epoch, WriteAccess::Mirror) {
             return Err(not_ready());
         }
@@ -338,6 +365,9 @@ impl Fetcher {
         let mut state = route.partition.state.lock();
         if state.compared_in != Some(session) {
             (state.compared_in, state.is_behind) = (None, true);
+        }
+        if state.progress.follows_gap(position.log_end) {
+            position.last_epoch = None;
         }
         let kind = match state.progress.gap_end(position.log_end) {
             Some(end) => FetchKind::Skip(end),

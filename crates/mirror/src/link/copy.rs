@@ -204,11 +204,20 @@ impl CopyProgress {
             .filter(|&start| log_end > Offset::ZERO && start > log_end)
     }
 
+    /// Whether the records just before `offset` were skipped. The source's leader epoch is unknown there.
+    pub fn follows_gap(&self, offset: Offset) -> bool {
+        self.start_offset == Some(offset)
+    }
+
     /// Handles the source's log start offset, and returns whether the copy may continue from there. Only the first one
     /// that an empty log sees may be above its end.
     pub fn on_source_start(&mut self, log_end: Offset, source_start: Offset) -> bool {
         if log_end == Offset::ZERO {
             self.start_offset.get_or_insert(source_start);
+        }
+        // A restored source has records in the accepted gap.
+        if self.gap_end(log_end).is_some_and(|end| source_start < end) {
+            self.start_offset = (source_start > log_end).then_some(source_start);
         }
         let is_covered = source_start <= log_end || Some(source_start) <= self.start_offset;
         if !is_covered {
