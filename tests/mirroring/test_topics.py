@@ -37,12 +37,26 @@ class TopicsTest(MirrorTest):
         west.delete("dropped")
         east.create("later")
         wait_for("a sync", lambda: "later" in west.topics())
-        west.mirror("promote")
+        self.assertIn("topic dropped: left out", west.mirror("promote"))
         self.assertNotIn("dropped", west.topics())
         east.delete("recreated")
         east.create("recreated")
         east.produce("recreated", values("late", 2))
         west.wait_for_status("recreated-0: the source has records at offsets 0 to 1")
+
+    def test_a_failover_names_uncopied_topics_after_the_source_is_lost(self):
+        east, west = self.site(), self.site()
+        for topic in ("t", "__tool"):
+            east.create(topic)
+        west.link(east)
+        for site in (west, east):
+            site.create("clash")
+        west.wait_for_status("topic clash")
+        east.stop()
+        west.wait_for_status("problem: broker 1:")
+        output = west.mirror("failover", "--yes")
+        self.assertIn("topic clash", output)
+        self.assertIn("topic __tool", output)
 
     def test_reversing_twice_changes_nothing(self):
         east, west = self.site(), self.site()
@@ -52,6 +66,7 @@ class TopicsTest(MirrorTest):
         before = [east.overrides(topic) for topic in ("t", "_schemas")]
         west.link(east)
         self.assertIn("not copied to the peer: own", west.turn("reverse", east))
+        east.wait_for_status("topic own: left out")
         east.turn("reverse", west)
         self.assertEqual([east.overrides(topic) for topic in ("t", "_schemas")], before)
         self.assertNotIn("own", east.topics())

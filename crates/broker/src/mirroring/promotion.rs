@@ -18,7 +18,7 @@ use mirror::link::promotion::{
 use mirror::link::reports::LinkReports;
 use mirror::link::reversal::failover_epoch;
 use mirror::link::status::skipped_records;
-use mirror::link::topics::{skipped_topics, uncopied_topics};
+use mirror::link::topics::{skipped_topics, uncopied_topics, unwatched_topics};
 use mirror::link::{NamePattern, abridged};
 use protocol::grpc::v1::{
     BeginPromotionChange, CompletePromotionChange, ImportedTransactionalId, MirrorTopicState,
@@ -137,6 +137,7 @@ impl PromotionAttempt<'_> {
         let warnings = &mut self.response.warnings;
         warnings.extend(sync.add_hidden_topics(&mut source).await);
         warnings.extend(skipped_topics(&sync.selection, &source));
+        warnings.extend(unwatched_topics(&image, name, &source));
         warnings.extend(skipped_records(&image, name));
         Ok(source)
     }

@@ -49,6 +49,8 @@ struct SyncMemory {
     failing_since: Option<Instant>,
     /// The time and the warning of the last search for hidden topics, if it found none that the link selects.
     searched: Option<(Instant, Option<String>)>,
+    /// The topics that were left out when the source last listed its topics. A failover needs them once it is down.
+    left_out: Vec<String>,
 }
 
 /// The broker that syncs a link. Different links tend to get different brokers.
@@ -96,7 +98,7 @@ async fn round(
 ) -> Option<MirrorSyncReport> {
     let (mut notes, mut groups_at_source) = (LinkNotes::default(), Vec::new());
     let is_complete = manager.image().mirrors.is_complete(&link.name);
-    let mut topic_warnings = Vec::new();
+    let mut topic_warnings = memory.left_out.clone();
     let synced = async {
         let sync = LinkSync::new(manager, link).await?;
         let mut source = sync.client.metadata(None).await?;
@@ -113,6 +115,7 @@ async fn round(
         topic_warnings.extend(unwatched_topics(&manager.image(), &link.name, &source));
         topic_warnings.extend(memory.searched.as_ref().and_then(|(_, warning)| warning.clone()));
         let (grown, problems) = topics_to_sync(&manager.image(), &link.name, &sync.selection, &source, false);
+        memory.left_out = topic_warnings.iter().chain(&problems).cloned().collect();
         let recent = memory
             .full
             .as_ref()

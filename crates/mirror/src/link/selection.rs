@@ -103,6 +103,11 @@ impl LinkSelection {
         !self.has_underscores && name.starts_with("__") && self.matches(name)
     }
 
+    /// Whether a reversed link leaves the topic out, because the source had it while it was the standby.
+    pub(super) fn is_sources_own(&self, name: &str) -> bool {
+        self.excluded_names.contains(name)
+    }
+
     fn matches(&self, name: &str) -> bool {
         let is_excluded = self
             .excluded_topics

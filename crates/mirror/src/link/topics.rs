@@ -126,10 +126,16 @@ pub fn unwatched_topics(image: &ClusterImage, link: &str, source: &ClusterMetada
             );
         }
     }
+    for name in source.topics.keys().filter(|name| was_deleted(image, link, name)) {
+        warnings.add(
+            format_args!("topic {name}"),
+            "left out, because it was promoted and then deleted here; delete it at the source, or copy it with another link",
+        );
+    }
     warnings.into_lines()
 }
 
-/// Names the source's topics that are left out only because their names begin with `__`.
+/// Names the source's topics that are left out although the patterns match them.
 pub fn skipped_topics(selection: &LinkSelection, source: &ClusterMetadata) -> Vec<String> {
     let mut warnings = GroupedMessages::default();
     for name in source
@@ -138,6 +144,16 @@ pub fn skipped_topics(selection: &LinkSelection, source: &ClusterMetadata) -> Ve
         .filter(|name| selection.skips_topic(name.as_str()))
     {
         warnings.add(format_args!("topic {name}"), "left out, because the name begins with __; to select it, pass a --topics pattern that contains __");
+    }
+    for name in source
+        .topics
+        .keys()
+        .filter(|name| selection.is_sources_own(name.as_str()))
+    {
+        warnings.add(
+            format_args!("topic {name}"),
+            "left out, because the source had it for itself as the standby; another link can copy it",
+        );
     }
     warnings.into_lines()
 }
