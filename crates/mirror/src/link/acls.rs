@@ -121,11 +121,19 @@ impl<'a> AclPlanner<'a> {
             .is_copied_from(acl, &self.link.source_cluster_id)
     }
 
+    /// Whether a deleted link has left this prefix ACL with its promoted topics, which now belong to no link.
+    fn is_from_earlier_wave(&self, acl: &AclBinding) -> bool {
+        acl.pattern_type == PatternType::Prefixed
+            && self.image.mirrors.orphaned_acls.contains_key(acl)
+            && matching(&self.own, acl).next().is_some()
+    }
+
     fn scope(&self, acl: &AclBinding) -> AclScope {
         let name = acl.resource_name.as_str();
         match acl.resource_type {
             _ if matching(&self.mirrored, acl).next().is_some() => AclScope::Mirrored,
             _ if matching(&self.promoted, acl).next().is_some() => AclScope::Promoted,
+            _ if self.is_from_earlier_wave(acl) => AclScope::Promoted,
             _ if prefix_of(acl).is_some() => AclScope::Mirrored,
             ResourceType::Topic if self.image.topic(name).is_some() || !self.selection.has_topic(name) => {
                 AclScope::Other
