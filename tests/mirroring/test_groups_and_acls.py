@@ -3,6 +3,7 @@
 import contextlib
 
 from confluent_kafka import Consumer, TopicPartition
+from confluent_kafka.admin import NewPartitions
 from fixture import TIMEOUT, MirrorTest, Site, values, wait_for
 
 
@@ -10,9 +11,9 @@ def consumer(site: Site, group: str) -> contextlib.closing[Consumer]:
     return contextlib.closing(Consumer(site.client() | {"group.id": group, "enable.auto.commit": False}))
 
 
-def commit(site: Site, group: str, offset: int) -> None:
+def commit(site: Site, group: str, offset: int, partition: int = 0) -> None:
     with consumer(site, group) as client:
-        wait_for("a commit", lambda: client.commit(offsets=[TopicPartition("orders", 0, offset)], asynchronous=False))
+        wait_for("a commit", lambda: client.commit(offsets=[TopicPartition("orders", partition, offset)], asynchronous=False))
 
 
 def position(site: Site, group: str) -> int:
@@ -79,3 +80,41 @@ class GroupsAndAcls(MirrorTest):
         self.assertNotIn("User:eve", acls)
         (denial,) = (line for line in acls.splitlines() if "payroll" in line)
         self.assertIn("User:analyst", denial)
+
+    def test_a_moved_group_keeps_its_idle_partitions_when_the_source_deletes_it(self) -> None:
+        east, west = self.east, self.west
+        east.admin.create_partitions([NewPartitions("orders", 2)])["orders"].result()
+        for group in ("moved", "unused"):
+            commit(east, group, 8)
+        west.link(east)
+        wait_for("the offsets", lambda: position(west, "moved") == position(west, "unused") == 8)
+        commit(west, "moved", 0, partition=1)
+        for group in ("moved", "unused"):
+            east.admin.delete_consumer_groups([group])[group].result()
+        west.mirror("promote")
+        self.assertEqual((position(west, "moved"), position(west, "unused")), (8, -1))
+
+    def test_a_failover_names_an_offset_that_is_ahead_of_the_lost_source(self) -> None:
+        east, west = self.east, self.west
+        commit(east, "drill", 2)
+        west.link(east)
+        commit(west, "drill", 9)
+        west.wait_for_status("higher than the source's")
+        east.stop()
+        west.stop()
+        west.start()
+        self.assertEqual(position(west, "drill"), 9)
+        self.assertIn('"drill" in orders: it keeps an offset', west.mirror("failover", "--yes"))
+
+    def test_a_later_link_leaves_the_prefix_acls_of_an_earlier_wave(self) -> None:
+        east, west = self.east, self.west
+        east.create("invoices")
+        acl = [*read_acl("eve", "ord"), "--prefixed"]
+        east.ottla("acls", "add", *acl)
+        west.link(east, "--topics", "orders")
+        west.mirror("promote")
+        west.mirror("delete")
+        west.link(east, "--topics", "invoices")
+        east.ottla("acls", "remove", *acl)
+        west.mirror("promote")
+        self.assertIn("User:eve", west.ottla("acls", "list"))

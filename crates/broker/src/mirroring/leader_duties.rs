@@ -9,7 +9,9 @@ use futures::future::join_all;
 use metadata::mirrors::{MirrorTopic, WriteAccess};
 use mirror::link::groups::{position_warnings, truncation_scan};
 use protocol::batch::{EndMarker, TransactionOutcome, TransactionVersion};
-use protocol::grpc::v1::{AdvanceTruncationChange, DivergedRecords, MirrorTruncation, mirror_change::Change};
+use protocol::grpc::v1::{
+    AdvanceTruncationChange, DivergedRecords, GroupPositionState, MirrorTruncation, mirror_change::Change,
+};
 use protocol::{BrokerId, CoordinatorEpoch, LeaderEpoch, Offset, ProducerEpoch, TopicPartition};
 use replication::{EndTransaction, MirrorPosition, OpenTransaction, Partition};
 use tokio::time::{Instant, sleep};
@@ -135,7 +137,8 @@ async fn lower_positions(
     truncated: &[(TopicPartition, LeaderEpoch)],
 ) -> bool {
     let scan = truncation_scan(image, truncated.iter().map(|&(tp, _)| tp));
-    let (positions, is_complete) = manager.scan_positions(scan).await;
+    let (mut positions, is_complete) = manager.scan_positions(scan).await;
+    positions.retain(|report| report.state() == GroupPositionState::Lowered);
     if is_complete {
         for groups in position_warnings(image, &positions, &BTreeSet::new()) {
             tracing::warn!(groups, "a mirror's truncation has lowered group offsets");

@@ -103,9 +103,9 @@ impl LinkSync<'_> {
             self.copy_deletions(unmatched, reports, &mut outcome).await?;
         }
         if has_lowered {
-            outcome
-                .positions
-                .extend(self.manager.scan_positions(listing_scan(&image, link)).await.0);
+            let (mut lowered, _) = self.manager.scan_positions(listing_scan(&image, link)).await;
+            lowered.retain(|report| report.state() == GroupPositionState::Lowered);
+            outcome.positions.extend(lowered);
         }
         outcome
             .notes

@@ -1,6 +1,6 @@
 //! Stores the offsets that come from a mirror link's source or from a backup, and lowers offsets after a truncation.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use protocol::grpc::v1::{GroupPositionScan, ImportedGroup};
@@ -11,7 +11,9 @@ use super::handling::GroupRequestHandler;
 use super::ids::{GroupEpoch, GroupId, fits};
 use super::offsets::tombstone;
 use super::positions::{ImportAction, Position, PositionReports, decide_import};
-use super::records::{ConsumerGroupChange, ConsumerGroupMetadata, GroupStateChange, OffsetKey, OffsetValue};
+use super::records::{
+    ConsumerGroupChange, ConsumerGroupMetadata, GroupStateChange, OffsetKey, OffsetValue, PositionWriter,
+};
 use super::request::GroupReply;
 use super::shard::{Group, GroupWithOffsets};
 
@@ -89,6 +91,27 @@ impl GroupWithOffsets {
         (is_subscribed && !self.is_empty()) || self.offsets.waiting().has(topic, partition)
     }
 
+    /// A copied offset as the group's own, because members here rely on it. They may never commit in an idle partition.
+    fn taken_over(&self, topic: &str, partition: PartitionIndex) -> Option<OffsetValue> {
+        let old = self.offsets.get(topic, partition)?;
+        // A later record would keep a pending offset from taking effect.
+        if position_of(old).writer() != PositionWriter::Link || self.offsets.waiting().has(topic, partition) {
+            return None;
+        }
+        let mut value = old.clone();
+        value.origin.as_mut()?.writer = PositionWriter::Client;
+        Some(value)
+    }
+
+    /// The topics in which clients have committed here.
+    fn topics_with_own_offsets(&self) -> BTreeSet<Arc<str>> {
+        let own = self
+            .offsets
+            .iter()
+            .filter(|(.., value)| position_of(value).writer() == PositionWriter::Client);
+        own.map(|(topic, ..)| Arc::clone(topic)).collect()
+    }
+
     /// Validates an import, and gives the group the source's protocol.
     fn prepare_import(
         &mut self,
@@ -135,6 +158,10 @@ impl GroupWithOffsets {
             );
             if new.source.is_some() && self.is_consuming(&new.topic, partition) {
                 reports.in_use(new);
+                changes.extend(
+                    self.taken_over(&new.topic, partition)
+                        .map(|value| stored(id, &new.topic, partition, value)),
+                );
                 continue;
             }
             let old = self.offsets.get(&new.topic, partition);
@@ -168,12 +195,14 @@ impl GroupWithOffsets {
             };
             changes.push(stored(id, &new.topic, partition, value));
         }
+        // A group that has moved here expires at the source, but still needs the copies for its idle partitions.
+        let moved = self.topics_with_own_offsets();
         for deleted in &import.deleted_offsets {
             let partition = PartitionIndex(deleted.partition);
             let old = self.offsets.get(&deleted.topic, partition).map(position_of);
-            if old.is_some_and(|old| old.follows_deletion(deleted))
-                && !self.is_consuming(&deleted.topic, partition)
-            {
+            if moved.contains(deleted.topic.as_str()) || self.is_consuming(&deleted.topic, partition) {
+                reports.in_use(deleted);
+            } else if old.is_some_and(|old| old.follows_deletion(deleted)) {
                 changes.push(tombstone(id, &deleted.topic.as_str().into(), partition));
             }
         }

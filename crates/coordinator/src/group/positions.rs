@@ -37,7 +37,7 @@ pub(super) enum ImportAction {
 }
 
 impl Position {
-    fn writer(self) -> PositionWriter {
+    pub(super) fn writer(self) -> PositionWriter {
         self.origin.map_or(PositionWriter::Client, |origin| origin.writer)
     }
 
@@ -146,17 +146,29 @@ impl PositionReports {
         else {
             return;
         };
-        let state = match old.offset.get().cmp(&source.offset.max(new.offset)) {
+        self.compare(
+            &new.topic,
+            new.partition,
+            old.offset,
+            Offset(source.offset.max(new.offset)),
+        );
+    }
+
+    fn compare(&mut self, topic: &str, partition: i32, kept: Offset, source: Offset) {
+        let state = match kept.cmp(&source) {
             std::cmp::Ordering::Less => GroupPositionState::KeptBehind,
             std::cmp::Ordering::Equal => return,
             std::cmp::Ordering::Greater => GroupPositionState::KeptAhead,
         };
-        self.add(&new.topic, new.partition, state);
+        self.add(topic, partition, state);
     }
 
     pub(super) fn scanned(&mut self, topic: &str, partition: PartitionIndex, position: Position) {
         if position.writer() == PositionWriter::Link {
             self.add(topic, partition.get(), GroupPositionState::Copied);
+        } else if let Some(source) = position.origin.and_then(|origin| origin.source_offset) {
+            // A failover cannot read the source, so it relies on the offset that was noted last.
+            self.compare(topic, partition.get(), position.offset, source);
         }
         if position.origin.is_some_and(|origin| origin.is_lowered) {
             self.add(topic, partition.get(), GroupPositionState::Lowered);

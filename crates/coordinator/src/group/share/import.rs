@@ -78,8 +78,13 @@ impl ShareGroup {
                 continue;
             };
             let at = TopicPartition::new(topic.id, PartitionIndex(deleted.partition));
-            let old = self.stored.windows.get(&at).and_then(|old| position_of(old));
-            if old.is_some_and(|old| old.follows_deletion(deleted)) && !self.is_consuming(&deleted.topic) {
+            let Some(old) = self.stored.windows.get(&at) else {
+                continue;
+            };
+            // Consumers have fetched here if a leader has loaded the window, even if they found no record.
+            if old.leader_epoch.is_some() || self.is_consuming(&deleted.topic) {
+                reports.in_use(deleted);
+            } else if position_of(old).is_some_and(|old| old.follows_deletion(deleted)) {
                 self.write(ShareGroupChange::Window(at, None), fx);
                 if self.is_empty() && self.stored.windows.is_empty() {
                     self.write(ShareGroupChange::Group(None), fx);

@@ -112,6 +112,19 @@ fn members_block_imports_only_for_their_topics_and_never_a_truncation() {
 }
 
 #[test]
+fn a_copy_that_a_member_has_used_outlasts_the_sources_offset() {
+    let mut bench = Bench::new();
+    bench.set_topics(&[("t", 1)]);
+    import(&mut bench, true, 50, 1);
+    bench.beat(joins("a", &["t"]));
+    import(&mut bench, true, 50, 2);
+    bench.beat(joins("a", &["t"]).with_member_epoch(-1));
+    assert_eq!(bench.state(), "Empty");
+    delete(&mut bench, 3);
+    assert_eq!(bench.committed("t"), 50);
+}
+
+#[test]
 fn a_member_from_the_source_is_told_to_rejoin_its_consumer_group() {
     let mut bench = Bench::new();
     bench.set_topics(&[("t", 1)]);
