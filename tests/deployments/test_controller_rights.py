@@ -2,6 +2,7 @@
 
 import contextlib
 import http.client
+import time
 import unittest
 from http import HTTPStatus
 
@@ -25,6 +26,15 @@ def admits_node_call(address: str, source: str) -> bool:
         return connection.getresponse().status != HTTPStatus.FORBIDDEN
 
 
+def admits_first_node_call(address: str, source: str) -> bool:
+    """Connects without a pause, because a controller applies its log within milliseconds."""
+    deadline = time.monotonic() + TIMEOUT
+    while time.monotonic() < deadline:
+        with contextlib.suppress(ConnectionRefusedError):
+            return admits_node_call(address, source)
+    raise TimeoutError(address)
+
+
 class ControllerRights(unittest.TestCase):
     def test_host_acls_limit_node_calls_unless_the_internal_port_is_separate(self) -> None:
         with Deployment(brokers=1, settings=OPEN_AUTHORIZER) as cluster:
@@ -34,6 +44,8 @@ class ControllerRights(unittest.TestCase):
             self.assertTrue(admits_node_call(controller, "127.0.0.3"))
             cluster.ottla(*allow, "cluster-action", "--host", "127.0.0.2")
             self.assertEqual([admits_node_call(controller, f"127.0.0.{host}") for host in (1, 2, 3)], [True, True, False])
+            cluster.restart_with(101, {})
+            self.assertFalse(admits_first_node_call(controller, "127.0.0.3"))
             cluster.restart_with(1, {"ottla.inter.broker.listener.clients": "false"})
             wait_for("an open port", lambda: admits_node_call(controller, "127.0.0.3"))
 

@@ -121,10 +121,15 @@ pub(super) async fn start(
         let stopping = stopping.clone();
         tokio::spawn(async move { stopping.run_until_cancelled(joining).await });
     }
-    tokio::spawn(quorum_watch::watch(&handle, node.voters.clone(), stopping));
+    tokio::spawn(quorum_watch::watch(
+        &handle,
+        node.voters.clone(),
+        stopping.clone(),
+    ));
     let users = handle.startup_users();
     let mut policy = InterNodeAccessPolicy::new(security.controllers.clone(), node.authorizer.clone());
     if node.authorizer.is_some() && !security.controllers.is_authenticated() {
+        stopping.run_until_cancelled(wait_for_acls(&handle, node)).await;
         policy = policy.of_controller(ControllerListenerAccess {
             own_addresses: own_addresses(node, settings).await,
             voters: handle.voters(),
@@ -153,6 +158,25 @@ pub(super) async fn start(
         port,
         stop_port,
     })
+}
+
+/// Waits until a sole voter has elected itself, and so has applied its whole log. After a crash, its metadata may lack
+/// the ACLs that restrict its listener. A controller that needs calls from other nodes to become active does not wait.
+async fn wait_for_acls(handle: &ControllerHandle, node: &NodeConfig) {
+    /// A controller that cannot become active must still serve health checks and recovery.
+    const TIMEOUT: Duration = Duration::from_secs(10);
+    let (mut active, mut voters) = (handle.active(), handle.voters());
+    let (mut waits, mut awaits_brokers) = (handle.waits(), handle.awaits_brokers());
+    if voters.borrow().is_empty() && node.voters.len() > 1 {
+        return;
+    }
+    tokio::select! {
+        _ = active.wait_for(|view| view.is_self || view.failed.is_some()) => {}
+        _ = voters.wait_for(|voters| voters.iter().any(|voter| voter.node_id != node.node_id.0)) => {}
+        _ = waits.wait_for(Option::is_some) => {}
+        _ = awaits_brokers.wait_for(|awaits| *awaits) => {}
+        () = tokio::time::sleep(TIMEOUT) => {}
+    }
 }
 
 /// The addresses from which this machine connects to its own controller.
