@@ -46,7 +46,7 @@ pub(crate) struct OutgoingConnectionSecurity {
 /// The SASL login that is performed on each new connection.
 #[derive(Debug)]
 pub(crate) struct OutgoingSaslLogin {
-    credentials: InterNodeSaslCredentials,
+    pub(crate) credentials: InterNodeSaslCredentials,
     /// Whether a listener without SASL is acceptable too.
     is_optional: bool,
     last_warning: Mutex<Option<Instant>>,

@@ -6,7 +6,10 @@
 
 use std::sync::Arc;
 
-use security::node::{InterNodeLoginVerifier, NodeListenerSettings, NodeSecuritySettings};
+use security::node::{
+    BITNAMI_DEFAULT_PASSWORD, InterNodeLoginVerifier, NodeListenerSettings, NodeSecuritySettings,
+};
+use security::scram::{self, ScramCredentials};
 use security::tls::{ClientAuth, NodeTlsSettings, PlaintextToTlsMigrationStage, TlsSettings, TrustStore};
 
 use crate::dialer::{OutgoingConnectionSecurity, OutgoingSaslLogin};
@@ -191,6 +194,17 @@ impl NodeSecurity {
     pub fn is_authenticated(&self) -> bool {
         let logs_in = self.dialer.to_controllers().route.login.is_some();
         self.brokers.is_authenticated() && (self.controllers.is_authenticated() || logs_in)
+    }
+
+    /// Whether Bitnami's default password opens the controller listener: as this node's login, or as a credential in
+    /// `stored`, which outlasts a change of the configuration. This hashes passwords.
+    pub fn has_default_controller_password(&self, stored: &ScramCredentials) -> bool {
+        self.dialer.to_controllers().route.login.is_some_and(|login| {
+            login.credentials.password.expose() == BITNAMI_DEFAULT_PASSWORD
+                || [login.credentials.user.as_str(), "controller_user"]
+                    .into_iter()
+                    .any(|user| scram::is_password(stored, user, BITNAMI_DEFAULT_PASSWORD))
+        })
     }
 
     /// The node's distinct TLS certificates, which the caller reloads when their files change, each with its name in

@@ -138,7 +138,7 @@ fn login_and_permission_problems_are_reported() {
             "super.users=User:admin",
         ],
     );
-    let open_internal_port = "internal-port: … of broker 1 requires no certificate. … bypass the ACLs.";
+    let open_internal_port = "internal-port: … of broker 1 requires no certificate, … bypass the ACLs.";
     let login = |mechanism, user| {
         format!(
             "security.protocol=SASL_PLAINTEXT\nsasl.mechanism={mechanism}\n{module} username=\"{user}\" password=\"pw\";"

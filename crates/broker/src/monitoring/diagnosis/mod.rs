@@ -130,6 +130,13 @@ impl BrokerDiagnostics {
         let directories = directories.map_err(|error| {
             Status::unavailable(format!("the broker cannot inspect its log directories: {error}"))
         })?;
+        let (node, users) = (Arc::clone(config), image.scram_credentials.clone());
+        let has_default_password =
+            tokio::task::spawn_blocking(move || node.node_security.has_default_controller_password(&users))
+                .await
+                .map_err(|error| {
+                    Status::unavailable(format!("the broker cannot check its login: {error}"))
+                })?;
         let node_tls = config.node_security.brokers.tls.as_ref();
         Ok(DiagnoseBrokerResponse {
             // The service adds these.
@@ -142,8 +149,8 @@ impl BrokerDiagnostics {
                 .collect(),
             brokers,
             controllers,
-            internal_port_bypasses_acls: config.authorizer.is_some()
-                && !config.node_security.is_authenticated(),
+            internal_port_bypasses_acls: has_default_password
+                || (config.authorizer.is_some() && !config.node_security.is_authenticated()),
             node_certificate_seconds_left: node_tls.map(|tls| seconds_left(&tls.certificate())),
         })
     }

@@ -19,11 +19,12 @@ pub(super) fn check(cluster: &CollectedClusterDiagnostics, report: &mut DoctorRe
         check: CheckKind::InternalPort,
         subject: "the cluster".to_owned(),
         problem: format!(
-            "The internal listener of {} requires no certificate. Anyone who can connect to it can bypass the ACLs.",
+            "The internal listener of {} requires no certificate, or the controllers require none or accept a default password. Anyone who can connect can bypass the ACLs.",
             listed(&open)
         ),
         next_step: "Give brokers and controllers certificates (`ottla certificates --help`), and set their internal listeners \
-                    to SSL (docs/security.md, \"Between nodes\")."
+                    to SSL (docs/security.md, \"Between nodes\"). If they use SASL, replace the password \
+                    (\"Bitnami's default controller password\")."
             .to_owned(),
     });
 }

@@ -113,7 +113,7 @@ fn advertised(cluster: &mut CollectedClusterDiagnostics, id: i32) -> &mut Probed
 #[test]
 fn an_unauthenticated_inter_broker_port_with_an_authorizer_is_reported() {
     let found = problems(|cluster| diagnosis(cluster, 2).internal_port_bypasses_acls = true);
-    let expected = "The internal listener of broker 2 requires no certificate. Anyone who can connect to it can bypass the ACLs.";
+    let expected = "The internal listener of broker 2 requires no certificate, or the controllers require none or accept a default password. Anyone who can connect can bypass the ACLs.";
     assert_eq!(found, [expected]);
 }
 
