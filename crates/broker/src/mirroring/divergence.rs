@@ -109,7 +109,7 @@ async fn diagnose_partition(
             offset,
             log_start,
             log_end,
-        })
+        });
     };
     if by_epochs < log_end {
         // The comparison may fail, or find an earlier offset.

@@ -119,7 +119,7 @@ impl PendingFetch<'_> {
             }
             FetchKind::Overlap => match divergence::read_mirror(self, Offset(log_end.0 - 1), 1).await {
                 Ok(last) if !last.is_empty() && records.batches.starts_with(&last) => {
-                    records.batches = records.batches.slice(last.len()..)
+                    records.batches = records.batches.slice(last.len()..);
                 }
                 _ => return Screened::Mismatch,
             },
@@ -335,7 +335,7 @@ impl Fetcher {
             };
             match self.prepare(route, (assignment.client.generation(), route.source_epoch)) {
                 Ok(fetch) if fetch.position.high_watermark >= needed(&fetch) => {
-                    pending.push((served_at, fetch))
+                    pending.push((served_at, fetch));
                 }
                 Ok(_) => {
                     let why =

@@ -38,7 +38,7 @@ pub async fn back_up(broker: Arc<BrokerContext>) {
             match schemas::catch_up(&broker).await {
                 Ok(()) => compared = Some(term),
                 Err(error) => {
-                    tracing::debug!(%error, "cannot compare the schemas with their backup; will retry")
+                    tracing::debug!(%error, "cannot compare the schemas with their backup; will retry");
                 }
             }
         }

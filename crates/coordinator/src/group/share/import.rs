@@ -59,7 +59,7 @@ impl ShareGroup {
             match (decide_import(position, new, false), old) {
                 (ImportAction::Outdated, _) => error = Some(OUTDATED),
                 (ImportAction::Replace(origin), _) => {
-                    self.reset((topic, partition), new.offset, origin, epochs, fx)
+                    self.reset((topic, partition), new.offset, origin, epochs, fx);
                 }
                 (ImportAction::Mark(origin), Some(old)) => {
                     reports.kept(position, new);

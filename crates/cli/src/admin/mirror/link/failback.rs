@@ -291,7 +291,7 @@ impl<'a> ClusterPair<'a> {
             )?;
             match failure(response.error.as_ref()) {
                 Some(error) => {
-                    eprint_line!("warning: the peer keeps an ACL that was revoked here: {acl}: {error}")
+                    eprint_line!("warning: the peer keeps an ACL that was revoked here: {acl}: {error}");
                 }
                 None if response.removed.is_empty() => {}
                 None => eprint_line!("revoked on the peer too: {acl}"),
