@@ -40,6 +40,14 @@ class TieredMirrors(TieringTest):
         for cluster in (primary, standby):
             self.check_equal(primary, cluster, [b"second", b"third", b"fourth"])
 
+    def test_only_the_source_decides_which_records_expire(self):
+        primary, standby = self.link()
+        primary.kill(*primary.nodes)
+        standby.wait_for_column("orders", "local_start")
+        standby.alter("orders", "retention.ms=1")
+        self.wait_for_renewals(5)
+        self.assertEqual(standby.values("orders"), [b"first"])
+
     def test_a_failback_removes_and_saves_uploaded_records_and_keeps_the_earlier_objects(self):
         primary, standby = self.link(replicas=(1, 2))
         common = set(self.objects("segment"))

@@ -174,10 +174,14 @@ async fn save(
         .await?;
     let discard_all = is_incomplete || remote.discard_all || offset < position.log_start;
     // Only the source's retention makes it safe to discard records without a copy.
-    let from = if discard_all && link.settings.own_retention {
+    let from = if !link.settings.own_retention {
+        offset
+    } else if discard_all {
         Offset::ZERO
     } else {
-        offset
+        // A tiered log is cut at the end of an object.
+        let kept = remote.commit.as_ref().and_then(|commit| commit.manifest.as_ref());
+        kept.map_or(offset, |manifest| offset.min(Offset(manifest.end_offset)))
     };
     let saved = tokio::task::spawn_blocking(move || replica.save_diverged_records(position, from)).await;
     let saved = saved

@@ -16,7 +16,9 @@ use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
 use metadata::ClusterImage;
-use metadata::configs::{BrokerTierSettings, SCHEMAS_TOPIC, TopicTierSettings, UploadPolicy};
+use metadata::configs::{
+    BrokerTierSettings, RetentionLimits, SCHEMAS_TOPIC, TopicTierSettings, UploadPolicy,
+};
 use metadata::tiering::{TierPointer, TieredTopic, is_inside};
 use protocol::batch::BatchHeader;
 use protocol::features::TIER_OWNERSHIP;
@@ -223,7 +225,10 @@ impl PartitionArchiver {
             {
                 return Ok(false);
             }
-            let settings = TopicTierSettings::resolve(&image, &known.name, &tier.node);
+            let mut settings = TopicTierSettings::resolve(&image, &known.name, &tier.node);
+            if image.mirrors.follows_source_retention(known.id) {
+                settings.total = RetentionLimits::default();
+            }
             let step = StepContext {
                 tier,
                 settings: tier.settings(&image),
