@@ -171,6 +171,21 @@ class Adoption(OwnershipTest):
         new.ottla("tier", "adopt", "--all", "--abandon-other-restores", "--yes")
         wait_for("the purge", lambda: not self.objects("segment"))
 
+    def test_a_claim_after_an_adoption_keeps_the_changes_since_the_last_backup(self):
+        old = self.production(SECURED)
+        old.ottla("acls", "add", *ACL)
+        self.wait_for_backup_of(b"User:leaver")
+        old.kill(*old.nodes)
+        new = self.cluster(SECURED)
+        new.ottla("tier", "restore")
+        new.ottla("tier", "adopt", "--all", "--yes")
+        new.kill(*new.nodes)
+        old.resume()
+        old.wait_for_problem("has adopted")
+        old.ottla("acls", "remove", *ACL)
+        old.ottla("tier", "claim", "--yes")
+        self.assertEqual(old.rows("acls", "list"), [])
+
     def test_a_rehearsal_needs_only_read_access_and_outlasts_the_manifest_that_it_restored(self):
         store = self.enterContext(MockStore())
         store.intercept = lambda r: "reader" in r.headers["Authorization"] and r.command != "GET" and error(403, "AccessDenied")

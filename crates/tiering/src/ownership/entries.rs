@@ -130,6 +130,13 @@ impl OwnerListing {
         self.entries.last()
     }
 
+    /// Whether another copy of the cluster has been the owner, and so may have written its backup. An adopter writes none.
+    pub(super) fn has_other_copy(&self, owner: &TierOwner) -> bool {
+        self.entries
+            .iter()
+            .any(|entry| matches!(entry.holder, Holder::Cluster { .. }) && entry.is_foreign(owner))
+    }
+
     /// Whether the dispute was written less than `lifetime` before the last renewal. Both times are the store's.
     pub(super) fn is_recent(&self, dispute: &ListedObject, lifetime: Duration) -> bool {
         self.newest().is_none_or(|newest| {

@@ -267,11 +267,13 @@ impl Backups<'_> {
             TierClaimMode::DiscardUploads => false,
         };
         tier.identified_store(&image)?;
-        let (listing, standing, _) = observe(tier).await?;
+        let (listing, standing, known) = observe(tier).await?;
         if matches!(standing, Standing::Superseded(_)) {
             self.check_stopped(&cluster_directory(&image), OWNER).await?;
             catch_up_partitions(tier, &image, keeps_uploads).await?;
-            catch_up_metadata(tier, &image, |_| keeps_uploads).await?;
+            // This cluster's own backup is older than its metadata.
+            let is_newer = keeps_uploads && listing.has_other_copy(&known);
+            catch_up_metadata(tier, &image, |_| is_newer).await?;
             if let Some(discarded) = listing.newest().filter(|_| !keeps_uploads) {
                 self.dismiss_lost_schemas().await?;
                 // The other copy may have committed a renewal that it has not written.
