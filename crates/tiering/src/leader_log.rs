@@ -51,6 +51,11 @@ pub(crate) trait LeaderLog: Sync {
         range: Range<Offset>,
     ) -> impl Future<Output = Result<(Vec<TransactionIndexEntry>, ProducerState), TaskError>> + Send;
 
+    /// Whether remote compaction may have removed some of this log's records. It evicts only the leader's first.
+    fn may_predate_compaction(&self) -> bool {
+        false
+    }
+
     /// The channel to the followers, if there are any.
     fn peers(&self) -> Option<Arc<dyn TierPeers>> {
         None

@@ -88,6 +88,10 @@ impl LeaderLog for FollowerLog {
         Some(self.last_position())
     }
 
+    fn may_predate_compaction(&self) -> bool {
+        true
+    }
+
     async fn segments(&self) -> Result<Vec<(SegmentSpan, i64)>, TaskError> {
         Err(TaskError::Log(
             "only the leader's segments decide about retention".to_owned(),

@@ -110,6 +110,11 @@ impl PartitionArchiver {
             return Ok(None);
         }
         let mut draft = self.begin_draft(step).await?;
+        // A deleted key would return if its tombstone in a later object has been removed.
+        let compacted = draft.manifest.0.compacted_offset;
+        if log.may_predate_compaction() && base.get() < compacted {
+            return Ok(None);
+        }
         let upload = PlannedUpload {
             range: base..end,
             max_bytes: step.tier.sizes.segment_bytes,
