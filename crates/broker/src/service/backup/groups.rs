@@ -1,7 +1,7 @@
 //! Backs up the offsets of the groups that this broker coordinates. A coordinator whose log has lost commits first takes them from
 //! the backup that it would replace.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::HashMap;
 use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,7 +10,7 @@ use anyhow::{Context, ensure};
 use metadata::ClusterImage;
 use metadata::configs::BrokerTierSettings;
 use prost::Message;
-use protocol::grpc::v1::{GroupBackup, ImportedGroup, ImportedOffset};
+use protocol::grpc::v1::{GroupBackup, ImportedGroup, ImportedOffset, OffsetBackup};
 use protocol::{CONSUMER_OFFSETS, LeaderEpoch, PartitionIndex, TopicPartition};
 use replication::LeaderLogView;
 use tokio::time::{Instant, sleep};
@@ -80,8 +80,11 @@ pub async fn back_up_groups(broker: Arc<BrokerContext>) {
                 .partition(tp)
                 .ok()
                 .and_then(|replica| replica.leader_log());
-            (backup.leader_epoch, backup.high_watermark) =
-                (epoch.get(), after.unwrap_or(view).high_watermark.get());
+            // A later epoch's high watermark would look like lost commits.
+            let Some(after) = after.filter(|after| after.leader_epoch == epoch) else {
+                continue;
+            };
+            (backup.leader_epoch, backup.high_watermark) = (epoch.get(), after.high_watermark.get());
             backup.generation = owner.map_or(0, |owner| owner.generation);
             let previous = written.get(&index).copied();
             let is_first = previous.is_none_or(|(previous_epoch, _)| previous_epoch != epoch);
@@ -107,6 +110,10 @@ async fn catch_up(
 ) -> anyhow::Result<()> {
     let backups = broker.tiering.backups();
     let stored = backups.own_groups(index).await?;
+    ensure!(
+        stored.leader_epoch <= view.leader_epoch.get(),
+        "a later leader has written the backup"
+    );
     let known = view.log.end_offset_for_epoch(LeaderEpoch(stored.leader_epoch));
     if stored.groups.is_empty() || known.map_or(view.end, |(_, end)| end).get() >= stored.high_watermark {
         return Ok(());
@@ -119,15 +126,18 @@ async fn catch_up(
                 .context("cannot read the backup")?,
         );
     }
-    let (image, ids): (_, HashSet<_>) = (
+    let (image, latest): (_, HashMap<_, _>) = (
         broker.images.current(),
-        stored.groups.iter().map(|group| &group.group_id).collect(),
+        stored
+            .groups
+            .iter()
+            .map(|group| (&group.group_id, group))
+            .collect(),
     );
     let imports: Vec<_> = restorable
         .iter()
         .flatten()
-        .filter(|group| ids.contains(&group.group_id))
-        .filter_map(|group| import_of(&image, group))
+        .filter_map(|group| import_of(&image, &limited_to(group, latest.get(&group.group_id)?)))
         .collect();
     let groups = imports.len();
     for (group, error) in broker.mirrors.import_groups(imports).await {
@@ -136,6 +146,26 @@ async fn catch_up(
     }
     tracing::warn!(partition = %index, groups, "{CONSUMER_OFFSETS} has lost commits; took them from the backup in the object store");
     Ok(())
+}
+
+/// Applies the resets and deletions in `latest` to offsets that may come from an earlier cut.
+fn limited_to(group: &GroupBackup, latest: &GroupBackup) -> GroupBackup {
+    let limits: HashMap<_, _> = latest
+        .offsets
+        .iter()
+        .map(|known| ((&known.topic, known.partition), known.offset))
+        .collect();
+    let offsets = group.offsets.iter().filter_map(|stored| {
+        let limit = *limits.get(&(&stored.topic, stored.partition))?;
+        Some(OffsetBackup {
+            uploaded_offset: stored.uploaded_offset.min(limit),
+            ..stored.clone()
+        })
+    });
+    GroupBackup {
+        offsets: offsets.collect(),
+        ..group.clone()
+    }
 }
 
 fn import_of(image: &ClusterImage, group: &GroupBackup) -> Option<ImportedGroup> {
@@ -166,4 +196,33 @@ fn import_of(image: &ClusterImage, group: &GroupBackup) -> Option<ImportedGroup>
         offsets,
         deleted_offsets: Vec::new(),
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn group(offsets: &[i64]) -> GroupBackup {
+        let offsets = offsets.iter().zip(0..).map(|(&offset, partition)| OffsetBackup {
+            partition,
+            offset,
+            uploaded_offset: offset,
+            ..OffsetBackup::default()
+        });
+        GroupBackup {
+            offsets: offsets.collect(),
+            ..GroupBackup::default()
+        }
+    }
+
+    #[test]
+    fn a_cut_does_not_undo_a_later_reset_or_deletion() {
+        let limited = limited_to(&group(&[5, 5, 5]), &group(&[9, 2]));
+        let offsets: Vec<_> = limited
+            .offsets
+            .iter()
+            .map(|known| known.uploaded_offset)
+            .collect();
+        assert_eq!(offsets, [5, 2]);
+    }
 }
