@@ -158,6 +158,62 @@ impl<'a> AclPlanner<'a> {
         }
     }
 
+    /// This cluster's own ALLOWs on `*` for the principals that may alter it.
+    fn administrator_acls(&self) -> Vec<AclBinding> {
+        let allows = || {
+            self.image
+                .acls
+                .iter()
+                .filter(|acl| acl.permission == Permission::Allow)
+        };
+        let administrators: BTreeSet<_> = allows()
+            .filter(|acl| {
+                acl.resource_type == ResourceType::Cluster
+                    && matches!(acl.operation, Operation::Alter | Operation::All)
+            })
+            .map(|acl| acl.principal)
+            .collect();
+        allows()
+            .filter(|acl| {
+                prefix_of(acl) == Some("")
+                    && !is_for_everybody(acl)
+                    && administrators.contains(&acl.principal)
+            })
+            .filter(|acl| !self.source.contains(acl) && !self.is_copy(acl))
+            .collect()
+    }
+
+    /// Narrows a new wildcard or prefix DENY that would limit an administrator to the principals that the source admits.
+    /// The administrator's ACL covers every name, so `allow.everyone.if.no.acl.found` admits nobody else.
+    fn spare_administrators(&mut self, wanted: &mut BTreeSet<AclBinding>) {
+        let own = self.administrator_acls();
+        let reaches = |deny: &AclBinding| {
+            deny.permission == Permission::Deny
+                && own
+                    .iter()
+                    .any(|allow| allow.resource_type == deny.resource_type && limit_of(deny, allow).is_some())
+        };
+        let broad: Vec<_> = wanted
+            .iter()
+            .filter(|deny| prefix_of(deny).is_some() && reaches(deny) && !self.image.acls.contains(deny))
+            .cloned()
+            .collect();
+        let copies: Vec<_> = self.image.acls.iter().filter(|acl| self.is_copy(acl)).collect();
+        for deny in broad {
+            wanted.remove(&deny);
+            let allows = self.source.iter().copied().chain(&copies);
+            let allows = allows
+                .filter(|acl| acl.permission == Permission::Allow && acl.resource_type == deny.resource_type);
+            wanted.extend(allows.filter_map(|allow| limit_of(&deny, allow)));
+        }
+        for deny in wanted.iter().filter(|deny| reaches(deny)) {
+            self.warnings.add(
+                deny,
+                "it also limits an administrator of this cluster, unless `super.users` lists that user",
+            );
+        }
+    }
+
     /// The source's ACLs for the link's resources.
     fn select(&mut self) -> BTreeSet<AclBinding> {
         let mut wanted = BTreeSet::new();
@@ -184,6 +240,7 @@ impl<'a> AclPlanner<'a> {
                 self.warnings.add(acl, why);
             }
         }
+        self.spare_administrators(&mut wanted);
         wanted
     }
 
