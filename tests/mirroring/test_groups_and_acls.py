@@ -1,8 +1,9 @@
 """Groups' positions and ACLs across a mirror link. tests/mirror-model tries many more orders of these events."""
 
 import contextlib
+import shutil
 
-from confluent_kafka import Consumer, TopicPartition
+from confluent_kafka import Consumer, Producer, TopicPartition
 from confluent_kafka.admin import NewPartitions
 from fixture import TIMEOUT, MirrorTest, Site, values, wait_for
 
@@ -118,3 +119,48 @@ class GroupsAndAcls(MirrorTest):
         east.ottla("acls", "remove", *acl)
         west.mirror("promote")
         self.assertIn("User:eve", west.ottla("acls", "list"))
+
+    def test_offsets_follow_after_a_promotion_until_the_source_is_restored(self) -> None:
+        east, west = self.east, self.west
+        commit(east, "late", 2)
+        east.stop()
+        shutil.copytree(east.data, east.root / "backup")
+        east.start()
+        east.produce("orders", values("unsaved", 5))
+        west.link(east)
+        west.mirror("promote")
+        commit(east, "late", 8)
+        wait_for("the offset", lambda: position(west, "late") == 8)
+        east.stop()
+        shutil.rmtree(east.data)
+        shutil.move(east.root / "backup", east.data)
+        east.start()
+        east.produce("orders", values("other", 5))
+        commit(east, "late", 15)
+        west.wait_for_status("another record at offset 14")
+        self.assertIn(position(west, "late"), (2, 8))
+
+    def test_a_denial_for_everybody_spares_the_administrator(self) -> None:
+        east, west = self.east, self.west
+        for resource in ("--cluster", "--topic=*"):
+            west.ottla("acls", "add", "--principal", "User:admin", "--operation", "all", resource)
+        east.ottla("acls", "add", *read_acl("eve", "orders"))
+        east.ottla("acls", "add", *read_acl("*", "*"), "--deny")
+        west.link(east)
+        (denial,) = (line for line in west.ottla("acls", "list").splitlines() if "DENY" in line.upper())
+        self.assertIn("User:eve", denial)
+
+    def test_a_failback_cancels_a_pending_offset_beyond_the_truncation(self) -> None:
+        east, west = self.east, self.west
+        west.link(east)
+        west.mirror("failover", "--yes")
+        east.produce("orders", values("lost", 5))
+        commit(east, "pending", 4)
+        producer = Producer(east.client() | {"transactional.id": "job", "transaction.timeout.ms": 600_000})
+        producer.init_transactions(TIMEOUT)
+        producer.begin_transaction()
+        with consumer(east, "pending") as client:
+            producer.send_offsets_to_transaction([TopicPartition("orders", 0, 15)], client.consumer_group_metadata(), TIMEOUT)
+        west.turn("failback", east, "--yes")
+        producer.commit_transaction(TIMEOUT)
+        self.assertEqual(position(east, "pending"), 4)

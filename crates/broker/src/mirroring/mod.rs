@@ -14,6 +14,7 @@ mod inspect;
 mod kafka_share_state;
 mod leader_duties;
 mod link;
+mod promoted_offsets;
 mod promotion;
 mod routing;
 mod source;

@@ -39,6 +39,7 @@ impl LinkSync<'_> {
         reports: Option<&LinkReports>,
         validate_only: bool,
     ) -> OperationResult<GroupSyncOutcome> {
+        let is_promotion = reports.is_some();
         let mut groups = self.client.list_groups().await?;
         groups.retain(|group| self.selection.has_group(&group.group_id));
         let mut outcome = GroupSyncOutcome::default();
@@ -92,6 +93,17 @@ impl LinkSync<'_> {
                     }
                     _ => {}
                 }
+            }
+            if is_promotion {
+                // Producers are waiting, so the topics of earlier promotions are left to the next round.
+                for import in &mut imports {
+                    import
+                        .offsets
+                        .retain(|new| new.source.is_none_or(|read| !read.promoted));
+                }
+            } else {
+                let warnings = self.check_promoted_offsets(planner, source, &mut imports).await;
+                outcome.notes.warnings.extend(warnings);
             }
             outcome.copied += if validate_only {
                 imports.len()

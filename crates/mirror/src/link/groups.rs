@@ -15,7 +15,7 @@ use protocol::{LeaderEpoch, Offset, PartitionIndex, TopicId, TopicPartition};
 
 use super::GroupedMessages;
 use super::reports::LinkReports;
-use crate::client::{ClusterMetadata, CommittedOffset, GroupListing, GroupType};
+use crate::client::{ClusterMetadata, CommittedOffset, GroupListing, GroupType, NamedPartition};
 
 /// Whether a group has members at the source.
 pub fn is_active(group: &GroupListing) -> bool {
@@ -29,6 +29,7 @@ pub fn is_active(group: &GroupListing) -> bool {
 pub struct GroupOffsetPlanner {
     /// The source's last offsets in promoted topics. A change reveals consumers that run there without being members.
     seen: HashMap<String, HashMap<TopicPartition, Offset>>,
+    checked: HashMap<String, HashMap<NamedPartition, Offset>>,
 }
 
 /// The state of both clusters in one round.
@@ -85,6 +86,11 @@ impl<'a> GroupSyncRound<'a> {
 }
 
 impl GroupOffsetPlanner {
+    /// A group's last offsets in promoted topics that were found to follow the same record in both clusters.
+    pub fn checked_offsets(&mut self, group_id: &str) -> &mut HashMap<NamedPartition, Offset> {
+        self.checked.entry(group_id.to_owned()).or_default()
+    }
+
     /// Forgets the groups that the source no longer lists.
     pub fn retain(&mut self, groups: &[GroupListing]) {
         let mut old = std::mem::take(&mut self.seen);
@@ -92,6 +98,7 @@ impl GroupOffsetPlanner {
             .iter()
             .filter_map(|group| old.remove_entry(&group.group_id))
             .collect();
+        self.checked.retain(|id, _| self.seen.contains_key(id));
     }
 
     /// The import for one group, or `None` if it has nothing to do with the link's topics.
