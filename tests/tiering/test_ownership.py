@@ -69,6 +69,20 @@ class Clones(OwnershipTest):
         staging.wait_for_problem("copied disks")
         self.assertEqual(self.objects("segment"), segments)
 
+    def test_a_claim_takes_no_settings_from_a_backup_that_the_clone_left_unchanged(self):
+        production = self.production()
+        self.wait_for_renewals(5)
+        production.kill(*production.nodes)
+        staging = self.clone(production)
+        staging.resume()
+        self.wait_for_renewals(3)
+        staging.kill(*staging.nodes)
+        production.resume()
+        production.wait_for_problem("another copy")
+        production.alter("orders", "retention.ms=7200000")
+        production.ottla("tier", "claim", "--yes")
+        self.assertIn("7200000", production.ottla("configs", "describe", "--topic", "orders").stdout)
+
     def test_deletions_are_delayed_after_all_brokers_were_rebooted(self):
         cluster = self.production({"ottla.tier.delete.delay.ms": 3000})
         self.wait_for_renewals(2)

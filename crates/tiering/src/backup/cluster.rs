@@ -67,6 +67,12 @@ pub(crate) async fn back_up_metadata(tier: &TierContext) -> Result<(), TaskError
     let mut backup = successor(store, &image, &tier.node, &stored.backup).await?;
     (backup.written_ms, backup.metadata_offset) =
         (tier.clock.cluster_ms(), image.offset.map_or(0, Offset::get));
+    backup.generation = image
+        .tiering
+        .state
+        .owner
+        .as_ref()
+        .map_or(0, |owner| owner.generation);
     let version = versions
         .first()
         .map_or(0, version_of)
@@ -84,6 +90,7 @@ async fn successor(
 ) -> Result<ClusterBackup, StoreError> {
     let mut backup = cluster_backup(image, node);
     (backup.written_ms, backup.metadata_offset) = (previous.written_ms, previous.metadata_offset);
+    backup.generation = previous.generation;
     let mut seen: HashSet<String> = backup
         .topics
         .iter()
@@ -257,6 +264,7 @@ pub(crate) fn cluster_backup(image: &ClusterImage, node: &NodeDefaults) -> Clust
             .unwrap_or_default(),
         written_ms: 0,
         metadata_offset: 0,
+        generation: 0,
         schemas_key: String::new(),
         next_producer_id: image.next_producer_id.get(),
         topics: topics.map(|topic| topic_backup(image, node, topic)).collect(),

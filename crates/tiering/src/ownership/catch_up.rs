@@ -23,7 +23,7 @@ pub(super) async fn catch_up_after_recovery(
     if let Some(recovery) = image.recoveries.last().filter(|_| Safeguard::CatchUp.is_on()) {
         catch_up_partitions(tier, image, true).await?;
         let lost = recovery.base.next().get()..recovery.start.get();
-        catch_up_metadata(tier, image, |offset| lost.contains(&offset)).await?;
+        catch_up_metadata(tier, image, |backup| lost.contains(&backup.metadata_offset)).await?;
     }
     Ok(tier
         .alter_state(Kind::CaughtUpRecovery(image.last_recovery_start()))
@@ -34,11 +34,11 @@ pub(super) async fn catch_up_after_recovery(
 const CHANGES_AT_A_TIME: usize = 1000;
 
 /// Takes ACLs, quotas, users and settings from a newer backup, and cancels the purges of topics that it shows in use.
-/// `is_lost` judges the backup's metadata offset.
+/// `is_lost` says whether the backup has changes that the metadata lacks.
 pub(super) async fn catch_up_metadata(
     tier: &TierContext,
     image: &ClusterImage,
-    is_lost: impl FnOnce(i64) -> bool,
+    is_lost: impl FnOnce(&ClusterBackup) -> bool,
 ) -> Result<(), TaskError> {
     let directory = metadata_directory(&cluster_directory(image));
     let backup = match read_newest::<ClusterBackup>(&*tier.configured_store()?.bucket, &directory).await {
@@ -46,7 +46,7 @@ pub(super) async fn catch_up_metadata(
         Err(error) if !error.concerns_object() => return Err(error.into()),
         _ => return Ok(()),
     };
-    if !is_lost(backup.metadata_offset) {
+    if !is_lost(&backup) {
         return Ok(());
     }
     // The backup of an earlier release has no offset, and lacks kinds of state without saying so.

@@ -273,7 +273,11 @@ impl Backups<'_> {
             catch_up_partitions(tier, &image, keeps_uploads).await?;
             // This cluster's own backup is older than its metadata.
             let is_newer = keeps_uploads && listing.has_other_copy(&known);
-            catch_up_metadata(tier, &image, |_| is_newer).await?;
+            catch_up_metadata(tier, &image, |backup| {
+                // The other copy may lack this cluster's last renewal, but no earlier one.
+                is_newer && backup.generation >= known.generation.saturating_sub(1)
+            })
+            .await?;
             if let Some(discarded) = listing.newest().filter(|_| !keeps_uploads) {
                 self.dismiss_lost_schemas().await?;
                 // The other copy may have committed a renewal that it has not written.
