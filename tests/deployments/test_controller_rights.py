@@ -20,9 +20,9 @@ def set_log_level(address: str, node: int) -> int | None:
     return alter_config(address, (BROKER_LOGGER, node), "storage", "WARN")
 
 
-def admits_node_call(address: str, source: str) -> bool:
+def admits_node_call(address: str, source: str, method: str = "Node/Probe") -> bool:
     with contextlib.closing(http.client.HTTPConnection(address, timeout=TIMEOUT, source_address=(source, 0))) as connection:
-        connection.request("POST", "/ottla.v1.Node/Probe")
+        connection.request("POST", f"/ottla.v1.{method}")
         return connection.getresponse().status != HTTPStatus.FORBIDDEN
 
 
@@ -48,6 +48,22 @@ class ControllerRights(unittest.TestCase):
             self.assertFalse(admits_first_node_call(controller, "127.0.0.3"))
             cluster.restart_with(1, {"ottla.inter.broker.listener.clients": "false"})
             wait_for("an open port", lambda: admits_node_call(controller, "127.0.0.3"))
+
+    def test_host_acls_protect_a_running_quorum_and_prevent_no_election(self) -> None:
+        with Deployment(brokers=1, controllers=2, settings=OPEN_AUTHORIZER) as cluster:
+
+            def admitting(source: str, method: str) -> list[int]:
+                running = filter(cluster.is_running, cluster.controllers)
+                return [node for node in running if admits_node_call(cluster.internal_address(node), source, method)]
+
+            cluster.ottla("acls", "add", "--principal", "User:ANONYMOUS", "--cluster", "--operation", "all", "--host", "127.0.0.2")
+            wait_for("denied changes", lambda: not admitting("127.0.0.3", "Controller/CreateAcls"))
+            wait_for("denied votes", lambda: not admitting("127.0.0.3", "Raft/Vote"))
+            self.assertEqual(admitting("127.0.0.2", "Controller/CreateAcls"), [101, 102])
+            self.assertEqual(admitting("127.0.0.3", "Node/Probe"), [101, 102])
+            cluster.kill(102)
+            wait_for("an admitted vote", lambda: admitting("127.0.0.3", "Raft/Vote"))
+            self.assertEqual(admitting("127.0.0.3", "Controller/CreateAcls"), [])
 
     def test_log_levels_need_cluster_action(self) -> None:
         with Deployment(brokers=1, settings=OPEN_AUTHORIZER) as cluster:

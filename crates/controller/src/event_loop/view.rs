@@ -24,7 +24,7 @@ pub struct ActiveControllerView {
 
 impl ActiveControllerView {
     /// Whether no other controller can be active now, so that this one may tell a broker that it is not fenced.
-    pub(crate) fn is_sole(&self) -> bool {
+    pub fn is_sole(&self) -> bool {
         self.is_self && self.lease_until.is_some_and(|until| Instant::now() < until)
     }
 }

@@ -130,10 +130,12 @@ pub(super) async fn start(
     let mut policy = InterNodeAccessPolicy::new(security.controllers.clone(), node.authorizer.clone());
     if node.authorizer.is_some() && !security.controllers.is_authenticated() {
         stopping.run_until_cancelled(wait_for_acls(&handle, node)).await;
-        policy = policy.of_controller(ControllerListenerAccess {
-            own_addresses: own_addresses(node, settings).await,
-            voters: handle.voters(),
-        });
+        let active = handle.active();
+        policy = policy.of_controller(ControllerListenerAccess::new(
+            own_addresses(node, settings).await,
+            handle.voters(),
+            move || active.borrow().is_sole(),
+        ));
     }
     let services = ListenerServices::for_nodes(InterNodeServices {
         web: http::router(metrics.clone(), readiness, handle.routes()),

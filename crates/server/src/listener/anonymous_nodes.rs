@@ -1,10 +1,16 @@
 //! Decides when the authorizer applies to the node services of a controller listener that authenticates nobody.
 //!
-//! Kafka's voters elect a leader before they have ACLs, so several of them need `User:ANONYMOUS` as a super user. Only
-//! a sole controller can limit anonymous ClusterAction to the brokers' addresses, and that limit holds here too. A cluster
-//! without such an ACL does not work in Kafka. It relies on a private port, as do those with a separate internal port.
+//! As in Kafka, ACLs can limit anonymous ClusterAction to the nodes' addresses. A cluster without such an ACL relies on
+//! a private port, as do those with a separate internal port.
+//!
+//! No ACL may prevent an election, because only a quorum can correct the ACL. The voters cannot be recognized by their
+//! addresses: they move, and behind NAT they connect from other addresses than they advertise. So the ACLs apply to Raft
+//! only during a leader's lease, when the quorum works without the caller.
 
+use std::fmt;
 use std::net::IpAddr;
+use std::sync::{Mutex, PoisonError};
+use std::time::{Duration, Instant};
 
 use metadata::{BrokerRegistration, ClusterImage};
 use protocol::features::ANONYMOUS_NODE_ACLS;
@@ -15,25 +21,70 @@ use transport::HostPort;
 
 use super::Peer;
 
+const RAFT: &str = "/ottla.v1.Raft/";
+pub(super) const APPEND_ENTRIES: &str = "/ottla.v1.Raft/AppendEntries";
+const PROBE: &str = "/ottla.v1.Node/Probe";
+/// How long a follower relies on a leader's last call. Raft grants no vote for that long either.
+const FOLLOWER_LEASE: Duration = Duration::from_millis(500);
+
 /// What the policy of a controller listener knows about its controller.
-#[derive(Debug)]
 pub struct ControllerListenerAccess {
     /// The addresses of the controller's machine. No ACL locks out the node's own broker, or the request that corrects
     /// the ACL.
-    pub own_addresses: Vec<IpAddr>,
-    /// The quorum's voters.
-    pub voters: watch::Receiver<Vec<QuorumVoter>>,
+    own_addresses: Vec<IpAddr>,
+    voters: watch::Receiver<Vec<QuorumVoter>>,
+    holds_lease: Box<dyn Fn() -> bool + Send + Sync>,
+    /// When a leader that the ACLs allow called last.
+    leader_seen: Mutex<Option<Instant>>,
+}
+
+impl fmt::Debug for ControllerListenerAccess {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("ControllerListenerAccess").finish_non_exhaustive()
+    }
 }
 
 impl ControllerListenerAccess {
+    /// `own_addresses` are always admitted. `holds_lease` tells whether this controller holds Raft's leader lease.
+    pub fn new(
+        own_addresses: Vec<IpAddr>,
+        voters: watch::Receiver<Vec<QuorumVoter>>,
+        holds_lease: impl Fn() -> bool + Send + Sync + 'static,
+    ) -> Self {
+        Self {
+            own_addresses,
+            voters,
+            holds_lease: Box::new(holds_lease),
+            leader_seen: Mutex::new(None),
+        }
+    }
+
+    /// Records a call from a leader that the ACLs allow.
+    pub(super) fn note_leader(&self) {
+        *self.leader_seen.lock().unwrap_or_else(PoisonError::into_inner) = Some(Instant::now());
+    }
+
+    /// Whether the quorum may depend on a call of `path` now, so that no ACL applies to it.
+    pub(super) fn is_exempt(&self, path: &str) -> bool {
+        match path {
+            // Voters identify each other with probes, which change nothing.
+            PROBE => self.voters.borrow().len() > 1 || !(self.holds_lease)(),
+            _ => path.starts_with(RAFT) && !self.has_leader(),
+        }
+    }
+
+    fn has_leader(&self) -> bool {
+        let seen = *self.leader_seen.lock().unwrap_or_else(PoisonError::into_inner);
+        seen.is_some_and(|seen| seen.elapsed() < FOLLOWER_LEASE) || (self.holds_lease)()
+    }
+
     /// Whether the unauthenticated `peer` needs ClusterAction.
     pub(super) fn needs_acl(&self, peer: &Peer, image: &ClusterImage) -> bool {
         let cluster = AclResource {
             resource_type: ResourceType::Cluster,
             name: CLUSTER,
         };
-        self.voters.borrow().len() <= 1
-            && !self.own_addresses.contains(&peer.address.ip().to_canonical())
+        !self.own_addresses.contains(&peer.address.ip().to_canonical())
             && image.metadata_version() >= ANONYMOUS_NODE_ACLS
             && image
                 .acls

@@ -28,6 +28,7 @@ use tokio::sync::{Semaphore, watch};
 use tonic::Status;
 use transport::{InterNodeListenerSecurity, NodeAuthentication, PeerCertificateIdentity};
 
+use super::anonymous_nodes::APPEND_ENTRIES;
 use super::node_calls::{CallerKind, DIAGNOSIS, NodeCallRights, may_be_broker};
 use super::{ControllerListenerAccess, MetadataImageSource, Peer};
 use crate::login_failures::LoginFailures;
@@ -129,7 +130,7 @@ impl InterNodeAccessPolicy {
         self
     }
 
-    /// Makes this the policy of a running controller's listener.
+    /// Makes this the policy of a running controller's listener, which must be unauthenticated.
     #[must_use]
     pub fn of_controller(mut self, access: ControllerListenerAccess) -> Self {
         self.controller = Some(access);
@@ -160,7 +161,11 @@ impl InterNodeAccessPolicy {
         process: Option<IncarnationId>,
         path: &str,
     ) -> Result<NodeCallRights, InterNodeAccessError> {
-        self.check_node(peer, login)?;
+        if self.is_exempt(path) {
+            self.authenticate(peer, login)?;
+        } else {
+            self.check_node(peer, login)?;
+        }
         let Some(broker) = &self.broker else {
             return Ok(CallerKind::Trusted.rights(true));
         };
@@ -173,6 +178,23 @@ impl InterNodeAccessPolicy {
         let mut rights = kind.rights(!broker.serves_clients && self.users().is_none());
         rights.forwards_for_clients |= !broker.serves_clients && DIAGNOSIS.contains(&path);
         Ok(rights)
+    }
+
+    /// Whether an unauthenticated controller listener serves `path` regardless of the ACLs now.
+    pub(super) fn is_exempt(&self, path: &str) -> bool {
+        self.controller
+            .as_ref()
+            .is_some_and(|controller| controller.is_exempt(path))
+    }
+
+    /// Records an admitted call. [`Self::check_call`] cannot, because it also checks idle connections.
+    pub(super) fn note_call(&self, peer: &Peer, path: &str) {
+        if let Some(controller) = &self.controller
+            && path == APPEND_ENTRIES
+            && self.check_node(peer, None).is_ok()
+        {
+            controller.note_leader();
+        }
     }
 
     fn classify(

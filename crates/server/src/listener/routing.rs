@@ -155,11 +155,16 @@ impl ConnectionRouter {
             request.extensions_mut().insert(login.clone());
         }
         if !is_metrics && request.version() == Version::HTTP_2 && is_grpc(&request) {
-            self.first_node_call.get_or_init(|| NodeCall {
-                login,
-                process,
-                path: request.uri().path().to_owned(),
-            });
+            let path = request.uri().path();
+            policy.note_call(peer, path);
+            // An exempt call would keep the connection's later streams from being revoked.
+            if !policy.is_exempt(path) {
+                self.first_node_call.get_or_init(|| NodeCall {
+                    login,
+                    process,
+                    path: path.to_owned(),
+                });
+            }
             self.admission.become_node();
         }
         self.call(&nodes.web, request).await
