@@ -7,6 +7,7 @@ use futures::future::join_all;
 use metadata::ClusterImage;
 use metadata::state_kinds::StateKind;
 use mirror::client::{ClientError, KafkaClient};
+use mirror::link::reversal::note_uncopied_topics;
 use mirror::link::status::describe_link;
 use mirror::link::topics::skipped_topics;
 use mirror::link::{LinkSelection, NamePattern};
@@ -54,7 +55,7 @@ impl MirrorManager {
         &self,
         request: CreateMirrorLinkRequest,
     ) -> OperationResult<CreateMirrorLinkResponse> {
-        let settings = request.settings.unwrap_or_default();
+        let mut settings = request.settings.unwrap_or_default();
         let selection = LinkSelection::new(&settings)?;
         let brokers = self.image().brokers.len();
         if usize::try_from(settings.replication_factor).map_or(true, |factor| factor > brokers) {
@@ -65,6 +66,9 @@ impl MirrorManager {
         }
         let client = KafkaClient::new(client_settings(&settings).await?.0);
         let source = client.metadata(None).await?;
+        if let Some(reversal) = &mut settings.reversal {
+            note_uncopied_topics(&self.image(), &request.name, &selection, &source, reversal);
+        }
         let mut warnings = skipped_topics(&selection, &source);
         if let Err(error @ ClientError::UnsupportedApi { .. }) = client.list_transactions().await {
             warnings.push(format!(

@@ -128,7 +128,16 @@ impl CompactionCheck {
                 Ok(_) => Ok(true),
             };
             match checked {
-                Ok(true) => accepted.push((fetch, records)),
+                Ok(true) => {
+                    let mut state = partition.state.lock();
+                    if has_gap
+                        && !state.is_first_copy
+                        && (own != Compaction::OFF || self.0[&partition.name.topic].1 != Ok(Compaction::OFF))
+                    {
+                        state.progress.on_unchecked_gap();
+                    }
+                    accepted.push((fetch, records));
+                }
                 Ok(false) => fetch.fail(CopyFailure::TombstonesMissed {
                     log_end: fetch.position.log_end,
                 }),

@@ -5,20 +5,22 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::StreamExt as _;
-use mirror::client::{FetchLimits, FetchPosition, OffsetSpec};
+use mirror::client::{FetchLimits, FetchPosition, FetchedRecords, OffsetSpec};
 use mirror::link::copy::CopyFailure;
 use mirror::verify::{ClusterSide, TailComparison, TailOutcome};
+use protocol::batch::BatchHeader;
+use protocol::grpc::v1::MirrorLogEnd;
 use protocol::{ErrorCode, Offset};
 use replication::{ClientReadRequest, FetchIsolation};
 
-use super::fetcher::{FetchAssignment, FetchKind, PendingFetch, SHORT_BACKOFF};
+use super::fetcher::{FetchAssignment, FetchKind, PendingFetch, Route, SHORT_BACKOFF};
 
 /// The maximum number of fetches in the search for the last common offset. Each goes back at least one leader epoch.
 const MAX_PROBES: usize = 64;
 /// The number of partitions that are diagnosed at a time. Each may hold a connection and one read of each log.
 const CONCURRENCY: usize = 4;
 /// The size of one read in a comparison of the bytes.
-const READ_BYTES: i32 = 1 << 20;
+pub(super) const READ_BYTES: i32 = 1 << 20;
 const PROBE_LIMITS: FetchLimits = FetchLimits {
     max_wait: Duration::ZERO,
     min_bytes: 0,
@@ -155,16 +157,69 @@ pub(super) async fn read_mirror(
     read.map(|found| found.records).map_err(|error| error.to_string())
 }
 
+/// Reads the source's batches from `offset` on, and at least one.
+pub(super) async fn read_source(
+    assignment: &FetchAssignment,
+    route: &Route,
+    offset: Offset,
+    max_bytes: i32,
+) -> Result<FetchedRecords, String> {
+    let limits = FetchLimits {
+        max_bytes,
+        partition_max_bytes: max_bytes,
+        ..PROBE_LIMITS
+    };
+    let position = FetchPosition {
+        partition: route.partition.name.clone(),
+        topic_id: route.partition.source_topic_id,
+        offset,
+        current_leader_epoch: route.source_epoch,
+        last_fetched_epoch: None,
+    };
+    let response = assignment
+        .client
+        .fetch(assignment.leader, &[position], limits)
+        .await;
+    let fetched = response
+        .map_err(|error| error.to_string())?
+        .pop()
+        .ok_or("its response omits the partition")?;
+    fetched.result.map_err(|error| error.to_string())
+}
+
+/// Whether the source's batch before the end of an empty log is the one that it had there earlier.
+pub(super) async fn has_same_end(
+    assignment: &FetchAssignment,
+    fetch: &PendingFetch<'_>,
+    records: &FetchedRecords,
+) -> Result<bool, String> {
+    let (state, log_end) = (&fetch.route.partition.state, fetch.position.log_end);
+    let is_compared = state.lock().compared_in == Some(fetch.session);
+    if records.diverging_epoch.is_some() || (is_compared && state.lock().progress.knows_empty_end(log_end)) {
+        return Ok(true);
+    }
+    let mut seen = MirrorLogEnd {
+        offset: log_end.get(),
+        max_timestamp: None,
+    };
+    if records.log_start_offset < Some(log_end) {
+        let last = read_source(assignment, fetch.route, Offset(log_end.0 - 1), 1).await?;
+        if last.high_watermark < log_end {
+            return Err("its high watermark is below the mirror's log end".to_owned());
+        }
+        seen.max_timestamp = BatchHeader::parse(&last.batches)
+            .ok()
+            .filter(|batch| batch.base_offset < log_end && batch.record_count > batch.last_offset_delta)
+            .map(|batch| batch.max_timestamp);
+    }
+    Ok(state.lock().progress.on_empty_end(seen, is_compared))
+}
+
 async fn compare(
     assignment: &FetchAssignment,
     fetch: &PendingFetch<'_>,
     mut comparison: TailComparison,
 ) -> Result<TailOutcome, String> {
-    let limits = FetchLimits {
-        max_bytes: READ_BYTES,
-        partition_max_bytes: READ_BYTES,
-        ..PROBE_LIMITS
-    };
     loop {
         let (side, offset) = match comparison.next_read() {
             ControlFlow::Continue(read) => read,
@@ -173,20 +228,9 @@ async fn compare(
         let batches = if side == ClusterSide::Target {
             read_mirror(fetch, offset, READ_BYTES as usize).await?
         } else {
-            let position = FetchPosition {
-                offset,
-                last_fetched_epoch: None,
-                ..fetch.to_request()
-            };
-            let response = assignment
-                .client
-                .fetch(assignment.leader, &[position], limits)
-                .await;
-            let fetched = response
-                .map_err(|error| error.to_string())?
-                .pop()
-                .ok_or("its response omits the partition")?;
-            fetched.result.map_err(|error| error.to_string())?.batches
+            read_source(assignment, fetch.route, offset, READ_BYTES)
+                .await?
+                .batches
         };
         comparison.on_read(side, batches);
     }

@@ -19,7 +19,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::compaction::CompactionCheck;
 use super::link::{CopiedPartition, RunningLink, SourceSession};
-use super::{MirrorManager, divergence};
+use super::{MirrorManager, deleted_keys, divergence};
 use crate::control_plane::clock::wall_ms;
 
 /// The bytes that all fetchers of a link request together, and the bounds for one of them.
@@ -159,6 +159,13 @@ pub(super) async fn run(
     link: Arc<RunningLink>,
     assignment: watch::Receiver<Arc<FetchAssignment>>,
 ) {
+    // Dropping the set ends the task.
+    let mut comparisons = tokio::task::JoinSet::new();
+    comparisons.spawn(deleted_keys::run(
+        Arc::clone(&manager),
+        Arc::clone(&link),
+        assignment.clone(),
+    ));
     let mut fetcher = Fetcher {
         manager,
         link,
@@ -213,12 +220,16 @@ impl Fetcher {
             match fetched.result {
                 // The client may have repeated the request on a broker that has restarted.
                 Ok(_) if fetch.kind == FetchKind::Continue && fetch.session.0 != generation => {}
-                Ok(records) if self.fail_if_start_went_back(fetch, &records) => {}
-                Ok(records) => match fetch.screen(records).await {
-                    Screened::Follows(records) => accepted.push((fetch, records)),
-                    Screened::Mismatch => mismatched.push(fetch),
-                    Screened::Omitted => omitted.push(fetch),
-                },
+                Ok(records) => {
+                    if !self.may_continue_empty_log(assignment, fetch, &records).await {
+                        continue;
+                    }
+                    match fetch.screen(records).await {
+                        Screened::Follows(records) => accepted.push((fetch, records)),
+                        Screened::Mismatch => mismatched.push(fetch),
+                        Screened::Omitted => omitted.push(fetch),
+                    }
+                }
                 Err(error) if error.is(ErrorCode::OffsetOutOfRange) => mismatched.push(fetch),
                 Err(error) => self.on_partition_error(fetch, &error),
             }
@@ -232,6 +243,13 @@ impl Fetcher {
             .compaction
             .filter(&self.manager, &assignment.client, accepted, sent_ms)
             .await;
+        if accepted
+            .iter()
+            .any(|(fetch, _)| fetch.route.partition.state.lock().progress.unchecked_gaps() > 0)
+        {
+            // The next leader cannot see the gap once it is appended.
+            self.store_states(&pending).await;
+        }
         let commits = self.append(accepted, sent_ms).await;
         divergence::diagnose(assignment, &mismatched).await;
         self.store_states(&pending).await;
@@ -243,27 +261,47 @@ impl Fetcher {
         }
     }
 
-    /// Finds a restored source for an empty log, which has no batch to compare: the source has records at offsets that it
-    /// had deleted. That shows nothing if this cluster's own retention may have emptied the log.
-    fn fail_if_start_went_back(&self, fetch: &PendingFetch<'_>, records: &FetchedRecords) -> bool {
+    /// Finds a restored source for an empty log, which has no batch to compare. Returns false if the response must not
+    /// be used.
+    async fn may_continue_empty_log(
+        &self,
+        assignment: &FetchAssignment,
+        fetch: &PendingFetch<'_>,
+        records: &FetchedRecords,
+    ) -> bool {
         let (log_start, log_end) = (fetch.position.log_start, fetch.position.log_end);
-        let Some(offset) = records.log_start_offset.filter(|&start| start < log_start) else {
-            return false;
+        let was_emptied = log_start == log_end && log_end > Offset::ZERO;
+        let Some(offset) = records.log_start_offset.filter(|_| was_emptied) else {
+            return true;
         };
-        if log_start < log_end || self.link.settings.own_retention {
-            return false;
+        let partition = &fetch.route.partition;
+        let is_demoted = self
+            .manager
+            .image()
+            .mirrors
+            .topics
+            .get(&partition.tp.topic_id)
+            .is_none_or(|mirror| mirror.demoted);
+        let is_same = if is_demoted || self.link.settings.own_retention {
+            divergence::has_same_end(assignment, fetch, records).await
+        } else {
+            // Only the source's deletions can have emptied the log.
+            Ok(offset >= log_start)
+        };
+        match is_same {
+            Ok(true) => return true,
+            Ok(false) => fetch.fail(CopyFailure::Diverged {
+                offset,
+                log_start,
+                log_end,
+            }),
+            Err(why) => partition.on_error(
+                format!("cannot compare the log with the source's: {why}"),
+                true,
+                SHORT_BACKOFF,
+            ),
         }
-        let image = self.manager.image();
-        let mirror = image.mirrors.topics.get(&fetch.route.partition.tp.topic_id);
-        if mirror.is_none_or(|mirror| mirror.demoted) {
-            return false;
-        }
-        fetch.fail(CopyFailure::Diverged {
-            offset,
-            log_start,
-            log_end,
-        });
-        true
+        false
     }
 
     /// Stores new failures and start offsets in the metadata, and delays the next fetch of failed partitions.
@@ -363,6 +401,8 @@ impl Fetcher {
         }
         replica.check_room().map_err(|full| full.to_string())?;
         let mut state = route.partition.state.lock();
+        state.is_first_copy = position.log_start == position.log_end
+            || (state.is_first_copy && state.is_behind && state.compared_in == Some(session));
         if state.compared_in != Some(session) {
             (state.compared_in, state.is_behind) = (None, true);
         }

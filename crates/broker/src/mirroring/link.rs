@@ -71,6 +71,8 @@ pub(super) struct CopyState {
     pub(super) served_at: Option<Instant>,
     /// Whether the source had more records at the last fetch.
     pub(super) is_behind: bool,
+    /// Whether the log is being filled from empty without an interruption. Compaction gaps are expected then.
+    pub(super) is_first_copy: bool,
     /// The log end before the last append. The next fetch waits until that much is committed.
     pub(super) must_commit: Offset,
 }

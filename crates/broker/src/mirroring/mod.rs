@@ -7,6 +7,7 @@
 
 mod admin;
 mod compaction;
+mod deleted_keys;
 mod divergence;
 mod fetcher;
 mod import;

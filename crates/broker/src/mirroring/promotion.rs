@@ -28,7 +28,7 @@ use protocol::{ErrorCode, TopicId};
 use tokio::time::{Instant, sleep_until};
 
 use super::link::RunningLink;
-use super::sync::LinkSync;
+use super::sync::{LinkSync, TOPICS_UNKNOWN};
 use super::{MirrorManager, MirrorOperationError, OperationResult};
 
 /// How long the source's end offsets must stand still.
@@ -314,6 +314,9 @@ impl PromotionAttempt<'_> {
                 .extend(failover_warnings(&image, &pending, &reports));
         }
         self.response.warnings.extend(skipped_records(&image, name));
+        if reports.sync.is_none() {
+            self.response.warnings.push(TOPICS_UNKNOWN.to_owned());
+        }
         let unsynced = reports.sync.iter().flat_map(|sync| &sync.problems);
         self.response.warnings.extend(unsynced.cloned());
         self.skip_schema_ids(&image, &mut check).await;

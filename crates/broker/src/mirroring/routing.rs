@@ -228,6 +228,7 @@ fn new_partition(
             retry_at: None,
             served_at: None,
             is_behind: true,
+            is_first_copy: false,
             must_commit: Offset::ZERO,
         }),
     }))

@@ -7,13 +7,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use metadata::ClusterImage;
-use mirror::client::{ClusterMetadata, KafkaClient, OffsetSpec};
+use mirror::client::{ClusterMetadata, KafkaClient, NamedPartition, OffsetSpec};
 use mirror::link::groups::GroupOffsetPlanner;
 use mirror::link::promotion::promotion_points;
 use mirror::link::topics::{TopicPlanner, skipped_topics, topics_to_sync, uncopied_topics, unwatched_topics};
 use mirror::link::{LinkNotes, LinkSelection, NamePattern, abridged};
-use protocol::BrokerId;
-use protocol::grpc::v1::{MirrorSyncReport, mirror_change::Change};
+use protocol::grpc::v1::{MirrorSyncReport, SyncTopicChange, mirror_change::Change};
+use protocol::{BrokerId, TopicName};
 use tokio::time::{Instant, sleep};
 
 use super::link::RunningLink;
@@ -30,6 +30,10 @@ const TRANSIENT_ERROR_TIME: Duration = Duration::from_secs(10);
 pub(super) const CHUNK: usize = 1_000;
 /// The maximum number of groups that the status names.
 const MAX_GROUPS_LISTED: usize = 1_000;
+
+/// The warning that replaces the list of the topics that a link leaves out.
+pub(super) const TOPICS_UNKNOWN: &str = "cannot tell which of the source's topics were not copied, because the link has not \
+     listed them since a pause or restart; check that `ottla topics list` shows all that your applications need";
 
 /// One link and a client for its source.
 pub(super) struct LinkSync<'a> {
@@ -50,7 +54,7 @@ struct SyncMemory {
     /// The time and the warning of the last search for hidden topics, if it found none that the link selects.
     searched: Option<(Instant, Option<String>)>,
     /// The topics that were left out when the source last listed its topics. A failover needs them once it is down.
-    left_out: Vec<String>,
+    left_out: Option<Vec<String>>,
 }
 
 /// The broker that syncs a link. Different links tend to get different brokers.
@@ -98,7 +102,10 @@ async fn round(
 ) -> Option<MirrorSyncReport> {
     let (mut notes, mut groups_at_source) = (LinkNotes::default(), Vec::new());
     let is_complete = manager.image().mirrors.is_complete(&link.name);
-    let mut topic_warnings = memory.left_out.clone();
+    let mut topic_warnings = memory
+        .left_out
+        .clone()
+        .unwrap_or_else(|| vec![TOPICS_UNKNOWN.to_owned()]);
     let synced = async {
         let sync = LinkSync::new(manager, link).await?;
         let mut source = sync.client.metadata(None).await?;
@@ -115,7 +122,7 @@ async fn round(
         topic_warnings.extend(unwatched_topics(&manager.image(), &link.name, &source));
         topic_warnings.extend(memory.searched.as_ref().and_then(|(_, warning)| warning.clone()));
         let (grown, problems) = topics_to_sync(&manager.image(), &link.name, &sync.selection, &source, false);
-        memory.left_out = topic_warnings.iter().chain(&problems).cloned().collect();
+        memory.left_out = Some(topic_warnings.iter().chain(&problems).cloned().collect());
         let recent = memory
             .full
             .as_ref()
@@ -206,7 +213,7 @@ impl<'a> LinkSync<'a> {
                 match (source.topics.get(&name), configs) {
                     (Some(Ok(topic)), Ok(configs)) => {
                         if let Some(change) = planner.plan(&name, topic, &configs) {
-                            changes.push(Change::SyncTopic(change));
+                            changes.push(change);
                             changed.push(name);
                         }
                     }
@@ -216,12 +223,46 @@ impl<'a> LinkSync<'a> {
                     _ => {}
                 }
             }
+            self.add_start_offsets(&image, &changed, &mut changes).await;
+            let changes = changes.into_iter().map(Change::SyncTopic).collect();
             let results = self.manager.alter(&self.link.name, changes, false).await?;
             let rejected = changed.iter().zip(results).filter(|(_, result)| result.code != 0);
             problems.extend(rejected.map(|(name, result)| format!("topic {name}: {}", result.message)));
         }
         let warnings = planner.into_warnings();
         Ok(LinkNotes { problems, warnings })
+    }
+
+    /// Fixes where the copies of new partitions begin, so that a deletion before their first fetch counts as a loss. An
+    /// offline partition must not hold up the others, so its copy begins wherever its first fetch finds the log.
+    async fn add_start_offsets(
+        &self,
+        image: &ClusterImage,
+        names: &[TopicName],
+        changes: &mut [SyncTopicChange],
+    ) {
+        let mut added = Vec::new();
+        for (name, change) in names.iter().zip(&*changes) {
+            let present = image
+                .topic(name.as_str())
+                .map_or(0, |topic| topic.partitions.len() as i32);
+            added.extend((present..change.partitions).map(|index| NamedPartition::new(name, index)));
+        }
+        if added.is_empty() {
+            return;
+        }
+        let starts = self
+            .client
+            .list_offsets(&added, OffsetSpec::Earliest)
+            .await
+            .unwrap_or_default();
+        for (name, change) in names.iter().zip(changes) {
+            let start = |index| match starts.get(&NamedPartition::new(name, index)) {
+                Some(Ok(start)) => start.get(),
+                _ => -1,
+            };
+            change.start_offsets = (0..change.partitions).map(start).collect();
+        }
     }
 
     /// Describes the records that the source has beyond the promotion points. No consumer of this cluster gets them.

@@ -84,6 +84,7 @@ fn sync_orders(partitions: i32, retention_ms: &str) -> Change {
         partitions,
         source_replication_factor: 3,
         source_leader_epoch: 5,
+        start_offsets: Vec::new(),
         configs: vec![ConfigEntry {
             key: "retention.ms".to_owned(),
             value: Some(retention_ms.to_owned()),
@@ -286,7 +287,7 @@ fn a_stored_failure_blocks_a_promotion_but_not_a_failover() {
             leader_epoch,
             state: Some(MirrorCopyState {
                 failure: Some(MirrorFailure::default()),
-                start_offset: None,
+                ..MirrorCopyState::default()
             }),
         })
     };

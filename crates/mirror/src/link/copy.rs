@@ -3,11 +3,15 @@
 
 use metadata::ClusterImage;
 use protocol::batch::{BatchBuilder, BatchHeader, emptied};
-use protocol::grpc::v1::{MirrorCopyState, MirrorFailure, MirrorFailureKind, MirrorRepair};
+use protocol::grpc::v1::{MirrorCopyState, MirrorFailure, MirrorFailureKind, MirrorLogEnd, MirrorRepair};
 use protocol::{LeaderEpoch, Offset, TopicPartition};
 
 /// How long an error that may pass, such as a leader change at the source, lasts before it is reported.
 const TRANSIENT_ERROR_MS: i64 = 10_000;
+
+/// The warning and the blocker for a partition whose keys have yet to be compared.
+pub(super) const KEYS_UNCHECKED: &str = "the source compacted records before they were copied, so deleted keys may remain \
+     here; a running link compares the keys once it has caught up";
 
 /// Why a partition cannot continue from its log end. It ends with `ottla mirror resync`, or when the source has the
 /// same records again.
@@ -169,6 +173,10 @@ pub struct CopyProgress {
     complete_as_of_ms: i64,
     /// The source's high watermark at a later time. Reaching it advances `complete_as_of_ms`.
     target: Option<(Offset, i64)>,
+    /// The number of fetches with a compaction gap since the keys were last compared.
+    unchecked_gaps: u64,
+    empty_end: Option<MirrorLogEnd>,
+    resumed_unchecked: bool,
 }
 
 impl CopyProgress {
@@ -186,6 +194,9 @@ impl CopyProgress {
         Self {
             failure: stored.failure.map(CopyFailure::from),
             start_offset: stored.start_offset.map(Offset),
+            unchecked_gaps: stored.keys_unchecked.into(),
+            empty_end: stored.empty_end,
+            resumed_unchecked: stored.resumed_unchecked,
             ..self
         }
     }
@@ -195,7 +206,44 @@ impl CopyProgress {
         MirrorCopyState {
             failure: self.failure.map(MirrorFailure::from),
             start_offset: self.start_offset.map(Offset::get),
+            keys_unchecked: self.unchecked_gaps > 0,
+            empty_end: self.empty_end,
+            resumed_unchecked: self.resumed_unchecked,
         }
+    }
+
+    /// Notes a compaction gap that the source's settings allow. They may have been different in between, so the keys
+    /// have to be compared.
+    pub fn on_unchecked_gap(&mut self) {
+        self.unchecked_gaps += 1;
+    }
+
+    /// The number of gaps that a comparison of the keys would settle if it began now.
+    pub fn unchecked_gaps(&self) -> u64 {
+        self.unchecked_gaps
+    }
+
+    /// Handles a comparison that began at `gaps` and found no deleted key. A gap since then needs another.
+    pub fn on_keys_match(&mut self, gaps: u64) {
+        if self.unchecked_gaps == gaps {
+            self.unchecked_gaps = 0;
+        }
+    }
+
+    /// Whether [`CopyProgress::on_empty_end`] has seen this log end.
+    pub fn knows_empty_end(&self, log_end: Offset) -> bool {
+        self.empty_end.is_some_and(|known| known.offset == log_end.get())
+    }
+
+    /// Handles what the source has before the end of an empty log, and returns whether it can be the same history.
+    /// `is_compared` says that the logs have matched since the last interruption.
+    pub fn on_empty_end(&mut self, seen: MirrorLogEnd, is_compared: bool) -> bool {
+        if self.knows_empty_end(Offset(seen.offset)) {
+            return seen.max_timestamp.is_none() || self.empty_end == Some(seen);
+        }
+        self.resumed_unchecked |= !is_compared && seen.max_timestamp.is_some();
+        self.empty_end = Some(seen);
+        true
     }
 
     /// The end of the accepted gap that follows `log_end`, if there is one.

@@ -8,7 +8,7 @@ use protocol::grpc::v1::{ImportedTransactionalId, MirrorOpenTransaction, TopicPr
 use protocol::{Offset, TopicName, TopicPartition};
 
 use super::GroupedMessages;
-use super::copy::CopyFailure;
+use super::copy::{CopyFailure, KEYS_UNCHECKED};
 use super::reports::LinkReports;
 use super::topics::{MISSING, RECREATED, highest_leader_epoch};
 use crate::client::{
@@ -263,6 +263,13 @@ fn check_partition(
         Err(format!(
             "a transaction{producer} is open at the source since offset {stable}; {END_TRANSACTION}"
         ))
+    } else if image
+        .mirrors
+        .partitions
+        .get(&tp)
+        .is_some_and(|state| state.copy.keys_unchecked)
+    {
+        Err(KEYS_UNCHECKED.to_owned())
     } else if report.unconfirmed || report.source_high_watermark != Some(end) {
         // Only a fetch from the log end shows that the two logs have not diverged.
         Err("its leader has not compared its log with the source's yet".to_owned())

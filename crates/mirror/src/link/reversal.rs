@@ -5,6 +5,7 @@ use metadata::mirrors::MirrorLink;
 use protocol::grpc::v1::{MirrorLinkDescription, MirrorLinkSettings, MirrorReversal};
 
 use super::LinkSelection;
+use crate::client::ClusterMetadata;
 
 /// The step in which failovers raise the leader epoch of `_schemas`, and with it the schema ids.
 const SCHEMA_ID_STEP: i32 = 1_000_000;
@@ -12,21 +13,52 @@ const SCHEMA_ID_STEP: i32 = 1_000_000;
 const UNCOPIED_IDS: i32 = 100_000;
 
 /// The settings of the link in the opposite direction, without the source's address. Applied twice, it returns the
-/// original settings.
+/// original settings, except that each cluster keeps the topics that it created as the standby.
 pub fn reverse_settings(link: &MirrorLinkDescription) -> MirrorLinkSettings {
     let settings = link.settings.clone().unwrap_or_default();
+    let old = settings.reversal.clone().unwrap_or_default();
+    let is_restored = settings.reversal.is_some() && !old.is_restored;
+    let reversal = MirrorReversal {
+        excluded_topics: link.local_topics.clone(),
+        replication_factor: settings.replication_factor,
+        is_restored,
+        own_topics: old.excluded_topics,
+        uncopied_topics: Vec::new(),
+    };
     MirrorLinkSettings {
         source_config: String::new(),
         source_servers: String::new(),
-        replication_factor: settings
-            .reversal
-            .as_ref()
-            .map_or(0, |original| original.replication_factor),
-        reversal: settings.reversal.is_none().then(|| MirrorReversal {
-            excluded_topics: link.local_topics.clone(),
-            replication_factor: settings.replication_factor,
-        }),
+        replication_factor: if is_restored { old.replication_factor } else { 0 },
+        reversal: (!is_restored || !link.local_topics.is_empty()).then_some(reversal),
         ..settings
+    }
+}
+
+/// Completes a reversed link's settings with the topics that this cluster had as the primary and that never reached
+/// the standby. They must not be taken for topics that it creates for itself later.
+pub fn note_uncopied_topics(
+    image: &ClusterImage,
+    name: &str,
+    selection: &LinkSelection,
+    source: &ClusterMetadata,
+    reversal: &mut MirrorReversal,
+) {
+    if let Some(old) = image
+        .mirrors
+        .links
+        .get(name)
+        .and_then(|link| link.settings.reversal.as_ref())
+    {
+        reversal.uncopied_topics.clone_from(&old.uncopied_topics);
+    } else {
+        let missing = image
+            .topics
+            .values()
+            .filter(|topic| !source.topics.contains_key(&topic.name));
+        reversal.uncopied_topics = missing
+            .map(|topic| topic.name.to_string())
+            .filter(|topic| selection.has_topic(topic) && !reversal.own_topics.contains(topic))
+            .collect();
     }
 }
 
@@ -52,7 +84,9 @@ pub(super) fn other_topics(
     names.sort();
     let is_standby = !image.mirrors.is_complete(name);
     names.into_iter().partition(|topic| {
-        link.settings.reversal.is_none() && (is_standby || link.local_topics.contains(topic))
+        let reversal = link.settings.reversal.as_ref();
+        reversal.is_none_or(|reversal| !reversal.uncopied_topics.contains(topic))
+            && (is_standby || link.local_topics.contains(topic))
     })
 }
 

@@ -8,7 +8,7 @@ use protocol::grpc::v1::{
     MirrorTopicDescription, MirrorTopicState,
 };
 
-use super::copy::CopyFailure;
+use super::copy::{CopyFailure, KEYS_UNCHECKED};
 use super::reports::LinkReports;
 use super::reversal::other_topics;
 use super::{GroupedMessages, abridged};
@@ -103,7 +103,8 @@ pub fn describe_link(
 }
 
 /// Names the partitions whose copy lacks records that the source had deleted before the first fetch or a resync. The
-/// newest topics come first, because their records were probably written while the link existed.
+/// newest topics come first, because their records were probably written while the link existed. Also names the
+/// partitions that have not been compared with the source.
 pub fn skipped_records(image: &ClusterImage, link: &str) -> Vec<String> {
     let skipped = image.mirrors.partitions.iter().filter_map(|(tp, partition)| {
         let mirror = image
@@ -125,6 +126,24 @@ pub fn skipped_records(image: &ClusterImage, link: &str) -> Vec<String> {
             format_args!("{topic}-{partition} below offset {start}"),
             "the source had deleted records before the link could copy them",
         );
+    }
+    for (tp, partition) in &image.mirrors.partitions {
+        let mirror = image
+            .mirrors
+            .unpromoted(tp.topic_id)
+            .filter(|mirror| mirror.link == link);
+        let Some(topic) = mirror.and_then(|_| image.topics.get(&tp.topic_id)) else {
+            continue;
+        };
+        let mut add = |message| lines.add(format_args!("{}-{}", topic.name, tp.partition), message);
+        if partition.copy.keys_unchecked && partition.copy.failure.is_none() {
+            add(KEYS_UNCHECKED);
+        }
+        if partition.copy.resumed_unchecked {
+            add(
+                "copying resumed with no record left to compare; if the source was restored meanwhile, delete the topic here to copy it again",
+            );
+        }
     }
     lines.into_lines()
 }

@@ -306,6 +306,7 @@ impl<'a> TopicPlanner<'a> {
             source_replication_factor: replicas.min().unwrap_or(1) as i32,
             source_leader_epoch: highest_leader_epoch(source),
             configs,
+            start_offsets: Vec::new(),
         })
     }
 

@@ -5,6 +5,7 @@
 //! per side for each of [`CONCURRENT_PARTITIONS`] partitions, plus a small report for every partition.
 
 mod comparison;
+mod deleted_keys;
 mod plan;
 mod reader;
 mod records;
@@ -18,6 +19,7 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use futures::{StreamExt, stream};
 use protocol::TopicName;
 
+pub use deleted_keys::DeletedKeySearch;
 pub use report::{ClusterSide, Difference, OffsetRanges, PartitionReport, VerifyOutcome};
 pub use tail::{TailComparison, TailOutcome};
 

@@ -58,9 +58,15 @@ impl LinkDecision<'_> {
         };
         let epoch = epoch_above(change.source_leader_epoch, EPOCH_HEADROOM)?;
         let added = present..change.partitions.min(present + MAX_NEW_PARTITIONS);
-        records.extend(added.map(|index| {
-            mirrors::leader_epoch_record(TopicPartition::new(id, PartitionIndex(index)), epoch)
-        }));
+        for index in added {
+            let tp = TopicPartition::new(id, PartitionIndex(index));
+            records.push(mirrors::leader_epoch_record(tp, epoch));
+            if let Some(start @ 0..) = change.start_offsets.get(index as usize).copied() {
+                let mut partition = mirrors::MirrorPartition::default();
+                partition.copy.start_offset = Some(start);
+                records.push(mirrors::partition_record(tp, &partition));
+            }
+        }
         Ok(records)
     }
 

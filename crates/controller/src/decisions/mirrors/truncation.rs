@@ -53,6 +53,8 @@ impl LinkDecision<'_> {
             copy: MirrorCopyState {
                 failure: None,
                 start_offset: change.resume_at.or(old.copy.start_offset),
+                empty_end: None,
+                ..old.copy
             },
             ..old
         };
@@ -78,7 +80,7 @@ impl LinkDecision<'_> {
                 }
                 partition.emptied = truncation.discard_all;
                 if partition.emptied {
-                    partition.copy.start_offset = None;
+                    partition.copy = MirrorCopyState::default();
                 }
                 partition.diverged.clone_from(&change.diverged);
             }
