@@ -9,6 +9,7 @@ use std::collections::{HashMap, HashSet};
 
 use serde_json::Value;
 
+use super::evaluated::{UNEVALUATED_ITEMS, UNEVALUATED_PROPERTIES};
 use super::keywords::{self, ANYTHING, JsonTypes, NumberBound, items, members, subschema};
 use super::{JsonSchema, PatternCache, address};
 use crate::compatibility::{Incompatibilities, StepBudget, TooComplexError};
@@ -16,6 +17,9 @@ use crate::json::excerpt;
 use crate::limits::COMPARISON_DEPTH;
 
 type CheckResult = Result<Incompatibilities, TooComplexError>;
+
+/// The addresses of a reader's and a writer's subschema, and the types if only their own keywords are compared.
+type Pair = (usize, usize, Option<JsonTypes>);
 
 /// A subschema, with the schema that resolves its `$ref`.
 #[derive(Clone, Copy)]
@@ -64,21 +68,36 @@ enum Constraint<'a> {
 struct JsonSchemaComparison<'a, 'b> {
     budget: &'b mut StepBudget,
     patterns: PatternCache<'a>,
-    /// The results by the addresses of a reader's and a writer's subschema. A pair that is still being compared counts as
-    /// compatible, which ends the recursion of recursive schemas.
-    results: HashMap<(usize, usize), Incompatibilities>,
-    /// The same for the keywords of a pair, which many `$ref`s can lead to.
-    keyword_results: HashMap<(usize, usize, JsonTypes), Incompatibilities>,
+    results: HashMap<Pair, Incompatibilities>,
+    /// The pairs that are being compared, and whether a recursive schema has assumed them to be compatible.
+    in_progress: HashMap<Pair, bool>,
+    /// The compatible pairs in `results`, oldest first.
+    compatible: Vec<Pair>,
     depth: usize,
 }
 
 impl JsonSchema {
     pub(crate) fn check_reads(&self, writer: &Self, budget: &mut StepBudget) -> CheckResult {
+        if self.has_dated_draft() != writer.has_dated_draft()
+            && self.depends_on_draft
+            && writer.depends_on_draft
+        {
+            return Ok(single(
+                "DRAFT_CHANGED",
+                "#",
+                "only one of the drafts ignores keywords next to $ref, and those added after draft 7",
+            ));
+        }
+        let documents = self.documents.iter().zip(&writer.documents).collect();
+        if self.has_same_constraints(writer, documents, budget)? {
+            return Ok(Incompatibilities::default());
+        }
         let mut comparison = JsonSchemaComparison {
             budget,
             patterns: PatternCache::default(),
             results: HashMap::new(),
-            keyword_results: HashMap::new(),
+            in_progress: HashMap::new(),
+            compatible: Vec::new(),
             depth: 0,
         };
         let [reader, writer] = [self, writer].map(|owner| Subschema {
@@ -127,16 +146,41 @@ impl<'a> JsonSchemaComparison<'a, '_> {
         Ok(found)
     }
 
-    fn schemas(&mut self, reader: Subschema<'a>, writer: Subschema<'a>, path: &str) -> CheckResult {
-        let pair = (address(reader.value), address(writer.value));
+    /// Returns the known or assumed result for a pair, or else starts its comparison.
+    fn begin(&mut self, pair: Pair) -> Option<Incompatibilities> {
         if let Some(known) = self.results.get(&pair) {
-            self.budget.spend(1 + known.0.len())?;
-            return Ok(known.clone());
+            return Some(known.clone());
         }
-        self.results.insert(pair, Incompatibilities::default());
+        let is_assumed = self.in_progress.contains_key(&pair);
+        self.in_progress.insert(pair, is_assumed);
+        is_assumed.then(Incompatibilities::default)
+    }
+
+    /// Stores a result. If it refutes an assumption, the pairs that were found compatible since `start` are forgotten.
+    fn finish(&mut self, pair: Pair, start: usize, found: &Incompatibilities) {
+        let was_assumed = self.in_progress.remove(&pair) == Some(true);
+        if found.is_empty() {
+            self.compatible.push(pair);
+        } else if was_assumed {
+            for dependent in self.compatible.drain(start..) {
+                self.results.remove(&dependent);
+            }
+        }
+        self.results.insert(pair, found.clone());
+    }
+
+    fn schemas(&mut self, reader: Subschema<'a>, writer: Subschema<'a>, path: &str) -> CheckResult {
+        let (pair, start) = (
+            (address(reader.value), address(writer.value), None),
+            self.compatible.len(),
+        );
+        if let Some(known) = self.begin(pair) {
+            self.budget.spend(1 + known.0.len())?;
+            return Ok(known);
+        }
         let (required, given) = (self.constraints(reader)?, self.constraints(writer)?);
         let found = self.all_follow(&required, &given, path)?;
-        self.results.insert(pair, found.clone());
+        self.finish(pair, start, &found);
         Ok(found)
     }
 
@@ -204,15 +248,15 @@ impl<'a> JsonSchemaComparison<'a, '_> {
                 }
             }
             (Constraint::Keywords(read, _), Constraint::Keywords(written, types)) => {
-                let key = (address(read.value), address(written.value), types);
-                if let Some(known) = self.keyword_results.get(&key) {
-                    return Ok(known.clone());
+                let pair = (address(read.value), address(written.value), Some(types));
+                if let Some(known) = self.begin(pair) {
+                    return Ok(known);
                 }
                 self.budget
                     .spend(keywords::weight(read.value) + keywords::weight(written.value))?;
-                self.keyword_results.insert(key, Incompatibilities::default());
+                let start = self.compatible.len();
                 found = self.keywords(read, written, types, path)?;
-                self.keyword_results.insert(key, found.clone());
+                self.finish(pair, start, &found);
             }
         }
         Ok(found)
@@ -283,6 +327,38 @@ impl<'a> JsonSchemaComparison<'a, '_> {
             found.extend(self.properties(reader, writer, path)?);
             found.extend(self.presence(reader, writer, path)?);
         }
+        found.extend(self.applicators(reader, writer, path)?);
+        Ok(found)
+    }
+
+    /// Compares the keywords whose subschemas apply under a condition.
+    fn applicators(&mut self, reader: Subschema<'a>, writer: Subschema<'a>, path: &str) -> CheckResult {
+        let (read, written, mut found) = (reader.value, writer.value, Incompatibilities::default());
+        if keywords::has_dynamic_reference(read) {
+            found.add(
+                "DYNAMIC_REFERENCE",
+                path,
+                "its target cannot be compared; use $ref, or set the level to NONE",
+            );
+        }
+        for keyword in [UNEVALUATED_ITEMS, UNEVALUATED_PROPERTIES] {
+            // Without subschemas, `properties` has treated the keyword as `additionalProperties`.
+            let is_compared = [reader, writer].iter().all(|schema| {
+                std::ptr::eq(schema.additional_properties().value, schema.child(keyword).value)
+            });
+            if *reader.child(keyword).value != true
+                && !is_compared
+                && !reader
+                    .owner
+                    .evaluates_as_much(read, writer.owner, written, keyword, self.budget)?
+            {
+                found.add(
+                    "UNEVALUATED_EXTENDED",
+                    path,
+                    format_args!("the reader's {keyword} applies to something that the writer describes"),
+                );
+            }
+        }
         if read.get("not").is_some() {
             // The roles are reversed: the writer must exclude everything that the reader excludes.
             if written.get("not").is_none()
@@ -309,7 +385,7 @@ impl<'a> JsonSchemaComparison<'a, '_> {
             if read.get(keyword).is_some() {
                 let path = format!("{path:.300}/{keyword}");
                 found.extend(self.schemas(reader.child(keyword), writer.child(keyword), &path)?);
-                if keyword == "if" {
+                if keyword == "if" || (keyword == "contains" && read.get("maxContains").is_some()) {
                     found.extend(self.schemas(writer.child(keyword), reader.child(keyword), &path)?);
                 }
                 if keyword == "contains" && written.get(keyword).is_none() {
@@ -382,20 +458,78 @@ impl<'a> JsonSchemaComparison<'a, '_> {
         Ok(found)
     }
 
-    /// The schemas that apply to a property which `schema` does not list.
-    fn unlisted(&mut self, schema: Subschema<'a>, name: &str) -> Result<Vec<Subschema<'a>>, TooComplexError> {
-        let mut applying = Vec::new();
+    /// The schemas that apply to a property: those that certainly do, and those that may, because a pattern is unsupported.
+    fn applying(
+        &mut self,
+        schema: Subschema<'a>,
+        name: &str,
+    ) -> Result<[Vec<Subschema<'a>>; 2], TooComplexError> {
+        let (mut certain, mut possible) = (Vec::new(), Vec::new());
+        certain.extend(
+            schema.value["properties"]
+                .get(name)
+                .map(|value| schema.with(value)),
+        );
         for (pattern, value) in members(&schema.value["patternProperties"]) {
             // A short pattern can have thousands of states, all of which each byte may visit.
             self.budget.spend(32 * name.len())?;
-            if self.patterns.is_match(pattern, name, self.budget)? == Some(true) {
-                applying.push(schema.with(value));
+            match self.patterns.is_match(pattern, name, self.budget)? {
+                Some(true) => certain.push(schema.with(value)),
+                Some(false) => {}
+                None => possible.push(schema.with(value)),
             }
         }
-        if applying.is_empty() {
-            applying.push(schema.additional_properties());
+        if certain.is_empty() {
+            possible.push(schema.additional_properties());
         }
-        Ok(applying)
+        Ok([certain, possible])
+    }
+
+    /// Whether `reader` accepts each value that the object `writer` allows for a property.
+    fn accepts_property(
+        &mut self,
+        reader: Subschema<'a>,
+        writer: Subschema<'a>,
+        name: &str,
+        path: &str,
+    ) -> Result<bool, TooComplexError> {
+        let [certain, possible] = self.applying(writer, name)?;
+        let mut accepts_all = certain.is_empty();
+        for written in certain {
+            if self.schemas(reader, written, path)?.is_empty() {
+                return Ok(true);
+            }
+        }
+        for written in possible {
+            accepts_all = accepts_all && self.schemas(reader, written, path)?.is_empty();
+        }
+        Ok(accepts_all)
+    }
+
+    /// Compares a pattern that only the reader has with the writer's properties and patterns that it may cover.
+    fn added_pattern(
+        &mut self,
+        pattern: &'a str,
+        reader: Subschema<'a>,
+        writer: Subschema<'a>,
+        path: &str,
+    ) -> CheckResult {
+        let mut found = Incompatibilities::default();
+        for (name, property) in members(&writer.value["properties"]) {
+            self.budget.spend(32 * name.len())?;
+            if self.patterns.is_match(pattern, name, self.budget)? != Some(false) {
+                found.extend(self.schemas(reader, writer.with(property), path)?);
+            }
+        }
+        let own = literal_prefix(pattern);
+        for (other, property) in members(&writer.value["patternProperties"]) {
+            self.budget.spend(1 + other.len() / 16)?;
+            let other = literal_prefix(other);
+            if own.starts_with(other) || other.starts_with(own) {
+                found.extend(self.schemas(reader, writer.with(property), path)?);
+            }
+        }
+        Ok(found)
     }
 
     fn properties(&mut self, reader: Subschema<'a>, writer: Subschema<'a>, path: &str) -> CheckResult {
@@ -405,27 +539,32 @@ impl<'a> JsonSchemaComparison<'a, '_> {
             let (path, property) = (child_path(path, "properties", name), reader.with(property));
             if let Some(written) = written.get(name) {
                 found.extend(self.schemas(property, writer.with(written), &path)?);
-                continue;
-            }
-            let mut is_covered = false;
-            for written in self.unlisted(writer, name)? {
-                is_covered |= self.schemas(property, written, &path)?.is_empty();
-            }
-            if !is_covered {
+            } else if !self.accepts_property(property, writer, name, &path)? {
                 let detail = "the writer does not list this property, and allows other values for it; only an object with \
                     \"additionalProperties\": false can gain properties";
                 found.add("PROPERTY_ADDED_TO_OPEN_CONTENT_MODEL", path, detail);
             }
         }
-        for (name, property) in members(written).filter(|(name, _)| read.get(name).is_none()) {
+        for (name, _) in members(written).filter(|(name, _)| read.get(name).is_none()) {
             let path = child_path(path, "properties", name);
-            for read in self.unlisted(reader, name)? {
-                if !self.schemas(read, writer.with(property), &path)?.is_empty() {
+            for read in self.applying(reader, name)?.concat() {
+                if !self.accepts_property(read, writer, name, &path)? {
                     let detail = "the reader neither lists this property nor accepts it as an additional one";
                     found.add("PROPERTY_REMOVED_FROM_CLOSED_CONTENT_MODEL", &path, detail);
                 }
             }
         }
+        found.extend(self.unlisted_properties(reader, writer, path)?);
+        Ok(found)
+    }
+
+    fn unlisted_properties(
+        &mut self,
+        reader: Subschema<'a>,
+        writer: Subschema<'a>,
+        path: &str,
+    ) -> CheckResult {
+        let mut found = Incompatibilities::default();
         let (read, written) = (
             &reader.value["patternProperties"],
             &writer.value["patternProperties"],
@@ -435,10 +574,14 @@ impl<'a> JsonSchemaComparison<'a, '_> {
             members(read).chain(members(written).filter(|(pattern, _)| read.get(pattern).is_none()))
         {
             let read = read.get(pattern).map_or(read_rest, |value| reader.with(value));
+            let path = child_path(path, "patternProperties", pattern);
+            if written.get(pattern).is_none() {
+                found.extend(self.added_pattern(pattern, read, writer, &path)?);
+            }
             let written = written
                 .get(pattern)
                 .map_or(written_rest, |value| writer.with(value));
-            found.extend(self.schemas(read, written, &child_path(path, "patternProperties", pattern))?);
+            found.extend(self.schemas(read, written, &path)?);
         }
         let path = format!("{path:.300}/additionalProperties");
         let errors = self.schemas(read_rest, written_rest, &path)?;
@@ -497,6 +640,17 @@ impl<'a> JsonSchemaComparison<'a, '_> {
     }
 }
 
+/// A text with which every match of a pattern starts. It may be empty.
+fn literal_prefix(pattern: &str) -> &str {
+    let anchored = pattern
+        .strip_prefix('^')
+        .filter(|rest| !rest.contains('|'))
+        .unwrap_or_default();
+    let rest = anchored.trim_start_matches(|next: char| next.is_ascii_alphanumeric() || "_-".contains(next));
+    let is_last_optional = rest.starts_with(['?', '*', '{']);
+    &anchored[..(anchored.len() - rest.len()).saturating_sub(is_last_optional.into())]
+}
+
 /// Compares the keywords that need no subschema.
 fn bounds(reader: &Value, writer: &Value, types: JsonTypes, path: &str, found: &mut Incompatibilities) {
     let mut add = |rule, keyword: &str| {
@@ -519,7 +673,11 @@ fn bounds(reader: &Value, writer: &Value, types: JsonTypes, path: &str, found: &
         (JsonTypes::OBJECT, "maxProperties", "MAX_PROPERTIES_DECREASED"),
     ] {
         let is_minimum = keyword.starts_with("min");
-        let missing = if is_minimum { 0.0 } else { f64::INFINITY };
+        let missing = match keyword {
+            "minContains" if reader.get("contains").is_some() => 1.0,
+            _ if is_minimum => 0.0,
+            _ => f64::INFINITY,
+        };
         let [read, written] = [reader, writer].map(|schema| schema[keyword].as_f64().unwrap_or(missing));
         if types.overlaps(applies_to)
             && if is_minimum {
@@ -547,16 +705,17 @@ fn bounds(reader: &Value, writer: &Value, types: JsonTypes, path: &str, found: &
         (NumberBound::Minimum, "MINIMUM_INCREASED", "exclusiveMinimum"),
         (NumberBound::Maximum, "MAXIMUM_DECREASED", "exclusiveMaximum"),
     ] {
-        let (limit, is_exclusive) = bound.of(reader);
-        if (limit, is_exclusive) > bound.of(writer) {
+        let limit @ (.., is_exclusive) = bound.of(reader);
+        if limit > bound.of(writer) {
             add(rule, if is_exclusive { exclusive } else { bound.keyword() });
         }
     }
-    if let Some(factor) = reader["multipleOf"].as_f64() {
-        let step = writer["multipleOf"].as_f64().or_else(|| {
+    if let Some(factor) = reader.get("multipleOf").filter(|factor| factor.is_number()) {
+        let one = Value::from(1);
+        let step = writer.get("multipleOf").or_else(|| {
             JsonTypes::INTEGER
                 .contains(types.intersection(JsonTypes::NUMBER))
-                .then_some(1.0)
+                .then_some(&one)
         });
         if !step.is_some_and(|step| keywords::is_multiple(step, factor)) {
             add("MULTIPLE_OF_CHANGED", "multipleOf");

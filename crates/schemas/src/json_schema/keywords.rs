@@ -55,7 +55,7 @@ fn form(keyword: &str) -> Option<KeywordForm> {
         "required" => KeywordForm::Names,
         "type" => KeywordForm::Types,
         "enum" => KeywordForm::List,
-        "const" => KeywordForm::Any,
+        "const" | "$dynamicRef" | "$recursiveRef" => KeywordForm::Any,
         _ => return None,
     })
 }
@@ -67,6 +67,38 @@ pub(super) fn has_own_constraints(schema: &Value) -> bool {
             && !["$defs", "definitions", "$ref", "allOf", "anyOf", "oneOf"].contains(&keyword)
     };
     *schema == false || members(schema).any(|(keyword, _)| is_constraint(keyword))
+}
+
+/// Whether drafts up to 7 ignore some of a schema's own keywords.
+pub(super) fn depends_on_draft(schema: &Value) -> bool {
+    let has_any = |keywords: &[&str]| keywords.iter().any(|keyword| schema.get(keyword).is_some());
+    (has_any(&["$ref"]) && (has_own_constraints(schema) || has_any(&["allOf", "anyOf", "oneOf"])))
+        || has_any(&[
+            "dependentRequired",
+            "dependentSchemas",
+            "maxContains",
+            "minContains",
+            "prefixItems",
+            "unevaluatedItems",
+            "unevaluatedProperties",
+        ])
+}
+
+/// Whether a schema has a reference whose target depends on the path to it.
+pub(super) fn has_dynamic_reference(schema: &Value) -> bool {
+    schema.get("$dynamicRef").is_some() || schema.get("$recursiveRef").is_some()
+}
+
+/// A schema's own keywords, without annotations and [subschemas].
+pub(super) fn plain_keywords(schema: &Value) -> Vec<(&str, &Value)> {
+    use KeywordForm::{Dependencies, Schema, SchemaList, SchemaMap, SchemaOrList};
+    let plain = members(schema).filter(|(keyword, value)| match form(keyword) {
+        None => ["$dynamicAnchor", "$recursiveAnchor"].contains(keyword),
+        Some(SchemaList | SchemaOrList) => value.as_array().is_some_and(Vec::is_empty),
+        Some(Schema | SchemaMap | Dependencies) => false,
+        Some(_) => true,
+    });
+    plain.collect()
 }
 
 /// The steps that reading a schema's own keywords takes, with the names and texts in them.
@@ -188,10 +220,16 @@ pub(super) fn item_schemas(schema: &Value) -> (&[Value], &Value) {
 
 /// The values that `const` or `enum` allows.
 pub(super) fn allowed_values(schema: &Value) -> Option<&[Value]> {
-    schema
-        .get("const")
-        .map(std::slice::from_ref)
-        .or_else(|| schema.get("enum").map(items))
+    match (schema.get("const"), schema.get("enum").map(items)) {
+        (Some(only), Some(listed)) if !listed.iter().any(|value| is_equal(value, only)) => Some(&[]),
+        (only, listed) => only.map(std::slice::from_ref).or(listed),
+    }
+}
+
+/// Whether two values are equal. The numbers 1 and 1.0 are.
+pub(super) fn is_equal(one: &Value, other: &Value) -> bool {
+    let key = |number| NumberBound::Minimum.tightness(number, false);
+    one == other || (one.is_number() && key(one) == key(other))
 }
 
 /// Each property whose presence requires other properties or a schema.
@@ -216,37 +254,39 @@ impl NumberBound {
         }
     }
 
-    /// A key by which a tighter bound is greater. The flag is set for an exclusive bound.
-    pub(super) fn tightness(self, limit: f64, is_exclusive: bool) -> (f64, bool) {
-        (
-            if matches!(self, Self::Minimum) {
-                limit
-            } else {
-                -limit
-            },
-            is_exclusive,
-        )
+    /// A key by which a tighter bound is greater: the nearest double, an integer's distance from it, and `is_exclusive`.
+    pub(super) fn tightness(self, limit: &Value, is_exclusive: bool) -> Option<(f64, i128, bool)> {
+        let nearest = limit.as_f64()?;
+        let rest = limit
+            .as_number()?
+            .as_i128()
+            .map_or(0, |exact| exact - nearest as i128);
+        Some(match self {
+            Self::Minimum => (nearest, rest, is_exclusive),
+            Self::Maximum => (-nearest, -rest, is_exclusive),
+        })
     }
 
     /// The [tightness](Self::tightness) of a schema's bound. Draft 4 marks an exclusive bound with a boolean.
-    pub(super) fn of(self, schema: &Value) -> (f64, bool) {
+    pub(super) fn of(self, schema: &Value) -> (f64, i128, bool) {
         let exclusive = &schema[if matches!(self, Self::Minimum) {
             "exclusiveMinimum"
         } else {
             "exclusiveMaximum"
         }];
-        let plain = schema[self.keyword()]
-            .as_f64()
-            .map(|limit| self.tightness(limit, *exclusive == true));
-        let exclusive = exclusive.as_f64().map(|limit| self.tightness(limit, true));
+        let plain = self.tightness(&schema[self.keyword()], *exclusive == true);
+        let exclusive = self.tightness(exclusive, true);
         let tightest = if exclusive > plain { exclusive } else { plain };
-        tightest.unwrap_or((f64::NEG_INFINITY, false))
+        tightest.unwrap_or((f64::NEG_INFINITY, 0, false))
     }
 }
 
 /// Whether `number` is a multiple of `factor`, allowing for the rounding of decimal fractions.
-pub(super) fn is_multiple(number: f64, factor: f64) -> bool {
-    let quotient = number / factor;
+pub(super) fn is_multiple(number: &Value, factor: &Value) -> bool {
+    if let [Some(number), Some(factor)] = [number, factor].map(|value| value.as_number()?.as_i128()) {
+        return number.checked_rem(factor) == Some(0);
+    }
+    let quotient = number.as_f64().unwrap_or(f64::NAN) / factor.as_f64().unwrap_or(f64::NAN);
     (quotient - quotient.round()).abs() <= quotient.abs() * 4.0 * f64::EPSILON
 }
 

@@ -3,6 +3,8 @@
 //! A `$ref` resolves to a place in the schema or in a referenced schema. Its URL is only a name, and is never fetched.
 
 mod compatibility;
+mod equality;
+mod evaluated;
 mod keywords;
 #[cfg(test)]
 mod tests;
@@ -30,6 +32,8 @@ pub(crate) struct JsonSchema {
     documents: Box<[Value]>,
     /// The document and the JSON pointer that each `$ref` leads to, by the address of its value.
     targets: HashMap<usize, (usize, String)>,
+    /// Whether some subschema [depends on the draft](keywords::depends_on_draft).
+    depends_on_draft: bool,
 }
 
 /// Checks the keywords of every subschema, and resolves each `$ref`.
@@ -39,6 +43,7 @@ struct RefResolver<'a> {
     /// Each `$ref` that is not resolved yet, with its document and its base URL.
     unresolved: Vec<(&'a Value, usize, String)>,
     visited: HashSet<usize>,
+    depends_on_draft: bool,
     origin: SchemaOrigin,
 }
 
@@ -85,6 +90,7 @@ impl<'a> RefResolver<'a> {
         if self.origin == SchemaOrigin::Submitted && document == 0 {
             keywords::check(schema).map_err(|reason| format!("#{pointer}: {reason}"))?;
         }
+        self.depends_on_draft |= keywords::depends_on_draft(schema);
         let id = schema["$id"].as_str().or_else(|| schema["id"].as_str());
         let (url, fragment) = id.map_or(("", ""), |id| id.split_once('#').unwrap_or((id, "")));
         let own_base = (!url.is_empty()).then(|| join(base, url));
@@ -161,6 +167,7 @@ impl JsonSchema {
             named: HashMap::new(),
             unresolved: Vec::new(),
             visited: HashSet::new(),
+            depends_on_draft: false,
             origin,
         };
         for (document, name) in names.into_iter().enumerate() {
@@ -192,7 +199,18 @@ impl JsonSchema {
                 }
             }
         }
-        Ok(Self { documents, targets })
+        Ok(Self {
+            depends_on_draft: resolver.depends_on_draft,
+            documents,
+            targets,
+        })
+    }
+
+    /// Whether the draft is 2019-09 or later. Serializers assume draft 7 if the schema names none.
+    fn has_dated_draft(&self) -> bool {
+        self.root()["$schema"]
+            .as_str()
+            .is_some_and(|url| url.contains("/draft/20"))
     }
 
     fn root(&self) -> &Value {
@@ -215,6 +233,26 @@ impl JsonSchema {
     }
 }
 
+/// Gives `\d`, `\w` and `\b` their ECMAScript meaning. In the `regex` crate they cover all of Unicode.
+fn with_ascii_classes(pattern: &str) -> String {
+    let (mut translated, mut characters) = (String::new(), pattern.chars());
+    while let Some(character) = characters.next() {
+        if character != '\\' {
+            translated.push(character);
+            continue;
+        }
+        match characters.next() {
+            Some('d') => translated += "[0-9]",
+            Some('D') => translated += "[^0-9]",
+            Some('w') => translated += "[0-9A-Za-z_]",
+            Some('W') => translated += "[^0-9A-Za-z_]",
+            Some('b') => translated += r"(?-u:\b)",
+            other => translated.extend([character].into_iter().chain(other)),
+        }
+    }
+    translated
+}
+
 /// The regular expressions that one operation has compiled.
 #[derive(Default)]
 struct PatternCache<'a>(HashMap<&'a str, Option<Regex>>);
@@ -235,7 +273,7 @@ impl<'a> PatternCache<'a> {
             STEPS_TO_COMPILE + pattern.len()
         })?;
         let compile = || {
-            RegexBuilder::new(pattern)
+            RegexBuilder::new(&with_ascii_classes(pattern))
                 .size_limit(COMPILED_BYTES)
                 .dfa_size_limit(COMPILED_BYTES)
                 .build()

@@ -4,7 +4,7 @@ use proptest::prelude::*;
 use serde_json::{Value, json};
 
 use super::JsonSchema;
-use crate::compatibility::StepBudget;
+use crate::compatibility::{Incompatibilities, StepBudget, TooComplexError};
 use crate::parsed::ReferencedSchema;
 use crate::{SchemaDefinition, SchemaOrigin, SchemaType};
 
@@ -148,7 +148,7 @@ fn endless_schemas_end_the_check() {
             .contains("too complex")
     );
     let choice = parse(&json!({"anyOf": [{"$ref": "#"}, {"$ref": "#"}]})).unwrap();
-    assert!(choice.check_reads(&choice, &mut StepBudget::default()).is_err());
+    assert!(check_changed(&choice).is_err());
 }
 
 #[test]
@@ -171,19 +171,88 @@ fn types_may_refer_to_each_other_freely() {
             .collect();
         parse(&json!({"$ref": "#/$defs/0", "$defs": definitions})).unwrap()
     };
-    let check =
-        |types, links| linked(types, links).check_reads(&linked(types, links), &mut StepBudget::default());
+    let check = |types, links| check_changed(&linked(types, links));
     assert!(check(1, 60).unwrap().is_empty() && check(30, 5).unwrap().is_empty());
     assert!(check(1000, 1).is_err(), "the stack is bounded");
     // A plain chain has the largest stack frames.
     let link = |at: usize| json!({"properties": {"p": {"$ref": format!("#/$defs/{}", (at + 1) % 400)}}});
     let definitions: Value = (0..400).map(|at| (at.to_string(), link(at))).collect();
     let chain = || parse(&json!({"$ref": "#/$defs/0", "$defs": definitions})).unwrap();
-    assert!(chain().check_reads(&chain(), &mut StepBudget::default()).is_err());
+    assert!(check_changed(&chain()).is_err());
+    let mut annotated = chain().root().clone();
+    annotated["$defs"]["7"]["description"] = "new".into();
+    assert_eq!(compare(&annotated, chain().root()), "");
     let closed = |properties: Value| json!({"properties": properties, "unevaluatedProperties": false});
     let (small, large) = (closed(json!({})), closed(json!({"a": {"type": "string"}})));
     assert_eq!(compare(&large, &small), "");
     assert!(compare(&small, &large).starts_with("PROPERTY_REMOVED"));
+}
+
+/// Compares a schema with a copy that has a further definition, so that the two are not simply equal.
+fn check_changed(schema: &JsonSchema) -> Result<Incompatibilities, TooComplexError> {
+    let mut changed = schema.root().clone();
+    changed["$defs"]["unused"] = true.into();
+    parse(&changed)
+        .unwrap()
+        .check_reads(schema, &mut StepBudget::default())
+}
+
+#[test]
+fn a_reader_that_refuses_a_written_value_is_incompatible() {
+    let text = json!({"type": "string"});
+    let recursive = |leaf: &str| {
+        let (a, b) = (json!({"$ref": "#/$defs/a"}), json!({"$ref": "#/$defs/b"}));
+        json!({
+            "properties": {"a": {"anyOf": [a, true]}, "b": b},
+            "$defs": {"a": {"properties": {"b": b, "c": {"type": leaf}}}, "b": {"properties": {"a": a}}},
+        })
+    };
+    let closed = |listed: Value| json!({"allOf": [{"properties": listed}], "unevaluatedProperties": false});
+    let tuple = |items: Value| json!({"prefixItems": items, "unevaluatedItems": false});
+    let patterns = |all: Value| json!({"patternProperties": all, "additionalProperties": false});
+    let words = patterns(json!({r"^\w{1,40}$": true}));
+    let mut listed = words.clone();
+    listed["properties"] = json!({"a": text});
+    for (reader, writer, value) in [
+        (
+            recursive("null"),
+            recursive("integer"),
+            json!({"b": {"a": {"c": 1}}}),
+        ),
+        (closed(json!({})), closed(json!({"a": true})), json!({"a": 1})),
+        (tuple(json!([true])), tuple(json!([true, true])), json!([1, 2])),
+        (listed, words, json!({"a": 1})),
+        (
+            patterns(json!({"^a": true, "b": text})),
+            patterns(json!({"^a": true})),
+            json!({"ab": 1}),
+        ),
+        (
+            json!({"contains": true}),
+            json!({"contains": true, "minContains": 0}),
+            json!([]),
+        ),
+        (
+            json!({"contains": true, "maxContains": 1}),
+            json!({"contains": text, "maxContains": 1}),
+            json!(["a", 1]),
+        ),
+        (
+            json!({"maximum": i64::MAX - 1}),
+            json!({"maximum": i64::MAX}),
+            json!(i64::MAX),
+        ),
+        (json!({"$dynamicRef": "#a"}), json!({}), json!(1)),
+        (json!({"pattern": "(?=a)"}), json!({}), json!("b")),
+    ] {
+        assert_eq!(parse(&writer).unwrap().validate(&value), Ok(()), "{writer}");
+        assert!(parse(&reader).unwrap().validate(&value).is_err(), "{reader}");
+        assert_ne!(compare(&reader, &writer), "", "{reader} reads {writer}");
+    }
+    let old = tuple(json!([text]));
+    let mut new = old.clone();
+    new["$schema"] = "https://json-schema.org/draft/2020-12/schema".into();
+    assert_eq!(compare(&new, &old), "DRAFT_CHANGED #");
 }
 
 fn any_schema() -> impl Strategy<Value = Value> {

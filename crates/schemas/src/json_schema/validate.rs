@@ -1,11 +1,12 @@
 //! Validates a value before `ottla produce` writes it with a JSON schema.
 //!
-//! `format`, `unevaluatedItems`, `unevaluatedProperties`, `$dynamicRef` and patterns that need backtracking are not checked.
+//! `format` is an annotation. A value that meets a dynamic reference or an unsupported pattern is refused.
 
 use std::collections::HashSet;
 
 use serde_json::{Map, Value};
 
+use super::evaluated::{self, Evaluated, UNEVALUATED_ITEMS, UNEVALUATED_PROPERTIES};
 use super::keywords::{self, JsonTypes, NumberBound, items, members, subschema};
 use super::{JsonSchema, PatternCache};
 use crate::compatibility::{StepBudget, TooComplexError};
@@ -16,6 +17,8 @@ use crate::limits::JSON_DEPTH;
 enum ValidationError {
     #[error("{0}")]
     Invalid(String),
+    #[error("{0} cannot be checked; write this record with a serializer, or as Base64")]
+    Unsupported(String),
     #[error(transparent)]
     TooComplex(#[from] TooComplexError),
 }
@@ -87,25 +90,24 @@ impl<'a> JsonValidator<'a> {
         if !schema.is_object() {
             return Ok(());
         }
-        let is_equal = |allowed: &Value| {
-            allowed == value || (value.is_f64() != allowed.is_f64() && value.as_f64() == allowed.as_f64())
-        };
+        if keywords::has_dynamic_reference(schema) {
+            return Err(ValidationError::Unsupported("a dynamic reference".to_owned()));
+        }
+        let is_equal = |allowed: &Value| keywords::is_equal(allowed, value);
         let is_listed = keywords::allowed_values(schema).is_none_or(|allowed| allowed.iter().any(is_equal));
         require(is_listed, || {
             format!("{} is not one of the allowed values", excerpt(value))
         })?;
         self.combinations(schema, value, depth)?;
+        self.unevaluated(schema, value, depth)?;
         match value {
-            Value::Number(number) => {
-                let number = number.as_f64().unwrap_or_default();
+            Value::Number(_) => {
                 for bound in [NumberBound::Minimum, NumberBound::Maximum] {
-                    let is_within = bound.tightness(number, false) >= bound.of(schema);
+                    let is_within = bound.tightness(value, false) >= Some(bound.of(schema));
                     require(is_within, || format!("{value} is beyond the {}", bound.keyword()))?;
                 }
                 let factor = &schema["multipleOf"];
-                let is_multiple = factor
-                    .as_f64()
-                    .is_none_or(|factor| keywords::is_multiple(number, factor));
+                let is_multiple = !factor.is_number() || keywords::is_multiple(value, factor);
                 require(is_multiple, || format!("{value} is not a multiple of {factor}"))
             }
             Value::String(text) => {
@@ -113,8 +115,7 @@ impl<'a> JsonValidator<'a> {
                 let Some(pattern) = schema["pattern"].as_str() else {
                     return Ok(());
                 };
-                let is_match = self.patterns.is_match(pattern, text, &mut self.budget)?;
-                require(is_match != Some(false), || {
+                require(self.is_match(pattern, text)?, || {
                     format!("{} does not match {pattern:?}", excerpt(value))
                 })
             }
@@ -122,6 +123,77 @@ impl<'a> JsonValidator<'a> {
             Value::Object(object) => self.object(schema, value, object, depth),
             Value::Null | Value::Bool(_) => Ok(()),
         }
+    }
+
+    fn is_match(&mut self, pattern: &'a str, text: &str) -> ValidationResult<bool> {
+        let is_match = self.patterns.is_match(pattern, text, &mut self.budget)?;
+        is_match.ok_or_else(|| ValidationError::Unsupported(format!("the pattern {pattern:?}")))
+    }
+
+    /// What `root`, and those of its subschemas that `value` matches, evaluate.
+    fn evaluated(
+        &mut self,
+        root: &'a Value,
+        keyword: &str,
+        value: &Value,
+        depth: usize,
+    ) -> ValidationResult<Vec<Evaluated<'a>>> {
+        let (mut found, mut pending) = (Vec::new(), vec![root]);
+        while let Some(schema) = pending.pop() {
+            self.budget.spend(1 + keywords::weight(schema))?;
+            found.extend(evaluated::own(schema, keyword, !std::ptr::eq(schema, root)));
+            pending.extend(items(&schema["allOf"]).iter().chain(self.schema.target(schema)));
+            pending.extend(
+                keywords::dependencies(schema)
+                    .filter_map(|(name, dependent)| value.get(name).map(|_| dependent)),
+            );
+            for branch in items(&schema["anyOf"]).iter().chain(items(&schema["oneOf"])) {
+                pending.extend(self.matches(branch, value, depth)?.then_some(branch));
+            }
+            match schema.get("if") {
+                Some(condition) if self.matches(condition, value, depth)? => {
+                    pending.extend([condition, subschema(schema, "then")])
+                }
+                Some(_) => pending.extend(schema.get("else")),
+                None => {}
+            }
+        }
+        Ok(found)
+    }
+
+    fn unevaluated(&mut self, schema: &'a Value, value: &Value, depth: usize) -> ValidationResult {
+        let keyword = if value.is_array() {
+            UNEVALUATED_ITEMS
+        } else {
+            UNEVALUATED_PROPERTIES
+        };
+        let Some(rest) = schema.get(keyword) else {
+            return Ok(());
+        };
+        let evaluated = self.evaluated(schema, keyword, value, depth)?;
+        let parts = members(value).chain(items(value).iter().map(|item| ("", item)));
+        'parts: for (index, (name, part)) in parts.enumerate() {
+            self.budget.spend(evaluated.len() / 16)?;
+            for known in &evaluated {
+                let is_evaluated = match *known {
+                    Evaluated::Property(listed) => listed == name,
+                    Evaluated::Pattern(pattern) => self.is_match(pattern, name)?,
+                    Evaluated::Item(position) => position == index,
+                    Evaluated::Matching(wanted) => self.matches(wanted, part, depth)?,
+                    Evaluated::All => true,
+                };
+                if is_evaluated {
+                    continue 'parts;
+                }
+            }
+            let place = if value.is_array() {
+                format!("item {index}")
+            } else {
+                format!("property {name:?}")
+            };
+            within(place, self.check(rest, part, depth))?;
+        }
+        Ok(())
     }
 
     fn combinations(&mut self, schema: &'a Value, value: &Value, depth: usize) -> ValidationResult {
@@ -207,13 +279,10 @@ impl<'a> JsonValidator<'a> {
         }
         for (name, member) in object {
             let mut applying: Vec<&Value> = schema["properties"].get(name).into_iter().collect();
-            let mut may_be_listed = false;
             for (pattern, subschema) in members(&schema["patternProperties"]) {
-                let is_match = self.patterns.is_match(pattern, name, &mut self.budget)?;
-                applying.extend((is_match == Some(true)).then_some(subschema));
-                may_be_listed |= is_match.is_none();
+                applying.extend(self.is_match(pattern, name)?.then_some(subschema));
             }
-            if applying.is_empty() && !may_be_listed {
+            if applying.is_empty() {
                 require(schema["additionalProperties"] != false, || {
                     format!("the property {name:?} is not allowed")
                 })?;
