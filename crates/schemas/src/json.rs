@@ -1,6 +1,6 @@
 //! JSON helpers for schemas and payloads.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashSet};
 
 use serde_json::value::RawValue;
 use serde_json::{Number, Value};
@@ -84,6 +84,47 @@ pub(crate) fn parse_exact(text: &str) -> Result<Value, String> {
     }
     check_depth(text)?;
     serde_json::from_str(text).and_then(convert).map_err(not_json)
+}
+
+/// The bits of the doubles to which [`parse_exact`] rounds the numbers that have too many digits for one.
+pub(crate) fn rounded_numbers(text: &str) -> HashSet<u64> {
+    let mut unquoted = String::new();
+    scan(text, |character, in_string| {
+        unquoted.extend((!in_string).then_some(character))
+    });
+    let digits = |number: &str| {
+        let mantissa = number.split(['e', 'E']).next().unwrap_or_default();
+        mantissa.replace(['-', '.'], "").trim_matches('0').to_owned()
+    };
+    let tokens = unquoted.split(['[', ']', '{', '}', ',', ':']).map(str::trim);
+    tokens
+        .filter_map(|token| {
+            let number: f64 = token.parse().ok()?;
+            (digits(token) != digits(&format!("{number:e}"))).then_some(number.to_bits())
+        })
+        .collect()
+}
+
+/// The approximate heap memory of a parsed value, in bytes.
+pub(crate) fn heap_bytes(value: &Value) -> usize {
+    /// Even an object with one member allocates a whole B-tree node.
+    const NODE_BYTES: usize = 640;
+    /// A member's share of further, half-filled nodes, and the allocation of its name.
+    const MEMBER_BYTES: usize = 160;
+    match value {
+        Value::Object(members) => {
+            NODE_BYTES
+                + members
+                    .iter()
+                    .map(|(name, member)| MEMBER_BYTES + name.len() + heap_bytes(member))
+                    .sum::<usize>()
+        }
+        Value::Array(items) => {
+            size_of::<Value>() * (4 + 2 * items.len()) + items.iter().map(heap_bytes).sum::<usize>()
+        }
+        Value::String(text) => 32 + text.len(),
+        _ => 0,
+    }
 }
 
 /// Removes the whitespace between the tokens of valid JSON, and keeps the order of its members.

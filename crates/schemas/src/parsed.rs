@@ -10,7 +10,7 @@ use crate::avro::AvroSchema;
 use crate::compatibility::{Incompatibilities, StepBudget, TooComplexError};
 use crate::json_schema::JsonSchema;
 use crate::limits::{PAYLOAD_BYTES, REFERENCE_DEPTH, REFERENCED_BYTES, REFERENCES, SCHEMA_BYTES};
-use crate::protobuf::ProtobufSchema;
+use crate::protobuf::{PrintStyle, ProtobufSchema};
 use crate::{Registry, RegistryError, SchemaDefinition, SchemaType, SchemaVersion, json, subject};
 
 /// Where a schema comes from.
@@ -34,6 +34,15 @@ enum Format {
     Avro(AvroSchema),
     Protobuf(ProtobufSchema),
     Json(JsonSchema),
+}
+
+/// Hashes that are equal for schemas that count as the same version.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Fingerprint {
+    /// Of the text. Avro libraries reorder attributes and shorten names, so Avro's is always normalized.
+    pub(crate) text: Uuid,
+    /// Of a form that also ignores what Java's parsers ignore. For Avro, it includes the referenced types.
+    pub(crate) structure: Uuid,
 }
 
 /// A valid schema.
@@ -119,6 +128,9 @@ impl ParsedSchema {
         let referenced = &references.collected;
         let format = match definition.schema_type {
             SchemaType::Avro => AvroSchema::parse(text, referenced, origin).map(Format::Avro),
+            SchemaType::Protobuf if origin == SchemaOrigin::Stored => {
+                ProtobufSchema::parse_stored(text, referenced).map(Format::Protobuf)
+            }
             SchemaType::Protobuf => ProtobufSchema::parse(text, referenced).map(Format::Protobuf),
             SchemaType::Json => JsonSchema::parse(text, referenced, origin).map(Format::Json),
         };
@@ -147,6 +159,7 @@ impl ParsedSchema {
     /// The text to store for the schema that was parsed from `source`.
     pub(crate) fn stored_text(&self, source: &str, normalize: bool) -> String {
         match &self.format {
+            Format::Protobuf(schema) if schema.lacks_options => source.to_owned(),
             Format::Protobuf(schema) => schema.print(normalize),
             Format::Avro(schema) if normalize => schema.normalized().to_owned(),
             Format::Json(schema) if normalize => schema.normalized(),
@@ -154,11 +167,25 @@ impl ParsedSchema {
         }
     }
 
-    /// A hash that is equal for schemas that count as the same version. Avro libraries reorder attributes and shorten
-    /// names when they print a schema, so Avro is always compared in its normalized form.
-    pub(crate) fn fingerprint(&self, source: &str, normalize: bool) -> Uuid {
-        let normalize = normalize || self.schema_type() == SchemaType::Avro;
-        SchemaDefinition::new(self.schema_type(), self.stored_text(source, normalize)).guid()
+    pub(crate) fn fingerprint(&self, source: &str, normalize: bool) -> Fingerprint {
+        let hash = |text: String| SchemaDefinition::new(self.schema_type(), text).guid();
+        let text = hash(self.stored_text(source, normalize || self.schema_type() == SchemaType::Avro));
+        let structure = match &self.format {
+            Format::Avro(schema) => hash(schema.comparable()),
+            Format::Protobuf(schema) if !schema.lacks_options => {
+                hash(schema.print_as(PrintStyle::Comparable, normalize))
+            }
+            Format::Protobuf(_) | Format::Json(_) => text,
+        };
+        Fingerprint { text, structure }
+    }
+
+    /// The Protobuf schema, if it can be printed without loss.
+    pub(crate) fn printable_protobuf(&mut self) -> Option<&mut ProtobufSchema> {
+        match &mut self.format {
+            Format::Protobuf(schema) if !schema.lacks_options => Some(schema),
+            _ => None,
+        }
     }
 
     /// A Protobuf schema as a `FileDescriptorProto` in Base64.
@@ -225,6 +252,15 @@ impl ParsedSchema {
         }
     }
 
+    /// Like [`Self::decode`], but fails if the JSON would lack some of the data, such as unknown Protobuf fields.
+    pub fn decode_losslessly(&self, body: &[u8]) -> Result<String, String> {
+        let text = self.decode(body)?;
+        if let Format::Protobuf(schema) = &self.format {
+            schema.check_copy(body, json::parse_exact(&text)?)?;
+        }
+        Ok(text)
+    }
+
     /// Converts JSON to a payload with this schema's `id`. `message` names a Protobuf message other than the first.
     pub fn encode(&self, id: i32, message: Option<&str>, text: &str) -> Result<Vec<u8>, String> {
         let value = json::parse_exact(text)?;
@@ -238,7 +274,7 @@ impl ParsedSchema {
                     self.schema_type()
                 ));
             }
-            Format::Avro(schema) => schema.encode(&value, &mut payload)?,
+            Format::Avro(schema) => schema.encode(&value, text, &mut payload)?,
             Format::Json(schema) => {
                 schema.validate(&value)?;
                 payload.extend(json::minify(text).as_bytes());

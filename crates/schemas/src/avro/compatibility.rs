@@ -5,7 +5,7 @@
 use std::collections::{HashMap, HashSet};
 use std::mem::discriminant;
 
-use super::{AvroName, AvroSchema, AvroType, TypeIndex};
+use super::{AvroField, AvroName, AvroSchema, AvroType, LogicalUnit, TypeIndex};
 use crate::compatibility::{Incompatibilities, StepBudget, TooComplexError};
 
 /// The record and field in which a type is used.
@@ -50,6 +50,40 @@ fn is_promotion(reader: &AvroType, writer: &AvroType) -> bool {
     )
 }
 
+/// Whether the reader takes the writer's numbers for the same quantities. A plain number may gain or lose a time unit.
+fn keeps_meaning(reader: Option<&LogicalUnit>, writer: Option<&LogicalUnit>) -> bool {
+    use LogicalUnit::{Decimal, Time};
+    match (reader, writer) {
+        (
+            Some(Decimal { precision, scale }),
+            Some(Decimal {
+                precision: digits,
+                scale: places,
+            }),
+        ) => scale == places && precision >= digits,
+        (Some(Decimal { .. }), _) | (_, Some(Decimal { .. })) => false,
+        (Some(Time(read)), Some(Time(written))) => read == written,
+        _ => true,
+    }
+}
+
+/// The first of the reader's fields that matches two of the writer's, or one that another field matches too.
+fn ambiguous_field<'a>(reader: &'a [AvroField], writer: &[AvroField]) -> Option<&'a AvroField> {
+    let is_same = |(read, written): (&AvroField, &AvroField)| {
+        read.name == written.name && read.aliases == written.aliases
+    };
+    if reader.len() == writer.len() && reader.iter().zip(writer).all(is_same) {
+        return None;
+    }
+    let written: HashSet<&String> = writer.iter().map(|field| &field.name).collect();
+    let mut taken = HashSet::new();
+    reader.iter().find(|field| {
+        let names = field.aliases.iter().chain([&field.name]);
+        let matches: HashSet<&String> = names.filter(|name| written.contains(name)).collect();
+        matches.len() > 1 || matches.into_iter().any(|name| !taken.insert(name))
+    })
+}
+
 impl AvroSchema {
     /// The branch of a reader's union that reads `writer`. An exact name is preferred to an alias or a promotion.
     fn branch_for(&self, branches: &[TypeIndex], writer: &AvroType) -> Option<TypeIndex> {
@@ -57,8 +91,16 @@ impl AvroSchema {
             branches.iter().copied().find(|&branch| test(&self.types[branch]))
         };
         let is_same_kind = |reader: &AvroType| discriminant(reader) == discriminant(writer);
+        let has_alias = |reader: &AvroType| {
+            name_of(reader).is_some_and(|name| name.aliases.iter().any(|alias| alias == writer.name()))
+        };
+        // Within a union, Java ignores the namespace only of a record.
+        let is_record = matches!(writer, AvroType::Record { .. });
         find(&|reader| is_same_kind(reader) && reader.name() == writer.name())
-            .or_else(|| find(&|reader| is_same_kind(reader) && has_matching_name(reader, writer)))
+            .or_else(|| find(&|reader| is_same_kind(reader) && has_alias(reader)))
+            .or_else(|| {
+                find(&|reader| is_record && is_same_kind(reader) && has_matching_name(reader, writer))
+            })
             .or_else(|| find(&|reader| is_promotion(reader, writer)))
     }
 
@@ -83,6 +125,7 @@ impl AvroSchema {
                 read.name(),
                 written.name()
             );
+            let units = [self.units.get(&reader_index), writer.units.get(&writer_index)];
             match (read, written) {
                 (_, AvroType::Union(branches)) => {
                     pending.extend(branches.iter().map(|&branch| (reader_index, branch, path)));
@@ -100,8 +143,18 @@ impl AvroSchema {
                         }
                     }
                 }
-                _ if is_promotion(read, written) => {}
-                _ if discriminant(read) != discriminant(written) => found.add("TYPE_MISMATCH", path, names),
+                _ if discriminant(read) != discriminant(written) && !is_promotion(read, written) => {
+                    found.add("TYPE_MISMATCH", path, names);
+                }
+                _ if !keeps_meaning(units[0], units[1]) => {
+                    let [read, written] =
+                        units.map(|unit| unit.map_or_else(|| "none".to_owned(), ToString::to_string));
+                    found.add(
+                        "LOGICAL_TYPE_MISMATCH",
+                        path,
+                        format_args!("the reader has {read}, and the writer has {written}"),
+                    );
+                }
                 _ if !has_matching_name(read, written) => {
                     found.add(
                         "NAME_MISMATCH",
@@ -139,6 +192,15 @@ impl AvroSchema {
                     budget.spend(
                         written.len() + fields.iter().map(|field| 1 + field.aliases.len()).sum::<usize>(),
                     )?;
+                    if let Some(field) = ambiguous_field(fields, written) {
+                        let detail =
+                            "names and aliases match the writer's fields in several ways; remove an alias";
+                        found.add(
+                            "AMBIGUOUS_FIELD_ALIAS",
+                            FieldPath(Some((&name.full, &field.name))),
+                            detail,
+                        );
+                    }
                     let written: HashMap<_, _> = written
                         .iter()
                         .map(|field| (&field.name, field.type_index))
@@ -148,7 +210,12 @@ impl AvroSchema {
                         let mut names = [&field.name].into_iter().chain(&field.aliases);
                         match names.find_map(|name| written.get(name)) {
                             Some(&written) => pending.push((field.type_index, written, path)),
-                            None if field.default.is_some() => {}
+                            None if self.has_valid_default(field, budget)? => {}
+                            None if field.default.is_some() => found.add(
+                                "READER_FIELD_MISSING_DEFAULT_VALUE",
+                                path,
+                                "the writer lacks this field, and the reader's default does not fit its type",
+                            ),
                             None => found.add(
                                 "READER_FIELD_MISSING_DEFAULT_VALUE",
                                 path,

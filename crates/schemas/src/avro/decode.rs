@@ -5,7 +5,7 @@
 
 use serde::Serialize;
 
-use super::{AvroSchema, AvroType, EXACT_DIGITS, TypeIndex};
+use super::{AvroSchema, AvroType, EXACT_DIGITS, TypeIndex, decimal};
 use crate::limits::{JSON_DEPTH, decoded_bytes};
 use crate::payload::read_zigzag;
 
@@ -89,21 +89,13 @@ impl<'a> AvroDecoder<'a> {
         let Some(scale) = decimal_scale else {
             return self.write(text());
         };
-        let Some(first) = bytes.first().filter(|_| bytes.len() <= size_of::<i128>()) else {
+        let Some(number) = decimal::to_text(bytes, scale) else {
             return self.write(serde_json::json!({ "bytes": text() }));
         };
-        let sign_extension = i128::from(*first as i8 >> 7);
-        let unscaled = bytes
-            .iter()
-            .fold(sign_extension, |number, &byte| number << 8 | i128::from(byte));
-        let digits = format!("{:01$}", unscaled.unsigned_abs(), scale + 1);
-        let (whole, fraction) = digits.split_at(digits.len() - scale);
-        let (sign, point) = (
-            if unscaled < 0 { "-" } else { "" },
-            if scale > 0 { "." } else { "" },
-        );
-        let number = format!("{sign}{whole}{point}{fraction}");
-        if digits.trim_matches('0').len() > EXACT_DIGITS {
+        // A double has no exponent for very long numbers, however few of their digits are significant.
+        if number.len() > f64::MAX_10_EXP as usize
+            || number.replace(['-', '.'], "").trim_matches('0').len() > EXACT_DIGITS
+        {
             self.write(number);
         } else {
             self.json.extend(number.as_bytes());

@@ -1,10 +1,12 @@
 //! Converts JSON to Avro's binary encoding.
 
+use std::collections::HashSet;
+
 use serde_json::Value;
 
-use super::{AvroField, AvroSchema, AvroType, EXACT_DIGITS, TypeIndex};
-use crate::compatibility::StepBudget;
-use crate::json::excerpt;
+use super::{AvroField, AvroSchema, AvroType, EXACT_DIGITS, TypeIndex, decimal};
+use crate::compatibility::{StepBudget, TooComplexError};
+use crate::json::{self, excerpt};
 use crate::limits::{DECODED_BYTES, JSON_DEPTH};
 use crate::payload::write_zigzag;
 
@@ -12,106 +14,134 @@ struct AvroEncoder<'a> {
     schema: &'a AvroSchema,
     out: &'a mut Vec<u8>,
     /// Bounds the backtracking in nested unions.
-    budget: StepBudget,
+    budget: &'a mut StepBudget,
+    /// The [rounded numbers](json::rounded_numbers) of the input, which no decimal may take.
+    rounded: HashSet<u64>,
+    /// Whether the current value is part of a default. A schema gives decimals as raw bytes there.
+    is_default: bool,
 }
 
 impl AvroSchema {
-    pub(crate) fn encode(&self, value: &Value, out: &mut Vec<u8>) -> Result<(), String> {
+    /// Encodes `value`, which was parsed from `text`.
+    pub(crate) fn encode(&self, value: &Value, text: &str, out: &mut Vec<u8>) -> Result<(), String> {
         if matches!(self.types[self.root], AvroType::Bytes { decimal_scale: None }) {
             // Confluent's serializers write a plain `bytes` schema without a length.
-            out.extend(bytes(value, None, None)?);
+            out.extend(raw_bytes(value)?);
             return Ok(());
         }
         let mut encoder = AvroEncoder {
             schema: self,
             out,
-            budget: StepBudget::default(),
+            budget: &mut StepBudget::default(),
+            rounded: json::rounded_numbers(text),
+            is_default: false,
         };
         encoder.value(self.root, value, 0)
     }
-}
 
-fn float(value: &Value) -> Option<f64> {
-    match value.as_str() {
-        Some(name @ ("NaN" | "Infinity" | "-Infinity")) => name.parse().ok(),
-        _ => value.as_f64(),
+    /// Whether a field has a default that fits its type.
+    pub(super) fn has_valid_default(
+        &self,
+        field: &AvroField,
+        budget: &mut StepBudget,
+    ) -> Result<bool, TooComplexError> {
+        let mut encoder = AvroEncoder {
+            schema: self,
+            out: &mut Vec::new(),
+            budget,
+            rounded: HashSet::new(),
+            is_default: true,
+        };
+        let is_valid = encoder.field(field, None, 0).is_ok();
+        budget.spend(1).map(|()| is_valid)
     }
 }
 
-/// The bytes of a `bytes` value, or of a `fixed` value of this size.
-fn bytes(value: &Value, decimal_scale: Option<usize>, size: Option<usize>) -> Result<Vec<u8>, String> {
-    let bytes = match (decimal_scale, value.get("bytes")) {
-        (Some(scale), None) => {
-            let unscaled = unscaled_decimal(value, scale)?;
-            let sign_bits = if unscaled < 0 {
-                unscaled.leading_ones()
-            } else {
-                unscaled.leading_zeros()
-            };
-            let needed = size_of::<i128>() - (sign_bits as usize - 1) / 8;
-            let padding = size.unwrap_or(0).min(DECODED_BYTES).saturating_sub(needed);
-            let mut bytes = vec![if unscaled < 0 { 0xFF } else { 0 }; padding];
-            bytes.extend(&unscaled.to_be_bytes()[size_of::<i128>() - needed..]);
-            bytes
-        }
-        (scale, wrapped) => {
-            let text = wrapped.filter(|_| scale.is_some()).unwrap_or(value).as_str();
-            let bytes = text.and_then(|text| {
-                text.chars()
-                    .map(|character| u8::try_from(character).ok())
-                    .collect()
-            });
-            bytes.ok_or_else(|| {
-                format!(
-                    "expected bytes as a string of U+0000 to U+00FF, found {}",
-                    excerpt(value)
-                )
-            })?
-        }
-    };
-    match size {
-        Some(size) if size != bytes.len() => Err(format!("expected {size} bytes, found {}", bytes.len())),
-        _ => Ok(bytes),
-    }
-}
-
-fn unscaled_decimal(value: &Value, scale: usize) -> Result<i128, String> {
-    let text = match value {
-        Value::String(text) => text.clone(),
-        Value::Number(number) if number.is_f64() => {
-            let text = number.as_f64().unwrap_or_default().to_string();
-            if text.replace(['.', '-'], "").trim_matches('0').len() > EXACT_DIGITS {
-                return Err(format!(
-                    "write a decimal of more than {EXACT_DIGITS} digits as a string"
-                ));
-            }
-            text
-        }
-        other => excerpt(other),
-    };
-    let (whole, fraction) = text.split_once('.').unwrap_or((&text, ""));
-    let fraction = fraction.trim_end_matches('0');
-    let is_decimal = fraction.len() <= scale && whole.ends_with(|last: char| last.is_ascii_digit());
-    let unscaled = format!("{whole}{fraction:0<scale$}")
-        .parse()
-        .ok()
-        .filter(|_| is_decimal);
-    unscaled.ok_or_else(|| {
+fn raw_bytes(value: &Value) -> Result<Vec<u8>, String> {
+    let bytes = value.as_str().and_then(|text| {
+        text.chars()
+            .map(|character| u8::try_from(character).ok())
+            .collect()
+    });
+    bytes.ok_or_else(|| {
         format!(
-            "expected a decimal with at most {scale} places, found {}",
+            "expected bytes as a string of U+0000 to U+00FF, found {}",
             excerpt(value)
         )
     })
 }
 
 impl AvroEncoder<'_> {
+    fn float(&self, value: &Value) -> Option<f64> {
+        match value.as_str() {
+            Some(text) if self.is_default || matches!(text, "NaN" | "Infinity" | "-Infinity") => {
+                text.parse().ok()
+            }
+            _ => value.as_f64(),
+        }
+    }
+
+    /// The bytes of a `bytes` value, or of a `fixed` value of this size.
+    fn bytes(
+        &self,
+        value: &Value,
+        decimal_scale: Option<usize>,
+        size: Option<usize>,
+    ) -> Result<Vec<u8>, String> {
+        let bytes = match (decimal_scale, value.get("bytes")) {
+            (Some(_), Some(wrapped)) => raw_bytes(wrapped)?,
+            (Some(scale), None) if !self.is_default => {
+                self.decimal(value, scale, size.unwrap_or(0).min(DECODED_BYTES))?
+            }
+            _ => raw_bytes(value)?,
+        };
+        match size {
+            Some(size) if size != bytes.len() => Err(format!("expected {size} bytes, found {}", bytes.len())),
+            _ => Ok(bytes),
+        }
+    }
+
+    fn decimal(&self, value: &Value, scale: usize, size: usize) -> Result<Vec<u8>, String> {
+        let text = match (value, value.as_f64().filter(|_| value.is_f64())) {
+            (Value::String(text), _) => text.clone(),
+            (_, Some(number)) if self.rounded.contains(&number.to_bits()) => {
+                return Err(format!(
+                    "write a decimal of more than {EXACT_DIGITS} digits as a string"
+                ));
+            }
+            (_, Some(number)) => number.to_string(),
+            _ => excerpt(value),
+        };
+        decimal::to_bytes(&text, scale, size).ok_or_else(|| {
+            format!(
+                "expected a decimal with at most {scale} places and {} digits, found {}",
+                decimal::MAX_DIGITS,
+                excerpt(value)
+            )
+        })
+    }
+
     fn with_length(&mut self, bytes: &[u8]) {
         write_zigzag(self.out, bytes.len() as i64);
         self.out.extend(bytes);
     }
 
     fn value(&mut self, index: TypeIndex, value: &Value, depth: usize) -> Result<(), String> {
-        self.budget.spend(1).map_err(|error| error.to_string())?;
+        // A default can be expanded many times, so its size counts.
+        let size = match &self.schema.types[index] {
+            _ if !self.is_default => 0,
+            AvroType::Enum { symbols, .. } => symbols.len(),
+            AvroType::Map(_) => value
+                .as_object()
+                .into_iter()
+                .flatten()
+                .map(|(key, _)| key.len())
+                .sum(),
+            _ => value.as_str().map_or(0, str::len),
+        };
+        self.budget
+            .spend(1 + size / 64)
+            .map_err(|error| error.to_string())?;
         if depth > JSON_DEPTH || self.out.len() > DECODED_BYTES {
             return Err("the defaults make it too large or too deeply nested".to_owned());
         }
@@ -126,16 +156,22 @@ impl AvroEncoder<'_> {
             }
             AvroType::Long => write_zigzag(self.out, value.as_i64().ok_or_else(mismatch)?),
             AvroType::Float => {
-                let number = float(value).filter(|&wide| (wide as f32).is_finite() == wide.is_finite());
+                let number = self
+                    .float(value)
+                    .filter(|&wide| (wide as f32).is_finite() == wide.is_finite());
                 self.out
                     .extend((number.ok_or_else(mismatch)? as f32).to_le_bytes());
             }
-            AvroType::Double => self.out.extend(float(value).ok_or_else(mismatch)?.to_le_bytes()),
+            AvroType::Double => self
+                .out
+                .extend(self.float(value).ok_or_else(mismatch)?.to_le_bytes()),
             AvroType::String => self.with_length(value.as_str().ok_or_else(mismatch)?.as_bytes()),
-            AvroType::Bytes { decimal_scale } => self.with_length(&bytes(value, *decimal_scale, None)?),
+            AvroType::Bytes { decimal_scale } => {
+                self.with_length(&self.bytes(value, *decimal_scale, None)?)
+            }
             AvroType::Fixed {
                 size, decimal_scale, ..
-            } => self.out.extend(bytes(value, *decimal_scale, Some(*size))?),
+            } => self.out.extend(self.bytes(value, *decimal_scale, Some(*size))?),
             AvroType::Enum { symbols, .. } => {
                 let position = symbols.iter().position(|symbol| value == symbol);
                 write_zigzag(self.out, position.ok_or_else(mismatch)? as i64);
@@ -162,11 +198,12 @@ impl AvroEncoder<'_> {
             AvroType::Record { name, fields } => {
                 let members = value.as_object().ok_or_else(mismatch)?;
                 // A misspelt field would otherwise silently get its default.
-                if fields
-                    .iter()
-                    .filter(|field| members.contains_key(&field.name))
-                    .count()
-                    < members.len()
+                if !self.is_default
+                    && fields
+                        .iter()
+                        .filter(|field| members.contains_key(&field.name))
+                        .count()
+                        < members.len()
                 {
                     let unknown = members
                         .keys()
@@ -191,30 +228,18 @@ impl AvroEncoder<'_> {
         let value = given
             .or(field.default.as_ref())
             .ok_or("it is missing and has no default")?;
-        let is_decimal = |index: &TypeIndex| {
-            matches!(
-                self.schema.types[*index],
-                AvroType::Bytes {
-                    decimal_scale: Some(_)
-                } | AvroType::Fixed {
-                    decimal_scale: Some(_),
-                    ..
-                }
-            )
-        };
-        let first_type = match &self.schema.types[field.type_index] {
-            AvroType::Union(branches) => branches.first(),
-            _ => Some(&field.type_index),
-        };
-        // A schema gives the default of a decimal as raw bytes.
-        if given.is_none() && value.is_string() && first_type.is_some_and(is_decimal) {
-            return self.value(field.type_index, &serde_json::json!({ "bytes": value }), depth);
-        }
-        self.value(field.type_index, value, depth)
+        let was_default = self.is_default;
+        self.is_default |= given.is_none();
+        let encoded = self.value(field.type_index, value, depth);
+        self.is_default = was_default;
+        encoded
     }
 
     /// Writes the branch that the value names, or else the first branch that fits it.
     fn union(&mut self, branches: &[TypeIndex], value: &Value, depth: usize) -> Result<(), String> {
+        self.budget
+            .spend(branches.len() / 64)
+            .map_err(|error| error.to_string())?;
         let types = &self.schema.types;
         let only_member = value
             .as_object()

@@ -8,11 +8,15 @@
 //! than 15 digits.
 
 mod compatibility;
+mod decimal;
 mod decode;
 mod encode;
+mod identity;
 mod parse;
 #[cfg(test)]
 mod tests;
+
+use std::collections::HashMap;
 
 use serde_json::Value;
 
@@ -29,6 +33,29 @@ pub(crate) struct AvroSchema {
     root: TypeIndex,
     /// The text with sorted attributes, full names, and primitive types in their short form.
     normalized: String,
+    /// The [own attributes](identity::own_attributes) of the types that have any.
+    attributes: HashMap<TypeIndex, String>,
+    units: HashMap<TypeIndex, LogicalUnit>,
+}
+
+/// A logical type that determines what a stored number means.
+#[derive(Debug)]
+enum LogicalUnit {
+    Decimal {
+        precision: u64,
+        scale: usize,
+    },
+    /// A date, a time or a timestamp, with the name of its logical type.
+    Time(String),
+}
+
+impl std::fmt::Display for LogicalUnit {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self {
+            Self::Decimal { precision, scale } => write!(f, "decimal({precision}, {scale})"),
+            Self::Time(name) => f.write_str(name),
+        }
+    }
 }
 
 #[derive(Debug)]

@@ -4,7 +4,7 @@ use std::collections::{HashMap, HashSet};
 
 use serde_json::{Map, Value};
 
-use super::{AvroField, AvroName, AvroSchema, AvroType, TypeIndex};
+use super::{AvroField, AvroName, AvroSchema, AvroType, LogicalUnit, TypeIndex, identity};
 use crate::json::{self, excerpt};
 use crate::parsed::{ReferencedSchema, SchemaOrigin};
 
@@ -12,8 +12,6 @@ use crate::parsed::{ReferencedSchema, SchemaOrigin};
 const MAX_NAME_BYTES: usize = 500;
 /// The total size of the full names of all aliases in a schema and its references.
 const MAX_ALIAS_BYTES: usize = 1 << 20;
-/// The largest scale with which a decimal is shown as one. A 128-bit integer has 38 digits.
-const MAX_DECIMAL_SCALE: u64 = 38;
 
 type Attributes = Map<String, Value>;
 /// A type and its normalized JSON.
@@ -26,6 +24,8 @@ struct AvroParser {
     first_own_type: TypeIndex,
     origin: SchemaOrigin,
     alias_bytes: usize,
+    attributes: HashMap<TypeIndex, String>,
+    units: HashMap<TypeIndex, LogicalUnit>,
 }
 
 impl AvroSchema {
@@ -39,6 +39,8 @@ impl AvroSchema {
             names: HashMap::new(),
             first_own_type: 0,
             alias_bytes: 0,
+            attributes: HashMap::new(),
+            units: HashMap::new(),
             origin: SchemaOrigin::Stored,
         };
         for reference in references {
@@ -49,6 +51,8 @@ impl AvroSchema {
         let (root, normalized) = parser.document(text)?;
         Ok(Self {
             types: parser.types,
+            attributes: parser.attributes,
+            units: parser.units,
             root,
             normalized: normalized.to_string(),
         })
@@ -115,7 +119,27 @@ fn texts(attributes: &Attributes, key: &str) -> Result<Option<Vec<String>>, Stri
 
 fn decimal_scale(attributes: &Attributes) -> Option<usize> {
     let scale = attributes.get("scale").map_or(Some(0), Value::as_u64)?;
-    (*attributes.get("logicalType")? == "decimal" && scale <= MAX_DECIMAL_SCALE).then_some(scale as usize)
+    (*attributes.get("logicalType")? == "decimal").then_some(scale as usize)
+}
+
+fn logical_unit(attributes: &Attributes, kind: &str) -> Option<LogicalUnit> {
+    let name = attributes.get("logicalType")?.as_str()?;
+    let is_time = name == "date"
+        || matches!(
+            name.rsplit_once('-'),
+            Some((
+                "time" | "timestamp" | "local-timestamp",
+                "millis" | "micros" | "nanos"
+            ))
+        );
+    match kind {
+        "bytes" | "fixed" => Some(LogicalUnit::Decimal {
+            precision: attributes.get("precision").and_then(Value::as_u64).unwrap_or(0),
+            scale: decimal_scale(attributes)?,
+        }),
+        "int" | "long" if is_time => Some(LogicalUnit::Time(name.to_owned())),
+        _ => None,
+    }
 }
 
 fn first_duplicate<'a>(mut names: impl Iterator<Item = &'a str>) -> Option<&'a str> {
@@ -204,6 +228,10 @@ impl AvroParser {
             }),
             _ => self.by_name(&kind, namespace)?.0,
         };
+        self.attributes
+            .insert(index, identity::own_attributes(&attributes, &kind).to_string());
+        self.units
+            .extend(logical_unit(&attributes, &kind).map(|unit| (index, unit)));
         Ok((index, attributes.into()))
     }
 

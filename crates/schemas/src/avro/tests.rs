@@ -15,7 +15,9 @@ fn record(fields: Value) -> Value {
 
 fn encode(schema: &AvroSchema, text: &str) -> Result<Vec<u8>, String> {
     let mut out = Vec::new();
-    schema.encode(&json::parse_exact(text)?, &mut out).map(|()| out)
+    schema
+        .encode(&json::parse_exact(text)?, text, &mut out)
+        .map(|()| out)
 }
 
 fn everything() -> AvroSchema {
@@ -124,6 +126,29 @@ fn resolution_rules_name_the_field() {
             "",
         ),
         (fixed("F", 1), fixed("F", 2), "FIXED_SIZE_MISMATCH the root"),
+        (decimal(9, 3), decimal(9, 2), "LOGICAL_TYPE_MISMATCH the root"),
+        (decimal(8, 2), decimal(9, 2), "LOGICAL_TYPE_MISMATCH the root"),
+        (decimal(10, 2), decimal(9, 2), ""),
+        (
+            json!({"type": "long", "logicalType": "time-micros"}),
+            json!({"type": "int", "logicalType": "time-millis"}),
+            "LOGICAL_TYPE_MISMATCH the root",
+        ),
+        (
+            record(json!([{"name": "a", "type": "int", "aliases": ["b"]}])),
+            record(json!([{"name": "a", "type": "int"}, {"name": "b", "type": "int"}])),
+            "AMBIGUOUS_FIELD_ALIAS R.a",
+        ),
+        (
+            record(json!([{"name": "a", "type": "int", "default": null}])),
+            record(json!([])),
+            "READER_FIELD_MISSING_DEFAULT_VALUE R.a",
+        ),
+        (
+            json!([fixed("a.F", 1)]),
+            fixed("b.F", 1),
+            "MISSING_UNION_BRANCH the root",
+        ),
         (fixed("G", 1), fixed("F", 1), "NAME_MISMATCH the root"),
         (
             json!({"type": "fixed", "name": "G", "size": 1, "aliases": ["F"]}),
@@ -196,6 +221,24 @@ fn small_payloads_cannot_expand_without_bound() {
     let endless = parse(&record(json!([{"name": "a", "type": "R", "default": {}}]))).unwrap();
     assert!(endless.decode(&[]).unwrap_err().contains("nested"));
     assert!(encode(&endless, "{}").unwrap_err().contains("nested"));
+}
+
+fn decimal(precision: usize, scale: usize) -> Value {
+    json!({"type": "bytes", "logicalType": "decimal", "precision": precision, "scale": scale})
+}
+
+#[test]
+fn decimals_are_exact_or_refused() {
+    let schema = parse(&decimal(99, 45)).unwrap();
+    for rounded in ["2.00000000000000000001", "300000000000000000001", "1e-999"] {
+        assert!(encode(&schema, rounded).unwrap_err().contains("as a string"));
+    }
+    let long = format!("\"-{0}.{0}\"", "123456789".repeat(5));
+    assert_eq!(schema.decode(&encode(&schema, &long).unwrap()).unwrap(), long);
+    assert!(encode(&parse(&decimal(9, usize::MAX)).unwrap(), "\"1\"").is_err());
+    let cents = parse(&decimal(9, 2)).unwrap();
+    assert_eq!(encode(&cents, "1.280").unwrap(), [4, 0, 128]);
+    assert_eq!(encode(&cents, "-128e-2").unwrap(), [2, 128]);
 }
 
 proptest! {

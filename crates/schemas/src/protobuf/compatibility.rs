@@ -1,6 +1,6 @@
 //! Checks that a Protobuf schema reads another one's messages. Fields are matched by number, and messages by name.
 
-use std::collections::{BTreeSet, HashSet};
+use std::collections::{BTreeSet, HashMap, HashSet};
 
 use prost_reflect::{Cardinality, FieldDescriptor, Kind, MessageDescriptor};
 
@@ -160,8 +160,19 @@ impl ProtobufComparison<'_> {
             message.fields().filter_map(|field| oneof_of(&field)).collect()
         };
         let (read_oneofs, written_oneofs) = (names(reader), names(writer));
+        // A renamed oneof is recognized by a member that it has kept.
+        let renamed: HashMap<String, String> = writer
+            .fields()
+            .filter_map(|written| {
+                Some((
+                    oneof_of(&written)?,
+                    oneof_of(&reader.get_field(written.number())?)?,
+                ))
+            })
+            .collect();
         for written in writer.fields() {
-            let Some(oneof) = oneof_of(&written).filter(|oneof| read_oneofs.contains(oneof)) else {
+            let successor = |name| read_oneofs.get(&name).or_else(|| renamed.get(&name)).cloned();
+            let Some(oneof) = oneof_of(&written).and_then(successor) else {
                 continue;
             };
             if reader

@@ -99,7 +99,9 @@ const GOOGLE_TYPES: [(&str, Option<&str>, &str); 17] = [
     ),
 ];
 
-const CONFLUENT_META: &str = "message Meta { string doc = 1; map<string, string> params = 2; repeated string tags = 3; } \
+const CONFLUENT_META: &str = "message Meta { string doc = 1; map<string, string> params = 2; repeated string tags = 3; \
+    repeated Rule rules = 4; } \
+    message Rule { string name = 1; string doc = 2; string expr = 3; string sql = 4; } \
     extend google.protobuf.FileOptions { Meta file_meta = 1088; } \
     extend google.protobuf.MessageOptions { Meta message_meta = 1088; } \
     extend google.protobuf.FieldOptions { Meta field_meta = 1088; } \
@@ -107,9 +109,12 @@ const CONFLUENT_META: &str = "message Meta { string doc = 1; map<string, string>
     extend google.protobuf.EnumValueOptions { Meta enum_value_meta = 1088; }";
 const CONFLUENT_DECIMAL: &str = "message Decimal { bytes value = 1; uint32 precision = 2; int32 scale = 3; }";
 
+const CONFLUENT_VARIANT: &str = "message Variant { bytes metadata = 1; bytes value = 2; }";
+
 fn standard_source(path: &str) -> Option<String> {
     let (package, import, declarations) = match path {
         "confluent/meta.proto" => ("confluent", Some("descriptor"), CONFLUENT_META),
+        "confluent/type/variant.proto" => ("confluent.type", None, CONFLUENT_VARIANT),
         // The Java and Python clients use different folders.
         "confluent/type/decimal.proto" | "confluent/types/decimal.proto" => {
             ("confluent.type", None, CONFLUENT_DECIMAL)

@@ -4,11 +4,13 @@
 
 mod compatibility;
 mod imports;
+mod leniency;
 mod payload;
 mod print;
 #[cfg(test)]
 mod tests;
 
+use std::collections::HashSet;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use base64::Engine;
@@ -22,6 +24,7 @@ use protox::file::File;
 use crate::limits::{PROTOBUF_DEPTH, PROTOBUF_NAME_BYTES};
 use crate::parsed::ReferencedSchema;
 use imports::ImportResolver;
+pub(crate) use print::PrintStyle;
 
 /// The file name of the schema itself, as in Confluent's registry.
 const ROOT_FILE: &str = "default";
@@ -29,22 +32,85 @@ const ROOT_FILE: &str = "default";
 /// The largest text in which an error other than a syntax error is reported with its line.
 const LOCATED_ERRORS_BYTES: usize = 8 << 10;
 
+const NO_EDITIONS: &str = "Protobuf editions are not supported; use the syntax proto2 or proto3";
+
 /// A compiled Protobuf file.
 #[derive(Debug)]
 pub(crate) struct ProtobufSchema {
     file: FileDescriptor,
     /// Whether the client knows the entry messages of maps, and so counts them in its message indexes.
     counts_map_entries: bool,
+    /// Whether the source is a descriptor, and not text.
+    is_descriptor: bool,
+    /// The full names of the entry messages that the text declares only through `map<,>`. Message indexes skip them.
+    implicit_entries: HashSet<String>,
+    /// Whether custom options were ignored, so that only the source has the whole schema.
+    pub(crate) lacks_options: bool,
+}
+
+/// Collects the entries of `map<,>` fields in parsed text. An explicit `map_entry` option is still uninterpreted there.
+fn collect_implicit_entries(scope: &str, messages: &[DescriptorProto], found: &mut HashSet<String>) {
+    for message in messages {
+        let name = format!("{scope}.{}", message.name());
+        collect_implicit_entries(&name, &message.nested_type, found);
+        if message
+            .options
+            .as_ref()
+            .is_some_and(|options| options.map_entry == Some(true))
+        {
+            found.insert(name.trim_start_matches('.').to_owned());
+        }
+    }
 }
 
 impl ProtobufSchema {
     pub(crate) fn parse(text: &str, references: &[ReferencedSchema]) -> Result<Self, String> {
+        Self::compile(text, references, open).or_else(|reason| {
+            let mut texts = references
+                .iter()
+                .map(|reference| reference.definition.schema.as_str());
+            if leniency::may_use_meta(text) || texts.any(leniency::may_use_meta) {
+                return Self::compile(text, references, leniency::open_with_meta);
+            }
+            Err(reason)
+        })
+    }
+
+    /// Like [`Self::parse`], but tolerates undeclared options, which other registries accept.
+    pub(crate) fn parse_stored(text: &str, references: &[ReferencedSchema]) -> Result<Self, String> {
+        Self::parse(text, references).or_else(|reason| {
+            let schema =
+                Self::compile(text, references, leniency::open_without_custom_options).map_err(|_| reason)?;
+            Ok(Self {
+                lacks_options: true,
+                ..schema
+            })
+        })
+    }
+
+    /// Makes the printer use `map<,>` throughout, as a Java serializer that normalizes expects. Clients that send a
+    /// descriptor always count the entries. Returns whether anything changed.
+    pub(crate) fn fold_maps(&mut self) -> bool {
+        !self.is_descriptor && std::mem::take(&mut self.counts_map_entries)
+    }
+
+    fn compile(
+        text: &str,
+        references: &[ReferencedSchema],
+        open: fn(&str, &str) -> Result<File, String>,
+    ) -> Result<Self, String> {
         let mut resolver = ImportResolver::default();
         for reference in references {
             let file = open(&reference.name, &reference.definition.schema);
             resolver.add(file.map_err(|reason| format!("reference {:?}: {reason}", reference.name))?);
         }
-        resolver.add(open(ROOT_FILE, text)?);
+        let (root, is_descriptor) = (open(ROOT_FILE, text)?, serialized_descriptor(text).is_some());
+        let mut implicit_entries = HashSet::new();
+        if !is_descriptor {
+            let parsed = root.file_descriptor_proto();
+            collect_implicit_entries(parsed.package(), &parsed.message_type, &mut implicit_entries);
+        }
+        resolver.add(root);
         let mut compiler = Compiler::with_file_resolver(resolver);
         // prost-reflect indexes into descriptors that protoc would never produce without checking them.
         let compiled = catch_unwind(AssertUnwindSafe(|| compiler.open_file(ROOT_FILE).map(drop)));
@@ -78,7 +144,10 @@ impl ProtobufSchema {
         }
         Ok(Self {
             file,
-            counts_map_entries: text.contains("map_entry") || serialized_descriptor(text).is_some(),
+            counts_map_entries: text.contains("map_entry") || is_descriptor,
+            is_descriptor,
+            implicit_entries,
+            lacks_options: false,
         })
     }
 
@@ -183,11 +252,24 @@ fn check_reserved(messages: &[DescriptorProto], enums: &[EnumDescriptorProto]) -
 fn read(name: &str, text: &str) -> Result<File, String> {
     let Some(bytes) = serialized_descriptor(text) else {
         check_depth(text)?;
-        return File::from_source(name, text).map_err(describe);
+        return File::from_source(name, text.trim_start_matches('\u{feff}')).map_err(|error| {
+            let reason = describe(error);
+            if reason.contains("found 'edition'") {
+                NO_EDITIONS.to_owned()
+            } else {
+                reason
+            }
+        });
     };
     let not_a_descriptor =
         |error| format!("it is neither .proto text nor a FileDescriptorProto in Base64: {error}");
     let mut descriptor = dynamic_descriptor(&bytes).map_err(not_a_descriptor)?;
+    if descriptor
+        .get_field_by_name("syntax")
+        .is_some_and(|syntax| syntax.as_str() == Some("editions"))
+    {
+        return Err(NO_EDITIONS.to_owned());
+    }
     if has_uninterpreted_option(&descriptor) {
         return Err("the descriptor has an uninterpreted option".to_owned());
     }

@@ -6,7 +6,7 @@
 use std::io::{self, Write};
 
 use prost::Message;
-use prost_reflect::{DynamicMessage, MessageDescriptor, SerializeOptions};
+use prost_reflect::{Cardinality, DynamicMessage, MessageDescriptor, ReflectMessage, SerializeOptions};
 use serde_json::Value;
 use serde_json::ser::{CompactFormatter, Formatter, Serializer};
 
@@ -67,7 +67,55 @@ impl Formatter for DepthLimitedFormatter {
     }
 }
 
+/// Fails if a `required` field is missing at any depth. Other libraries refuse to read such a message.
+fn check_required(message: &DynamicMessage) -> Result<(), String> {
+    for field in message.descriptor().fields() {
+        if field.cardinality() == Cardinality::Required && !message.has_field(&field) {
+            return Err(format!("the required field {} is missing", field.full_name()));
+        }
+    }
+    let extensions = message.extensions().map(|(_, value)| value);
+    for value in message.fields().map(|(_, value)| value).chain(extensions) {
+        let items = value.as_list().unwrap_or_else(|| std::slice::from_ref(value));
+        let entries = value.as_map().into_iter().flatten().map(|(_, entry)| entry);
+        items
+            .iter()
+            .chain(entries)
+            .filter_map(prost_reflect::Value::as_message)
+            .try_for_each(check_required)?;
+    }
+    Ok(())
+}
+
+fn from_json(descriptor: MessageDescriptor, value: Value) -> Result<DynamicMessage, String> {
+    let name = descriptor.full_name().to_owned();
+    let message =
+        DynamicMessage::deserialize(descriptor, value).map_err(|error| format!("{name}: {error}"))?;
+    check_required(&message)?;
+    Ok(message)
+}
+
 impl ProtobufSchema {
+    /// The nested messages that have an index. As in Java, they are those that the text spells out.
+    fn indexed_children(&self, parent: &MessageDescriptor) -> impl Iterator<Item = MessageDescriptor> {
+        parent
+            .child_messages()
+            .filter(|nested| !self.implicit_entries.contains(nested.full_name()))
+    }
+
+    /// Fails if encoding `json`, the decoded form of `body`, would lose data.
+    pub(crate) fn check_copy(&self, mut body: &[u8], json: Value) -> Result<(), String> {
+        let descriptor = self
+            .message_of(&mut body)
+            .ok_or("its message indexes name no message of the schema")?;
+        let original = DynamicMessage::decode(descriptor.clone(), body).map_err(|error| error.to_string())?;
+        // Sizes do not depend on the order of map entries, and they cover the contents of an `Any`.
+        if from_json(descriptor, json)?.encoded_len() < original.encoded_len() {
+            return Err("it has fields that the schema lacks".to_owned());
+        }
+        Ok(())
+    }
+
     /// Reads the message indexes from the start of `body`.
     fn message_of(&self, body: &mut &[u8]) -> Option<MessageDescriptor> {
         let count = usize::try_from(read_zigzag(body)?)
@@ -77,17 +125,14 @@ impl ProtobufSchema {
         let mut message = self.file.messages().nth(if count == 0 { 0 } else { index()? })?;
         for _ in 1..count {
             let index = index()?;
-            // Java leaves out the entries of maps that the text does not spell out.
-            let counted = message
-                .child_messages()
+            let is_message = |nested: &MessageDescriptor| !nested.is_map_entry();
+            // An index that is invalid for the text comes from a client that counts all map entries, or none.
+            let nested = self
+                .indexed_children(&message)
                 .nth(index)
-                .filter(|nested| !nested.is_map_entry());
-            let nested = counted.or_else(|| {
-                message
-                    .child_messages()
-                    .filter(|nested| !nested.is_map_entry())
-                    .nth(index)
-            });
+                .filter(is_message)
+                .or_else(|| message.child_messages().nth(index).filter(is_message))
+                .or_else(|| message.child_messages().filter(is_message).nth(index));
             message = nested?;
         }
         Some(message)
@@ -127,17 +172,23 @@ impl ProtobufSchema {
                 found.ok_or_else(|| format!("the schema has no message {name:?}"))?
             }
         };
-        // A descriptor's path alternates between field numbers and indexes.
-        let indexes: Vec<i32> = descriptor.path().iter().copied().skip(1).step_by(2).collect();
+        let lineage = std::iter::successors(Some(descriptor.clone()), MessageDescriptor::parent_message);
+        let indexes = lineage.map(|message| match message.parent_message() {
+            Some(parent) => self
+                .indexed_children(&parent)
+                .position(|nested| nested == message),
+            None => self.file.messages().position(|other| other == message),
+        });
+        let mut indexes = indexes
+            .collect::<Option<Vec<_>>>()
+            .ok_or("a map entry cannot be a record")?;
+        indexes.reverse();
         let indexes = if indexes == [0] { &[] } else { &indexes[..] };
         write_zigzag(out, indexes.len() as i64);
         for &index in indexes {
-            write_zigzag(out, index.into());
+            write_zigzag(out, index as i64);
         }
-        let name = descriptor.full_name().to_owned();
-        let message =
-            DynamicMessage::deserialize(descriptor, value).map_err(|error| format!("{name}: {error}"))?;
-        out.extend(message.encode_to_vec());
+        out.extend(from_json(descriptor, value)?.encode_to_vec());
         Ok(())
     }
 }

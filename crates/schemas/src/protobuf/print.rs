@@ -18,7 +18,18 @@ const MAX_FIELD_NUMBER: i64 = (1 << 29) - 1;
 const KEYWORDS: &str = "bool bytes double enum extend extensions fixed32 fixed64 float group int32 int64 map message oneof \
     option optional repeated required reserved sfixed32 sfixed64 sint32 sint64 stream string uint32 uint64";
 
+/// The variants of the printed text.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum PrintStyle {
+    Plain,
+    /// Custom options have a leading dot, for a file in which another name shadows their package.
+    AbsoluteOptions,
+    /// Imports are sorted. Fields precede oneofs, and those precede nested messages. It is only compared, and never stored.
+    Comparable,
+}
+
 struct ProtoPrinter<'a> {
+    style: PrintStyle,
     file: &'a FileDescriptor,
     counts_map_entries: bool,
     /// Whether imports and fields are sorted.
@@ -31,11 +42,16 @@ struct ProtoPrinter<'a> {
 
 impl ProtobufSchema {
     pub(crate) fn print(&self, normalize: bool) -> String {
+        self.print_as(PrintStyle::Plain, normalize)
+    }
+
+    pub(crate) fn print_as(&self, style: PrintStyle, normalize: bool) -> String {
         let mut packages = HashSet::new();
         for file in self.file.parent_pool().files() {
             packages.extend(scopes(file.package_name()).map(str::to_owned));
         }
         let mut printer = ProtoPrinter {
+            style,
             file: &self.file,
             counts_map_entries: self.counts_map_entries,
             normalize,
@@ -72,7 +88,7 @@ fn quoted(bytes: &[u8]) -> String {
 }
 
 /// The set fields of a message as pairs of name and text. A repeated field has one pair per item.
-fn assignments(message: &DynamicMessage, (open, close): (char, char)) -> Vec<(String, String)> {
+fn assignments(message: &DynamicMessage, (open, close): (&str, char)) -> Vec<(String, String)> {
     let fields = message
         .fields()
         .map(|(field, value)| (field.name().to_owned(), field.kind(), value));
@@ -117,7 +133,7 @@ fn constant(value: &Value, kind: &Kind) -> String {
             known.map_or_else(|| number.to_string(), |known| known.name().to_owned())
         }
         Value::Message(message) => {
-            let members = assignments(message, ('[', ']'))
+            let members = assignments(message, ("[", ']'))
                 .into_iter()
                 .map(|(name, value)| format!("{name}: {value}"));
             format!("{{ {} }}", members.collect::<Vec<_>>().join(", "))
@@ -126,8 +142,13 @@ fn constant(value: &Value, kind: &Kind) -> String {
     }
 }
 
-fn options(options: &DynamicMessage) -> impl Iterator<Item = String> + use<> {
-    assignments(options, ('(', ')'))
+fn options(options: &DynamicMessage, style: PrintStyle) -> impl Iterator<Item = String> + use<> {
+    let open = if style == PrintStyle::AbsoluteOptions {
+        "(."
+    } else {
+        "("
+    };
+    assignments(options, (open, ')'))
         .into_iter()
         .map(|(name, value)| format!("{name} = {value}"))
 }
@@ -196,7 +217,7 @@ impl ProtoPrinter<'_> {
     }
 
     fn option_lines(&mut self, set: &DynamicMessage) {
-        for option in options(set) {
+        for option in options(set, self.style) {
             self.line(format!("option {option};"));
         }
     }
@@ -213,7 +234,7 @@ impl ProtoPrinter<'_> {
             self.line(format!("package {};", file.package_name()));
         }
         let mut imports: Vec<_> = descriptor.dependency.iter().zip(0..).collect();
-        if self.normalize {
+        if self.normalize || self.style == PrintStyle::Comparable {
             imports.sort();
         }
         for (position, (path, index)) in imports.into_iter().enumerate() {
@@ -227,7 +248,7 @@ impl ProtoPrinter<'_> {
             };
             self.line(format!("import {public}{};", quoted(path.as_bytes())));
         }
-        if options(&file.options()).next().is_some() {
+        if options(&file.options(), self.style).next().is_some() {
             self.blank_line();
             self.option_lines(&file.options());
         }
@@ -320,8 +341,16 @@ impl ProtoPrinter<'_> {
             .any(|pair| pair[0].is_map_entry() && !pair[1].is_map_entry());
         // Java counts only the messages in the text, so entries are spelt out if a client has counted them.
         let spells_out_maps = self.counts_map_entries && entries_shift_indexes;
-        if self.normalize && !entries_shift_indexes {
+        // A group has a message index, so it keeps its place.
+        let is_regrouped =
+            self.style == PrintStyle::Comparable && !fields.iter().any(FieldDescriptor::is_group);
+        if self.normalize && (is_regrouped || !entries_shift_indexes) {
             fields.sort_by_key(FieldDescriptor::number);
+        }
+        if is_regrouped {
+            fields.sort_by_key(|field| {
+                field.containing_oneof().is_some() && !field.field_descriptor_proto().proto3_optional()
+            });
         }
         let is_inline = |field: &&FieldDescriptor| field.is_group() || !spells_out_maps;
         let mut inline = extension_groups(message.child_extensions());
@@ -343,7 +372,9 @@ impl ProtoPrinter<'_> {
         for field in &fields {
             let implicit = Some(field).filter(is_inline).and_then(implicit_message);
             let position = implicit.and_then(|inner| positions.get(inner.full_name()).copied());
-            while let Some((_, inner)) = explicit.next_if(|(earlier, _)| Some(*earlier) < position) {
+            while let Some((_, inner)) =
+                explicit.next_if(|(earlier, _)| !is_regrouped && Some(*earlier) < position)
+            {
                 self.message(inner);
                 self.blank_line();
             }
@@ -432,7 +463,13 @@ impl ProtoPrinter<'_> {
         let rest = format!(
             "= {}{}",
             field.number(),
-            bracketed(default.into_iter().chain(json_name).chain(options(set)).collect())
+            bracketed(
+                default
+                    .into_iter()
+                    .chain(json_name)
+                    .chain(options(set, self.style))
+                    .collect()
+            )
         );
         match kind {
             Kind::Message(group) if field.r#type() == Type::Group && self.declares(group, field) => {
@@ -492,7 +529,7 @@ impl ProtoPrinter<'_> {
             // The first value is the default, so the order of declaration matters.
             let declared = values.enum_descriptor_proto().value.iter();
             for value in declared.filter_map(|value| values.get_value_by_name(value.name())) {
-                let set = bracketed(options(&value.options()).collect());
+                let set = bracketed(options(&value.options(), printer.style).collect());
                 printer.line(format!("{} = {}{set};", value.name(), value.number()));
             }
         });
@@ -516,7 +553,7 @@ impl ProtoPrinter<'_> {
                     )
                 });
                 let head = format!("rpc {}({input}) returns ({output})", method.name());
-                if options(&method.options()).next().is_some() {
+                if options(&method.options(), printer.style).next().is_some() {
                     printer.block(head, |printer| printer.option_lines(&method.options()));
                 } else {
                     printer.line(head + ";");

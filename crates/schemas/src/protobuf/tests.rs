@@ -79,13 +79,13 @@ fn normalization_sorts_fields() {
 fn message_indexes_survive_printing() {
     let text =
         "syntax = 'proto3'; message A {} message B { map<int32, int32> m = 1; message C { sint64 n = 1; } }";
-    for schema in [parse(text), parse(&parse(text).serialized())] {
+    for (schema, index) in [(parse(text), 0), (parse(&parse(text).serialized()), 2)] {
         let stored = parse(&schema.print(false));
         let mut payload = Vec::new();
         stored
             .encode(Some("B.C"), json!({"n": -1}), &mut payload)
             .unwrap();
-        assert_eq!(payload, [4, 2, 2, 8, 1]);
+        assert_eq!(payload, [4, 2, index, 8, 1]);
         assert_eq!(stored.decode(&payload).unwrap(), r#"{"n":-1}"#);
         assert_eq!(
             stored.message_name(&[4, 2, 0]).as_deref(),
@@ -105,6 +105,7 @@ fn bad_schemas_are_rejected_with_the_line() {
         ("import '/etc/hostname';", "line 1:8"),
         ("import 'Cargo.toml';", "add a reference"),
         ("abcd", "neither"),
+        ("edition = '2023';", "editions are not supported"),
         (
             "message M { reserved 1 to max; reserved 5; }",
             "reserves the number 5 twice",
@@ -177,6 +178,11 @@ fn compatibility_rules_name_the_field() {
         ),
         ("required int32 a = 1;", "", "REQUIRED_FIELD_ADDED M.a"),
         ("", "required int32 a = 1;", "REQUIRED_FIELD_REMOVED M.a"),
+        (
+            "oneof p { N a = 1; }",
+            "oneof o { N a = 1; N b = 2; }",
+            "ONEOF_FIELD_REMOVED M.b",
+        ),
         ("", "message Inner {}", "MESSAGE_REMOVED M.Inner"),
         ("map<int32, N> b = 1;", "map<int32, N> a = 1;", ""),
         (
@@ -212,4 +218,32 @@ fn compatibility_rules_name_the_field() {
     let found =
         parse("package a; message M {}").check_reads(&parse("message M {}"), &mut StepBudget::default());
     assert_eq!(found.unwrap().summary(), "PACKAGE_CHANGED the package");
+}
+
+#[test]
+fn indexes_skip_the_entries_that_the_text_does_not_spell_out() {
+    let schema = parse("package p; message M { map<int32, int32> map_entry = 1; message A {} message B {} }");
+    assert_eq!(schema.message_name(&[4, 0, 0]).unwrap(), "p.M.A");
+    assert_eq!(schema.message_name(&[4, 0, 2]).unwrap(), "p.M.B");
+}
+
+#[test]
+fn missing_required_fields_and_unknown_fields_are_reported() {
+    let schema = parse("message M { repeated N n = 1; } message N { required int32 a = 1; }");
+    let reason = schema
+        .encode(None, json!({"n": [{}]}), &mut Vec::new())
+        .unwrap_err();
+    assert!(reason.contains("N.a is missing"), "{reason}");
+    let check = |body: &[u8]| schema.check_copy(body, schema.decode(body).unwrap().parse().unwrap());
+    assert_eq!(check(&[0, 10, 2, 8, 0]), Ok(()));
+    assert!(check(&[0, 10, 4, 8, 0, 16, 1]).is_err());
+}
+
+#[test]
+fn only_a_stored_schema_may_have_undeclared_options() {
+    let text = "message M { optional int32 a = 1 [(other.rule) = 1, (confluent.field_meta).tags = 'PII']; }";
+    assert!(ProtobufSchema::parse(text, &[]).is_err());
+    let schema = ProtobufSchema::parse_stored(text, &[]).unwrap();
+    assert_eq!(schema.decode(&[0, 8, 1]).unwrap(), r#"{"a":1}"#);
+    assert!(schema.print(false).contains("PII"));
 }

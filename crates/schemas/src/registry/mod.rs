@@ -10,6 +10,7 @@ use std::sync::{Arc, OnceLock};
 use imbl::{OrdMap, OrdSet};
 use uuid::Uuid;
 
+use crate::parsed::Fingerprint;
 use crate::payload::SchemaIdentifier;
 use crate::subject::{self, DEFAULT_CONTEXT};
 use crate::{ParsedSchema, RegistryError, SchemaDefinition, SchemaOrigin};
@@ -39,7 +40,7 @@ pub struct SchemaVersion {
     /// Whether the version is soft-deleted.
     pub deleted: bool,
     /// The [fingerprints](ParsedSchema::fingerprint) without and with normalization, or `None` if the schema is invalid.
-    fingerprints: [OnceLock<Option<Uuid>>; 2],
+    fingerprints: [OnceLock<Option<Fingerprint>>; 2],
 }
 
 impl SchemaVersion {
@@ -65,8 +66,6 @@ impl SchemaVersion {
 
     /// The approximate memory that the version takes, in bytes.
     pub(crate) fn size(&self) -> usize {
-        /// The memory of a parsed JSON value, per byte of its text.
-        const JSON_EXPANSION: usize = 16;
         let definition = &self.definition;
         let references = definition.references.iter();
         let contract = [&definition.metadata, &definition.rule_set].into_iter().flatten();
@@ -75,9 +74,7 @@ impl SchemaVersion {
             + references
                 .map(|reference| 128 + reference.name.len() + 2 * reference.subject.len())
                 .sum::<usize>()
-            + contract
-                .map(|part| JSON_EXPANSION * part.to_string().len())
-                .sum::<usize>()
+            + contract.map(crate::json::heap_bytes).sum::<usize>()
     }
 }
 

@@ -10,7 +10,8 @@ use uuid::Uuid;
 use super::{Registry, RegistryMode, RegistryRecord, SchemaVersion, VersionSelector, missing_reference};
 use crate::compatibility::{CompatibilityLevel, MAX_INCOMPATIBILITIES, StepBudget, TooComplexError};
 use crate::limits::{CONTEXTS, RECORD_BYTES, REFERENCES, REGISTRY_BYTES, SUBJECT_VERSIONS, VERSIONS};
-use crate::parsed::check_size;
+use crate::parsed::{Fingerprint, check_size};
+use crate::protobuf::{PrintStyle, ProtobufSchema};
 use crate::{
     ParsedSchema, RegistryError, RegistryErrorCode, SchemaDefinition, SchemaOrigin, SchemaType, subject,
 };
@@ -34,7 +35,16 @@ struct CandidateSchema {
     definition: SchemaDefinition,
     parsed: ParsedSchema,
     normalize: bool,
-    fingerprint: Uuid,
+    fingerprint: Fingerprint,
+    /// The fingerprint before normalization folded the entries of Protobuf maps.
+    unfolded: Fingerprint,
+}
+
+/// The part of a [`Fingerprint`] that is compared.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum MatchBy {
+    Text,
+    Structure,
 }
 
 fn not_permitted(message: String) -> RegistryError {
@@ -110,8 +120,15 @@ impl Registry {
         } else {
             SchemaOrigin::Submitted
         };
-        let parsed = self.parse_definition(&definition, context, origin)?;
-        let fingerprint = parsed.fingerprint(&definition.schema, normalize);
+        let mut parsed = self.parse_definition(&definition, context, origin)?;
+        let unfolded = parsed.fingerprint(&definition.schema, normalize);
+        let is_folded =
+            normalize && !is_import && parsed.printable_protobuf().is_some_and(ProtobufSchema::fold_maps);
+        let fingerprint = if is_folded {
+            parsed.fingerprint(&definition.schema, normalize)
+        } else {
+            unfolded
+        };
         // An import keeps its text, and with it its GUID. A descriptor is not text.
         if !is_import
             || (definition.schema_type == SchemaType::Protobuf && !definition.schema.contains([';', '{']))
@@ -128,12 +145,13 @@ impl Registry {
             parsed,
             normalize,
             fingerprint,
+            unfolded,
         })
     }
 
     /// Whether a version has the candidate's schema. A candidate without metadata or rules matches any, because
     /// serializers know only the text.
-    fn is_same(&self, version: &SchemaVersion, candidate: &CandidateSchema) -> bool {
+    fn is_same(&self, version: &SchemaVersion, candidate: &CandidateSchema, by: MatchBy) -> bool {
         let (known, wanted) = (&*version.definition, &candidate.definition);
         let fingerprint = || {
             Some(
@@ -142,17 +160,61 @@ impl Registry {
                     .fingerprint(&known.schema, candidate.normalize),
             )
         };
+        let has_fingerprint = || {
+            let known = version.fingerprints[usize::from(candidate.normalize)].get_or_init(fingerprint);
+            known.is_some_and(|known| match by {
+                MatchBy::Text => known.text == candidate.fingerprint.text,
+                MatchBy::Structure => known.structure == candidate.fingerprint.structure,
+            })
+        };
+        // Generated Avro classes have the referenced types inline.
+        let is_inline = by == MatchBy::Structure
+            && wanted.schema_type == SchemaType::Avro
+            && wanted.references.is_empty();
         known.schema_type == wanted.schema_type
             && (wanted.metadata.is_none() || wanted.metadata == known.metadata)
             && (wanted.rule_set.is_none() || wanted.rule_set == known.rule_set)
-            && known.references.len() == wanted.references.len()
+            && (is_inline || known.references.len() == wanted.references.len())
             && wanted
                 .references
                 .iter()
                 .all(|reference| known.references.contains(reference))
-            && (known.schema == wanted.schema
-                || *version.fingerprints[usize::from(candidate.normalize)].get_or_init(fingerprint)
-                    == Some(candidate.fingerprint))
+            && (known.schema == wanted.schema || has_fingerprint())
+    }
+
+    /// The last of `versions` with the candidate's text, or else the last with its structure. A subject can hold several
+    /// spellings of one schema, and each keeps its id.
+    fn best_match<'a, I: DoubleEndedIterator<Item = &'a Arc<SchemaVersion>>>(
+        &self,
+        versions: impl Fn() -> I,
+        candidate: &CandidateSchema,
+    ) -> Option<&'a Arc<SchemaVersion>> {
+        [MatchBy::Text, MatchBy::Structure]
+            .into_iter()
+            .find_map(|by| versions().rfind(|version| self.is_same(version, candidate, by)))
+    }
+
+    /// The GUID for a new id. The usual hash covers neither the format nor the contents of references, which differ between
+    /// contexts. If it already names another schema, a further one is derived from it.
+    fn free_guid(&self, definition: &SchemaDefinition, context: &str) -> Uuid {
+        let referenced = |context: &str| -> Vec<Option<Uuid>> {
+            let versions = definition.references.iter().map(|reference| {
+                self.version(
+                    &subject::of_reference(context, &reference.subject),
+                    reference.version,
+                )
+            });
+            versions.map(|version| Some(version?.guid)).collect()
+        };
+        let (mut guid, own) = (definition.guid(), referenced(context));
+        let is_other = |known: &Arc<SchemaVersion>| {
+            *known.definition != *definition || referenced(known.context()) != own
+        };
+        while self.versions_with_guid(guid).next().is_some_and(is_other) {
+            let seed = format!("{guid} {} {context}", definition.schema_type);
+            guid = SchemaDefinition::new(definition.schema_type, seed).guid();
+        }
+        guid
     }
 
     /// The latest version of a subject that has the candidate's schema.
@@ -162,10 +224,7 @@ impl Registry {
         candidate: &CandidateSchema,
         deleted: bool,
     ) -> Option<&Arc<SchemaVersion>> {
-        let find = |deleted| {
-            self.versions_of(subject, deleted)
-                .rfind(|version| self.is_same(version, candidate))
-        };
+        let find = |deleted| self.best_match(|| self.versions_of(subject, deleted), candidate);
         find(false).or_else(|| deleted.then(|| find(true))?)
     }
 
@@ -178,7 +237,12 @@ impl Registry {
         deleted: bool,
     ) -> Result<&Arc<SchemaVersion>, RegistryError> {
         self.select(subject, VersionSelector::Latest, deleted)?;
-        let found = self.latest_same(subject, &self.candidate(subject, submitted, normalize)?, deleted);
+        let mut candidate = self.candidate(subject, submitted, normalize)?;
+        let found = self.latest_same(subject, &candidate, deleted).or_else(|| {
+            // A version that was stored with explicit map entries is still found by that text.
+            candidate.fingerprint = candidate.unfolded;
+            self.latest_same(subject, &candidate, deleted)
+        });
         found.ok_or_else(|| RegistryErrorCode::SchemaNotFound.error("Schema not found"))
     }
 
@@ -285,11 +349,13 @@ impl Registry {
         let mut candidate = self.candidate(subject, submitted, normalize)?;
         let [wanted_id, wanted_version] =
             [submitted.id, submitted.version].map(|number| number.filter(|&number| number > 0));
-        let mut existing = self.versions_of(subject, false).rev().filter(|version| {
-            wanted_id.is_none_or(|id| id == version.id)
-                && wanted_version.is_none_or(|number| number == version.version)
-        });
-        if let Some(existing) = existing.find(|version| self.is_same(version, &candidate)) {
+        let existing = || {
+            self.versions_of(subject, false).filter(|version| {
+                wanted_id.is_none_or(|id| id == version.id)
+                    && wanted_version.is_none_or(|number| number == version.version)
+            })
+        };
+        if let Some(existing) = self.best_match(existing, &candidate) {
             return Ok((Arc::clone(existing), None));
         }
         self.check_writable(subject)?;
@@ -331,7 +397,7 @@ impl Registry {
             subject: subject.into(),
             version,
             id,
-            guid: guid.unwrap_or_else(|| candidate.definition.guid()),
+            guid: guid.unwrap_or_else(|| self.free_guid(&candidate.definition, context)),
             definition: Arc::new(candidate.definition),
             deleted: false,
             fingerprints: Default::default(),
@@ -350,7 +416,7 @@ impl Registry {
         candidate: &mut CandidateSchema,
     ) -> Result<(), RegistryError> {
         if let Some(known) = self.versions_with_id(subject::split(subject).0, id).next() {
-            if !self.is_same(known, candidate) {
+            if !self.is_same(known, candidate, MatchBy::Text) {
                 return Err(not_permitted(format!(
                     "Overwrite new schema with id {id} is not permitted."
                 )));
@@ -382,14 +448,20 @@ impl Registry {
                 messages.join("; ")
             )));
         }
-        let definition = &candidate.definition;
-        if definition.schema_type == SchemaType::Protobuf {
-            // Clients get the printed text, and a hand-made descriptor may have no valid one.
-            self.parse_definition(definition, subject::split(subject).0, SchemaOrigin::Stored)?;
-        }
         let context = subject::split(subject).0;
+        if let Some(schema) = candidate.parsed.printable_protobuf() {
+            // Clients get the printed text, and a hand-made descriptor may have no valid one.
+            let printed = self.parse_definition(&candidate.definition, context, SchemaOrigin::Stored);
+            if !printed.is_ok_and(|mut printed| printed.printable_protobuf().is_some()) {
+                candidate.definition.schema =
+                    schema.print_as(PrintStyle::AbsoluteOptions, candidate.normalize);
+                self.parse_definition(&candidate.definition, context, SchemaOrigin::Submitted)?;
+            }
+        }
+        let definition = &candidate.definition;
         let mut same = self
             .versions_with_guid(definition.guid())
+            .chain(self.versions_with_guid(self.free_guid(definition, context)))
             .filter(|known| known.context() == context);
         let has_same_contract = |known: &&Arc<SchemaVersion>| {
             (&known.definition.metadata, &known.definition.rule_set)

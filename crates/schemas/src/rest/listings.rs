@@ -89,7 +89,8 @@ pub(super) fn schemas(
         .map(|version| {
             /// The memory of one listed schema, apart from its own size.
             const ITEM_BYTES: usize = 256;
-            bytes += ITEM_BYTES + version.size();
+            // A page of one schema always fits.
+            bytes += (ITEM_BYTES + version.size()).min(LISTING_BYTES);
             if bytes > LISTING_BYTES {
                 let message = format!(
                     "The schemas exceed {LISTING_BYTES} bytes; list them in pages, with offset and limit."

@@ -83,7 +83,8 @@ pub fn plan(
         Operation::Register(submitted) => {
             let (version, record) = registry.register(subject, submitted, normalize)?;
             records.extend(record);
-            json!({ "id": version.id, "guid": version.guid, "version": version.version })
+            // Serializers run the rules in this response, which the version may have inherited.
+            version_body(registry, &version, request)?
         }
         Operation::DeleteVersion(selector) => {
             let number;

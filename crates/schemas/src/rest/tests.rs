@@ -418,3 +418,100 @@ proptest! {
         }
     }
 }
+
+fn protobuf(text: &str) -> Value {
+    json!({"schemaType": "PROTOBUF", "schema": text})
+}
+
+#[test]
+fn a_registration_returns_the_inherited_rules() {
+    let (mut test, mut first) = (TestRegistry::default(), numbered(1));
+    first["ruleSet"] = json!({"domainRules": [{"type": "ENCRYPT"}]});
+    test.register("a", first.clone()).unwrap();
+    for number in [1, 2] {
+        let response = test.call("POST /subjects/a/versions", numbered(number)).unwrap();
+        assert_eq!(response["ruleSet"], first["ruleSet"]);
+        assert_eq!(response["schema"], numbered(number)["schema"]);
+    }
+}
+
+#[test]
+fn avro_is_found_as_java_prints_it() {
+    let mut test = TestRegistry::default();
+    let hash = |size: u8| json!({"type": "fixed", "name": "Hash", "size": size});
+    test.register("hash", json!({"schema": hash(4).to_string()}))
+        .unwrap();
+    let list = json!({"type": "array", "name": "list", "items": "Hash"});
+    let mut source = avro(json!([{"name": "a", "type": list, "doc": null, "aliases": []}]));
+    source["references"] = json!([{"name": "Hash", "subject": "hash", "version": 1}]);
+    assert_eq!(test.register("a", source), Ok(2));
+    let inline = |size| avro(json!([{"name": "a", "type": {"type": "array", "items": hash(size)}}]));
+    assert_eq!(test.register("a", inline(4)), Ok(2));
+    assert_eq!(test.code("POST /subjects/a", inline(5)), 40403);
+}
+
+#[test]
+fn protobuf_spellings_match_unless_their_message_indexes_differ() {
+    let mut test = TestRegistry::default();
+    let file = |body: &str| {
+        protobuf(&format!(
+            "syntax = 'proto3'; message M {{ {body} message N {{}} }}"
+        ))
+    };
+    assert_eq!(test.register("a", file("oneof o { N a = 1; } N b = 2;")), Ok(1));
+    assert_eq!(test.register("a", file("N b = 2; oneof o { N a = 1; }")), Ok(1));
+    let entry = "message AEntry { option map_entry = true; bool key = 1; N value = 2; }";
+    let explicit = file(&format!("repeated AEntry a = 1; {entry}"));
+    assert_eq!(test.register("b", explicit.clone()), Ok(2));
+    for (route, id) in [("b", 2), ("b/versions", 3), ("b", 3)] {
+        let response = test.call(
+            &format!("POST /subjects/{route}?normalize=true"),
+            explicit.clone(),
+        );
+        assert_eq!(response.unwrap()["id"], id);
+    }
+    assert_eq!(test.register("b", file("map<bool, N> a = 1;")), Ok(3));
+}
+
+#[test]
+fn protobuf_that_confluent_accepts_is_registered_and_found() {
+    for text in [
+        "message M { optional int32 a = 1 [(confluent.field_meta) = { rules: [{ expr: 'true' }] }]; }",
+        "package a.confluent; import 'confluent/meta.proto'; option (.confluent.file_meta).doc = 'x';",
+        "\u{feff}import 'confluent/type/variant.proto';",
+    ] {
+        let mut test = TestRegistry::default();
+        assert_eq!(test.register("a", protobuf(text)), Ok(1));
+        assert_eq!(test.call("POST /subjects/a", protobuf(text)).unwrap()["id"], 1);
+    }
+}
+
+#[test]
+fn a_guid_names_one_schema() {
+    let (mut test, mut guids) = (TestRegistry::default(), HashSet::new());
+    let text = |format: &str| json!({"schemaType": format, "schema": r#"{"type":"string"}"#});
+    let referrer = json!({"schema": "[\"R\"]", "references": [{"name": "R", "subject": "r", "version": 1}]});
+    for (subject, body) in [
+        ("a", text("AVRO")),
+        ("b", text("JSON")),
+        ("r", numbered(1)),
+        (":.eu:r", numbered(2)),
+        ("c", referrer.clone()),
+        (":.eu:c", referrer),
+    ] {
+        test.register(subject, body).unwrap();
+        let stored = test
+            .compacted()
+            .ok(&format!("GET /subjects/{subject}/versions/1"));
+        assert!(guids.insert(stored["guid"].to_string()), "{subject}");
+    }
+    assert_eq!(test.register("d", text("JSON")), Ok(2));
+}
+
+#[test]
+fn metadata_counts_with_its_size_in_memory() {
+    let (mut test, mut body) = (TestRegistry::default(), numbered(1));
+    body["metadata"] = json!({"a": vec![json!({"b": 0}); 100]});
+    test.register("a", body).unwrap();
+    assert!(test.registry.version("a", 1).unwrap().size() > 100 * 640);
+}
