@@ -314,9 +314,10 @@ impl ConsumeArgs {
     ) -> anyhow::Result<u64> {
         let printing = consumer.context();
         let mut log_limiter = ErrorRateLimiter::default();
+        let is_lossless = matches!(self.output, RecordEncoding::Json);
         let mut decoder = self
             .decode
-            .then(|| ConsumedRecordDecoder::new(SchemaCodec::new(self.client.target())));
+            .then(|| ConsumedRecordDecoder::new(SchemaCodec::new(self.client.target()), is_lossless));
         let mut committed = Instant::now();
         let mut printed = 0_u64;
         let mut last_record = Instant::now();

@@ -43,12 +43,18 @@ impl DecodedRecord {
 #[derive(Debug)]
 pub(super) struct ConsumedRecordDecoder {
     codec: SchemaCodec,
+    /// Whether a part keeps its bytes if its JSON would lack data, because `ottla produce` may read the output.
+    is_lossless: bool,
     warnings: usize,
 }
 
 impl ConsumedRecordDecoder {
-    pub(super) fn new(codec: SchemaCodec) -> Self {
-        Self { codec, warnings: 0 }
+    pub(super) fn new(codec: SchemaCodec, is_lossless: bool) -> Self {
+        Self {
+            codec,
+            is_lossless,
+            warnings: 0,
+        }
     }
 
     /// Decodes a record. Fails only if the registry cannot be used.
@@ -61,7 +67,9 @@ impl ConsumedRecordDecoder {
             let Some(payload) = payload else {
                 return anyhow::Ok(None);
             };
-            let decoded = self.codec.decode(record.topic(), part, payload, &headers)?;
+            let decoded = self
+                .codec
+                .decode(record.topic(), part, payload, &headers, self.is_lossless)?;
             if let Some(Err(error)) = &decoded {
                 self.warnings += 1;
                 if self.warnings <= MAX_WARNINGS {

@@ -42,7 +42,7 @@ struct SubjectVersion {
 pub(super) struct SchemaCodec {
     target: ConnectionArgs,
     connection: Option<(Runtime, RegistryClient)>,
-    /// By the subject in which the schema was expected. `None` if the registry lacks it.
+    /// By the subject in which the schema was expected. `None` if the registry lacks it or denies access.
     schemas: HashMap<(String, SchemaIdentifier), Option<Arc<CodecSchema>>>,
 }
 
@@ -97,7 +97,7 @@ impl SchemaCodec {
         Ok(Arc::new(CodecSchema { id: found.id, parsed }))
     }
 
-    /// The schema with an id or a GUID, or `None` if the registry lacks it.
+    /// The schema with an id or a GUID, or `None` if the registry lacks it or denies access.
     fn find(
         &mut self,
         identifier: SchemaIdentifier,
@@ -117,10 +117,11 @@ impl SchemaCodec {
             encoded(&key.0)
         );
         let users: Vec<SubjectVersion> = match self.get(&path) {
+            // A plain number can look like the id of a schema that belongs to another topic.
             Err(error)
-                if error
-                    .downcast_ref()
-                    .is_some_and(|error: &RegistryError| error.is(RegistryErrorCode::SchemaNotFound)) =>
+                if error.downcast_ref().is_some_and(|error: &RegistryError| {
+                    error.is(RegistryErrorCode::SchemaNotFound) || error.is(RegistryErrorCode::Forbidden)
+                }) =>
             {
                 Vec::new()
             }
@@ -149,7 +150,9 @@ impl SchemaCodec {
         part: RecordPart,
     ) -> anyhow::Result<Arc<CodecSchema>> {
         let found = self.find(SchemaIdentifier::Id(id), part.subject(topic))?;
-        found.with_context(|| format!("the registry has no schema {id}; choose one with --{part}-schema"))
+        found.with_context(|| {
+            format!("the registry has no schema {id} that you may read; choose one with --{part}-schema")
+        })
     }
 
     /// The schema that an option names: `latest`, an id, or `SUBJECT[@VERSION]`.
@@ -177,6 +180,7 @@ impl SchemaCodec {
         part: RecordPart,
         payload: &[u8],
         headers: &[(&[u8], Option<&[u8]>)],
+        is_lossless: bool,
     ) -> anyhow::Result<Option<anyhow::Result<DecodedPart>>> {
         let framed = FramedPayload::parse(part, payload, headers);
         // Small binary numbers start with zero bytes too.
@@ -186,11 +190,16 @@ impl SchemaCodec {
         };
         let Some(schema) = self.find(framed.identifier, part.subject(topic))? else {
             return Ok(Some(Err(anyhow!(
-                "the registry has no schema {}",
+                "the registry has no schema {} that you may read",
                 framed.identifier
             ))));
         };
-        let decoded = schema.parsed.decode(&framed.body).map(|json| DecodedPart {
+        let json = if is_lossless {
+            schema.parsed.decode_losslessly(&framed.body)
+        } else {
+            schema.parsed.decode(&framed.body)
+        };
+        let decoded = json.map(|json| DecodedPart {
             schema_id: schema.id,
             message: schema.parsed.message_name(&framed.body),
             json,
