@@ -7,6 +7,7 @@ from collections.abc import Callable
 from typing import Any
 
 from confluent_kafka import Consumer, Producer, TopicPartition
+from confluent_kafka.admin import AdminClient, ConfigResource
 from confluent_kafka.schema_registry import SchemaRegistryClient
 from confluent_kafka.schema_registry.avro import AvroDeserializer, AvroSerializer
 from confluent_kafka.schema_registry.error import SchemaRegistryError
@@ -96,7 +97,12 @@ def main() -> None:
     for topic in FORMATS:
         cluster.ottla("topics", "create", topic, "-p", "1", "-r", "3", "--config", "confluent.value.schema.validation=true")
     producer = Producer({"bootstrap.servers": cluster.BOOTSTRAP, "enable.idempotence": True, "log_level": 0})
+    # Neither a Metadata request nor an AlterConfigs request that omits the key may take the topic from the registry.
+    assert producer.list_topics("_schemas", 30).topics["_schemas"].error
     write(producer, 1)
+    admin = AdminClient({"bootstrap.servers": cluster.BOOTSTRAP, "log_level": 0})
+    for altered in admin.alter_configs([ConfigResource("topic", "_schemas", {"cleanup.policy": "compact"})]).values():
+        altered.result()
     leader = producer.list_topics("_schemas").topics["_schemas"].partitions[0].leader
     cluster.kill(leader)
     print(f"killed broker {leader}, the leader of _schemas")

@@ -6,8 +6,8 @@ use metadata::{
     ClusterImage, ConfigResource,
     configs::{
         CleanerSettings, ConfigError, ConfigScope, ConfigType, DEAD_LETTER_COPY_KEY, DEAD_LETTER_TOPIC_KEY,
-        MAX_SUBSCRIPTIONS, NodeDefaults, TopicSettings, check_group_overrides, config_kind, effective_value,
-        is_own_mark, list_items, subscription_names, validate,
+        MAX_SUBSCRIPTIONS, NodeDefaults, SCHEMA_REGISTRY_KEY, TopicSettings, check_group_overrides,
+        config_kind, effective_value, is_own_mark, list_items, subscription_names, validate,
     },
     records,
 };
@@ -137,7 +137,11 @@ fn alter(
         }
     }
     if replace_all {
-        for key in old.keys().filter(|key| !is_own_mark(key)) {
+        // `_schemas` changes its owner only if a request names the key.
+        for key in old
+            .keys()
+            .filter(|key| !is_own_mark(key) && key.as_str() != SCHEMA_REGISTRY_KEY)
+        {
             new.entry(key.clone()).or_insert(None);
         }
     }

@@ -27,8 +27,7 @@ pub(super) fn check_deletion(view: DecisionContext<'_>, topic: &TopicName) -> Re
     })
 }
 
-/// Rejects a change that takes `_schemas` from the registry and lets retention delete it at the same time. An AlterConfigs
-/// request that is not incremental would do both just by leaving the keys out.
+/// Rejects a change that takes `_schemas` from the registry and lets retention delete it at the same time.
 pub(super) fn check_registry_stays_compacted(
     before: &ClusterImage,
     after: &ClusterImage,

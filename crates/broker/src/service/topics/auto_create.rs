@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use metadata::configs::SCHEMAS_TOPIC;
 use protocol::grpc::v1::{CreateTopicsRequest, NewTopic};
 use protocol::{CONSUMER_OFFSETS, ErrorCode, TRANSACTION_STATE, TopicName};
 use tokio::time::Instant;
@@ -26,6 +27,8 @@ pub(crate) async fn create_missing<'a>(
     };
     let missing: Vec<NewTopic> = names
         .filter(|name| image.topic(name).is_none() && TopicName::new(name).is_ok())
+        // With default settings it would count as another registry's topic, and make this registry read-only.
+        .filter(|name| *name != SCHEMAS_TOPIC)
         .map(|name| NewTopic {
             name: name.to_owned(),
             partitions: own_default("num.partitions"),
