@@ -123,6 +123,9 @@ suite_rustdoc() {
   cargo test --workspace --locked --doc
 }
 
+suite schema-verdicts full "$python_tools" "the registry's compatibility verdicts, against independent libraries"
+suite_schema_verdicts() { tests/schemas/run.sh verdicts; }
+
 suite clients-full full "go $client_tools" "every client scenario, and the comparisons with Kafka"
 suite_clients_full() {
   tests/clients/run.sh --full

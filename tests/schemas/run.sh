@@ -2,6 +2,7 @@
 # Runs one check of the schema registry against a new cluster of three brokers on loopback.
 #
 #   tests/schemas/run.sh serializers          stock serializers write, evolve and read while brokers are killed
+#   tests/schemas/run.sh verdicts             independent libraries confirm the verdicts on random changes (SEED)
 #   tests/schemas/run.sh lookup               the cost of a lookup by id with 100,000 schemas, and of a console request
 #   tests/schemas/run.sh confluent CHECKOUT   the registry tests of confluent-kafka-python
 #   tests/schemas/run.sh karapace CHECKOUT    the registry tests of Karapace
@@ -10,7 +11,7 @@
 # pytest and their packages: `confluent-kafka[avro,json,protobuf]` and trivup, or Karapace's own dependencies on Python 3.12.
 set -euo pipefail
 root=$(cd "$(dirname "${BASH_SOURCE[0]}")/../.." && pwd)
-check=${1:?name a check: serializers, lookup, confluent or karapace}
+check=${1:?name a check: serializers, verdicts, lookup, confluent or karapace}
 # shellcheck source=/dev/null
 . "$root/scripts/requirements.sh"
 # shellcheck source=/dev/null
@@ -26,7 +27,7 @@ export CLUSTER_DATA=$work/data CLUSTER_PORT=$port PYTHONDONTWRITEBYTECODE=1
 export BROKERS=127.0.0.1:$port SR_URL=http://127.0.0.1:$((port + 1))
 
 case $check in
-  serializers | lookup)
+  serializers | verdicts | lookup)
     PYTHONPATH=$root/tests "$python" -m "schemas.$check"
     ;;
   confluent)
