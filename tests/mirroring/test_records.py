@@ -2,6 +2,7 @@
 
 import shutil
 
+from confluent_kafka import Producer
 from fixture import MirrorTest, values, wait_for
 
 COMPACTED = {"cleanup.policy": "compact", "segment.ms": 100, "min.cleanable.dirty.ratio": 0}
@@ -36,12 +37,12 @@ class RecordsTest(MirrorTest):
     def keys(self, site):
         return {key for _, key, _ in site.read("t")}
 
-    def link_after_backup(self):
+    def link_after_backup(self, *options):
         self.east.create("t")
         self.east.produce("t", values("saved", 7))
         self.save("backup")
         self.east.produce("t", values("unsaved", 9))
-        self.west.link(self.east)
+        self.west.link(self.east, *options)
 
     def link_compacted(self, retention_ms):
         self.east.create("t", COMPACTED | {"delete.retention.ms": retention_ms})
@@ -165,6 +166,73 @@ class RecordsTest(MirrorTest):
         self.erase_key()
         self.west.mirror("resume")
         self.west.wait_for_status("removed tombstones")
+
+    def test_a_purge_within_one_pause_is_found(self):
+        self.link_compacted(3_600_000)
+        self.west.pause()
+        self.keep_tombstones(500)
+        self.erase_key()
+        self.keep_tombstones(3_600_000)
+        self.west.mirror("resume")
+        self.west.mirror("promote", "--dry-run", succeeds=False)
+        self.west.wait_for_status("removed tombstones")
+        self.west.mirror("resync", "--yes")
+        self.west.mirror("promote")
+        self.assertEqual(self.keys(self.west), {b"kept"})
+
+    def test_ordinary_compaction_during_a_pause_does_not_stall(self):
+        self.link_compacted(3_600_000)
+        producer = Producer(self.east.client() | {"transactional.id": "undone"})
+        producer.init_transactions()
+        producer.begin_transaction()
+        producer.produce("t", "v", "aborted")
+        producer.flush()
+        producer.abort_transaction()
+        self.east.produce("t", ["first"], key="kept")
+        wait_for("the copy", lambda: b"kept" in self.keys(self.west))
+        self.west.pause()
+        self.east.produce("t", ["uncopied", None], key="gone", batch=2)
+        wait_for("compaction", lambda: self.east.produce("t", ["x"], key="kept") or self.east.read("t")[0][2] is None)
+        self.west.mirror("resume")
+        self.west.mirror("promote")
+        self.assertIn((5, b"gone", None), self.west.read("t"))
+
+    def test_a_restore_is_found_although_the_archives_own_retention_has_emptied_it(self):
+        self.west = self.site({"log.retention.check.interval.ms": 200, "log.initial.task.delay.ms": 0})
+        self.link_after_backup("--own-retention")
+        self.west.ottla("configs", "alter", "--topic", "t", "--set", "retention.ms=1")
+        wait_for("an empty mirror", lambda: not self.west.read("t"))
+        self.west.pause()
+        self.west.mirror("resume")
+        self.west.mirror("status", "--wait-for-lag", 0)
+        self.west.mirror("promote", "--dry-run")
+        self.west.stop()
+        self.restore("backup")
+        self.east.produce("t", values("other", 12))
+        self.west.start()
+        self.west.wait_for_status("offsets 0 to 15")
+        self.west.ottla("configs", "alter", "--topic", "t", "--set", "retention.ms=-1")
+        self.west.mirror("resync", "--yes")
+        self.west.mirror("promote")
+        self.assertEqual(self.west.read("t"), self.east.read("t"))
+
+    def test_a_deletion_before_the_first_fetch_is_a_loss(self):
+        self.east = self.site(users=["link"])
+        self.east.create("t")
+        self.east.produce("t", values("v", 9))
+        self.delete_before(2)
+        allow = ("acls", "add", "--principal", "User:link", "--operation")
+        self.east.ottla(*allow, "all", "--cluster")
+        for operation in ("Describe", "DescribeConfigs"):
+            self.east.ottla(*allow, operation, "--topic=t")
+        self.west.mirror("create", "--source-config", self.east.client_file("link"))
+        self.west.wait_for_status("rejects the fetch")
+        self.delete_before(4)
+        self.east.ottla(*allow, "Read", "--topic=t")
+        self.west.wait_for_status("to 3 before they were copied")
+        self.west.mirror("promote", "--dry-run", succeeds=False)
+        self.west.mirror("resync", "--yes")
+        self.assertIn("t-0 below offset 4", self.west.mirror("promote"))
 
     def test_nothing_is_copied_under_a_compaction_that_the_source_has_ended(self):
         self.link_compacted(3_600_000)

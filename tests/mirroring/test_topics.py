@@ -27,7 +27,7 @@ class TopicsTest(MirrorTest):
         self.assertIn("2 equal", west.ottla("mirror", "verify", *source, *selection))
 
     def test_a_promoted_topic_stays_deleted_and_late_writes_are_reported(self):
-        east, west = self.site({"log.cleaner.max.compaction.lag.ms": 7_200_000}), self.site()
+        east, west = (self.site({"log.cleaner.max.compaction.lag.ms": 7_200_000}), self.site())
         for topic in ("dropped", "recreated", "waiting"):
             east.create(topic)
         east.produce("recreated", values("v", 5))
@@ -54,9 +54,12 @@ class TopicsTest(MirrorTest):
         west.wait_for_status("topic clash")
         east.stop()
         west.wait_for_status("problem: broker 1:")
-        output = west.mirror("failover", "--yes")
+        output = west.mirror("failover", "--dry-run")
         self.assertIn("topic clash", output)
         self.assertIn("topic __tool", output)
+        west.stop()
+        west.start()
+        self.assertIn("cannot tell which of the source's topics", west.mirror("failover", "--yes"))
 
     def test_reversing_twice_changes_nothing(self):
         east, west = self.site(), self.site()
@@ -67,11 +70,27 @@ class TopicsTest(MirrorTest):
         west.link(east)
         self.assertIn("not copied to the peer: own", west.turn("reverse", east))
         east.wait_for_status("topic own: left out")
-        east.turn("reverse", west)
+        east.create("scratch")
+        self.assertIn("not copied to the peer: scratch", east.turn("reverse", west))
         self.assertEqual([east.overrides(topic) for topic in ("t", "_schemas")], before)
         self.assertNotIn("own", east.topics())
         west.produce("own", ["writable"])
         self.assertEqual(east.register("u-value", "long"), first_id + 1)
+        west.turn("reverse", east)
+        east.turn("reverse", west)
+        self.assertNotIn("scratch", west.topics())
+        self.assertNotIn("own", east.topics())
+
+    def test_the_restored_link_copies_a_topic_that_a_failover_left_behind(self):
+        east, west = self.site(), self.site()
+        east.create("t")
+        west.link(east)
+        west.pause()
+        east.create("late")
+        west.mirror("failover", "--yes")
+        west.turn("failback", east, "--yes")
+        east.turn("reverse", west)
+        wait_for("the copy", lambda: "late" in west.topics())
 
     def test_no_schema_id_is_assigned_twice_through_two_failovers(self):
         east, west = self.site(), self.site()

@@ -97,6 +97,13 @@ impl LogPair<'_> {
             while !is_last {
                 let source = self.next_of_source(from).await?;
                 stable = source.last_stable_offset.unwrap_or(source.high_watermark);
+                let now = self.replica.offsets();
+                if now.high_watermark >= source.high_watermark
+                    && Some(now.last_stable) < source.last_stable_offset
+                {
+                    // The source has removed the marker of a transaction that is still open here.
+                    return Ok(true);
+                }
                 let covered = search.on_source(from, source.batches)?;
                 if covered <= from {
                     return Err(format!("the source returns no batch at or after offset {from}"));
