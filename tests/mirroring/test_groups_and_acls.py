@@ -26,6 +26,16 @@ def read_acl(user: str, topic: str) -> list[str]:
     return ["--principal", f"User:{user}", "--operation", "read", "--topic", topic]
 
 
+def add_administrator(site: Site) -> None:
+    for resource in ("--cluster", "--topic=*"):
+        site.ottla("acls", "add", "--principal", "User:admin", "--operation", "all", resource)
+
+
+def denied_users(site: Site) -> set[str]:
+    denials = (line for line in site.ottla("acls", "list").splitlines() if "DENY" in line.upper())
+    return {line.split("User:")[1].split()[0] for line in denials}
+
+
 class GroupsAndAcls(MirrorTest):
     def setUp(self) -> None:
         self.east, self.west = self.site(users=["eve"]), self.site(users=["eve"])
@@ -142,13 +152,36 @@ class GroupsAndAcls(MirrorTest):
 
     def test_a_denial_for_everybody_spares_the_administrator(self) -> None:
         east, west = self.east, self.west
-        for resource in ("--cluster", "--topic=*"):
-            west.ottla("acls", "add", "--principal", "User:admin", "--operation", "all", resource)
+        add_administrator(west)
         east.ottla("acls", "add", *read_acl("eve", "orders"))
         east.ottla("acls", "add", *read_acl("*", "*"), "--deny")
         west.link(east)
-        (denial,) = (line for line in west.ottla("acls", "list").splitlines() if "DENY" in line.upper())
-        self.assertIn("User:eve", denial)
+        self.assertEqual(denied_users(west), {"eve"})
+        west.turn("reverse", east)
+        east.turn("reverse", west)
+        promotion = west.mirror("promote")
+        self.assertEqual(denied_users(west), {"eve"})
+        self.assertIn("copied only for the principals", promotion)
+
+    def test_a_narrowed_denial_ignores_the_rights_on_other_topics(self) -> None:
+        east, west = self.east, self.west
+        add_administrator(west)
+        for user, topic in (("eve", "orders"), ("analyst", "*"), ("*", "news"), ("bob", "invoices")):
+            east.ottla("acls", "add", *read_acl(user, topic))
+        east.ottla("acls", "add", *read_acl("*", "ord"), "--prefixed", "--deny")
+        west.link(east)
+        self.assertEqual(denied_users(west), {"eve", "analyst"})
+
+    def test_a_narrowed_denial_limits_a_right_that_is_granted_after_a_promotion(self) -> None:
+        east, west = self.east, self.west
+        add_administrator(west)
+        east.create("invoices")
+        east.ottla("acls", "add", *read_acl("*", "ord"), "--prefixed", "--deny")
+        west.link(east)
+        west.mirror("promote", "--topics", "orders")
+        east.ottla("acls", "add", *read_acl("eve", "orders-"), "--prefixed")
+        west.mirror("promote")
+        self.assertEqual(denied_users(west), {"eve"})
 
     def test_a_failback_cancels_a_pending_offset_beyond_the_truncation(self) -> None:
         east, west = self.east, self.west

@@ -43,6 +43,16 @@ fn matching<'a>(topics: &'a BTreeSet<&'a str>, acl: &'a AclBinding) -> impl Iter
     })
 }
 
+/// Whether `outer` matches every resource that `inner` matches.
+fn covers(outer: &AclBinding, inner: &AclBinding) -> bool {
+    let name = prefix_of(inner).unwrap_or(&inner.resource_name);
+    outer.resource_type == inner.resource_type
+        && match prefix_of(outer) {
+            Some(prefix) => name.starts_with(prefix),
+            None => prefix_of(inner).is_none() && name == outer.resource_name,
+        }
+}
+
 fn is_for_everybody(acl: &AclBinding) -> bool {
     acl.principal.as_str() == Principal::WILDCARD
 }
@@ -76,6 +86,8 @@ struct AclPlanner<'a> {
     link: &'a MirrorLink,
     selection: &'a LinkSelection,
     source: BTreeSet<&'a AclBinding>,
+    /// Whether this cluster was the primary before, so that the source has copies of its ACLs.
+    is_reversed: bool,
     /// The link's unpromoted topics, including those that it is about to create.
     mirrored: BTreeSet<&'a str>,
     /// The promoted topics of all links, including deleted ones.
@@ -179,7 +191,13 @@ impl<'a> AclPlanner<'a> {
                     && !is_for_everybody(acl)
                     && administrators.contains(&acl.principal)
             })
-            .filter(|acl| !self.source.contains(acl) && !self.is_copy(acl))
+            .filter(|acl| {
+                if self.source.contains(acl) {
+                    self.is_reversed
+                } else {
+                    !self.is_copy(acl)
+                }
+            })
             .collect()
     }
 
@@ -203,8 +221,18 @@ impl<'a> AclPlanner<'a> {
             wanted.remove(&deny);
             let allows = self.source.iter().copied().chain(&copies);
             let allows = allows
-                .filter(|acl| acl.permission == Permission::Allow && acl.resource_type == deny.resource_type);
+                .filter(|acl| {
+                    acl.permission == Permission::Allow && (covers(acl, &deny) || covers(&deny, acl))
+                })
+                .filter(|acl| !(is_for_everybody(&deny) && own.contains(acl)));
             wanted.extend(allows.filter_map(|allow| limit_of(&deny, allow)));
+            if !wanted.contains(&deny) {
+                self.warnings.add(
+                    &deny,
+                    "copied only for the principals that the source allows, because it would limit an administrator of this \
+                     cluster; to apply it to rights that are granted here too, add it with `ottla acls add`",
+                );
+            }
         }
         for deny in wanted.iter().filter(|deny| reaches(deny)) {
             self.warnings.add(
@@ -244,7 +272,7 @@ impl<'a> AclPlanner<'a> {
         wanted
     }
 
-    /// The DENYs that keep copied wildcard and prefix ALLOWs from reaching further than they do at the source.
+    /// The DENYs that keep copied ALLOWs from reaching further than they do at the source.
     fn limits(&self, wanted: &BTreeSet<AclBinding>) -> BTreeSet<AclBinding> {
         let kept = self
             .link
@@ -281,6 +309,19 @@ impl<'a> AclPlanner<'a> {
                 .flatten()
                 .filter(|allow| scope == AclScope::Other || !self.image.acls.contains(allow));
             limits.extend(limited.filter_map(|allow| limit_of(deny, allow)));
+            if prefix_of(deny).is_some() && !self.image.acls.contains(deny) {
+                // A narrower ALLOW matches no promoted topic, so it is limited on its own resources.
+                let narrower = wanted
+                    .iter()
+                    .filter(|acl| acl.permission == Permission::Allow && covers(deny, acl));
+                limits.extend(narrower.filter_map(|allow| {
+                    Some(AclBinding {
+                        pattern_type: allow.pattern_type,
+                        resource_name: allow.resource_name.clone(),
+                        ..limit_of(deny, allow)?
+                    })
+                }));
+            }
         }
         limits
     }
@@ -340,6 +381,7 @@ pub fn plan_acls(
         link,
         selection,
         source: source.bindings.iter().collect(),
+        is_reversed: image.mirrors.has_demoted_topics(name),
         mirrored: BTreeSet::new(),
         promoted: BTreeSet::new(),
         own: BTreeSet::new(),
@@ -354,10 +396,9 @@ pub fn plan_acls(
     }
     let wanted = planner.select();
     let limits = planner.limits(&wanted);
-    let adopts = image.mirrors.has_demoted_topics(name);
     let mut changes = Vec::new();
     for acl in wanted.union(&limits) {
-        let is_adopted = planner.is_copy(acl) || (adopts && wanted.contains(acl));
+        let is_adopted = planner.is_copy(acl) || (planner.is_reversed && wanted.contains(acl));
         if !image.acls.contains(acl) || (is_adopted && !link.acls.contains(acl)) {
             changes.push((acl.clone(), false));
         }
