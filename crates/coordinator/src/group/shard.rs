@@ -219,6 +219,8 @@ pub struct GroupShard {
     /// derived from the log.
     pub(super) pending_offset_keys: HashMap<ProducerId, Vec<OffsetKey>>,
     pub(super) share_state_epochs: StateEpochs,
+    /// When the shard first stored a link's import with origins, in milliseconds since 1970.
+    pub(super) origins_since_ms: Option<i64>,
     pub(super) deleted: DeletedTopicOffsets,
 }
 
@@ -232,6 +234,7 @@ impl GroupShard {
             timers: TimerQueue::default(),
             pending_offset_keys: HashMap::new(),
             share_state_epochs: StateEpochs::default(),
+            origins_since_ms: None,
             deleted: DeletedTopicOffsets::default(),
         }
     }
