@@ -12,7 +12,7 @@ use metadata::{ClusterImage, Topic};
 use mirror::link::reversal::schema_id_floor;
 use protocol::batch::{BatchBuilder, KeyValue};
 use protocol::features::{METADATA_VERSION, SCHEMA_REGISTRY};
-use protocol::{LeaderEpoch, Offset, PartitionIndex, TopicPartition};
+use protocol::{LeaderEpoch, Offset, PartitionIndex, TopicId, TopicPartition};
 use replication::{Acks, Partition, PartitionAppendError, ProduceAppendRequest, ReplicaManager};
 use schemas::limits::RECORD_BYTES;
 use schemas::rest::{self, RestRequest};
@@ -41,6 +41,10 @@ pub struct SchemaWriter {
     topic: InternalTopic,
     /// Held from reading the log end offset until the change is committed or has failed.
     turn: Mutex<()>,
+    /// The last topic and leader epoch in which the log was compared with its backup in the object store.
+    pub(crate) compared: tokio::sync::watch::Sender<Option<(TopicId, LeaderEpoch)>>,
+    /// The id floor of the last leader epoch in which a change could not wait for that comparison.
+    uncompared_floor: parking_lot::Mutex<Option<(LeaderEpoch, i32)>>,
 }
 
 fn unchanged(why: impl std::fmt::Display) -> RegistryError {
@@ -67,6 +71,11 @@ fn writable_topic(image: &ClusterImage) -> Result<&Arc<Topic>, RegistryError> {
         "This registry is read-only, because the topic {SCHEMAS_TOPIC} {why}."
     )))
 }
+
+/// How long a new leader's first change waits for the comparison with the backup.
+const COMPARISON_WAIT: Duration = Duration::from_secs(3);
+/// The number of ids that are left for schemas which only the backup may have.
+const UNCOMPARED_IDS: i32 = 10_000;
 
 impl SchemaWriter {
     /// Creates the writer. `_schemas` gets the replication factor of the groups' offsets topic.
@@ -95,6 +104,8 @@ impl SchemaWriter {
                 parts.started,
             ),
             turn: Mutex::default(),
+            compared: tokio::sync::watch::Sender::new(None),
+            uncompared_floor: parking_lot::Mutex::default(),
         }
     }
 
@@ -120,18 +131,51 @@ impl SchemaWriter {
         request: Arc<RestRequest>,
         deadline: Instant,
     ) -> Result<Vec<u8>, RegistryError> {
+        if let Some(epoch) = self.uncompared_epoch()
+            && self
+                .uncompared_floor
+                .lock()
+                .is_none_or(|(known, _)| known != epoch)
+        {
+            let mut compared = self.compared.subscribe();
+            let comparison = compared.wait_for(|term| term.is_some_and(|(_, known)| known == epoch));
+            let _ = tokio::time::timeout(COMPARISON_WAIT, comparison).await;
+        }
         // A caller that goes away must not release the turn while an append is still queued.
         let changed = tokio::spawn(async move {
             let turn = timeout_at(deadline, self.turn.lock()).await;
             let _turn = turn.map_err(|_| unchanged("earlier changes are still waiting"))?;
             let (partition, epoch, snapshot) = self.at_log_end(deadline).await?;
-            let registry = snapshot.registry.with_id_floor(schema_id_floor(epoch.get()));
+            let registry = snapshot
+                .registry
+                .with_id_floor(self.id_floor(epoch, snapshot.registry.highest_id_of_all()));
             let planning = tokio::task::spawn_blocking(move || rest::plan(&registry, &request, &|_| true));
             let planned = planning.await.map_err(internal_error)??;
             self.append(&partition, epoch, &planned.records, deadline).await?;
             Ok(planned.into_bytes())
         });
         changed.await.map_err(internal_error)?
+    }
+
+    /// The current leader epoch, if an earlier leader's backup may have schemas that the log lacks.
+    fn uncompared_epoch(&self) -> Option<LeaderEpoch> {
+        let image = self.images.current();
+        let topic = image.topic(SCHEMAS_TOPIC)?;
+        let epoch = topic.partitions.get(&PartitionIndex(0))?.leader_epoch;
+        let is_compared = *self.compared.borrow() == Some((topic.id, epoch));
+        (image.tiering.state.owner.is_some() && epoch.get() > 0 && !is_compared).then_some(epoch)
+    }
+
+    /// The id above which new ones are assigned. The registry must work without the store, so it skips ids that may be in use.
+    fn id_floor(&self, epoch: LeaderEpoch, highest_id: i32) -> i32 {
+        let floor = schema_id_floor(epoch.get());
+        if self.uncompared_epoch().is_none() {
+            return floor;
+        }
+        let raised = floor.max(highest_id).checked_add(UNCOMPARED_IDS).unwrap_or(floor);
+        let mut kept = self.uncompared_floor.lock();
+        kept.take_if(|(known, _)| *known != epoch);
+        kept.get_or_insert((epoch, raised)).1
     }
 
     /// Appends records that the log has lost, provided that it still ends at `end`.

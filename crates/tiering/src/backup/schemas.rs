@@ -68,11 +68,11 @@ impl Backups<'_> {
         Ok(is_intact)
     }
 
-    /// Returns this cluster's newest backup of the schemas, if an earlier leader wrote it from a longer log than that at `position`.
-    pub async fn lost_schemas(
+    /// Returns this cluster's newest backup of the schemas and its position, if it predates `epoch` and has not been dismissed.
+    pub async fn earlier_schemas(
         self,
-        (epoch, end): (LeaderEpoch, Offset),
-    ) -> Result<Option<SchemasBackup>, RestoreError> {
+        epoch: LeaderEpoch,
+    ) -> Result<Option<((LeaderEpoch, Offset), SchemasBackup)>, RestoreError> {
         let image = self.0.controller.image();
         // A mirror is truncated on purpose.
         let topic = image.topic(SCHEMAS_TOPIC).filter(|topic| {
@@ -84,15 +84,15 @@ impl Backups<'_> {
         let bucket = &*self.own_store(&image)?.bucket;
         let mut listed = versions(bucket, &schemas_directory(&cluster_directory(&image), topic.id)).await?;
         listed.truncate(1);
-        listed.retain(|newest| {
-            let stored = version_of(newest);
-            stored < version((epoch, Offset::ZERO))
-                && i64::from(stored as u32) > end.get()
-                && !self.is_finished(&newest.key)
-        });
+        let stored = listed.first().map_or(0, version_of);
+        listed.retain(|newest| stored < version((epoch, Offset::ZERO)) && !self.is_finished(&newest.key));
+        let position = (
+            LeaderEpoch((stored >> OFFSET_BITS) as i32),
+            Offset(i64::from(stored as u32)),
+        );
         match read_first(bucket, &listed, &mut Vec::new()).await {
             Err(error) if error.concerns_object() => Ok(None),
-            read => Ok(read?),
+            read => Ok(read?.map(|backup| (position, backup))),
         }
     }
 

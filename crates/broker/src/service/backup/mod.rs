@@ -2,6 +2,7 @@
 
 mod cut;
 mod groups;
+mod lost_schemas;
 pub(super) mod schemas;
 
 use std::sync::Arc;
@@ -22,8 +23,7 @@ const POLL: Duration = Duration::from_millis(200);
 /// Takes a cut once per renewal interval on the housekeeper, and backs up every change to `_schemas` on its leader.
 pub async fn back_up(broker: Arc<BrokerContext>) {
     let (backups, mut last_round, mut last_schemas) = (broker.tiering.backups(), None::<Instant>, None);
-    // The leader epoch in which `_schemas` was compared with its backup.
-    let mut compared = None;
+    let compared = &broker.schema_writer.compared;
     loop {
         sleep(POLL).await;
         let image = broker.images.current();
@@ -34,9 +34,11 @@ pub async fn back_up(broker: Arc<BrokerContext>) {
             let view = partition.ok()?.leader_log()?;
             Some(((topic.id, view.leader_epoch), view.high_watermark))
         });
-        if let Some((term, _)) = led.filter(|(term, _)| compared != Some(*term)) {
+        if let Some((term, _)) = led.filter(|(term, _)| *compared.borrow() != Some(*term)) {
             match schemas::catch_up(&broker).await {
-                Ok(()) => compared = Some(term),
+                Ok(()) => {
+                    compared.send_replace(Some(term));
+                }
                 Err(error) => {
                     tracing::debug!(%error, "cannot compare the schemas with their backup; will retry");
                 }

@@ -14,9 +14,9 @@ use protocol::grpc::v1::{EarliestOffset, LatestOffset, OffsetQuery, SchemaRecord
 use protocol::records::{DecompressionLimits, RecordIterator, RequiredOffsetDeltaOrder, open};
 use protocol::{BrokerId, LeaderEpoch, Offset, PartitionIndex, TopicPartition};
 use replication::{Acks, FetchIsolation};
-use schemas::RegistryRecord;
 use tokio::time::{Instant, sleep};
 
+use super::lost_schemas::{LoggedRecord, lost_records};
 use crate::context::BrokerContext;
 use crate::partitions::read::FetchLimits;
 use crate::relay::{LeaderAndCoordinatorRouter, PartitionReadRequest};
@@ -72,11 +72,11 @@ async fn locate(broker: &Arc<BrokerContext>) -> anyhow::Result<SchemaLog> {
 }
 
 /// Decodes batches, and returns their records and the next offset. Fails if the records exceed `room` bytes.
-fn decode(
+pub(super) fn decode(
     batches: Bytes,
     from: Offset,
     mut room: usize,
-) -> anyhow::Result<(Vec<SchemaRecordBackup>, Offset)> {
+) -> anyhow::Result<(Vec<LoggedRecord>, Offset)> {
     let (mut found, mut next) = (Vec::new(), from);
     for batch in BatchIterator::new(batches) {
         let (header, batch) = batch?;
@@ -106,13 +106,25 @@ fn decode(
             room = room
                 .checked_sub(size(&record))
                 .with_context(|| format!("{SCHEMAS_TOPIC} has more than {MAX_BYTES} bytes"))?;
-            found.push(record);
+            found.push(LoggedRecord {
+                epoch: header.leader_epoch,
+                offset: Offset(header.base_offset.get() + i64::from(view.offset_delta)),
+                record,
+            });
         }
     }
     Ok((found, next))
 }
 
 async fn read(broker: &Arc<BrokerContext>, log: &SchemaLog) -> anyhow::Result<Vec<SchemaRecordBackup>> {
+    Ok(read_logged(broker, log)
+        .await?
+        .into_iter()
+        .map(|logged| logged.record)
+        .collect())
+}
+
+async fn read_logged(broker: &Arc<BrokerContext>, log: &SchemaLog) -> anyhow::Result<Vec<LoggedRecord>> {
     let router = LeaderAndCoordinatorRouter::new(Arc::clone(broker));
     let limits = FetchLimits {
         isolation: FetchIsolation::ReadUncommitted,
@@ -140,45 +152,47 @@ async fn read(broker: &Arc<BrokerContext>, log: &SchemaLog) -> anyhow::Result<Ve
             next > from,
             "the leader of {SCHEMAS_TOPIC} returns no records at offset {from}"
         );
-        (from, room) = (next, room - more.iter().map(size).sum::<usize>());
+        (from, room) = (
+            next,
+            room - more.iter().map(|logged| size(&logged.record)).sum::<usize>(),
+        );
         records.extend(more);
     }
     Ok(records)
 }
 
+/// The records that only the backup has.
+async fn find_lost(
+    broker: &Arc<BrokerContext>,
+    log: &SchemaLog,
+) -> anyhow::Result<Vec<schemas::RegistryRecord>> {
+    let Some((position, stored)) = broker.tiering.backups().earlier_schemas(log.epoch).await? else {
+        return Ok(Vec::new());
+    };
+    Ok(lost_records(
+        &read_logged(broker, log).await?,
+        log.offsets.end,
+        &stored.records,
+        position,
+    ))
+}
+
 /// Appends the records that `_schemas` has lost and its backup has, so that their ids are not assigned again. Runs on its leader.
 pub(super) async fn catch_up(broker: &Arc<BrokerContext>) -> anyhow::Result<()> {
     let (log, backups) = (locate(broker).await?, broker.tiering.backups());
-    let Some(stored) = backups.lost_schemas((log.epoch, log.offsets.end)).await? else {
+    let lost = find_lost(broker, &log).await?;
+    if lost.is_empty() {
         return Ok(());
-    };
-    let known = read(broker, &log).await?;
-    // Repeating records in their order changes nothing, so the first match is safe.
-    let common = known.last().map_or(Some(0), |last| {
-        Some(stored.records.iter().position(|record| record == last)? + 1)
-    });
-    if let Some(common) = common {
-        let lost: Vec<_> = stored.records[common..]
-            .iter()
-            .map(|record| RegistryRecord {
-                key: record.key.to_vec(),
-                value: record.value.as_deref().map(<[u8]>::to_vec),
-            })
-            .collect();
-        let appended = broker
-            .schema_writer
-            .append_lost(log.offsets.end, &lost, Instant::now() + TIMEOUT)
-            .await;
-        appended.map_err(|error| anyhow!("{error}"))?;
-        tracing::warn!(
-            records = lost.len(),
-            "{SCHEMAS_TOPIC} has lost records; took them from the backup in the object store"
-        );
-    } else {
-        tracing::error!(
-            "{SCHEMAS_TOPIC} has lost records and differs from its backup, so an id may name two schemas; check the newest subjects"
-        );
     }
+    let appended = broker
+        .schema_writer
+        .append_lost(log.offsets.end, &lost, Instant::now() + TIMEOUT)
+        .await;
+    appended.map_err(|error| anyhow!("{error}"))?;
+    tracing::warn!(
+        records = lost.len(),
+        "{SCHEMAS_TOPIC} has lost records; took them from the backup in the object store"
+    );
     Ok(backups.dismiss_lost_schemas().await?)
 }
 
@@ -191,7 +205,7 @@ pub(super) async fn back_up(broker: &Arc<BrokerContext>) -> anyhow::Result<()> {
     let position = (log.epoch, log.offsets.end);
     if !backups.has_schemas(log.tp.topic_id, position).await? {
         ensure!(
-            backups.lost_schemas(position).await?.is_none(),
+            find_lost(broker, &log).await?.is_empty(),
             "{SCHEMAS_TOPIC} has lost records, which its leader has not taken from the backup yet"
         );
         let records = read(broker, &log).await?;
