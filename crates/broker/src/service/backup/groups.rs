@@ -1,30 +1,37 @@
 //! Backs up the offsets of the groups that this broker coordinates. A coordinator whose log has lost commits first takes them from
 //! the backup that it would replace.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, ensure};
+use coordinator::group::records::{GroupStateChange, ShareGroupChange};
 use metadata::ClusterImage;
 use metadata::configs::BrokerTierSettings;
 use prost::Message;
 use protocol::grpc::v1::{GroupBackup, ImportedGroup, ImportedOffset, OffsetBackup};
-use protocol::{CONSUMER_OFFSETS, LeaderEpoch, PartitionIndex, TopicPartition};
+use protocol::{CONSUMER_OFFSETS, LeaderEpoch, Offset, PartitionIndex, TopicPartition};
 use replication::LeaderLogView;
+use storage::{Log, ReadRequest};
 use tokio::time::{Instant, sleep};
 
+use super::schemas::decode;
 use crate::context::BrokerContext;
 use crate::tiered_storage::{snapshot_groups, uploaded_offset};
 
 /// How often the task checks whether a backup is due. The interval between backups can change at any time.
 const POLL: Duration = Duration::from_secs(1);
+/// The size of a read from the log.
+const READ_BYTES: usize = 1 << 20;
 
 /// Writes each `__consumer_offsets` partition's offsets once per task interval, if they have changed.
 pub async fn back_up_groups(broker: Arc<BrokerContext>) {
     // Each partition's last backup, and the leader epoch in which its log was compared with the store.
     let (mut written, mut compared) = (HashMap::new(), HashMap::new());
+    // The first leader epoch of each partition that still awaits that comparison.
+    let mut uncompared = HashMap::new();
     let (hasher, mut last_round, mut last_rewrite) = (RandomState::new(), Instant::now(), Instant::now());
     loop {
         let settings = BrokerTierSettings::resolve(&broker.images.current(), &broker.config.node_defaults);
@@ -52,15 +59,18 @@ pub async fn back_up_groups(broker: Arc<BrokerContext>) {
                 .ok()
                 .and_then(|replica| replica.leader_log())
             else {
+                uncompared.remove(&index);
                 continue;
             };
             let epoch = view.leader_epoch;
             if compared.get(&index) != Some(&epoch) {
-                if let Err(error) = catch_up(&broker, index, &view, &mut restorable).await {
+                let since = *uncompared.entry(index).or_insert(epoch);
+                if let Err(error) = catch_up(&broker, index, &view, since, &mut restorable).await {
                     tracing::debug!(partition = %index, %error, "cannot compare the group offsets with their backup; will retry");
                     continue;
                 }
                 compared.insert(index, epoch);
+                uncompared.remove(&index);
             }
             if !is_due {
                 continue;
@@ -101,11 +111,12 @@ pub async fn back_up_groups(broker: Arc<BrokerContext>) {
 }
 
 /// Moves the groups of a partition forward to where a restore would put them, if its log is older than its backup. `restorable`
-/// keeps those offsets for the other partitions.
+/// keeps those offsets for the other partitions. This broker has led without the backup from epoch `since` on.
 async fn catch_up(
     broker: &BrokerContext,
     index: PartitionIndex,
     view: &LeaderLogView,
+    since: LeaderEpoch,
     restorable: &mut Option<Vec<GroupBackup>>,
 ) -> anyhow::Result<()> {
     let backups = broker.tiering.backups();
@@ -114,8 +125,12 @@ async fn catch_up(
         stored.leader_epoch <= view.leader_epoch.get(),
         "a later leader has written the backup"
     );
-    let known = view.log.end_offset_for_epoch(LeaderEpoch(stored.leader_epoch));
-    if stored.groups.is_empty() || known.map_or(view.end, |(_, end)| end).get() >= stored.high_watermark {
+    // Another copy of the cluster may have written the backup in the same epochs.
+    let known = view
+        .log
+        .end_offset_for_epoch(LeaderEpoch(stored.leader_epoch.min(since.get() - 1)));
+    let common_end = known.map_or(view.end, |(_, end)| end);
+    if stored.groups.is_empty() || common_end.get() >= stored.high_watermark {
         return Ok(());
     }
     if restorable.is_none() {
@@ -134,11 +149,19 @@ async fn catch_up(
             .map(|group| (&group.group_id, group))
             .collect(),
     );
-    let imports: Vec<_> = restorable
+    let mut imports: Vec<_> = restorable
         .iter()
         .flatten()
         .filter_map(|group| import_of(&image, &limited_to(group, latest.get(&group.group_id)?)))
         .collect();
+    let log = Arc::clone(&view.log);
+    let changed = tokio::task::spawn_blocking(move || changed_offsets(&image, &log, common_end)).await??;
+    imports.retain_mut(|group| {
+        group.offsets.retain(|offset| {
+            !changed.contains(&(group.group_id.clone(), offset.topic.clone(), offset.partition))
+        });
+        !group.offsets.is_empty()
+    });
     let groups = imports.len();
     for (group, error) in broker.mirrors.import_groups(imports).await {
         ensure!(!error.is_retriable(), "group {group}: {error}");
@@ -146,6 +169,48 @@ async fn catch_up(
     }
     tracing::warn!(partition = %index, groups, "{CONSUMER_OFFSETS} has lost commits; took them from the backup in the object store");
     Ok(())
+}
+
+/// The group, topic and partition of each offset that the log commits, resets or deletes from `from` on. Blocks on the disk.
+fn changed_offsets(
+    image: &ClusterImage,
+    log: &Log,
+    from: Offset,
+) -> anyhow::Result<HashSet<(String, String, i32)>> {
+    let (mut changed, mut from) = (HashSet::new(), from.max(log.log_start_offset()));
+    while from < log.log_end_offset() {
+        let read = log.read(ReadRequest {
+            from,
+            upper: log.log_end_offset(),
+            max_bytes: READ_BYTES,
+            min_one_batch: true,
+        })?;
+        let (records, next) = decode(read.bytes, from, i32::MAX as usize)?;
+        for logged in records {
+            changed.extend(match GroupStateChange::decode(&logged.record.key, None) {
+                Ok(GroupStateChange::Offset(key, _)) => Some((
+                    key.group.as_str().to_owned(),
+                    key.topic.to_string(),
+                    key.partition.get(),
+                )),
+                Ok(GroupStateChange::Share(group, ShareGroupChange::Window(tp, _))) => {
+                    image.topics.get(&tp.topic_id).map(|topic| {
+                        (
+                            group.as_str().to_owned(),
+                            topic.name.to_string(),
+                            tp.partition.get(),
+                        )
+                    })
+                }
+                _ => None,
+            });
+        }
+        if next == from {
+            break;
+        }
+        from = next;
+    }
+    Ok(changed)
 }
 
 /// Applies the resets and deletions in `latest` to offsets that may come from an earlier cut.
