@@ -4,13 +4,13 @@ use futures::future::{join_all, try_join_all};
 use metadata::ClusterImage;
 use metadata::tiering::TieredTopic;
 use protocol::grpc::v1::tier_state_change::Kind;
-use protocol::grpc::v1::{ClusterBackup, TierCatchUp};
+use protocol::grpc::v1::{ClusterBackup, ManifestSummary, TierCatchUp};
 use protocol::{ErrorCode, LeaderEpoch, TopicPartition};
 
 use super::lost_changes::lost_changes;
 use crate::backup::{
     CONCURRENCY, backed_up_epochs, cluster_backup, cluster_directory, find_manifest, metadata_directory,
-    read_newest,
+    missing_objects, read_newest,
 };
 use crate::context::{CommitError, TaskError, TierContext};
 use crate::format::{self, Manifest, ObjectKind, ObjectName, partition_directory};
@@ -127,6 +127,33 @@ pub(super) async fn catch_up_partitions(
     Ok(())
 }
 
+/// Whether the mirror's truncation that led to `shorter` is known to have been committed: uploads have continued, or objects have
+/// been deleted. Otherwise its records may not have been saved yet, and it can be repeated.
+async fn was_truncated(
+    tier: &TierContext,
+    committed: &ManifestSummary,
+    shorter: &Manifest,
+    epoch: LeaderEpoch,
+) -> Result<bool, TaskError> {
+    if ObjectName::parse(&committed.key).is_some_and(|name| name.epoch >= epoch) {
+        return Ok(false);
+    }
+    let last = shorter
+        .0
+        .segments
+        .last()
+        .map(|segment| &segment.key)
+        .or_else(|| shorter.0.pages.last().map(|page| &page.key));
+    if last
+        .and_then(|key| ObjectName::parse(key))
+        .is_some_and(|name| name.sequence > committed.sequence)
+    {
+        return Ok(true);
+    }
+    let missing = missing_objects(&*tier.configured_store()?.bucket, committed, shorter.0.end_offset).await?;
+    Ok(!missing.is_empty())
+}
+
 async fn catch_up_partition(
     tier: &TierContext,
     tp: TopicPartition,
@@ -182,11 +209,17 @@ async fn catch_up_partition(
             Err(error) => return Err(error.into()),
         }
     }
+    let is_taken = match committed {
+        Some(committed) if keeps_uploads && found.summary.end_offset < committed.end_offset => {
+            was_truncated(tier, committed, &found.manifest, LeaderEpoch(writer_epoch)).await?
+        }
+        _ => keeps_uploads,
+    };
     let change = TierCatchUp {
         topic_id: tp.topic_id.to_vec().into(),
         partition: tp.partition.get(),
         writer_epoch,
-        manifest: keeps_uploads.then_some(found.summary),
+        manifest: is_taken.then_some(found.summary),
     };
     Ok(tier.alter_state(Kind::CatchUp(change)).await?)
 }

@@ -1,5 +1,6 @@
 //! Decides changes to tiered storage: the store's identity, leaders' commits, purges and restores.
 
+mod catch_up;
 mod restore;
 mod topics;
 
@@ -90,9 +91,7 @@ pub fn alter_tiering(
             Some(Change::AdvancePurge(change)) => advance_purge(&image, change),
             Some(Change::RestoreTopic(change)) => restore::restore_topic(view, change, fresh_id(), seed),
             Some(Change::AdoptTopic(name)) => restore::adopt_objects(&image, name),
-            Some(Change::State(change)) => {
-                tiering::state_records(&image, broker, change).map_err(TieringError::Conflict)
-            }
+            Some(Change::State(change)) => catch_up::state_records(&image, broker, change),
             Some(Change::LostSettings(change)) => lost_settings(view, change),
             None => Err(TieringError::Invalid("the kind of change is unknown".to_owned())),
         };
