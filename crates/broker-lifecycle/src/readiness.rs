@@ -66,7 +66,12 @@ pub(super) async fn follow_initial_sync(
     loop {
         let image = Arc::clone(&images.borrow_and_update());
         let faults = DiskFaults {
-            failed_replicas: broker.replicas.failed_replicas().into_iter().collect(),
+            failed_replicas: broker
+                .replicas
+                .failed_replicas()
+                .into_iter()
+                .chain(broker.replicas.waiting_for_store())
+                .collect(),
             full_directories: broker.replicas.full_directories(),
         };
         let behind = pending.advance(&image, &faults).len();
@@ -83,6 +88,8 @@ pub(super) async fn follow_initial_sync(
         tokio::select! {
             changed = images.changed() => changed?,
             changed = failures.changed() => changed?,
+            // Nothing announces that a follower has begun to wait for the object store.
+            () = tokio::time::sleep(std::time::Duration::from_secs(1)) => {}
         }
     }
 }

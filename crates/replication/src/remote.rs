@@ -40,9 +40,9 @@ pub trait RemoteLogReader: Send + Sync {
     /// It is `None` if an object is missing or damaged, or the store fails.
     fn intact_below(&self, pointer: TierPointer, from: Offset) -> BoxFuture<'static, Option<Offset>>;
 
-    /// Whether a few seconds of reading find an object with records in `range` that is missing or damaged. It is `false`
-    /// during an outage, so that replicas are rebuilt then too.
-    fn finds_loss(&self, pointer: TierPointer, range: Range<Offset>) -> BoxFuture<'static, bool>;
+    /// Whether a few seconds of reading find an object with records in `range` that is missing or damaged. It is `None`
+    /// if the store fails, or does not list the objects in that time.
+    fn finds_loss(&self, pointer: TierPointer, range: Range<Offset>) -> BoxFuture<'static, Option<bool>>;
 
     /// Reads from memory, and returns `None` if a download is needed first. It never waits.
     fn read_cached(

@@ -589,28 +589,32 @@ impl RemoteLogReader for RemoteReader {
         check.map(|reached| reached.ok().flatten()).boxed()
     }
 
-    fn finds_loss(&self, pointer: TierPointer, range: Range<Offset>) -> BoxFuture<'static, bool> {
+    fn finds_loss(&self, pointer: TierPointer, range: Range<Offset>) -> BoxFuture<'static, Option<bool>> {
         let (reader, deadline) = (self.clone(), Instant::now() + SKIP_CHECK_TIMEOUT);
         let search = self.lookup(async move {
             let Some(summary) = &pointer.manifest else {
-                return Ok(false);
+                return Ok(Some(false));
             };
-            let search = async {
-                if !missing_objects(&*reader.bucket, summary, range.start.get())
-                    .await?
-                    .is_empty()
-                {
-                    return Ok(true);
-                }
+            match timeout_at(
+                deadline,
+                missing_objects(&*reader.bucket, summary, range.start.get()),
+            )
+            .await
+            {
+                Ok(Ok(missing)) if missing.is_empty() => {}
+                Ok(Ok(_)) => return Ok(Some(true)),
+                _ => return Ok(None),
+            }
+            let check = async {
                 let _turn = reader.skip_checks.acquire().await;
-                check_records(&*reader.bucket, summary, range, deadline)
-                    .await
-                    .map(|_| false)
+                check_records(&*reader.bucket, summary, range, deadline).await
             };
-            let found = timeout_at(deadline, search).await;
-            Ok(found.is_ok_and(|found| found.unwrap_or_else(|error: StoreError| error.concerns_object())))
+            Ok(match timeout_at(deadline, check).await {
+                Ok(Err(error)) => error.concerns_object().then_some(true),
+                _ => Some(false),
+            })
         });
-        search.map(|found| found == Ok(true)).boxed()
+        search.map(|found| found.ok().flatten()).boxed()
     }
 
     fn read_cached(

@@ -3,11 +3,13 @@
 //! Being in sync says nothing about a replica's old segments. So the copy stays as a stray, from which the remaining
 //! replicas repair whatever their verification finds.
 
+use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures::StreamExt as _;
 use metadata::ClusterImage;
+use parking_lot::Mutex;
 use protocol::{BrokerId, Offset, TopicPartition};
 use storage::StrayLog;
 use tokio::sync::watch;
@@ -22,6 +24,9 @@ const RETRY_DELAY: Duration = Duration::from_secs(5);
 /// The number of partitions that are verified at a time, so that one large partition does not delay all others.
 const CONCURRENCY: usize = 2;
 
+/// How far the uploaded records of each stray have been verified in the object store.
+type ReadBack = Mutex<HashMap<String, Offset>>;
+
 impl ReplicaManager {
     /// Whether reassigned copies are left to [`remove_when_verified`].
     pub(super) fn verifies_reassignments(&self) -> bool {
@@ -34,9 +39,13 @@ pub(super) async fn remove_when_verified(
     shared: Arc<SharedReplicaContext>,
     mut obsolete: watch::Receiver<Vec<String>>,
 ) {
+    let read_back = ReadBack::default();
     let work = async {
         while obsolete.wait_for(|names| !names.is_empty()).await.is_ok() {
             let names = obsolete.borrow_and_update().clone();
+            read_back
+                .lock()
+                .retain(|name, _| names.binary_search(name).is_ok());
             let mut strays = shared.logs.aside();
             strays.retain(|stray| names.binary_search(&stray.name).is_ok());
             let delay = if strays.is_empty() {
@@ -45,7 +54,9 @@ pub(super) async fn remove_when_verified(
                 RETRY_DELAY
             };
             futures::stream::iter(strays)
-                .for_each_concurrent(CONCURRENCY, |stray| remove_if_verified(&shared, stray))
+                .for_each_concurrent(CONCURRENCY, |stray| {
+                    remove_if_verified(&shared, stray, &read_back)
+                })
                 .await;
             if let Ok(Err(_closed)) = tokio::time::timeout(delay, obsolete.changed()).await {
                 return;
@@ -55,7 +66,7 @@ pub(super) async fn remove_when_verified(
     shared.repair.stop.run_until_cancelled(work).await;
 }
 
-async fn remove_if_verified(shared: &SharedReplicaContext, stray: StrayLog) {
+async fn remove_if_verified(shared: &SharedReplicaContext, stray: StrayLog, read_back: &ReadBack) {
     let (Some(topic), Some(index)) = (stray.topic_id, stray.partition) else {
         return;
     };
@@ -76,6 +87,10 @@ async fn remove_if_verified(shared: &SharedReplicaContext, stray: StrayLog) {
     let Some(replicas) = successors(&shared.image.load()) else {
         return;
     };
+    if !is_intact_in_store(shared, tp, &stray, read_back).await {
+        tracing::debug!(%tp, "keeping the reassigned copy until its records are verified in the object store");
+        return;
+    }
     // The first round reads nothing. It avoids reading whole logs again while a known problem lasts.
     for end in [Some(Offset::ZERO), None] {
         let outcomes =
@@ -96,6 +111,32 @@ async fn remove_if_verified(shared: &SharedReplicaContext, stray: StrayLog) {
     {
         tracing::warn!(%tp, %error, "the copy of a reassigned replica could not be removed");
     }
+}
+
+/// Reads a stray's uploaded records back for a few seconds, and returns whether all of them have been. The remaining replicas may have
+/// skipped them.
+async fn is_intact_in_store(
+    shared: &SharedReplicaContext,
+    tp: TopicPartition,
+    stray: &StrayLog,
+    read_back: &ReadBack,
+) -> bool {
+    let pointer = shared.image.load().tiering.pointer(tp);
+    let Some(pointer) = pointer.filter(metadata::tiering::TierPointer::has_remote_records) else {
+        return true;
+    };
+    let (known, end) = (read_back.lock().get(&stray.name).copied(), pointer.end());
+    let (copy, start) = (stray.clone(), known.unwrap_or(pointer.log_start).min(end));
+    let from = match tokio::task::spawn_blocking(move || copy.read(&(start..end), 1)).await {
+        Ok(Ok(read)) if read.batches.is_empty() => read.next.max(start),
+        _ => start,
+    };
+    let reached = match shared.tier.reader.get() {
+        Some(reader) if from < end => reader.intact_below(pointer, from).await.unwrap_or(from),
+        _ => from,
+    };
+    read_back.lock().insert(stray.name.clone(), reached);
+    reached >= end
 }
 
 /// Has `broker` verify its replica up to `end` and repair it. Returns whether no damage remains.

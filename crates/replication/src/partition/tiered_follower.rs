@@ -22,6 +22,8 @@ use crate::TierPeers;
 const READ_BYTES: usize = 1 << 20;
 /// How long an outdated follower waits for the leader to upload a lost object from it. The partition lacks a replica meanwhile.
 const REPAIR_WAIT: Duration = Duration::from_secs(600);
+/// How long it waits for a store that does not respond, unless the outage is known.
+const OUTAGE_WAIT: Duration = Duration::from_secs(15);
 /// The interval between its checks of the store.
 const RECHECK: Duration = Duration::from_secs(5);
 
@@ -52,6 +54,13 @@ fn read(
         reply.producer_snapshot = log.producers_at(upper)?.snapshot_bytes().into();
     }
     Ok(reply)
+}
+
+impl crate::ReplicaManager {
+    /// The outdated followers that cannot catch up yet, because the store may lack their records.
+    pub fn waiting_for_store(&self) -> Vec<protocol::TopicPartition> {
+        self.shared().tier.last_copies.lock().keys().copied().collect()
+    }
 }
 
 impl Partition {
@@ -88,7 +97,7 @@ impl Partition {
         pointer.map_or(leader_start, |pointer| leader_start.min(pointer.log_start))
     }
 
-    /// Whether a follower must keep the log that it was told to discard, because the store has lost records below `leader_start`.
+    /// Whether a follower must keep the log that it was told to discard, because the store may lack records below `leader_start`.
     pub(super) async fn keeps_last_copy(&self, leader_start: Offset) -> bool {
         let (image, tier) = (self.shared.image.load_full(), &self.shared.tier);
         let (Some(pointer), Some(reader)) = (image.tiering.pointer(self.tp), tier.reader.get()) else {
@@ -102,25 +111,33 @@ impl Partition {
         if range.is_empty() || image.metadata_version() < TIER_OWNERSHIP {
             return false;
         }
+        let mut wait = REPAIR_WAIT;
         let (since, checked) = match known.filter(|(_, checked)| checked.elapsed() < REPAIR_WAIT) {
             Some((since, checked)) if checked.elapsed() < RECHECK => (since, checked),
-            _ if !reader.finds_loss(pointer, range.clone()).await => return false,
-            known => (
-                known.map_or_else(Instant::now, |(since, _)| since),
-                Instant::now(),
-            ),
+            known => {
+                match reader.finds_loss(pointer, range.clone()).await {
+                    Some(false) => return false,
+                    Some(true) => {}
+                    None if image.can_use_store(self.shared.broker) => wait = OUTAGE_WAIT,
+                    None => wait = Duration::ZERO,
+                }
+                (
+                    known.map_or_else(Instant::now, |(since, _)| since),
+                    Instant::now(),
+                )
+            }
         };
-        if since.elapsed() >= REPAIR_WAIT {
+        if since.elapsed() >= wait {
             let (logs, tp) = (Arc::clone(&self.shared.logs), self.tp);
             if let Ok(Ok(path)) = tokio::task::spawn_blocking(move || logs.save_diverged(tp, range)).await {
-                tracing::error!(topic = %self.topic, partition = %tp.partition, path = %path.display(), "a lost object was not uploaded again; its records are kept in a stray replica");
+                tracing::error!(topic = %self.topic, partition = %tp.partition, path = %path.display(), "cannot confirm that the object store has the records of this outdated replica; they are kept in a stray replica, which can be removed once `ottla tier verify` succeeds");
                 return false;
             }
             tier.last_copies.lock().insert(tp, (Instant::now(), checked));
             return true;
         }
         if known.is_none() {
-            tracing::warn!(topic = %self.topic, partition = %self.tp.partition, "the object store has lost records that this outdated replica has; waiting for the leader to upload them");
+            tracing::warn!(topic = %self.topic, partition = %self.tp.partition, "the object store is unreachable or has lost records that this outdated replica has; waiting for it, or for the leader to upload them");
         }
         tier.last_copies.lock().insert(self.tp, (since, checked));
         true
