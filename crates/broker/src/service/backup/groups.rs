@@ -32,6 +32,8 @@ pub async fn back_up_groups(broker: Arc<BrokerContext>) {
     let (mut written, mut compared) = (HashMap::new(), HashMap::new());
     // The first leader epoch of each partition that still awaits that comparison.
     let mut uncompared = HashMap::new();
+    // The high watermark of each backup that has been written only once.
+    let mut unconfirmed = HashMap::new();
     let (hasher, mut last_round, mut last_rewrite) = (RandomState::new(), Instant::now(), Instant::now());
     loop {
         let settings = BrokerTierSettings::resolve(&broker.images.current(), &broker.config.node_defaults);
@@ -98,13 +100,23 @@ pub async fn back_up_groups(broker: Arc<BrokerContext>) {
             backup.generation = owner.map_or(0, |owner| owner.generation);
             let previous = written.get(&index).copied();
             let is_first = previous.is_none_or(|(previous_epoch, _)| previous_epoch != epoch);
-            if previous != Some(version)
+            // A snapshot can include commits above the high watermark, whose loss would go unnoticed without a second write.
+            let is_changed = previous != Some(version);
+            let has_advanced = unconfirmed
+                .get(&index)
+                .is_some_and(|&known| known < backup.high_watermark);
+            if (is_changed || has_advanced)
                 && broker
                     .tiering
                     .back_up_groups((index, epoch), &backup, is_first)
                     .await
             {
                 written.insert(index, version);
+                if is_changed {
+                    unconfirmed.insert(index, backup.high_watermark);
+                } else {
+                    unconfirmed.remove(&index);
+                }
             }
         }
     }
