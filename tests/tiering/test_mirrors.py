@@ -68,6 +68,26 @@ class TieredMirrors(TieringTest):
         self.assertLessEqual(common, set(self.objects("segment")))
         primary.ottla("tier", "verify")
 
+    def test_metadata_that_has_lost_a_truncation_takes_the_shorter_manifest(self):
+        primary, standby = self.link()
+        standby.ottla("mirror", "failover", "dr", "--yes")
+        primary.alter("orders", "local.retention.ms=-2")
+        primary.write("orders", b"diverged", b"diverged", b"diverged")
+        for node in primary.nodes:
+            primary.stop(node)
+        snapshot = self.clone(primary)
+        primary.resume()
+        standby.write("orders", b"second")
+        self.turn("failback", standby, primary)
+        self.wait_for_copy(standby, primary)
+        primary.wait_for_column("orders", "tiered_end")
+        primary.kill(*primary.nodes)
+        snapshot.resume()
+        snapshot.wait_for_problem("another copy")
+        snapshot.ottla("tier", "claim", "--yes")
+        wait_for("the shorter log", lambda: snapshot.list_offset("orders", -1) == 2)
+        self.assertEqual(snapshot.values("orders"), [b"first", b"second"])
+
     def test_a_failback_brings_back_the_value_that_compaction_replaced_by_a_diverged_one(self):
         primary, standby = self.link(EVICTED | {"cleanup.policy": "compact", "max.compaction.lag.ms": 500})
         standby.ottla("mirror", "failover", "dr", "--yes")

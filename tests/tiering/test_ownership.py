@@ -129,6 +129,26 @@ class Clones(OwnershipTest):
         self.wait_for_renewals(2)
         self.assertNotIn("clone", str(cluster.rows("tier", "brokers")))
 
+    def test_changes_before_a_claim_reuse_no_schema_id_and_are_not_undone(self):
+        production, snapshot = self.stopped_with_clone()
+        production.resume()
+        production.write("orders", b"second")
+        for group in ("billing", "shipping"):
+            production.commit(group, "orders", 2)
+        production.register("people-value", "age")
+        self.wait_for_backup_of(b"shipping")
+        self.wait_for_renewals(2)
+        production.kill(*production.nodes)
+        snapshot.resume()
+        snapshot.wait_for_problem("another copy")
+        snapshot.register("people-value", "height")
+        snapshot.commit("billing", "orders", 1)
+        snapshot.ottla("tier", "claim", "--yes")
+        wait_for("the lost offset", lambda: snapshot.committed("shipping", "orders") == 2)
+        self.assertEqual(snapshot.committed("billing", "orders"), 1)
+        self.assertIn("age", snapshot.schema(2))
+        self.assertIn("height", snapshot.http_get(1, "/subjects/people-value/versions/1"))
+
     def test_an_old_snapshot_continues_after_the_uploads_once_it_has_claimed_the_store(self):
         production, snapshot = self.stopped_with_clone()
         production.resume()

@@ -135,6 +135,33 @@ class LastCopyOnFollower(TieringTest):
         self.site.wait_for_state("orders", isr=[1, 2])
         self.assertEqual(self.site.values("orders"), [b"committed", b"later"])
 
+    def has_stray(self):
+        return any(self.site.root.glob("*/orders*stray*"))
+
+    def test_a_removed_replica_stays_until_its_objects_are_intact(self):
+        self.site.create("plain", [1, 2], {})
+        self.site.write("plain", b"record", until=None)
+        segment = self.objects("segment")[0]
+        flip_bit(segment, 70)
+        for topic in ("orders", "plain"):
+            self.site.ottla("partitions", "reassign", "--topic", topic, "--partition", 0, "--to", 2)
+        wait_for("the other removal", lambda: not any(self.site.home(1).glob("plain*")))
+        self.assertTrue(self.has_stray())
+        flip_bit(segment, 70)
+        wait_for("the removal", lambda: not self.has_stray())
+
+    def test_an_outdated_follower_keeps_a_stray_if_the_store_cannot_be_read(self):
+        self.site.kill(1)
+        self.site.alter("orders", "local.retention.ms=1")
+        self.site.write("orders", b"later", until="local_start")
+        # A link to itself fails every request without looking like a missing object.
+        directory = self.objects("segment")[0].parent
+        directory.rename(self.folder / "unreachable")
+        directory.symlink_to(directory)
+        self.site.resume()
+        self.site.wait_for_state("orders", isr=[1, 2])
+        self.assertTrue(self.has_stray())
+
     def test_a_replaced_store_gets_the_records_of_the_follower(self):
         self.store.rename(self.folder / "lost")
         self.site.elect_preferred("orders")
