@@ -397,6 +397,19 @@ fn a_restorable_topic_keeps_its_windows_until_it_is_purged() {
 }
 
 #[test]
+fn a_loaded_window_outlasts_its_deletion_at_the_source() {
+    let mut bench = bench_with(config());
+    let mut group = group_at(30, Some(1));
+    group.share_group = true;
+    bench.ask(0, GroupRequest::Import(group.clone()));
+    sync(&mut bench, 0, None);
+    bench.fail_over();
+    group.deleted_offsets = std::mem::take(&mut group.offsets);
+    bench.ask(0, GroupRequest::Import(group));
+    assert_eq!(offsets(&mut bench)[0].0, 30);
+}
+
+#[test]
 fn a_loaded_window_follows_its_source_and_a_truncation() {
     let mut bench = bench_with(config());
     let import = |bench: &mut Bench, share_group, offset, read_ms| {

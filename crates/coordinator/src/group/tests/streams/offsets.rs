@@ -8,6 +8,7 @@ use kafka_protocol::messages::{
 use protocol::{ProducerEpoch, ProducerId};
 use replication::TransactionVerificationStatus;
 
+use super::super::import::{group_at, truncation};
 use super::{super::bench, *};
 use crate::{
     group::{AuthorizedTopicsFilter, RequestCorrelationToken, RequestingClientInfo},
@@ -154,4 +155,21 @@ fn only_empty_groups_change_their_protocol_and_they_keep_their_offsets() {
         bench.described_streams().error_code,
         ErrorCode::GroupIdNotFound.code()
     );
+}
+
+#[test]
+fn a_member_blocks_a_links_import_but_not_a_truncation() {
+    let mut bench = ready(config());
+    let import = |bench: &mut Bench, offset, read_ms| {
+        bench.ask(0, GroupRequest::Import(group_at(offset, Some(read_ms))));
+        bench.committed("t")
+    };
+    assert_eq!(import(&mut bench, 50, 1), 50);
+    bench.streams(join("a"));
+    assert_eq!(import(&mut bench, 60, 2), 50);
+    bench.streams(beat("a", -1));
+    assert_eq!(import(&mut bench, 70, 3), 70);
+    bench.streams(join("b"));
+    bench.ask(0, truncation(30));
+    assert_eq!(bench.committed("t"), 30);
 }
