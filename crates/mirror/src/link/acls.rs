@@ -178,6 +178,8 @@ impl<'a> AclPlanner<'a> {
                 .iter()
                 .filter(|acl| acl.permission == Permission::Allow)
         };
+        // A reversed link adopts this cluster's ACLs. Its first sync may run before any topic is demoted.
+        let may_be_adopted = self.is_reversed || self.mirrored.is_empty();
         let administrators: BTreeSet<_> = allows()
             .filter(|acl| {
                 acl.resource_type == ResourceType::Cluster
@@ -191,13 +193,7 @@ impl<'a> AclPlanner<'a> {
                     && !is_for_everybody(acl)
                     && administrators.contains(&acl.principal)
             })
-            .filter(|acl| {
-                if self.source.contains(acl) {
-                    self.is_reversed
-                } else {
-                    !self.is_copy(acl)
-                }
-            })
+            .filter(|acl| !self.is_copy(acl) || (may_be_adopted && self.source.contains(acl)))
             .collect()
     }
 
