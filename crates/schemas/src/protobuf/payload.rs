@@ -6,6 +6,7 @@
 use std::io::{self, Write};
 
 use prost::Message;
+use prost::encoding::{DecodeContext, WireType, decode_key, skip_field};
 use prost_reflect::{Cardinality, DynamicMessage, MessageDescriptor, ReflectMessage, SerializeOptions};
 use serde_json::Value;
 use serde_json::ser::{CompactFormatter, Formatter, Serializer};
@@ -95,6 +96,25 @@ fn from_json(descriptor: MessageDescriptor, value: Value) -> Result<DynamicMessa
     Ok(message)
 }
 
+/// Whether the message declares each top-level field of `data`, with that wire type. It decodes no values, because
+/// schema validation calls it on the produce path.
+fn fits(message: &MessageDescriptor, mut data: &[u8]) -> bool {
+    while !data.is_empty() {
+        let Ok((number, wire_type)) = decode_key(&mut data) else {
+            return false;
+        };
+        let is_declared = message.get_field(number).is_some_and(|field| match wire_type {
+            WireType::StartGroup => field.is_group(),
+            WireType::LengthDelimited if field.is_list() => true,
+            _ => field.kind().wire_type() == wire_type,
+        });
+        if !is_declared || skip_field(wire_type, number, &mut data, DecodeContext::default()).is_err() {
+            return false;
+        }
+    }
+    true
+}
+
 impl ProtobufSchema {
     /// The nested messages that have an index. As in Java, they are those that the text spells out.
     fn indexed_children(&self, parent: &MessageDescriptor) -> impl Iterator<Item = MessageDescriptor> {
@@ -117,7 +137,25 @@ impl ProtobufSchema {
     }
 
     /// Reads the message indexes from the start of `body`.
+    ///
+    /// Go's and Python's serializers count the entries of `map<,>` fields, and Java's does not. Where the indexes can
+    /// therefore name two messages, Java's reading applies unless the data fits only the other.
     fn message_of(&self, body: &mut &[u8]) -> Option<MessageDescriptor> {
+        let mut rest = *body;
+        let counted = self.follow_indexes(&mut rest, true);
+        let Some(skipped) = self.follow_indexes(body, false) else {
+            *body = rest;
+            return counted;
+        };
+        match counted {
+            Some(counted) if counted != skipped && !fits(&skipped, rest) && fits(&counted, rest) => {
+                Some(counted)
+            }
+            _ => Some(skipped),
+        }
+    }
+
+    fn follow_indexes(&self, body: &mut &[u8], counts_all_entries: bool) -> Option<MessageDescriptor> {
         let count = usize::try_from(read_zigzag(body)?)
             .ok()
             .filter(|&count| count <= PROTOBUF_DEPTH)?;
@@ -130,7 +168,7 @@ impl ProtobufSchema {
             let nested = self
                 .indexed_children(&message)
                 .nth(index)
-                .filter(is_message)
+                .filter(|nested| !counts_all_entries && is_message(nested))
                 .or_else(|| message.child_messages().nth(index).filter(is_message))
                 .or_else(|| message.child_messages().filter(is_message).nth(index));
             message = nested?;

@@ -247,3 +247,15 @@ fn only_a_stored_schema_may_have_undeclared_options() {
     assert_eq!(schema.decode(&[0, 8, 1]).unwrap(), r#"{"a":1}"#);
     assert!(schema.print(false).contains("PII"));
 }
+
+#[test]
+fn the_data_decides_whether_an_index_counts_map_entries() {
+    let schema = parse(
+        "syntax = 'proto3'; message M { map<int32, int32> m = 1; \
+         message A { string a = 1; int32 n = 2; message C {} } message B { int32 b = 1; } }",
+    );
+    assert_eq!(schema.message_name(&[4, 0, 2, 8, 1]).unwrap(), "M.B");
+    assert_eq!(schema.message_name(&[4, 0, 2, 10, 1, b'x']).unwrap(), "M.A");
+    assert_eq!(schema.message_name(&[4, 0, 2, 16, 1]).unwrap(), "M.A");
+    assert_eq!(schema.message_name(&[6, 0, 2, 0]).unwrap(), "M.A.C");
+}
