@@ -90,7 +90,7 @@ pub(crate) fn parse_exact(text: &str) -> Result<Value, String> {
 pub(crate) fn rounded_numbers(text: &str) -> HashSet<u64> {
     let mut unquoted = String::new();
     scan(text, |character, in_string| {
-        unquoted.extend((!in_string).then_some(character))
+        unquoted.extend((!in_string).then_some(character));
     });
     let digits = |number: &str| {
         let mantissa = number.split(['e', 'E']).next().unwrap_or_default();

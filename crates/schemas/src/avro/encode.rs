@@ -167,7 +167,7 @@ impl AvroEncoder<'_> {
                 .extend(self.float(value).ok_or_else(mismatch)?.to_le_bytes()),
             AvroType::String => self.with_length(value.as_str().ok_or_else(mismatch)?.as_bytes()),
             AvroType::Bytes { decimal_scale } => {
-                self.with_length(&self.bytes(value, *decimal_scale, None)?)
+                self.with_length(&self.bytes(value, *decimal_scale, None)?);
             }
             AvroType::Fixed {
                 size, decimal_scale, ..

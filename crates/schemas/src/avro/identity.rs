@@ -45,7 +45,7 @@ impl AvroSchema {
             text.extend(self.attributes.get(&index).map(String::as_str));
             match current {
                 AvroType::Record { fields, .. } => {
-                    pending.extend(fields.iter().map(|field| field.type_index))
+                    pending.extend(fields.iter().map(|field| field.type_index));
                 }
                 AvroType::Array(element) | AvroType::Map(element) => pending.push(*element),
                 AvroType::Union(branches) => {

@@ -152,7 +152,7 @@ impl<'a> JsonValidator<'a> {
             }
             match schema.get("if") {
                 Some(condition) if self.matches(condition, value, depth)? => {
-                    pending.extend([condition, subschema(schema, "then")])
+                    pending.extend([condition, subschema(schema, "then")]);
                 }
                 Some(_) => pending.extend(schema.get("else")),
                 None => {}

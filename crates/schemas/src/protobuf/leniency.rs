@@ -52,7 +52,7 @@ fn drop_custom_options(message: &mut DynamicMessage) {
     for (field, value) in message.fields_mut() {
         match value {
             Value::List(options) if field.name() == "uninterpreted_option" => {
-                options.retain(|option| !is_custom(option))
+                options.retain(|option| !is_custom(option));
             }
             Value::List(items) => items
                 .iter_mut()
