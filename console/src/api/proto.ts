@@ -41,6 +41,16 @@ export interface QuotaEntity {
   ip?: string;
 }
 
+export interface Acl {
+  resourceType: number;
+  patternType: number;
+  resourceName: string;
+  principal: string;
+  host: string;
+  operation: number;
+  permission: number;
+}
+
 export interface MirrorLinkSettings {
   sourceConfig: string;
   sourceServers: string;
@@ -52,7 +62,38 @@ export interface MirrorLinkSettings {
   ownRetention: boolean;
   skipAcls: boolean;
   skipQuotas: boolean;
+  reversal?: MirrorReversal;
 }
+
+export interface MirrorReversal {
+  excludedTopics: string[];
+  replicationFactor: number;
+  isRestored: boolean;
+  ownTopics: string[];
+  uncopiedTopics: string[];
+}
+
+export interface MirrorCopyState {
+  failure?: MirrorFailure;
+  startOffset?: string;
+  keysUnchecked: boolean;
+  emptyEnd?: MirrorLogEnd;
+  resumedUnchecked: boolean;
+}
+
+export interface MirrorLogEnd {
+  offset: string;
+  maxTimestamp?: string;
+}
+
+export interface MirrorFailure {
+  kind: MirrorFailureKind;
+  offset: string;
+  endOffset: string;
+  discardAll: boolean;
+}
+
+export type MirrorFailureKind = "MIRROR_FAILURE_KIND_TRUNCATION_CANCELLED" | "MIRROR_FAILURE_KIND_DIVERGED" | "MIRROR_FAILURE_KIND_RECORDS_LOST" | "MIRROR_FAILURE_KIND_TOMBSTONES_MISSED";
 
 export type MirrorTopicState = "MIRROR_TOPIC_STATE_MIRRORING" | "MIRROR_TOPIC_STATE_PROMOTING" | "MIRROR_TOPIC_STATE_FAILING_OVER" | "MIRROR_TOPIC_STATE_PROMOTED";
 
@@ -81,6 +122,7 @@ export interface CreateMirrorLinkResponse {
   topics: string[];
   existed: boolean;
   warnings: string[];
+  notCopied: string[];
 }
 
 export interface AlterMirrorLinkRequest {
@@ -129,6 +171,10 @@ export interface MirrorLinkDescription {
   warnings: string[];
   groupsAtSource: string[];
   topics: MirrorTopicDescription[];
+  localTopics: string[];
+  addedTopics: string[];
+  deletedTopics: string[];
+  revokedAcls: Acl[];
 }
 
 export interface MirrorTopicDescription {
@@ -1431,6 +1477,7 @@ export interface DescribeTieringResponse {
   topics: TieredTopicStatus[];
   pendingPurges: number;
   unavailable: string[];
+  allowsMirrors: boolean;
 }
 
 export interface TieringBroker {
@@ -1541,13 +1588,17 @@ export interface RestoreGroupOffsetsResponse {
   groups: number;
   loweredOffsets: number;
   failures: string[];
+  backupError: string;
 }
 
 export interface AdoptTieredObjectsRequest {
   topic: string;
+  abandonOtherRestores: boolean;
 }
 
-export type AdoptTieredObjectsResponse = Record<string, never>;
+export interface AdoptTieredObjectsResponse {
+  stoppedRestores: string[];
+}
 
 export type ClusterStatePart = "CLUSTER_STATE_PART_UNSPECIFIED" | "CLUSTER_STATE_PART_SETTINGS" | "CLUSTER_STATE_PART_USERS" | "CLUSTER_STATE_PART_SCHEMAS";
 
