@@ -30,6 +30,19 @@ pub fn acl_to_wire(acl: &AclBinding) -> v1::Acl {
     }
 }
 
+/// Encodes an ACL for the admin API, which uses names instead of Kafka's codes.
+pub fn to_admin_acl(acl: &AclBinding) -> v1::AdminAcl {
+    v1::AdminAcl {
+        resource_type: acl.resource_type.to_string(),
+        pattern_type: acl.pattern_type.to_string(),
+        resource_name: acl.resource_name.clone(),
+        principal: acl.principal.to_string(),
+        host: acl.host.clone(),
+        operation: acl.operation.to_string(),
+        permission: acl.permission.to_string(),
+    }
+}
+
 fn word<T>(what: &str, number: i32, known: impl Fn(i8) -> Option<T>) -> Result<T, String> {
     let word = i8::try_from(number).ok().and_then(known);
     word.ok_or_else(|| format!("{number} is not a valid ACL {what}"))

@@ -2,7 +2,7 @@
 
 use std::net::{IpAddr, Ipv4Addr};
 
-use metadata::access::{acl_from_wire, acl_to_wire, filter_to_wire};
+use metadata::access::{acl_from_wire, acl_to_wire, filter_to_wire, to_admin_acl};
 use protocol::ErrorCode;
 use protocol::grpc::v1::{
     AddAclsRequest, AddAclsResponse, AdminAcl, AdminAclFilter, CreateAclsRequest, DeleteAclsRequest,
@@ -140,18 +140,6 @@ fn to_response_error(error: &ControllerError) -> Result<KafkaError, Status> {
     match error.code() {
         code @ ErrorCode::SecurityDisabled => Ok(refused(code, error.to_string())),
         _ => Err(status(error)),
-    }
-}
-
-fn to_admin_acl(acl: &AclBinding) -> AdminAcl {
-    AdminAcl {
-        resource_type: acl.resource_type.to_string(),
-        pattern_type: acl.pattern_type.to_string(),
-        resource_name: acl.resource_name.clone(),
-        principal: acl.principal.to_string(),
-        host: acl.host.clone(),
-        operation: acl.operation.to_string(),
-        permission: acl.permission.to_string(),
     }
 }
 

@@ -6,7 +6,7 @@ use metadata::{ClusterImage, access};
 use protocol::grpc::v1::{ClientQuotaRecord, mirror_change::Change};
 use security::quota::{QuotaEntity, QuotaKey};
 
-pub use metadata::access::acl_from_wire;
+pub use metadata::access::{acl_from_wire, to_admin_acl};
 
 pub use super::acls::{link_user_warning, plan_acls, revoked_acls};
 use crate::client::QuotaEntry;

@@ -9,10 +9,11 @@ use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail};
+use mirror::link::access::{acl_from_wire, to_admin_acl};
 use mirror::link::promotion::PRODUCER_ID_CONFLICT;
 use mirror::link::reversal::reverse_settings;
 use protocol::grpc::v1::{
-    Acl, AdminAclFilter, AlterMirrorLinkRequest, CreateMirrorLinkRequest, DeleteMirrorLinkRequest,
+    Acl, AdminAcl, AdminAclFilter, AlterMirrorLinkRequest, CreateMirrorLinkRequest, DeleteMirrorLinkRequest,
     DemoteTopicsRequest, KafkaError, MirrorLinkDescription, MirrorLinkSettings, MirrorTopicDescription,
     PromoteMirrorRequest, RemoveAclsRequest, SetTopicsReadOnlyRequest,
 };
@@ -274,16 +275,8 @@ impl<'a> ClusterPair<'a> {
     /// Removes the peer's originals of the copied ACLs that were revoked here. Its link would take them for its own.
     async fn revoke_on_peer(&mut self, revoked: &[Acl]) -> anyhow::Result<()> {
         for acl in revoked {
-            let acl = mirror::link::access::acl_from_wire(acl).map_err(anyhow::Error::msg)?;
-            let filter = AdminAclFilter {
-                resource_type: acl.resource_type.to_string(),
-                pattern_type: acl.pattern_type.to_string(),
-                resource_name: acl.resource_name.clone(),
-                principal: acl.principal.to_string(),
-                host: acl.host.clone(),
-                operation: acl.operation.to_string(),
-                permission: acl.permission.to_string(),
-            };
+            let acl = acl_from_wire(acl).map_err(anyhow::Error::msg)?;
+            let filter = exact_filter(to_admin_acl(&acl));
             let response = response_of(
                 self.peer
                     .remove_acls(RemoveAclsRequest { filter: Some(filter) })
@@ -403,6 +396,19 @@ fn print_other_topics(link: &MirrorLinkDescription) {
         if !topics.is_empty() {
             eprint_line!("{what}: {}", topics.join(", "));
         }
+    }
+}
+
+/// The filter that matches only this ACL.
+fn exact_filter(acl: AdminAcl) -> AdminAclFilter {
+    AdminAclFilter {
+        resource_type: acl.resource_type,
+        pattern_type: acl.pattern_type,
+        resource_name: acl.resource_name,
+        principal: acl.principal,
+        host: acl.host,
+        operation: acl.operation,
+        permission: acl.permission,
     }
 }
 
