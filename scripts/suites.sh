@@ -71,7 +71,7 @@ suite clippy default clippy "Rust lints"
 suite_clippy() {
   local level=--cap-lints=warn
   if enforces_rust_lints; then level=--deny=warnings; fi
-  nice -n 19 cargo clippy --workspace --all-targets --locked -- $level
+  nice -n 19 cargo clippy --workspace --all-targets --locked --quiet -- $level
 }
 
 suite clients default "$client_tools" "stock clients, Kafka's tools, Kafka Streams and a mirror link from Kafka"

@@ -98,7 +98,7 @@ run_suite() {
     set -e
     trap end_jobs EXIT
     "suite_${1//-/_}"
-  )
+  ) > >(tee "$work/$1.output") 2>&1
   [ $? -eq 0 ] || outcome=FAILED
   set -e
   echo "$outcome in $((SECONDS - started)) s" >"$work/$1.result"
@@ -112,12 +112,23 @@ for name in "${selected[@]}"; do
     STORAGE_TESTS_BIN=$(cat "$work/storage-tests")
     export STORAGE_TESTS_BIN OTTLA_BIN=${OTTLA_BIN:-${CARGO_TARGET_DIR:-$PWD/target}/debug/ottla}
     run_suite clippy >"$work/clippy.log" 2>&1 &
+    clippy_job=$!
   else
     run_suite "$name"
   fi
 done
-wait
-[ ! -e "$work/clippy.log" ] || cat "$work/clippy.log"
+if [ -n "${clippy_job:-}" ]; then
+  wait "$clippy_job" || true
+  cat "$work/clippy.log"
+fi
+
+# A CI service may keep only the end of the output.
+for name in "${selected[@]}"; do
+  if [ "${#selected[@]}" -gt 1 ] && grep -qs FAILED "$work/$name.result"; then
+    printf '\n== %s failed\n' "$name"
+    grep -aE -m 3 -A 25 '(FAIL|ERROR): |^---- .* ----$' "$work/$name.output" || tail -n 60 "$work/$name.output"
+  fi
+done | cut -c 1-300
 
 printf '\n== summary\n'
 for name in "${selected[@]}"; do
