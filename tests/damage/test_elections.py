@@ -102,20 +102,39 @@ class ElectionTest(unittest.TestCase):
     def test_files_that_were_restored_after_a_crash_do_not_lead_alone(self):
         self.check_a_restored_replica_waits(1, Cluster.kill, whole_volume=False)
 
-    def test_a_last_batch_that_the_leader_has_compacted_does_not_become_a_stray(self):
+    def check_a_compacted_last_batch_is_no_stray(self, is_copied):
         with Cluster(settings={"log.cleaner.backoff.ms": 200}) as cluster:
             cluster.create("state", [1, 2, 3], {"cleanup.policy": "compact", "min.cleanable.dirty.ratio": 0, "segment.ms": HOUR_MS})
             cluster.produce("state", [(b"key", b"old")], HOUR_MS)
-            for broker in (3, 2, 1):
+            cluster.stop(3)
+            if is_copied:
+                cluster.produce("state", [(b"other", b"of the same epoch")], HOUR_MS)
+            for broker in (2, 1):
                 cluster.stop(broker)
             shutil.rmtree(cluster.home(3) / "hints")
             cluster.start(1, 2)
             for hour in (1, 1, 5, 9):
                 cluster.produce("state", [(b"key", b"new")], hour * HOUR_MS)
             wait_for("the compaction", lambda: cluster.read("state")[0].offset > 0)
+            if is_copied:
+                cluster.wait_for_state("state", isr=[1, 2])
+                leader = cluster.state("state").leader
+                follower = 3 - leader
+                cluster.stop(follower)
+                shutil.rmtree(cluster.home(follower))
+                cluster.start(follower)
+                cluster.wait_for_state("state", isr=[1, 2])
+                cluster.stop(leader)
+                cluster.start(leader)
             cluster.start(3)
             cluster.wait_for_state("state", isr=[1, 2, 3])
             self.assertEqual(stray_records(cluster, 3, "state"), [])
+
+    def test_a_last_batch_that_the_leader_has_compacted_does_not_become_a_stray(self):
+        self.check_a_compacted_last_batch_is_no_stray(is_copied=False)
+
+    def test_a_last_batch_does_not_become_a_stray_if_the_leader_copied_the_compacted_log(self):
+        self.check_a_compacted_last_batch_is_no_stray(is_copied=True)
 
     def test_an_unreplicated_tail_is_kept_as_a_stray_and_reported(self):
         with Cluster() as cluster:
