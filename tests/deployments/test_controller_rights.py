@@ -2,6 +2,7 @@
 
 import contextlib
 import http.client
+import os
 import time
 import unittest
 from http import HTTPStatus
@@ -64,6 +65,20 @@ class ControllerRights(unittest.TestCase):
             cluster.kill(102)
             wait_for("an admitted vote", lambda: admitting("127.0.0.3", "Raft/Vote"))
             self.assertEqual(admitting("127.0.0.3", "Controller/CreateAcls"), [])
+
+    @unittest.skipUnless(os.environ.get("OTTLA_RELEASED_BIN"), "needs the last release")
+    def test_an_upgrade_does_not_lock_a_broker_out(self) -> None:
+        with Deployment(brokers=1, settings=OPEN_AUTHORIZER, binary=os.environ["OTTLA_RELEASED_BIN"]) as cluster:
+            allow = ["acls", "add", "--principal", "User:ANONYMOUS", "--cluster", "--operation"]
+            cluster.ottla(*allow, "all", "--host", "127.0.0.1")
+            cluster.stop(1)
+            cluster.binary = os.environ["OTTLA_BIN"]
+            cluster.restart_with(101, {})
+            cluster.restart_with(1, {"listeners": f"PLAINTEXT://{cluster.address(1)},INTERNAL://127.0.0.2:{cluster.spare_port()}"})
+            cluster.wait_until_ready(1)
+            self.assertIn("lock out broker 1 at 127.0.0.2", cluster.ottla("features", "upgrade", check=False).stderr)
+            cluster.ottla(*allow, "cluster-action", "--host", "127.0.0.2")
+            cluster.ottla("features", "upgrade")
 
     def test_log_levels_need_cluster_action(self) -> None:
         with Deployment(brokers=1, settings=OPEN_AUTHORIZER) as cluster:

@@ -6,6 +6,7 @@
 
 use std::sync::Arc;
 
+use security::Secret;
 use security::node::{
     BITNAMI_DEFAULT_PASSWORD, InterNodeLoginVerifier, NodeListenerSettings, NodeSecuritySettings,
 };
@@ -192,18 +193,29 @@ impl NodeSecurity {
 
     /// Whether both listeners authenticate nodes.
     pub fn is_authenticated(&self) -> bool {
-        let logs_in = self.dialer.to_controllers().route.login.is_some();
-        self.brokers.is_authenticated() && (self.controllers.is_authenticated() || logs_in)
+        self.brokers.is_authenticated() && self.is_controller_listener_authenticated()
     }
 
-    /// Whether Bitnami's default password opens the controller listener: as this node's login, or as a credential in
-    /// `stored`, which outlasts a change of the configuration. This hashes passwords.
+    /// Whether the controller listener authenticates nodes.
+    pub fn is_controller_listener_authenticated(&self) -> bool {
+        self.controllers.is_authenticated() || self.dialer.to_controllers().route.login.is_some()
+    }
+
+    /// Whether Bitnami's default password opens the controller listener: as this node's login, as a user of its own
+    /// controller listener, or as a credential in `stored`, which outlasts a change of the configuration.
+    /// This hashes passwords.
     pub fn has_default_controller_password(&self, stored: &ScramCredentials) -> bool {
+        let is_listed = |user: &str| match &self.controllers.authentication {
+            NodeAuthentication::Sasl(users) => {
+                users.is_password(stored, user, &Secret::new(BITNAMI_DEFAULT_PASSWORD.to_owned()))
+            }
+            _ => false,
+        };
         self.dialer.to_controllers().route.login.is_some_and(|login| {
             login.credentials.password.expose() == BITNAMI_DEFAULT_PASSWORD
                 || [login.credentials.user.as_str(), "controller_user"]
                     .into_iter()
-                    .any(|user| scram::is_password(stored, user, BITNAMI_DEFAULT_PASSWORD))
+                    .any(|user| is_listed(user) || scram::is_password(stored, user, BITNAMI_DEFAULT_PASSWORD))
         })
     }
 
@@ -372,7 +384,6 @@ mod tests {
     use std::time::Duration;
 
     use protocol::BrokerId;
-    use security::Secret;
     use security::node::InterNodeSaslCredentials;
     use security::tls::{CertificateRenewalPolicy, KeyStore, StorePasswords, TlsVersion};
 

@@ -15,6 +15,7 @@ use std::time::{Duration, Instant};
 use metadata::{BrokerRegistration, ClusterImage};
 use protocol::features::ANONYMOUS_NODE_ACLS;
 use protocol::grpc::v1::QuorumVoter;
+use security::Principal;
 use security::acl::{AclResource, CLUSTER, Operation, ResourceType};
 use tokio::sync::watch;
 use transport::HostPort;
@@ -80,17 +81,22 @@ impl ControllerListenerAccess {
 
     /// Whether the unauthenticated `peer` needs ClusterAction.
     pub(super) fn needs_acl(&self, peer: &Peer, image: &ClusterImage) -> bool {
-        let cluster = AclResource {
-            resource_type: ResourceType::Cluster,
-            name: CLUSTER,
-        };
         !self.own_addresses.contains(&peer.address.ip().to_canonical())
             && image.metadata_version() >= ANONYMOUS_NODE_ACLS
-            && image
-                .acls
-                .allows_from_some_host(&peer.principal, Operation::ClusterAction, cluster)
-            && image.brokers.values().any(|broker| has_shared_listener(broker))
+            && has_node_address_acls(image, &peer.principal)
     }
+}
+
+/// Whether the cluster relies on ACLs for the `anonymous` principal, rather than on private ports, to recognize nodes.
+pub fn has_node_address_acls(image: &ClusterImage, anonymous: &Principal) -> bool {
+    let cluster = AclResource {
+        resource_type: ResourceType::Cluster,
+        name: CLUSTER,
+    };
+    image
+        .acls
+        .allows_from_some_host(anonymous, Operation::ClusterAction, cluster)
+        && image.brokers.values().any(|broker| has_shared_listener(broker))
 }
 
 fn has_shared_listener(broker: &BrokerRegistration) -> bool {

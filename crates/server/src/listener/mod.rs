@@ -34,7 +34,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use tracing::{debug, warn};
 
-pub use anonymous_nodes::ControllerListenerAccess;
+pub use anonymous_nodes::{ControllerListenerAccess, has_node_address_acls};
 pub use bind::{BindError, bind};
 pub use gate::{ConnectionLimiter, ConnectionLimits, MetadataImageSource};
 pub use node_calls::NodeCallRights;

@@ -470,8 +470,9 @@ impl CallerScopedBrokerService {
         let grant = self.authorize_cluster(Operation::Alter).map_err(not_allowed)?;
         let names = request.updates.iter().map(|update| update.name.as_str());
         self.audit_change("update features", names);
-        let controller = self.node(grant).controller();
-        controller.update_features(request, deadline).await
+        let node = self.node(grant);
+        super::upgrade_check::check_node_acls(node, &request.updates).await?;
+        node.controller().update_features(request, deadline).await
     }
 }
 

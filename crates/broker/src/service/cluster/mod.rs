@@ -14,6 +14,7 @@ pub(crate) mod quorum;
 pub(crate) mod restore;
 mod restore_state;
 pub(crate) mod tiering;
+mod upgrade_check;
 
 use std::sync::Arc;
 
