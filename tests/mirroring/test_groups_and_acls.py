@@ -4,7 +4,7 @@ import contextlib
 import shutil
 
 from confluent_kafka import Consumer, Producer, TopicPartition
-from confluent_kafka.admin import NewPartitions
+from confluent_kafka.admin import AdminClient, NewPartitions
 from fixture import TIMEOUT, MirrorTest, Site, values, wait_for
 
 
@@ -33,7 +33,7 @@ def add_administrator(site: Site) -> None:
 
 def denied_users(site: Site) -> set[str]:
     denials = (line for line in site.ottla("acls", "list").splitlines() if "DENY" in line.upper())
-    return {line.split("User:")[1].split()[0] for line in denials}
+    return {line.split("User:")[1].split()[0] for line in denials} - {"ottla-mirror-placeholder"}
 
 
 class GroupsAndAcls(MirrorTest):
@@ -162,6 +162,31 @@ class GroupsAndAcls(MirrorTest):
         promotion = west.mirror("promote")
         self.assertEqual(denied_users(west), {"eve"})
         self.assertIn("copied only for the principals", promotion)
+
+    def test_a_narrowed_denial_keeps_its_topics_closed_without_any_other_acl(self) -> None:
+        east, west = self.east, self.site({"allow.everyone.if.no.acl.found": "true"}, users=["eve"])
+        east.create("news")
+        add_administrator(west)
+        east.ottla("acls", "add", *read_acl("*", "ord"), "--prefixed", "--deny")
+        west.link(east)
+        west.mirror("promote")
+        west.mirror("delete")
+        west.ottla("acls", "remove", "--principal", "User:admin", "--operation", "all", "--topic=*")
+        eve = AdminClient(west.client("eve"))
+        self.assertEqual(wait_for("an open topic", lambda: {"news", "orders"} & set(eve.list_topics(timeout=TIMEOUT).topics)), {"news"})
+
+    def test_denials_that_limit_or_spare_an_administrator_are_named(self) -> None:
+        east, west = self.east, self.west
+        add_administrator(west)
+        east.ottla("acls", "add", *read_acl("*", "pay"), "--prefixed")
+        east.ottla("acls", "add", *read_acl("*", "payroll"), "--deny")
+        east.ottla("acls", "add", *read_acl("*", "ord"), "--prefixed", "--deny")
+        west.link(east, "--exclude-topics", "payroll")
+        outputs = [west.mirror("status"), west.mirror("promote", "--dry-run")]
+        east.stop()
+        for output in (*outputs, west.mirror("failover", "--yes")):
+            self.assertRegex(output, '"payroll".*limits an administrator')
+            self.assertRegex(output, '"ord".*copied only for the principals')
 
     def test_a_narrowed_denial_ignores_the_rights_on_other_topics(self) -> None:
         east, west = self.east, self.west

@@ -10,6 +10,7 @@ use std::time::Duration;
 use metadata::configs::SCHEMAS_TOPIC;
 use metadata::{ClusterImage, Topic};
 use mirror::client::OffsetSpec;
+use mirror::link::access::denial_warnings;
 use mirror::link::groups::{GroupOffsetPlanner, failover_scan, position_warnings};
 use mirror::link::promotion::{
     PromotionCheck, STILL_WRITTEN, SourceState, check_topics, failover_warnings, named_partitions,
@@ -314,6 +315,7 @@ impl PromotionAttempt<'_> {
                 .extend(failover_warnings(&image, &pending, &reports));
         }
         self.response.warnings.extend(skipped_records(&image, name));
+        self.response.warnings.extend(denial_warnings(&image, name));
         if reports.sync.is_none() {
             self.response.warnings.push(TOPICS_UNKNOWN.to_owned());
         }

@@ -8,7 +8,7 @@ use security::quota::{QuotaEntity, QuotaKey};
 
 pub use metadata::access::{acl_from_wire, to_admin_acl};
 
-pub use super::acls::{link_user_warning, plan_acls, revoked_acls};
+pub use super::acls::{denial_warnings, link_user_warning, plan_acls, revoked_acls};
 use crate::client::QuotaEntry;
 
 /// Planned changes, and warnings about what they leave out.

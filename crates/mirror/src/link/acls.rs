@@ -15,6 +15,10 @@ use super::access::AccessPlan;
 use super::{GroupedMessages, LinkSelection};
 use crate::client::{AclListing, ClusterMetadata};
 
+/// The user whose DENY stands for a narrowed one. It keeps an ACL on the resources, which
+/// `allow.everyone.if.no.acl.found` would open to everybody once their other ACLs are removed.
+const PLACEHOLDER_USER: &str = "ottla-mirror-placeholder";
+
 /// Whose resources an ACL concerns.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum AclScope {
@@ -79,6 +83,64 @@ fn limit_of(deny: &AclBinding, allow: &AclBinding) -> Option<AclBinding> {
     } else {
         (overlaps && (is_for_everybody(allow) || allow.principal == deny.principal)).then(|| deny.clone())
     }
+}
+
+/// The ALLOWs of the principals that may alter this cluster.
+fn administrator_allows(image: &ClusterImage) -> impl Iterator<Item = AclBinding> {
+    let allows = || {
+        image
+            .acls
+            .iter()
+            .filter(|acl| acl.permission == Permission::Allow && !is_for_everybody(acl))
+    };
+    let administrators: BTreeSet<_> = allows()
+        .filter(|acl| {
+            acl.resource_type == ResourceType::Cluster
+                && matches!(acl.operation, Operation::Alter | Operation::All)
+        })
+        .map(|acl| acl.principal)
+        .collect();
+    allows().filter(move |acl| administrators.contains(&acl.principal))
+}
+
+/// Whether `acl` is a DENY that takes something away from one of the ALLOWs.
+fn limits_any(acl: &AclBinding, allows: &[AclBinding]) -> bool {
+    acl.permission == Permission::Deny
+        && allows
+            .iter()
+            .any(|allow| (covers(allow, acl) || covers(acl, allow)) && limit_of(acl, allow).is_some())
+}
+
+/// Names the copied DENYs that were narrowed, and those that limit an administrator.
+fn review_denials<'a>(image: &ClusterImage, copies: impl Iterator<Item = &'a AclBinding>) -> Vec<String> {
+    let allows: Vec<_> = administrator_allows(image).collect();
+    let mut warnings = GroupedMessages::default();
+    for acl in copies {
+        if limits_any(acl, &allows) {
+            warnings.add(
+                acl,
+                "it also limits an administrator of this cluster, unless `super.users` lists that user",
+            );
+        } else if acl.principal.name() == PLACEHOLDER_USER {
+            warnings.add(
+                acl,
+                "it stands for a DENY that was copied only for the principals that the source allows, because it would limit an \
+                 administrator; to apply the original to rights that are granted here too, add it with `ottla acls add`",
+            );
+        }
+    }
+    warnings.into_lines()
+}
+
+/// The warnings about a link's copied DENYs. They need no source, so a failover can show them.
+pub fn denial_warnings(image: &ClusterImage, link: &str) -> Vec<String> {
+    let copies = image
+        .mirrors
+        .links
+        .get(link)
+        .into_iter()
+        .flat_map(|link| &link.acls);
+    review_denials(image, copies.filter(|acl| image.acls.contains(acl)))
 }
 
 struct AclPlanner<'a> {
@@ -172,44 +234,22 @@ impl<'a> AclPlanner<'a> {
 
     /// This cluster's own ALLOWs on `*` for the principals that may alter it.
     fn administrator_acls(&self) -> Vec<AclBinding> {
-        let allows = || {
-            self.image
-                .acls
-                .iter()
-                .filter(|acl| acl.permission == Permission::Allow)
-        };
         // A reversed link adopts this cluster's ACLs. Its first sync may run before any topic is demoted.
         let may_be_adopted = self.is_reversed || self.mirrored.is_empty();
-        let administrators: BTreeSet<_> = allows()
-            .filter(|acl| {
-                acl.resource_type == ResourceType::Cluster
-                    && matches!(acl.operation, Operation::Alter | Operation::All)
-            })
-            .map(|acl| acl.principal)
-            .collect();
-        allows()
-            .filter(|acl| {
-                prefix_of(acl) == Some("")
-                    && !is_for_everybody(acl)
-                    && administrators.contains(&acl.principal)
-            })
+        administrator_allows(self.image)
+            .filter(|acl| prefix_of(acl) == Some(""))
             .filter(|acl| !self.is_copy(acl) || (may_be_adopted && self.source.contains(acl)))
             .collect()
     }
 
     /// Narrows a new wildcard or prefix DENY that would limit an administrator to the principals that the source admits.
-    /// The administrator's ACL covers every name, so `allow.everyone.if.no.acl.found` admits nobody else.
-    fn spare_administrators(&mut self, wanted: &mut BTreeSet<AclBinding>) {
+    fn spare_administrators(&self, wanted: &mut BTreeSet<AclBinding>) {
         let own = self.administrator_acls();
-        let reaches = |deny: &AclBinding| {
-            deny.permission == Permission::Deny
-                && own
-                    .iter()
-                    .any(|allow| allow.resource_type == deny.resource_type && limit_of(deny, allow).is_some())
-        };
         let broad: Vec<_> = wanted
             .iter()
-            .filter(|deny| prefix_of(deny).is_some() && reaches(deny) && !self.image.acls.contains(deny))
+            .filter(|deny| {
+                prefix_of(deny).is_some() && limits_any(deny, &own) && !self.image.acls.contains(deny)
+            })
             .cloned()
             .collect();
         let copies: Vec<_> = self.image.acls.iter().filter(|acl| self.is_copy(acl)).collect();
@@ -223,18 +263,11 @@ impl<'a> AclPlanner<'a> {
                 .filter(|acl| !(is_for_everybody(&deny) && own.contains(acl)));
             wanted.extend(allows.filter_map(|allow| limit_of(&deny, allow)));
             if !wanted.contains(&deny) {
-                self.warnings.add(
-                    &deny,
-                    "copied only for the principals that the source allows, because it would limit an administrator of this \
-                     cluster; to apply it to rights that are granted here too, add it with `ottla acls add`",
-                );
+                wanted.insert(AclBinding {
+                    principal: Principal::user(PLACEHOLDER_USER),
+                    ..deny
+                });
             }
-        }
-        for deny in wanted.iter().filter(|deny| reaches(deny)) {
-            self.warnings.add(
-                deny,
-                "it also limits an administrator of this cluster, unless `super.users` lists that user",
-            );
         }
     }
 
@@ -438,7 +471,11 @@ pub fn plan_acls(
     });
     AccessPlan {
         changes: changes.collect(),
-        warnings: planner.warnings.into_lines(),
+        warnings: [
+            planner.warnings.into_lines(),
+            review_denials(image, wanted.union(&limits)),
+        ]
+        .concat(),
     }
 }
 
