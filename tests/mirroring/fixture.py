@@ -222,6 +222,30 @@ class Site:
         return output
 
 
+class Controller(Site):
+    """A node without the broker role."""
+
+    def __init__(self) -> None:
+        super().__init__({"process.roles": "controller", "node.id": 2})
+        self.settings |= {"listeners": f"CONTROLLER://{self.address}", "controller.quorum.voters": f"2@{self.address}"}
+
+    def format(self, cluster_id: str) -> None:
+        self.cluster_id = cluster_id
+        super().format(cluster_id)
+
+
+class Broker(Site):
+    """The only broker of a running controller, which can be stopped separately."""
+
+    def __init__(self, controller: Controller) -> None:
+        super().__init__({"process.roles": "broker", "controller.quorum.voters": controller.settings["controller.quorum.voters"]})
+        self.settings["listeners"] = str(self.settings["listeners"]).partition(",CONTROLLER")[0]
+        self.cluster_id = controller.cluster_id
+
+    def format(self, _cluster_id: str) -> None:
+        super().format(self.cluster_id)
+
+
 class MirrorTest(unittest.TestCase):
     def site(self, settings: dict[str, Any] | None = None, users: Iterable[str] = ()) -> Site:
         return self.enterContext(Site(settings, users))

@@ -3,7 +3,7 @@
 import shutil
 
 from confluent_kafka import Producer
-from fixture import MirrorTest, values, wait_for
+from fixture import Broker, Controller, MirrorTest, values, wait_for
 
 COMPACTED = {"cleanup.policy": "compact", "segment.ms": 100, "min.cleanable.dirty.ratio": 0}
 
@@ -179,6 +179,71 @@ class RecordsTest(MirrorTest):
         self.west.mirror("resync", "--yes")
         self.west.mirror("promote")
         self.assertEqual(self.keys(self.west), {b"kept"})
+
+    def test_a_gap_is_appended_only_once_the_controller_has_stored_it(self):
+        controller = self.enterContext(Controller())
+        self.east, self.west = self.site(users=["link"]), self.enterContext(Broker(controller))
+        self.east.create("t", COMPACTED)
+        self.east.produce("t", ["first"], key="copied")
+        for resource in ("--cluster", "--topic=t"):
+            self.east.ottla("acls", "add", "--principal=User:link", "--operation=all", resource)
+        self.west.mirror("create", "--source-config", self.east.client_file("link"))
+        self.west.mirror("status", "--wait-for-lag", 0)
+        reading = ("--principal=User:link", "--operation=read", "--topic=t")
+        self.east.ottla("acls", "add", *reading, "--deny")
+        self.west.wait_for_status("rejects the fetch")
+        wait_for("compaction", lambda: self.east.produce("t", ["x"], key="kept") or self.east.read("t")[1][0] > 1)
+        controller.stop()
+        self.east.ottla("acls", "remove", *reading, "--yes")
+        self.west.wait_for_status("waits for this cluster's controller")
+        self.assertEqual(self.keys(self.west), {b"copied"})
+        controller.start()
+        wait_for("the records after the gap", lambda: b"kept" in self.keys(self.west))
+
+    def test_a_first_copy_compares_the_keys(self):
+        self.east.create("t", COMPACTED)
+        self.east.produce("t", ["a" * 17_000], key="small")
+        self.east.produce("t", ["replaced", "b" * 900_000], key="large")
+        wait_for("compaction", lambda: self.east.produce("t", ["x"], key="kept") or self.east.read("t")[1][0] > 1)
+        # The second fetch has the gap, and uses up the rate limit for minutes.
+        self.west.mirror("create", "--source-servers", self.east.address, "--rate-limit=5K")
+        self.west.wait_for_status("deleted keys may remain")
+        self.assertIn("deleted keys may remain", self.west.mirror("failover", "--dry-run"))
+        self.west.mirror("throttle", 0)
+        self.west.mirror("promote")
+        self.assertEqual(self.keys(self.west), {b"small", b"large", b"kept"})
+
+    def test_a_restore_is_found_although_the_differing_records_are_compacted(self):
+        self.east.create("t", COMPACTED)
+        self.east.produce("t", ["v"], key="saved")
+        self.save("backup")
+        self.east.produce("t", ["v"], key="unsaved")
+        self.west.link(self.east)
+        self.west.pause()
+        self.restore("backup")
+        self.east.produce("t", ["replaced", "last"], key="other")
+        new_keys = iter(values("key", 1000))
+        wait_for("compaction", lambda: self.east.produce("t", ["v"], key=next(new_keys)) or self.east.read("t")[1][0] > 1)
+        self.west.mirror("resume")
+        self.west.wait_for_status("keys that the source lacks")
+        self.west.mirror("resync", "--yes")
+        self.west.mirror("promote")
+        self.assertEqual(self.keys(self.west), self.keys(self.east))
+
+    def test_a_log_end_that_the_source_has_deleted_is_named_as_unchecked(self):
+        self.link_after_backup("--own-retention")
+        self.save("complete")
+        self.east.produce("t", ["next"])
+        wait_for("the copy", lambda: len(self.west.read("t")) == 17)
+        self.assertNotIn("no record left to compare", self.west.mirror("status", succeeds=None))
+        self.west.pause()
+        self.restore("complete")
+        self.east.produce("t", values("other", 3))
+        self.delete_before(17)
+        self.west.mirror("resume")
+        self.west.wait_for_status("no record left to compare")
+        self.assertIn("no record left to compare", self.west.mirror("failover", "--dry-run"))
+        self.assertIn("no record left to compare", self.west.mirror("promote"))
 
     def test_ordinary_compaction_during_a_pause_does_not_stall(self):
         self.link_compacted(3_600_000)

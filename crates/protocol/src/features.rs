@@ -80,6 +80,9 @@ pub const ACL_HOST_NAMES: i16 = 10;
 /// The level of `metadata.version` from which every group coordinator records which offsets a mirror link wrote.
 pub const OFFSET_ORIGINS: i16 = 10;
 
+/// The level of `metadata.version` from which every controller stores the state of a mirror partition's copy.
+pub const MIRROR_COPY_STATES: i16 = 10;
+
 /// The level of `metadata.version` from which ACLs can restrict an unauthenticated controller listener. Earlier releases
 /// ignored them there, so they may not list every broker.
 pub const ANONYMOUS_NODE_ACLS: i16 = 10;

@@ -65,7 +65,8 @@ impl Compaction {
 #[derive(Debug, Default)]
 pub(super) struct CompactionCheck(BTreeMap<TopicName, (Instant, Result<Compaction, String>)>);
 
-type Fetched<'a, 'b> = Vec<(&'a PendingFetch<'b>, FetchedRecords)>;
+/// Partitions with their responses.
+pub(super) type Fetched<'a, 'b> = Vec<(&'a PendingFetch<'b>, FetchedRecords)>;
 
 impl CompactionCheck {
     /// Returns the responses that may be appended. The other partitions fail, or are fetched again.
@@ -131,7 +132,6 @@ impl CompactionCheck {
                 Ok(true) => {
                     let mut state = partition.state.lock();
                     if has_gap
-                        && !state.is_first_copy
                         && (own != Compaction::OFF || self.0[&partition.name.topic].1 != Ok(Compaction::OFF))
                     {
                         state.progress.on_unchecked_gap();

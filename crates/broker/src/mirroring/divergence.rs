@@ -128,10 +128,15 @@ async fn diagnose_partition(
             return Err("the source accepts the log end offset only at times".to_owned());
         }
         outcome => {
+            let has_equal_records =
+                matches!(outcome, TailOutcome::Equal(from) if from >= suspect.min(Offset(log_end.0 - 1)));
             let mut state = state.lock();
-            state
-                .progress
-                .on_logs_match(matches!(outcome, TailOutcome::Equal(from) if from >= suspect));
+            state.progress.on_logs_match(has_equal_records);
+            if !has_equal_records && log_start < log_end && !state.progress.follows_gap(log_end) {
+                state
+                    .progress
+                    .on_end_unchecked(source.start < log_end && log_end < source.end);
+            }
             state.compared_in = Some(fetch.session);
         }
     }
@@ -211,6 +216,9 @@ pub(super) async fn has_same_end(
             .ok()
             .filter(|batch| batch.base_offset < log_end && batch.record_count > batch.last_offset_delta)
             .map(|batch| batch.max_timestamp);
+        if !is_compared && seen.max_timestamp.is_none() {
+            state.lock().progress.on_end_unchecked(false);
+        }
     }
     Ok(state.lock().progress.on_empty_end(seen, is_compared))
 }

@@ -17,7 +17,7 @@ use replication::{MirrorAppendError, MirrorCommit, MirrorPosition, Partition, me
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::compaction::CompactionCheck;
+use super::compaction::{CompactionCheck, Fetched};
 use super::link::{CopiedPartition, RunningLink, SourceSession};
 use super::{MirrorManager, deleted_keys, divergence};
 use crate::control_plane::clock::wall_ms;
@@ -243,13 +243,7 @@ impl Fetcher {
             .compaction
             .filter(&self.manager, &assignment.client, accepted, sent_ms)
             .await;
-        if accepted
-            .iter()
-            .any(|(fetch, _)| fetch.route.partition.state.lock().progress.unchecked_gaps() > 0)
-        {
-            // The next leader cannot see the gap once it is appended.
-            self.store_states(&pending).await;
-        }
+        let accepted = self.store_before_append(&pending, accepted).await;
         let commits = self.append(accepted, sent_ms).await;
         divergence::diagnose(assignment, &mismatched).await;
         self.store_states(&pending).await;
@@ -304,6 +298,35 @@ impl Fetcher {
         false
     }
 
+    /// Returns the responses that may be appended, because the metadata has what they leave unchecked.
+    async fn store_before_append<'a, 'b>(
+        &self,
+        pending: &[PendingFetch<'_>],
+        mut accepted: Fetched<'a, 'b>,
+    ) -> Fetched<'a, 'b> {
+        if accepted
+            .iter()
+            .any(|(fetch, _)| fetch.route.partition.state.lock().progress.unchecked_gaps() > 0)
+        {
+            self.store_states(pending).await;
+        }
+        let level = self.manager.image().metadata_version();
+        accepted.retain(|(fetch, records)| {
+            let partition = &fetch.route.partition;
+            let mut state = partition.state.lock();
+            if !state.progress.awaits_store(state.stored, level) {
+                return true;
+            }
+            state.progress.on_source_end(records.high_watermark);
+            state.is_behind = true;
+            drop(state);
+            let why = "copying waits for this cluster's controller to store the partition's state; check the quorum with `ottla doctor`";
+            partition.on_error(why.to_owned(), true, SHORT_BACKOFF);
+            false
+        });
+        accepted
+    }
+
     /// Stores new failures and start offsets in the metadata, and delays the next fetch of failed partitions.
     async fn store_states(&self, pending: &[PendingFetch<'_>]) {
         let (mut changed, mut changes) = (Vec::new(), Vec::new());
@@ -311,13 +334,14 @@ impl Fetcher {
             let partition = &fetch.route.partition;
             let mut state = partition.state.lock();
             if let Some(failure) = state.progress.failure() {
-                if state.stored.failure.is_none() {
+                if state.stored.is_some_and(|stored| stored.failure.is_none()) {
                     tracing::error!(partition = %partition.name, %failure, "the mirror cannot continue");
                 }
                 (state.retry_at, state.is_behind) = (Some(Instant::now() + LONG_BACKOFF), false);
             }
             let wanted = state.progress.stored();
-            if wanted != state.stored {
+            if Some(wanted) != state.stored {
+                state.stored = None;
                 changed.push((partition, wanted));
                 changes.push(Change::StoreCopyState(StoreCopyStateChange {
                     topic_id: partition.tp.topic_id.to_vec().into(),
@@ -336,7 +360,7 @@ impl Fetcher {
         {
             for ((partition, stored), result) in changed.into_iter().zip(results) {
                 if result.code == 0 {
-                    partition.state.lock().stored = stored;
+                    partition.state.lock().stored = Some(stored);
                 }
             }
         }
@@ -401,8 +425,6 @@ impl Fetcher {
         }
         replica.check_room().map_err(|full| full.to_string())?;
         let mut state = route.partition.state.lock();
-        state.is_first_copy = position.log_start == position.log_end
-            || (state.is_first_copy && state.is_behind && state.compared_in == Some(session));
         if state.compared_in != Some(session) {
             (state.compared_in, state.is_behind) = (None, true);
         }

@@ -75,7 +75,9 @@ impl MirrorManager {
         if let Some(copied) = copied.filter(|copied| copied.leader_epoch == position.leader_epoch) {
             let state = copied.state.lock();
             let progress = &state.progress;
-            report.unconfirmed = state.compared_in.is_none() || progress.unchecked_gaps() > 0;
+            report.unconfirmed = state.compared_in.is_none()
+                || progress.unchecked_gaps() > 0
+                || progress.awaits_store(state.stored, self.image().metadata_version());
             report.source_high_watermark = progress.source_high_watermark().map(protocol::Offset::get);
             report.problem = progress.problem(now_ms).unwrap_or_default();
             report.repair = progress.failure().map(|failure| {

@@ -61,8 +61,8 @@ pub(super) type SourceSession = (u64, Option<LeaderEpoch>);
 #[derive(Debug)]
 pub(super) struct CopyState {
     pub(super) progress: CopyProgress,
-    /// The part of the progress that the controller has.
-    pub(super) stored: MirrorCopyState,
+    /// The part of the progress that the controller has. It is unknown after a request without a response.
+    pub(super) stored: Option<MirrorCopyState>,
     /// The session in which the log's end was found equal to the source's. In any other, it is compared again.
     pub(super) compared_in: Option<SourceSession>,
     /// The partition is not fetched before this time, after an error.
@@ -71,8 +71,6 @@ pub(super) struct CopyState {
     pub(super) served_at: Option<Instant>,
     /// Whether the source had more records at the last fetch.
     pub(super) is_behind: bool,
-    /// Whether the log is being filled from empty without an interruption. Compaction gaps are expected then.
-    pub(super) is_first_copy: bool,
     /// The log end before the last append. The next fetch waits until that much is committed.
     pub(super) must_commit: Offset,
 }

@@ -223,12 +223,11 @@ fn new_partition(
         state: Mutex::new(CopyState {
             progress: CopyProgress::new(emptied.map_or(created_ms, |partition| partition.truncated_ms))
                 .restored(&stored),
-            stored,
+            stored: Some(stored),
             compared_in: None,
             retry_at: None,
             served_at: None,
             is_behind: true,
-            is_first_copy: false,
             must_commit: Offset::ZERO,
         }),
     }))

@@ -3,6 +3,7 @@
 
 use metadata::ClusterImage;
 use protocol::batch::{BatchBuilder, BatchHeader, emptied};
+use protocol::features::MIRROR_COPY_STATES;
 use protocol::grpc::v1::{MirrorCopyState, MirrorFailure, MirrorFailureKind, MirrorLogEnd, MirrorRepair};
 use protocol::{LeaderEpoch, Offset, TopicPartition};
 
@@ -45,8 +46,9 @@ pub enum CopyFailure {
     },
     /// The source's compaction may have removed a tombstone or a marker for records that the mirror has.
     #[error(
-        "the copy lags by more than delete.retention.ms, so compaction may have removed tombstones that it needs; raise \
-         that setting at the source if copying takes longer, and run `ottla mirror resync` to copy the partition again"
+        "the copy may have keys that the source lacks, because compaction has removed tombstones before they were copied, or \
+         the source was restored; raise delete.retention.ms at the source if the copy lags by more than that, and run \
+         `ottla mirror resync` to discard the copy and copy the partition again"
     )]
     TombstonesMissed {
         /// The mirror's log end offset.
@@ -209,6 +211,24 @@ impl CopyProgress {
             keys_unchecked: self.unchecked_gaps > 0,
             empty_end: self.empty_end,
             resumed_unchecked: self.resumed_unchecked,
+        }
+    }
+
+    /// Whether copying must wait for the controller, which has `stored` if that is known. After the next append, a new
+    /// leader could not see what was left unchecked.
+    pub fn awaits_store(&self, stored: Option<MirrorCopyState>, metadata_version: i16) -> bool {
+        let stored = stored.unwrap_or_default();
+        metadata_version >= MIRROR_COPY_STATES
+            && ((self.unchecked_gaps > 0 && !stored.keys_unchecked)
+                || (self.resumed_unchecked && !stored.resumed_unchecked))
+    }
+
+    /// Notes that the log's last record could not be compared after an interruption, so a restore of the source may be
+    /// hidden. If compaction is the cause, a comparison of the keys can still reveal it.
+    pub fn on_end_unchecked(&mut self, can_compare_keys: bool) {
+        if self.failure.is_none() {
+            self.resumed_unchecked = true;
+            self.unchecked_gaps += u64::from(can_compare_keys);
         }
     }
 

@@ -141,7 +141,8 @@ pub fn skipped_records(image: &ClusterImage, link: &str) -> Vec<String> {
         }
         if partition.copy.resumed_unchecked {
             add(
-                "copying resumed with no record left to compare; if the source was restored meanwhile, delete the topic here to copy it again",
+                "copying resumed with no record left to compare at the end of the log; if the source was restored meanwhile, delete the \
+                 topic here to copy it again",
             );
         }
     }

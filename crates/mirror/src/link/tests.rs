@@ -6,6 +6,7 @@ use std::sync::Arc;
 use metadata::mirrors::{self, MirrorTopic};
 use metadata::{ClusterImage, ConfigResource, PartitionRegistration, Topic, access, records};
 use protocol::batch::BatchBuilder;
+use protocol::features::MIRROR_COPY_STATES;
 use protocol::grpc::v1::{
     Acl, DescribeMirrorLinksRequest, MirrorLinkSettings, MirrorPartitionReport, MirrorPromotionPoint,
     MirrorSyncReport, MirrorTopicState, RelayInspectMirrorReply, mirror_change::Change,
@@ -400,6 +401,21 @@ fn acls_are_copied_denials_first_and_without_the_write_block() {
         plan_acls(&image, "old", &selection, &source(&[]), &listing).changes,
         []
     );
+}
+
+#[test]
+fn copying_waits_until_what_is_unchecked_is_stored() {
+    let (mut after_gap, mut resumed) = (CopyProgress::new(0), CopyProgress::new(0));
+    let before = after_gap.stored();
+    assert!(!after_gap.awaits_store(None, MIRROR_COPY_STATES));
+    after_gap.on_unchecked_gap();
+    resumed.on_end_unchecked(false);
+    for progress in [after_gap, resumed] {
+        assert!(progress.awaits_store(Some(before), MIRROR_COPY_STATES));
+        assert!(progress.awaits_store(None, MIRROR_COPY_STATES));
+        assert!(!progress.awaits_store(Some(progress.stored()), MIRROR_COPY_STATES));
+        assert!(!progress.awaits_store(None, MIRROR_COPY_STATES - 1));
+    }
 }
 
 #[test]
