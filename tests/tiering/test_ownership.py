@@ -83,8 +83,8 @@ class Clones(OwnershipTest):
         production.ottla("tier", "claim", "--yes")
         self.assertIn("7200000", production.ottla("configs", "describe", "--topic", "orders").stdout)
 
-    def test_deletions_are_delayed_after_all_brokers_were_rebooted(self):
-        cluster = self.production({"ottla.tier.delete.delay.ms": 3000})
+    def test_deletions_wait_for_a_claim_after_all_brokers_were_rebooted(self):
+        cluster = self.production({"ottla.tier.delete.delay.ms": 100})
         self.wait_for_renewals(2)
         cluster.stop(1)
         boot_id, rebooted = self.folder / "boot_id", self.folder / "rebooted"
@@ -94,6 +94,8 @@ class Clones(OwnershipTest):
         rebooted.chmod(0o755)
         cluster.binary = rebooted
         cluster.resume()
+        cluster.wait_for_problem("were rebooted")
+        cluster.write("orders", b"second", until="local_start")
         cluster.ottla("topics", "delete", "--purge", "orders")
         self.wait_for_renewals(7)
         self.assertTrue(self.objects("segment"))

@@ -224,7 +224,6 @@ impl Purger {
                 .elapsed()
                 < delay
                 || image.undelete.owner_of(directory).is_some()
-                || ownership::is_purge_delayed(tier, directory)
             {
                 return Ok(());
             }

@@ -12,7 +12,7 @@ use super::verify::Depth;
 use super::{PartitionArchiver, PendingDeletions, StepContext};
 use crate::context::{RemoteStore, TaskError, TaskFailure};
 use crate::format::{MAX_MESSAGE_BYTES, ObjectName, Page};
-use crate::ownership::{delete_delay, delete_owned};
+use crate::ownership::delete_owned;
 use crate::store::StoreError;
 
 /// The number of unknown objects that are reported for one partition.
@@ -78,8 +78,7 @@ impl PartitionArchiver {
         let (Some(summary), Some(now_ms)) = (&step.pointer.manifest, step.tier.clock.now_ms()) else {
             return Ok(());
         };
-        let released_before =
-            now_ms.saturating_sub(delete_delay(&step.image, step.settings).as_millis() as i64);
+        let released_before = now_ms.saturating_sub(step.settings.delete_delay.as_millis() as i64);
         let is_due = match self.pending_deletions {
             PendingDeletions::Unknown => (1..=released_before).contains(&summary.released_ms),
             PendingDeletions::None => false,

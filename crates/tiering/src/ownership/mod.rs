@@ -59,27 +59,6 @@ fn is_within(since_ms: i64, delay: Duration, now_ms: i64) -> bool {
     since_ms != 0 && u128::from(now_ms.abs_diff(since_ms)) < delay.as_millis()
 }
 
-/// How long released objects are kept. After a reboot of all brokers, the cluster may be a clone whose original needs time to return.
-pub(crate) fn delete_delay(image: &ClusterImage, settings: BrokerTierSettings) -> Duration {
-    match &image.tiering.state.owner {
-        Some(owner) if owner.rebooted_ms != 0 => settings.sweep_interval(),
-        _ => settings.delete_delay,
-    }
-}
-
-/// Whether a purge waits for the same reason. Further reboots do not postpone it without end.
-pub(crate) fn is_purge_delayed(tier: &TierContext, directory: &str) -> bool {
-    let image = tier.controller.image();
-    image.tiering.state.owner.as_ref().is_some_and(|owner| {
-        let since_ms = owner.delayed_purges.get(directory).unwrap_or(&owner.rebooted_ms);
-        is_within(
-            *since_ms,
-            tier.settings(&image).sweep_interval(),
-            tier.clock.cluster_ms(),
-        )
-    })
-}
-
 /// Why the cluster `own` must not delete the objects that it has adopted from `source`.
 fn adoption_doubt(listing: &OwnerListing, source: &str, own: &str) -> Option<String> {
     // An adoption by an earlier release has left no entry.
@@ -215,8 +194,8 @@ impl OwnershipState {
             )
         } else {
             owner_of(image).is_unconfirmed.then_some(
-                "all brokers got new addresses or copied disks at once, so this cluster may be a clone of the store's owner. If it was only \
-                 moved, run `ottla tier claim`",
+                "all brokers were rebooted or got new addresses or copied disks at once, so this cluster may be a clone of the store's \
+                 owner. If it is no clone, run `ottla tier claim`",
             )
         }
     }

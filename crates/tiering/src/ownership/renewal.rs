@@ -8,7 +8,7 @@ use tokio::time::Instant;
 use super::catch_up::catch_up_after_recovery;
 use super::continuity::{Continuity, addresses, continuity, has_moved};
 use super::entries::{Holder, OwnerListing, SILENT_INTERVALS, Standing, dispute_key, entry_key};
-use super::{dispute_lifetime, is_within, observe};
+use super::{dispute_lifetime, observe};
 use crate::backup::cluster_directory;
 use crate::context::{TaskError, TierContext};
 
@@ -47,7 +47,7 @@ impl Renewal {
             .get_or_insert_with(|| (stored, Instant::now()))
             .1
             .elapsed();
-        let is_unconfirmed = owner.is_unconfirmed || has_moved(&image);
+        let is_unconfirmed = owner.is_unconfirmed || continuity(&image) != Continuity::Same;
         if let Standing::Superseded(newest) = standing {
             let Holder::Cluster { interval_ms, .. } = newest.holder else {
                 return Ok(());
@@ -115,7 +115,7 @@ async fn advance(
     is_unconfirmed: bool,
 ) -> Result<(), TaskError> {
     let image = tier.controller.image();
-    let mut owner = TierOwner {
+    let owner = TierOwner {
         generation,
         token: rand::random(),
         previous_token: previous.token,
@@ -128,25 +128,7 @@ async fn advance(
             .collect(),
         is_unconfirmed,
         disks: image.tiering.state.disks.clone(),
-        ..TierOwner::default()
     };
-    let (now_ms, delay) = (tier.clock.cluster_ms(), tier.settings(&image).sweep_interval());
-    if continuity(&image) == Continuity::Rebooted {
-        tracing::warn!(
-            ?delay,
-            "all brokers were rebooted or run on snapshots, so objects are deleted later than usual; `ottla tier claim` ends that"
-        );
-        owner.rebooted_ms = now_ms;
-        for directory in image.tiering.purges.keys() {
-            let since = previous.delayed_purges.get(directory).copied();
-            owner
-                .delayed_purges
-                .insert(directory.clone(), since.unwrap_or(now_ms));
-        }
-    } else if is_within(previous.rebooted_ms, delay, now_ms) {
-        owner.rebooted_ms = previous.rebooted_ms;
-        owner.delayed_purges.clone_from(&previous.delayed_purges);
-    }
     let change = TierOwnerChange {
         owner: Some(owner.clone()),
         previous_generation: previous.generation,

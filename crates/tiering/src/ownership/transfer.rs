@@ -301,8 +301,7 @@ impl Backups<'_> {
         let mut attempts = 0;
         loop {
             // The housekeeper's renewal may come first.
-            let mut owner = owner_of(&*tier.current_image().await?);
-            owner.rebooted_ms = 0;
+            let owner = owner_of(&*tier.current_image().await?);
             let result = supersede(tier, &listing, &owner, false).await;
             attempts += 1;
             if result.is_ok() || attempts == 3 {
