@@ -1,6 +1,7 @@
 //! Renews the cluster's ownership of its directory, or shows the owner that this copy is running too.
 
 use bytes::Bytes;
+use protocol::CONSUMER_OFFSETS;
 use protocol::grpc::v1::tier_state_change::Kind;
 use protocol::grpc::v1::{TierOwner, TierOwnerChange};
 use tokio::time::Instant;
@@ -128,6 +129,13 @@ async fn advance(
             .collect(),
         is_unconfirmed,
         disks: image.tiering.state.disks.clone(),
+        offsets_epochs: image
+            .topic(CONSUMER_OFFSETS)
+            .into_iter()
+            .flat_map(|topic| topic.partitions.values())
+            .map(|partition| partition.leader_epoch.get())
+            .collect(),
+        fork: previous.fork.clone(),
     };
     let change = TierOwnerChange {
         owner: Some(owner.clone()),

@@ -8,7 +8,7 @@ use protocol::LineageId;
 use protocol::features::TIER_OWNERSHIP;
 use protocol::grpc::v1::tier_state_change::Kind;
 use protocol::grpc::v1::tiering_change::Change;
-use protocol::grpc::v1::{ClusterBackup, TierClaimMode};
+use protocol::grpc::v1::{ClusterBackup, TierClaimMode, TierFork};
 
 use super::catch_up::{catch_up_metadata, catch_up_partitions};
 use super::entries::{Holder, SILENT_INTERVALS, Standing, UNKNOWN_RESTORE, entry_key, restore_key};
@@ -301,7 +301,13 @@ impl Backups<'_> {
         let mut attempts = 0;
         loop {
             // The housekeeper's renewal may come first.
-            let owner = owner_of(&*tier.current_image().await?);
+            let mut owner = owner_of(&*tier.current_image().await?);
+            if let Standing::Superseded(newest) = &standing {
+                owner.fork = Some(TierFork {
+                    generation: newest.generation + 1,
+                    offsets_epochs: known.offsets_epochs.clone(),
+                });
+            }
             let result = supersede(tier, &listing, &owner, false).await;
             attempts += 1;
             if result.is_ok() || attempts == 3 {

@@ -11,7 +11,9 @@ use coordinator::group::records::{GroupStateChange, ShareGroupChange};
 use metadata::ClusterImage;
 use metadata::configs::BrokerTierSettings;
 use prost::Message;
-use protocol::grpc::v1::{GroupBackup, ImportedGroup, ImportedOffset, OffsetBackup};
+use protocol::grpc::v1::{
+    GroupBackup, GroupOffsetsBackup, ImportedGroup, ImportedOffset, OffsetBackup, TierFork,
+};
 use protocol::{CONSUMER_OFFSETS, LeaderEpoch, Offset, PartitionIndex, TopicPartition};
 use replication::LeaderLogView;
 use storage::{Log, ReadRequest};
@@ -137,10 +139,15 @@ async fn catch_up(
         stored.leader_epoch <= view.leader_epoch.get(),
         "a later leader has written the backup"
     );
-    // Another copy of the cluster may have written the backup in the same epochs.
-    let known = view
-        .log
-        .end_offset_for_epoch(LeaderEpoch(stored.leader_epoch.min(since.get() - 1)));
+    let image = broker.images.current();
+    let fork = image
+        .tiering
+        .state
+        .owner
+        .as_ref()
+        .and_then(|owner| owner.fork.as_ref());
+    let common_epoch = last_common_epoch(&stored, index, fork).min(since.get() - 1);
+    let known = view.log.end_offset_for_epoch(LeaderEpoch(common_epoch));
     let common_end = known.map_or(view.end, |(_, end)| end);
     if stored.groups.is_empty() || common_end.get() >= stored.high_watermark {
         return Ok(());
@@ -153,14 +160,11 @@ async fn catch_up(
                 .context("cannot read the backup")?,
         );
     }
-    let (image, latest): (_, HashMap<_, _>) = (
-        broker.images.current(),
-        stored
-            .groups
-            .iter()
-            .map(|group| (&group.group_id, group))
-            .collect(),
-    );
+    let latest: HashMap<_, _> = stored
+        .groups
+        .iter()
+        .map(|group| (&group.group_id, group))
+        .collect();
     let mut imports: Vec<_> = restorable
         .iter()
         .flatten()
@@ -181,6 +185,18 @@ async fn catch_up(
     }
     tracing::warn!(partition = %index, groups, "{CONSUMER_OFFSETS} has lost commits; took them from the backup in the object store");
     Ok(())
+}
+
+/// The last leader epoch that a partition's log is known to share with the writer of `stored`, or -1. Two copies of a cluster
+/// use the same epochs for different records.
+fn last_common_epoch(stored: &GroupOffsetsBackup, index: PartitionIndex, fork: Option<&TierFork>) -> i32 {
+    match fork.filter(|fork| stored.generation <= fork.generation) {
+        Some(fork) => fork
+            .offsets_epochs
+            .get(index.get() as usize)
+            .map_or(-1, |&epoch| epoch.min(stored.leader_epoch)),
+        None => stored.leader_epoch,
+    }
 }
 
 /// The group, topic and partition of each offset that the log commits, resets or deletes from `from` on. Blocks on the disk.
