@@ -150,6 +150,22 @@ class LastCopyOnFollower(TieringTest):
         flip_bit(segment, 70)
         wait_for("the removal", lambda: not self.has_stray())
 
+    def test_a_removed_replica_stays_if_its_records_were_lost_with_the_store(self):
+        flip_bit(self.objects("segment")[0], 70)
+        self.site.ottla("partitions", "reassign", "--topic", "orders", "--partition", 0, "--to", 2)
+        wait_for("the stray", self.has_stray)
+        self.store.rename(self.folder / "lost")
+        self.site.ottla("tier", "replace-store", "--yes")
+        wait_for("the new log start", lambda: self.site.list_offset("orders", -2) == 4)
+        # Each removal of another stray shows that the broker has considered this one, before and after the next upload.
+        for topic in ("before", "after"):
+            self.site.create(topic, [1, 2], TIERED)
+            self.site.write(topic, b"record")
+            self.site.ottla("partitions", "reassign", "--topic", topic, "--partition", 0, "--to", 2)
+            wait_for("the other removal", lambda topic=topic: not any(self.site.home(1).glob(f"{topic}*")))
+            self.site.write("orders", b"later")
+            self.assertTrue(self.has_stray())
+
     def test_an_outdated_follower_keeps_a_stray_if_the_store_cannot_be_read(self):
         self.site.kill(1)
         self.site.alter("orders", "local.retention.ms=1")

@@ -85,6 +85,18 @@ impl TierPointer {
         self.log_start < self.end()
     }
 
+    /// The offset below which records may have been lost with a store instead of deleted. The cluster has replaced its
+    /// store `replacements` times.
+    pub fn lost_below(&self, replacements: u32) -> Offset {
+        match &self.manifest {
+            None => Offset::ZERO,
+            Some(manifest) if manifest.store_replacements == replacements => {
+                Offset(manifest.lost_below).min(self.log_start)
+            }
+            Some(_) => self.log_start,
+        }
+    }
+
     /// The offset below which no local copy is needed, because the records are uploaded or deleted.
     pub fn evictable_below(&self) -> Offset {
         self.end().max(self.log_start)

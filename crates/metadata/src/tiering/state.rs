@@ -123,6 +123,7 @@ fn catch_up_records(image: &ClusterImage, change: &TierCatchUp) -> Result<Vec<Me
             rollbacks: pointer.rollbacks().to_vec(),
             store_replacements: known
                 .map_or(image.tiering.state.replacements, |known| known.store_replacements),
+            lost_below: pointer.lost_below(image.tiering.state.replacements).get(),
             ..found.clone()
         };
         let log_start = pointer.log_start.max(Offset(found.log_start_offset));

@@ -24,8 +24,9 @@ const RETRY_DELAY: Duration = Duration::from_secs(5);
 /// The number of partitions that are verified at a time, so that one large partition does not delay all others.
 const CONCURRENCY: usize = 2;
 
-/// How far the uploaded records of each stray have been verified in the object store.
-type ReadBack = Mutex<HashMap<String, Offset>>;
+/// How far the uploaded records of each stray have been verified in the object store, by the stray's name and the number
+/// of times that the store had been replaced.
+type ReadBack = Mutex<HashMap<(String, u32), Offset>>;
 
 impl ReplicaManager {
     /// Whether reassigned copies are left to [`remove_when_verified`].
@@ -45,7 +46,7 @@ pub(super) async fn remove_when_verified(
             let names = obsolete.borrow_and_update().clone();
             read_back
                 .lock()
-                .retain(|name, _| names.binary_search(name).is_ok());
+                .retain(|(name, _), _| names.binary_search(name).is_ok());
             let mut strays = shared.logs.aside();
             strays.retain(|stray| names.binary_search(&stray.name).is_ok());
             let delay = if strays.is_empty() {
@@ -100,7 +101,9 @@ async fn remove_if_verified(shared: &SharedReplicaContext, stray: StrayLog, read
             return;
         }
     }
-    if successors(&shared.image.load()).is_none() {
+    // The store may have been lost while the replicas were read.
+    if !is_intact_in_store(shared, tp, &stray, read_back).await || successors(&shared.image.load()).is_none()
+    {
         return;
     }
     tracing::info!(%tp, "the remaining replicas are verified; deleting the reassigned copy");
@@ -121,11 +124,21 @@ async fn is_intact_in_store(
     stray: &StrayLog,
     read_back: &ReadBack,
 ) -> bool {
-    let pointer = shared.image.load().tiering.pointer(tp);
-    let Some(pointer) = pointer.filter(metadata::tiering::TierPointer::has_remote_records) else {
+    let image = shared.image.load_full();
+    let Some(pointer) = image.tiering.pointer(tp) else {
         return true;
     };
-    let (known, end) = (read_back.lock().get(&stray.name).copied(), pointer.end());
+    let replacements = image.tiering.state.replacements;
+    let (copy, lost_below) = (stray.clone(), pointer.lost_below(replacements));
+    let has_lost = tokio::task::spawn_blocking(move || has_records_below(&copy, lost_below)).await;
+    if !matches!(has_lost, Ok(Ok(false))) {
+        return false;
+    }
+    if !pointer.has_remote_records() {
+        return true;
+    }
+    let key = (stray.name.clone(), replacements);
+    let (known, end) = (read_back.lock().get(&key).copied(), pointer.end());
     let (copy, start) = (stray.clone(), known.unwrap_or(pointer.log_start).min(end));
     let from = match tokio::task::spawn_blocking(move || copy.read(&(start..end), 1)).await {
         Ok(Ok(read)) if read.batches.is_empty() => read.next.max(start),
@@ -135,8 +148,22 @@ async fn is_intact_in_store(
         Some(reader) if from < end => reader.intact_below(pointer, from).await.unwrap_or(from),
         _ => from,
     };
-    read_back.lock().insert(stray.name.clone(), reached);
+    // The next call reads the last record again, and so notices a store that has been lost since.
+    read_back.lock().insert(key, reached.min(Offset(end.get() - 1)));
     reached >= end
+}
+
+/// Whether a stray has a readable record below `end`. Blocks on the disk.
+fn has_records_below(stray: &StrayLog, end: Offset) -> std::io::Result<bool> {
+    let mut from = Offset::ZERO;
+    while from < end {
+        let read = stray.read(&(from..end), 1)?;
+        if !read.batches.is_empty() || read.next <= from {
+            return Ok(true);
+        }
+        from = read.next;
+    }
+    Ok(false)
 }
 
 /// Has `broker` verify its replica up to `end` and repair it. Returns whether no damage remains.

@@ -417,6 +417,7 @@ impl<'a> ManifestDraft<'a> {
         );
         let mut summary = self.manifest.summary(key, bytes.len() as u64, self.sequence);
         summary.store_replacements = self.store_replacements;
+        summary.lost_below = self.step.pointer.lost_below(self.store_replacements).get();
         summary.rollbacks = self.step.pointer.rollbacks().to_vec();
         summary
             .rollbacks
