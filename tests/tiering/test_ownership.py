@@ -1,7 +1,13 @@
 """Clones, rehearsals, returning clusters and recovered quorums share a store with the cluster that needs its objects."""
 
+import json
 import shutil
 
+from confluent_kafka.schema_registry import (
+    Schema,
+    SchemaReference,
+    SchemaRegistryClient,
+)
 from fixture import wait_for
 from mock_store import MockStore, error
 from tiered import ACL, EVICTED, SECURED, TieringTest
@@ -153,6 +159,25 @@ class Clones(OwnershipTest):
         self.assertEqual(snapshot.committed("billing", "orders"), 1)
         self.assertIn("age", snapshot.schema(2))
         self.assertIn("height", snapshot.http_get(1, "/subjects/people-value/versions/1"))
+
+    def test_a_lost_schema_keeps_its_reference_although_the_version_was_reused(self):
+        production, snapshot = self.stopped_with_clone()
+        production.resume()
+        production.register("person", "age")
+        registry = SchemaRegistryClient({"url": f"http://{production.address(1)}"})
+        team = Schema('{"type":"array","items":"R"}', "AVRO", [SchemaReference("R", "person", 1)])
+        team_id = registry.register_schema("team", team)
+        self.wait_for_backup_of(b"team")
+        self.wait_for_renewals(2)
+        production.kill(*production.nodes)
+        snapshot.resume()
+        snapshot.wait_for_problem("another copy")
+        snapshot.register("person", "height")
+        snapshot.ottla("tier", "claim", "--yes")
+        (reference,) = json.loads(snapshot.schema(team_id))["references"]
+        self.assertIn("age", snapshot.http_get(1, "/subjects/{subject}/versions/{version}".format(**reference)))
+        self.assertIn("height", snapshot.http_get(1, "/subjects/person/versions/latest"))
+        self.wait_for_backup_of(b"height")
 
     def test_an_old_snapshot_continues_after_the_uploads_once_it_has_claimed_the_store(self):
         production, snapshot = self.stopped_with_clone()

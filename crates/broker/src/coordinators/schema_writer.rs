@@ -74,8 +74,9 @@ fn writable_topic(image: &ClusterImage) -> Result<&Arc<Topic>, RegistryError> {
 
 /// How long a new leader's first change waits for the comparison with the backup.
 const COMPARISON_WAIT: Duration = Duration::from_secs(3);
-/// The number of ids that are left for schemas which only the backup may have.
-const UNCOMPARED_IDS: i32 = 10_000;
+/// The number of ids that are left for schemas which only the backup may have. It is random, because another copy of the
+/// cluster may skip from the same id. It stays below the margin that a mirror's failover leaves.
+const UNCOMPARED_IDS: std::ops::Range<i32> = 10_000..90_000;
 
 impl SchemaWriter {
     /// Creates the writer. `_schemas` gets the replication factor of the groups' offsets topic.
@@ -172,7 +173,10 @@ impl SchemaWriter {
         if self.uncompared_epoch().is_none() {
             return floor;
         }
-        let raised = floor.max(highest_id).checked_add(UNCOMPARED_IDS).unwrap_or(floor);
+        let raised = floor
+            .max(highest_id)
+            .checked_add(rand::random_range(UNCOMPARED_IDS))
+            .unwrap_or(floor);
         let mut kept = self.uncompared_floor.lock();
         kept.take_if(|(known, _)| *known != epoch);
         kept.get_or_insert((epoch, raised)).1

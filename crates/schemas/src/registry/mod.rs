@@ -1,6 +1,7 @@
 //! The registry's state: the result of replaying `_schemas`.
 
 mod changes;
+mod merge;
 mod records;
 mod registration;
 mod settings;

@@ -28,7 +28,7 @@ pub struct RegistryRecord {
 #[error(transparent)]
 pub struct UnreadableRecordError(#[from] serde_json::Error);
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "SCREAMING_SNAKE_CASE")]
 pub(super) enum KeyType {
     Schema,
@@ -45,10 +45,10 @@ pub(super) enum KeyType {
 /// A record's key. The order of the fields is Confluent's, because compaction compares bytes.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct RecordKey {
-    keytype: KeyType,
-    subject: Option<String>,
+    pub(super) keytype: KeyType,
+    pub(super) subject: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    version: Option<i32>,
+    pub(super) version: Option<i32>,
     #[serde(skip_deserializing)]
     magic: u8,
     /// The offset that Redpanda expected the record to get.
@@ -72,7 +72,7 @@ impl RecordKey {
         Self::new(KeyType::Schema, &version.subject, Some(version.version))
     }
 
-    fn to_bytes(&self) -> Vec<u8> {
+    pub(super) fn to_bytes(&self) -> Vec<u8> {
         serde_json::to_vec(self).expect("all JSON keys are strings")
     }
 

@@ -1,11 +1,10 @@
 //! Decides which records `_schemas` takes from its backup. Changes that were made after the loss stay.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::HashMap;
 
 use protocol::grpc::v1::SchemaRecordBackup;
 use protocol::{LeaderEpoch, Offset};
-use schemas::RegistryRecord;
-use serde_json::Value;
+use schemas::{Registry, RegistryRecord};
 
 /// A record with its position in a log.
 pub(super) struct LoggedRecord {
@@ -21,52 +20,70 @@ pub(super) fn lost_records(
     stored: &[SchemaRecordBackup],
     (epoch, end): (LeaderEpoch, Offset),
 ) -> Vec<RegistryRecord> {
-    let backed_up: HashSet<_> = stored.iter().map(|record| (&record.key, &record.value)).collect();
+    let mut unmatched = HashMap::<_, i64>::new();
+    for record in stored {
+        *unmatched.entry((&record.key, &record.value)).or_default() += 1;
+    }
     // Two copies of a cluster use the same epochs, so the contents are compared too.
-    let last_common = log.iter().rposition(|known| {
-        known.epoch <= epoch
-            && known.offset < end
-            && backed_up.contains(&(&known.record.key, &known.record.value))
-    });
-    let (common, later) = log.split_at(last_common.map_or(0, |index| index + 1));
-    if later.first().map_or(log_end, |known| known.offset) >= end {
+    let is_new: Vec<_> = log
+        .iter()
+        .map(|known| {
+            let left = unmatched
+                .entry((&known.record.key, &known.record.value))
+                .or_default();
+            *left -= 1;
+            *left < 0 || known.epoch > epoch || known.offset >= end
+        })
+        .collect();
+    let first_new = is_new.iter().position(|&is_new| is_new);
+    if first_new.map_or(log_end, |index| log[index].offset) >= end {
         return Vec::new();
     }
-    // Repeating records in their order changes nothing, so the first match is safe.
-    let matched = common
-        .last()
-        .and_then(|last| stored.iter().position(|record| *record == last.record));
-    let lost = &stored[matched.map_or(0, |index| index + 1)..];
-    let changed: HashMap<_, _> = later
+    let convert = |record: &SchemaRecordBackup| RegistryRecord {
+        key: record.key.to_vec(),
+        value: record.value.as_deref().map(<[u8]>::to_vec),
+    };
+    let log: Vec<_> = log
         .iter()
-        .map(|known| (&known.record.key[..], &known.record))
+        .map(|known| convert(&known.record))
+        .zip(is_new)
         .collect();
-    let newest: HashMap<_, _> = lost.iter().map(|record| (&record.key, record)).collect();
-    lost.iter()
-        .filter_map(|record| match changed.get(&record.key[..]) {
-            None => Some(RegistryRecord {
-                key: record.key.to_vec(),
-                value: record.value.as_deref().map(<[u8]>::to_vec),
-            }),
-            Some(current) => displaced(newest.get(&record.key)?, current)
-                .filter(|moved| !changed.contains_key(&moved.key[..])),
-        })
-        .collect()
+    Registry::merge_backup(&log, &stored.iter().map(convert).collect::<Vec<_>>())
 }
 
-/// Moves a schema whose version number has been assigned again to a subject of its own, because records may have its id.
-fn displaced(lost: &SchemaRecordBackup, current: &SchemaRecordBackup) -> Option<RegistryRecord> {
-    let parse = |bytes: &[u8]| serde_json::from_slice::<Value>(bytes).ok();
-    let (mut key, mut value) = (parse(&lost.key)?, parse(lost.value.as_deref()?)?);
-    let id = value.get("id")?.as_i64()?;
-    if key["keytype"] != "SCHEMA" || parse(current.value.as_deref()?)?["id"] == id {
-        return None;
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn mode(subject: char) -> SchemaRecordBackup {
+        SchemaRecordBackup {
+            key: format!(r#"{{"keytype":"MODE","subject":"{subject}","magic":0}}"#).into(),
+            value: Some(r#"{"mode":"READONLY"}"#.into()),
+        }
     }
-    let subject = format!("{}.lost-{id}", key["subject"].as_str()?);
-    key["subject"] = subject.as_str().into();
-    value["subject"] = subject.into();
-    Some(RegistryRecord {
-        key: key.to_string().into_bytes(),
-        value: Some(value.to_string().into_bytes()),
-    })
+
+    #[test]
+    fn a_change_that_both_copies_made_hides_no_earlier_loss() {
+        let lost = |subjects: &str| {
+            let log: Vec<_> = subjects
+                .chars()
+                .zip(0..)
+                .map(|(subject, offset)| LoggedRecord {
+                    epoch: LeaderEpoch(1),
+                    offset: Offset(offset),
+                    record: mode(subject),
+                })
+                .collect();
+            let lost = lost_records(
+                &log,
+                Offset(3),
+                &['a', 'b', 'c'].map(mode),
+                (LeaderEpoch(1), Offset(3)),
+            );
+            lost.into_iter().map(|record| record.key).collect::<Vec<_>>()
+        };
+        assert!(lost("abc").is_empty());
+        assert_eq!(lost("axc"), [mode('b').key]);
+        assert_eq!(lost("aac"), [mode('b').key]);
+    }
 }

@@ -169,12 +169,8 @@ async fn find_lost(
     let Some((position, stored)) = broker.tiering.backups().earlier_schemas(log.epoch).await? else {
         return Ok(Vec::new());
     };
-    Ok(lost_records(
-        &read_logged(broker, log).await?,
-        log.offsets.end,
-        &stored.records,
-        position,
-    ))
+    let (logged, end) = (read_logged(broker, log).await?, log.offsets.end);
+    Ok(tokio::task::spawn_blocking(move || lost_records(&logged, end, &stored.records, position)).await?)
 }
 
 /// Appends the records that `_schemas` has lost and its backup has, so that their ids are not assigned again. Runs on its leader.
