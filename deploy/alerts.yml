@@ -295,11 +295,11 @@ groups:
           runbook: docs/operations.md#mirrorstalled
 
       - alert: TieringStalled
-        expr: ottla_tier_store_available == 0 or ottla_tier_overdue_seconds > 60
+        expr: ottla_tier_store_available == 0 or ottla_tier_overdue_seconds > 60 or ottla_tier_ownership_in_doubt == 1
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} cannot use the object store, or its uploads are overdue."
+          summary: "{{ $labels.instance }} cannot use the object store, or its uploads or deletions are overdue."
           runbook: docs/operations.md#tieringstalled
 
       - alert: TieredObjectDamaged

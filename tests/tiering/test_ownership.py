@@ -101,6 +101,7 @@ class Clones(OwnershipTest):
         cluster.binary = rebooted
         cluster.resume()
         cluster.wait_for_problem("were rebooted")
+        wait_for("the metric", lambda: "ottla_tier_ownership_in_doubt 1" in cluster.http_get(1, "/metrics"))
         cluster.write("orders", b"second", until="local_start")
         cluster.ottla("topics", "delete", "--purge", "orders")
         self.wait_for_renewals(7)

@@ -4,6 +4,8 @@ use metrics::{Unit, describe_counter, describe_gauge};
 
 /// Whether the broker's last check of the object store succeeded.
 pub const STORE_AVAILABLE: &str = "ottla_tier_store_available";
+/// Whether deletions have stopped because the store's owner is in doubt.
+pub const OWNERSHIP_IN_DOUBT: &str = "ottla_tier_ownership_in_doubt";
 /// The local bytes of the tiered partitions that this broker leads.
 pub const LOCAL_BYTES: &str = "ottla_tier_local_bytes";
 /// The remote bytes of the partitions that this broker leads.
@@ -29,6 +31,10 @@ pub const CACHE_BYTES: &str = "ottla_tier_cache_bytes";
 
 /// Describes the metrics, and starts the counter that an alert watches at zero.
 pub(crate) fn describe() {
+    describe_gauge!(
+        OWNERSHIP_IN_DOUBT,
+        "1 if deletions in the object store have stopped because its owner is in doubt."
+    );
     describe_gauge!(
         STORE_AVAILABLE,
         "1 if the broker's last check of the object store succeeded."

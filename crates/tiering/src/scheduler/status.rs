@@ -108,7 +108,13 @@ impl TieredStorage {
             .store
             .as_ref()
             .map_or(0, |store| store.reader.cached_bytes());
+        let is_in_doubt = self
+            .context
+            .store
+            .as_ref()
+            .is_some_and(|store| store.ownership.doubt(&self.context.controller.image()).is_some());
         for (name, value) in [
+            (metric_names::OWNERSHIP_IN_DOUBT, f64::from(u8::from(is_in_doubt))),
             (metric_names::STORE_AVAILABLE, f64::from(u8::from(is_available))),
             (metric_names::LOCAL_BYTES, total.local_bytes as f64),
             (metric_names::REMOTE_BYTES, total.remote_bytes as f64),
