@@ -77,6 +77,10 @@ pub const NEWEST_METADATA_VERSION: i16 = TIER_OWNERSHIP;
 /// The level of `metadata.version` from which an ACL's host may be a name. An older node cannot apply such a record.
 pub const ACL_HOST_NAMES: i16 = 10;
 
+/// The `metadata.version` from which a drain outlasts the broker's registration. An older controller would apply it to a
+/// new broker with the same id.
+pub const LASTING_DRAINS: i16 = 10;
+
 /// The level of `metadata.version` from which every group coordinator records which offsets a mirror link wrote.
 pub const OFFSET_ORIGINS: i16 = 10;
 

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use metadata::{
     BrokerRegistration, ClusterImage, PartitionRegistration,
-    configs::{NodeDefaults, drained_record, flush_messages, is_drained},
+    configs::{NodeDefaults, flush_messages},
     records,
 };
 use protocol::{
@@ -19,6 +19,7 @@ use super::{
     BrokerError, ControllerResult, DecisionContext, RegisterError,
     absent::{is_absent, is_to_be_replaced},
     directories::{DirectoryReplicaCounts, moved_to},
+    drain::{marker_after_registration, marker_after_unregistration},
     features::check_levels,
     found_directories::{BrokerReportedLogDirs, ReplicaLogDirLocation, placeholder_for, version_of},
     log_comparison::{compare_with_other_copies, last_member_lost_records, needs_comparison_first},
@@ -92,6 +93,7 @@ pub fn register(
         || request.is_unclean_start && known.is_some_and(|known| known.in_controlled_shutdown);
     let mut filling = DirectoryReplicaCounts::of(view, &registration);
     let mut new_records = vec![records::register_broker_record(&registration)];
+    new_records.extend(marker_after_registration(view.image, &registration));
     for tp in partitions_of(view, id) {
         let Some(change) = PartitionChange::of(view, tp) else {
             continue;
@@ -303,10 +305,7 @@ pub fn unregister(view: DecisionContext<'_>, broker: BrokerId) -> Result<Control
             .record(|id| id != broker && view.is_eligible(id))
     };
     let mut new_records: Vec<_> = partitions_of(view, broker).filter_map(leaves).collect();
-    if is_drained(view.image, broker) {
-        // The next broker with this id must not inherit the drained state.
-        new_records.push(drained_record(broker, None));
-    }
+    new_records.extend(marker_after_unregistration(view.image, registration));
     new_records.push(records::record(Record::UnregisterBroker(
         UnregisterBrokerRecord {
             broker_id: broker.get(),

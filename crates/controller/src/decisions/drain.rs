@@ -4,10 +4,14 @@
 use std::sync::Arc;
 
 use metadata::{
-    BrokerRegistration,
-    configs::{drained_record, is_drained},
+    BrokerRegistration, ClusterImage,
+    configs::{drained_directories_record, drained_record, is_drained, is_drained_directory},
 };
-use protocol::{BrokerId, features::REASSIGNMENT};
+use protocol::{
+    BrokerId,
+    features::{LASTING_DRAINS, REASSIGNMENT},
+    grpc::v1::MetadataRecord,
+};
 
 use super::{
     ControllerResult, DecisionContext, DrainError,
@@ -90,4 +94,31 @@ pub fn resume(view: DecisionContext<'_>, broker: BrokerId) -> ControllerResult<(
         records: vec![drained_record(broker, None)],
         reply: (),
     }
+}
+
+/// Keeps a drain for the broker's log directories, because a supervisor may restart a decommissioned broker.
+pub(super) fn marker_after_unregistration(
+    image: &ClusterImage,
+    broker: &BrokerRegistration,
+) -> Option<MetadataRecord> {
+    is_drained(image, broker.id).then(|| {
+        if image.metadata_version() >= LASTING_DRAINS && !broker.log_dirs.is_empty() {
+            drained_directories_record(broker.id, &broker.log_dirs)
+        } else {
+            drained_record(broker.id, None)
+        }
+    })
+}
+
+/// Ends the drain of an unregistered broker when a broker with other log directories takes its id.
+pub(super) fn marker_after_registration(
+    image: &ClusterImage,
+    broker: &BrokerRegistration,
+) -> Option<MetadataRecord> {
+    let is_same = image.brokers.contains_key(&broker.id)
+        || broker
+            .log_dirs
+            .iter()
+            .any(|&directory| is_drained_directory(image, broker.id, directory));
+    (is_drained(image, broker.id) && !is_same).then(|| drained_record(broker.id, None))
 }

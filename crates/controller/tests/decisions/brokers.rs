@@ -242,6 +242,24 @@ fn an_unregistered_broker_keeps_its_replica_assignments() {
 }
 
 #[test]
+fn a_decommissioned_broker_stays_drained_and_its_replacement_does_not() {
+    for has_new_disk in [false, true] {
+        let mut cluster = three();
+        cluster.finalize(protocol::features::LASTING_DRAINS);
+        let drained = decisions::drain(cluster.view(), b(1)).expect("others are left");
+        cluster.commit(drained);
+        let unregistered = decisions::unregister(cluster.view(), b(1)).expect("registered");
+        cluster.commit(unregistered);
+        let mut request = cluster.registration(1);
+        if has_new_disk {
+            request.log_dirs = vec![DirectoryId::random().to_vec().into()];
+        }
+        cluster.register(&request);
+        assert_eq!(metadata::configs::is_drained(&cluster.image, b(1)), !has_new_disk);
+    }
+}
+
+#[test]
 fn preferred_leaders_get_their_partitions_back() {
     let mut cluster = three();
     let tps: Vec<_> = ["t", "u"]

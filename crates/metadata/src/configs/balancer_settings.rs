@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use protocol::{BrokerId, grpc::v1::MetadataRecord};
+use protocol::{BrokerId, DirectoryId, grpc::v1::MetadataRecord};
 
 use super::resolve::{NodeDefaults, node_setting};
 use crate::{ClusterImage, ConfigResource, records};
@@ -41,6 +41,21 @@ pub fn is_drained(image: &ClusterImage, broker: BrokerId) -> bool {
 pub fn drained_record(broker: BrokerId, drained: Option<()>) -> MetadataRecord {
     let value = drained.map(|()| "true");
     records::config_record(&ConfigResource::Broker(broker), DRAINED, value)
+}
+
+/// The record that ties a drained broker's marker to its log directories, before the broker is unregistered.
+pub fn drained_directories_record(broker: BrokerId, directories: &[DirectoryId]) -> MetadataRecord {
+    let ids: Vec<String> = directories.iter().map(ToString::to_string).collect();
+    records::config_record(&ConfigResource::Broker(broker), DRAINED, Some(&ids.join(",")))
+}
+
+/// Whether the broker was unregistered while it was drained and had this log directory.
+pub fn is_drained_directory(image: &ClusterImage, broker: BrokerId, directory: DirectoryId) -> bool {
+    let marker = image.config(&ConfigResource::Broker(broker), DRAINED);
+    marker.is_some_and(|ids| {
+        ids.split(',')
+            .any(|id| id.parse::<DirectoryId>() == Ok(directory))
+    })
 }
 
 /// Whether a broker configuration key is written by the controller, like the one that marks a broker as drained. A

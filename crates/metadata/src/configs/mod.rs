@@ -47,7 +47,10 @@ mod topic_table;
 mod validate;
 
 pub use absent::{KNOWN_BUT_ABSENT, PREFIXES, is_known_but_absent};
-pub use balancer_settings::{BalancerSettings, drained_record, is_drained, is_own_mark};
+pub use balancer_settings::{
+    BalancerSettings, drained_directories_record, drained_record, is_drained, is_drained_directory,
+    is_own_mark,
+};
 pub use cleaner_settings::CleanerSettings;
 pub use client_metrics::{
     CLIENT_METRICS_CONFIGS, ClientMatcher, ClientSelector, DEFAULT_PUSH_INTERVAL_MS, MAX_SUBSCRIPTIONS,
