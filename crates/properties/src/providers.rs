@@ -42,6 +42,19 @@ pub fn resolve_placeholders(values: &mut BTreeMap<String, String>) -> anyhow::Re
     resolve_with(values, &|name| std::env::var(name).ok())
 }
 
+/// The keys whose whole value is one placeholder of a `DirectoryConfigProvider`, each with the file that it names. Only
+/// [`resolve_placeholders`] checks that the file is allowed.
+pub fn whole_files(values: &BTreeMap<String, String>) -> impl Iterator<Item = (&String, String)> {
+    values.iter().filter_map(|(key, value)| {
+        let inside = value.trim().strip_prefix("${")?.strip_suffix('}')?;
+        let (provider, reference) = inside.split_once(':')?;
+        let (directory, name) = reference.split_once(':')?;
+        let class = values.get(&format!("{PREFIX}{provider}.class"))?;
+        let is_file = class.trim().strip_prefix(PACKAGE) == Some("DirectoryConfigProvider");
+        (is_file && !inside.contains('}')).then(|| (key, format!("{directory}/{name}")))
+    })
+}
+
 fn resolve_with(
     values: &mut BTreeMap<String, String>,
     environment: EnvironmentLookup<'_>,

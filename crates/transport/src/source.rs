@@ -60,6 +60,10 @@ impl TlsMaterialSource {
         let keys = match &self.keys {
             None => None,
             Some(KeyStore::File(path)) => Some(file(path)?),
+            Some(KeyStore::SeparateFiles { key, chain }) => {
+                let both = [file(key)?, file(chain)?].concat();
+                Some(in_lines(&String::from_utf8_lossy(&both)).into_bytes())
+            }
             Some(KeyStore::Inline { key, chain }) => {
                 let mut both = in_lines(key.expose());
                 both.push_str(&in_lines(chain.expose()));
@@ -78,6 +82,9 @@ impl TlsMaterialSource {
     pub(crate) fn keys_place(&self) -> String {
         match &self.keys {
             Some(KeyStore::File(path)) => path.display().to_string(),
+            Some(KeyStore::SeparateFiles { key, chain }) => {
+                format!("{} with {}", chain.display(), key.display())
+            }
             _ => "ssl.keystore.key".to_owned(),
         }
     }

@@ -147,6 +147,9 @@ impl ConfigLayers {
         let mut draft = self.merge();
         let mut properties = Properties::default();
         let mut unknown = unknown_keys::remove(&mut draft);
+        for (key, path) in providers::whole_files(&draft.values) {
+            properties.provided_files.insert(key, &path);
+        }
         match providers::resolve_placeholders(&mut draft.values) {
             Ok(provided) => properties.provided = provided,
             Err(error) => return (properties, vec![error]),

@@ -14,6 +14,8 @@ pub(crate) struct Properties {
     pub(crate) sources: ConfigKeySources,
     /// The keys whose values came from a config provider, and so may be secret.
     pub(crate) provided: BTreeSet<String>,
+    /// The file of each key whose value a config provider read from a whole file.
+    pub(crate) provided_files: ConfigKeySources,
     /// Kafka configuration keys that are set but have no effect in Ottla.
     pub(crate) without_effect: Vec<String>,
     /// `OTTLA_` environment variables that match no configuration key.

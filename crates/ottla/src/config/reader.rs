@@ -95,6 +95,14 @@ impl<'a> ConfigReader<'a> {
         self.properties.secrets.get(&key)
     }
 
+    /// The file from which a config provider read the whole value of a secret.
+    pub(super) fn file_of_secret(&self, key: &str) -> Option<std::path::PathBuf> {
+        let path = self.properties.provided_files.get(&self.called(key))?;
+        // Another spelling of the key may have overridden the placeholder.
+        let text = std::fs::read_to_string(path).ok()?;
+        (text.trim() == self.secret(key)?.expose()).then(|| path.into())
+    }
+
     pub(super) fn or_default(&self, key: &str) -> anyhow::Result<String> {
         self.text(key)
             .cloned()

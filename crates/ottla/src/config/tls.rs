@@ -135,10 +135,16 @@ fn key_store(reader: &ConfigReader<'_>) -> anyhow::Result<KeyStore> {
     check_type(reader, "ssl.keystore.type")?;
     match (location, inline) {
         (Some(file), (None, None)) => Ok(KeyStore::File(file)),
-        (None, (Some(key), Some(chain))) => Ok(KeyStore::Inline {
-            key: key.clone(),
-            chain: chain.clone(),
-        }),
+        (None, (Some(key), Some(chain))) => {
+            let files = ["ssl.keystore.key", "ssl.keystore.certificate.chain"];
+            Ok(match files.map(|name| reader.file_of_secret(name)) {
+                [Some(key), Some(chain)] => KeyStore::SeparateFiles { key, chain },
+                _ => KeyStore::Inline {
+                    key: key.clone(),
+                    chain: chain.clone(),
+                },
+            })
+        }
         (Some(_), _) => bail!("set either ssl.keystore.location or ssl.keystore.key, not both"),
         (None, _) => bail!(
             "TLS needs a private key and its certificate: set ssl.keystore.location to a JKS, PKCS12 or PEM file, \
@@ -159,7 +165,17 @@ fn trust_store(reader: &ConfigReader<'_>) -> anyhow::Result<Option<TrustStore>> 
             bail!("set either ssl.truststore.location or ssl.truststore.certificates, not both")
         }
         (Some(file), None) => Ok(Some(TrustStore::File(file))),
-        (None, inline) => Ok(inline.cloned().map(TrustStore::Inline)),
+        (None, inline) => Ok(inline.map(|text| {
+            // Only inline text may have spaces in place of its line breaks.
+            let has_lines = text
+                .expose()
+                .lines()
+                .any(|line| line == "-----END CERTIFICATE-----");
+            let file = reader
+                .file_of_secret("ssl.truststore.certificates")
+                .filter(|_| has_lines);
+            file.map_or_else(|| TrustStore::Inline(text.clone()), TrustStore::File)
+        })),
     }
 }
 
@@ -205,6 +221,59 @@ mod tests {
         ));
         let both = [&inline[..], &[("ssl.keystore.location", "/k.pem")]].concat();
         assert!(read(&both).expect_err("both").to_string().contains("not both"));
+    }
+
+    #[test]
+    fn separate_files_from_a_provider_are_renewed_once_they_match() {
+        let folder = tempfile::tempdir().expect("a folder");
+        let write = |name: &str, text: &str| std::fs::write(folder.path().join(name), text).expect("written");
+        let placeholder = |name: &str| format!("${{dir:{}:{name}}}", folder.path().display());
+        let valid = std::time::Duration::from_secs(86_400);
+        let authority = transport::CertificateAuthority::create("CA", valid).expect("a CA");
+        let issue = |hosts: &[&str]| {
+            let subject = transport::CertificateSubject {
+                name: "broker".to_owned(),
+                hosts: hosts.iter().map(ToString::to_string).collect(),
+                node: None,
+            };
+            write(
+                "both",
+                authority
+                    .issue(&subject, valid)
+                    .expect("issued")
+                    .key_store()
+                    .expose(),
+            );
+            let store = KeyStore::File(folder.path().join("both"));
+            transport::key_store_as_pem(&store, &StorePasswords::default()).expect("PEM")
+        };
+        let (key, chain) = issue(&["one"]);
+        write("tls.key", key.expose());
+        write("tls.crt", &chain);
+        write("ca.crt", authority.certificate());
+        let settings = read(&[
+            ("config.providers", "dir"),
+            (
+                "config.providers.dir.class",
+                "org.apache.kafka.common.config.provider.DirectoryConfigProvider",
+            ),
+            ("ssl.keystore.key", &placeholder("tls.key")),
+            ("ssl.keystore.certificate.chain", &placeholder("tls.crt")),
+            ("ssl.truststore.certificates", &placeholder("ca.crt")),
+        ])
+        .expect("valid");
+        assert_eq!(
+            settings.trust,
+            Some(TrustStore::File(folder.path().join("ca.crt")))
+        );
+        let server = transport::ServerTls::new(settings).expect("loaded");
+
+        let (key, chain) = issue(&["one", "two"]);
+        for (name, text, hosts) in [("tls.crt", chain.as_str(), 1), ("tls.key", key.expose(), 2)] {
+            write(name, text);
+            let _ = server.renew();
+            assert_eq!(server.certificate().alternative_names.len(), hosts, "{name}");
+        }
     }
 
     #[test]

@@ -9,6 +9,13 @@ use crate::Secret;
 pub enum KeyStore {
     /// `ssl.keystore.location`: a JKS, PKCS12 or PEM file.
     File(PathBuf),
+    /// Two PEM files, from which a config provider supplies `ssl.keystore.key` and `ssl.keystore.certificate.chain`.
+    SeparateFiles {
+        /// The private key.
+        key: PathBuf,
+        /// The certificate, followed by its intermediate certificates.
+        chain: PathBuf,
+    },
     /// PEM text in the configuration: `ssl.keystore.key` and `ssl.keystore.certificate.chain`.
     Inline {
         /// The private key.

@@ -57,6 +57,15 @@ pub(super) fn apply(
         | (None, (None, Some(chain)), Some(KeyStore::Inline { key, .. })) => {
             Some(KeyStore::Inline { key, chain })
         }
+        (None, (None, Some(chain)), Some(KeyStore::SeparateFiles { key, .. })) => {
+            match std::fs::read_to_string(&key) {
+                Ok(text) => Some(KeyStore::Inline {
+                    key: Secret::new(text),
+                    chain,
+                }),
+                Err(error) => return invalid(&format!("cannot read {}: {error}", key.display())),
+            }
+        }
         _ => {
             return invalid(
                 "set either ssl.keystore.location, or ssl.keystore.key and ssl.keystore.certificate.chain",
