@@ -11,7 +11,6 @@ use std::{io::Write, process::ExitCode, time::Duration};
 
 use super::OutputFormat;
 use super::bootstrap::{BootstrapOptions, block_on};
-use checks::validate;
 use gather::gather;
 use report::{DoctorReport, HealthVerdict};
 
@@ -32,6 +31,9 @@ pub struct DoctorArgs {
     // Brokers cache a diagnosis for one second, so an earlier second check would get the same result.
     #[arg(long, value_name = "SECONDS", default_value_t = 2, value_parser = clap::value_parser!(u64).range(1..=3600))]
     interval: u64,
+    /// Fail only on problems that make a rolling restart unsafe, and list the others as notes.
+    #[arg(long, env = "OTTLA_DOCTOR_BEFORE_RESTART")]
+    before_restart: bool,
 }
 
 impl DoctorArgs {
@@ -59,6 +61,11 @@ impl DoctorArgs {
     fn examine(&self) -> anyhow::Result<DoctorReport> {
         let config = self.bootstrap.client_config()?;
         let addresses = self.bootstrap.addresses(&config)?;
+        let validate = if self.before_restart {
+            checks::validate_restart
+        } else {
+            checks::validate
+        };
         block_on(async {
             let first = validate(&gather(&config, &addresses).await);
             if first.verdict() == HealthVerdict::Healthy {

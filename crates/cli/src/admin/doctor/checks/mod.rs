@@ -7,6 +7,7 @@ mod health;
 mod names;
 mod peers;
 mod resources;
+mod restart;
 mod scrubber;
 mod security;
 mod share_groups;
@@ -16,6 +17,7 @@ mod versions;
 
 use super::{observation::CollectedDiagnostics, report::DoctorReport};
 use names::NodeRole;
+pub(super) use restart::validate_restart;
 
 pub(super) fn validate(seen: &CollectedDiagnostics) -> DoctorReport {
     let mut report = DoctorReport::default();

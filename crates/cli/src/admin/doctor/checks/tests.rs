@@ -118,6 +118,38 @@ fn an_unauthenticated_inter_broker_port_with_an_authorizer_is_reported() {
 }
 
 #[test]
+fn only_risks_block_a_restart() {
+    for (kind, replicas, expected) in [
+        ("truncated-records", None, HealthVerdict::Healthy),
+        ("tiered-storage", None, HealthVerdict::Healthy),
+        ("fenced-broker", Some(0), HealthVerdict::Healthy),
+        ("fenced-broker", Some(1), HealthVerdict::Unhealthy),
+        ("under-replicated", None, HealthVerdict::Unhealthy),
+        ("of-a-later-release", None, HealthVerdict::Unhealthy),
+    ] {
+        let mut cluster = healthy();
+        diagnosis(&mut cluster, 2).internal_port_bypasses_acls = true;
+        cluster.health.as_mut().unwrap().problems.push(HealthProblem {
+            kind: kind.to_owned(),
+            broker_id: Some(3),
+            ..Default::default()
+        });
+        if let Some(replicas) = replicas {
+            let broker = &mut cluster.brokers.as_mut().unwrap()[2];
+            (broker.fenced, broker.replicas) = (true, replicas);
+            cluster.diagnoses.insert(BrokerId(3), Err(CallError::TimedOut));
+        }
+        let report = super::validate_restart(&CollectedDiagnostics {
+            security: ClientSecurity::default(),
+            bootstrap: vec![contact(1)],
+            cluster: Some(cluster),
+        });
+        assert_eq!(report.verdict(), expected, "{kind}: {report}");
+        assert_eq!(report.findings.len() + report.notes.len(), 2, "{kind}: {report}");
+    }
+}
+
+#[test]
 fn stalled_share_groups_are_reported_once_per_reason() {
     use protocol::grpc::v1::{ShareDelivery, StalledShareWindow};
 
