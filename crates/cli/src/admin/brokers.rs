@@ -1,12 +1,13 @@
 //! `ottla brokers`: list, describe log directories, drain, controlled shutdown, unregister.
 
 mod decommission;
+mod resize;
 
 use std::process::ExitCode;
 
 use protocol::grpc::v1::{
-    AdminDrainBrokerRequest, AdminUnregisterBrokerRequest, BrokerNode, DescribeBrokerRequest,
-    DescribeBrokerResponse, ListBrokersRequest, RemoveAsideReplicaRequest, ShutdownBrokerRequest,
+    BrokerNode, DescribeBrokerRequest, DescribeBrokerResponse, ListBrokersRequest, RemoveAsideReplicaRequest,
+    ShutdownBrokerRequest,
 };
 use serde_json::Value;
 
@@ -63,6 +64,18 @@ enum BrokersCommand {
     Decommission {
         /// The broker's node id.
         id: i32,
+    },
+    /// Prepare for a new number of brokers, whose ids count from 1. Drains those that leave, and resumes those that return.
+    ///
+    /// The command waits until the leaving brokers are empty. It starts and stops no broker.
+    #[command(after_help = "Example:\n  ottla brokers resize --from 5 --to 3")]
+    Resize(resize::ResizeArgs),
+    /// Wait until the drained and empty brokers above an id have stopped, and unregister them.
+    #[command(after_help = "Example:\n  ottla brokers prune --above 3")]
+    Prune {
+        /// The highest node id that stays.
+        #[arg(long, value_name = "ID")]
+        above: i32,
     },
     /// Perform a controlled shutdown: move partition leadership to other brokers, then stop the broker.
     #[command(after_help = "Example:\n  ottla brokers shutdown 3")]
@@ -131,15 +144,7 @@ impl BrokersArgs {
                 Ok(ExitCode::SUCCESS)
             }),
             BrokersCommand::Resume { id } => self.target.run(async |mut client| {
-                let request = AdminDrainBrokerRequest {
-                    broker_id: id,
-                    resume: true,
-                };
-                check(
-                    response_of(client.admin_drain_broker(request).await)?
-                        .error
-                        .as_ref(),
-                )?;
+                decommission::set_drained(&mut client, id, false).await?;
                 format.print_result(format_args!(
                     "broker {id} is no longer drained and can take replicas again"
                 ));
@@ -147,7 +152,11 @@ impl BrokersArgs {
             }),
             BrokersCommand::Decommission { id } => self
                 .target
-                .run(async |client| decommission::decommission(client, id, format).await),
+                .run(async |client| decommission::decommission(client, &self.target, id).await),
+            BrokersCommand::Resize(resize) => resize.run(&self.target),
+            BrokersCommand::Prune { above } => self
+                .target
+                .run(async |client| resize::prune(client, &self.target, above).await),
             BrokersCommand::Shutdown { id } => self.target.run(async |mut client| {
                 response_of(
                     client
@@ -158,13 +167,7 @@ impl BrokersArgs {
                 Ok(ExitCode::SUCCESS)
             }),
             BrokersCommand::Unregister { id } => self.target.run(async |mut client| {
-                let request = AdminUnregisterBrokerRequest { broker_id: id };
-                check(
-                    response_of(client.admin_unregister_broker(request).await)?
-                        .error
-                        .as_ref(),
-                )?;
-                format.print_result(format_args!("broker {id} is now unregistered"));
+                decommission::unregister(&mut client, id, format).await?;
                 Ok(ExitCode::SUCCESS)
             }),
         }
