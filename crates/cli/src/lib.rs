@@ -9,6 +9,7 @@ pub mod admin;
 pub mod data;
 mod error_message;
 pub mod kafka_tools;
+pub mod kubernetes_rack;
 pub mod passwords;
 pub mod printable;
 pub mod profiles;

@@ -28,6 +28,11 @@ enum ConfigSubcommand {
     /// exit code is 1 if any part of the configuration is rejected.
     #[command(after_help = "Example:\n  ottla config check server.properties")]
     Check(ConfigCheckArgs),
+    /// Write a label of a Kubernetes node to a file, from which a config provider can read broker.rack.
+    #[command(
+        after_help = "Example:\n  ottla config kubernetes-rack --node worker-1 --host 10.96.0.1 --port 443 --credentials account --out rack"
+    )]
+    KubernetesRack(cli::kubernetes_rack::KubernetesRackArgs),
 }
 
 #[derive(Debug, clap::Args)]
@@ -77,7 +82,10 @@ struct KafkaDefaultDifferenceEntry {
 
 impl Config {
     pub(crate) fn run(self) -> anyhow::Result<ExitCode> {
-        let ConfigSubcommand::Check(check) = self.action;
+        let check = match self.action {
+            ConfigSubcommand::Check(check) => check,
+            ConfigSubcommand::KubernetesRack(rack) => return rack.run(),
+        };
         let report = ConfigCheckReport::of(config::layers(check.file.as_deref(), &check.settings));
         match check.output {
             ConfigCheckOutputFormat::Table => report.print(),
