@@ -1319,6 +1319,14 @@ pub static NODE_CONFIGS: &[ConfigDef] = &[
          disk. 0 disables it. It is used from `metadata.version` 5 on.",
     ),
     fixed(
+        "ottla.metrics.kafka.names.enable",
+        ConfigType::Boolean,
+        Some("false"),
+        ValidValues::Any,
+        "Whether `/metrics` also has the `kafka_*` series that the Prometheus JMX exporter and kafka_exporter produce for \
+         Kafka, wherever Ottla has the same quantity.",
+    ),
+    fixed(
         "ottla.metrics.names.public",
         ConfigType::Boolean,
         Some("false"),
