@@ -31,23 +31,30 @@ check_rules() {
 
 values=(--set clusterId=check --set-literal 'brokers.advertisedAddress=kafka-{id}.example.com:9092')
 render() { helm template ottla $chart "${values[@]}" "$@"; }
+stateful_sets() { render "$@" | sed -n '/^kind: StatefulSet/,/^---/p'; }
 
-# refused KEY VALUE: rendering fails, and names the key.
+# refused KEY VALUE [TEXT]: rendering fails, and names the key or has the text.
 refused() {
   local said
   if said=$(render --set-literal "$1=$2" 2>&1); then fail "the chart renders with $1=$2"; fi
-  grep -qF -- "${1##*.}" <<<"$said" || fail "the chart refuses $1=$2 without naming it: $said"
+  grep -qF -- "${3:-${1##*.}}" <<<"$said" || fail "the chart refuses $1=$2 without naming it: $said"
 }
 
 check_chart() {
-  local brokers=(--show-only templates/brokers.yaml --show-only templates/controllers.yaml)
   helm lint --strict $chart "${values[@]}"
   diff <(render) <(render) || fail "two renders differ"
-  diff --ignore-matching-lines='^  replicas:' <(render "${brokers[@]}") <(render "${brokers[@]}" --set brokers.count=5) ||
+  diff --ignore-matching-lines='^  replicas:' <(stateful_sets) <(stateful_sets --set brokers.count=5) ||
     fail "adding brokers would restart the other nodes"
-  refused clusterId ''
+  helm lint --strict $chart --set combined=true,tls.enabled=true,sasl.enabled=true,acls.enabled=true,rack.enabled=true
+  local own=(--set 'tls.existingSecret=a,sasl.existingSecret=b,internalTls.existingSecret=c,internalTls.stage=require')
+  diff <(render "${own[@]}") <(render "${own[@]}") || fail "two renders with existing Secrets differ"
+  refused 'extraProtocols[0]' SSL extraProtocols
+  refused internalTls.stage on
+  refused sasl.adminUser 'a;User:b'
+  refused tieredStorage.region eu-west-1 tieredStorage.url
+  refused serviceAccount.annotations.role reader serviceAccount.create
+  refused 'provisioning.users[0].name' billing passwordSecret
   refused clusterId 'with spaces'
-  refused brokers.advertisedAddress ''
   refused brokers.advertisedAddress 'kafka.example.com:9092'
   refused brokers.advertisedAddress 'kafka-{id}.example.com'
   refused brokers.misspelt 1

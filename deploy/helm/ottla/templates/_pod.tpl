@@ -5,14 +5,10 @@
 automountServiceAccountToken: false
 {{- /* A Service named ottla would set variables that look like configuration keys. */}}
 enableServiceLinks: false
-securityContext:
-  runAsNonRoot: true
-  runAsUser: 65532
-  runAsGroup: 65532
-  fsGroup: 65532
-  {{- /* Else every start walks over every segment file. */}}
-  fsGroupChangePolicy: OnRootMismatch
-  seccompProfile: {type: RuntimeDefault}
+securityContext: {{- toYaml (first .).Values.podSecurityContext | nindent 2 }}
+{{- with (last .).priorityClassName }}
+priorityClassName: {{ quote . }}
+{{- end }}
 {{- with (first .).Values.image.pullSecrets }}
 imagePullSecrets: {{- toYaml . | nindent 2 }}
 {{- end }}
@@ -31,8 +27,27 @@ image: "{{ $image.repository }}:{{ coalesce (last .).imageTag $image.tag (first 
 imagePullPolicy: {{ $image.pullPolicy }}
 resources: {{- toYaml (last .).resources | nindent 2 }}
 terminationMessagePolicy: FallbackToLogsOnError
-securityContext:
-  allowPrivilegeEscalation: false
-  readOnlyRootFilesystem: true
-  capabilities: {drop: [ALL]}
+securityContext: {{- toYaml (first .).Values.securityContext | nindent 2 }}
+{{- end }}
+
+{{/* The init container that issues a pod's certificate. No other container sees the CA's key. Takes the same, and ends within args. */}}
+{{- define "ottla.issueCertificate" -}}
+name: certificate
+{{ include "ottla.container" . }}
+volumeMounts:
+  - {name: ottla-run, mountPath: /run/ottla}
+  - {name: ottla-authority, mountPath: /run/ottla-authority, readOnly: true}
+args:
+  - certificates
+  - issue
+  - --authority=/run/ottla-authority
+  - --out=/run/ottla/identity.pem
+{{- end }}
+
+{{- define "ottla.authorityVolumes" -}}
+{{- $secret := include "ottla.authoritySecret" . | quote -}}
+- name: ottla-authority
+  secret: {secretName: {{ $secret }}, items: [{key: tls.crt, path: ca.pem}, {key: tls.key, path: ca.key}]}
+- name: ottla-trust
+  secret: {secretName: {{ $secret }}, items: [{key: tls.crt, path: ca.pem}]}
 {{- end }}

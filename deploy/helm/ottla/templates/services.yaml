@@ -1,16 +1,20 @@
 {{- /* Services for clients: one to bootstrap from inside Kubernetes, and one for each broker. */ -}}
+{{- include "ottla.prepare" . -}}
 {{- $name := include "ottla.name" . -}}
 {{- $service := .Values.brokers.service -}}
 apiVersion: v1
 kind: Service
-metadata:
-  name: {{ $name }}
-  labels: {{- include "ottla.labels" . | nindent 4 }}
+metadata: {{- include "ottla.metadata" (list . (include "ottla.name" .)) | nindent 2 }}
 spec:
-  selector: {{- include "ottla.labels" . | nindent 4 }}
+  selector: {{- include "ottla.selector" . | nindent 4 }}
     app.kubernetes.io/component: broker
   ports:
-    - {name: cluster, port: 9092, targetPort: cluster}
+    {{- /* A named port leads only to the pods that have it, which matters while a listener is rolled out. */}}
+    {{- range include "ottla.listeners" (list . "broker") | fromYamlArray }}
+    {{- if not (has .name (list "EXTERNAL" "INTERNAL")) }}
+    - {name: {{ .portName }}, port: {{ .port }}, targetPort: {{ .portName }}}
+    {{- end }}
+    {{- end }}
 {{- range $index := until (int .Values.brokers.count) }}
 {{- $id := add1 $index | toString }}
 {{- $port := include "ottla.advertisedAddress" $ | replace "{id}" $id | splitList ":" | last }}
@@ -21,9 +25,7 @@ spec:
 ---
 apiVersion: v1
 kind: Service
-metadata:
-  name: {{ $name }}-broker-{{ $id }}
-  labels: {{- include "ottla.labels" $ | nindent 4 }}
+metadata: {{- include "ottla.metadata" (list $ (printf "-broker-%s" $id)) | nindent 2 }}
   {{- with $service.annotations }}
   annotations: {{ toJson . | replace "{id}" $id }}
   {{- end }}
@@ -31,7 +33,7 @@ spec:
   type: {{ $service.type }}
   {{- /* A broker may lead partitions while others of its replicas still catch up, and while it stops. */}}
   publishNotReadyAddresses: true
-  selector: {{- include "ottla.labels" $ | nindent 4 }}
+  selector: {{- include "ottla.selector" $ | nindent 4 }}
     statefulset.kubernetes.io/pod-name: {{ $name }}-broker-{{ $id }}
   ports:
     - name: external
