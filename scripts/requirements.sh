@@ -31,6 +31,7 @@ package_of() {
     docker) if version_at_least 13 cat /etc/debian_version; then echo docker.io docker-cli; else echo docker.io; fi ;;
     perf) echo linux-perf ;;
     ip) echo iproute2 ;;
+    nft) echo nftables ;;
     nc.openbsd) echo netcat-openbsd ;;
     kill | pgrep) echo procps ;;
     readelf | strip) echo binutils ;;
@@ -70,6 +71,7 @@ has() {
     chromium) type -P "${CHROMIUM:-chromium}" >/dev/null ;;
     root) [ "$(id -u)" -eq 0 ] ;;
     user-namespaces) unshare --map-root-user --net --pid --mount-proc --fork true 2>/dev/null ;;
+    cgroup-v1) [ -e /sys/fs/cgroup/memory/tasks ] ;;
     history) git -C "$ottla_source" cat-file -e "$last_release" 2>/dev/null ;;
     *) type -P "$1" >/dev/null ;;
   esac
@@ -79,6 +81,7 @@ has() {
 debian_supplies() {
   case $1 in
     go | node) version_at_least 13 cat /etc/debian_version ;;
+    cgroup-v1 | micromamba) false ;;
     cargo | clippy | rustfmt | rustup | cargo-fuzz | weed | helm | root | user-namespaces | history) false ;;
   esac
 }
@@ -98,6 +101,7 @@ advice_for() {
     helm) echo "helm (https://helm.sh/docs/intro/install/), or micromamba to install it" ;;
     root) echo 'root (sudo -E env "PATH=$PATH" "HOME=$HOME" CARGO_TARGET_DIR="$PWD/target/root" scripts/test.sh NAME)' ;;
     user-namespaces) echo "permission to create user namespaces, or root" ;;
+    cgroup-v1) echo "a machine that is booted with cgroup v1" ;;
     history) echo "a git clone that has commit $last_release" ;;
     *) echo "$1" ;;
   esac

@@ -198,11 +198,11 @@ suite_power_loss() {
 suite alerts full "root ip strace faketime $python_tools" "each alert with a real fault and Prometheus"
 suite_alerts() { tests/deploy/run.sh alerts; }
 
-suite chart full "root helm ip $python_tools" "the Helm chart"
-suite_chart() {
-  deploy/check.sh chart
-  tests/deploy/run.sh chart
-}
+suite chart full helm "the Helm chart's rendering, and its errors for invalid values"
+suite_chart() { deploy/check.sh chart; }
+
+suite kubernetes full "root cgroup-v1 history micromamba dpkg-deb ip nft openssl strip $python_tools" "the Helm chart on a real Kubernetes"
+suite_kubernetes() { tests/kubernetes/run.sh; }
 
 suite packages full "root debootstrap ip lintian systemd-analyze git strip dpkg-deb" "the .deb, the tarball and cargo install"
 suite_packages() {

@@ -2,7 +2,7 @@
 # Tests of what deploy/ ships, with real processes in namespaces of their own. As root, by hand.
 #
 #   tests/deploy/run.sh alerts [FAULT…]          causes each alert's fault while a Prometheus watches
-#   tests/deploy/run.sh chart [HELM ARGUMENT…]   runs the chart's pods as processes, and rolls them under load
+#   tests/deploy/run.sh chart                    the same as tests/kubernetes/run.sh
 #
 # OTTLA_BIN names a binary to use instead of a development build; for `alerts` a dynamic one, which faketime needs.
 set -euo pipefail
@@ -14,6 +14,7 @@ if [[ ! $what =~ ^(alerts|chart)$ ]] || [ "$(id -u)" -ne 0 ]; then
   exit 2
 fi
 shift
+[ "$what" != chart ] || exec "$root/tests/kubernetes/run.sh" "$@"
 target=${CARGO_TARGET_DIR:-$root/target}
 require python3 ip
 python3 -c 'import ensurepip' 2>/dev/null || require python3-venv
@@ -30,8 +31,5 @@ export OTTLA_BIN PYTHONDONTWRITEBYTECODE=1 PYTHONUNBUFFERED=1
 if [ "$what" = alerts ]; then
   require strace faketime
   require_prometheus prometheus "$target/prometheus"
-elif ! has helm; then
-  echo "missing: helm (https://helm.sh/docs/intro/install/)" >&2
-  exit 2
 fi
 exec "$venv/bin/python" "$root/tests/deploy/$what.py" "$@"
