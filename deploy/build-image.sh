@@ -7,12 +7,19 @@
 #
 # IMAGE defaults to localhost/ottla, the name that docker-compose.yml looks for, or to localhost/ottla-kafka. DEPLOY_BINARY names a
 # binary to use instead of building one. If it is dynamically linked, as a debug build is, the image also gets its libraries.
+# DEPLOY_ARCH=arm64 cross-builds. DEPLOY_PROFILE is cargo's profile (release). DEPLOY_CONTEXT names a new folder that gets the
+# image's build context, for another builder; Docker is then not called.
 set -euo pipefail
 root=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)
 . "$root/scripts/requirements.sh"
+. "$root/deploy/architecture.sh"
 image=${1:-localhost/ottla}
 [ "${1:-}" != --kafka ] || image=${2:-localhost/ottla-kafka}
 require readelf
+if [ -e "${DEPLOY_CONTEXT:-}" ]; then
+  echo "build-image: DEPLOY_CONTEXT=$DEPLOY_CONTEXT already exists; name a new folder" >&2
+  exit 2
+fi
 
 # works OPTION: whether a static program links with this option of the linker, and runs.
 works() (
@@ -24,21 +31,22 @@ works() (
 if [ -n "${DEPLOY_BINARY:-}" ]; then
   binary=$DEPLOY_BINARY
 else
-  require cargo cc make
-  triple="$(uname -m)-unknown-linux-gnu"
+  require_toolchain
+  profile=${DEPLOY_PROFILE:-release}
   # Identical functions once (lld, gold), and compact relocations (glibc 2.36): 2.4 MB less.
   smaller=()
   for option in -Wl,--icf=all -Wl,-z,pack-relative-relocs; do
-    if works "$option"; then smaller+=(-C "link-arg=$option"); fi
+    if ! $is_cross && works "$option"; then smaller+=(-C "link-arg=$option"); fi
   done
   # With --target, the flag stays away from build scripts and procedural macros, which it breaks.
   RUSTFLAGS="-C target-feature=+crt-static" OPENSSL_STATIC=1 \
-    cargo rustc --quiet --locked --release --package ottla --bin ottla --target "$triple" \
+    cargo rustc --quiet --locked --profile "$profile" --package ottla --bin ottla --target "$triple" \
     --manifest-path "$root/Cargo.toml" -- "${smaller[@]}" >&2
-  binary="${CARGO_TARGET_DIR:-$root/target}/$triple/release/ottla"
+  [ "$profile" != dev ] || profile=debug
+  binary="${CARGO_TARGET_DIR:-$root/target}/$triple/$profile/ottla"
 fi
-# "static-pie linked" or "statically linked", from the program headers: no interpreter is asked for.
-if [[ -z ${DEPLOY_BINARY:-} || $image == --binary ]] && LC_ALL=C readelf --program-headers "$binary" | grep -q INTERP; then
+check_architecture "$binary"
+if [[ -z ${DEPLOY_BINARY:-} || $image == --binary ]] && is_dynamic "$binary"; then
   echo "build-image: $binary is not statically linked" >&2
   exit 1
 fi
@@ -47,16 +55,19 @@ if [ "$image" = --binary ]; then
   exit
 fi
 
-require docker
-context=$(mktemp -d)
-trap 'rm -rf "$context"' EXIT
-mkdir "$context/system"
+if [ -n "${DEPLOY_CONTEXT:-}" ]; then
+  context=$DEPLOY_CONTEXT
+else
+  require docker
+  context=$(mktemp -d)
+  trap 'rm -rf "$context"' EXIT
+fi
+mkdir -p "$context/system"
 cp "$binary" "$context/ottla"
 "$root/deploy/copy-libraries.sh" "$binary" "$context/system"
 if [ "${1:-}" = --kafka ]; then
   "$root/deploy/kafka-image/root-file-system.sh" "$context"
   cp "$root/deploy/kafka-image/Dockerfile" "$context"
-  docker build --quiet --build-arg USER_ID=1001 --tag "$image-bitnami" "$context" >/dev/null
 else
   mkdir -p "$context/directories/var/lib/ottla" "$context/directories/quorum/"{1,2,3,4,5}
   cp "$root/deploy/node.properties" "$root/deploy/Dockerfile" "$context"
@@ -67,5 +78,14 @@ else
   [ -e "${roots[0]}" ] || roots=(/etc/pki/tls/certs/ca-bundle.crt)
   (umask 022 && mkdir -p "$context/system/etc/ssl/certs" && awk 1 "${roots[@]}" >"$context/system/etc/ssl/certs/ca-certificates.crt")
 fi
-docker build --quiet --tag "$image" "$context" >/dev/null
+if [ -n "${DEPLOY_CONTEXT:-}" ]; then
+  echo "$context"
+  exit
+fi
+
+build=(docker build --quiet)
+# The Dockerfiles run no command, so the engine needs no emulator. Only BuildKit can set the platform of an image from scratch.
+if $is_cross; then build=(env DOCKER_BUILDKIT=1 "${build[@]}" --platform linux/arm64); fi
+[ "${1:-}" != --kafka ] || "${build[@]}" --build-arg USER_ID=1001 --tag "$image-bitnami" "$context" >/dev/null
+"${build[@]}" --tag "$image" "$context" >/dev/null
 echo "$image: $(docker image inspect --format '{{.Size}}' "$image") bytes"

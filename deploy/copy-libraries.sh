@@ -1,8 +1,25 @@
 #!/usr/bin/env bash
-# Copies the shared libraries of a program into a root file system, at their paths on this machine. A static program has none.
+# Copies the shared libraries of a program into a root file system, at the paths where it looks for them. A static program has none.
 #
 #   deploy/copy-libraries.sh PROGRAM ROOT
 set -euo pipefail
-{ ldd "$1" 2>/dev/null || true; } | { grep -o '/[^ ]*' || true; } | while read -r library; do
-  install -D "$library" "$2$library"
+here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
+# shellcheck source=/dev/null
+. "$here/../scripts/requirements.sh"
+# shellcheck source=deploy/architecture.sh
+. "$here/architecture.sh"
+
+libraries=''
+if ! $is_cross; then
+  libraries=$(ldd "$1" 2>/dev/null) || true
+elif is_dynamic "$1"; then
+  require_sysroot
+  libraries=$("${emulator[@]}" -E LD_TRACE_LOADED_OBJECTS=1 "$1")
+fi
+if grep '=> not found' <<<"$libraries" >&2; then
+  echo "copy-libraries: $1 needs these missing libraries; use a static binary" >&2
+  exit 1
+fi
+{ grep -o '/[^ ]*' <<<"$libraries" || true; } | while read -r library; do
+  install -D "$sysroot$library" "$2$library"
 done

@@ -4,7 +4,7 @@
 #   scripts/package.sh [FOLDER]        default: target/packages
 #
 # Prints their paths. DEPLOY_BINARY names a static binary to use instead of building one, DEB_REVISION is the revision
-# of the .deb (1), DEB_MAINTAINER who answers for it.
+# of the .deb (1), DEB_MAINTAINER who answers for it. DEPLOY_ARCH=arm64 cross-builds them.
 set -euo pipefail
 root=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)
 . "$root/scripts/requirements.sh"
@@ -12,7 +12,9 @@ if [ $# -gt 1 ] || [[ ${1:-} == -* ]]; then
   sed -n '2,7s/^# \{0,1\}//p' "${BASH_SOURCE[0]}" >&2
   exit 2
 fi
-require strip dpkg-deb
+. "$root/deploy/architecture.sh"
+require "${tool_prefix}strip" dpkg-deb
+if $is_cross; then require qemu-aarch64; fi
 umask 022
 out=${1:-${CARGO_TARGET_DIR:-$root/target}/packages}
 maintainer=${DEB_MAINTAINER:-Ottla maintainers <maintainers@ottla.example.org>}
@@ -20,24 +22,26 @@ export SOURCE_DATE_EPOCH=${SOURCE_DATE_EPOCH:-$(git -C "$root" log -1 --format=%
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 
+run_ottla() { "${emulator[@]}" "$binary" "$@"; }
+
 # stage PREFIX: what both packages have, laid out as below /usr or /usr/local.
 stage() {
   local share=$1/share
-  install -D --strip "$binary" "$1/bin/ottla"
+  install -D --strip --strip-program="${tool_prefix}strip" "$binary" "$1/bin/ottla"
   install -D -m 644 -t "$1/lib/systemd/system" "$root"/deploy/systemd/*.service
   install -D -m 644 -t "$share/ottla" "$root/deploy/alerts.yml" "$root/deploy/monitoring/dashboard.json"
   install -D -m 644 -t "$share/doc/ottla/docs" "$root"/docs/*.md
   install -d "$share"/{bash-completion/completions,zsh/site-functions,fish/vendor_completions.d}
-  "$binary" completions bash >"$share/bash-completion/completions/ottla"
-  "$binary" completions zsh >"$share/zsh/site-functions/_ottla"
-  "$binary" completions fish >"$share/fish/vendor_completions.d/ottla.fish"
-  "$binary" man-pages "$share/man/man1"
+  run_ottla completions bash >"$share/bash-completion/completions/ottla"
+  run_ottla completions zsh >"$share/zsh/site-functions/_ottla"
+  run_ottla completions fish >"$share/fish/vendor_completions.d/ottla.fish"
+  run_ottla man-pages "$share/man/man1"
   gzip -9n "$share"/man/man1/*
 }
 
 make_tarball() {
   local name
-  name="ottla-$version-$(uname -m)-linux"
+  name="ottla-$version-$machine-linux"
   stage "$work/$name"
   install -m 644 -t "$work/$name/share/ottla" "$root"/deploy/systemd/*.properties
   install -m 644 -t "$work/$name/share/doc/ottla" "$root"/{LICENSE,CHANGELOG.md,deploy/debian/copyright}
@@ -49,7 +53,7 @@ make_tarball() {
 make_deb() {
   # With a tilde, 0.2.0~dev sorts before 0.2.0.
   local deb_version="${version/-/\~}-${DEB_REVISION:-1}" tree=$work/deb doc=$work/deb/usr/share/doc/ottla architecture file
-  architecture=$(dpkg --print-architecture)
+  if $is_cross; then architecture=arm64; else architecture=$(dpkg --print-architecture); fi
   file="$out/ottla_${deb_version}_$architecture.deb"
   stage "$tree/usr"
   mv "$tree"/usr/share/zsh/{site-functions,vendor-completions}
@@ -76,7 +80,7 @@ make_deb() {
 
 binary=$("$root/deploy/build-image.sh" --binary)
 binary=$(realpath "$binary")
-version=$("$binary" --version | cut -d' ' -f2)
+version=$(run_ottla --version | cut -d' ' -f2)
 mkdir -p "$out"
 make_tarball
 make_deb

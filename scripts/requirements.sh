@@ -21,6 +21,9 @@ package_of() {
   case "$1" in
     cc) echo gcc libc6-dev ;;
     c++) echo g++ ;;
+    aarch64-linux-gnu-g++) echo g++-aarch64-linux-gnu ;;
+    aarch64-linux-gnu-strip) echo binutils-aarch64-linux-gnu ;;
+    qemu-aarch64) echo qemu-user ;;
     java) echo default-jre-headless ;;
     javac) echo default-jdk-headless ;;
     go) echo golang-go ;;
@@ -51,6 +54,9 @@ version_at_least() {
     printf '%s\n' "$1" "${BASH_REMATCH[0]}" | sort --version-sort --check=quiet
 }
 
+# has_arm64_std RUSTC: whether this compiler has the standard library for arm64.
+has_arm64_std() { [ -d "$("$1" --print target-libdir --target aarch64-unknown-linux-gnu 2>/dev/null)" ]; }
+
 # Whether a program is there, in a version that will do. A builtin of this shell is none that others can start.
 has() {
   case $1 in
@@ -61,6 +67,7 @@ has() {
       compgen -G '/usr/lib*/sasl2/libgssapiv2.so*' >/dev/null || compgen -G '/usr/lib/*/sasl2/libgssapiv2.so*' >/dev/null
       ;;
     cargo) version_at_least "$rust_needed" cargo --version ;;
+    rust-arm64) has_arm64_std rustc || has_arm64_std "$conda_tools/rust-arm64/bin/rustc" ;;
     clippy) cargo clippy --version >/dev/null 2>&1 ;;
     rustfmt) cargo fmt --version >/dev/null 2>&1 ;;
     java | javac) version_at_least $java_needed "$1" --version ;;
@@ -80,6 +87,7 @@ has() {
 # Whether Debian's packages have a version of the tool that is new enough.
 debian_supplies() {
   case $1 in
+    rust-arm64) false ;;
     go | node) version_at_least 13 cat /etc/debian_version ;;
     cgroup-v1 | micromamba) false ;;
     cargo | clippy | rustfmt | rustup | cargo-fuzz | weed | helm | root | user-namespaces | history) false ;;
@@ -90,6 +98,7 @@ debian_supplies() {
 advice_for() {
   case $1 in
     cargo) echo "Rust $rust_needed or newer (https://rustup.rs)" ;;
+    rust-arm64) echo "Rust for arm64 (rustup target add aarch64-unknown-linux-gnu), or micromamba to install it" ;;
     rustup) echo "rustup (https://rustup.rs)" ;;
     clippy | rustfmt) echo "$1 (rustup component add $1)" ;;
     cargo-fuzz) echo "cargo-fuzz (cargo install cargo-fuzz; rustup toolchain install nightly)" ;;
@@ -111,6 +120,12 @@ advice_for() {
 install_from_conda() {
   local package programs=("$1") program
   case $1 in
+    rust-arm64)
+      # It stays off the PATH, so that other builds keep their compiler. --no-deps leaves out conda-forge's C compiler.
+      has micromamba && again micromamba create --quiet -y -p "$conda_tools/$1" -c conda-forge --no-deps "rust>=$rust_needed" \
+        rust-std-{aarch64,"$(uname -m)"}-unknown-linux-gnu >&2
+      return
+      ;;
     go) package="go-nocgo>=$go_needed" programs+=(gofmt) ;;
     node) package="nodejs>=$node_needed" programs+=(npm) ;;
     weed) package=seaweedfs ;;

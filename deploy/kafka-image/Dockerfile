@@ -1,5 +1,5 @@
 # A replacement for the apache/kafka, confluentinc/cp-kafka and bitnami/kafka images. root-file-system.sh makes the context from
-# this machine's programs. No base image is pulled.
+# this machine's programs, or from Debian's arm64 packages. No base image is pulled.
 FROM scratch
 
 # Start-up commands edit the scripts and write to the configuration directories. Group 0 serves any other user id, as in Bitnami's image.

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Fills the build context of the Kafka-compatible image with this machine's bash, BusyBox, netcat and pgrep, Kafka's tool names, and the
+# Fills the build context of the Kafka-compatible image with the target's bash, BusyBox, netcat and pgrep, Kafka's tool names, and the
 # start scripts and directories of Kafka's images.
 #
 #   deploy/kafka-image/root-file-system.sh CONTEXT
@@ -9,7 +9,9 @@ set -euo pipefail
 here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
 # shellcheck source=/dev/null
 . "$here/../../scripts/requirements.sh"
-require busybox nc.openbsd pgrep
+# shellcheck source=deploy/architecture.sh
+. "$here/../architecture.sh"
+if $is_cross; then require_sysroot; else require busybox nc.openbsd pgrep; fi
 system=$1/system
 writable=$1/writable
 umask 022
@@ -18,7 +20,7 @@ mkdir -p "$system"/{etc/ssl/certs,usr/bin,usr/local/bin,usr/share/doc,root,var/t
 chmod 1777 "$system/tmp" "$system/var/tmp"
 ln -s usr/bin "$system/bin"
 for program in bash busybox nc.openbsd pgrep; do
-  path=$(type -P $program)
+  path=$(target_program $program)
   cp --dereference "$path" "$system/usr/bin/"
   "$here/../copy-libraries.sh" "$path" "$system"
 done
@@ -26,12 +28,16 @@ done
 ln -s bash "$system/usr/bin/sh"
 ln -s pgrep "$system/usr/bin/pkill"
 ln -s nc.openbsd "$system/usr/bin/nc"
-for applet in $(busybox --list); do
+applets=$("${emulator[@]}" "$system/usr/bin/busybox" --list)
+for applet in $applets; do
   [ -L "$system/usr/bin/$applet" ] || [ -e "$system/usr/bin/$applet" ] || ln -s busybox "$system/usr/bin/$applet"
 done
 for package in bash busybox netcat-openbsd procps libproc2-0 libsystemd0 libcap2 libgcrypt20 libgpg-error0 liblzma5 libzstd1 liblz4-1 \
   libc6 libtinfo6 libbsd0 libmd0 ca-certificates; do
-  [ ! -e "/usr/share/doc/$package/copyright" ] || cp --parents --dereference "/usr/share/doc/$package/copyright" "$system"
+  file=/usr/share/doc/$package/copyright
+  for origin in "$file" "$sysroot$file"; do
+    [ ! -e "$origin" ] || install -D -m 644 "$origin" "$system$file"
+  done
 done
 [ ! -e /etc/ssl/certs/ca-certificates.crt ] || cp /etc/ssl/certs/ca-certificates.crt "$system/etc/ssl/certs/"
 printf '%s\n' root:x:0:0::/root:/bin/bash appuser:x:1000:1000::/home/appuser:/bin/bash kafka:x:1001:0::/home/appuser:/bin/bash >"$system/etc/passwd"
