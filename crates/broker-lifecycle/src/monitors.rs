@@ -13,6 +13,7 @@ use broker::service::{ForwardingPolicy, LeaderOffsetLookup};
 pub(super) async fn measure_lag(
     broker: Arc<BrokerContext>,
     series: RemovableMetricSeries,
+    with_kafka_names: bool,
     stop: CancellationToken,
 ) {
     let sources = LagMeasurementDependencies {
@@ -21,7 +22,7 @@ pub(super) async fn measure_lag(
         history: &broker.lag_history,
         find_offsets: |queries| LeaderOffsetLookup(&broker).find_offsets(queries, ForwardingPolicy::Cluster),
     };
-    group_lag::measure(sources, series, stop).await;
+    group_lag::measure(sources, series, with_kafka_names, stop).await;
 }
 
 /// Samples the size of each log directory until `stop`.

@@ -3,7 +3,6 @@
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
-use metrics_exporter_prometheus::PrometheusHandle;
 use protocol::{BrokerEpoch, DirectoryId, IncarnationId};
 use storage::OpenError;
 use storage::format::meta_properties::MetaPropertiesError;
@@ -48,6 +47,7 @@ use broker::mirroring::{MirrorDependencies, MirrorManager};
 use broker::monitoring::activity::ActivityHistory;
 use broker::monitoring::diagnosis::BrokerDiagnostics;
 use broker::monitoring::group_lag::LagHistory;
+use broker::monitoring::kafka_partitions::KafkaPartitionSeries;
 use broker::monitoring::stats::BrokerStatsCache;
 use broker::monitoring::stray_logs;
 use broker::monitoring::topic_traffic::TopicTraffic;
@@ -133,7 +133,7 @@ impl Broker {
     pub async fn start(
         config: BrokerConfig,
         incarnation: IncarnationId,
-        metrics: PrometheusHandle,
+        metrics: MetricsPage,
     ) -> Result<Self, StartError> {
         let started = Instant::now();
         metric_names::describe();
@@ -388,7 +388,7 @@ impl CoreBrokerComponents {
     }
 
     /// Starts the tasks that periodically sample metrics, and returns the `/metrics` page.
-    fn measure(&self, context: &Arc<BrokerContext>, metrics: PrometheusHandle) -> MetricsPage {
+    fn measure(&self, context: &Arc<BrokerContext>, mut metrics: MetricsPage) -> MetricsPage {
         let (lags, stray_series) = (RemovableMetricSeries::default(), RemovableMetricSeries::default());
         let (broker, stop) = (|| Arc::clone(context), || self.stop.child_token());
         tokio::spawn(http::run_maintenance(metrics.clone(), stop()));
@@ -397,13 +397,21 @@ impl CoreBrokerComponents {
         let (transactions, clock) = (context.transactions.clone(), context.clock.clone());
         tokio::spawn(measure_transactions(transactions, clock, stop()));
         tokio::spawn(hanging_monitor::watch(broker(), stop()));
-        tokio::spawn(measure_lag(broker(), lags.clone(), stop()));
+        tokio::spawn(measure_lag(
+            broker(),
+            lags.clone(),
+            metrics.has_kafka_names(),
+            stop(),
+        ));
         tokio::spawn(sample_disks(broker(), stop()));
         tokio::spawn(stop().run_until_cancelled_owned(sample_activity(broker())));
         let replicas = Arc::clone(&context.replicas);
         tokio::spawn(stray_logs::show(replicas, stray_series.clone(), stop()));
         let traffic = TopicTraffic::new(Arc::clone(&context.replicas));
-        MetricsPage::from(metrics)
+        if metrics.has_kafka_names() {
+            metrics = metrics.with(KafkaPartitionSeries(Arc::clone(&context.replicas)));
+        }
+        metrics
             .with(lags)
             .with(stray_series)
             .with(traffic)

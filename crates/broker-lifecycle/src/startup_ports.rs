@@ -8,7 +8,6 @@ use std::sync::Arc;
 use axum::Router;
 use futures::FutureExt;
 use futures::future::BoxFuture;
-use metrics_exporter_prometheus::PrometheusHandle;
 use tokio::net::TcpListener;
 use tokio_util::sync::{CancellationToken, DropGuard};
 use tokio_util::task::TaskTracker;
@@ -21,7 +20,7 @@ use broker::control_plane::identity::NodeIdentity;
 use broker::control_plane::node_service::NodeProbeService;
 use broker_api::auth;
 use server::http;
-use server::http::Readiness;
+use server::http::{MetricsPage, Readiness};
 use server::listener;
 use server::listener::{
     ClientServices, ConnectionLimiter, InterNodeAccessPolicy, InterNodeServices, KafkaService,
@@ -32,7 +31,7 @@ use server::listener::{
 /// ports stay bound for the real servers.
 #[derive(Debug)]
 pub(super) struct StartupHealthServer {
-    metrics: PrometheusHandle,
+    metrics: MetricsPage,
     identity: Arc<NodeIdentity>,
     stop: CancellationToken,
     _ends: DropGuard,
@@ -40,7 +39,7 @@ pub(super) struct StartupHealthServer {
 
 impl StartupHealthServer {
     /// Creates the servers for the process that `identity` names. Its directory id may not be known yet.
-    pub(super) fn new(metrics: PrometheusHandle, identity: NodeIdentity) -> Self {
+    pub(super) fn new(metrics: MetricsPage, identity: NodeIdentity) -> Self {
         let stop = CancellationToken::new();
         Self {
             metrics,
@@ -149,7 +148,7 @@ mod tests {
         let incarnation = IncarnationId::random();
         let cluster = ClusterId::new("test").unwrap();
         let identity = NodeIdentity::new(BrokerId(1), DirectoryId::ZERO, incarnation, Some(cluster));
-        let early = StartupHealthServer::new(http::recorder().handle(), identity);
+        let early = StartupHealthServer::new(http::recorder().handle().into(), identity);
         let any = HostPort::new("127.0.0.1", 0);
         let port = || BoundPort::bind(&any, TlsMode::Never);
         let (internal, client) = (port().await.unwrap(), port().await.unwrap());

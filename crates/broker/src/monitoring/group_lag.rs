@@ -7,6 +7,7 @@
 
 mod assigned;
 mod history;
+mod kafka_exporter;
 mod unread;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -51,10 +52,11 @@ pub struct LagMeasurementDependencies<'a, F> {
 }
 
 /// Periodically measures consumer lag until `stop` is cancelled, and publishes each result to the metric series
-/// `shown`.
+/// `shown`. `with_kafka_names` adds kafka_exporter's series.
 pub async fn measure<F, R>(
     sources: LagMeasurementDependencies<'_, F>,
     shown: RemovableMetricSeries,
+    with_kafka_names: bool,
     stop: CancellationToken,
 ) where
     F: Fn(Vec<OffsetQuery>) -> R,
@@ -91,8 +93,14 @@ pub async fn measure<F, R>(
         }
         ends.take(now, &places, latest);
         let measured = measured(&found, &ends, &assigned, &unread, now);
+        let mut text = render(&measured);
+        if with_kafka_names {
+            text += &kafka_exporter::render(&found, |place, offset| {
+                Some(ends.lag(place, offset, now)?.records)
+            });
+        }
         // Replaces every series, so those of groups that are gone disappear.
-        shown.show(&render(&measured));
+        shown.show(&text);
         sources.history.take(now, sources.clock.stamp_ms(), measured);
     }
 }

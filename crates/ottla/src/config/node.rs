@@ -59,6 +59,8 @@ pub(crate) struct NodeConfig {
     /// The ACL authorizer, which here decides which principals may act as cluster nodes. `None` if authorization is
     /// disabled.
     pub(crate) authorizer: Option<Arc<Authorizer>>,
+    /// `ottla.metrics.kafka.names.enable`.
+    pub(crate) kafka_metric_names: bool,
     pub(crate) properties: Properties,
     /// Whether the node is a broker that serves other nodes on the default loopback port, instead of on a configured
     /// listener.
@@ -135,6 +137,7 @@ impl NodeConfig {
             broker,
             node_security,
             authorizer: authorizer(&reader)?.map(Arc::new),
+            kafka_metric_names: reader.flag("ottla.metrics.kafka.names.enable")?,
             properties: with_notices,
             has_default_internal_port: inter_broker
                 .is_some_and(|name| listeners.iter().all(|listener| listener.name != name)),

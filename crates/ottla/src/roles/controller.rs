@@ -6,9 +6,8 @@ use std::time::Duration;
 use anyhow::Context;
 use controller::{Controller, ControllerConfig, ControllerHandle, RaftSettings};
 use metadata::configs::{NodeDefaults, node_default};
-use metrics_exporter_prometheus::PrometheusHandle;
 use protocol::IncarnationId;
-use server::http::Readiness;
+use server::http::{MetricsPage, Readiness};
 use server::listener::{
     ControllerListenerAccess, InterNodeAccessPolicy, InterNodeServices, ListenerServices, warn_of_exposure,
 };
@@ -33,7 +32,7 @@ pub(super) async fn start(
     settings: &ControllerSettings,
     security: &NodeSecurity,
     incarnation: IncarnationId,
-    metrics: PrometheusHandle,
+    metrics: MetricsPage,
     stop: CancellationToken,
 ) -> anyhow::Result<RunningController> {
     let socket = listener::bind(&settings.listen).await?;

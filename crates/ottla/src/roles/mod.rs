@@ -56,7 +56,7 @@ const EXPECTED_PARTITIONS: usize = 1000;
 
 async fn serve(node: NodeConfig) -> anyhow::Result<ExitCode> {
     let recorder = http::recorder();
-    let metrics = recorder.handle();
+    let metrics = http::MetricsPage::from(recorder.handle()).with_kafka_names(node.kafka_metric_names);
     metrics::set_global_recorder(recorder).map_err(|error| anyhow::anyhow!("{error}"))?;
     let ending = cli::signals::watch()?;
     let secret = ProcessSecret::generate();

@@ -13,6 +13,7 @@ use harness::{DevNode, server_node::ottla};
 use regex::Regex;
 
 const RULES: &str = include_str!("../../../../deploy/alerts.yml");
+const KAFKA_METRICS: &str = include_str!("../../../../docs/kafka-metrics.md");
 const DASHBOARD: &str = include_str!("../../../../deploy/monitoring/dashboard.json");
 
 /// Series that appear only with a fault, a certificate, a mirror link or a measured group. `tests/deploy/run.sh alerts` covers them.
@@ -49,7 +50,11 @@ fn run(node: &DevNode, line: &str, input: &str) -> bool {
 /// Scrapes `/metrics`, and returns the values by name and labels.
 fn scrape(node: &DevNode) -> BTreeMap<String, f64> {
     let page = node.http_get("/metrics").unwrap();
-    let samples = page.lines().filter(|line| line.starts_with("ottla_"));
+    let samples = page.lines().filter(|line| {
+        ["ottla_", "kafka_", "process_"]
+            .iter()
+            .any(|prefix| line.starts_with(prefix))
+    });
     let samples = samples.map(|line| line.rsplit_once(' ').unwrap());
     samples
         .map(|(series, value)| (series.to_owned(), value.parse().unwrap()))
@@ -101,10 +106,44 @@ fn a_node_exports_the_metrics_that_alerts_and_the_dashboard_use() {
     expect_served(&node, requested);
 
     let page = scrape(&node);
+    assert!(page.keys().all(|series| series.starts_with("ottla_")));
     assert!(page[r#"ottla_topic_messages_in_total{topic="orders"}"#] >= 2.0);
     assert!(page[r#"ottla_topic_bytes_out_total{topic="orders"}"#] > 0.0);
     assert!(page[r#"ottla_request_errors_total{request="Produce",error="MESSAGE_TOO_LARGE"}"#] >= 1.0);
     assert!((before..now()).contains(&page["ottla_process_start_time_seconds"]));
     assert!((5.0..page["ottla_process_max_fds"]).contains(&page["ottla_process_open_fds"]));
     assert!((1e6..1e10).contains(&page["ottla_process_resident_memory_bytes"]));
+}
+
+#[test]
+fn a_node_exports_exactly_the_documented_kafka_names() {
+    let row = Regex::new(r"(?m)^\| `(\w+_)` \| `(.*)` \|$").unwrap();
+    let mut documented = BTreeSet::new();
+    for row in row.captures_iter(KAFKA_METRICS) {
+        documented.extend(row[2].split("`, `").map(|name| format!("{}{name}", &row[1])));
+    }
+    let node = DevNode::start(&["ottla.metrics.kafka.names.enable=true"]);
+    assert!(run(&node, "topics create orders --partitions 1", ""));
+    assert!(run(&node, "produce orders", "one\ntwo\n"));
+    // These need a group, a share consumer or a failed request. The suite `kafka-metrics` and unit tests cover them.
+    let conditional = ["_consumergroup_", "_server_share", "_requestmetrics_errors"];
+    let is_expected = |name: &&str| !conditional.iter().any(|part| name.contains(part));
+    expect_served(
+        &node,
+        documented
+            .iter()
+            .map(String::as_str)
+            .filter(is_expected)
+            .collect(),
+    );
+
+    let page = scrape(&node);
+    for series in page.keys().filter(|series| !series.starts_with("ottla_")) {
+        assert!(
+            documented.contains(series.split('{').next().unwrap()),
+            "{series} is not documented"
+        );
+    }
+    assert!(page["kafka_server_brokertopicmetrics_messagesin_total"] >= 2.0);
+    assert!(page[r#"kafka_topic_partition_current_offset{topic="orders",partition="0"}"#] >= 2.0);
 }

@@ -290,9 +290,10 @@ fn metrics(source: Ipv4Addr, address: SocketAddr) -> String {
 
 #[test]
 fn no_response_or_metric_names_a_topic_that_the_caller_may_not_describe() {
-    let node = start(&[]);
+    let node = start(&["ottla.metrics.kafka.names.enable=true"]);
     retry_until("lag is measured", || {
-        metrics(Ipv4Addr::LOCALHOST, node.address()).contains(SECRET)
+        let page = metrics(Ipv4Addr::LOCALHOST, node.address());
+        page.contains(SECRET) && page.contains("kafka_consumergroup_lag{")
     });
     // The client port and the inter-broker port.
     for distance in [0, 10_000] {
@@ -300,6 +301,7 @@ fn no_response_or_metric_names_a_topic_that_the_caller_may_not_describe() {
         address.set_port(address.port() + distance);
         let page = metrics(STRANGER, address);
         assert!(page.contains("\nottla_metrics_names_withheld 1\n"), "{page}");
+        assert!(page.contains("\nkafka_server_kafkaserver_brokerstate "), "{page}");
         assert!(!page.contains(SECRET) && !page.contains("group=\""), "{page}");
     }
     for response in kafka_responses(Ipv4Addr::LOCALHOST, node.address()) {

@@ -1,6 +1,7 @@
 //! The HTTP endpoints: `/metrics`, `/livez`, `/readyz`.
 
 mod cross_site;
+mod kafka_names;
 pub mod origin;
 mod process;
 mod prometheus;
@@ -72,7 +73,7 @@ async fn metrics_page(State(pages): State<HttpRouteState>, request: Request) -> 
     let policy = request.extensions().get::<TopicAndGroupMetricsAuthorizer>();
     let with_names = policy.is_some_and(|policy| policy.0(&request));
     // Rendering time grows with the number of replicas and open files, so keep it off the async workers.
-    match tokio::task::spawn_blocking(move || pages.metrics.render(with_names) + &process::render()).await {
+    match tokio::task::spawn_blocking(move || pages.metrics.scrape(with_names)).await {
         Ok(page) => ([(header::CONTENT_TYPE, METRICS_TYPE)], page).into_response(),
         Err(_) => StatusCode::INTERNAL_SERVER_ERROR.into_response(),
     }

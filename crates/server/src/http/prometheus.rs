@@ -1,11 +1,17 @@
 //! The content of `/metrics`: the metrics recorder's series, and series that can disappear with their topics or groups.
 
-use std::{borrow::Cow, fmt::Write, sync::Arc, time::Duration};
+use std::{
+    borrow::Cow,
+    fmt::Write,
+    sync::Arc,
+    time::{Duration, Instant},
+};
 
 use metrics_exporter_prometheus::{Matcher, PrometheusBuilder, PrometheusHandle, PrometheusRecorder};
-use parking_lot::RwLock;
+use parking_lot::{Mutex, RwLock};
 use tokio_util::sync::CancellationToken;
 
+use super::kafka_names::KafkaNames;
 use crate::metric_names::NAMES_WITHHELD;
 
 /// The bucket bounds of all `_seconds` histograms, from an fsync on an idle disk to a request timeout.
@@ -30,6 +36,7 @@ pub fn recorder() -> PrometheusRecorder {
 pub struct MetricsPage {
     recorder: PrometheusHandle,
     collectors: Vec<Arc<dyn MetricsCollector>>,
+    kafka_names: Option<Arc<Mutex<KafkaNames>>>,
 }
 
 /// A source of metric series whose labels contain topic or group names, called at each scrape. Such series must not go
@@ -49,6 +56,7 @@ impl From<PrometheusHandle> for MetricsPage {
         Self {
             recorder,
             collectors: Vec::new(),
+            kafka_names: None,
         }
     }
 }
@@ -60,9 +68,30 @@ impl MetricsPage {
         self
     }
 
+    /// Sets whether series also appear under the names that the Prometheus JMX exporter gives to Kafka's metrics.
+    pub fn with_kafka_names(mut self, is_enabled: bool) -> Self {
+        self.kafka_names = is_enabled.then(Arc::default);
+        self
+    }
+
+    /// Whether collectors should add Kafka's series too.
+    pub fn has_kafka_names(&self) -> bool {
+        self.kafka_names.is_some()
+    }
+
     /// Renders the page in Prometheus' text format. The collectors' series, which name topics and groups, are included
     /// only if `with_names` is true.
-    pub(super) fn render(&self, with_names: bool) -> String {
+    pub(super) fn scrape(&self, with_names: bool) -> String {
+        let mut page = self.render(with_names) + &super::process::render();
+        if let Some(kafka_names) = &self.kafka_names {
+            let translated = kafka_names.lock().translate(&page, Instant::now());
+            page.push_str(&translated);
+        }
+        page
+    }
+
+    /// Renders the series of the recorder and the collectors.
+    fn render(&self, with_names: bool) -> String {
         let mut page = self.recorder.render();
         if self.collectors.is_empty() {
             return page;
@@ -109,12 +138,12 @@ pub fn label_value(value: &str) -> Cow<'_, str> {
 }
 
 /// Folds samples into histograms until `stop`, so that memory stays bounded even without scrapes.
-pub async fn run_maintenance(metrics: PrometheusHandle, stop: CancellationToken) {
+pub async fn run_maintenance(metrics: MetricsPage, stop: CancellationToken) {
     let mut ticks = tokio::time::interval(MAINTENANCE_INTERVAL);
     loop {
         tokio::select! {
             () = stop.cancelled() => return,
-            _ = ticks.tick() => metrics.run_upkeep(),
+            _ = ticks.tick() => metrics.recorder.run_upkeep(),
         }
     }
 }
