@@ -255,19 +255,67 @@ fn a_reader_that_refuses_a_written_value_is_incompatible() {
     assert_eq!(compare(&new, &old), "DRAFT_CHANGED #");
 }
 
+#[test]
+fn a_one_of_may_change_only_if_no_written_value_can_match_two_branches() {
+    let [text, integer, number] = ["string", "integer", "number"].map(|name| json!({"type": name}));
+    let open = |name: &str| json!({"type": "object", "required": [name]});
+    let closed = |name: &str| json!({"type": "object", "required": [name], "properties": {name: true}, "additionalProperties": false});
+    let tagged =
+        |kind: &str| json!({"type": "object", "required": ["kind"], "properties": {"kind": {"const": kind}}});
+    let range = |least: i32, most: i32| json!({"type": "integer", "minimum": least, "maximum": most});
+    for (read, written, counterexample) in [
+        (json!([integer, number]), json!([integer]), Some(json!(1))),
+        (
+            json!([open("a"), open("b")]),
+            json!([open("a")]),
+            Some(json!({"a": 1, "b": 1})),
+        ),
+        (
+            json!([range(0, 5), range(5, 9)]),
+            json!([range(0, 4), range(5, 9)]),
+            Some(json!(5)),
+        ),
+        (
+            json!([range(0, 4), range(5, 9)]),
+            json!([range(0, 3), range(5, 9)]),
+            None,
+        ),
+        (json!([closed("a"), open("b")]), json!([closed("a")]), None),
+        (json!([tagged("a"), tagged("b")]), json!([tagged("a")]), None),
+        (
+            json!([text, open("b"), open("a")]),
+            json!([open("a"), open("b")]),
+            None,
+        ),
+        (json!([text, integer, number]), json!([text]), None),
+    ] {
+        let [reader, writer] = [read, written].map(|branches| json!({"oneOf": branches}));
+        let expected = counterexample.map_or("", |value| {
+            assert_eq!(parse(&writer).unwrap().validate(&value), Ok(()));
+            assert!(parse(&reader).unwrap().validate(&value).is_err());
+            "ONE_OF_BRANCHES_OVERLAP #"
+        });
+        assert_eq!(compare(&reader, &writer), expected, "{reader} reads {writer}");
+        let nested = parse(&json!({"anyOf": [{"type": "null"}, reader]})).unwrap();
+        assert!(check_changed(&nested).unwrap().is_empty(), "{reader}");
+    }
+}
+
 fn any_schema() -> impl Strategy<Value = Value> {
     let leaves = json!([
         true, false, {"type": "integer"}, {"type": "number", "minimum": 1}, {"exclusiveMinimum": 1}, {"multipleOf": 2},
         {"type": ["string", "null"]}, {"maxLength": 1}, {"enum": [1, "ab"]}, {"required": ["a"]}, {"minItems": 1},
     ]);
     proptest::sample::select(leaves.as_array().unwrap().clone()).prop_recursive(2, 6, 2, |inner| {
-        (0..6, inner.clone(), inner).prop_map(|(form, one, other)| match form {
+        (0..9, inner.clone(), inner).prop_map(|(form, one, other)| match form {
             0 => json!({"anyOf": [one, other]}),
             1 => json!({"allOf": [one, other]}),
             2 => json!({"not": one}),
             3 => json!({"properties": {"a": one}, "additionalProperties": other}),
             4 => json!({"items": [one], "additionalItems": other}),
-            _ => json!({"if": one, "then": other}),
+            5 => json!({"if": one, "then": other}),
+            6 => json!({"type": "object", "required": ["a"], "properties": {"a": one}}),
+            _ => json!({"oneOf": [one, other]}),
         })
     })
 }

@@ -2,10 +2,10 @@
 //!
 //! A schema is treated as a conjunction of constraints: its own keywords, each `anyOf` or `oneOf`, and the constraints of its
 //! `allOf` and `$ref`. Every constraint of the reader must follow from one constraint of the writer. The check is structural,
-//! so it can reject a safe change. As in Confluent's registry, a newly required property with a default is accepted, and the
-//! branches of a `oneOf` are assumed not to overlap.
+//! so it can reject a safe change. As in Confluent's registry, a newly required property with a default is accepted.
 
 mod objects;
+mod one_of;
 mod own_keywords;
 
 use std::collections::{HashMap, HashSet};
@@ -185,8 +185,26 @@ impl<'a> JsonSchemaComparison<'a, '_> {
         Ok(found)
     }
 
-    /// Checks that each of the reader's constraints follows from one of the writer's.
+    /// Checks that the reader's constraints follow from the writer's.
     fn all_follow(
+        &mut self,
+        reader: &[Constraint<'a>],
+        writer: &[Constraint<'a>],
+        path: &str,
+    ) -> CheckResult {
+        let mut found = self.each_follows(reader, writer, path)?;
+        for &required in reader {
+            if found.is_empty()
+                && let Constraint::Choice(read, "oneOf") = required
+            {
+                found = self.one_branch_at_most(read, writer, path)?;
+            }
+        }
+        Ok(found)
+    }
+
+    /// Checks that each of the reader's constraints follows from one of the writer's. A `oneOf` counts as an `anyOf`.
+    fn each_follows(
         &mut self,
         reader: &[Constraint<'a>],
         writer: &[Constraint<'a>],
@@ -233,13 +251,15 @@ impl<'a> JsonSchemaComparison<'a, '_> {
             (_, Constraint::Choice(written, keyword)) => {
                 for branch in items(&written.value[keyword]) {
                     let given = self.constraints(written.with(branch))?;
-                    // A branch with several constraints may need all of them to fit one of the reader's branches.
-                    if let (Constraint::Choice(read, keyword), [_, _, ..]) = (reader, &given[..])
+                    // A branch with several constraints may need all of them to fit one of the reader's branches, and a
+                    // `oneOf` says more than its branches do.
+                    if let (Constraint::Choice(read, keyword), [_, _, ..] | [Constraint::Choice(_, "oneOf")]) =
+                        (reader, &given[..])
                         && self.some_branch(read, keyword, &given, "value", path)?.is_empty()
                     {
                         continue;
                     }
-                    found.extend(self.all_follow(&[reader], &given, path)?);
+                    found.extend(self.each_follows(&[reader], &given, path)?);
                 }
             }
             (Constraint::Choice(read, keyword), Constraint::Keywords(written, types)) => {

@@ -202,7 +202,7 @@ impl<'a> JsonSchemaComparison<'a, '_> {
 }
 
 /// A text with which every match of a pattern starts. It may be empty.
-fn literal_prefix(pattern: &str) -> &str {
+pub(super) fn literal_prefix(pattern: &str) -> &str {
     let anchored = pattern
         .strip_prefix('^')
         .filter(|rest| !rest.contains('|'))
