@@ -1,9 +1,8 @@
 //! JSON helpers for schemas and payloads.
 
-use std::collections::{BTreeMap, HashSet};
+use std::collections::HashSet;
 
-use serde_json::value::RawValue;
-use serde_json::{Number, Value};
+use serde_json::Value;
 
 use crate::limits::JSON_DEPTH;
 
@@ -55,38 +54,7 @@ pub(crate) fn not_json(error: serde_json::Error) -> String {
     format!("it is not JSON: {error}")
 }
 
-/// Like [`parse`], but rounds fractions correctly. serde_json's own conversion can change the last bit of a double.
-pub(crate) fn parse_exact(text: &str) -> Result<Value, String> {
-    fn convert(raw: &RawValue) -> serde_json::Result<Value> {
-        let text = raw.get();
-        Ok(match text.as_bytes()[0] {
-            b'{' => {
-                let members: BTreeMap<String, &RawValue> = serde_json::from_str(text)?;
-                let members = members.into_iter().map(|(name, raw)| Ok((name, convert(raw)?)));
-                Value::Object(members.collect::<serde_json::Result<_>>()?)
-            }
-            b'[' => {
-                let items: Vec<&RawValue> = serde_json::from_str(text)?;
-                Value::Array(
-                    items
-                        .into_iter()
-                        .map(convert)
-                        .collect::<serde_json::Result<_>>()?,
-                )
-            }
-            _ => match serde_json::from_str::<Value>(text)? {
-                Value::Number(number) if number.is_f64() => {
-                    Value::Number(text.parse().ok().and_then(Number::from_f64).unwrap_or(number))
-                }
-                other => other,
-            },
-        })
-    }
-    check_depth(text)?;
-    serde_json::from_str(text).and_then(convert).map_err(not_json)
-}
-
-/// The bits of the doubles to which [`parse_exact`] rounds the numbers that have too many digits for one.
+/// The bits of the doubles to which [`parse`] rounds the numbers that have too many digits for one.
 pub(crate) fn rounded_numbers(text: &str) -> HashSet<u64> {
     let mut unquoted = String::new();
     scan(text, |character, in_string| {
@@ -192,7 +160,7 @@ mod tests {
         #![proptest_config(ProptestConfig { rng_seed: proptest::test_runner::RngSeed::Fixed(1), ..ProptestConfig::default() })]
         #[test]
         fn doubles_keep_every_bit(number in proptest::num::f64::NORMAL) {
-            let parsed = parse_exact(&format!(" [{number:?}]")).unwrap();
+            let parsed = parse(&format!(" [{number:?}]")).unwrap();
             prop_assert_eq!(parsed[0].as_f64().map(f64::to_bits), Some(number.to_bits()));
         }
     }

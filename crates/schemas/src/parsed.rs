@@ -256,14 +256,14 @@ impl ParsedSchema {
     pub fn decode_losslessly(&self, body: &[u8]) -> Result<String, String> {
         let text = self.decode(body)?;
         if let Format::Protobuf(schema) = &self.format {
-            schema.check_copy(body, json::parse_exact(&text)?)?;
+            schema.check_copy(body, json::parse(&text)?)?;
         }
         Ok(text)
     }
 
     /// Converts JSON to a payload with this schema's `id`. `message` names a Protobuf message other than the first.
     pub fn encode(&self, id: i32, message: Option<&str>, text: &str) -> Result<Vec<u8>, String> {
-        let value = json::parse_exact(text)?;
+        let value = json::parse(text)?;
         let mut payload = vec![0];
         payload.extend(id.to_be_bytes());
         match &self.format {

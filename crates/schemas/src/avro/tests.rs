@@ -15,9 +15,7 @@ fn record(fields: Value) -> Value {
 
 fn encode(schema: &AvroSchema, text: &str) -> Result<Vec<u8>, String> {
     let mut out = Vec::new();
-    schema
-        .encode(&json::parse_exact(text)?, text, &mut out)
-        .map(|()| out)
+    schema.encode(&json::parse(text)?, text, &mut out).map(|()| out)
 }
 
 fn everything() -> AvroSchema {

@@ -13,7 +13,7 @@ pub(super) const UNEVALUATED_PROPERTIES: &str = "unevaluatedProperties";
 
 /// Some of a value's properties or items.
 #[derive(PartialEq, Eq, Hash)]
-pub(super) enum Evaluated<'a> {
+enum Evaluated<'a> {
     Property(&'a str),
     Pattern(&'a str),
     Item(usize),
@@ -23,7 +23,7 @@ pub(super) enum Evaluated<'a> {
 }
 
 /// What a schema's own keywords evaluate. `keyword` itself counts only in a nested schema.
-pub(super) fn own<'a>(schema: &'a Value, keyword: &str, is_nested: bool) -> Vec<Evaluated<'a>> {
+fn own<'a>(schema: &'a Value, keyword: &str, is_nested: bool) -> Vec<Evaluated<'a>> {
     let mut found = Vec::new();
     let rest = if keyword == UNEVALUATED_ITEMS {
         found.extend((0..keywords::item_schemas(schema).0.len()).map(Evaluated::Item));

@@ -11,6 +11,7 @@ mod tests;
 mod validate;
 
 use std::collections::{HashMap, HashSet};
+use std::sync::OnceLock;
 
 use percent_encoding::percent_decode_str;
 use regex::{Regex, RegexBuilder};
@@ -34,6 +35,10 @@ pub(crate) struct JsonSchema {
     targets: HashMap<usize, (usize, String)>,
     /// Whether some subschema [depends on the draft](keywords::depends_on_draft).
     depends_on_draft: bool,
+    has_dynamic_reference: bool,
+    /// The addresses of the values that are schemas, and not data such as a `const`.
+    subschemas: HashSet<usize>,
+    validator: OnceLock<Result<jsonschema::Validator, String>>,
 }
 
 /// Checks the keywords of every subschema, and resolves each `$ref`.
@@ -44,6 +49,7 @@ struct RefResolver<'a> {
     unresolved: Vec<(&'a Value, usize, String)>,
     visited: HashSet<usize>,
     depends_on_draft: bool,
+    has_dynamic_reference: bool,
     origin: SchemaOrigin,
 }
 
@@ -91,6 +97,7 @@ impl<'a> RefResolver<'a> {
             keywords::check(schema).map_err(|reason| format!("#{pointer}: {reason}"))?;
         }
         self.depends_on_draft |= keywords::depends_on_draft(schema);
+        self.has_dynamic_reference |= keywords::has_dynamic_reference(schema);
         let id = schema["$id"].as_str().or_else(|| schema["id"].as_str());
         let (url, fragment) = id.map_or(("", ""), |id| id.split_once('#').unwrap_or((id, "")));
         let own_base = (!url.is_empty()).then(|| join(base, url));
@@ -168,6 +175,7 @@ impl JsonSchema {
             unresolved: Vec::new(),
             visited: HashSet::new(),
             depends_on_draft: false,
+            has_dynamic_reference: false,
             origin,
         };
         for (document, name) in names.into_iter().enumerate() {
@@ -201,6 +209,9 @@ impl JsonSchema {
         }
         Ok(Self {
             depends_on_draft: resolver.depends_on_draft,
+            has_dynamic_reference: resolver.has_dynamic_reference,
+            subschemas: resolver.visited,
+            validator: OnceLock::new(),
             documents,
             targets,
         })

@@ -52,7 +52,7 @@ fn a_ref_reaches_into_a_referenced_schema() {
         assert_eq!(order.validate(&json!([1])), Ok(()));
         assert_eq!(
             order.validate(&json!([1, "x"])).unwrap_err(),
-            "item 1: expected integer, found \"x\""
+            "/1: \"x\" is not of type \"integer\""
         );
     }
 }
@@ -140,13 +140,7 @@ fn compatibility_rules_name_the_property() {
 fn endless_schemas_end_the_check() {
     let cycle = json!({"$ref": "#"});
     assert_eq!(compare(&cycle, &cycle), "");
-    assert!(
-        parse(&cycle)
-            .unwrap()
-            .validate(&json!(1))
-            .unwrap_err()
-            .contains("too complex")
-    );
+    assert_eq!(parse(&cycle).unwrap().validate(&json!(1)), Ok(()));
     let choice = parse(&json!({"anyOf": [{"$ref": "#"}, {"$ref": "#"}]})).unwrap();
     assert!(check_changed(&choice).is_err());
 }
@@ -299,6 +293,102 @@ fn a_one_of_may_change_only_if_no_written_value_can_match_two_branches() {
         let nested = parse(&json!({"anyOf": [{"type": "null"}, reader]})).unwrap();
         assert!(check_changed(&nested).unwrap().is_empty(), "{reader}");
     }
+}
+
+#[test]
+fn values_are_validated_under_the_schemas_draft() {
+    let draft = "https://json-schema.org/draft/2020-12/schema";
+    let crate_of_counts = json!({
+        "$schema": draft, "$id": "https://shop.example/counts", "$ref": "crate",
+        "$defs": {
+            "count": {"$dynamicAnchor": "content", "type": "integer"},
+            "crate": {"$id": "crate", "items": {"$dynamicRef": "#content"}, "$defs": {"any": {"$dynamicAnchor": "content"}}},
+        },
+    });
+    let mut wrong = Vec::new();
+    for (schema, valid, invalid) in [
+        (
+            json!({"pattern": r"^(?=.*\d)(?!x)\w+$"}),
+            json!("a1"),
+            json!("ab"),
+        ),
+        (json!({"pattern": r"^(.)\1$"}), json!("aa"), json!("ab")),
+        (json!({"pattern": r"^\d$"}), json!("3"), json!("٣")),
+        (json!({"pattern": r"^[\w\-\_]+\@a$"}), json!("x-@a"), json!("x")),
+        (crate_of_counts, json!([1]), json!(["a"])),
+        (
+            json!({"$dynamicAnchor": "a", "type": "array", "items": {"$dynamicRef": "#a"}}),
+            json!([[]]),
+            json!([1]),
+        ),
+        (
+            json!({"$recursiveAnchor": true, "type": "array", "items": {"$recursiveRef": "#"}}),
+            json!([[]]),
+            json!([1]),
+        ),
+        (json!({"multipleOf": 0.01}), json!(19.99), json!(19.991)),
+        (json!({"multipleOf": 2}), json!(i64::MAX - 1), json!(i64::MAX)),
+        (json!({"uniqueItems": true}), json!([1, 2]), json!([1, 1.0])),
+        (
+            json!({"maximum": 3, "exclusiveMaximum": true}),
+            json!(2),
+            json!(3),
+        ),
+        (
+            json!({"items": [{"const": 1}], "additionalItems": false, "dependentRequired": {}}),
+            json!([1]),
+            json!([1, 1]),
+        ),
+        (
+            json!({"dependencies": {"a": ["b"]}, "minContains": 1}),
+            json!({}),
+            json!({"a": 1}),
+        ),
+        (
+            json!({"$schema": "http://json-schema.org/schema#", "items": [{"const": 1}]}),
+            json!([1]),
+            json!([2]),
+        ),
+        (
+            json!({"$schema": "http://127.0.0.1:1/own", "$id": "a b", "title": 1, "type": "null"}),
+            json!(null),
+            json!(1),
+        ),
+        (
+            json!({"$ref": "#/x/List«a b»", "x": {"List«a b»": {"const": {"id": "a"}}}}),
+            json!({"id": "a"}),
+            json!({}),
+        ),
+        (
+            json!({"$ref": "http://json-schema.org/draft-07/schema#"}),
+            json!({}),
+            json!({"type": 1}),
+        ),
+        (
+            json!({"type": "string", "format": "email", "contentEncoding": "base64"}),
+            json!("?"),
+            json!(1),
+        ),
+    ] {
+        let parsed = parse(&schema).unwrap();
+        let results = [&valid, &invalid].map(|value| parsed.validate(value));
+        if !matches!(results, [Ok(()), Err(_)]) {
+            wrong.push(format!("{schema}: {results:?}"));
+        }
+    }
+    assert_eq!(wrong, Vec::<String>::new());
+}
+
+#[test]
+fn validation_never_reads_the_target_of_a_stored_ref() {
+    let text = json!({"$ref": concat!("file://", env!("CARGO_MANIFEST_DIR"), "/../../console/package.json")});
+    let schema = JsonSchema::parse(&text.to_string(), &[], SchemaOrigin::Stored).unwrap();
+    assert!(
+        schema
+            .validate(&json!(1))
+            .unwrap_err()
+            .contains("cannot check values")
+    );
 }
 
 fn any_schema() -> impl Strategy<Value = Value> {
