@@ -4,7 +4,7 @@ use std::collections::{BTreeSet, HashMap, HashSet};
 
 use prost_reflect::{Cardinality, FieldDescriptor, Kind, MessageDescriptor};
 
-use super::ProtobufSchema;
+use super::{ProtobufSchema, similar_names};
 use crate::compatibility::{Incompatibilities, StepBudget, TooComplexError};
 
 /// The name of a set of scalar types that can read each other's encoding, or `None` for a message.
@@ -95,6 +95,9 @@ impl ProtobufSchema {
                 comparison.messages(&read, &written);
                 comparison.oneofs(&read, &written);
             }
+        }
+        for found in &mut comparison.found.0 {
+            found.path = similar_names::restore(std::mem::take(&mut found.path));
         }
         Ok(comparison.found)
     }

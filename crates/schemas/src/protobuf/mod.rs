@@ -7,6 +7,7 @@ mod imports;
 mod leniency;
 mod payload;
 mod print;
+mod similar_names;
 #[cfg(test)]
 mod tests;
 
@@ -35,7 +36,7 @@ const LOCATED_ERRORS_BYTES: usize = 8 << 10;
 const NO_EDITIONS: &str = "Protobuf editions are not supported; use the syntax proto2 or proto3";
 
 /// A compiled Protobuf file.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct ProtobufSchema {
     file: FileDescriptor,
     /// Whether the client knows the entry messages of maps, and so counts them in its message indexes.
@@ -156,13 +157,14 @@ impl ProtobufSchema {
         let mut descriptor =
             dynamic_descriptor(&self.file.encode_to_vec()).expect("it has just been encoded");
         descriptor.clear_field_by_name("source_code_info");
+        similar_names::remove_suffixes(&mut descriptor, &self.file.file_descriptor_proto().message_type);
         BASE64.encode(descriptor.encode_to_vec())
     }
 }
 
 fn describe(error: protox::Error) -> String {
     // Only the debug form has the line and column.
-    let text = format!("{error:?}");
+    let text = similar_names::restore(format!("{error:?}"));
     let text = match text
         .strip_prefix(ROOT_FILE)
         .and_then(|rest| rest.strip_prefix(':'))
@@ -210,6 +212,16 @@ fn open(name: &str, text: &str) -> Result<File, String> {
         ));
     }
     check_reserved(&descriptor.message_type, &descriptor.enum_type)?;
+    let is_proto3 = descriptor.syntax() == "proto3";
+    if similar_names::has_conflict(&descriptor.message_type, is_proto3) {
+        let bytes = serialized_descriptor(text).unwrap_or_else(|| descriptor.encode_to_vec());
+        let mut renamed = dynamic_descriptor(&bytes).map_err(|error| error.to_string())?;
+        renamed.set_field_by_name("name", Value::String(name.to_owned()));
+        renamed.clear_field_by_name("source_code_info");
+        similar_names::add_suffixes(&mut renamed, &descriptor.message_type, is_proto3);
+        return File::decode_file_descriptor_proto(renamed.encode_to_vec().as_slice())
+            .map_err(|error| error.to_string());
+    }
     // The compiler searches the whole text for the position of each error, and a large file can have thousands.
     if file.source().is_some() && text.len() > LOCATED_ERRORS_BYTES {
         let mut descriptor = descriptor.clone();

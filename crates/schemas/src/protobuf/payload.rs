@@ -11,7 +11,7 @@ use prost_reflect::{Cardinality, DynamicMessage, MessageDescriptor, ReflectMessa
 use serde_json::Value;
 use serde_json::ser::{CompactFormatter, Formatter, Serializer};
 
-use super::ProtobufSchema;
+use super::{ProtobufSchema, similar_names};
 use crate::limits::{JSON_DEPTH, PROTOBUF_DEPTH, decoded_bytes};
 use crate::payload::{read_zigzag, write_zigzag};
 
@@ -92,7 +92,7 @@ fn from_json(descriptor: MessageDescriptor, value: Value) -> Result<DynamicMessa
     let name = descriptor.full_name().to_owned();
     let message =
         DynamicMessage::deserialize(descriptor, value).map_err(|error| format!("{name}: {error}"))?;
-    check_required(&message)?;
+    check_required(&message).map_err(similar_names::restore)?;
     Ok(message)
 }
 
@@ -195,7 +195,9 @@ impl ProtobufSchema {
         message
             .serialize_with_options(&mut serializer, &JSON_OPTIONS)
             .map_err(|error| error.to_string())?;
-        Ok(String::from_utf8(serializer.into_inner().json).expect("JSON is UTF-8"))
+        Ok(similar_names::restore(
+            String::from_utf8(serializer.into_inner().json).expect("JSON is UTF-8"),
+        ))
     }
 
     pub(crate) fn encode(&self, name: Option<&str>, value: Value, out: &mut Vec<u8>) -> Result<(), String> {

@@ -11,7 +11,7 @@ use prost_reflect::{
     MessageDescriptor, ServiceDescriptor, Syntax, Value,
 };
 
-use super::ProtobufSchema;
+use super::{ProtobufSchema, similar_names};
 
 const MAX_FIELD_NUMBER: i64 = (1 << 29) - 1;
 /// Words that cannot begin a type name.
@@ -60,7 +60,7 @@ impl ProtobufSchema {
             indent: 0,
         };
         printer.file();
-        printer.text
+        similar_names::restore(printer.text)
     }
 }
 
@@ -169,7 +169,7 @@ fn range(first: i64, last: i64, max: i64) -> String {
     }
 }
 
-fn default_json_name(name: &str) -> String {
+pub(super) fn default_json_name(name: &str) -> String {
     let mut words = name.split('_');
     let mut json_name = words.next().unwrap_or_default().to_owned();
     for mut characters in words.map(str::chars) {
@@ -455,10 +455,8 @@ impl ProtoPrinter<'_> {
             Kind::Bytes => format!("default = \"{default}\""),
             _ => format!("default = {default}"),
         });
-        let json_name = field
-            .json_name
-            .as_ref()
-            .filter(|name| **name != default_json_name(field.name()));
+        let usual = default_json_name(&similar_names::restore(field.name().to_owned()));
+        let json_name = Some(similar_names::json_name(field)).filter(|name| *name != usual);
         let json_name = json_name.map(|name| format!("json_name = {}", quoted(name.as_bytes())));
         let rest = format!(
             "= {}{}",

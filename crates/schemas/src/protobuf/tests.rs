@@ -259,3 +259,46 @@ fn the_data_decides_whether_an_index_counts_map_entries() {
     assert_eq!(schema.message_name(&[4, 0, 2, 16, 1]).unwrap(), "M.A");
     assert_eq!(schema.message_name(&[6, 0, 2, 0]).unwrap(), "M.A.C");
 }
+
+#[test]
+fn field_names_may_differ_only_in_case_and_underscores() {
+    for (syntax, fields, json) in [
+        (
+            "proto3",
+            "int64 userid = 1;\n  int64 user_id = 2;",
+            r#"{"userid":1,"user_id":2}"#,
+        ),
+        (
+            "proto3",
+            "optional int64 id = 1 [json_name = \"é\"];\n  map<string, bool> ID = 2;",
+            r#"{"id":1,"ID":{"a":true}}"#,
+        ),
+        (
+            "proto2",
+            "optional int64 user_id = 1;\n  required int64 userId = 2;",
+            r#"{"user_id":1,"userId":2}"#,
+        ),
+    ] {
+        let text = format!("syntax = \"{syntax}\";\n\nmessage A {{\n  {fields}\n}}\n");
+        let schema = parse(&text);
+        let mut from_descriptor = parse(&schema.serialized());
+        from_descriptor.counts_map_entries = false;
+        for schema in [schema, from_descriptor] {
+            assert_eq!(schema.print(false), text);
+            let mut body = Vec::new();
+            schema.encode(None, json.parse().unwrap(), &mut body).unwrap();
+            assert_eq!(
+                (&body[..3], schema.decode(&body).unwrap().as_str()),
+                (&[0, 8, 1][..], json)
+            );
+        }
+    }
+    for fields in [
+        "bool a_b = 1; bool aB = 2;",
+        "bool a = 1; bool a = 2;",
+        "reserved 'a'; bool a = 1; bool A = 2;",
+    ] {
+        let text = format!("syntax = 'proto3'; message A {{ {fields} }}");
+        assert!(ProtobufSchema::parse(&text, &[]).is_err(), "{fields}");
+    }
+}
