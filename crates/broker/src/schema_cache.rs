@@ -8,7 +8,8 @@ use std::thread::available_parallelism;
 
 use parking_lot::Mutex;
 use protocol::{Offset, TopicId};
-use schemas::{ParsedSchemaCache, Registry, RegistryError, RegistryErrorCode};
+use schema_worker::SchemaWorkers;
+use schemas::{Registry, RegistryError, RegistryErrorCode};
 use tokio::sync::{Notify, Semaphore, watch};
 use tokio::time::{Instant, timeout_at};
 
@@ -29,9 +30,9 @@ pub struct SchemaCache {
     refresh_requested: Notify,
     /// The reason why the last attempt to read `_schemas` failed, if it did.
     failure: Mutex<Option<String>>,
-    pub(crate) parsed: ParsedSchemaCache,
-    /// Limits the blocking threads that parse and compare schemas to one per core.
-    workers: Arc<Semaphore>,
+    pub(crate) workers: Arc<SchemaWorkers>,
+    /// Limits the blocking threads that serve requests without a worker to one per core.
+    threads: Arc<Semaphore>,
 }
 
 impl Default for SchemaCache {
@@ -46,8 +47,8 @@ impl SchemaCache {
             latest: watch::Sender::default(),
             refresh_requested: Notify::new(),
             failure: Mutex::default(),
-            parsed: ParsedSchemaCache::default(),
-            workers: Arc::new(Semaphore::new(available_parallelism().map_or(1, usize::from))),
+            workers: Arc::default(),
+            threads: Arc::new(Semaphore::new(available_parallelism().map_or(1, usize::from))),
         }
     }
 
@@ -88,13 +89,13 @@ impl SchemaCache {
         self.failure.lock().replace(why.to_owned()).as_deref() != Some(why)
     }
 
-    /// Runs work on schemas on a blocking thread.
+    /// Runs work that needs no parsed schema on a blocking thread.
     pub(crate) async fn run<T: Send + 'static>(
         &self,
         work: impl FnOnce() -> Result<T, RegistryError> + Send + 'static,
     ) -> Result<T, RegistryError> {
         // The semaphore is never closed.
-        let permit = Arc::clone(&self.workers).acquire_owned().await;
+        let permit = Arc::clone(&self.threads).acquire_owned().await;
         let done = tokio::task::spawn_blocking(move || {
             let _permit = permit;
             work()

@@ -37,6 +37,9 @@ fn parse(words: &[OsString]) -> anyhow::Result<Command> {
 
 /// Parses the command line and runs the command.
 pub fn run() -> ExitCode {
+    if let Some(code) = schema_worker::serve_if_requested() {
+        return code;
+    }
     let arguments = match cli::kafka_tools::dispatch(std::env::args_os().collect()) {
         ToolDispatchOutcome::Ottla(arguments) => arguments,
         ToolDispatchOutcome::Finished(code) => return code,

@@ -72,7 +72,7 @@ impl fmt::Display for Incompatibility {
 pub(crate) struct TooComplexError;
 
 /// The steps that an operation has used.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct StepBudget(usize);
 
 impl StepBudget {

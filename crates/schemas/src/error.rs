@@ -109,6 +109,18 @@ impl RegistryError {
         self.error_code == code as u32
     }
 
+    /// Whether the same request may succeed later.
+    pub fn is_transient(&self) -> bool {
+        self.status() >= 500
+    }
+
+    /// The error of a compatibility check that cannot parse an earlier version for this reason.
+    pub(crate) fn in_earlier_version(self, version: i32) -> Self {
+        Self::invalid_schema(format!(
+            "version {version} cannot be compared; delete it, or set the level to NONE. {self}"
+        ))
+    }
+
     pub(crate) fn invalid_schema(reason: impl std::fmt::Display) -> Self {
         RegistryErrorCode::InvalidSchema.error(format!("Invalid schema: {reason}"))
     }

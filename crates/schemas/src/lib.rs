@@ -4,8 +4,9 @@
 //! **Owns** every decision of the registry. A [`Registry`] is the result of replaying `_schemas`. A request either reads
 //! it, or [plans](rest::plan) the records that the leader of that topic then appends.
 //!
-//! **Never** does I/O. Imports and `$ref` resolve only to registered schemas and to built-in files. The work for any input
-//! is bounded by [`limits`].
+//! **Never** does I/O. Imports and `$ref` resolve only to registered schemas and to built-in files. The size of any input
+//! is bounded by [`limits`]. Work that can grow faster than its input is one of the [`tasks`], which the caller can run in
+//! another process.
 
 mod avro;
 mod compatibility;
@@ -19,9 +20,12 @@ pub mod payload;
 mod protobuf;
 mod registry;
 pub mod rest;
+mod source;
 pub mod subject;
+pub mod tasks;
 
 pub use definition::{SchemaDefinition, SchemaReference, SchemaType};
 pub use error::{RegistryError, RegistryErrorCode};
-pub use parsed::{ParsedSchema, ParsedSchemaCache, SchemaOrigin};
+pub use parsed::ParsedSchema;
 pub use registry::{Registry, RegistryRecord, SchemaVersion, UnreadableRecordError};
+pub use source::{SchemaOrigin, SchemaSource};

@@ -1,33 +1,16 @@
 //! A parsed schema of any format, together with the schemas that it refers to.
 
-use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
-use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
 use crate::avro::AvroSchema;
 use crate::compatibility::{Incompatibilities, StepBudget, TooComplexError};
 use crate::json_schema::JsonSchema;
-use crate::limits::{PAYLOAD_BYTES, REFERENCE_DEPTH, REFERENCED_BYTES, REFERENCES, SCHEMA_BYTES};
+use crate::limits::PAYLOAD_BYTES;
 use crate::protobuf::{PrintStyle, ProtobufSchema};
-use crate::{Registry, RegistryError, SchemaDefinition, SchemaType, SchemaVersion, json, subject};
-
-/// Where a schema comes from.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum SchemaOrigin {
-    /// A request. Every rule and limit applies.
-    Submitted,
-    /// A registry, perhaps another product with other rules. The schema only needs to be usable.
-    Stored,
-}
-
-/// The text of a referenced schema, under the name by which it is referred to.
-#[derive(Debug)]
-pub(crate) struct ReferencedSchema {
-    pub(crate) name: String,
-    pub(crate) definition: Arc<SchemaDefinition>,
-}
+use crate::{RegistryError, SchemaDefinition, SchemaOrigin, SchemaSource, SchemaType, json};
 
 #[derive(Debug)]
 enum Format {
@@ -37,7 +20,7 @@ enum Format {
 }
 
 /// Hashes that are equal for schemas that count as the same version.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(crate) struct Fingerprint {
     /// Of the text. Avro libraries reorder attributes and shorten names, so Avro's is always normalized.
     pub(crate) text: Uuid,
@@ -45,62 +28,10 @@ pub(crate) struct Fingerprint {
     pub(crate) structure: Uuid,
 }
 
-/// A valid schema.
+/// A valid schema. Its methods can take much time and memory, so a broker uses them only through [`crate::tasks`].
 #[derive(Debug)]
 pub struct ParsedSchema {
     format: Format,
-    /// The size of its text and of the texts that it refers to, in bytes.
-    source_bytes: usize,
-}
-
-/// Collects the transitive references of a schema, each after those that it refers to.
-struct ReferenceCollector<F> {
-    fetch: F,
-    seen: HashSet<(String, String, i32)>,
-    collected: Vec<ReferencedSchema>,
-    bytes: usize,
-}
-
-impl<F: FnMut(&str, i32) -> Result<Arc<SchemaDefinition>, RegistryError>> ReferenceCollector<F> {
-    fn collect(
-        &mut self,
-        definition: &SchemaDefinition,
-        context: &str,
-        depth: usize,
-    ) -> Result<(), RegistryError> {
-        for reference in &definition.references {
-            let subject = subject::of_reference(context, &reference.subject);
-            if !self
-                .seen
-                .insert((reference.name.clone(), subject.clone(), reference.version))
-            {
-                continue;
-            }
-            let referenced = (self.fetch)(&subject, reference.version)?;
-            self.bytes += referenced.schema.len();
-            let problem = if referenced.schema_type != definition.schema_type {
-                format!(
-                    "it refers to {subject}, which is of type {}",
-                    referenced.schema_type
-                )
-            } else if depth >= REFERENCE_DEPTH {
-                format!("its references form a chain of more than {REFERENCE_DEPTH} schemas")
-            } else if self.seen.len() > REFERENCES {
-                format!("it refers to more than {REFERENCES} schemas, directly or indirectly")
-            } else if self.bytes > REFERENCED_BYTES {
-                format!("the schemas that it refers to exceed {REFERENCED_BYTES} bytes in total")
-            } else {
-                self.collect(&referenced, subject::split(&subject).0, depth + 1)?;
-                self.collected.push(ReferencedSchema {
-                    name: reference.name.clone(),
-                    definition: referenced,
-                });
-                continue;
-            };
-            return Err(RegistryError::invalid_schema(problem));
-        }
-        Ok(())
-    }
 }
 
 impl ParsedSchema {
@@ -111,22 +42,12 @@ impl ParsedSchema {
         origin: SchemaOrigin,
         fetch: impl FnMut(&str, i32) -> Result<Arc<SchemaDefinition>, RegistryError>,
     ) -> Result<Self, RegistryError> {
-        let text = &definition.schema;
-        if origin == SchemaOrigin::Submitted {
-            check_size(text)?;
-        }
-        if text.trim().is_empty() {
-            return Err(RegistryError::invalid_schema("it is empty"));
-        }
-        let mut references = ReferenceCollector {
-            fetch,
-            seen: HashSet::new(),
-            collected: Vec::new(),
-            bytes: 0,
-        };
-        references.collect(definition, context, 0)?;
-        let referenced = &references.collected;
-        let format = match definition.schema_type {
+        Self::from_source(&SchemaSource::collect(definition, context, origin, fetch)?)
+    }
+
+    pub(crate) fn from_source(source: &SchemaSource) -> Result<Self, RegistryError> {
+        let (text, referenced, origin) = (&source.text, &source.references, source.origin);
+        let format = match source.schema_type {
             SchemaType::Avro => AvroSchema::parse(text, referenced, origin).map(Format::Avro),
             SchemaType::Protobuf if origin == SchemaOrigin::Stored => {
                 ProtobufSchema::parse_stored(text, referenced).map(Format::Protobuf)
@@ -134,12 +55,10 @@ impl ParsedSchema {
             SchemaType::Protobuf => ProtobufSchema::parse(text, referenced).map(Format::Protobuf),
             SchemaType::Json => JsonSchema::parse(text, referenced, origin).map(Format::Json),
         };
-        let invalid = |reason| {
-            RegistryError::invalid_schema(format!("{reason} (parsed as {})", definition.schema_type))
-        };
+        let invalid =
+            |reason| RegistryError::invalid_schema(format!("{reason} (parsed as {})", source.schema_type));
         Ok(Self {
             format: format.map_err(invalid)?,
-            source_bytes: text.len() + references.bytes,
         })
     }
 
@@ -150,10 +69,6 @@ impl ParsedSchema {
             Format::Protobuf(_) => SchemaType::Protobuf,
             Format::Json(_) => SchemaType::Json,
         }
-    }
-
-    pub(crate) fn source_bytes(&self) -> usize {
-        self.source_bytes
     }
 
     /// The text to store for the schema that was parsed from `source`.
@@ -180,20 +95,24 @@ impl ParsedSchema {
         Fingerprint { text, structure }
     }
 
-    /// The Protobuf schema, if it can be printed without loss.
-    pub(crate) fn printable_protobuf(&mut self) -> Option<&mut ProtobufSchema> {
-        match &mut self.format {
-            Format::Protobuf(schema) if !schema.lacks_options => Some(schema),
-            _ => None,
+    pub(crate) fn protobuf(&self) -> Option<&ProtobufSchema> {
+        match &self.format {
+            Format::Protobuf(schema) => Some(schema),
+            Format::Avro(_) | Format::Json(_) => None,
         }
     }
 
-    /// A Protobuf schema as a `FileDescriptorProto` in Base64.
-    pub(crate) fn serialized(&self) -> Option<String> {
-        match &self.format {
-            Format::Protobuf(schema) => Some(schema.serialized()),
-            Format::Avro(_) | Format::Json(_) => None,
-        }
+    /// The Protobuf schema, if it can be printed without loss.
+    pub(crate) fn printable_protobuf(&self) -> Option<&ProtobufSchema> {
+        self.protobuf().filter(|schema| !schema.lacks_options)
+    }
+
+    /// The schema with [folded maps](ProtobufSchema::fold_maps), if that changes it.
+    pub(crate) fn with_folded_maps(&self) -> Option<Self> {
+        let mut schema = self.printable_protobuf()?.clone();
+        schema.fold_maps().then_some(Self {
+            format: Format::Protobuf(schema),
+        })
     }
 
     /// The reasons why this schema cannot read data that was written with `writer`.
@@ -234,12 +153,7 @@ impl ParsedSchema {
 
     /// Converts a payload without its schema id to JSON on one line.
     pub fn decode(&self, body: &[u8]) -> Result<String, String> {
-        if body.len() > PAYLOAD_BYTES {
-            return Err(format!(
-                "it has {} bytes, and at most {PAYLOAD_BYTES} are decoded",
-                body.len()
-            ));
-        }
+        check_payload_size(body)?;
         match &self.format {
             Format::Avro(schema) => schema.decode(body),
             Format::Protobuf(schema) => schema.decode(body),
@@ -284,57 +198,12 @@ impl ParsedSchema {
     }
 }
 
-/// Fails if a schema's text is too long.
-pub(crate) fn check_size(text: &str) -> Result<(), RegistryError> {
-    if text.len() > SCHEMA_BYTES {
-        let reason = format!(
-            "it has {} bytes, and the limit is {SCHEMA_BYTES}; move some of its types into referenced schemas",
-            text.len()
-        );
-        return Err(RegistryError::invalid_schema(reason));
+pub(crate) fn check_payload_size(body: &[u8]) -> Result<(), String> {
+    if body.len() > PAYLOAD_BYTES {
+        return Err(format!(
+            "it has {} bytes, and at most {PAYLOAD_BYTES} are decoded",
+            body.len()
+        ));
     }
     Ok(())
-}
-
-/// The parsed forms of recently used schemas, and the errors of those that cannot be parsed.
-#[derive(Debug, Default)]
-pub struct ParsedSchemaCache(Mutex<CachedSchemas>);
-
-/// A subject, an id and a GUID.
-type CacheKey = (Arc<str>, i32, Uuid);
-
-#[derive(Debug, Default)]
-struct CachedSchemas {
-    schemas: HashMap<CacheKey, Result<Arc<ParsedSchema>, RegistryError>>,
-    source_bytes: usize,
-}
-
-impl ParsedSchemaCache {
-    /// The cache is emptied when its schemas' texts exceed this size. A parsed schema is some tens of times larger.
-    const SOURCE_BYTES: usize = 8 << 20;
-    /// The size that an entry counts as, at least.
-    const ENTRY_BYTES: usize = 8 << 10;
-
-    /// Parses a registered schema, unless it is cached.
-    pub fn get(
-        &self,
-        registry: &Registry,
-        version: &SchemaVersion,
-    ) -> Result<Arc<ParsedSchema>, RegistryError> {
-        let key = (Arc::clone(&version.subject), version.id, version.guid);
-        if let Some(known) = self.0.lock().schemas.get(&key) {
-            return known.clone();
-        }
-        let parsed = registry.parse(version).map(Arc::new);
-        let mut cached = self.0.lock();
-        if cached.source_bytes > Self::SOURCE_BYTES {
-            *cached = CachedSchemas::default();
-        }
-        cached.source_bytes += parsed
-            .as_ref()
-            .map_or(0, |parsed| parsed.source_bytes)
-            .max(Self::ENTRY_BYTES);
-        cached.schemas.insert(key, parsed.clone());
-        parsed
-    }
 }

@@ -14,11 +14,13 @@ use protocol::batch::{BatchBuilder, KeyValue};
 use protocol::features::{METADATA_VERSION, SCHEMA_REGISTRY};
 use protocol::{LeaderEpoch, Offset, PartitionIndex, TopicId, TopicPartition};
 use replication::{Acks, Partition, PartitionAppendError, ProduceAppendRequest, ReplicaManager};
+use schema_worker::WorkerQueue;
 use schemas::limits::RECORD_BYTES;
 use schemas::rest::{self, RestRequest};
 use schemas::{RegistryError, RegistryErrorCode, RegistryRecord};
 use tokio::sync::Mutex;
 use tokio::time::{Instant, sleep, timeout_at};
+use tokio_util::sync::CancellationToken;
 
 use super::GroupCoordinatorDependencies;
 use super::internal_topic::{InternalTopic, InternalTopicSpec};
@@ -142,6 +144,8 @@ impl SchemaWriter {
             let comparison = compared.wait_for(|term| term.is_some_and(|(_, known)| known == epoch));
             let _ = tokio::time::timeout(COMPARISON_WAIT, comparison).await;
         }
+        let caller_left = CancellationToken::new();
+        let _cancel_on_drop = caller_left.clone().drop_guard();
         // A caller that goes away must not release the turn while an append is still queued.
         let changed = tokio::spawn(async move {
             let turn = timeout_at(deadline, self.turn.lock()).await;
@@ -150,8 +154,11 @@ impl SchemaWriter {
             let registry = snapshot
                 .registry
                 .with_id_floor(self.id_floor(epoch, snapshot.registry.highest_id_of_all()));
-            let planning = tokio::task::spawn_blocking(move || rest::plan(&registry, &request, &|_| true));
-            let planned = planning.await.map_err(internal_error)??;
+            let planning = self.cache.workers.run(WorkerQueue::Changes, move |runner| {
+                rest::plan_with(&registry, &request, &|_| true, runner)
+            });
+            let planned = caller_left.run_until_cancelled(planning).await;
+            let planned = planned.ok_or_else(|| unchanged("the client has left"))??;
             self.append(&partition, epoch, &planned.records, deadline).await?;
             Ok(planned.into_bytes())
         });

@@ -9,8 +9,10 @@ use metadata::configs::SubjectNameStrategy;
 use protocol::batch::{BatchHeader, HEADER_LEN};
 use protocol::records::{DecompressionLimits, RecordIterator, RequiredOffsetDeltaOrder, open};
 use protocol::{ErrorCode, TopicName};
-use schemas::Registry;
+use schema_worker::WorkerQueue;
 use schemas::payload::{FramedPayload, RecordPart};
+use schemas::tasks::{TaskRunner, without_tasks};
+use schemas::{Registry, RegistryError};
 use tokio::time::Instant;
 
 use super::append::AppendError;
@@ -34,20 +36,18 @@ pub(super) struct SchemaIdValidator {
     pub(super) strategies: [Option<SubjectNameStrategy>; 2],
 }
 
+fn retriable(error: RegistryError) -> AppendError {
+    AppendError::new(ErrorCode::RequestTimedOut, error.message)
+}
+
 impl SchemaIdValidator {
     /// Validates a well-formed batch. It is rejected for good only after a check against a current copy of the registry.
     pub(super) async fn validate(&self, workers: &BatchValidator, batch: &Bytes) -> Result<(), AppendError> {
-        let check = |snapshot: Arc<RegistrySnapshot>| {
-            let (validator, batch) = (self.clone(), batch.clone());
-            workers.beside(move || validator.faults(&snapshot.registry, &batch))
-        };
-        let unreadable = |error: anyhow::Error| AppendError::new(ErrorCode::InvalidRecord, error.to_string());
-        if check(self.cache.latest()).await.map_err(unreadable)?.is_empty() {
+        if self.check(workers, self.cache.latest(), batch).await?.is_empty() {
             return Ok(());
         }
         let current = self.cache.current(Instant::now() + REFRESH_TIMEOUT).await;
-        let current = current.map_err(|error| AppendError::new(ErrorCode::RequestTimedOut, error.message))?;
-        let faults = check(current).await.map_err(unreadable)?;
+        let faults = self.check(workers, current.map_err(retriable)?, batch).await?;
         match faults.first() {
             None => Ok(()),
             Some((index, why)) => Err(AppendError {
@@ -61,7 +61,36 @@ impl SchemaIdValidator {
         }
     }
 
-    fn faults(&self, registry: &Registry, batch: &Bytes) -> anyhow::Result<Vec<(i32, String)>> {
+    /// Lists the invalid records. A batch that waits for a schema worker holds none of the threads that other topics need.
+    async fn check(
+        &self,
+        threads: &BatchValidator,
+        snapshot: Arc<RegistrySnapshot>,
+        batch: &Bytes,
+    ) -> Result<Vec<(i32, String)>, AppendError> {
+        let (validator, batch) = (self.clone(), batch.clone());
+        let check = move |runner: &dyn TaskRunner| validator.faults(&snapshot.registry, &batch, runner);
+        let attempt = check.clone();
+        let faults = match threads.beside(move || without_tasks(attempt)).await {
+            Some(faults) => faults,
+            None => {
+                let checking = self
+                    .cache
+                    .workers
+                    .run(WorkerQueue::Validation, move |runner| Ok(check(runner)));
+                checking.await.map_err(retriable)?
+            }
+        };
+        let unreadable = |error: anyhow::Error| AppendError::new(ErrorCode::InvalidRecord, error.to_string());
+        faults.map_err(|error| error.downcast().map_or_else(unreadable, retriable))
+    }
+
+    fn faults(
+        &self,
+        registry: &Registry,
+        batch: &Bytes,
+        runner: &dyn TaskRunner,
+    ) -> anyhow::Result<Vec<(i32, String)>> {
         let header = BatchHeader::parse(batch)?;
         let opened = open(
             header.compression()?,
@@ -84,27 +113,29 @@ impl SchemaIdValidator {
                 "a topic with schema validation takes at most {MAX_HEADERS} headers per record"
             );
             let headers = view.headers(bytes);
-            let fault = parts
-                .into_iter()
-                .zip(self.strategies)
-                .zip(&mut accepted)
-                .find_map(|(((part, range), strategy), accepted)| {
-                    let (payload, strategy) = (range?.of(bytes), strategy?);
-                    let Some(framed) = FramedPayload::parse(part, payload, &headers) else {
-                        return Some(format!(
-                            "its {part} has no schema id; write it with a schema registry serializer"
-                        ));
-                    };
-                    if *accepted == Some(framed.identifier) {
-                        return None;
-                    }
-                    let fault = self.fault(registry, part, strategy, &framed);
-                    // With the other strategies, the subject also depends on a Protobuf payload's message.
-                    *accepted = (fault.is_none() && strategy == SubjectNameStrategy::Topic)
-                        .then_some(framed.identifier);
-                    fault
-                });
-            faults.extend(fault.map(|fault| (index, fault)));
+            for (((part, range), strategy), accepted) in
+                parts.into_iter().zip(self.strategies).zip(&mut accepted)
+            {
+                let (Some(range), Some(strategy)) = (range, strategy) else {
+                    continue;
+                };
+                let Some(framed) = FramedPayload::parse(part, range.of(bytes), &headers) else {
+                    faults.push((
+                        index,
+                        format!("its {part} has no schema id; write it with a schema registry serializer"),
+                    ));
+                    break;
+                };
+                if *accepted == Some(framed.identifier) {
+                    continue;
+                }
+                if let Some(fault) = self.fault(registry, part, strategy, &framed, runner)? {
+                    faults.push((index, fault));
+                    break;
+                }
+                // With the other strategies, the subject also depends on a Protobuf payload's message.
+                *accepted = (strategy == SubjectNameStrategy::Topic).then_some(framed.identifier);
+            }
             index += 1;
         }
         Ok(faults)
@@ -116,23 +147,22 @@ impl SchemaIdValidator {
         part: RecordPart,
         strategy: SubjectNameStrategy,
         framed: &FramedPayload<'_>,
-    ) -> Option<String> {
+        runner: &dyn TaskRunner,
+    ) -> Result<Option<String>, RegistryError> {
         let identifier = framed.identifier;
         let record_name = || {
-            let version = registry.find(identifier, "").next()?;
-            self.cache
-                .parsed
-                .get(registry, version)
-                .ok()?
-                .record_name(&framed.body)
+            let version = registry.find(identifier, "").next();
+            version.map_or(Ok(None), |version| {
+                registry.record_name(version, &framed.body, runner)
+            })
         };
         let subject = match strategy {
             SubjectNameStrategy::Topic => Some(part.subject(self.topic.as_str())),
-            SubjectNameStrategy::Record => record_name(),
-            SubjectNameStrategy::TopicRecord => record_name().map(|name| format!("{}-{name}", self.topic)),
+            SubjectNameStrategy::Record => record_name()?,
+            SubjectNameStrategy::TopicRecord => record_name()?.map(|name| format!("{}-{name}", self.topic)),
         };
         // The message does not name a type, because the producer may not be allowed to read the schema.
-        match subject {
+        Ok(match subject {
             Some(subject) if registry.find_in_subject(identifier, &subject).is_some() => None,
             Some(subject) if strategy == SubjectNameStrategy::Topic => Some(format!(
                 "its {part} has schema {identifier}, which is not a version of the subject {subject}"
@@ -140,6 +170,6 @@ impl SchemaIdValidator {
             _ => Some(format!(
                 "its {part} has schema {identifier}, which is not a version of the subject for its type's name"
             )),
-        }
+        })
     }
 }

@@ -12,6 +12,8 @@ mod group_outages;
 mod kafka_offsets;
 mod quotas;
 mod refusals;
+#[cfg(target_os = "linux")]
+mod schema_limits;
 mod schemas;
 mod streams;
 mod transactions;

@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use crate::cluster::{Cluster, from_earliest, next, run, to, value};
 use crate::console::{Response, ask, call};
 
-fn request(cluster: &Cluster, broker: usize, line: &str, body: &Value) -> Response {
+pub(crate) fn request(cluster: &Cluster, broker: usize, line: &str, body: &Value) -> Response {
     let body = if body.is_null() {
         String::new()
     } else {
@@ -24,7 +24,7 @@ fn request(cluster: &Cluster, broker: usize, line: &str, body: &Value) -> Respon
     ask(cluster, broker, line, &headers, &body)
 }
 
-fn succeeded(cluster: &Cluster, broker: usize, line: &str, body: &Value) -> Value {
+pub(crate) fn succeeded(cluster: &Cluster, broker: usize, line: &str, body: &Value) -> Value {
     let response = request(cluster, broker, line, body);
     assert_eq!(response.status, 200, "{line}: {}", response.text());
     response.json()

@@ -6,7 +6,7 @@ use serde_json::{Map, Value};
 
 use super::{AvroField, AvroName, AvroSchema, AvroType, LogicalUnit, TypeIndex, identity};
 use crate::json::{self, excerpt};
-use crate::parsed::{ReferencedSchema, SchemaOrigin};
+use crate::source::{ReferencedSchema, SchemaOrigin};
 
 /// The longest name or namespace. Every type in a namespace holds a copy of it.
 const MAX_NAME_BYTES: usize = 500;
@@ -44,7 +44,7 @@ impl AvroSchema {
             origin: SchemaOrigin::Stored,
         };
         for reference in references {
-            let parsed = parser.document(&reference.definition.schema);
+            let parsed = parser.document(&reference.text);
             parsed.map_err(|reason| format!("reference {:?}: {reason}", reference.name))?;
         }
         parser.origin = origin;

@@ -19,7 +19,7 @@ use serde_json::Value;
 
 use crate::compatibility::{StepBudget, TooComplexError};
 use crate::json;
-use crate::parsed::{ReferencedSchema, SchemaOrigin};
+use crate::source::{ReferencedSchema, SchemaOrigin};
 
 /// The longest URL in `$id` or `$ref`.
 const MAX_URL_BYTES: usize = 2000;
@@ -162,7 +162,7 @@ impl JsonSchema {
     ) -> Result<Self, String> {
         let referenced = references
             .iter()
-            .map(|reference| (reference.name.as_str(), reference.definition.schema.as_str()));
+            .map(|reference| (reference.name.as_str(), reference.text.as_str()));
         let (names, texts): (Vec<&str>, Vec<&str>) = [("", text)].into_iter().chain(referenced).unzip();
         if names.iter().any(|name| name.len() > MAX_URL_BYTES) {
             return Err(format!(

@@ -1,12 +1,10 @@
-use std::sync::Arc;
-
 use proptest::prelude::*;
 use serde_json::{Value, json};
 
 use super::JsonSchema;
+use crate::SchemaOrigin;
 use crate::compatibility::{Incompatibilities, StepBudget, TooComplexError};
-use crate::parsed::ReferencedSchema;
-use crate::{SchemaDefinition, SchemaOrigin, SchemaType};
+use crate::source::ReferencedSchema;
 
 fn parse(schema: &Value) -> Result<JsonSchema, String> {
     JsonSchema::parse(&schema.to_string(), &[], SchemaOrigin::Submitted)
@@ -44,7 +42,7 @@ fn a_ref_reaches_into_a_referenced_schema() {
     for name in ["money.json", "https://shop.example/v1/money.json"] {
         let references = [ReferencedSchema {
             name: name.to_owned(),
-            definition: Arc::new(SchemaDefinition::new(SchemaType::Json, money.to_string())),
+            text: money.to_string(),
         }];
         let order =
             json!({"$id": "https://shop.example/v1/order.json", "items": {"$ref": "money.json#/$defs/a~1b"}});

@@ -23,7 +23,7 @@ use protox::Compiler;
 use protox::file::File;
 
 use crate::limits::{PROTOBUF_DEPTH, PROTOBUF_NAME_BYTES};
-use crate::parsed::ReferencedSchema;
+use crate::source::ReferencedSchema;
 use imports::ImportResolver;
 pub(crate) use print::PrintStyle;
 
@@ -67,9 +67,7 @@ fn collect_implicit_entries(scope: &str, messages: &[DescriptorProto], found: &m
 impl ProtobufSchema {
     pub(crate) fn parse(text: &str, references: &[ReferencedSchema]) -> Result<Self, String> {
         Self::compile(text, references, open).or_else(|reason| {
-            let mut texts = references
-                .iter()
-                .map(|reference| reference.definition.schema.as_str());
+            let mut texts = references.iter().map(|reference| reference.text.as_str());
             if leniency::may_use_meta(text) || texts.any(leniency::may_use_meta) {
                 return Self::compile(text, references, leniency::open_with_meta);
             }
@@ -102,7 +100,7 @@ impl ProtobufSchema {
     ) -> Result<Self, String> {
         let mut resolver = ImportResolver::default();
         for reference in references {
-            let file = open(&reference.name, &reference.definition.schema);
+            let file = open(&reference.name, &reference.text);
             resolver.add(file.map_err(|reason| format!("reference {:?}: {reason}", reference.name))?);
         }
         let (root, is_descriptor) = (open(ROOT_FILE, text)?, serialized_descriptor(text).is_some());

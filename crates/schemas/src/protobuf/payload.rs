@@ -176,6 +176,14 @@ impl ProtobufSchema {
         Some(message)
     }
 
+    /// Whether the message indexes in `body` can name two messages, so that its data decides.
+    pub(crate) fn is_ambiguous(&self, body: &[u8]) -> bool {
+        let [counted, skipped] = [true, false].map(|counts| self.follow_indexes(&mut &*body, counts));
+        counted
+            .zip(skipped)
+            .is_some_and(|(counted, skipped)| counted != skipped)
+    }
+
     pub(crate) fn message_name(&self, mut body: &[u8]) -> Option<String> {
         Some(self.message_of(&mut body)?.full_name().to_owned())
     }

@@ -1,21 +1,22 @@
 //! The registry's state: the result of replaying `_schemas`.
 
 mod changes;
+mod derived;
 mod merge;
 mod records;
 mod registration;
 mod settings;
 
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 
 use imbl::{OrdMap, OrdSet};
 use uuid::Uuid;
 
-use crate::parsed::Fingerprint;
 use crate::payload::SchemaIdentifier;
 use crate::subject::{self, DEFAULT_CONTEXT};
-use crate::{ParsedSchema, RegistryError, SchemaDefinition, SchemaOrigin};
+use crate::{RegistryError, SchemaDefinition, SchemaOrigin, SchemaSource};
 pub(crate) use changes::VersionSelector;
+use derived::DerivedFacts;
 pub use records::{RegistryRecord, UnreadableRecordError};
 pub(crate) use registration::SubmittedSchema;
 pub(crate) use settings::{RegistryMode, SubjectConfig};
@@ -40,8 +41,7 @@ pub struct SchemaVersion {
     pub definition: Arc<SchemaDefinition>,
     /// Whether the version is soft-deleted.
     pub deleted: bool,
-    /// The [fingerprints](ParsedSchema::fingerprint) without and with normalization, or `None` if the schema is invalid.
-    fingerprints: [OnceLock<Option<Fingerprint>>; 2],
+    derived: DerivedFacts,
 }
 
 impl SchemaVersion {
@@ -264,18 +264,18 @@ impl Registry {
             .chain(others.filter(move |other| expected.is_none_or(|expected| !Arc::ptr_eq(expected, other))))
     }
 
-    /// Parses a registered schema.
-    pub(crate) fn parse(&self, version: &SchemaVersion) -> Result<ParsedSchema, RegistryError> {
-        self.parse_definition(&version.definition, version.context(), SchemaOrigin::Stored)
+    /// The texts of a registered schema.
+    pub(crate) fn source(&self, version: &SchemaVersion) -> Result<SchemaSource, RegistryError> {
+        self.source_of_definition(&version.definition, version.context(), SchemaOrigin::Stored)
     }
 
-    fn parse_definition(
+    fn source_of_definition(
         &self,
         definition: &SchemaDefinition,
         context: &str,
         origin: SchemaOrigin,
-    ) -> Result<ParsedSchema, RegistryError> {
-        ParsedSchema::parse(definition, context, origin, |subject, version| {
+    ) -> Result<SchemaSource, RegistryError> {
+        SchemaSource::collect(definition, context, origin, |subject, version| {
             let found = self
                 .version(subject, version)
                 .map(|found| Arc::clone(&found.definition));

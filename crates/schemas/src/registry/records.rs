@@ -208,7 +208,7 @@ impl Registry {
             guid: value.guid.unwrap_or_else(|| definition.guid()),
             definition,
             deleted: value.deleted,
-            fingerprints: Default::default(),
+            derived: super::DerivedFacts::default(),
         });
     }
 

@@ -4,20 +4,21 @@ use std::collections::HashSet;
 use std::sync::Arc;
 
 use serde::Deserialize;
+use serde::de::IgnoredAny;
 use serde_json::Value;
 use uuid::Uuid;
 
-use super::{Registry, RegistryMode, RegistryRecord, SchemaVersion, VersionSelector, missing_reference};
-use crate::compatibility::{CompatibilityLevel, MAX_INCOMPATIBILITIES, StepBudget, TooComplexError};
-use crate::limits::{CONTEXTS, RECORD_BYTES, REFERENCES, REGISTRY_BYTES, SUBJECT_VERSIONS, VERSIONS};
-use crate::parsed::{Fingerprint, check_size};
-use crate::protobuf::{PrintStyle, ProtobufSchema};
-use crate::{
-    ParsedSchema, RegistryError, RegistryErrorCode, SchemaDefinition, SchemaOrigin, SchemaType, subject,
+use super::{
+    DerivedFacts, Registry, RegistryMode, RegistryRecord, SchemaVersion, VersionSelector, missing_reference,
 };
-
-/// The bytes of a schema that count as one step when it is parsed for a comparison.
-const PARSED_BYTES_PER_STEP: usize = 8;
+use crate::compatibility::StepBudget;
+use crate::limits::{CONTEXTS, RECORD_BYTES, REFERENCES, REGISTRY_BYTES, SUBJECT_VERSIONS, VERSIONS};
+use crate::parsed::Fingerprint;
+use crate::source::check_size;
+use crate::tasks::{SchemaAnalysis, TaskKind, TaskRunner};
+use crate::{
+    RegistryError, RegistryErrorCode, SchemaDefinition, SchemaOrigin, SchemaSource, SchemaType, subject,
+};
 
 /// The body of a request that registers, looks up or checks a schema.
 #[derive(Clone, Debug, Deserialize)]
@@ -31,9 +32,10 @@ pub(crate) struct SubmittedSchema {
 }
 
 /// A valid submitted schema, in the form in which it would be stored.
-struct CandidateSchema {
+struct CandidateSchema<'a> {
     definition: SchemaDefinition,
-    parsed: ParsedSchema,
+    source: SchemaSource,
+    runner: &'a dyn TaskRunner,
     normalize: bool,
     fingerprint: Fingerprint,
     /// The fingerprint before normalization folded the entries of Protobuf maps.
@@ -51,13 +53,21 @@ fn not_permitted(message: String) -> RegistryError {
     RegistryErrorCode::NotPermitted.error(message)
 }
 
+/// A request without metadata or rules matches any, because serializers know only the text.
+fn has_type_and_contract(known: &SchemaDefinition, wanted: &SchemaDefinition) -> bool {
+    known.schema_type == wanted.schema_type
+        && (wanted.metadata.is_none() || wanted.metadata == known.metadata)
+        && (wanted.rule_set.is_none() || wanted.rule_set == known.rule_set)
+}
+
 impl Registry {
-    fn candidate(
+    fn candidate<'a>(
         &self,
         subject: &str,
         submitted: &SubmittedSchema,
         normalize: bool,
-    ) -> Result<CandidateSchema, RegistryError> {
+        runner: &'a dyn TaskRunner,
+    ) -> Result<CandidateSchema<'a>, RegistryError> {
         let context = subject::split(subject).0;
         let is_import = self.mode(subject) == RegistryMode::Import;
         let normalize = normalize || self.config(subject).normalize == Some(true);
@@ -120,66 +130,71 @@ impl Registry {
         } else {
             SchemaOrigin::Submitted
         };
-        let mut parsed = self.parse_definition(&definition, context, origin)?;
-        let unfolded = parsed.fingerprint(&definition.schema, normalize);
-        let is_folded =
-            normalize && !is_import && parsed.printable_protobuf().is_some_and(ProtobufSchema::fold_maps);
-        let fingerprint = if is_folded {
-            parsed.fingerprint(&definition.schema, normalize)
-        } else {
-            unfolded
-        };
-        // An import keeps its text, and with it its GUID. A descriptor is not text.
-        if !is_import
-            || (definition.schema_type == SchemaType::Protobuf && !definition.schema.contains([';', '{']))
-        {
-            definition.schema = parsed.stored_text(&definition.schema, normalize);
-            if definition.schema.len() > RECORD_BYTES {
-                return Err(RegistryError::invalid_schema(format!(
-                    "its stored text would exceed {RECORD_BYTES} bytes"
-                )));
-            }
-        }
+        let source = self.source_of_definition(&definition, context, origin)?;
+        let analysis: SchemaAnalysis = source.run(runner, TaskKind::Analyze { normalize, is_import }, &[])?;
+        definition.schema = analysis.stored_text;
         Ok(CandidateSchema {
             definition,
-            parsed,
+            source,
+            runner,
             normalize,
-            fingerprint,
-            unfolded,
+            fingerprint: analysis.fingerprint,
+            unfolded: analysis.unfolded,
         })
     }
 
-    /// Whether a version has the candidate's schema. A candidate without metadata or rules matches any, because
-    /// serializers know only the text.
-    fn is_same(&self, version: &SchemaVersion, candidate: &CandidateSchema, by: MatchBy) -> bool {
+    /// The versions whose stored text is the submitted one, latest first. Finding them needs no task, so their producers
+    /// never wait for a worker, and keep working if the schema exceeds a worker's limits.
+    fn identical<'a>(
+        &'a self,
+        subject: &str,
+        submitted: &SubmittedSchema,
+        normalize: bool,
+    ) -> Vec<&'a Arc<SchemaVersion>> {
+        let wanted = &submitted.definition;
+        // Normalization folds explicit map entries, which changes the message indexes.
+        if (normalize || self.config(subject).normalize == Some(true)) && wanted.schema.contains("map_entry")
+        {
+            return Vec::new();
+        }
+        let is_json = wanted.schema_type != SchemaType::Protobuf
+            && serde_json::from_str::<IgnoredAny>(&wanted.schema).is_ok();
+        let minified = is_json.then(|| crate::json::minify(&wanted.schema));
+        let versions = self.versions_of(subject, false).rev().filter(|version| {
+            let known = &*version.definition;
+            (known.schema == wanted.schema || Some(&known.schema) == minified.as_ref())
+                && known.references == wanted.references
+                && has_type_and_contract(known, wanted)
+        });
+        versions.collect()
+    }
+
+    /// Whether a version has the candidate's schema.
+    fn is_same(
+        &self,
+        version: &SchemaVersion,
+        candidate: &CandidateSchema<'_>,
+        by: MatchBy,
+    ) -> Result<bool, RegistryError> {
         let (known, wanted) = (&*version.definition, &candidate.definition);
-        let fingerprint = || {
-            Some(
-                self.parse(version)
-                    .ok()?
-                    .fingerprint(&known.schema, candidate.normalize),
-            )
-        };
-        let has_fingerprint = || {
-            let known = version.fingerprints[usize::from(candidate.normalize)].get_or_init(fingerprint);
-            known.is_some_and(|known| match by {
-                MatchBy::Text => known.text == candidate.fingerprint.text,
-                MatchBy::Structure => known.structure == candidate.fingerprint.structure,
-            })
+        let matches = |known: Fingerprint| match by {
+            MatchBy::Text => known.text == candidate.fingerprint.text,
+            MatchBy::Structure => known.structure == candidate.fingerprint.structure,
         };
         // Generated Avro classes have the referenced types inline.
         let is_inline = by == MatchBy::Structure
             && wanted.schema_type == SchemaType::Avro
             && wanted.references.is_empty();
-        known.schema_type == wanted.schema_type
-            && (wanted.metadata.is_none() || wanted.metadata == known.metadata)
-            && (wanted.rule_set.is_none() || wanted.rule_set == known.rule_set)
+        Ok(has_type_and_contract(known, wanted)
             && (is_inline || known.references.len() == wanted.references.len())
             && wanted
                 .references
                 .iter()
                 .all(|reference| known.references.contains(reference))
-            && (known.schema == wanted.schema || has_fingerprint())
+            && (known.schema == wanted.schema
+                || self
+                    .fingerprint(version, candidate.normalize, candidate.runner)?
+                    .is_some_and(matches)))
     }
 
     /// The last of `versions` with the candidate's text, or else the last with its structure. A subject can hold several
@@ -187,11 +202,16 @@ impl Registry {
     fn best_match<'a, I: DoubleEndedIterator<Item = &'a Arc<SchemaVersion>>>(
         &self,
         versions: impl Fn() -> I,
-        candidate: &CandidateSchema,
-    ) -> Option<&'a Arc<SchemaVersion>> {
-        [MatchBy::Text, MatchBy::Structure]
-            .into_iter()
-            .find_map(|by| versions().rfind(|version| self.is_same(version, candidate, by)))
+        candidate: &CandidateSchema<'_>,
+    ) -> Result<Option<&'a Arc<SchemaVersion>>, RegistryError> {
+        for by in [MatchBy::Text, MatchBy::Structure] {
+            for version in versions().rev() {
+                if self.is_same(version, candidate, by)? {
+                    return Ok(Some(version));
+                }
+            }
+        }
+        Ok(None)
     }
 
     /// The GUID for a new id. The usual hash covers neither the format nor the contents of references, which differ between
@@ -221,11 +241,14 @@ impl Registry {
     fn latest_same(
         &self,
         subject: &str,
-        candidate: &CandidateSchema,
+        candidate: &CandidateSchema<'_>,
         deleted: bool,
-    ) -> Option<&Arc<SchemaVersion>> {
+    ) -> Result<Option<&Arc<SchemaVersion>>, RegistryError> {
         let find = |deleted| self.best_match(|| self.versions_of(subject, deleted), candidate);
-        find(false).or_else(|| deleted.then(|| find(true))?)
+        match find(false)? {
+            None if deleted => find(true),
+            found => Ok(found),
+        }
     }
 
     /// The version of a subject that has the submitted schema.
@@ -235,14 +258,19 @@ impl Registry {
         submitted: &SubmittedSchema,
         normalize: bool,
         deleted: bool,
+        runner: &dyn TaskRunner,
     ) -> Result<&Arc<SchemaVersion>, RegistryError> {
         self.select(subject, VersionSelector::Latest, deleted)?;
-        let mut candidate = self.candidate(subject, submitted, normalize)?;
-        let found = self.latest_same(subject, &candidate, deleted).or_else(|| {
+        if let Some(identical) = self.identical(subject, submitted, normalize).first() {
+            return Ok(identical);
+        }
+        let mut candidate = self.candidate(subject, submitted, normalize, runner)?;
+        let mut found = self.latest_same(subject, &candidate, deleted)?;
+        if found.is_none() {
             // A version that was stored with explicit map entries is still found by that text.
             candidate.fingerprint = candidate.unfolded;
-            self.latest_same(subject, &candidate, deleted)
-        });
+            found = self.latest_same(subject, &candidate, deleted)?;
+        }
         found.ok_or_else(|| RegistryErrorCode::SchemaNotFound.error("Schema not found"))
     }
 
@@ -253,6 +281,7 @@ impl Registry {
         selector: Option<VersionSelector>,
         submitted: &SubmittedSchema,
         normalize: bool,
+        runner: &dyn TaskRunner,
     ) -> Result<Vec<String>, RegistryError> {
         let selected = match selector {
             Some(VersionSelector::Number(number)) => {
@@ -262,8 +291,18 @@ impl Registry {
             Some(VersionSelector::Latest) => self.versions_of(subject, false).next_back(),
             None => None,
         };
-        let candidate = self.candidate(subject, submitted, normalize)?;
-        if selected.is_none() && self.latest_same(subject, &candidate, false).is_some() {
+        let is_selected = |version: &&Arc<SchemaVersion>| {
+            selected.is_none_or(|selected| selected.version == version.version)
+        };
+        if self
+            .identical(subject, submitted, normalize)
+            .iter()
+            .any(is_selected)
+        {
+            return Ok(Vec::new());
+        }
+        let candidate = self.candidate(subject, submitted, normalize, runner)?;
+        if selected.is_none() && self.latest_same(subject, &candidate, false)?.is_some() {
             // Registering it would succeed.
             return Ok(Vec::new());
         }
@@ -273,7 +312,7 @@ impl Registry {
     fn incompatibilities(
         &self,
         subject: &str,
-        candidate: &CandidateSchema,
+        candidate: &CandidateSchema<'_>,
         only: Option<&Arc<SchemaVersion>>,
     ) -> Result<Vec<String>, RegistryError> {
         let config = self.config(subject);
@@ -285,51 +324,23 @@ impl Registry {
         };
         let earlier = self.versions_of(subject, false).rev().filter(is_in_group);
         let earlier = earlier.filter(|version| only.is_none_or(|only| only.version == version.version));
-        let too_complex = |error: TooComplexError| {
-            RegistryError::invalid_schema(format!(
-                "the {level} check gave up, because {error}; choose a less strict level"
-            ))
-        };
         let (mut budget, mut messages) = (StepBudget::default(), Vec::new());
-        for version in earlier.take(level.versions()) {
-            let number = version.version;
-            let old = self.parse(version).map_err(|error| {
-                let none = CompatibilityLevel::None;
-                RegistryError::invalid_schema(format!(
-                    "version {number} cannot be compared; delete it, or set the level to {none}. {error}"
-                ))
-            })?;
-            budget
-                .spend(old.source_bytes() / PARSED_BYTES_PER_STEP)
-                .map_err(too_complex)?;
-            if level.is_backward() {
-                let found = candidate
-                    .parsed
-                    .check_reads(&old, &mut budget)
-                    .map_err(too_complex)?
-                    .0;
-                messages.extend(
-                    found
-                        .iter()
-                        .map(|found| format!("{found} (reader: the new schema, writer: version {number})")),
-                );
-            }
-            if level.is_forward() {
-                let found = old
-                    .check_reads(&candidate.parsed, &mut budget)
-                    .map_err(too_complex)?
-                    .0;
-                messages.extend(
-                    found
-                        .iter()
-                        .map(|found| format!("{found} (reader: version {number}, writer: the new schema)")),
-                );
-            }
+        for earlier in earlier.take(level.versions()) {
+            let version = earlier.version;
+            let earlier = self
+                .source(earlier)
+                .map_err(|error| error.in_earlier_version(version))?;
+            let task = TaskKind::Compare {
+                earlier,
+                version,
+                level,
+                budget,
+            };
+            (messages, budget) = candidate.source.run(candidate.runner, task, &[])?;
             if !messages.is_empty() {
                 break;
             }
         }
-        messages.truncate(MAX_INCOMPATIBILITIES);
         Ok(messages)
     }
 
@@ -339,6 +350,7 @@ impl Registry {
         subject: &str,
         submitted: &SubmittedSchema,
         normalize: bool,
+        runner: &dyn TaskRunner,
     ) -> Result<(Arc<SchemaVersion>, Option<RegistryRecord>), RegistryError> {
         subject::validate(subject)?;
         let (context, name) = subject::split(subject);
@@ -346,16 +358,23 @@ impl Registry {
             let message = format!("The specified subject {subject:?} is not valid: its name is empty.");
             return Err(RegistryErrorCode::InvalidSubject.error(message));
         }
-        let mut candidate = self.candidate(subject, submitted, normalize)?;
         let [wanted_id, wanted_version] =
             [submitted.id, submitted.version].map(|number| number.filter(|&number| number > 0));
-        let existing = || {
-            self.versions_of(subject, false).filter(|version| {
-                wanted_id.is_none_or(|id| id == version.id)
-                    && wanted_version.is_none_or(|number| number == version.version)
-            })
+        let is_wanted = |version: &&Arc<SchemaVersion>| {
+            wanted_id.is_none_or(|id| id == version.id)
+                && wanted_version.is_none_or(|number| number == version.version)
         };
-        if let Some(existing) = self.best_match(existing, &candidate) {
+        if let Some(identical) = self
+            .identical(subject, submitted, normalize)
+            .into_iter()
+            .find(is_wanted)
+        {
+            return Ok((Arc::clone(identical), None));
+        }
+        let mut candidate = self.candidate(subject, submitted, normalize, runner)?;
+        if let Some(existing) =
+            self.best_match(|| self.versions_of(subject, false).filter(is_wanted), &candidate)?
+        {
             return Ok((Arc::clone(existing), None));
         }
         self.check_writable(subject)?;
@@ -400,7 +419,7 @@ impl Registry {
             guid: guid.unwrap_or_else(|| self.free_guid(&candidate.definition, context)),
             definition: Arc::new(candidate.definition),
             deleted: false,
-            fingerprints: Default::default(),
+            derived: DerivedFacts::default(),
         };
         let record = RegistryRecord::of_version(&version, false);
         self.check_room(&version, &record)?;
@@ -413,10 +432,10 @@ impl Registry {
         subject: &str,
         id: i32,
         version: i32,
-        candidate: &mut CandidateSchema,
+        candidate: &mut CandidateSchema<'_>,
     ) -> Result<(), RegistryError> {
         if let Some(known) = self.versions_with_id(subject::split(subject).0, id).next() {
-            if !self.is_same(known, candidate, MatchBy::Text) {
+            if !self.is_same(known, candidate, MatchBy::Text)? {
                 return Err(not_permitted(format!(
                     "Overwrite new schema with id {id} is not permitted."
                 )));
@@ -434,7 +453,7 @@ impl Registry {
 
     /// Checks a new version's compatibility, and returns its id. It inherits the latest version's metadata and rules
     /// unless it has its own.
-    fn accept(&self, subject: &str, candidate: &mut CandidateSchema) -> Result<i32, RegistryError> {
+    fn accept(&self, subject: &str, candidate: &mut CandidateSchema<'_>) -> Result<i32, RegistryError> {
         if let Some(latest) = self.versions_of(subject, false).next_back() {
             let (new, old) = (&mut candidate.definition, &latest.definition);
             new.metadata = new.metadata.take().or_else(|| old.metadata.clone());
@@ -449,14 +468,11 @@ impl Registry {
             )));
         }
         let context = subject::split(subject).0;
-        if let Some(schema) = candidate.parsed.printable_protobuf() {
-            // Clients get the printed text, and a hand-made descriptor may have no valid one.
-            let printed = self.parse_definition(&candidate.definition, context, SchemaOrigin::Stored);
-            if !printed.is_ok_and(|mut printed| printed.printable_protobuf().is_some()) {
-                candidate.definition.schema =
-                    schema.print_as(PrintStyle::AbsoluteOptions, candidate.normalize);
-                self.parse_definition(&candidate.definition, context, SchemaOrigin::Submitted)?;
-            }
+        let reprint = TaskKind::Reprint {
+            normalize: candidate.normalize,
+        };
+        if let Some(text) = candidate.source.run(candidate.runner, reprint, &[])? {
+            candidate.definition.schema = text;
         }
         let definition = &candidate.definition;
         let mut same = self
@@ -467,11 +483,13 @@ impl Registry {
             (&known.definition.metadata, &known.definition.rule_set)
                 == (&definition.metadata, &definition.rule_set)
         };
-        let known = same.find(|known| *known.definition == *definition);
-        match known.or_else(|| {
-            self.latest_same(subject, candidate, true)
-                .filter(has_same_contract)
-        }) {
+        let known = match same.find(|known| *known.definition == *definition) {
+            None => self
+                .latest_same(subject, candidate, true)?
+                .filter(has_same_contract),
+            known => known,
+        };
+        match known {
             Some(known) => {
                 candidate.definition = SchemaDefinition::clone(&known.definition);
                 Ok(known.id)

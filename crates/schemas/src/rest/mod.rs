@@ -10,6 +10,7 @@ use serde_json::{Value, json};
 
 use crate::payload::SchemaIdentifier;
 use crate::registry::SubjectConfig;
+use crate::tasks::{InProcessRunner, TaskKind, TaskRunner};
 use crate::{Registry, RegistryError, RegistryErrorCode, RegistryRecord, SchemaVersion};
 use request::{IdView, Operation, VersionView};
 pub use request::{ROUTE_ROOTS, RequiredPermission, RestRequest};
@@ -29,12 +30,22 @@ pub struct PlannedResponse {
     pub records: Vec<RegistryRecord>,
 }
 
-/// Decides a request. The caller must have its [permissions](RestRequest::permissions), and `is_visible` filters the
-/// subjects that it does not name.
+/// Like [`plan_with`], for trusted input: the tasks run on this thread, without limits.
 pub fn plan(
     registry: &Registry,
     request: &RestRequest,
     is_visible: SubjectFilter<'_>,
+) -> Result<PlannedResponse, RegistryError> {
+    plan_with(registry, request, is_visible, &InProcessRunner::default())
+}
+
+/// Decides a request. The caller must have its [permissions](RestRequest::permissions), and `is_visible` filters the
+/// subjects that it does not name.
+pub fn plan_with(
+    registry: &Registry,
+    request: &RestRequest,
+    is_visible: SubjectFilter<'_>,
+    runner: &dyn TaskRunner,
 ) -> Result<PlannedResponse, RegistryError> {
     let (subject, query) = (request.subject.as_str(), &request.query);
     let (deleted, normalize) = (query.flag("deleted"), query.flag("normalize"));
@@ -45,12 +56,14 @@ pub fn plan(
         Operation::Subjects => listings::subjects(registry, query, is_visible)?,
         Operation::Schemas => listings::schemas(registry, query, is_visible)?,
         Operation::Versions => listings::versions(registry, subject, query)?,
-        Operation::ById(identifier, view) => by_id(registry, request, *identifier, *view, is_visible)?,
+        Operation::ById(identifier, view) => {
+            by_id(registry, request, *identifier, *view, is_visible, runner)?
+        }
         Operation::Version(selector, view) => {
             let version = registry.select(subject, *selector, deleted)?;
             match view {
-                VersionView::Whole => version_body(registry, version, request)?,
-                VersionView::Text => text_body(registry, version, request)?,
+                VersionView::Whole => version_body(registry, version, request, runner)?,
+                VersionView::Text => text_body(registry, version, request, runner)?,
                 VersionView::Referrers => listings::referrers(registry, version, query, is_visible)?,
             }
         }
@@ -65,15 +78,16 @@ pub fn plan(
                 .versions_of(subject, deleted)
                 .rfind(|version| has_all(version));
             let found = found.ok_or_else(|| RegistryErrorCode::SchemaNotFound.error("Schema not found"))?;
-            version_body(registry, found, request)?
+            version_body(registry, found, request, runner)?
         }
         Operation::LookUp(submitted) => version_body(
             registry,
-            registry.look_up(subject, submitted, normalize, deleted)?,
+            registry.look_up(subject, submitted, normalize, deleted, runner)?,
             request,
+            runner,
         )?,
         Operation::TestCompatibility(selector, submitted) => {
-            let messages = registry.test_compatibility(subject, *selector, submitted, normalize)?;
+            let messages = registry.test_compatibility(subject, *selector, submitted, normalize, runner)?;
             if query.flag("verbose") {
                 json!({ "is_compatible": messages.is_empty(), "messages": messages })
             } else {
@@ -81,10 +95,21 @@ pub fn plan(
             }
         }
         Operation::Register(submitted) => {
-            let (version, record) = registry.register(subject, submitted, normalize)?;
+            let (version, record) = registry.register(subject, submitted, normalize, runner)?;
             records.extend(record);
             // Serializers run the rules in this response, which the version may have inherited.
-            version_body(registry, &version, request)?
+            version_body(registry, &version, request, runner)?
+        }
+        Operation::Encode(selector, input) => {
+            let version = registry.select(subject, *selector, deleted)?;
+            let task = TaskKind::Encode {
+                id: version.id,
+                message: input.message.clone(),
+            };
+            let payload: String = registry
+                .source(version)?
+                .run(runner, task, input.json.as_bytes())?;
+            json!({ "id": version.id, "payload": payload })
         }
         Operation::DeleteVersion(selector) => {
             let number;
@@ -159,6 +184,7 @@ fn by_id(
     identifier: SchemaIdentifier,
     view: IdView,
     is_visible: SubjectFilter<'_>,
+    runner: &dyn TaskRunner,
 ) -> Result<Value, RegistryError> {
     let query = &request.query;
     let mut versions = registry
@@ -176,13 +202,13 @@ fn by_id(
     })?;
     match view {
         IdView::Whole => {
-            let mut body = schema_body(registry, first, request)?;
+            let mut body = schema_body(registry, first, request, runner)?;
             if query.flag("fetchMaxId") {
                 body["maxId"] = registry.highest_id(first.context()).into();
             }
             Ok(body)
         }
-        IdView::Text => text_body(registry, first, request),
+        IdView::Text => text_body(registry, first, request, runner),
         IdView::Subjects | IdView::Versions => listings::users(versions, view == IdView::Versions, query),
     }
 }
@@ -192,12 +218,16 @@ fn schema_body(
     registry: &Registry,
     version: &SchemaVersion,
     request: &RestRequest,
+    runner: &dyn TaskRunner,
 ) -> Result<Value, RegistryError> {
     let mut body = json!(*version.definition);
     body["guid"] = json!(version.guid);
     if request.wants_descriptor()
         && version.definition.schema_type == crate::SchemaType::Protobuf
-        && let Some(descriptor) = registry.parse(version)?.serialized()
+        && let Some(descriptor) =
+            registry
+                .source(version)?
+                .run::<Option<String>>(runner, TaskKind::Descriptor, &[])?
     {
         body["schema"] = descriptor.into();
     }
@@ -208,8 +238,12 @@ fn version_body(
     registry: &Registry,
     version: &SchemaVersion,
     request: &RestRequest,
+    runner: &dyn TaskRunner,
 ) -> Result<Value, RegistryError> {
-    Ok(with_version(schema_body(registry, version, request)?, version))
+    Ok(with_version(
+        schema_body(registry, version, request, runner)?,
+        version,
+    ))
 }
 
 fn with_version(mut body: Value, version: &SchemaVersion) -> Value {
@@ -226,8 +260,9 @@ fn text_body(
     registry: &Registry,
     version: &SchemaVersion,
     request: &RestRequest,
+    runner: &dyn TaskRunner,
 ) -> Result<Value, RegistryError> {
-    Ok(schema_body(registry, version, request)?["schema"].take())
+    Ok(schema_body(registry, version, request, runner)?["schema"].take())
 }
 
 impl PlannedResponse {

@@ -40,6 +40,16 @@ pub(super) enum VersionView {
     Referrers,
 }
 
+/// The body of a request to encode a key or a value.
+#[derive(Debug, serde::Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct EncodingInput {
+    /// It is a string, so that the client's JSON library cannot round its numbers.
+    pub(super) json: String,
+    /// A Protobuf message other than the first.
+    pub(super) message: Option<String>,
+}
+
 #[derive(Debug)]
 pub(super) enum Operation {
     Types,
@@ -53,6 +63,7 @@ pub(super) enum Operation {
     LookUp(SubmittedSchema),
     TestCompatibility(Option<VersionSelector>, SubmittedSchema),
     Register(SubmittedSchema),
+    Encode(VersionSelector, EncodingInput),
     DeleteVersion(VersionSelector),
     DeleteSubject,
     GetConfig,
@@ -163,6 +174,10 @@ fn submitted(body: &[u8]) -> Result<SubmittedSchema, RegistryError> {
             "the request needs a field \"schema\" with the schema as a string",
         ));
     }
+    typed(fields)
+}
+
+fn typed<T: DeserializeOwned>(fields: Map<String, Value>) -> Result<T, RegistryError> {
     let parsed = serde_json::from_value(fields.into());
     parsed.map_err(|error| RegistryErrorCode::InvalidBody.error(format!("Invalid request: {error}.")))
 }
@@ -256,6 +271,10 @@ fn route<'a>(
         }
         ("POST", ["subjects", subject]) => (Operation::LookUp(submitted(body)?), subject),
         ("POST", ["subjects", subject, "versions"]) => (Operation::Register(submitted(body)?), subject),
+        ("POST", ["subjects", subject, "versions", version, "encode"]) => (
+            Operation::Encode(version.parse()?, typed(fields(body)?)?),
+            subject,
+        ),
         ("DELETE", ["subjects", subject]) => (Operation::DeleteSubject, subject),
         ("DELETE", ["subjects", subject, "versions", version]) => {
             (Operation::DeleteVersion(version.parse()?), subject)
@@ -381,7 +400,7 @@ impl RestRequest {
     }
 
     /// Whether a Protobuf schema is to be returned as a descriptor, for which it must be compiled.
-    pub fn wants_descriptor(&self) -> bool {
+    pub(super) fn wants_descriptor(&self) -> bool {
         self.query.get("format") == Some("serialized")
     }
 
@@ -400,6 +419,7 @@ impl RestRequest {
             Operation::Versions
             | Operation::Version(..)
             | Operation::LatestWithMetadata
+            | Operation::Encode(..)
             | Operation::LookUp(_)
             | Operation::TestCompatibility(..)
             | Operation::GetConfig

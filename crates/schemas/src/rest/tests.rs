@@ -3,8 +3,9 @@ use std::collections::HashSet;
 use proptest::prelude::*;
 use serde_json::{Value, json};
 
-use super::{RequiredPermission, RestRequest, plan};
+use super::{RequiredPermission, RestRequest, plan, plan_with};
 use crate::limits::{REFERENCE_DEPTH, SCHEMA_BYTES};
+use crate::tasks::{InProcessRunner, TaskRunner, without_tasks};
 use crate::{Registry, RegistryError, RegistryRecord};
 
 /// A registry with its log. Subjects that start with `secret` are hidden from listings.
@@ -514,4 +515,59 @@ fn metadata_counts_with_its_size_in_memory() {
     body["metadata"] = json!({"a": vec![json!({"b": 0}); 100]});
     test.register("a", body).unwrap();
     assert!(test.registry.version("a", 1).unwrap().size() > 100 * 640);
+}
+
+#[test]
+fn a_stored_text_is_found_without_a_task() {
+    let mut test = TestRegistry::default();
+    test.register("a", avro(json!([]))).unwrap();
+    for path in [
+        "/subjects/a",
+        "/subjects/a/versions",
+        "/compatibility/subjects/a/versions/1",
+    ] {
+        let succeeds = |body: Value| {
+            let request = RestRequest::parse("POST", path, body.to_string().as_bytes()).unwrap();
+            without_tasks(|runner| plan_with(&test.registry, &request, &|_| true, runner).is_ok())
+        };
+        assert_eq!(succeeds(avro(json!([]))), Some(true));
+        assert_eq!(succeeds(json!({"schema": "\"int\""})), None);
+    }
+}
+
+#[test]
+fn a_record_name_takes_a_task_only_once_unless_the_data_decides() {
+    let mut test = TestRegistry::default();
+    let text = "syntax = 'proto3'; message A { map<string, bool> m = 1; message B { bool b = 1; } message C { bool c = 2; } }";
+    test.register("a", json!({"schemaType": "PROTOBUF", "schema": text}))
+        .unwrap();
+    let version = test.registry.version("a", 1).unwrap();
+    for (body, expected, is_kept) in [
+        (&[0][..], "A", true),
+        (&[4, 0, 2, 8, 1], "A.B", false),
+        (&[4, 0, 2, 16, 1], "A.C", false),
+    ] {
+        let name = |runner: &dyn TaskRunner| test.registry.record_name(version, body, runner);
+        assert_eq!(without_tasks(name), None);
+        assert_eq!(name(&InProcessRunner::default()), Ok(Some(expected.to_owned())));
+        assert_eq!(without_tasks(name).is_some(), is_kept);
+    }
+}
+
+#[test]
+fn json_is_encoded_with_a_version() {
+    let mut test = TestRegistry::default();
+    test.register("a", json!({"schema": "\"long\""})).unwrap();
+    let line = "POST /subjects/a/versions/latest/encode";
+    assert_eq!(
+        test.call(line, json!({"json": "1"})),
+        Ok(json!({"id": 1, "payload": "AAAAAAEC"}))
+    );
+    for body in [
+        json!({"json": "1.5"}),
+        json!({"json": 1}),
+        json!({"json": "1", "message": "A"}),
+    ] {
+        assert_eq!(test.code(line, body), 422);
+    }
 }

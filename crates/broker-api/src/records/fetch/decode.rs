@@ -1,5 +1,6 @@
 //! Decodes stored record batches into records for gRPC clients.
 
+use std::collections::VecDeque;
 use std::io::{BufReader, Read};
 use std::sync::Arc;
 
@@ -11,9 +12,9 @@ use protocol::records::{
     DecompressionLimits, RecordByteRange, RecordIterator, RecordIteratorError, RecordView,
     RequiredOffsetDeltaOrder, open,
 };
-use protocol::{LeaderEpoch, Offset, PartitionIndex};
+use protocol::{ErrorCode, LeaderEpoch, Offset, PartitionIndex};
 
-use crate::records::selection::RecordSelection;
+use crate::records::selection::{RecordSelection, SelectedBatch};
 
 /// The overhead in bytes assumed for each message, record and header.
 const FRAMING: usize = 32;
@@ -37,7 +38,7 @@ pub(super) struct RecordChunk {
     pub(super) ends_batch: bool,
 }
 
-/// A stored batch is corrupt, or has a record that is too large to return.
+/// A stored batch cannot be returned.
 #[derive(Debug, thiserror::Error)]
 pub(in crate::records) enum BatchDecodeError {
     /// The batch header is invalid.
@@ -49,9 +50,21 @@ pub(in crate::records) enum BatchDecodeError {
     /// A record is valid but too large.
     #[error("a record with its headers exceeds {RECORD_BYTES} bytes")]
     TooLarge,
+    /// The work was given up for a reason other than damage.
+    #[error("{0}")]
+    Unfinished(String),
 }
 
 impl BatchDecodeError {
+    /// The error code for the client.
+    pub(in crate::records) fn code(&self) -> ErrorCode {
+        match self {
+            Self::Unfinished(_) => ErrorCode::RequestTimedOut,
+            _ if self.is_too_large() => ErrorCode::MessageTooLarge,
+            _ => ErrorCode::CorruptMessage,
+        }
+    }
+
     /// Whether the cause is size rather than corruption.
     pub(super) fn is_too_large(&self) -> bool {
         matches!(
@@ -82,7 +95,7 @@ pub(in crate::records) fn open_walk(
 }
 
 /// A batch that is returned in parts. It is decompressed and decoded once, however many parts it has. At most one
-/// decompressed record is buffered between parts.
+/// decompressed record, or one group that was decoded with schemas, is buffered between parts.
 pub(super) struct PartiallyReadBatch {
     header: BatchHeader,
     /// The iterator over the remaining records, or `None` if no records are left.
@@ -92,6 +105,8 @@ pub(super) struct PartiallyReadBatch {
     /// The decoded record that did not fit in the previous response message, and its size. It is returned first next
     /// time.
     waiting: Option<(FetchedRecord, usize)>,
+    /// The records that have been read ahead.
+    ready: VecDeque<FetchedRecord>,
     /// A decoding error that is deferred to the next call, so that the records before it are returned first.
     failed: Option<BatchDecodeError>,
     /// The maximum number of bytes returned for each key and value, if the client asked for truncation.
@@ -109,6 +124,7 @@ impl PartiallyReadBatch {
             walk,
             from,
             waiting: None,
+            ready: VecDeque::new(),
             failed: None,
             cut_to,
             selection: None,
@@ -173,35 +189,56 @@ impl PartiallyReadBatch {
         if let Some(waiting) = self.waiting.take() {
             return Ok(Some(waiting));
         }
-        if let Some(error) = self.failed.take() {
-            return Err(error);
-        }
-        let Some(walk) = &mut self.walk else {
-            return Ok(None);
-        };
-        while let Some(view) = walk.next_record()? {
-            let offset = Offset(self.header.base_offset.get() + i64::from(view.offset_delta));
-            if offset < self.from {
-                continue;
+        loop {
+            if let Some(record) = self.ready.pop_front() {
+                // Use the encoded length, because strings grow when invalid UTF-8 is replaced.
+                let taken = record.encoded_len() + FRAMING * (1 + record.headers.len());
+                return Ok(Some((record, taken)));
             }
-            let bytes = walk.record();
-            if bytes.len() + view.header_count() * HEADER_BYTES > RECORD_BYTES {
+            if let Some(error) = self.failed.take() {
+                return Err(error);
+            }
+            if self.walk.is_none() {
+                return Ok(None);
+            }
+            match self.read_more() {
+                Ok(true) => {}
+                // Free the decompressor's buffers.
+                Ok(false) => self.walk = None,
+                Err(error) => self.failed = Some(error),
+            }
+        }
+    }
+
+    /// Reads the next records into `ready`, and returns whether the batch may have more.
+    fn read_more(&mut self) -> Result<bool, BatchDecodeError> {
+        let Some(walk) = &mut self.walk else {
+            return Ok(false);
+        };
+        let (header, from, cut_to) = (&self.header, self.from, self.cut_to);
+        let is_wanted = |view: &RecordView, bytes: &[u8]| {
+            let is_wanted = header.base_offset.get() + i64::from(view.offset_delta) >= from.get();
+            if is_wanted && bytes.len() + view.header_count() * HEADER_BYTES > RECORD_BYTES {
                 return Err(BatchDecodeError::TooLarge);
             }
-            let record = match &self.selection {
-                Some((selection, partition)) => {
-                    selection.select(*partition, &self.header, &view, bytes, self.cut_to)
-                }
-                None => Some(fetched(&self.header, &view, bytes, self.cut_to)),
+            Ok(is_wanted)
+        };
+        if let Some((selection, partition)) = &self.selection {
+            let batch = SelectedBatch {
+                partition: *partition,
+                header,
+                cut_to,
             };
-            let Some(record) = record else { continue };
-            // Use the encoded length, because strings grow when invalid UTF-8 is replaced.
-            let taken = record.encoded_len() + FRAMING * (1 + record.headers.len());
-            return Ok(Some((record, taken)));
+            return selection.select_next(batch, walk, is_wanted, &mut self.ready);
         }
-        // Free the decompressor's buffers.
-        self.walk = None;
-        Ok(None)
+        let Some(view) = walk.next_record()? else {
+            return Ok(false);
+        };
+        if is_wanted(&view, walk.record())? {
+            self.ready
+                .push_back(fetched(header, &view, walk.record(), cut_to));
+        }
+        Ok(true)
     }
 }
 

@@ -26,7 +26,7 @@ use super::selection::RecordSelection;
 use super::{RecordsService, deadline, isolation, status};
 use broker::relay::code_of;
 use broker::service::{AuthorizedMetadataView, AuthorizedTopic, CallerScopedBrokerService, ForwardingPolicy};
-pub(super) use decode::{BatchDecodeError, fetched, open_walk, timestamp};
+pub(super) use decode::{BatchDecodeError, BatchRecordIterator, fetched, open_walk, timestamp};
 pub(super) use prefetch::PrefetchBudget;
 use reader::{FetchStreamOptions, FetchStreamReader};
 

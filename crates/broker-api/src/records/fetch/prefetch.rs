@@ -18,6 +18,8 @@ pub(in crate::records) struct PrefetchBudget {
     /// Limits how many batches are decoded concurrently. It is separate from the limit for produce validation, so that
     /// decoding does not delay Kafka producers.
     pub(super) decoding: BatchValidator,
+    /// The same limit for streams that decode with schemas, which can wait long for a worker.
+    pub(super) schema_decoding: BatchValidator,
 }
 
 /// Read-ahead memory that a fetch stream has reserved. It is released on drop.
@@ -39,6 +41,7 @@ impl PrefetchBudget {
         Self {
             bytes: Arc::new(Semaphore::new(bytes)),
             decoding: BatchValidator::new(),
+            schema_decoding: BatchValidator::new(),
         }
     }
 

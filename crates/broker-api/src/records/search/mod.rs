@@ -155,6 +155,7 @@ impl RecordsService {
 impl RecordSearch {
     /// Runs until the search ends, the client disconnects or the broker stops.
     async fn run(mut self, out: mpsc::Sender<Result<SearchResponse, Status>>, stop: CancellationToken) {
+        let _decoding = self.wanted.selection.cancel_on_drop();
         let failure = tokio::select! {
             () = out.closed() => return,
             () = stop.cancelled() => Status::unavailable("this broker is shutting down; continue the search on another \
@@ -294,7 +295,7 @@ impl RecordSearch {
             gathered = scans.0;
             let at = scans.1.map_err(|error| {
                 let why = format!("partition {} after offset {next}: {error}", tp.partition);
-                status::refused(ErrorCode::CorruptMessage, why)
+                status::refused(error.code(), why)
             })?;
             reached = at.max(next + 1);
         }

@@ -1,15 +1,18 @@
 //! Scans the batches in one offset range for matching records.
 
 use std::collections::VecDeque;
+use std::time::Instant;
 
 use bytes::Bytes;
 use protocol::batch::{BatchHeader, BatchIterator};
 use protocol::grpc::v1::FetchedRecord;
+use protocol::records::RecordView;
 use replication::FetchedRecords;
 
-use super::super::fetch::{BatchDecodeError, open_walk};
+use super::super::fetch::{BatchDecodeError, open_walk, timestamp};
+use super::BUDGET;
 use super::ranges::{OffsetRange, ResultOrder};
-use crate::records::selection::RecordSelection;
+use crate::records::selection::{RecordSelection, SelectedBatch};
 use broker::partitions::aborted::AbortedTransactionFilter;
 
 /// The filter, time range and truncation length of a record search.
@@ -108,13 +111,13 @@ impl RangeMatches {
         }
     }
 
-    /// Scans fetched batches and returns the next offset. Fails if the batch framing is corrupt.
+    /// Scans fetched batches and returns the next offset. Fails if the batch framing is corrupt, or decoding is given up.
     pub(super) fn scan_batches(
         &mut self,
         read: FetchedRecords,
         wanted: &SearchCriteria,
     ) -> Result<i64, BatchDecodeError> {
-        let mut next = self.part.from;
+        let (mut next, began) = (self.part.from, Instant::now());
         let mut aborted = AbortedTransactionFilter::new(read.aborted);
         for batch in BatchIterator::new(read.records) {
             let (header, batch) = batch?;
@@ -124,8 +127,12 @@ impl RangeMatches {
             next = header.next_offset().get();
             self.cost.bytes += batch.len() as u64;
             self.cost.offsets += (next - header.base_offset.get()) as u64;
-            if !aborted.hides(&header) && self.scan_batch(&header, &batch, wanted).is_err() {
-                self.cost.unreadable += 1;
+            if aborted.hides(&header) {
+                continue;
+            }
+            match self.scan_batch(&header, &batch, wanted, began) {
+                Err(error @ BatchDecodeError::Unfinished(_)) => return Err(error),
+                scanned => self.cost.unreadable += u64::from(scanned.is_err()),
             }
         }
         Ok(next)
@@ -136,28 +143,44 @@ impl RangeMatches {
         header: &BatchHeader,
         batch: &Bytes,
         wanted: &SearchCriteria,
+        began: Instant,
     ) -> Result<(), BatchDecodeError> {
         let (_, Some(mut walk)) = open_walk(batch)? else {
             return Ok(());
         };
-        while let Some(view) = walk.next_record()? {
-            let offset = header.base_offset.get() + i64::from(view.offset_delta);
-            if offset >= self.part.until {
-                return Ok(());
-            }
-            let timestamp_ms = super::super::fetch::timestamp(header, &view);
-            if offset < self.part.from || !(wanted.from_ms..wanted.until_ms).contains(&timestamp_ms) {
-                continue;
-            }
-            let (partition, cut_to) = (self.part.partition, Some(wanted.cut_to));
-            if let Some(record) = wanted
+        let batch = SelectedBatch {
+            partition: self.part.partition,
+            header,
+            cut_to: Some(wanted.cut_to),
+        };
+        let (mut matches, mut reached) = (VecDeque::new(), i64::MIN);
+        loop {
+            let offsets = self.part.from..self.part.until;
+            let is_wanted = |view: &RecordView, _: &[u8]| {
+                reached = header.base_offset.get() + i64::from(view.offset_delta);
+                Ok(offsets.contains(&reached)
+                    && (wanted.from_ms..wanted.until_ms).contains(&timestamp(header, view)))
+            };
+            let has_more = wanted
                 .selection
-                .select(partition, header, &view, walk.record(), cut_to)
+                .select_next(batch, &mut walk, is_wanted, &mut matches);
+            while let Some(record) = matches
+                .pop_front()
+                .filter(|record| record.offset < self.part.until)
             {
                 self.keep(record);
             }
+            if wanted.selection.decodes() && began.elapsed() > BUDGET.1 {
+                let why = format!(
+                    "decoding these records takes more than {:?}; search fewer offsets, or without decoding",
+                    BUDGET.1
+                );
+                return Err(BatchDecodeError::Unfinished(why));
+            }
+            if !has_more? || reached + 1 >= self.part.until {
+                return Ok(());
+            }
         }
-        Ok(())
     }
 }
 

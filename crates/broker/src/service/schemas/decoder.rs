@@ -1,14 +1,21 @@
 //! Decodes keys and values with the schemas that a caller may read.
 
+use std::collections::HashMap;
 use std::time::Duration;
 
 use metadata::configs::SCHEMAS_TOPIC;
+use parking_lot::Mutex;
 use protocol::grpc::v1::DecodedPayload;
+use schema_worker::WorkerQueue;
 use schemas::payload::{FramedPayload, RecordPart, SchemaIdentifier};
+use schemas::tasks::DecodedBody;
+use schemas::{RegistryError, RegistryErrorCode, SchemaSource};
 use tokio::time::Instant;
+use tokio_util::sync::{CancellationToken, DropGuard};
 
 use super::may_read;
-use crate::service::{AuthorizationGrant, CallerScopedBrokerService};
+use crate::schema_cache::{RegistrySnapshot, SchemaCache};
+use crate::service::{AuthorizationGrant, AuthorizedMetadataView, CallerScopedBrokerService};
 
 /// How long a read of records waits for the registry. After that, it decodes with the schemas that the broker has.
 const REFRESH_TIMEOUT: Duration = Duration::from_secs(3);
@@ -18,6 +25,22 @@ const REFRESH_TIMEOUT: Duration = Duration::from_secs(3);
 pub struct RecordDecoder {
     service: CallerScopedBrokerService,
     topic: String,
+    cancel: CancellationToken,
+    /// The payloads that have exceeded a limit, by the key of their schema's source.
+    rejected: Mutex<HashMap<u64, RejectedPayloads>>,
+}
+
+#[derive(Debug, Default)]
+struct RejectedPayloads {
+    sizes: Vec<usize>,
+    reason: String,
+}
+
+impl RejectedPayloads {
+    /// Whether a payload is not worth a try, because three that were at most twice as large have failed.
+    fn rules_out(&self, body: &[u8]) -> bool {
+        self.sizes.iter().filter(|&&size| size / 2 <= body.len()).count() >= 3
+    }
 }
 
 impl CallerScopedBrokerService {
@@ -26,6 +49,8 @@ impl CallerScopedBrokerService {
         RecordDecoder {
             service: self.clone(),
             topic: topic.to_owned(),
+            cancel: CancellationToken::new(),
+            rejected: Mutex::default(),
         }
     }
 }
@@ -40,71 +65,138 @@ impl RecordDecoder {
         }
     }
 
-    /// Decodes a key or a value, or returns `None` if it names no schema. It may take long enough to need a blocking thread.
+    /// A guard that stops the decoding when it is dropped. The task that serves the client holds it.
+    pub fn cancel_on_drop(&self) -> DropGuard {
+        self.cancel.clone().drop_guard()
+    }
+
+    /// Decodes the keys or the values of some records, on a blocking thread. The result is `None` for one that names no schema.
+    /// It fails if no worker can run, because a filter would then miss records.
     pub fn decode(
         &self,
         part: RecordPart,
-        payload: &[u8],
-        headers: &[(&[u8], Option<&[u8]>)],
-    ) -> Option<DecodedPayload> {
-        let FramedPayload { identifier, body } = FramedPayload::parse(part, payload, headers)?;
-        let (cache, view) = (
-            &self.service.broker(AuthorizationGrant::FREE).schemas,
-            self.service.view(),
-        );
-        let snapshot = cache.latest();
-        let mut versions = snapshot
-            .registry
-            .find(identifier, &part.subject(&self.topic))
-            .peekable();
-        let is_known = versions.peek().is_some();
-        let Some(version) = versions.find(|version| may_read(&view, &version.subject)) else {
-            let schema_id = match identifier {
-                // Small binary numbers start with zero bytes too.
-                SchemaIdentifier::Id(..=0) => return None,
-                SchemaIdentifier::Id(id) => id,
-                SchemaIdentifier::Guid(_) => 0,
+        payloads: &[Option<FramedPayload<'_>>],
+    ) -> Result<Vec<Option<DecodedPayload>>, RegistryError> {
+        let mut groups = HashMap::<SchemaIdentifier, (Vec<usize>, Vec<&[u8]>)>::new();
+        for (position, payload) in payloads.iter().enumerate() {
+            if let Some(payload) = payload {
+                let (positions, bodies) = groups.entry(payload.identifier).or_default();
+                positions.push(position);
+                bodies.push(&payload.body);
+            }
+        }
+        let (snapshot, view) = (self.cache().latest(), self.service.view());
+        let mut results = vec![None; payloads.len()];
+        for (identifier, (positions, bodies)) in groups {
+            let mut versions = snapshot
+                .registry
+                .find(identifier, &part.subject(&self.topic))
+                .peekable();
+            let is_known = versions.peek().is_some();
+            let Some(version) = versions.find(|version| may_read(&view, &version.subject)) else {
+                for position in positions {
+                    results[position] = without_schema(identifier, is_known, &snapshot, &view);
+                }
+                continue;
             };
-            let error = if is_known {
-                format!(
-                    "schema {identifier} needs the Describe permission on the topic of one of its subjects"
-                )
-            } else if snapshot.current_at.is_none()
-                && view
-                    .whole(AuthorizationGrant::FREE)
-                    .topic(SCHEMAS_TOPIC)
-                    .is_some()
-            {
-                "this broker has not loaded the schema registry yet".to_owned()
-            } else {
-                // Without a registry, the bytes are more likely something else.
-                snapshot.position?;
-                format!("the registry has no schema {identifier}")
+            let decoded = match snapshot.registry.source_for_reading(version) {
+                Ok(source) => self.decode_bodies(&source, &bodies)?,
+                Err(error) => vec![undecoded(&error.message); bodies.len()],
             };
-            return Some(DecodedPayload {
-                schema_id,
-                error,
-                ..DecodedPayload::default()
-            });
-        };
-        let schema = cache
-            .parsed
-            .get(&snapshot.registry, version)
-            .map_err(|error| error.message);
-        let message_name = schema.as_ref().ok().and_then(|schema| schema.message_name(&body));
-        let (json, error) = match schema.and_then(|schema| schema.decode(&body)) {
-            Ok(json) => (json, String::new()),
-            Err(error) => (String::new(), format!("{error:.500}")),
-        };
-        Some(DecodedPayload {
-            schema_id: version.id,
-            schema_type: version.definition.schema_type.to_string(),
-            subject: version.subject.to_string(),
-            version: version.version,
-            json,
-            json_bytes: None,
-            message_name: message_name.unwrap_or_default(),
-            error,
-        })
+            for (position, body) in positions.into_iter().zip(decoded) {
+                results[position] = Some(DecodedPayload {
+                    schema_id: version.id,
+                    schema_type: version.definition.schema_type.to_string(),
+                    subject: version.subject.to_string(),
+                    version: version.version,
+                    error: body.json.as_ref().err().cloned().unwrap_or_default(),
+                    json: body.json.unwrap_or_default(),
+                    json_bytes: None,
+                    message_name: body.message_name.unwrap_or_default(),
+                });
+            }
+        }
+        Ok(results)
     }
+
+    fn cache(&self) -> &SchemaCache {
+        &self.service.broker(AuthorizationGrant::FREE).schemas
+    }
+
+    /// Decodes payloads in one task. If that exceeds a limit, each gets its own, so that only the expensive ones fail.
+    fn decode_bodies(
+        &self,
+        source: &SchemaSource,
+        bodies: &[&[u8]],
+    ) -> Result<Vec<DecodedBody>, RegistryError> {
+        if let ([body], Some(rejected)) = (bodies, self.rejected.lock().get(&source.key()))
+            && rejected.rules_out(body)
+        {
+            return Ok(vec![undecoded(&format!(
+                "it was skipped after similar records failed. {}",
+                rejected.reason
+            ))]);
+        }
+        let workers = &self.cache().workers;
+        match workers.run_blocking(WorkerQueue::Decoding, &self.cancel, |runner| {
+            source.decode(runner, bodies)
+        }) {
+            Err(error) if error.is_transient() => Err(error),
+            Err(error) if bodies.len() == 1 => {
+                if error.is(RegistryErrorCode::InvalidSchema) {
+                    let mut all = self.rejected.lock();
+                    let rejected = all.entry(source.key()).or_default();
+                    rejected.sizes.push(bodies[0].len());
+                    rejected.reason.clone_from(&error.message);
+                }
+                Ok(vec![undecoded(&error.message)])
+            }
+            Err(_) => {
+                let each = bodies.chunks(1).map(|body| self.decode_bodies(source, body));
+                Ok(each.collect::<Result<Vec<_>, _>>()?.concat())
+            }
+            decoded => decoded,
+        }
+    }
+}
+
+fn undecoded(reason: &str) -> DecodedBody {
+    DecodedBody {
+        message_name: None,
+        json: Err(format!("{reason:.500}")),
+    }
+}
+
+/// Explains why the caller has no schema with this identifier, unless the payload probably names none.
+fn without_schema(
+    identifier: SchemaIdentifier,
+    is_known: bool,
+    snapshot: &RegistrySnapshot,
+    view: &AuthorizedMetadataView,
+) -> Option<DecodedPayload> {
+    let schema_id = match identifier {
+        // Small binary numbers start with zero bytes too.
+        SchemaIdentifier::Id(..=0) => return None,
+        SchemaIdentifier::Id(id) => id,
+        SchemaIdentifier::Guid(_) => 0,
+    };
+    let error = if is_known {
+        format!("schema {identifier} needs the Describe permission on the topic of one of its subjects")
+    } else if snapshot.current_at.is_none()
+        && view
+            .whole(AuthorizationGrant::FREE)
+            .topic(SCHEMAS_TOPIC)
+            .is_some()
+    {
+        "this broker has not loaded the schema registry yet".to_owned()
+    } else {
+        // Without a registry, the bytes are more likely something else.
+        snapshot.position?;
+        format!("the registry has no schema {identifier}")
+    };
+    Some(DecodedPayload {
+        schema_id,
+        error,
+        ..DecodedPayload::default()
+    })
 }

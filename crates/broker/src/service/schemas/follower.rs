@@ -26,6 +26,8 @@ use crate::service::{ForwardingPolicy, LeaderOffsetLookup};
 
 /// The interval between reads that nobody has asked for. It bounds how long a permanently deleted id is still served.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// How long an idle worker process is kept.
+const WORKER_IDLE_TIME: Duration = Duration::from_secs(30);
 const RETRY_DELAY: Duration = Duration::from_millis(100);
 const READ_BYTES: usize = 4 << 20;
 /// The largest record that is read, in bytes.
@@ -47,6 +49,7 @@ pub async fn follow(broker: Arc<BrokerContext>) {
     cache.refresh_requested().await;
     let (mut replay, mut is_requested) = (None, true);
     loop {
+        cache.workers.retire_idle(WORKER_IDLE_TIME);
         let began = Instant::now();
         if let Err(error) = catch_up(&broker, &mut replay, is_requested).await {
             let why = format!("{error:#}");

@@ -10,8 +10,10 @@ use std::time::Duration;
 use bytes::Bytes;
 use protocol::BrokerId;
 use protocol::grpc::v1::RelayChangeSchemasRequest;
-use schemas::rest::{self, PlannedResponse, RequiredPermission, RestRequest};
+use schema_worker::WorkerQueue;
+use schemas::rest::{self, RequiredPermission, RestRequest};
 use schemas::subject::acl_resource;
+use schemas::tasks::{TaskRunner, without_tasks};
 use schemas::{RegistryError, RegistryErrorCode};
 use security::acl::Operation;
 use tokio::time::{Instant, sleep, timeout_at};
@@ -20,7 +22,7 @@ pub use decoder::RecordDecoder;
 
 use super::{AuthorizationGrant, AuthorizedMetadataView, CallerScopedBrokerService};
 use crate::context::BrokerContext;
-use crate::schema_cache::RegistrySnapshot;
+use crate::schema_cache::{RegistrySnapshot, SchemaCache};
 
 /// How long a change, or the first load of `_schemas`, may take. Clients give up after 30 seconds or more.
 const TIMEOUT: Duration = Duration::from_secs(20);
@@ -40,12 +42,35 @@ pub struct RawSchemaRequest {
     pub body: Bytes,
 }
 
-fn plan(
-    snapshot: &RegistrySnapshot,
-    request: &RestRequest,
-    view: &AuthorizedMetadataView,
-) -> Result<PlannedResponse, RegistryError> {
-    rest::plan(&snapshot.registry, request, &|subject| may_read(view, subject))
+/// The body of the response on a snapshot, or `None` if the request changes something. Only a request that needs a parsed
+/// schema waits for a worker in `queue`.
+async fn decide(
+    cache: &SchemaCache,
+    queue: WorkerQueue,
+    snapshot: Arc<RegistrySnapshot>,
+    request: Arc<RestRequest>,
+    view: AuthorizedMetadataView,
+) -> Result<Option<Vec<u8>>, RegistryError> {
+    let is_lookup_by_id = request.is_lookup_by_id();
+    let plan = move |runner: &dyn TaskRunner| {
+        let planned = rest::plan_with(
+            &snapshot.registry,
+            &request,
+            &|subject| may_read(&view, subject),
+            runner,
+        );
+        planned.map(|planned| planned.records.is_empty().then(|| planned.into_bytes()))
+    };
+    let decided = if is_lookup_by_id {
+        without_tasks(&plan)
+    } else {
+        let plan = plan.clone();
+        cache.run(move || Ok(without_tasks(plan))).await?
+    };
+    match decided {
+        Some(decided) => decided,
+        None => cache.workers.run(queue, plan).await,
+    }
 }
 
 fn may_read(view: &AuthorizedMetadataView, subject: &str) -> bool {
@@ -117,20 +142,12 @@ impl CallerScopedBrokerService {
             .map_err(|error| RegistryErrorCode::StoreFailure.error(error.to_string()))?;
         let broker = self.broker(self.authorize_schema_request(&view, &request)?);
         let (cache, deadline) = (&broker.schemas, Instant::now() + TIMEOUT);
-        let decide = async |snapshot: Arc<RegistrySnapshot>| {
-            let is_cheap = request.is_lookup_by_id() && !request.wants_descriptor();
-            let (request, view) = (Arc::clone(&request), view.clone());
-            // `None` means that the request changes something.
-            let decide = move || {
-                plan(&snapshot, &request, &view)
-                    .map(|planned| planned.records.is_empty().then(|| planned.into_bytes()))
-            };
-            if is_cheap {
-                decide()
-            } else {
-                cache.run(decide).await
-            }
+        let queue = if raw.method == "GET" {
+            WorkerQueue::Descriptors
+        } else {
+            WorkerQueue::Submissions
         };
+        let decide = |snapshot| decide(cache, queue, snapshot, Arc::clone(&request), view.clone());
         if request.is_lookup_by_id()
             && let Ok(Some(body)) = decide(cache.latest()).await
         {
@@ -149,9 +166,12 @@ impl CallerScopedBrokerService {
             }
         };
         // Invalid and incompatible schemas are rejected here, so they never hold up the leader.
+        let began = Instant::now();
         if let Some(body) = decide(current).await? {
             return Ok(body);
         }
+        // The wait for a worker has its own timeout, and must not leave the change without time to commit.
+        let deadline = deadline + began.elapsed();
         self.audit_change(request.change().unwrap_or("change schemas"), [request.subject()]);
         let body = change(broker, &request, &raw, deadline).await?;
         // Lookups by id do not refresh this broker's copy, and the client's next one must see a deletion.

@@ -156,6 +156,11 @@ impl FetchStreamReader {
 
     /// Runs until the stream ends or the client disconnects.
     pub(super) async fn run(mut self, stop: CancellationToken) {
+        let _decoding = self
+            .reading
+            .selection
+            .as_deref()
+            .map(RecordSelection::cancel_on_drop);
         let out = self.out.clone();
         let deadline = self.reading.deadline;
         let ended = tokio::select! {

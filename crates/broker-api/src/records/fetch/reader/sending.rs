@@ -128,6 +128,13 @@ impl FetchStreamReader {
     ) -> Result<(PartiallyReadBatch, RecordChunk), BatchDecodeError> {
         let (selection, cut_to) = (self.reading.selection.clone(), self.reading.cut_to);
         let is_small = selection.is_none() && decode::is_brief(batch);
+        let ahead = &self.reading.ahead;
+        let uses_schemas = selection.as_ref().is_some_and(|selection| selection.decodes());
+        let threads = if uses_schemas {
+            &ahead.schema_decoding
+        } else {
+            &ahead.decoding
+        };
         let batch = batch.clone();
         let work = move || {
             let mut open = match open {
@@ -140,7 +147,7 @@ impl FetchStreamReader {
         if is_small {
             return work();
         }
-        self.reading.ahead.decoding.beside(work).await
+        threads.beside(work).await
     }
 
     /// Sends a message once the client has room for it. Returns false on timeout.
@@ -171,10 +178,5 @@ impl FetchStreamReader {
 
 fn undecodable(partition: PartitionIndex, offset: Offset, error: &BatchDecodeError) -> Status {
     let why = format!("partition {partition} at offset {offset}: {error}");
-    let code = if error.is_too_large() {
-        ErrorCode::MessageTooLarge
-    } else {
-        ErrorCode::CorruptMessage
-    };
-    status::refused(code, why)
+    status::refused(error.code(), why)
 }

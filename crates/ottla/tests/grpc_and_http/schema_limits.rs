@@ -1,0 +1,187 @@
+//! Expensive schemas and records end a worker process, and nothing else.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use protocol::grpc::v1::NewRecord;
+use schema_worker::{SchemaWorkers, WorkerQueue};
+use schemas::tasks::TaskRunner;
+use schemas::{RegistryError, SchemaDefinition, SchemaOrigin, SchemaReference, SchemaSource, SchemaType};
+use serde_json::{Value, json};
+use tokio::sync::oneshot;
+
+use crate::cluster::{Cluster, TIMEOUT, run, to};
+use crate::console::call;
+use crate::schemas::{request, succeeded};
+
+fn workers(cpu_limit: Duration) -> Arc<SchemaWorkers> {
+    Arc::new(SchemaWorkers::new(
+        Some(env!("CARGO_BIN_EXE_ottla").into()),
+        cpu_limit,
+    ))
+}
+
+/// Decodes with a file that publicly imports `files` others, each of which imports those before it. The compiler's work
+/// doubles with each file.
+fn decode_with_imports(files: i32, runner: &dyn TaskRunner) -> Result<(), RegistryError> {
+    let file = |number: i32| {
+        let imports: Vec<_> = (0..number)
+            .map(|earlier| format!("import public '{earlier}';"))
+            .collect();
+        SchemaDefinition::new(
+            SchemaType::Protobuf,
+            format!("{} message M{number} {{}}", imports.concat()),
+        )
+    };
+    let references = (0..files).map(|version| SchemaReference {
+        name: version.to_string(),
+        subject: "files".to_owned(),
+        version,
+    });
+    let root = SchemaDefinition {
+        references: references.collect(),
+        ..file(files)
+    };
+    let source = SchemaSource::collect(&root, ".", SchemaOrigin::Stored, |_, version| {
+        Ok(file(version).into())
+    })?;
+    assert_eq!(source.decode(runner, &[&[0]])?[0].json.as_deref(), Ok("{}"));
+    Ok(())
+}
+
+#[test]
+fn endless_work_ends_at_the_cpu_limit() {
+    run(async {
+        let workers = workers(Duration::from_millis(100));
+        let error = workers
+            .run(WorkerQueue::Changes, |runner| decode_with_imports(60, runner))
+            .await
+            .unwrap_err();
+        assert!(
+            error.status() == 422 && error.message.contains("100ms of CPU time"),
+            "{error}"
+        );
+    });
+}
+
+#[test]
+fn endless_work_blocks_no_other_queue_and_ends_when_its_caller_leaves() {
+    run(async {
+        let (workers, (started, has_started)) = (workers(10 * TIMEOUT), oneshot::channel());
+        let cheap = |queue| workers.run(queue, |runner| decode_with_imports(2, runner));
+        let endless = workers.run(WorkerQueue::Changes, |runner| {
+            started.send(()).unwrap();
+            decode_with_imports(60, runner)
+        });
+        let beside = async {
+            has_started.await.unwrap();
+            cheap(WorkerQueue::Descriptors).await
+        };
+        tokio::select! {
+            result = endless => panic!("{result:?}"),
+            result = beside => assert_eq!(result, Ok(())),
+        }
+        assert_eq!(cheap(WorkerQueue::Changes).await, Ok(()));
+    });
+}
+
+#[test]
+fn a_worker_that_cannot_start_is_no_verdict_on_the_schema() {
+    run(async {
+        let folder = tempfile::tempdir().unwrap();
+        let workers = Arc::new(SchemaWorkers::new(Some(folder.path().join("missing")), TIMEOUT));
+        let error = workers
+            .run(WorkerQueue::Changes, |runner| decode_with_imports(2, runner))
+            .await
+            .unwrap_err();
+        assert!(
+            error.is_transient() && error.message.contains("cannot start"),
+            "{error}"
+        );
+    });
+}
+
+#[test]
+fn schemas_that_need_too_much_memory_are_rejected() {
+    let cluster = Cluster::shared();
+    let small_objects = json!({"examples": vec![json!({"a": {"b": {"c": 1}}}); 2000]});
+    let shared = json!({"schemaType": "JSON", "schema": small_objects.to_string()});
+    succeeded(&cluster, 1, "POST /subjects/small-objects/versions", &shared);
+    let references: Value = (0..80)
+        .map(|name| json!({"name": name.to_string(), "subject": "small-objects", "version": 1}))
+        .collect();
+    // The printer repeats the name for each item.
+    let (name, items) = ("x".repeat(100_000), ["0"; 3000].join(","));
+    let option = format!(
+        "import 'google/protobuf/descriptor.proto'; message L {{ repeated uint32 {name} = 1; }} \
+         extend google.protobuf.MessageOptions {{ optional L l = 9999; }} message M {{ option (l) = {{ {name}: [{items}] }}; }}"
+    );
+    for body in [
+        json!({"schemaType": "JSON", "schema": "{}", "references": references}),
+        json!({"schemaType": "PROTOBUF", "schema": option}),
+    ] {
+        let response = request(&cluster, 1, "POST /subjects/expensive/versions", &body);
+        assert!(
+            response.status == 422 && response.text().contains("MiB of memory"),
+            "{}",
+            response.text()
+        );
+    }
+    succeeded(
+        &cluster,
+        1,
+        "POST /subjects/expensive/versions",
+        &json!({"schema": "\"int\""}),
+    );
+}
+
+#[test]
+fn only_the_record_that_needs_too_much_memory_stays_undecoded() {
+    let cluster = Cluster::shared();
+    let schema = json!({"schemaType": "PROTOBUF", "schema": "message N { repeated N n = 1; }"});
+    let id = succeeded(&cluster, 1, "POST /subjects/nested-value/versions", &schema)["id"]
+        .as_i64()
+        .unwrap();
+    let record = |chains: usize| NewRecord {
+        value: Some(
+            [
+                &[0][..],
+                &(id as i32).to_be_bytes(),
+                &[0],
+                &[10, 6, 10, 4, 10, 2, 10, 0].repeat(chains),
+            ]
+            .concat()
+            .into(),
+        ),
+        ..NewRecord::default()
+    };
+    run(async {
+        cluster.topic("nested", &[&[1]], &[]).await;
+        let records = (0..150).map(|offset| record(if offset == 70 { 100_000 } else { offset % 2 }));
+        cluster
+            .records(1)
+            .produce(to("nested", records.collect()))
+            .await
+            .unwrap();
+    });
+    let search = json!({"topic": "nested", "decode": true, "order": "OLDEST_FIRST", "limit": 140});
+    let lines = call(&cluster, 1, "Records/Search", &search).lines();
+    let found: Vec<_> = lines
+        .iter()
+        .flat_map(|line| line["records"].as_array().unwrap())
+        .collect();
+    assert_eq!(found.len(), 140);
+    for (offset, found) in found.into_iter().enumerate() {
+        let [json, error] =
+            ["json", "error"].map(|field| found["record"]["decodedValue"][field].as_str().unwrap());
+        if offset == 70 {
+            assert!(error.contains("MiB of memory"), "{error}");
+        } else {
+            assert_eq!(
+                json.matches('n').count(),
+                1 + 4 * (offset % 2),
+                "{offset}: {error}"
+            );
+        }
+    }
+}

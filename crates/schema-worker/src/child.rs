@@ -1,0 +1,141 @@
+//! The worker's side: limits itself, and serves the socket on its standard input until the broker closes it.
+
+use std::collections::HashMap;
+use std::io::{self, BufRead, BufReader, Write};
+use std::os::fd::AsFd;
+use std::os::unix::net::UnixStream;
+use std::os::unix::process::parent_id;
+use std::process::{ExitCode, exit};
+use std::thread;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+use rustix::time::{ClockId, clock_gettime};
+use schemas::tasks::{LoadedSchema, SchemaTask};
+use schemas::{RegistryErrorCode, SchemaSource};
+
+use crate::OUT_OF_TIME;
+use crate::wire::{self, CommandOutcome, PART_BYTES, WorkerCommand, WorkerRequest, WorkerResponse};
+
+const WATCHDOG_INTERVAL: Duration = Duration::from_millis(20);
+/// The cache is emptied before its texts would exceed this size. A parsed schema is some tens of times larger.
+const CACHE_BYTES: usize = 1 << 20;
+/// The range of sizes that a cached schema counts as. A key's and a value's schema always fit together.
+const ENTRY_BYTES: (usize, usize) = (4 << 10, CACHE_BYTES / 2);
+
+/// The CPU time of the process at which the running command exceeds its limit.
+static CPU_DEADLINE: Mutex<Option<Duration>> = Mutex::new(None);
+
+fn cpu_time() -> Duration {
+    let time = clock_gettime(ClockId::ProcessCPUTime);
+    Duration::new(time.tv_sec as u64, time.tv_nsec as u32)
+}
+
+fn lower_limit(resource: Resource, limit: u64) -> io::Result<()> {
+    let current = Some(
+        getrlimit(resource)
+            .current
+            .map_or(limit, |inherited| inherited.min(limit)),
+    );
+    Ok(setrlimit(
+        resource,
+        Rlimit {
+            current,
+            maximum: current,
+        },
+    )?)
+}
+
+fn apply_limits() -> io::Result<()> {
+    // `RLIMIT_CPU` counts whole seconds over the life of the process, so a thread watches each command instead.
+    let parent = parent_id();
+    thread::Builder::new().stack_size(128 << 10).spawn(move || {
+        while parent_id() == parent && CPU_DEADLINE.lock().is_none_or(|deadline| cpu_time() < deadline) {
+            thread::sleep(WATCHDOG_INTERVAL);
+        }
+        exit(OUT_OF_TIME)
+    })?;
+    lower_limit(Resource::Core, 0)?;
+    #[cfg(target_os = "linux")]
+    {
+        use rustix::process::{DumpableBehavior, set_dumpable_behavior};
+        // A failed allocation aborts the process.
+        lower_limit(Resource::Data, crate::MEMORY_BYTES)?;
+        lower_limit(Resource::Stack, 8 << 20)?;
+        // A sandbox may forbid these two. They make the kernel kill a worker before its broker, and keep an abort from
+        // reaching a crash reporter, which ignores `RLIMIT_CORE`.
+        let _ = std::fs::write("/proc/self/oom_score_adj", "1000");
+        let _ = set_dumpable_behavior(DumpableBehavior::NotDumpable);
+    }
+    Ok(())
+}
+
+#[derive(Default)]
+struct LoadedSchemas {
+    by_key: HashMap<u64, LoadedSchema>,
+    bytes: usize,
+}
+
+impl LoadedSchemas {
+    fn execute(
+        &mut self,
+        command: WorkerCommand<SchemaSource, SchemaTask>,
+        data: &[u8],
+    ) -> Result<Vec<u8>, CommandOutcome> {
+        match command {
+            WorkerCommand::Load(source) => {
+                let bytes = source.bytes().clamp(ENTRY_BYTES.0, ENTRY_BYTES.1);
+                if self.bytes + bytes > CACHE_BYTES {
+                    *self = Self::default();
+                }
+                self.by_key.insert(
+                    source.key(),
+                    LoadedSchema::load(source).map_err(CommandOutcome::Failed)?,
+                );
+                self.bytes += bytes;
+                Ok(Vec::new())
+            }
+            WorkerCommand::Run(key, task) => {
+                let schema = self.by_key.get(&key).ok_or(CommandOutcome::NotLoaded)?;
+                let result = schema.execute(&task, data).map_err(CommandOutcome::Failed)?;
+                if result.len() > PART_BYTES {
+                    let message = format!("Too expensive: the result exceeds {PART_BYTES} bytes.");
+                    return Err(CommandOutcome::Failed(
+                        RegistryErrorCode::InvalidSchema.error(message),
+                    ));
+                }
+                Ok(result)
+            }
+        }
+    }
+}
+
+fn serve_requests() -> io::Result<()> {
+    apply_limits()?;
+    let socket = UnixStream::from(io::stdin().as_fd().try_clone_to_owned()?);
+    let (mut requests, mut schemas) = (BufReader::new(&socket), LoadedSchemas::default());
+    loop {
+        requests.fill_buf()?;
+        let began = cpu_time();
+        let (WorkerRequest { command, cpu_limit }, data) = wire::read(&mut requests)?;
+        *CPU_DEADLINE.lock() = Some(began + cpu_limit);
+        let (outcome, result) = match schemas.execute(command, &data) {
+            Ok(result) => (CommandOutcome::Done, result),
+            Err(outcome) => (outcome, Vec::new()),
+        };
+        *CPU_DEADLINE.lock() = None;
+        let cpu_used = cpu_time().saturating_sub(began);
+        (&socket).write_all(&wire::encode(&WorkerResponse { outcome, cpu_used }, &result)?)?;
+    }
+}
+
+pub(crate) fn serve() -> ExitCode {
+    match serve_requests() {
+        Err(error) if error.kind() != io::ErrorKind::UnexpectedEof => {
+            eprintln!("ottla: a schema worker cannot run: {error}. Only a broker starts this command.");
+            ExitCode::FAILURE
+        }
+        _ => ExitCode::SUCCESS,
+    }
+}

@@ -1,0 +1,47 @@
+//! Runs the schema registry's [tasks](schemas::tasks) in child processes of the same binary, under limits on memory and CPU time.
+//!
+//! **Owns** those processes, their limits, and the queues in which requests wait for them.
+//!
+//! **Never** decides a request. A worker holds only a cache, so it can be killed at any time.
+
+mod child;
+mod pool;
+mod process;
+mod session;
+mod wire;
+
+use std::path::PathBuf;
+use std::process::ExitCode;
+use std::sync::OnceLock;
+use std::time::Duration;
+
+pub use pool::{SchemaWorkers, WorkerQueue};
+
+/// The only argument of a worker process.
+const ARGUMENT: &str = "schema-worker";
+/// The heap of a worker, in bytes. With its stack and the broker's buffers, a request stays within 128 MiB.
+const MEMORY_BYTES: u64 = 112 << 20;
+/// The CPU time for the tasks of one request. An unoptimised build needs ten times as long for the same work.
+const CPU_TIME: Duration = Duration::from_secs(if cfg!(debug_assertions) { 20 } else { 2 });
+/// The exit code of a worker that has used up a request's CPU time.
+const OUT_OF_TIME: i32 = 3;
+
+/// This program, once it is known to be able to act as a worker.
+static OWN_PROGRAM: OnceLock<PathBuf> = OnceLock::new();
+
+/// Acts as a worker if this process was started as one, and then returns its exit code. A program calls this first.
+///
+/// A program that never calls it, such as a test with a broker inside, runs its tasks in its own process.
+pub fn serve_if_requested() -> Option<ExitCode> {
+    if std::env::args_os().skip(1).eq([ARGUMENT]) {
+        return Some(child::serve());
+    }
+    OWN_PROGRAM.get_or_init(|| {
+        // This link still leads to the running binary after an upgrade has replaced or deleted its file.
+        Some(PathBuf::from("/proc/self/exe"))
+            .filter(|link| link.exists())
+            .or_else(|| std::env::current_exe().ok())
+            .unwrap_or_else(|| "ottla".into())
+    });
+    None
+}

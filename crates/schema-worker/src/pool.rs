@@ -1,0 +1,153 @@
+//! The queues in which requests wait for a worker, and their idle workers.
+
+use std::cell::{Cell, RefCell};
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use schemas::tasks::{InProcessRunner, TaskRunner};
+use schemas::{RegistryError, RegistryErrorCode};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio_util::sync::CancellationToken;
+
+use crate::process::WorkerProcess;
+use crate::session::{RejectedSources, WorkerSession, cancelled};
+use crate::{CPU_TIME, OWN_PROGRAM};
+
+/// How long a request waits for its turn. Clients give up after 30 seconds or more.
+const QUEUE_TIMEOUT: Duration = CPU_TIME.saturating_mul(10);
+
+/// A kind of request. Each has its own workers, so it never waits behind another kind.
+#[derive(Clone, Copy, Debug)]
+pub enum WorkerQueue {
+    /// Requests that submit a schema or a value.
+    Submissions,
+    /// The changes that the leader of `_schemas` decides.
+    Changes,
+    /// Reads of a stored Protobuf schema as a descriptor.
+    Descriptors,
+    /// Produced batches whose subjects depend on their record names.
+    Validation,
+    /// Searches and fetches that decode records.
+    Decoding,
+}
+
+/// The most workers of each [`WorkerQueue`], in its order.
+const WORKERS: [usize; 5] = [2, 1, 1, 1, 2];
+
+#[derive(Debug)]
+struct QueueState {
+    turns: Arc<Semaphore>,
+    idle: Mutex<Vec<WorkerProcess>>,
+}
+
+/// A broker's worker processes. Each starts when it is first needed.
+#[derive(Debug)]
+pub struct SchemaWorkers {
+    program: Option<PathBuf>,
+    cpu_limit: Duration,
+    queues: [QueueState; WORKERS.len()],
+    rejected: RejectedSources,
+}
+
+impl Default for SchemaWorkers {
+    fn default() -> Self {
+        Self::new(OWN_PROGRAM.get().cloned(), CPU_TIME)
+    }
+}
+
+impl SchemaWorkers {
+    /// Workers of `program` that give each request `cpu_limit`. Without a program, tasks run in this process without limits.
+    pub fn new(program: Option<PathBuf>, cpu_limit: Duration) -> Self {
+        let queues = WORKERS.map(|workers| QueueState {
+            turns: Arc::new(Semaphore::new(workers)),
+            idle: Mutex::default(),
+        });
+        Self {
+            program,
+            cpu_limit,
+            queues,
+            rejected: RejectedSources::default(),
+        }
+    }
+
+    /// Runs one request's work on a blocking thread. Dropping the future ends its task.
+    pub async fn run<T: Send + 'static>(
+        self: &Arc<Self>,
+        queue: WorkerQueue,
+        work: impl FnOnce(&dyn TaskRunner) -> Result<T, RegistryError> + Send + 'static,
+    ) -> Result<T, RegistryError> {
+        let turn = self.turn(queue).await?;
+        let (workers, cancel) = (Arc::clone(self), CancellationToken::new());
+        let _cancel_on_drop = cancel.clone().drop_guard();
+        let done = tokio::task::spawn_blocking(move || workers.in_session(queue, turn, &cancel, work));
+        done.await.map_err(|error| {
+            RegistryErrorCode::StoreFailure.error(format!("The request failed inside the broker: {error}"))
+        })?
+    }
+
+    /// Like [`Self::run`], for a caller that is already on one of tokio's blocking threads.
+    pub fn run_blocking<T>(
+        &self,
+        queue: WorkerQueue,
+        cancel: &CancellationToken,
+        work: impl FnOnce(&dyn TaskRunner) -> Result<T, RegistryError>,
+    ) -> Result<T, RegistryError> {
+        // It has no timeout, because a timer would panic while the runtime shuts down.
+        let turn = cancel.run_until_cancelled(Arc::clone(&self.queues[queue as usize].turns).acquire_owned());
+        let turn = tokio::runtime::Handle::current()
+            .block_on(turn)
+            .and_then(Result::ok);
+        self.in_session(queue, turn.ok_or_else(cancelled)?, cancel, work)
+    }
+
+    /// Ends the workers that have had no work for `idle_time`, which frees their memory.
+    pub fn retire_idle(&self, idle_time: Duration) {
+        for queue in &self.queues {
+            for process in queue
+                .idle
+                .lock()
+                .extract_if(.., |process| process.last_used.elapsed() >= idle_time)
+            {
+                tokio::task::spawn_blocking(move || drop(process));
+            }
+        }
+    }
+
+    async fn turn(&self, queue: WorkerQueue) -> Result<OwnedSemaphorePermit, RegistryError> {
+        let turn = Arc::clone(&self.queues[queue as usize].turns).acquire_owned();
+        let turn = tokio::time::timeout(QUEUE_TIMEOUT, turn)
+            .await
+            .ok()
+            .and_then(Result::ok);
+        turn.ok_or_else(|| {
+            RegistryErrorCode::StoreFailure
+                .error("The broker's schema workers are busy with other requests. Retry later.")
+        })
+    }
+
+    fn in_session<T>(
+        &self,
+        queue: WorkerQueue,
+        _turn: OwnedSemaphorePermit,
+        cancel: &CancellationToken,
+        work: impl FnOnce(&dyn TaskRunner) -> T,
+    ) -> T {
+        let Some(program) = &self.program else {
+            return work(&InProcessRunner::default());
+        };
+        let idle = &self.queues[queue as usize].idle;
+        let session = WorkerSession {
+            program,
+            process: RefCell::new(idle.lock().pop()),
+            rejected: &self.rejected,
+            cancel,
+            cpu_limit: self.cpu_limit,
+            cpu_used: Cell::default(),
+        };
+        let result = work(&session);
+        idle.lock().extend(session.process.into_inner());
+        result
+    }
+}

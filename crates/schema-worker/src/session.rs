@@ -1,0 +1,145 @@
+//! Runs the tasks of one request on a worker, within that request's CPU time.
+
+use std::cell::{Cell, RefCell};
+use std::collections::VecDeque;
+use std::path::Path;
+use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
+use schemas::tasks::{SchemaTask, TaskRunner};
+use schemas::{RegistryError, RegistryErrorCode, SchemaSource};
+use tokio_util::sync::CancellationToken;
+
+use crate::MEMORY_BYTES;
+use crate::process::{WorkerFailure, WorkerProcess};
+use crate::wire::{CommandOutcome, WorkerCommand, WorkerRequest};
+
+/// The sources that recently could not be loaded. Otherwise each record of such a schema would cost a worker.
+#[derive(Debug, Default)]
+pub(crate) struct RejectedSources(Mutex<VecDeque<(u64, Instant, RegistryError)>>);
+
+impl RejectedSources {
+    const ENTRIES: usize = 128;
+    /// CPU time varies, so a source near the limit gets another try.
+    const LIFETIME: Duration = Duration::from_secs(60);
+
+    fn check(&self, source: &SchemaSource) -> Result<(), RegistryError> {
+        let entries = self.0.lock();
+        let found = entries
+            .iter()
+            .find(|(key, at, _)| *key == source.key() && at.elapsed() < Self::LIFETIME);
+        found.map_or(Ok(()), |(.., error)| Err(error.clone()))
+    }
+
+    fn add(&self, source: &SchemaSource, error: &RegistryError) {
+        let mut entries = self.0.lock();
+        entries.truncate(Self::ENTRIES - 1);
+        entries.push_front((source.key(), Instant::now(), error.clone()));
+    }
+}
+
+pub(crate) struct WorkerSession<'a> {
+    pub(crate) program: &'a Path,
+    pub(crate) process: RefCell<Option<WorkerProcess>>,
+    pub(crate) rejected: &'a RejectedSources,
+    pub(crate) cancel: &'a CancellationToken,
+    pub(crate) cpu_limit: Duration,
+    pub(crate) cpu_used: Cell<Duration>,
+}
+
+pub(crate) fn cancelled() -> RegistryError {
+    RegistryErrorCode::StoreFailure.error("The request was cancelled.")
+}
+
+impl WorkerSession<'_> {
+    fn call(
+        &self,
+        command: WorkerCommand<&SchemaSource, &SchemaTask>,
+        data: &[u8],
+        cpu_used: &Cell<Duration>,
+    ) -> Result<(CommandOutcome, Vec<u8>), WorkerFailure> {
+        if self.cancel.is_cancelled() {
+            return Err(WorkerFailure::Cancelled);
+        }
+        let cpu_limit = self
+            .cpu_limit
+            .checked_sub(cpu_used.get())
+            .ok_or(WorkerFailure::OutOfTime)?;
+        let process = self
+            .process
+            .take()
+            .map_or_else(|| WorkerProcess::start(self.program), Ok);
+        let mut process = process.map_err(|error| {
+            WorkerFailure::Unavailable(format!("cannot start {}: {error}", self.program.display()))
+        })?;
+        let (response, result) = process.call(&WorkerRequest { command, cpu_limit }, data, self.cancel)?;
+        self.process.replace(Some(process));
+        cpu_used.set(cpu_used.get() + response.cpu_used);
+        Ok((response.outcome, result))
+    }
+
+    fn error(&self, failure: WorkerFailure) -> RegistryError {
+        let amount = match failure {
+            WorkerFailure::OutOfMemory => format!("{} MiB of memory", MEMORY_BYTES >> 20),
+            WorkerFailure::OutOfTime => format!("{:?} of CPU time", self.cpu_limit),
+            WorkerFailure::Panicked => {
+                return RegistryErrorCode::InvalidSchema
+                    .error("The schema or the record crashes its parser. Report this as a bug.");
+            }
+            WorkerFailure::Cancelled => return cancelled(),
+            WorkerFailure::Unavailable(why) => {
+                tracing::warn!(why, "a schema worker process failed");
+                return RegistryErrorCode::StoreFailure
+                    .error(format!("The broker's schema worker failed: {why}. Retry later."));
+            }
+        };
+        RegistryErrorCode::InvalidSchema.error(format!(
+            "Too expensive: the work needs more than {amount}. Use a smaller schema or record, fewer references, or a \
+             compatibility level that compares fewer versions."
+        ))
+    }
+}
+
+impl TaskRunner for WorkerSession<'_> {
+    fn run(&self, source: &SchemaSource, task: &SchemaTask, data: &[u8]) -> Result<Vec<u8>, RegistryError> {
+        self.rejected.check(source)?;
+        let separate = Cell::default();
+        let cpu_used = if task.is_indexing() {
+            &separate
+        } else {
+            &self.cpu_used
+        };
+        let has_all_time = cpu_used.get().is_zero();
+        let mut is_reused = self.process.borrow().is_some();
+        let mut is_loading = !is_reused;
+        loop {
+            let response = if is_loading {
+                self.call(WorkerCommand::Load(source), &[], cpu_used)
+            } else {
+                self.call(WorkerCommand::Run(source.key(), task), data, cpu_used)
+            };
+            let error = match response {
+                Ok((CommandOutcome::Done, result)) if !is_loading => return Ok(result),
+                Ok((CommandOutcome::Done | CommandOutcome::NotLoaded, _)) => {
+                    is_loading = !is_loading;
+                    continue;
+                }
+                // Other schemas may have filled the worker's memory, or it was killed while idle. Only a new one can tell.
+                Err(WorkerFailure::OutOfMemory | WorkerFailure::Unavailable(_)) if is_reused => {
+                    (is_reused, is_loading) = (false, true);
+                    continue;
+                }
+                Ok((CommandOutcome::Failed(error), _)) => error,
+                Err(failure) => {
+                    // A dead worker cannot report its time, and a request must not go on to kill one after another.
+                    cpu_used.set(Duration::MAX);
+                    self.error(failure)
+                }
+            };
+            if is_loading && has_all_time && !error.is_transient() {
+                self.rejected.add(source, &error);
+            }
+            return Err(error);
+        }
+    }
+}

@@ -1,0 +1,153 @@
+//! Carries out tasks.
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD as BASE64;
+use serde_json::to_vec;
+
+use super::{DecodedBody, SchemaAnalysis, SchemaTask, TaskKind};
+use crate::compatibility::{CompatibilityLevel, MAX_INCOMPATIBILITIES, StepBudget, TooComplexError};
+use crate::limits::{RECORD_BYTES, SUBJECT_BYTES};
+use crate::protobuf::{PrintStyle, ProtobufSchema};
+use crate::source::check_size;
+use crate::{ParsedSchema, RegistryError, RegistryErrorCode, SchemaOrigin, SchemaSource, SchemaType};
+
+/// The bytes of a schema that count as one step when it is parsed for a comparison.
+const PARSED_BYTES_PER_STEP: usize = 8;
+
+/// A schema that is ready for tasks.
+#[derive(Debug)]
+pub struct LoadedSchema {
+    pub(super) source: SchemaSource,
+    parsed: ParsedSchema,
+}
+
+impl LoadedSchema {
+    /// Parses a schema.
+    pub fn load(source: SchemaSource) -> Result<Self, RegistryError> {
+        let parsed = ParsedSchema::from_source(&source)?;
+        Ok(Self { source, parsed })
+    }
+
+    /// Carries out a task, and returns its serialized result.
+    pub fn execute(&self, task: &SchemaTask, mut data: &[u8]) -> Result<Vec<u8>, RegistryError> {
+        let parsed = &self.parsed;
+        let result = match &task.0 {
+            TaskKind::Analyze { normalize, is_import } => to_vec(&self.analyze(*normalize, *is_import)?),
+            TaskKind::Fingerprint { normalize } => to_vec(&parsed.fingerprint(&self.source.text, *normalize)),
+            TaskKind::Compare {
+                earlier,
+                version,
+                level,
+                budget,
+            } => to_vec(&self.compare(earlier, *version, *level, budget.clone())?),
+            TaskKind::Reprint { normalize } => to_vec(&self.reprint(*normalize)?),
+            TaskKind::Descriptor => to_vec(&parsed.protobuf().map(ProtobufSchema::serialized)),
+            TaskKind::RecordName => to_vec(&(
+                parsed
+                    .record_name(data)
+                    .filter(|name| name.len() <= SUBJECT_BYTES),
+                parsed.protobuf().is_some_and(|schema| schema.is_ambiguous(data)),
+            )),
+            TaskKind::Decode { sizes } => {
+                let bodies = sizes.iter().map_while(|&size| data.split_off(..size));
+                let decoded = bodies.map(|body| DecodedBody {
+                    message_name: parsed.message_name(body),
+                    json: parsed.decode(body).map_err(|reason| format!("{reason:.500}")),
+                });
+                to_vec(&decoded.collect::<Vec<_>>())
+            }
+            TaskKind::Encode { id, message } => {
+                let payload = parsed.encode(*id, message.as_deref(), &String::from_utf8_lossy(data));
+                let misfit = |reason| {
+                    RegistryErrorCode::InvalidBody
+                        .error(format!("The JSON does not fit schema {id}: {reason}"))
+                };
+                to_vec(&BASE64.encode(payload.map_err(misfit)?))
+            }
+        };
+        Ok(result.expect("no result has a map"))
+    }
+
+    fn analyze(&self, normalize: bool, is_import: bool) -> Result<SchemaAnalysis, RegistryError> {
+        let text = &self.source.text;
+        let unfolded = self.parsed.fingerprint(text, normalize);
+        let folded = self.parsed.with_folded_maps().filter(|_| normalize && !is_import);
+        // An import keeps its text, and with it its GUID. A descriptor is not text.
+        let is_descriptor = self.source.schema_type == SchemaType::Protobuf && !text.contains([';', '{']);
+        let stored_text = if is_import && !is_descriptor {
+            text.clone()
+        } else {
+            folded
+                .as_ref()
+                .unwrap_or(&self.parsed)
+                .stored_text(text, normalize)
+        };
+        if stored_text.len() > RECORD_BYTES {
+            return Err(RegistryError::invalid_schema(format!(
+                "its stored text would exceed {RECORD_BYTES} bytes"
+            )));
+        }
+        Ok(SchemaAnalysis {
+            stored_text,
+            fingerprint: folded.map_or(unfolded, |folded| folded.fingerprint(text, normalize)),
+            unfolded,
+        })
+    }
+
+    fn compare(
+        &self,
+        earlier: &SchemaSource,
+        version: i32,
+        level: CompatibilityLevel,
+        mut budget: StepBudget,
+    ) -> Result<(Vec<String>, StepBudget), RegistryError> {
+        let too_complex = |error: TooComplexError| {
+            RegistryError::invalid_schema(format!(
+                "the {level} check gave up, because {error}; choose a less strict level"
+            ))
+        };
+        let old = ParsedSchema::from_source(earlier).map_err(|error| error.in_earlier_version(version))?;
+        budget
+            .spend(earlier.bytes() / PARSED_BYTES_PER_STEP)
+            .map_err(too_complex)?;
+        let old_name = format!("version {version}");
+        let (new, old) = ((&self.parsed, "the new schema"), (&old, old_name.as_str()));
+        let directions = [
+            level.is_backward().then_some((new, old)),
+            level.is_forward().then_some((old, new)),
+        ];
+        let mut messages = Vec::new();
+        for ((reader, reader_name), (writer, writer_name)) in directions.into_iter().flatten() {
+            let found = reader.check_reads(writer, &mut budget).map_err(too_complex)?.0;
+            messages.extend(
+                found
+                    .iter()
+                    .map(|found| format!("{found} (reader: {reader_name}, writer: {writer_name})")),
+            );
+        }
+        messages.truncate(MAX_INCOMPATIBILITIES);
+        Ok((messages, budget))
+    }
+
+    /// Clients get the printed text, and a hand-made descriptor may have no valid one.
+    fn reprint(&self, normalize: bool) -> Result<Option<String>, RegistryError> {
+        let folded = self.parsed.with_folded_maps().filter(|_| normalize);
+        let Some(schema) = folded.as_ref().unwrap_or(&self.parsed).printable_protobuf() else {
+            return Ok(None);
+        };
+        let references = &self.source.references;
+        if ProtobufSchema::parse(&schema.print(normalize), references).is_ok() {
+            return Ok(None);
+        }
+        let text = schema.print_as(PrintStyle::AbsoluteOptions, normalize);
+        check_size(&text)?;
+        let source = SchemaSource::new(
+            SchemaType::Protobuf,
+            text,
+            references.clone(),
+            SchemaOrigin::Submitted,
+        );
+        ParsedSchema::from_source(&source)?;
+        Ok(Some(source.text))
+    }
+}

@@ -1,0 +1,128 @@
+//! The work that needs a parsed schema. A small input can make it very expensive, also inside a library, so the registry only
+//! describes it. A [`TaskRunner`] decides where it runs, and under which limits.
+
+mod execution;
+
+use std::cell::{Cell, RefCell};
+
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+
+use crate::compatibility::{CompatibilityLevel, StepBudget};
+use crate::parsed::{Fingerprint, check_payload_size};
+use crate::{RegistryError, RegistryErrorCode, SchemaSource};
+pub use execution::LoadedSchema;
+
+/// One piece of work on a schema.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct SchemaTask(TaskKind);
+
+/// The kinds of task, each with the type of its result. "The data" are the bytes that accompany a task.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) enum TaskKind {
+    /// The [`SchemaAnalysis`] of a submitted schema.
+    Analyze { normalize: bool, is_import: bool },
+    /// The [`Fingerprint`] of a stored schema.
+    Fingerprint { normalize: bool },
+    /// The messages about incompatibilities with an earlier version, and the updated [`StepBudget`].
+    Compare {
+        earlier: SchemaSource,
+        version: i32,
+        level: CompatibilityLevel,
+        budget: StepBudget,
+    },
+    /// Another text to store, if the usual one of a Protobuf schema does not compile.
+    Reprint { normalize: bool },
+    /// The descriptor in Base64, if the schema is Protobuf.
+    Descriptor,
+    /// The name of the record in the data, if any, and whether it depends on more than the message indexes.
+    RecordName,
+    /// A [`DecodedBody`] for each of the payloads that the data consists of.
+    Decode { sizes: Vec<usize> },
+    /// The payload in Base64 for the JSON in the data.
+    Encode { id: i32, message: Option<String> },
+}
+
+impl SchemaTask {
+    /// Whether the result is kept with a stored version. Such a task runs only once, so it need not count against the request
+    /// that happens to come first.
+    pub fn is_indexing(&self) -> bool {
+        matches!(self.0, TaskKind::Fingerprint { .. })
+    }
+}
+
+#[derive(Serialize, Deserialize)]
+pub(crate) struct SchemaAnalysis {
+    pub(crate) stored_text: String,
+    pub(crate) fingerprint: Fingerprint,
+    /// The fingerprint before normalization folded the entries of Protobuf maps.
+    pub(crate) unfolded: Fingerprint,
+}
+
+/// The result of decoding a key or a value.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct DecodedBody {
+    /// The name of a Protobuf message.
+    pub message_name: Option<String>,
+    /// The JSON, or the reason why there is none.
+    pub json: Result<String, String>,
+}
+
+/// Runs the tasks of one request.
+pub trait TaskRunner {
+    /// Returns the result of [`LoadedSchema::execute`]. An exceeded limit is an [`RegistryErrorCode::InvalidSchema`]. Any error
+    /// that says nothing about the input is [transient](RegistryError::is_transient).
+    fn run(&self, source: &SchemaSource, task: &SchemaTask, data: &[u8]) -> Result<Vec<u8>, RegistryError>;
+}
+
+impl SchemaSource {
+    pub(crate) fn run<T: DeserializeOwned>(
+        &self,
+        runner: &dyn TaskRunner,
+        kind: TaskKind,
+        data: &[u8],
+    ) -> Result<T, RegistryError> {
+        serde_json::from_slice(&runner.run(self, &SchemaTask(kind), data)?).map_err(|error| {
+            RegistryErrorCode::StoreFailure.error(format!("The schema worker's response is invalid: {error}"))
+        })
+    }
+
+    /// Converts payloads without their schema ids to JSON.
+    pub fn decode(
+        &self,
+        runner: &dyn TaskRunner,
+        bodies: &[&[u8]],
+    ) -> Result<Vec<DecodedBody>, RegistryError> {
+        for body in bodies {
+            check_payload_size(body).map_err(|reason| RegistryErrorCode::TooLarge.error(reason))?;
+        }
+        let sizes = bodies.iter().map(|body| body.len()).collect();
+        self.run(runner, TaskKind::Decode { sizes }, &bodies.concat())
+    }
+}
+
+/// Runs tasks on the caller's thread, without limits on time and memory.
+#[derive(Debug, Default)]
+pub struct InProcessRunner(RefCell<Option<LoadedSchema>>);
+
+impl TaskRunner for InProcessRunner {
+    fn run(&self, source: &SchemaSource, task: &SchemaTask, data: &[u8]) -> Result<Vec<u8>, RegistryError> {
+        let last = self.0.take().filter(|last| last.source.key() == source.key());
+        let loaded = last.map_or_else(|| LoadedSchema::load(source.clone()), Ok)?;
+        self.0.borrow_mut().insert(loaded).execute(task, data)
+    }
+}
+
+/// The result of `work` if it needs no task. Such work need not wait for a worker.
+pub fn without_tasks<T>(work: impl FnOnce(&dyn TaskRunner) -> T) -> Option<T> {
+    struct RefusingRunner(Cell<bool>);
+    impl TaskRunner for RefusingRunner {
+        fn run(&self, _: &SchemaSource, _: &SchemaTask, _: &[u8]) -> Result<Vec<u8>, RegistryError> {
+            self.0.set(true);
+            Err(RegistryErrorCode::StoreFailure.error("The request needs a schema worker."))
+        }
+    }
+    let runner = RefusingRunner(Cell::new(false));
+    let result = work(&runner);
+    (!runner.0.get()).then_some(result)
+}
