@@ -10,4 +10,5 @@ pub mod node_login;
 pub mod record_batch;
 pub mod record_filter;
 pub mod request_frame;
+pub mod schema;
 pub mod segment_file;

@@ -16,6 +16,10 @@ fn corpus(target: &str) -> PathBuf {
 
 /// Runs a target over every file of its corpus.
 fn replay(target: &str, run: fn(&[u8])) {
+    replay_at_least(20, target, run);
+}
+
+fn replay_at_least(files: usize, target: &str, run: fn(&[u8])) {
     let corpus = Path::new(env!("CARGO_MANIFEST_DIR"))
         .join("../../fuzz/corpus")
         .join(target);
@@ -27,7 +31,7 @@ fn replay(target: &str, run: fn(&[u8])) {
         run(&fs::read(&path).expect("readable"));
         replayed += 1;
     }
-    assert!(replayed >= 20, "{replayed} files in {}", corpus.display());
+    assert!(replayed >= files, "{replayed} files in {}", corpus.display());
 }
 
 #[test]
@@ -118,4 +122,15 @@ fn seeds_of_record_filters_are_current() {
 #[test]
 fn seeds_of_logins_are_current() {
     assert_seeds_are_current("login", targets::login::seeds());
+}
+
+#[test]
+fn schema_corpora_pass() {
+    replay_at_least(1, "avro_record", targets::schema::avro_record);
+    replay_at_least(1, "avro_schema", targets::schema::avro_schema);
+    replay_at_least(1, "json_schema", targets::schema::json_schema);
+    replay_at_least(1, "protobuf_descriptor", targets::schema::protobuf_descriptor);
+    replay_at_least(1, "protobuf_record", targets::schema::protobuf_record);
+    replay_at_least(1, "protobuf_schema", targets::schema::protobuf_schema);
+    replay_at_least(1, "registry_request", targets::schema::registry_request);
 }
