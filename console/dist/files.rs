@@ -1,10 +1,10 @@
 // Written by console/build.mjs: the pages' files, each with its path below the broker's address.
 &[
     ConsoleFile {
-        path: "console/app-DHPHMRWZ.js",
+        path: "console/app-JK7AABQJ.js",
         media_type: "text/javascript; charset=utf-8",
         caching: CachePolicy::Forever,
-        content: include_bytes!("app-DHPHMRWZ.js"),
+        content: include_bytes!("app-JK7AABQJ.js"),
     },
     ConsoleFile {
         path: "console/chunk-INX62LK3.js",

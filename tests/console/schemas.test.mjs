@@ -77,6 +77,28 @@ test("live mode applies the filter to decoded records", async () => {
   });
 });
 
+test("a produced value is encoded with the topic's schema, or refused", async () => {
+  await visit(
+    "/topics/payments/produce",
+    async (page) => {
+      await page.getByText("Encoded with payments-value version 2 (Avro)").waitFor();
+      const send = async (text) => {
+        await page.getByRole("textbox", { name: "Value", exact: true }).fill(text);
+        await page.getByRole("button", { name: "Produce the record" }).click();
+      };
+      await send('{"id":"one"}');
+      await page.getByRole("alert").getByText("does not fit schema").waitFor();
+      await send('{"id":9007199254740993,"customer":{"city":"Bern"},"total":4.1}');
+      await page.getByRole("heading", { name: "Produced records" }).waitFor();
+      const consumed = ottla("consume", "payments", "-o", "beginning", "--exit", "--decode");
+      assert.ok(consumed.includes('{"id":9007199254740993,"customer":{"city":"Bern"},"total":4.10,"note":null}'));
+      await page.getByRole("group", { name: "Value" }).getByLabel("text", { exact: true }).check();
+      await page.getByText("not encoded: consumers that expect payments-value").waitFor();
+    },
+    { faults: true },
+  );
+});
+
 test("a subject shows its differences, and rejects an incompatible schema", async () => {
   await visit(
     "/schemas",

@@ -53,3 +53,26 @@ export const subjectPath = (subject: string): string => `subjects/${encodeURICom
 /** Polls a route. `refresh("schemas")` reloads all such queries. */
 export const useRegistry = <T>(path: string): PollState<T> =>
   usePoll(`schemas/${path}`, (signal) => registry<T>("GET", path, { signal }), 15_000);
+
+/** Polls the latest version of a subject. The data is null if it has none. */
+export function useLatestVersion(subject: string): PollState<SchemaVersion | null> {
+  const load = async (signal: AbortSignal): Promise<SchemaVersion | null> => {
+    // Most topics have no subject, and a browser logs each 404 as an error.
+    const path = `subjects?limit=1&subjectPrefix=${encodeURIComponent(subject)}`;
+    const [first] = await registry<string[]>("GET", path, { signal });
+    return first === subject ? registry("GET", `${subjectPath(subject)}/versions/latest`, { signal }) : null;
+  };
+  return usePoll(`schemas/latest/${subject}`, load, 15_000);
+}
+
+/** Encodes JSON as a serializer would, and returns the bytes in Base64. */
+export async function encodeWith(
+  subject: string,
+  version: number | "latest",
+  json: string,
+  message?: string,
+): Promise<string> {
+  const body = { json, message: message?.trim() || null };
+  return (await registry<{ payload: string }>("POST", `${subjectPath(subject)}/versions/${version}/encode`, { body }))
+    .payload;
+}

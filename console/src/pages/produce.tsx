@@ -2,35 +2,44 @@ import { useState } from "preact/hooks";
 import { useSession } from "../api/asked.ts";
 import { call, rejection } from "../api/client.ts";
 import type { ProducedRecord, TopicDescription } from "../api/proto.ts";
+import { encodeWith, type SchemaVersion, TYPE_NAMES, useLatestVersion } from "../api/registry.ts";
 import { fromHex, toBase64 } from "../lib/bytes.ts";
 import { isJson } from "../lib/json.ts";
 import { to } from "../lib/route.ts";
 import { Field, Form } from "../parts/dialog.tsx";
 
-type Kind = "text" | "hex" | "null";
+type Kind = "schema" | "text" | "hex" | "null";
+
+const KIND_NAMES: Record<Kind, string> = { schema: "JSON with schema", text: "text", hex: "hexadecimal", null: "null" };
 
 /** A key or value as entered. No text means empty; null is a separate choice. */
 interface TypedValue {
   kind: Kind;
   text: string;
+  /** A Protobuf message other than the first. */
+  message?: string;
 }
 
 interface Header extends TypedValue {
   key: string;
 }
 
-/** Converts input for the API: absent for null, or an error message if it is invalid. */
+/** Converts input for the API: absent for null and for JSON that the broker encodes, or an error message if it is invalid. */
 export function encoded({ kind, text }: TypedValue): { bytes?: string; fault?: string } {
-  if (kind === "null") return {};
+  if (kind === "null" || kind === "schema") return {};
   const bytes = kind === "text" ? new TextEncoder().encode(text) : fromHex(text);
   return bytes ? { bytes: toBase64(bytes) } : { fault: "Enter pairs of hexadecimal digits (0–9, a–f)" };
 }
 
-function about(typed: TypedValue, ifNull: string): string {
+function about(typed: TypedValue, ifNull: string, schema?: SchemaVersion): string {
   if (typed.kind === "null") return ifNull;
+  if (typed.kind === "schema" && schema) {
+    return `Encoded with ${schema.subject} version ${schema.version} (${TYPE_NAMES[schema.schemaType ?? "AVRO"]})`;
+  }
   const { bytes, fault } = encoded(typed);
   if (fault) return fault;
   const length = atob(bytes ?? "").length;
+  if (schema) return `${length} bytes, not encoded: consumers that expect ${schema.subject} may fail on this record`;
   if (length === 0) return "Empty (0 bytes), not null";
   return `${length} bytes${typed.kind === "text" && isJson(typed.text) ? ", valid JSON" : ""}`;
 }
@@ -41,17 +50,19 @@ interface InputProps {
   change: (typed: TypedValue) => void;
   rows: number;
   ifNull: string;
+  schema: SchemaVersion | undefined;
 }
 
-function BytesInput({ name, typed, change, rows, ifNull }: InputProps) {
+function BytesInput({ name, typed, change, rows, ifNull, schema }: InputProps) {
+  const kinds = (Object.keys(KIND_NAMES) as Kind[]).filter((kind) => kind !== "schema" || schema);
   return (
     <fieldset class="bytes">
       <legend>{name}</legend>
       <div class="choice">
-        {(["text", "hex", "null"] as const).map((kind) => (
+        {kinds.map((kind) => (
           <label key={kind}>
             <input type="radio" name={name} checked={typed.kind === kind} onChange={() => change({ ...typed, kind })} />
-            {kind === "hex" ? "hexadecimal" : kind}
+            {KIND_NAMES[kind]}
           </label>
         ))}
       </div>
@@ -64,7 +75,16 @@ function BytesInput({ name, typed, change, rows, ifNull }: InputProps) {
           onInput={(event) => change({ ...typed, text: event.currentTarget.value })}
         />
       )}
-      <small>{about(typed, ifNull)}</small>
+      {typed.kind === "schema" && schema?.schemaType === "PROTOBUF" && (
+        <input
+          type="text"
+          aria-label={`Protobuf message of the ${name.toLowerCase()}`}
+          placeholder="Message (default: the first)"
+          value={typed.message ?? ""}
+          onInput={(event) => change({ ...typed, message: event.currentTarget.value })}
+        />
+      )}
+      <small>{about(typed, ifNull, schema)}</small>
     </fieldset>
   );
 }
@@ -120,7 +140,17 @@ function Headers({ all, change }: { all: Header[]; change: (all: Header[]) => vo
 export function Produce({ topic }: { topic: TopicDescription }) {
   const isReadOnly = useSession().data?.access === "read";
   const [key, setKey] = useState<TypedValue>({ kind: "null", text: "" });
-  const [value, setValue] = useState<TypedValue>({ kind: "text", text: "" });
+  const schemas = { key: useLatestVersion(`${topic.name}-key`), value: useLatestVersion(`${topic.name}-value`) };
+  // Until the user chooses a kind, it follows the schema, which may arrive after the first keystroke.
+  const [entered, setEntered] = useState<Omit<TypedValue, "kind">>({ text: "" });
+  const [chosenKind, chooseKind] = useState<Kind>();
+  const value: TypedValue = { ...entered, kind: chosenKind ?? (schemas.value.data ? "schema" : "text") };
+  const setValue = ({ kind, ...rest }: TypedValue): void => {
+    if (kind !== value.kind) chooseKind(kind);
+    setEntered(rest);
+  };
+  const isSchemaUnknown = !chosenKind && schemas.value.data === undefined;
+  const loading = isSchemaUnknown && !schemas.value.error ? "Looking for the topic's schema" : "";
   const [headers, setHeaders] = useState<Header[]>([]);
   const [partition, setPartition] = useState("");
   const [written, note] = useState<ProducedRecord[]>([]);
@@ -129,10 +159,15 @@ export function Produce({ topic }: { topic: TopicDescription }) {
     const { bytes } = encoded(typed);
     return bytes === undefined ? {} : { [name]: bytes };
   };
+  const part = async (name: "key" | "value", typed: TypedValue): Promise<Record<string, string>> => {
+    if (typed.kind !== "schema") return field(name, typed);
+    const version = schemas[name].data?.version ?? "latest";
+    return { [name]: await encodeWith(`${topic.name}-${name}`, version, typed.text, typed.message) };
+  };
   const run = async (): Promise<void> => {
     const record = {
-      ...field("key", key),
-      ...field("value", value),
+      ...(await part("key", key)),
+      ...(await part("value", value)),
       headers: headers.map((header) => ({ key: header.key, ...field("value", header) })),
       ...(partition && { partition: Number(partition) }),
     };
@@ -143,12 +178,13 @@ export function Produce({ topic }: { topic: TopicDescription }) {
   };
   return (
     <div class="produce">
-      <Form does="Produce the record" waits={isReadOnly ? "This console is read-only" : (fault ?? "")} run={run}>
+      <Form does="Produce the record" waits={isReadOnly ? "This console is read-only" : (fault ?? loading)} run={run}>
         <BytesInput
           name="Key"
           typed={key}
           change={setKey}
           rows={1}
+          schema={schemas.key.data ?? undefined}
           ifNull="Records with a null key are distributed round-robin"
         />
         <BytesInput
@@ -156,8 +192,14 @@ export function Produce({ topic }: { topic: TopicDescription }) {
           typed={value}
           change={setValue}
           rows={8}
+          schema={schemas.value.data ?? undefined}
           ifNull="A null value is a tombstone: it deletes the key from a compacted topic"
         />
+        {isSchemaUnknown && schemas.value.error && (
+          <p role="alert">
+            The value will not be encoded, because the schema registry did not respond: {schemas.value.error.message}
+          </p>
+        )}
         <Headers all={headers} change={setHeaders} />
         <Field name="Partition">
           <select value={partition} onChange={(event) => setPartition(event.currentTarget.value)}>
