@@ -1,7 +1,7 @@
 """A seeded property test: if the registry calls a change compatible, an independent library reads the old data correctly.
 
 A schema is generated from a list of choices, and its successor from the same list with some choices replaced.
-The JSON schemas leave out the manual's exceptions: overlapping oneOf branches, and required properties with defaults.
+The JSON schemas leave out the manual's exception: required properties with defaults.
 """
 
 import base64
@@ -64,6 +64,7 @@ def json_subschema(pick: Choices, at: str, depth: int) -> Any:
         ["properties", "allOf", "anyOf", "unevaluatedProperties"],
         ["prefixItems", "items", "allOf", "unevaluatedItems"],
         ["contains", "minContains", "maxContains"],
+        ["oneOf", "properties"],
         ["if", "then", "else", "not"],
     ):
         if pick(f"{at} omit {keyword}", False, False, True):
@@ -72,7 +73,7 @@ def json_subschema(pick: Choices, at: str, depth: int) -> Any:
             schema[keyword] = {pick(at + " name", "a", "b"): pick(at + " recursion", inner(keyword), {"$ref": "#"})}
         elif keyword == "patternProperties":
             schema[keyword] = {pick(at + " pattern", "^a", "b$", r"^\w{1,40}$", "^(?!b)"): inner(keyword)}
-        elif keyword in ("allOf", "anyOf", "prefixItems"):
+        elif keyword in ("allOf", "anyOf", "oneOf", "prefixItems"):
             schema[keyword] = [inner(f"{keyword}{index}") for index in range(pick(at + keyword, 1, 2))]
         else:
             schema[keyword] = pick(at + keyword, 0, 1, 2) if keyword.endswith("Contains") else inner(keyword)
