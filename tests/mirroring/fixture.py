@@ -29,6 +29,8 @@ from confluent_kafka.admin import AdminClient, ConfigResource, NewTopic
 
 TIMEOUT = 120
 LOGIN_MODULE = "org.apache.kafka.common.security.plain.PlainLoginModule required"
+# With this setting, a broker keeps leading while its controller is stopped.
+LONG_SESSION = {"broker.session.timeout.ms": TIMEOUT * 1000}
 CLIENT_LOG = logging.getLogger("librdkafka")
 CLIENT_LOG.disabled = True
 
@@ -226,7 +228,7 @@ class Controller(Site):
     """A node without the broker role."""
 
     def __init__(self) -> None:
-        super().__init__({"process.roles": "controller", "node.id": 2})
+        super().__init__(LONG_SESSION | {"process.roles": "controller", "node.id": 2})
         self.settings |= {"listeners": f"CONTROLLER://{self.address}", "controller.quorum.voters": f"2@{self.address}"}
 
     def format(self, cluster_id: str) -> None:
@@ -238,7 +240,7 @@ class Broker(Site):
     """The only broker of a running controller, which can be stopped separately."""
 
     def __init__(self, controller: Controller) -> None:
-        super().__init__({"process.roles": "broker", "controller.quorum.voters": controller.settings["controller.quorum.voters"]})
+        super().__init__(LONG_SESSION | {"process.roles": "broker", "controller.quorum.voters": controller.settings["controller.quorum.voters"]})
         self.settings["listeners"] = str(self.settings["listeners"]).partition(",CONTROLLER")[0]
         self.cluster_id = controller.cluster_id
 

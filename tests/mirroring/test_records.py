@@ -194,7 +194,7 @@ class RecordsTest(MirrorTest):
         self.west.wait_for_status("rejects the fetch")
         wait_for("compaction", lambda: self.east.produce("t", ["x"], key="kept") or self.east.read("t")[1][0] > 1)
         controller.stop()
-        self.east.ottla("acls", "remove", *reading, "--yes")
+        self.east.ottla("acls", "remove", *reading)
         self.west.wait_for_status("waits for this cluster's controller")
         self.assertEqual(self.keys(self.west), {b"copied"})
         controller.start()
