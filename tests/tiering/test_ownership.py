@@ -165,7 +165,7 @@ class Clones(OwnershipTest):
         production, snapshot = self.stopped_with_clone()
         production.resume()
         production.register("person", "age")
-        registry = SchemaRegistryClient({"url": f"http://{production.address(1)}"})
+        registry = self.enterContext(SchemaRegistryClient({"url": f"http://{production.address(1)}"}))
         team = Schema('{"type":"array","items":"R"}', "AVRO", [SchemaReference("R", "person", 1)])
         team_id = registry.register_schema("team", team)
         self.wait_for_backup_of(b"team")
