@@ -60,8 +60,9 @@ fn apply_limits() -> io::Result<()> {
     #[cfg(target_os = "linux")]
     {
         use rustix::process::{DumpableBehavior, set_dumpable_behavior};
+        let factor = std::env::var_os(crate::RAISED_VARIABLE).map_or(1, |_| crate::RAISED_LIMITS);
         // A failed allocation aborts the process.
-        lower_limit(Resource::Data, crate::MEMORY_BYTES)?;
+        lower_limit(Resource::Data, crate::MEMORY_BYTES * u64::from(factor))?;
         lower_limit(Resource::Stack, 8 << 20)?;
         // A sandbox may forbid these two. They make the kernel kill a worker before its broker, and keep an abort from
         // reaching a crash reporter, which ignores `RLIMIT_CORE`.

@@ -23,6 +23,11 @@ const ARGUMENT: &str = "schema-worker";
 const MEMORY_BYTES: u64 = 112 << 20;
 /// The CPU time for the tasks of one request. An unoptimised build needs ten times as long for the same work.
 const CPU_TIME: Duration = Duration::from_secs(if cfg!(debug_assertions) { 20 } else { 2 });
+/// The factor by which both limits are raised for a stored schema that clients depend on and that does not load otherwise.
+/// Only an earlier release or another registry can have stored one.
+const RAISED_LIMITS: u32 = 4;
+/// The environment variable that tells a worker to apply that factor to its memory.
+const RAISED_VARIABLE: &str = "RAISED_LIMITS";
 /// The exit code of a worker that has used up a request's CPU time.
 const OUT_OF_TIME: i32 = 3;
 

@@ -40,6 +40,7 @@ const WORKERS: [usize; 5] = [2, 1, 1, 1, 2];
 struct QueueState {
     turns: Arc<Semaphore>,
     idle: Mutex<Vec<WorkerProcess>>,
+    rejected: RejectedSources,
 }
 
 /// A broker's worker processes. Each starts when it is first needed.
@@ -48,7 +49,6 @@ pub struct SchemaWorkers {
     program: Option<PathBuf>,
     cpu_limit: Duration,
     queues: [QueueState; WORKERS.len()],
-    rejected: RejectedSources,
 }
 
 impl Default for SchemaWorkers {
@@ -63,12 +63,12 @@ impl SchemaWorkers {
         let queues = WORKERS.map(|workers| QueueState {
             turns: Arc::new(Semaphore::new(workers)),
             idle: Mutex::default(),
+            rejected: RejectedSources::default(),
         });
         Self {
             program,
             cpu_limit,
             queues,
-            rejected: RejectedSources::default(),
         }
     }
 
@@ -137,14 +137,16 @@ impl SchemaWorkers {
         let Some(program) = &self.program else {
             return work(&InProcessRunner::default());
         };
-        let idle = &self.queues[queue as usize].idle;
+        let QueueState { idle, rejected, .. } = &self.queues[queue as usize];
         let session = WorkerSession {
             program,
             process: RefCell::new(idle.lock().pop()),
-            rejected: &self.rejected,
+            rejected,
             cancel,
             cpu_limit: self.cpu_limit,
             cpu_used: Cell::default(),
+            may_raise_limits: matches!(queue, WorkerQueue::Descriptors | WorkerQueue::Validation),
+            factor: Cell::new(1),
         };
         let result = work(&session);
         idle.lock().extend(session.process.into_inner());

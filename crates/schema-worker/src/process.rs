@@ -14,7 +14,7 @@ use schemas::tasks::SchemaTask;
 use tokio_util::sync::CancellationToken;
 
 use crate::wire::{self, WorkerRequest, WorkerResponse};
-use crate::{ARGUMENT, CPU_TIME, OUT_OF_TIME};
+use crate::{ARGUMENT, CPU_TIME, OUT_OF_TIME, RAISED_VARIABLE};
 
 /// How often a waiting request checks whether its client has left.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
@@ -44,7 +44,7 @@ pub(crate) struct WorkerProcess {
 }
 
 impl WorkerProcess {
-    pub(crate) fn start(program: &Path) -> io::Result<Self> {
+    pub(crate) fn start(program: &Path, is_raised: bool) -> io::Result<Self> {
         let (socket, input) = UnixStream::pair()?;
         socket.set_read_timeout(Some(POLL_INTERVAL))?;
         socket.set_write_timeout(Some(POLL_INTERVAL))?;
@@ -52,6 +52,7 @@ impl WorkerProcess {
         let libraries = std::env::vars_os().filter(|(name, _)| name == "LD_LIBRARY_PATH");
         let mut command = Command::new(program);
         command.arg0("ottla").arg(ARGUMENT).env_clear().envs(libraries);
+        command.envs(is_raised.then_some((RAISED_VARIABLE, "1")));
         let child = command
             .stdin(OwnedFd::from(input))
             .stdout(Stdio::null())

@@ -10,9 +10,9 @@ use schemas::tasks::{SchemaTask, TaskRunner};
 use schemas::{RegistryError, RegistryErrorCode, SchemaSource};
 use tokio_util::sync::CancellationToken;
 
-use crate::MEMORY_BYTES;
 use crate::process::{WorkerFailure, WorkerProcess};
 use crate::wire::{CommandOutcome, WorkerCommand, WorkerRequest};
+use crate::{MEMORY_BYTES, RAISED_LIMITS};
 
 /// The sources that recently could not be loaded. Otherwise each record of such a schema would cost a worker.
 #[derive(Debug, Default)]
@@ -45,6 +45,9 @@ pub(crate) struct WorkerSession<'a> {
     pub(crate) cancel: &'a CancellationToken,
     pub(crate) cpu_limit: Duration,
     pub(crate) cpu_used: Cell<Duration>,
+    pub(crate) may_raise_limits: bool,
+    /// The factor that applies to the limits: 1, or [`RAISED_LIMITS`].
+    pub(crate) factor: Cell<u32>,
 }
 
 pub(crate) fn cancelled() -> RegistryError {
@@ -61,14 +64,13 @@ impl WorkerSession<'_> {
         if self.cancel.is_cancelled() {
             return Err(WorkerFailure::Cancelled);
         }
-        let cpu_limit = self
-            .cpu_limit
+        let cpu_limit = (self.cpu_limit * self.factor.get())
             .checked_sub(cpu_used.get())
             .ok_or(WorkerFailure::OutOfTime)?;
         let process = self
             .process
             .take()
-            .map_or_else(|| WorkerProcess::start(self.program), Ok);
+            .map_or_else(|| WorkerProcess::start(self.program, self.factor.get() > 1), Ok);
         let mut process = process.map_err(|error| {
             WorkerFailure::Unavailable(format!("cannot start {}: {error}", self.program.display()))
         })?;
@@ -80,8 +82,11 @@ impl WorkerSession<'_> {
 
     fn error(&self, failure: WorkerFailure) -> RegistryError {
         let amount = match failure {
-            WorkerFailure::OutOfMemory => format!("{} MiB of memory", MEMORY_BYTES >> 20),
-            WorkerFailure::OutOfTime => format!("{:?} of CPU time", self.cpu_limit),
+            WorkerFailure::OutOfMemory => format!(
+                "{} MiB of memory",
+                (MEMORY_BYTES >> 20) * u64::from(self.factor.get())
+            ),
+            WorkerFailure::OutOfTime => format!("{:?} of CPU time", self.cpu_limit * self.factor.get()),
             WorkerFailure::Panicked => {
                 return RegistryErrorCode::InvalidSchema
                     .error("The schema or the record crashes its parser. Report this as a bug.");
@@ -127,6 +132,12 @@ impl TaskRunner for WorkerSession<'_> {
                 // Other schemas may have filled the worker's memory, or it was killed while idle. Only a new one can tell.
                 Err(WorkerFailure::OutOfMemory | WorkerFailure::Unavailable(_)) if is_reused => {
                     (is_reused, is_loading) = (false, true);
+                    continue;
+                }
+                Err(WorkerFailure::OutOfMemory | WorkerFailure::OutOfTime)
+                    if is_loading && has_all_time && self.may_raise_limits && self.factor.get() == 1 =>
+                {
+                    self.factor.set(RAISED_LIMITS);
                     continue;
                 }
                 Ok((CommandOutcome::Failed(error), _)) => error,

@@ -185,3 +185,19 @@ fn only_the_record_that_needs_too_much_memory_stays_undecoded() {
         }
     }
 }
+
+#[test]
+fn a_stored_schema_beyond_the_limits_still_loads_for_producers() {
+    let text = format!(r#"{{"examples":[{}0]}}"#, r#"{"a":{"b":1}},"#.repeat(110_000));
+    let definition = SchemaDefinition::new(SchemaType::Json, text);
+    let source =
+        SchemaSource::collect(&definition, ".", SchemaOrigin::Stored, |_, _| unreachable!()).unwrap();
+    run(async {
+        let workers = workers(TIMEOUT);
+        for (queue, loads) in [(WorkerQueue::Submissions, false), (WorkerQueue::Validation, true)] {
+            let source = source.clone();
+            let result = workers.run(queue, move |runner| source.decode(runner, &[])).await;
+            assert_eq!(result.is_ok(), loads, "{queue:?}: {result:?}");
+        }
+    });
+}
