@@ -76,6 +76,7 @@ has() {
     python3) version_at_least $python_needed python3 --version ;;
     python3-venv) python3 -c 'import ensurepip, venv' 2>/dev/null ;;
     chromium) type -P "${CHROMIUM:-chromium}" >/dev/null ;;
+    x86-64) [ "$(uname -m)" = x86_64 ] ;;
     root) [ "$(id -u)" -eq 0 ] ;;
     user-namespaces) unshare --map-root-user --net --pid --mount-proc --fork true 2>/dev/null ;;
     cgroup-v1) [ -e /sys/fs/cgroup/memory/tasks ] ;;
@@ -87,7 +88,7 @@ has() {
 # Whether Debian's packages have a version of the tool that is new enough.
 debian_supplies() {
   case $1 in
-    rust-arm64) false ;;
+    rust-arm64 | x86-64) false ;;
     go | node) version_at_least 13 cat /etc/debian_version ;;
     cgroup-v1 | micromamba) false ;;
     cargo | clippy | rustfmt | rustup | cargo-fuzz | weed | helm | root | user-namespaces | history) false ;;
@@ -99,6 +100,7 @@ advice_for() {
   case $1 in
     cargo) echo "Rust $rust_needed or newer (https://rustup.rs)" ;;
     rust-arm64) echo "Rust for arm64 (rustup target add aarch64-unknown-linux-gnu), or micromamba to install it" ;;
+    x86-64) echo "an x86-64 machine" ;;
     rustup) echo "rustup (https://rustup.rs)" ;;
     clippy | rustfmt) echo "$1 (rustup component add $1)" ;;
     cargo-fuzz) echo "cargo-fuzz (cargo install cargo-fuzz; rustup toolchain install nightly)" ;;

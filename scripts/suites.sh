@@ -214,6 +214,16 @@ suite images full "root docker docker-compose ip iptables kcat curl readelf busy
   "both images with Compose and Testcontainers"
 suite_images() { deploy/test.sh; }
 
+suite arm64 full "root x86-64 ip python3 readelf dpkg-deb qemu-aarch64 aarch64-linux-gnu-g++ rust-arm64" \
+  "the arm64 packages and images, and an emulated arm64 broker among x86-64 brokers"
+suite_arm64() { env -u DEPLOY_BINARY tests/deploy/arm64.sh; }
+
+suite kafka-metrics full "root ip $client_tools" "Kafka's metric names beside a real Kafka's, and Kafka's alerts in Prometheus"
+suite_kafka_metrics() {
+  tests/deploy/kafka-metrics.sh names
+  tests/deploy/kafka-metrics.sh alerts
+}
+
 suite fuzz full "rustup cargo-fuzz" "one minute of each fuzz target"
 suite_fuzz() {
   local targets target corpora

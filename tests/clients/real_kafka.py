@@ -17,10 +17,10 @@ _CLUSTER_ID = "4L6g3nShT-eMCtK--X86sw"
 class RealKafka:
     """Brokers 1 to `brokers` on loopback, with data in a temporary folder, on `disks` log directories each."""
 
-    def __init__(self, brokers=1, settings=(), heap="512m", disks=1):
+    def __init__(self, brokers=1, settings=(), heap="512m", disks=1, jvm=()):
         self._folder = tempfile.TemporaryDirectory(prefix="kafka-judge-")
         self.data = Path(self._folder.name)
-        self._jvm = [f"-Xmx{heap}", f"-Xms{heap}", "-XX:+UseSerialGC"]
+        self._jvm = [f"-Xmx{heap}", f"-Xms{heap}", "-XX:+UseSerialGC", *jvm]
         self._settings = list(settings)
         self._disks = disks
         self._base_port = free_base_port()

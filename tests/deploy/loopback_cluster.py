@@ -26,7 +26,8 @@ def internal_port(node: int) -> int:
 class Cluster:
     """Has the topic `orders`, with three partitions on all brokers. Each broker has two log directories."""
 
-    def __init__(self, work: Path) -> None:
+    def __init__(self, work: Path, *settings: str) -> None:
+        self.settings = settings
         self.work = work
         self.processes: dict[int, subprocess.Popen[bytes]] = {}
         seats = " ".join(f"{node}={self.directory(node)}" for node in CONTROLLERS)
@@ -40,8 +41,8 @@ class Cluster:
     def directory(self, node: int) -> Path:
         return self.work / str(node)
 
-    def start(self, node: int, *settings: str, wrapper: Sequence[str] = ()) -> None:
-        """`settings` are lines of its properties file that override the usual ones."""
+    def start(self, node: int, *settings: str, wrapper: Sequence[str] = (), program: Sequence[str] = ()) -> None:
+        """`settings` are lines of its properties file that override the usual ones. `program` replaces OTTLA_BIN."""
         voters = ",".join(f"{voter}@127.0.0.1:{internal_port(voter)}" for voter in CONTROLLERS)
         home, internal = self.directory(node), f"127.0.0.1:{internal_port(node)}"
         lines = [f"node.id={node}", f"controller.quorum.voters={voters}"]
@@ -59,8 +60,8 @@ class Cluster:
                 "offsets.topic.num.partitions=1",
             ]
         config = self.work / f"{node}.properties"
-        config.write_text("\n".join([*lines, *settings]))
-        command = [*wrapper, os.environ["OTTLA_BIN"], "server", "--config", str(config)]
+        config.write_text("\n".join([*lines, *self.settings, *settings]))
+        command = [*wrapper, *(program or [os.environ["OTTLA_BIN"]]), "server", "--config", str(config)]
         with (self.work / f"{node}.log").open("ab") as log:
             self.processes[node] = subprocess.Popen(command, stdout=log, stderr=log)
 

@@ -17,9 +17,9 @@ def until(what: str, holds: Callable[[], object], patience: float = PATIENCE) ->
         time.sleep(0.1)
 
 
-def page(host: str, port: int, path: str) -> str:
+def page(host: str, port: int, path: str, timeout: float = 5) -> str:
     """The body of an answer with status 200; empty for any other, and for none."""
-    with closing(http.client.HTTPConnection(host, port, timeout=5)) as connection:
+    with closing(http.client.HTTPConnection(host, port, timeout=timeout)) as connection:
         try:
             connection.request("GET", path)
             answer = connection.getresponse()

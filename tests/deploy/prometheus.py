@@ -29,6 +29,11 @@ def start(work: Path) -> None:
     for pattern, shorter in _SHORTER.items():
         rules, count = re.subn(pattern, shorter, rules)
         assert count, f"the rules no longer have {pattern}"
+    start_with(work, rules)
+
+
+def start_with(work: Path, rules: str) -> None:
+    """Like `start`, with this rule file instead of the shipped one."""
     (work / "alerts.yml").write_text(rules)
     targets = [f"127.0.0.1:{internal_port(node)}" for node in NODES]
     config = {
