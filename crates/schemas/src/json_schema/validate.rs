@@ -7,7 +7,7 @@ use std::error::Error;
 
 use jsonschema::{Draft, Registry, Validator};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
-use serde_json::{Value, json};
+use serde_json::{Map, Value, json};
 
 use super::{JsonSchema, address};
 
@@ -18,14 +18,30 @@ fn document_url(document: usize) -> String {
     format!("ottla://schemas/{document}")
 }
 
+fn draft_of(document: &Value, default: Draft) -> Draft {
+    match default.detect(document) {
+        Draft::Unknown => default,
+        known => known,
+    }
+}
+
 impl JsonSchema {
     pub(crate) fn validate(&self, value: &Value) -> Result<(), String> {
         let validator = self.validator.get_or_init(|| {
-            // This draft applies if a document names none. Draft 4 is the last with boolean exclusive bounds.
-            let usual = if self.root()["$recursiveAnchor"] == true { Draft::Draft201909 } else if self.depends_on_draft || self.has_dynamic_reference { Draft::Draft202012 } else { Draft::Draft7 };
-            let compiled = self.compile(usual).or_else(|error| self.compile(Draft::Draft4).map_err(|_| error));
-            compiled.map_err(|error| {
-                format!("the schema cannot check values: {:.300}; write this record with a serializer, or as bytes", error.to_string())
+            // This draft applies if a document names none.
+            let usual = if self.root()["$recursiveAnchor"] == true {
+                Draft::Draft201909
+            } else if self.depends_on_draft || self.has_dynamic_reference {
+                Draft::Draft202012
+            } else {
+                Draft::Draft7
+            };
+            self.compile(usual).map_err(|error| {
+                let (reason, advice) = (
+                    error.to_string(),
+                    "write this record with a serializer, or as bytes",
+                );
+                format!("the schema cannot check values: {reason:.300}; {advice}")
             })
         });
         validator.as_ref()?.validate(value).map_err(|error| {
@@ -40,17 +56,13 @@ impl JsonSchema {
     }
 
     fn compile(&self, default_draft: Draft) -> Result<Validator, Box<dyn Error>> {
-        let documents: Vec<Value> = self
-            .documents
-            .iter()
-            .map(|document| self.resolved(document))
-            .collect();
-        let draft = default_draft.detect(&documents[0]);
+        let draft = draft_of(self.root(), default_draft);
         let mut registry = Registry::new();
-        for (index, document) in documents.into_iter().enumerate() {
+        for (index, document) in self.documents.iter().enumerate() {
+            let own = draft_of(document, draft);
             registry = registry.add(
                 document_url(index),
-                draft.detect(&document).create_resource(document),
+                own.create_resource(self.resolved(document, own)),
             )?;
         }
         let registry = registry.prepare()?;
@@ -65,10 +77,10 @@ impl JsonSchema {
     }
 
     /// Copies a part of a document for the validator.
-    fn resolved(&self, value: &Value) -> Value {
+    fn resolved(&self, value: &Value, draft: Draft) -> Value {
         let members = match value {
             Value::Object(members) => members,
-            Value::Array(items) => return items.iter().map(|item| self.resolved(item)).collect(),
+            Value::Array(items) => return items.iter().map(|item| self.resolved(item, draft)).collect(),
             other => {
                 return self.targets.get(&address(other)).map_or_else(
                     || other.clone(),
@@ -91,7 +103,24 @@ impl JsonSchema {
             "contentEncoding" | "contentMediaType" | "format" => false,
             _ => true,
         });
-        kept.map(|(name, member)| (name.clone(), self.resolved(member)))
-            .collect()
+        let mut copy: Map<String, Value> = kept
+            .map(|(name, member)| (name.clone(), self.resolved(member, draft)))
+            .collect();
+        // Schemas without `$schema` often have the boolean exclusive bounds of draft 4.
+        for (exclusive, bound) in [("exclusiveMinimum", "minimum"), ("exclusiveMaximum", "maximum")] {
+            if is_schema
+                && draft != Draft::Draft4
+                && let Some(is_exclusive) = value[exclusive].as_bool()
+            {
+                copy.remove(exclusive);
+                copy.extend(
+                    value
+                        .get(bound)
+                        .filter(|_| is_exclusive)
+                        .map(|limit| (exclusive.to_owned(), limit.clone())),
+                );
+            }
+        }
+        copy.into()
     }
 }
