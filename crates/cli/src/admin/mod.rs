@@ -2,6 +2,7 @@
 
 mod acl_hints;
 mod acls;
+mod apply;
 mod balance;
 mod bootstrap;
 mod brokers;
@@ -50,6 +51,7 @@ use tonic::Code;
 use transport::Dialer;
 
 pub use acls::AclsArgs;
+pub use apply::ApplyArgs;
 pub use balance::BalanceArgs;
 pub(crate) use bootstrap::block_on;
 pub use brokers::BrokersArgs;

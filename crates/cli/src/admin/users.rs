@@ -141,7 +141,7 @@ impl ScramUserImport {
     }
 }
 
-fn scram_keys(mechanism: ScramMechanism, credential: &ScramCredential) -> ScramKeys {
+pub(super) fn scram_keys(mechanism: ScramMechanism, credential: &ScramCredential) -> ScramKeys {
     ScramKeys {
         mechanism: mechanism.name().to_owned(),
         salt: credential.salt.clone().into(),

@@ -94,6 +94,9 @@ pub(crate) enum Command {
     /// List, set and remove quotas for users, clients and IP addresses.
     #[command(after_help = "Example:\n  ottla quotas set --user alice producer_byte_rate=1048576")]
     Quotas(admin::QuotasArgs),
+    /// Make topics, users, ACLs and quotas match YAML files.
+    #[command(after_help = "Example:\n  ottla apply -f cluster.yaml --dry-run")]
+    Apply(admin::ApplyArgs),
     /// Show the nodes of the cluster.
     #[command(after_help = "Example:\n  ottla cluster describe --bootstrap-server broker-1:9092")]
     Cluster(admin::ClusterArgs),
@@ -182,6 +185,7 @@ impl Command {
             Self::Acls(command) => command.run(),
             Self::Users(command) => command.run(),
             Self::Quotas(command) => command.run(),
+            Self::Apply(command) => command.run(),
             Self::Cluster(command) => command.run(),
             Self::Doctor(command) => Ok(command.run()),
             Self::Top(command) => command.run(),

@@ -20,21 +20,21 @@ fn run(mut command: Command, input: &str) -> Output {
     child.wait_with_output().unwrap()
 }
 
-fn command(node: &DevNode, words: &str) -> Command {
+pub(crate) fn command(node: &DevNode, words: &str) -> Command {
     let mut command = ottla(&words.split(' ').collect::<Vec<_>>());
     command.arg("-b").arg(node.address().to_string());
     command
 }
 
 /// Runs a command that must succeed, and returns its standard output.
-fn succeed(command: Command, input: &str) -> String {
+pub(crate) fn succeed(command: Command, input: &str) -> String {
     let output = run(command, input);
     assert!(output.status.success(), "{output:?}");
     String::from_utf8(output.stdout).unwrap()
 }
 
 /// Runs a command that must fail, and returns its standard error.
-fn fail(command: Command, input: &str) -> String {
+pub(crate) fn fail(command: Command, input: &str) -> String {
     let output = run(command, input);
     assert!(!output.status.success(), "{output:?}");
     String::from_utf8(output.stderr).unwrap()

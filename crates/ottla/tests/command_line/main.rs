@@ -3,6 +3,7 @@
 
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails here")]
 
+mod apply;
 mod everyday_commands;
 mod handover;
 mod kafka_tools;

@@ -1,0 +1,323 @@
+//! The requests of `ottla apply`.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+
+use anyhow::{Context, ensure};
+use metadata::access::to_admin_acl;
+use protocol::grpc::v1::{
+    AddAclsRequest, AddPartitionsRequest, AdminAcl, AdminAclFilter, AdminAlterConfigsRequest,
+    AdminAlterReassignmentsRequest, AdminConfigScope, AdminCreateTopicsRequest, AdminDeleteTopicsRequest,
+    AdminNewTopic, AlterQuotasRequest, DescribeClusterRequest, DescribeConfigsRequest, ListAclsRequest,
+    ListQuotasRequest, ListTopicsRequest, ListUsersRequest, PartitionTarget, QuotaEntity, RemoveAclsRequest,
+    RemoveUserRequest, SetPasswordRequest,
+};
+
+use super::desired::{DesiredState, QuotaOwner, bindings};
+use super::document::AclEntry;
+use super::plan::{Action, Change, CurrentState, CurrentTopic, KeyChanges, ResourceKind};
+use crate::admin::{AuthenticatedAdminClient, check, deleted_topics, response_of, users::scram_keys};
+use crate::passwords;
+
+/// Reads only the kinds that may change, so that the caller needs no other rights.
+pub(super) async fn describe(
+    client: &mut AuthenticatedAdminClient,
+    desired: &DesiredState,
+    prune: &BTreeSet<ResourceKind>,
+    caller: Option<String>,
+) -> anyhow::Result<CurrentState> {
+    let mut state = CurrentState {
+        caller,
+        ..CurrentState::default()
+    };
+    let request = ListTopicsRequest {
+        include_internal: true,
+        include_figures: false,
+    };
+    for topic in response_of(client.list_topics(request).await)?.topics {
+        let configs = match desired.topics.get(&topic.name) {
+            Some(entry) => own_configs(client, &topic.name)
+                .await
+                .with_context(|| entry.at.clone())?,
+            None => BTreeMap::new(),
+        };
+        state.topics.insert(
+            topic.name,
+            CurrentTopic {
+                partitions: topic.partitions,
+                replication_factor: topic.replication_factor,
+                configs,
+            },
+        );
+    }
+    if !desired.users.is_empty() || prune.contains(&ResourceKind::Users) {
+        for user in response_of(client.list_users(ListUsersRequest {}).await)
+            .context("cannot list the users")?
+            .users
+        {
+            let logins = user
+                .logins
+                .iter()
+                .map(|login| Ok((passwords::mechanism(&login.mechanism)?, login.iterations)));
+            state
+                .users
+                .insert(user.name, logins.collect::<anyhow::Result<_>>()?);
+        }
+    }
+    if !desired.acls.is_empty() || prune.contains(&ResourceKind::Acls) {
+        let response = response_of(
+            client
+                .list_acls(ListAclsRequest {
+                    filter: Some(AdminAclFilter::default()),
+                })
+                .await,
+        )?;
+        check(response.error.as_ref()).context("cannot list the ACLs")?;
+        for acl in response.acls {
+            state.acls.extend(bindings(AclEntry {
+                principal: acl.principal,
+                resource_type: acl.resource_type,
+                name: Some(acl.resource_name),
+                pattern_type: Some(acl.pattern_type),
+                operations: vec![acl.operation],
+                permission: acl.permission,
+                host: acl.host,
+            })?);
+        }
+    }
+    if !desired.quotas.is_empty() || prune.contains(&ResourceKind::Quotas) {
+        for quotas in response_of(client.list_quotas(ListQuotasRequest::default()).await)
+            .context("cannot list the quotas")?
+            .quotas
+        {
+            let QuotaEntity { user, client_id, ip } = quotas.entity.unwrap_or_default();
+            state.quotas.insert(
+                QuotaOwner([user, client_id, ip]),
+                quotas.values.into_iter().collect(),
+            );
+        }
+    }
+    Ok(state)
+}
+
+async fn own_configs(
+    client: &mut AuthenticatedAdminClient,
+    topic: &str,
+) -> anyhow::Result<BTreeMap<String, String>> {
+    let request = DescribeConfigsRequest {
+        scope: AdminConfigScope::Topic.into(),
+        name: topic.to_owned(),
+    };
+    let response = response_of(client.describe_configs(request).await)?;
+    check(response.error.as_ref())?;
+    let own = response
+        .configs
+        .into_iter()
+        .filter(|config| config.source == "DYNAMIC_TOPIC_CONFIG");
+    Ok(own.map(|config| (config.name, config.value)).collect())
+}
+
+/// Asks the cluster whether it would accept the change.
+pub(super) async fn validate(client: &mut AuthenticatedAdminClient, change: &Change) -> anyhow::Result<()> {
+    send(client, change, true)
+        .await
+        .map_err(|error| with_position(error, change))
+}
+
+pub(super) async fn execute(client: &mut AuthenticatedAdminClient, change: &Change) -> anyhow::Result<()> {
+    send(client, change, false)
+        .await
+        .map_err(|error| with_position(error, change))
+}
+
+/// Adds the position of the first setting that the error names, or else that of the entry.
+fn with_position(error: anyhow::Error, change: &Change) -> anyhow::Error {
+    let mut at = &change.at;
+    if let Action::CreateTopic(topic) | Action::Configure(topic, _) = &change.action {
+        let message = error.to_string();
+        let mut words = message.split([' ', '"', '=', ':', ',', ';']);
+        at = words
+            .find_map(|word| topic.config_positions.get(word))
+            .unwrap_or(at);
+    }
+    error.context(if change.name.is_empty() {
+        at.clone()
+    } else {
+        format!("{at}: {}", change.name)
+    })
+}
+
+async fn send(
+    client: &mut AuthenticatedAdminClient,
+    change: &Change,
+    validate_only: bool,
+) -> anyhow::Result<()> {
+    let name = change.name.clone();
+    match &change.action {
+        Action::CreateTopic(topic) => {
+            let topic = AdminNewTopic {
+                name,
+                partitions: topic.partitions,
+                replication_factor: topic.replication_factor,
+                configs: topic.configs.clone().into_iter().collect(),
+                ..AdminNewTopic::default()
+            };
+            let request = AdminCreateTopicsRequest {
+                topics: vec![topic],
+                validate_only,
+                timeout_ms: None,
+            };
+            let response = response_of(client.admin_create_topics(request).await)?;
+            response
+                .topics
+                .iter()
+                .try_for_each(|topic| check(topic.error.as_ref()))
+        }
+        Action::Configure(_, keys) => {
+            let (set, delete) = set_and_removed(keys);
+            let request = AdminAlterConfigsRequest {
+                scope: AdminConfigScope::Topic.into(),
+                name,
+                set,
+                delete,
+                validate_only,
+            };
+            check(
+                response_of(client.admin_alter_configs(request).await)?
+                    .error
+                    .as_ref(),
+            )
+        }
+        &Action::AddPartitions { to, .. } => {
+            let request = AddPartitionsRequest {
+                topic: name,
+                total_count: to,
+                validate_only,
+                timeout_ms: None,
+            };
+            check(response_of(client.add_partitions(request).await)?.error.as_ref())
+        }
+        Action::AlterQuotas(owner, keys) => {
+            let ((set, remove), [user, client_id, ip]) = (set_and_removed(keys), owner.0.clone());
+            let request = AlterQuotasRequest {
+                entity: Some(QuotaEntity { user, client_id, ip }),
+                set,
+                remove,
+                validate_only,
+            };
+            check(response_of(client.alter_quotas(request).await)?.error.as_ref())
+        }
+        &Action::SetReplicationFactor { to, .. } if validate_only => {
+            let brokers = response_of(client.describe_cluster(DescribeClusterRequest {}).await)?
+                .brokers
+                .len();
+            ensure!(
+                to as usize <= brokers,
+                "the replication factor {to} exceeds the number of brokers, {brokers}; lower it or add brokers"
+            );
+            Ok(())
+        }
+        // The remaining requests cannot be validated by the cluster.
+        _ if validate_only => Ok(()),
+        &Action::SetReplicationFactor { partitions, to, .. } => {
+            let target = |partition| PartitionTarget {
+                topic: name.clone(),
+                partition,
+                replication_factor: Some(to),
+                ..PartitionTarget::default()
+            };
+            let request = AdminAlterReassignmentsRequest {
+                partitions: (0..partitions).map(target).collect(),
+                allow_replication_factor_change: true,
+            };
+            let response = response_of(client.admin_alter_reassignments(request).await)?;
+            response.results.iter().map(Some).try_for_each(check)
+        }
+        Action::DeleteTopic => {
+            let response = response_of(
+                client
+                    .admin_delete_topics(AdminDeleteTopicsRequest {
+                        names: vec![name],
+                        timeout_ms: None,
+                    })
+                    .await,
+            )?;
+            deleted_topics::print_undo(&response);
+            response
+                .topics
+                .iter()
+                .try_for_each(|topic| check(topic.error.as_ref()))
+        }
+        Action::SetPassword { password, logins, .. } => {
+            let mut keys = Vec::new();
+            for &(mechanism, iterations) in logins {
+                keys.push(scram_keys(
+                    mechanism,
+                    &passwords::credential(mechanism, iterations, password)?,
+                ));
+            }
+            let request = SetPasswordRequest {
+                user: name,
+                keys,
+                keep_other_mechanisms: false,
+            };
+            check(response_of(client.set_password(request).await)?.error.as_ref())
+        }
+        Action::DeleteUser => {
+            let request = RemoveUserRequest {
+                user: name,
+                mechanisms: Vec::new(),
+            };
+            check(response_of(client.remove_user(request).await)?.error.as_ref())
+        }
+        Action::AddAcls(acls) => {
+            let response = response_of(
+                client
+                    .add_acls(AddAclsRequest {
+                        acls: acls.iter().map(to_admin_acl).collect(),
+                    })
+                    .await,
+            )?;
+            check(response.error.as_ref())?;
+            acls.iter()
+                .zip(&response.results)
+                .try_for_each(|(acl, result)| check(Some(result)).with_context(|| acl.to_string()))
+        }
+        Action::DeleteAcl(acl) => {
+            let AdminAcl {
+                resource_type,
+                pattern_type,
+                resource_name,
+                principal,
+                host,
+                operation,
+                permission,
+            } = to_admin_acl(acl);
+            let filter = AdminAclFilter {
+                resource_type,
+                pattern_type,
+                resource_name,
+                principal,
+                host,
+                operation,
+                permission,
+            };
+            let response = response_of(
+                client
+                    .remove_acls(RemoveAclsRequest { filter: Some(filter) })
+                    .await,
+            )?;
+            check(response.error.as_ref()).with_context(|| acl.to_string())
+        }
+    }
+}
+
+fn set_and_removed<T: Clone>(keys: &KeyChanges<T>) -> (HashMap<String, T>, Vec<String>) {
+    let set = keys
+        .iter()
+        .filter_map(|(key, (_, new))| Some((key.clone(), new.clone()?)));
+    let removed = keys
+        .iter()
+        .filter(|(_, (_, new))| new.is_none())
+        .map(|(key, _)| key.clone());
+    (set.collect(), removed.collect())
+}

@@ -1,0 +1,211 @@
+//! Reads the YAML documents of `ottla apply`. Unknown keys are errors, so that a misspelling cannot change a meaning.
+
+use std::collections::BTreeMap;
+use std::fs::File;
+use std::io::Read;
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context, anyhow, ensure};
+use serde::Deserialize;
+use serde::de::IgnoredAny;
+use serde_saphyr::Spanned;
+
+use super::strimzi::{KubernetesKind, ObjectMetadata, ResourceSpec};
+
+const MAX_FILE_BYTES: u64 = 16 << 20;
+const MAX_DOCUMENTS: usize = 100_000;
+
+/// One YAML document: either Ottla's lists, or a Kubernetes resource.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields, rename_all = "camelCase")]
+pub(super) struct Document {
+    pub(super) topics: Option<Vec<Spanned<TopicEntry>>>,
+    pub(super) users: Option<Vec<Spanned<UserEntry>>>,
+    pub(super) acls: Option<Vec<Spanned<AclEntry>>>,
+    pub(super) quotas: Option<Vec<Spanned<QuotaEntry>>>,
+
+    pub(super) kind: Option<KubernetesKind>,
+    pub(super) metadata: Option<ObjectMetadata>,
+    pub(super) spec: Option<ResourceSpec>,
+    pub(super) items: Option<Vec<Spanned<Self>>>,
+    pub(super) data: Option<BTreeMap<String, String>>,
+    pub(super) string_data: Option<BTreeMap<String, String>>,
+    #[serde(rename = "apiVersion")]
+    _api_version: Option<IgnoredAny>,
+    #[serde(rename = "status")]
+    _status: Option<IgnoredAny>,
+    #[serde(rename = "type")]
+    _secret_type: Option<IgnoredAny>,
+    #[serde(rename = "immutable")]
+    _immutable: Option<IgnoredAny>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields, rename_all = "camelCase")]
+pub(super) struct TopicEntry {
+    pub(super) name: String,
+    pub(super) partitions: Option<i32>,
+    pub(super) replication_factor: Option<i32>,
+    pub(super) config: Option<BTreeMap<String, Spanned<ConfigValue>>>,
+}
+
+/// The value of a topic setting. Strimzi's files may write a comma-separated value as a list.
+#[derive(Deserialize)]
+#[serde(
+    untagged,
+    expecting = "a setting needs a text, a number, true, false or a list"
+)]
+pub(super) enum ConfigValue {
+    Boolean(bool),
+    Integer(i64),
+    Number(f64),
+    Text(String),
+    List(Vec<String>),
+}
+
+impl ConfigValue {
+    pub(super) fn into_text(self) -> String {
+        match self {
+            Self::Boolean(value) => value.to_string(),
+            Self::Integer(value) => value.to_string(),
+            // This has no exponent, so Helm's 6.048e+08 is an integer again.
+            Self::Number(value) => value.to_string(),
+            Self::Text(value) => value,
+            Self::List(values) => values.join(","),
+        }
+    }
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields, rename_all = "camelCase")]
+pub(super) struct UserEntry {
+    pub(super) name: String,
+    pub(super) mechanism: Option<String>,
+    pub(super) password_file: Option<PathBuf>,
+    pub(super) password_env: Option<String>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields, rename_all = "camelCase")]
+pub(super) struct AclEntry {
+    pub(super) principal: String,
+    pub(super) resource_type: String,
+    pub(super) name: Option<String>,
+    pub(super) pattern_type: Option<String>,
+    pub(super) operations: Vec<String>,
+    // A key without a value must not select these defaults, which allow the most.
+    #[serde(default = "allow")]
+    pub(super) permission: String,
+    #[serde(default = "any_host")]
+    pub(super) host: String,
+}
+
+pub(super) fn allow() -> String {
+    "allow".to_owned()
+}
+
+pub(super) fn any_host() -> String {
+    "*".to_owned()
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields, rename_all = "camelCase")]
+pub(super) struct QuotaEntry {
+    pub(super) user: Option<String>,
+    pub(super) client_id: Option<String>,
+    pub(super) ip: Option<String>,
+    pub(super) config: BTreeMap<String, f64>,
+}
+
+/// A document and the file that it came from.
+pub(super) type FileDocument = (PathBuf, Spanned<Document>);
+
+/// Formats the position of `entry` as `file:line`.
+pub(super) fn position<T>(file: &Path, entry: &Spanned<T>) -> String {
+    format!("{}:{}", file.display(), entry.referenced.line())
+}
+
+pub(super) fn read_all(paths: &[PathBuf]) -> anyhow::Result<Vec<FileDocument>> {
+    let mut documents = Vec::new();
+    for path in paths {
+        let unreadable = |path: &Path| format!("cannot read {}", path.display());
+        let before = documents.len();
+        for file in files_of(path).with_context(|| unreadable(path))? {
+            documents.extend(parse(&file, &read(&file).with_context(|| unreadable(&file))?)?);
+        }
+        ensure!(
+            documents.len() > before,
+            "{} holds no YAML document",
+            path.display()
+        );
+    }
+    Ok(documents)
+}
+
+/// The file itself, or the YAML and JSON files in a directory and below it, without hidden ones.
+fn files_of(path: &Path) -> std::io::Result<Vec<PathBuf>> {
+    if !path.is_dir() {
+        return Ok(vec![path.to_owned()]);
+    }
+    let mut files = Vec::new();
+    for entry in path.read_dir()? {
+        let entry = entry?;
+        let path = entry.path();
+        let extension = path.extension().unwrap_or_default();
+        let is_yaml = ["yaml", "yml", "json"]
+            .iter()
+            .any(|known| extension.eq_ignore_ascii_case(known));
+        if (is_yaml || path.is_dir()) && !entry.file_name().as_encoded_bytes().starts_with(b".") {
+            files.extend(files_of(&path)?);
+        }
+    }
+    files.sort();
+    Ok(files)
+}
+
+fn read(file: &Path) -> anyhow::Result<Vec<u8>> {
+    let input: Box<dyn Read> = if file == Path::new("-") {
+        Box::new(std::io::stdin())
+    } else {
+        Box::new(File::open(file)?)
+    };
+    let mut bytes = Vec::new();
+    let size = input.take(MAX_FILE_BYTES + 1).read_to_end(&mut bytes)?;
+    ensure!(
+        size as u64 <= MAX_FILE_BYTES,
+        "it is larger than {} MiB; split it",
+        MAX_FILE_BYTES >> 20
+    );
+    Ok(bytes)
+}
+
+/// Parses a file, and replaces each Kubernetes List by its items.
+pub(super) fn parse(file: &Path, bytes: &[u8]) -> anyhow::Result<Vec<FileDocument>> {
+    // A byte order mark selects UTF-16, which PowerShell writes.
+    let (text, _, is_malformed) = encoding_rs::UTF_8.decode(bytes);
+    ensure!(
+        !is_malformed,
+        "{} is not valid text; save it as UTF-8",
+        file.display()
+    );
+    let options = serde_saphyr::options! {
+        // A snippet could show a Secret.
+        with_snippet: false,
+        strict_booleans: true,
+        budget: serde_saphyr::budget! { max_documents: MAX_DOCUMENTS, enforce_alias_anchor_ratio: false },
+    };
+    let parsed: Vec<Option<Spanned<Document>>> = serde_saphyr::from_multiple_with_options(&text, options)
+        .map_err(|error| anyhow!("{}: {error}", file.display()))?;
+    let mut documents = Vec::new();
+    for document in parsed.into_iter().flatten() {
+        flatten(file, document, &mut documents);
+    }
+    Ok(documents)
+}
+
+fn flatten(file: &Path, mut document: Spanned<Document>, documents: &mut Vec<FileDocument>) {
+    for item in document.value.items.take().into_iter().flatten() {
+        flatten(file, item, documents);
+    }
+    documents.push((file.to_owned(), document));
+}

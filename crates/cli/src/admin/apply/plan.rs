@@ -1,0 +1,322 @@
+//! Decides which changes make the cluster match the files, and in which order. This module does no I/O.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::Display;
+
+use security::acl::{AclBinding, Permission, ResourceType};
+use security::scram::ScramMechanism;
+use security::{Principal, Secret};
+
+use super::desired::{DesiredState, DesiredTopic, QuotaOwner};
+
+const ACLS_PER_REQUEST: usize = 1000;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, clap::ValueEnum)]
+pub(super) enum ResourceKind {
+    /// Topics, except those whose names begin with an underscore.
+    Topics,
+    /// The settings of the listed topics.
+    Configs,
+    /// SCRAM users, except the one that runs this command.
+    Users,
+    Acls,
+    Quotas,
+}
+
+/// What the cluster has now.
+#[derive(Debug, Default)]
+pub(super) struct CurrentState {
+    pub(super) topics: BTreeMap<String, CurrentTopic>,
+    pub(super) users: BTreeMap<String, Vec<(ScramMechanism, u32)>>,
+    pub(super) acls: BTreeSet<AclBinding>,
+    pub(super) quotas: BTreeMap<QuotaOwner, BTreeMap<String, f64>>,
+    /// The user that the command logs in as.
+    pub(super) caller: Option<String>,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct CurrentTopic {
+    pub(super) partitions: i32,
+    pub(super) replication_factor: i32,
+    /// The topic's own settings. They are read only for listed topics.
+    pub(super) configs: BTreeMap<String, String>,
+}
+
+/// The old and the new value of each key that changes.
+pub(super) type KeyChanges<T> = BTreeMap<String, (Option<T>, Option<T>)>;
+
+/// One request to the cluster.
+#[derive(Debug)]
+pub(super) struct Change {
+    pub(super) name: String,
+    /// The position of the entry, or the flag, that asks for the change.
+    pub(super) at: String,
+    pub(super) action: Action,
+}
+
+#[derive(Debug)]
+pub(super) enum Action {
+    CreateTopic(DesiredTopic),
+    Configure(DesiredTopic, KeyChanges<String>),
+    AddPartitions {
+        from: i32,
+        to: i32,
+    },
+    SetReplicationFactor {
+        partitions: i32,
+        from: i32,
+        to: i32,
+    },
+    DeleteTopic,
+    AlterQuotas(QuotaOwner, KeyChanges<f64>),
+    /// Each login is a mechanism with its iteration count.
+    SetPassword {
+        password: Secret,
+        logins: Vec<(ScramMechanism, u32)>,
+        is_new: bool,
+    },
+    DeleteUser,
+    AddAcls(Vec<AclBinding>),
+    DeleteAcl(AclBinding),
+}
+
+impl Change {
+    fn new(name: &str, at: &str, action: Action) -> Self {
+        Self {
+            name: name.to_owned(),
+            at: at.to_owned(),
+            action,
+        }
+    }
+
+    /// A setting that is reset may shorten the retention, or end compaction.
+    pub(super) fn may_delete_records(&self) -> bool {
+        match &self.action {
+            Action::Configure(_, keys) => keys.values().any(|(_, new)| new.is_none()),
+            action => matches!(action, Action::DeleteTopic),
+        }
+    }
+
+    /// Describes the change as rows of action, kind, name and details.
+    pub(super) fn rows(&self) -> Vec<[String; 4]> {
+        let acl_row = |action: &str, acl: &AclBinding| {
+            [
+                action.to_owned(),
+                "acl".to_owned(),
+                acl.principal.to_string(),
+                acl.to_string(),
+            ]
+        };
+        let (action, kind, details) = match &self.action {
+            Action::CreateTopic(topic) => {
+                let counts = [
+                    ("partitions", topic.partitions),
+                    ("replicationFactor", topic.replication_factor),
+                ];
+                let counts = counts
+                    .into_iter()
+                    .filter_map(|(key, count)| Some(format!("{key}={}", count?)));
+                let configs = topic.configs.iter().map(|(key, value)| format!("{key}={value}"));
+                (
+                    "create",
+                    "topic",
+                    counts.chain(configs).collect::<Vec<_>>().join(", "),
+                )
+            }
+            Action::Configure(_, keys) => ("change", "topic", describe_keys(keys)),
+            Action::AddPartitions { from, to } => ("change", "topic", format!("partitions: {from} -> {to}")),
+            Action::SetReplicationFactor { from, to, .. } => {
+                ("change", "topic", format!("replicationFactor: {from} -> {to}"))
+            }
+            Action::DeleteTopic => ("delete", "topic", "with all its records".to_owned()),
+            Action::AlterQuotas(_, keys) => ("change", "quota", describe_keys(keys)),
+            Action::SetPassword { is_new: true, .. } => ("create", "user", String::new()),
+            Action::SetPassword { .. } => {
+                ("set", "user", "the password, which cannot be compared".to_owned())
+            }
+            Action::DeleteUser => ("delete", "user", String::new()),
+            Action::AddAcls(acls) => return acls.iter().map(|acl| acl_row("create", acl)).collect(),
+            Action::DeleteAcl(acl) => return vec![acl_row("delete", acl)],
+        };
+        vec![[action.to_owned(), kind.to_owned(), self.name.clone(), details]]
+    }
+}
+
+fn describe_keys<T: Display>(keys: &KeyChanges<T>) -> String {
+    let text = |value: &Option<T>| value.as_ref().map_or_else(|| "default".to_owned(), T::to_string);
+    let lines = keys
+        .iter()
+        .map(|(key, (old, new))| format!("{key}: {} -> {}", text(old), text(new)));
+    lines.collect::<Vec<_>>().join(", ")
+}
+
+/// The changes, with those last that could lock the command itself out. Adds impossible ones to `problems`.
+pub(super) fn changes(
+    desired: &DesiredState,
+    current: &CurrentState,
+    prune: &BTreeSet<ResourceKind>,
+    problems: &mut Vec<String>,
+) -> Vec<Change> {
+    for kind in prune
+        .difference(&desired.kinds)
+        .filter(|&&kind| kind != ResourceKind::Configs)
+    {
+        let kind = format!("{kind:?}").to_lowercase();
+        problems.push(format!(
+            "--prune {kind}: the files have no {kind}; to delete them all, write `{kind}: []`"
+        ));
+    }
+    let users = users(desired, current, prune.contains(&ResourceKind::Users), problems);
+    let (own, others): (Vec<_>, Vec<_>) = users
+        .into_iter()
+        .partition(|change| Some(&change.name) == current.caller.as_ref());
+    let mut changes = topics(desired, current, prune, problems);
+    changes.extend(quotas(desired, current, prune.contains(&ResourceKind::Quotas)));
+    changes.extend(others);
+    changes.extend(acls(desired, current, prune.contains(&ResourceKind::Acls)));
+    changes.extend(own);
+    changes
+}
+
+fn key_changes<T: Clone + PartialEq>(
+    old: &BTreeMap<String, T>,
+    new: &BTreeMap<String, T>,
+    prunes: impl Fn(&str) -> bool,
+) -> KeyChanges<T> {
+    let keys = new.keys().chain(old.keys().filter(|key| prunes(key)));
+    let values = keys.map(|key| (key.clone(), (old.get(key).cloned(), new.get(key).cloned())));
+    values.filter(|(_, (old, new))| old != new).collect()
+}
+
+fn topics(
+    desired: &DesiredState,
+    current: &CurrentState,
+    prune: &BTreeSet<ResourceKind>,
+    problems: &mut Vec<String>,
+) -> Vec<Change> {
+    let mut changes = Vec::new();
+    for (name, topic) in &desired.topics {
+        let mut push = |action| changes.push(Change::new(name, &topic.at, action));
+        let Some(existing) = current.topics.get(name) else {
+            push(Action::CreateTopic(topic.clone()));
+            continue;
+        };
+        let (from, partitions) = (
+            existing.partitions,
+            topic.partitions.unwrap_or(existing.partitions),
+        );
+        if partitions > from {
+            push(Action::AddPartitions { from, to: partitions });
+        } else if partitions < from {
+            problems.push(format!("{}: topic {name:?} has {from} partitions, which cannot be reduced to {partitions}; write at least {from}", topic.at));
+        }
+        let from = existing.replication_factor;
+        if let Some(to) = topic.replication_factor.filter(|&to| to != from) {
+            push(Action::SetReplicationFactor { partitions, from, to });
+        }
+        // The tool that throttles a reassignment removes its settings afterwards.
+        let prunes =
+            |key: &str| prune.contains(&ResourceKind::Configs) && !key.ends_with(".throttled.replicas");
+        let keys = key_changes(&existing.configs, &topic.configs, prunes);
+        if !keys.is_empty() {
+            push(Action::Configure(topic.clone(), keys));
+        }
+    }
+    if prune.contains(&ResourceKind::Topics) {
+        let is_kept = |name: &str| {
+            name.starts_with('_')
+                || desired.topics.contains_key(name)
+                || desired.unmanaged_topics.contains(name)
+        };
+        let unlisted = current.topics.keys().filter(|name| !is_kept(name));
+        changes.extend(unlisted.map(|name| Change::new(name, "--prune topics", Action::DeleteTopic)));
+    }
+    changes
+}
+
+fn quotas(desired: &DesiredState, current: &CurrentState, prunes: bool) -> Vec<Change> {
+    let none = BTreeMap::new();
+    let owners: BTreeSet<&QuotaOwner> = desired.quotas.keys().chain(current.quotas.keys()).collect();
+    let change = |owner: &QuotaOwner| {
+        let (at, new) = desired
+            .quotas
+            .get(owner)
+            .map_or(("--prune quotas", &none), |(at, new)| (at.as_str(), new));
+        let keys = key_changes(current.quotas.get(owner).unwrap_or(&none), new, |_| prunes);
+        (!keys.is_empty())
+            .then(|| Change::new(&owner.to_string(), at, Action::AlterQuotas(owner.clone(), keys)))
+    };
+    owners.into_iter().filter_map(change).collect()
+}
+
+fn users(
+    desired: &DesiredState,
+    current: &CurrentState,
+    prunes: bool,
+    problems: &mut Vec<String>,
+) -> Vec<Change> {
+    let mut changes = Vec::new();
+    for (name, user) in &desired.users {
+        // Every mechanism gets the new password, or the old one would keep working.
+        let mut logins = current.users.get(name).cloned().unwrap_or_default();
+        let (is_new, has_mechanism) = (
+            logins.is_empty(),
+            logins.iter().any(|login| login.0 == user.mechanism),
+        );
+        if !has_mechanism {
+            logins.push((user.mechanism, *security::scram::ITERATIONS.start()));
+        }
+        match user.password.clone() {
+            Some(password) => changes.push(Change::new(name, &user.at, Action::SetPassword { password, logins, is_new })),
+            None if has_mechanism => {}
+            None => problems.push(format!(
+                "{}: user {name:?} has no {} password yet; set passwordFile or passwordEnv, or add a KafkaUser's Secret to the files",
+                user.at,
+                user.mechanism.name()
+            )),
+        }
+    }
+    if prunes {
+        let is_kept =
+            |name: &String| desired.users.contains_key(name) || Some(name) == current.caller.as_ref();
+        let unlisted = current.users.keys().filter(|name| !is_kept(name));
+        changes.extend(unlisted.map(|name| Change::new(name, "--prune users", Action::DeleteUser)));
+    }
+    changes
+}
+
+/// A DENY comes before the ALLOWs that it limits, and goes after them, so that a failure halfway widens no access.
+fn acls(desired: &DesiredState, current: &CurrentState, prunes: bool) -> Vec<Change> {
+    let mut added: Vec<AclBinding> = desired
+        .acls
+        .keys()
+        .filter(|acl| !current.acls.contains(acl))
+        .cloned()
+        .collect();
+    added.sort_by_key(|acl| acl.permission == Permission::Allow);
+    let add = |acls: &[AclBinding]| Change::new("", &desired.acls[&acls[0]], Action::AddAcls(acls.to_vec()));
+    let mut changes: Vec<Change> = added.chunks(ACLS_PER_REQUEST).map(add).collect();
+    if prunes {
+        let caller = current.caller.as_deref().map(Principal::user);
+        let is_own = |acl: &AclBinding| {
+            acl.resource_type == ResourceType::Cluster && Some(&acl.principal) == caller.as_ref()
+        };
+        let mut removed: Vec<_> = current
+            .acls
+            .iter()
+            .filter(|acl| !desired.acls.contains_key(acl) && !is_own(acl))
+            .collect();
+        removed.sort_by_key(|acl| {
+            (
+                acl.permission == Permission::Deny,
+                acl.resource_type == ResourceType::Cluster,
+            )
+        });
+        changes.extend(
+            removed
+                .into_iter()
+                .map(|acl| Change::new("", "--prune acls", Action::DeleteAcl(acl.clone()))),
+        );
+    }
+    changes
+}

@@ -1,0 +1,165 @@
+use std::path::Path;
+
+use security::scram::ScramMechanism;
+
+use super::desired::DesiredState;
+use super::document::parse;
+use super::plan::{Action, Change, CurrentState, CurrentTopic, ResourceKind, changes};
+
+fn plan(
+    yaml: impl AsRef<[u8]>,
+    current: &CurrentState,
+    prune: &[ResourceKind],
+) -> Result<Vec<Change>, String> {
+    let mut problems = Vec::new();
+    let documents = parse(Path::new("f"), yaml.as_ref()).map_err(|error| error.to_string())?;
+    let desired = DesiredState::of(documents, &mut problems);
+    let changes = changes(&desired, current, &prune.iter().copied().collect(), &mut problems);
+    if problems.is_empty() {
+        Ok(changes)
+    } else {
+        Err(problems.join("\n"))
+    }
+}
+
+fn rows(yaml: impl AsRef<[u8]>, current: &CurrentState, prune: &[ResourceKind]) -> Vec<String> {
+    let changes = plan(yaml, current, prune).expect("a valid file");
+    changes
+        .iter()
+        .flat_map(Change::rows)
+        .map(|row| row.join(" ").trim().to_owned())
+        .collect()
+}
+
+fn cluster() -> CurrentState {
+    let topic = || CurrentTopic {
+        partitions: 2,
+        replication_factor: 1,
+        configs: [("retention.ms".to_owned(), "-1".to_owned())].into(),
+    };
+    CurrentState {
+        topics: ["orders", "old", "_schemas"]
+            .map(|name| (name.to_owned(), topic()))
+            .into(),
+        users: ["admin", "app"]
+            .map(|name| (name.to_owned(), vec![(ScramMechanism::Sha256, 8192)]))
+            .into(),
+        caller: Some("admin".to_owned()),
+        ..CurrentState::default()
+    }
+}
+
+#[test]
+fn only_the_requested_kinds_are_deleted() {
+    let yaml = "topics: [{name: orders}]\nusers: []\n";
+    assert_eq!(rows(yaml, &cluster(), &[]), [""; 0]);
+    assert_eq!(
+        rows(yaml, &cluster(), &[ResourceKind::Topics]),
+        ["delete topic old with all its records"]
+    );
+    assert_eq!(
+        rows(yaml, &cluster(), &[ResourceKind::Configs]),
+        ["change topic orders retention.ms: -1 -> default"]
+    );
+    assert_eq!(
+        rows(yaml, &cluster(), &[ResourceKind::Users]),
+        ["delete user app"]
+    );
+}
+
+#[test]
+fn a_missing_list_deletes_nothing() {
+    for yaml in ["users: []", "topics:\n", "kind: List\nitems: []"] {
+        let error = plan(yaml, &cluster(), &[ResourceKind::Topics]).expect_err(yaml);
+        assert!(error.contains("the files have no topics"), "{error}");
+    }
+}
+
+#[test]
+fn errors_name_their_lines() {
+    let acl = "acls:\n- principal: User:a\n  resourceType: cluster\n";
+    for (yaml, expected) in [
+        ("topics:\n- name: a\n  partitons: 2\n", "line 3"),
+        ("topics:\n- name: a\n  name: b\n", "line 3"),
+        (
+            "topics:\n- name: a.b\n- name: a_b\n",
+            "f:3: topic \"a_b\" is already declared as \"a.b\" at f:2",
+        ),
+        (
+            "topics:\n- {name: orders, partitions: 1}\n",
+            "f:2: topic \"orders\" has 2 partitions",
+        ),
+        (
+            "topics: []\n---\nusers:\n- name: new\n",
+            "f:4: user \"new\" has no SCRAM-SHA-512 password",
+        ),
+        (
+            &format!("{acl}  operations: [reed]\n"),
+            "f:2: unknown operation \"reed\"",
+        ),
+        (&format!("{acl}  host:\n  operations: [all]\n"), "line 4"),
+        ("kind: Kafka\n", "line 1"),
+    ] {
+        let error = plan(yaml, &cluster(), &[]).expect_err(yaml);
+        assert!(error.contains(expected), "{error}");
+    }
+}
+
+#[test]
+fn encodings_and_spellings_do_not_change_values() {
+    let yaml = "\u{feff}---\r\ntopics:\r\n- name: 007\r\n  config: {a: 6.048e+08, b: [compact, delete], c: 9223372036854775807}\r\n---\r\n";
+    let utf16: Vec<u8> = yaml.encode_utf16().flat_map(u16::to_le_bytes).collect();
+    for bytes in [yaml.as_bytes(), &utf16] {
+        assert_eq!(
+            rows(bytes, &cluster(), &[]),
+            ["create topic 007 a=604800000, b=compact,delete, c=9223372036854775807"]
+        );
+    }
+}
+
+#[test]
+fn strimzi_resources_keep_their_meaning() {
+    let yaml = "
+kind: List
+items:
+- {kind: KafkaTopic, metadata: {name: x}, spec: {topicName: orders, replicas: 2}, status: {}}
+- {kind: KafkaTopic, metadata: {name: old, annotations: {strimzi.io/managed: 'false'}}, spec: {partitions: 9}}
+- {kind: KafkaUser, metadata: {name: app}, spec: {authentication: {type: scram-sha-512}}}
+- {kind: Secret, metadata: {name: app}, data: {password: cHc=}}
+- kind: KafkaUser
+  metadata: {name: till}
+  spec:
+    authentication: {type: tls}
+    quotas: {producerByteRate: 1024}
+    authorization:
+      type: simple
+      acls:
+      - {resource: {type: topic, name: o, patternType: prefix}, operations: [Read]}
+      - {resource: {type: transactionalId, name: t}, operation: Write, type: deny}
+";
+    let prune = [ResourceKind::Topics];
+    let found = rows(yaml, &cluster(), &prune);
+    assert_eq!(
+        found[..2],
+        [
+            "change topic orders replicationFactor: 1 -> 2",
+            "change quota user CN=till producer_byte_rate: default -> 1024"
+        ]
+    );
+    let changes = plan(yaml, &cluster(), &prune).expect("a valid file");
+    let (Action::SetPassword { password, logins, .. }, Action::AddAcls(acls)) =
+        (&changes[2].action, &changes[3].action)
+    else {
+        panic!("{changes:?}");
+    };
+    assert_eq!(password.expose(), "pw");
+    assert_eq!(
+        *logins,
+        [(ScramMechanism::Sha256, 8192), (ScramMechanism::Sha512, 4096)]
+    );
+    let acls: Vec<_> = acls
+        .iter()
+        .map(|acl| format!("{} {} {}", acl.permission, acl.principal, acl.pattern_type))
+        .collect();
+    assert_eq!(acls, ["DENY User:CN=till LITERAL", "ALLOW User:CN=till PREFIXED"]);
+}
