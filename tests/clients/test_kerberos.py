@@ -80,7 +80,8 @@ class KerberosTest(unittest.TestCase):
         return (self.cluster.data / "logs/broker-1.log").read_text()
 
     def _assert_rejected(self, reason: str) -> None:
-        self.addCleanup(running.Running(self._kcat_command("alice", "-L")).end)
+        # kcat ignores SIGTERM while it waits for metadata.
+        self.addCleanup(running.Running(self._kcat_command("alice", "-L")).kill)
         wait_until(lambda: reason in self._log(), self._log)
 
     def _java(self, tool: str, option: str, *arguments: str, mutual: bool = False) -> list[str]:
