@@ -18,11 +18,14 @@
 {{- $checksLate := and (not .running.isVisible) .Values.doctor.enabled -}}
 {{- $late := append $resize "--from=$(BROKERS)" -}}
 {{- if $checksLate }}{{ $late = append $late (printf "--voters=%v" .Values.controllers.count) }}{{ end -}}
+{{- /* Argo CD runs the hook before its first sync too, when a generated CA does not exist yet. */ -}}
+{{- if or .running.isVisible $checksLate .Values.internalTls.existingSecret (not .plan.hasAuthority) -}}
 {{ include "ottla.job" (merge (dict
   "name" (ternary "rollback" "resize" .running.isVisible) "events" (ternary "pre-rollback" "pre-upgrade" .running.isVisible)
   "access" "planned" "data" (dict "BROKERS" "0") "dataIsEnv" true
   "env" (list (dict "name" "BROKERS" "valueFrom" (dict "configMapKeyRef" (dict "name" (include "ottla.stateName" .) "key" "brokers" "optional" true))))
   "steps" (list (dict "name" "resize" "args" $late))) $job) }}
+{{- end }}
 
 {{- if or $shrinks $checksLate -}}
 {{ include "ottla.job" (merge (dict
