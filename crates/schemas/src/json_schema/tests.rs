@@ -213,6 +213,7 @@ fn a_reader_that_refuses_a_written_value_is_incompatible() {
         ),
         (closed(json!({})), closed(json!({"a": true})), json!({"a": 1})),
         (tuple(json!([true])), tuple(json!([true, true])), json!([1, 2])),
+        (json!({"if": true, "then": text}), json!({"then": text}), json!(1)),
         (listed, words, json!({"a": 1})),
         (
             patterns(json!({"^a": true, "b": text})),

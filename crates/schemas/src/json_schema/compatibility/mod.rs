@@ -54,6 +54,10 @@ impl<'a> Subschema<'a> {
     }
 
     fn child(self, keyword: &str) -> Self {
+        // Without a condition, these two have no effect.
+        if ["then", "else"].contains(&keyword) && self.value.get("if").is_none() {
+            return self.with(&ANYTHING);
+        }
         self.with(subschema(self.value, keyword))
     }
 }
