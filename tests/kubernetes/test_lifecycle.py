@@ -116,3 +116,13 @@ def test_the_hook_refuses_restarts_while_a_broker_is_down(release: Release) -> N
     with pytest.raises(CommandError, match="kafka-doctor"):
         release.upgrade({"image": {"tag": "2"}})
     assert "warning [partition]" in run("kubectl", "logs", "job/kafka-doctor")
+
+
+def test_a_broker_that_is_decommissioned_through_itself_returns_drained(release: Release) -> None:
+    release.install(SINGLE, {"brokers": {"count": 2}})
+    release.ottla("topics create before --partitions 4")
+    release.connection[1] = f"kafka-node-2.{release.domain}:9092,{release.host}:9092"
+    assert "broker 2 is now unregistered" in release.ottla("brokers decommission 2")
+    until("the broker is back", lambda: [row["fenced"] for row in release.rows("brokers list")] == [False, False])
+    release.ottla("topics create after --partitions 4")
+    until("the other broker has all replicas", lambda: release.replicas() == {1: 8, 2: 0})

@@ -147,7 +147,7 @@ pub(super) async fn wait_until_empty(
     Ok(())
 }
 
-/// Waits until this process of the broker has stopped, and returns a connection to another broker. Each attempt connects
+/// Waits until this process of the broker has stopped, and returns a connection to a running one. Each attempt connects
 /// again, because a bootstrap address may lead to the broker that stops.
 pub(super) async fn wait_until_stopped(
     target: &ConnectionArgs,
@@ -159,11 +159,15 @@ pub(super) async fn wait_until_stopped(
         let attempt = async {
             let mut client = target.connect().await?;
             let listener = response_of(client.describe_listener(DescribeListenerRequest {}).await)?;
+            let now = find(&mut client, id).await?;
+            let has_restarted = now
+                .as_ref()
+                .is_some_and(|now| !now.fenced && now.broker_epoch != broker.broker_epoch);
             ensure!(
-                listener.broker_id != id,
+                listener.broker_id != id || has_restarted,
                 "the bootstrap address leads to that broker"
             );
-            anyhow::Ok((find(&mut client, id).await?, client))
+            anyhow::Ok((now, client))
         };
         match attempt.await {
             Ok((Some(now), _)) if !now.fenced && now.broker_epoch == broker.broker_epoch => {
