@@ -12,12 +12,15 @@ use super::records::{KeyType, RecordKey};
 use super::{Registry, RegistryRecord, SchemaVersion, VersionKey};
 use crate::{SchemaDefinition, subject};
 
+/// The kind of a setting, and its subject or context.
+type SettingKey = (KeyType, String);
+
 /// A replayed log.
 #[derive(Default)]
 struct History<'a> {
     registry: Registry,
     /// The last value of each configuration and mode, and whether it was written after the loss.
-    settings: BTreeMap<(KeyType, String), (Option<&'a [u8]>, bool)>,
+    settings: BTreeMap<SettingKey, (Option<&'a [u8]>, bool)>,
     /// The versions whose last change was made after the loss.
     changed: HashSet<VersionKey>,
     /// The id and the GUID of every version that has existed.
