@@ -6,9 +6,18 @@ import subprocess
 import unittest
 
 from cluster import PATIENCE, QUIET, WaitingTest
-from confluent_kafka import Consumer, Producer, TopicPartition
+from confluent_kafka import Consumer, KafkaException, Producer, TopicPartition
 from own_cluster import OwnCluster
 from real_kafka import RealKafka
+
+
+def committed(consumer):
+    """The group's position, or None while a new cluster's coordinator starts. An assignment would not ask again."""
+    try:
+        (position,) = consumer.committed([TopicPartition("orders", 0)], PATIENCE)
+    except KafkaException:
+        return None
+    return None if position.error else [position]
 
 
 class MirrorFromKafkaTest(WaitingTest):
@@ -22,7 +31,7 @@ class MirrorFromKafkaTest(WaitingTest):
         """Continues at the group's offset, and commits the new one."""
         settings = {"group.id": "billing", "auto.offset.reset": "earliest", "enable.auto.commit": False, "log_level": QUIET}
         with contextlib.closing(Consumer({"bootstrap.servers": cluster.bootstrap, **settings})) as consumer:
-            consumer.assign([TopicPartition("orders", 0)])
+            consumer.assign(self.wait_until(lambda: committed(consumer), "the group's coordinator does not respond"))
             records = [(record.offset(), int(record.value())) for record in consumer.consume(count, PATIENCE)]
             consumer.commit(asynchronous=False)
         return records
