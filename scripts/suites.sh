@@ -99,8 +99,13 @@ suite_demo() { scripts/demo.sh --test; }
 
 suite damage default "$python_tools" "damaged files, and a sample of the damage matrix"
 suite_damage() {
-  tests/damage/run.sh
   tests/damage/run.sh matrix --rounds 2 --cases 40
+  local status=0
+  tests/damage/run.sh --pattern 'test_[!a-m]*.py' >"$work/second-half" 2>&1 &
+  tests/damage/run.sh --pattern 'test_[a-m]*.py' || status=$?
+  wait $! || status=$?
+  cat "$work/second-half"
+  return $status
 }
 
 suite deployments default "openssl $python_tools" "second starts, renewals, Kafka's tools and the image's scripts"
