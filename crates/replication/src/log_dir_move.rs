@@ -100,6 +100,9 @@ pub(crate) enum LogDirMoveError {
     /// The copy would use the reserved space of the target disk.
     #[error("{0}")]
     Full(FullDisk),
+    /// The future log was damaged at this offset, and has been emptied.
+    #[error("the copy was damaged at offset {0}, so the move starts again; check the target disk")]
+    DamagedCopy(Offset),
     /// The future log did not catch up with the current log even though writes to the replica were paused.
     #[error(
         "the future log did not catch up with the current log, although appends to the replica were paused for \
@@ -119,12 +122,12 @@ impl From<AppendError> for LogDirMoveError {
 
 impl LogDirMoveError {
     /// Whether a retry may succeed: disk space or file descriptors ran out, the current log was truncated during the
-    /// read, or a damaged range awaits its repair.
+    /// read, a damaged range awaits its repair, or a damaged copy was discarded.
     pub(crate) fn is_retriable(&self) -> bool {
         match self {
             Self::Storage(StorageError::OffsetOutOfRange { .. } | StorageError::Damaged { .. }) => true,
             Self::Storage(error) => error.is_exhaustion(),
-            Self::Full(_) => true,
+            Self::Full(_) | Self::DamagedCopy(_) => true,
             Self::Append(_) | Self::Stuck => false,
         }
     }
@@ -147,6 +150,17 @@ pub(crate) fn take_step(current: &Log, future: &Log) -> Result<FutureLogCopyProg
         FutureLogCopyStep::Copy(from) => copy(current, future, from, generation),
         FutureLogCopyStep::Same => Ok(FutureLogCopyProgress::Same),
     }
+}
+
+/// Reads one chunk of the future log back from its disk, and returns the offset at which to continue, or `None` at the
+/// end. Empties a damaged future log, which must not replace what may be the only intact copy. Blocks on the disk.
+pub(crate) fn verify_step(future: &Log, from: Offset) -> Result<Option<Offset>, LogDirMoveError> {
+    let next = future.scrub(from, CHUNK as u64)?.next;
+    if let Some(range) = future.damaged_ranges().into_iter().find(|range| !range.skipped) {
+        future.truncate_fully_and_start_at(future.log_start_offset())?;
+        return Err(LogDirMoveError::DamagedCopy(range.start));
+    }
+    Ok(next)
 }
 
 /// Appends the current log's batches from `from` on to the future log, unless the current log was truncated after the

@@ -1,6 +1,6 @@
 //! The task that moves one replica to another log directory.
 //!
-//! It fills the future log while the replica stays in use. It then pauses the replica, copies the remaining records,
+//! It fills and verifies the future log while the replica stays in use. It then pauses the replica, copies the rest,
 //! has the controller record the new directory, swaps the logs, and resumes the replica. Nothing is appended between
 //! the controller's decision and the swap. The directory that the metadata names therefore has all records, whenever
 //! the process stops. For the same reason, a request with an unknown outcome is retried while the replica stays paused.
@@ -13,7 +13,7 @@ use storage::Log;
 use tokio::time::Instant;
 
 use super::{LogDirMoveCancellationTokens, ReplicaManager};
-use crate::log_dir_move::{FutureLogCopyProgress, LogDirMoveError, settle, take_step};
+use crate::log_dir_move::{FutureLogCopyProgress, LogDirMoveError, settle, take_step, verify_step};
 use crate::{DirectoryAssignmentError, Partition, disk::DiskQueueFull};
 
 /// The delay before a retry when disk space, file descriptors or disk threads are exhausted.
@@ -100,7 +100,7 @@ impl LogDirMoveTask {
                 return LogDirMoveOutcome::Cancelled;
             };
             // Other moves can use the permit during the pause.
-            let pause = match self.fill(&mut unsynced).await {
+            let pause = match self.fill_and_verify(&mut unsynced).await {
                 Ok(Ok(())) if self.signals.cancel.is_cancelled() => return LogDirMoveOutcome::Cancelled,
                 Ok(Ok(())) => match self.swap().await {
                     Some(end) => return end,
@@ -116,6 +116,31 @@ impl LogDirMoveTask {
             drop(turn);
             self.pause(pause).await;
         }
+    }
+
+    /// Fills the future log, reads it back, and copies what has arrived meanwhile. A move can take days and span
+    /// restarts, and the scrubber does not read future logs.
+    async fn fill_and_verify(
+        &self,
+        unsynced: &mut u32,
+    ) -> Result<Result<(), LogDirMoveError>, DiskQueueFull> {
+        if let Err(error) = self.fill(unsynced).await? {
+            return Ok(Err(error));
+        }
+        let mut next = Some(self.future.log_start_offset());
+        while let Some(from) = next.filter(|_| !self.signals.cancel.is_cancelled()) {
+            let future = Arc::clone(&self.future);
+            let step = self.manager.shared.reads.run(move || verify_step(&future, from));
+            match step.await {
+                Ok(Ok(rest)) => next = rest,
+                Ok(Err(error)) => return Ok(Err(error)),
+                Err(_busy) => self.pause(PAUSE).await,
+            }
+        }
+        if self.future.log_end_offset() == self.replica.log().log_end_offset() {
+            return Ok(Ok(()));
+        }
+        self.fill(unsynced).await
     }
 
     /// Copies records to the future log until only a small remainder is not yet copied or flushed, or until the log
