@@ -92,6 +92,14 @@ impl Dialer {
         Self::of_node(brokers, self.to_controllers().route)
     }
 
+    /// Like [`Self::to_controllers`], but sends the process secret, by which a controller recognizes its own calls.
+    #[must_use]
+    pub fn to_own_controller(&self) -> Self {
+        let (brokers, mut controllers) = (self.to_brokers().route, self.to_controllers().route);
+        controllers.secret.clone_from(&brokers.secret);
+        Self::of_node(brokers, controllers).to_controllers()
+    }
+
     pub(crate) fn of_node(
         brokers: OutgoingConnectionSecurity,
         controllers: OutgoingConnectionSecurity,

@@ -130,8 +130,13 @@ pub(super) async fn start(
     if node.authorizer.is_some() && !security.controllers.is_authenticated() {
         stopping.run_until_cancelled(wait_for_acls(&handle, node)).await;
         let active = handle.active();
+        let mut addresses = own_addresses(node, settings).await;
+        let has_local_broker = node.broker.is_some() || addresses.iter().any(IpAddr::is_loopback);
+        addresses.extend([IpAddr::V4(Ipv4Addr::LOCALHOST), IpAddr::V6(Ipv6Addr::LOCALHOST)]);
         policy = policy.of_controller(ControllerListenerAccess::new(
-            own_addresses(node, settings).await,
+            incarnation,
+            addresses,
+            has_local_broker,
             handle.voters(),
             move || active.borrow().is_sole(),
         ));
@@ -180,9 +185,9 @@ async fn wait_for_acls(handle: &ControllerHandle, node: &NodeConfig) {
     }
 }
 
-/// The addresses from which this machine connects to its own controller.
+/// The addresses at which nodes reach this controller.
 async fn own_addresses(node: &NodeConfig, settings: &ControllerSettings) -> Vec<IpAddr> {
-    let mut addresses: Vec<IpAddr> = vec![Ipv4Addr::LOCALHOST.into(), Ipv6Addr::LOCALHOST.into()];
+    let mut addresses: Vec<IpAddr> = Vec::new();
     let listed = node.voters.iter().find(|voter| voter.id == node.node_id);
     let listed = listed.map_or(&settings.listen, |voter| &voter.address);
     for name in [settings.advertised.to_string(), listed.to_string()] {

@@ -29,7 +29,7 @@ pub(super) fn start(
         own.incarnation,
         Some(own.cluster_id.clone()),
     )
-    .dialing(own.dialer.clone());
+    .dialing(own.dialer.to_own_controller());
     // This controller knows which one is active.
     let itself = ControllerVoter {
         id: own.node_id,

@@ -13,6 +13,7 @@ use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use metadata::{BrokerRegistration, ClusterImage};
+use protocol::IncarnationId;
 use protocol::features::ANONYMOUS_NODE_ACLS;
 use protocol::grpc::v1::QuorumVoter;
 use security::Principal;
@@ -30,9 +31,12 @@ const FOLLOWER_LEASE: Duration = Duration::from_millis(500);
 
 /// What the policy of a controller listener knows about its controller.
 pub struct ControllerListenerAccess {
-    /// The addresses of the controller's machine. No ACL locks out the node's own broker, or the request that corrects
-    /// the ACL.
+    /// No ACL locks out the controller's own admin service, through which the ACL can be corrected.
+    own_process: IncarnationId,
+    /// The addresses of the controller's machine.
     own_addresses: Vec<IpAddr>,
+    /// Whether a broker is known to connect from those addresses. Kafka would need an ACL that admits them too.
+    has_local_broker: bool,
     voters: watch::Receiver<Vec<QuorumVoter>>,
     holds_lease: Box<dyn Fn() -> bool + Send + Sync>,
     /// When a leader that the ACLs allow called last.
@@ -46,14 +50,18 @@ impl fmt::Debug for ControllerListenerAccess {
 }
 
 impl ControllerListenerAccess {
-    /// `own_addresses` are always admitted. `holds_lease` tells whether this controller holds Raft's leader lease.
+    /// `holds_lease` tells whether this controller holds Raft's leader lease.
     pub fn new(
+        own_process: IncarnationId,
         own_addresses: Vec<IpAddr>,
+        has_local_broker: bool,
         voters: watch::Receiver<Vec<QuorumVoter>>,
         holds_lease: impl Fn() -> bool + Send + Sync + 'static,
     ) -> Self {
         Self {
+            own_process,
             own_addresses,
+            has_local_broker,
             voters,
             holds_lease: Box::new(holds_lease),
             leader_seen: Mutex::new(None),
@@ -69,9 +77,18 @@ impl ControllerListenerAccess {
     pub(super) fn is_exempt(&self, path: &str) -> bool {
         match path {
             // Voters identify each other with probes, which change nothing.
-            PROBE => self.voters.borrow().len() > 1 || !(self.holds_lease)(),
+            PROBE => !self.leads_alone(),
             _ => path.starts_with(RAFT) && !self.has_leader(),
         }
+    }
+
+    pub(super) fn is_own_process(&self, process: Option<IncarnationId>) -> bool {
+        process == Some(self.own_process)
+    }
+
+    fn leads_alone(&self) -> bool {
+        let voters = self.voters.borrow().len();
+        voters <= 1 && (self.holds_lease)()
     }
 
     fn has_leader(&self) -> bool {
@@ -81,7 +98,9 @@ impl ControllerListenerAccess {
 
     /// Whether the unauthenticated `peer` needs ClusterAction.
     pub(super) fn needs_acl(&self, peer: &Peer, image: &ClusterImage) -> bool {
-        !self.own_addresses.contains(&peer.address.ip().to_canonical())
+        let may_be_local_node = self.own_addresses.contains(&peer.address.ip().to_canonical())
+            && (self.has_local_broker || !self.leads_alone());
+        !may_be_local_node
             && image.metadata_version() >= ANONYMOUS_NODE_ACLS
             && has_node_address_acls(image, &peer.principal)
     }

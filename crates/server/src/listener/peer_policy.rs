@@ -161,7 +161,11 @@ impl InterNodeAccessPolicy {
         process: Option<IncarnationId>,
         path: &str,
     ) -> Result<NodeCallRights, InterNodeAccessError> {
-        if self.is_exempt(path) {
+        let is_own = self
+            .controller
+            .as_ref()
+            .is_some_and(|controller| controller.is_own_process(process));
+        if is_own || self.is_exempt(path) {
             self.authenticate(peer, login)?;
         } else {
             self.check_node(peer, login)?;
