@@ -94,11 +94,9 @@ impl Partition {
                     let at = own.base_offset;
                     let copies = peers.read_range(&image, leader, self.tp, &(at..at)).await.ok()?;
                     // With the same epoch there, the leader has had this batch, unless the batch was never committed.
-                    // In a log that was copied after its compaction, the epoch starts at its first remaining batch.
-                    if other.leader_epoch == own.leader_epoch
-                        || copies
-                            .iter()
-                            .any(|copy| copy.epoch_at_end == Some(own.leader_epoch.get()))
+                    if copies
+                        .iter()
+                        .any(|copy| copy.epoch_at_end == Some(own.leader_epoch.get()))
                     {
                         self.core.lock().released =
                             Some(Box::new((Some(own.leader_epoch), at..own.next_offset())));
