@@ -2,15 +2,19 @@
 
 import contextlib
 import http.client
-import os
+import subprocess
+import sys
 import time
 import unittest
 from http import HTTPStatus
+from pathlib import Path
 
 from deployment import Deployment, alter_config
 from fixture import TIMEOUT, wait_for
 
-BROKER_LOGGER, CLUSTER_AUTHORIZATION_FAILED = 8, 31
+BROKER, BROKER_LOGGER, CLUSTER_AUTHORIZATION_FAILED = 4, 8, 31
+MACHINE = "192.0.2.1"
+RELEASED_DATA = Path(__file__).parents[1] / "upgrade/data/665a7520.tar.gz"
 OPEN_AUTHORIZER = {
     "authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
     "allow.everyone.if.no.acl.found": "true",
@@ -34,6 +38,29 @@ def admits_first_node_call(address: str, source: str) -> bool:
         with contextlib.suppress(ConnectionRefusedError):
             return admits_node_call(address, source)
     raise TimeoutError(address)
+
+
+def check_a_controller_on_its_own_machine() -> None:
+    """Needs a network namespace that has the address MACHINE."""
+    with contextlib.ExitStack() as cleanup:
+        cluster = cleanup.push(Deployment(brokers=1, settings=OPEN_AUTHORIZER))
+        controller = f"{MACHINE}:{cluster.spare_port()}"
+        cluster_id = cluster.ottla("random-cluster-id").stdout.strip()
+        cluster.ottla("format-quorum", f"--cluster-id={cluster_id}", f"101={cluster.home(101)}")
+        cluster.settings["controller.quorum.voters"] = f"101@{controller}"
+        cluster.start(1)
+        cluster.settings["listeners"] = f"CONTROLLER://{controller}"
+        cluster.start(101)
+        cluster.wait_until_ready(1)
+        allow = ["acls", "add", "--principal", "User:ANONYMOUS", "--cluster", "--operation"]
+        cluster.ottla(*allow, "alter")
+        cluster.ottla(*allow, "alter-configs")
+        # This locks the broker out, so the command may fail.
+        cluster.ottla(*allow, "cluster-action", "--host", "127.0.0.2", check=False)
+        wait_for("the ACL", lambda: not admits_node_call(controller, "127.0.0.3"))
+        admitted = [host for host in (MACHINE, "127.0.0.1", "127.0.0.2") if admits_node_call(controller, host, "Controller/CreateAcls")]
+        assert admitted == ["127.0.0.2"], admitted
+        assert alter_config(controller, (BROKER, 1), "log.retention.ms", "1000000") == 0
 
 
 class ControllerRights(unittest.TestCase):
@@ -66,16 +93,23 @@ class ControllerRights(unittest.TestCase):
             wait_for("an admitted vote", lambda: admitting("127.0.0.3", "Raft/Vote"))
             self.assertEqual(admitting("127.0.0.3", "Controller/CreateAcls"), [])
 
-    @unittest.skipUnless(os.environ.get("OTTLA_RELEASED_BIN"), "needs the last release")
+    def test_a_sole_controller_admits_itself_but_not_its_machine(self) -> None:
+        if subprocess.run(["unshare", "--net", "ip", "link", "set", "lo", "up"], check=False).returncode:
+            self.skipTest("needs a network namespace")
+        setup = f'ip link set lo up; ip address add {MACHINE}/32 dev lo; exec "$@"'
+        subprocess.run(["unshare", "--net", "sh", "-ec", setup, "-", sys.executable, __file__], check=True)
+
     def test_an_upgrade_does_not_lock_a_broker_out(self) -> None:
-        with Deployment(brokers=1, settings=OPEN_AUTHORIZER, binary=os.environ["OTTLA_RELEASED_BIN"]) as cluster:
+        with contextlib.ExitStack() as cleanup:
+            cluster = cleanup.push(Deployment(brokers=2, settings=OPEN_AUTHORIZER))
+            subprocess.run(["tar", "-xzf", RELEASED_DATA, "-C", cluster.root], check=True)
+            cluster.settings = cluster.settings | {"ottla.tier.url": cluster.root / "bucket"}
+            cluster.start(101, 2)
+            cluster.settings["listeners"] = f"PLAINTEXT://{cluster.address(1)},INTERNAL://127.0.0.2:{cluster.spare_port()}"
+            cluster.start(1)
+            cluster.wait_until_ready(1, 2)
             allow = ["acls", "add", "--principal", "User:ANONYMOUS", "--cluster", "--operation"]
             cluster.ottla(*allow, "all", "--host", "127.0.0.1")
-            cluster.stop(1)
-            cluster.binary = os.environ["OTTLA_BIN"]
-            cluster.restart_with(101, {})
-            cluster.restart_with(1, {"listeners": f"PLAINTEXT://{cluster.address(1)},INTERNAL://127.0.0.2:{cluster.spare_port()}"})
-            cluster.wait_until_ready(1)
             self.assertIn("lock out broker 1 at 127.0.0.2", cluster.ottla("features", "upgrade", check=False).stderr)
             cluster.ottla(*allow, "cluster-action", "--host", "127.0.0.2")
             cluster.ottla("features", "upgrade")
@@ -90,3 +124,7 @@ class ControllerRights(unittest.TestCase):
             wait_for("a denial", lambda: set_log_level(controller, 101) == CLUSTER_AUTHORIZATION_FAILED)
             cluster.ottla(*allow, "cluster-action")
             wait_for("the controller's change", lambda: set_log_level(controller, 101) == 0)
+
+
+if __name__ == "__main__":
+    check_a_controller_on_its_own_machine()

@@ -50,6 +50,27 @@ class Bitnami(Deployment):
         wait_for("doctor", lambda: self.is_reported() == is_accepted)
 
 
+class CombinedNode(unittest.TestCase):
+    def test_doctor_reports_a_default_password_that_is_only_accepted(self) -> None:
+        with Deployment(brokers=1) as cluster:
+            cluster.stop(1)
+            clients = f"127.0.0.1:{cluster.spare_port()}"
+            cluster.settings |= {
+                "process.roles": "broker,controller",
+                "listeners": f"PLAINTEXT://{clients},CONTROLLER://{cluster.internal_address(101)}",
+                "listener.security.protocol.map": "PLAINTEXT:PLAINTEXT,CONTROLLER:SASL_PLAINTEXT",
+                "sasl.mechanism.controller.protocol": "PLAIN",
+                "sasl.enabled.mechanisms": "PLAIN",
+            }
+            for accepted in ("bitnami", "new"):
+                cluster.stop(101)
+                cluster.restart_with(101, {JAAS_KEY: f'{PLAIN_LOGIN} password="new" user_controller_user="{accepted}";'})
+                wait_for("the broker", lambda: cluster.ottla("topics", "list", "-b", clients, check=False).returncode == 0)
+                report = " ".join(cluster.ottla("doctor", "-b", clients, check=False).stdout.split())
+                self.assertIn("only one voter", report)
+                self.assertEqual("default password" in report, accepted == "bitnami", report)
+
+
 @unittest.skipUnless(os.environ.get("OTTLA_RELEASED_BIN"), "needs the last release")
 class DefaultPassword(unittest.TestCase):
     def test_rolling_restarts_replace_a_plain_password_after_an_upgrade(self) -> None:
