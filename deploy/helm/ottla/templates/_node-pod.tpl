@@ -56,6 +56,9 @@ spec:
       {{- $container | nindent 6 }}
       volumeMounts: {{- include "ottla.nodeMounts" . | nindent 8 }}
       env: {{- include "ottla.nodeEnv" . | nindent 8 }}
+      {{- with .stopDelaySeconds }}
+      lifecycle: {preStop: {sleep: {seconds: {{ . }}}}}
+      {{- end }}
       ports:
         {{- range .listeners }}
         - {name: {{ .portName }}, containerPort: {{ .port }}}

@@ -1,6 +1,6 @@
 {{/*
 The nodes of one role: their ConfigMap, Services, disruption budget and StatefulSet.
-Takes a dict: root, role, values, firstId, graceSeconds, and roles, which are those of the first node.
+Takes a dict: root, role, values, firstId, graceSeconds, stopDelaySeconds, and roles, which are those of the first node.
 */}}
 {{- define "ottla.nodes" -}}
 {{- $component := dict "app.kubernetes.io/component" .role -}}
@@ -58,7 +58,7 @@ spec:
   podManagementPolicy: Parallel
   updateStrategy: {type: RollingUpdate}
   {{- /* Clients must reach a new pod before the next one hands its leaderships over. */}}
-  minReadySeconds: {{ add .root.Values.minReadySeconds (eq .root.plan.addressing "pod" | ternary .root.Values.dnsCacheSeconds 0) }}
+  minReadySeconds: {{ add (sub .root.Values.minReadySeconds (.stopDelaySeconds | default 0)) (eq .root.plan.addressing "pod" | ternary .root.Values.dnsCacheSeconds 0) }}
   persistentVolumeClaimRetentionPolicy: {whenDeleted: Retain, whenScaled: Retain}
   selector:
     matchLabels: {{- toYaml .selector | nindent 6 }}
