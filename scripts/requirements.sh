@@ -10,6 +10,8 @@ node_needed=20.19
 python_needed=3.11
 # The Rust release whose clippy, rustdoc and rustfmt the code satisfies. Other releases have other lints.
 lint_toolchain=1.95
+# conda-forge's Rust for cross builds. Without a version, the solver may pair the compiler with another release's standard library.
+cross_toolchain=1.94.0
 last_release=665a7520
 # Tools from conda-forge are installed here, and replace older ones.
 conda_tools=${CARGO_TARGET_DIR:-$ottla_source/target}/tools
@@ -124,8 +126,8 @@ install_from_conda() {
   case $1 in
     rust-arm64)
       # It stays off the PATH, so that other builds keep their compiler. --no-deps leaves out conda-forge's C compiler.
-      has micromamba && again micromamba create --quiet -y -p "$conda_tools/$1" -c conda-forge --no-deps "rust>=$rust_needed" \
-        rust-std-{aarch64,"$(uname -m)"}-unknown-linux-gnu >&2
+      has micromamba && again micromamba create --quiet -y -p "$conda_tools/$1" -c conda-forge --no-deps "rust=$cross_toolchain" \
+        rust-std-{aarch64,"$(uname -m)"}-unknown-linux-gnu="$cross_toolchain" >&2
       return
       ;;
     go) package="go-nocgo>=$go_needed" programs+=(gofmt) ;;
