@@ -62,4 +62,19 @@ fn a_file_is_validated_applied_and_pruned() {
     assert_eq!(listed(), [true; 4]);
     succeed(apply(&format!("{prune} --yes")), empty);
     assert_eq!(listed(), [false; 4]);
+
+    let guarded = "
+topics: [{name: a}, {name: kept, config: {ottla.deletion.protection: true}}]
+acls: [{principal: 'User:CN=ci', resourceType: cluster, operations: [alter]}]";
+    succeed(apply(""), guarded);
+    let errors = fail(apply(&format!("{prune} --yes")), empty);
+    assert!(
+        errors.contains("\"kept\" is protected") && errors.contains("depend on ALLOW User:CN=ci"),
+        "{errors}"
+    );
+    let bare = "topics: [{name: a, replicationFactor: 1}, {name: kept}]";
+    assert_eq!(
+        succeed(apply("--prune configs"), bare),
+        "the cluster matches the files\n"
+    );
 }

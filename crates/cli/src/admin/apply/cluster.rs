@@ -7,9 +7,9 @@ use metadata::access::to_admin_acl;
 use protocol::grpc::v1::{
     AddAclsRequest, AddPartitionsRequest, AdminAcl, AdminAclFilter, AdminAlterConfigsRequest,
     AdminAlterReassignmentsRequest, AdminConfigScope, AdminCreateTopicsRequest, AdminDeleteTopicsRequest,
-    AdminNewTopic, AlterQuotasRequest, DescribeClusterRequest, DescribeConfigsRequest, ListAclsRequest,
-    ListQuotasRequest, ListTopicsRequest, ListUsersRequest, PartitionTarget, QuotaEntity, RemoveAclsRequest,
-    RemoveUserRequest, SetPasswordRequest,
+    AdminNewTopic, AlterQuotasRequest, DescribeClusterRequest, DescribeConfigsRequest, DescribeTopicsRequest,
+    ListAclsRequest, ListQuotasRequest, ListReassignmentsRequest, ListTopicsRequest, ListUsersRequest,
+    PartitionTarget, QuotaEntity, RemoveAclsRequest, RemoveUserRequest, SetPasswordRequest, TopicSummary,
 };
 
 use super::desired::{DesiredState, QuotaOwner, bindings};
@@ -38,13 +38,23 @@ pub(super) async fn describe(
             Some(entry) => own_configs(client, &topic.name)
                 .await
                 .with_context(|| entry.at.clone())?,
+            // The cluster enforces a protection against deletion even if the caller may not read it.
+            None if prune.contains(&ResourceKind::Topics) => {
+                own_configs(client, &topic.name).await.unwrap_or_default()
+            }
             None => BTreeMap::new(),
+        };
+        let replication_factors = match desired.topics.get(&topic.name) {
+            Some(entry) if entry.replication_factor.is_some() => replication_factors(client, &topic)
+                .await
+                .with_context(|| entry.at.clone())?,
+            _ => BTreeSet::new(),
         };
         state.topics.insert(
             topic.name,
             CurrentTopic {
                 partitions: topic.partitions,
-                replication_factor: topic.replication_factor,
+                replication_factors,
                 configs,
             },
         );
@@ -97,6 +107,39 @@ pub(super) async fn describe(
         }
     }
     Ok(state)
+}
+
+/// The summary has only the largest replication factor, and omits an increase that is in progress.
+async fn replication_factors(
+    client: &mut AuthenticatedAdminClient,
+    topic: &TopicSummary,
+) -> anyhow::Result<BTreeSet<i32>> {
+    let names = vec![topic.name.clone()];
+    let request = ListReassignmentsRequest {
+        topics: names.clone(),
+    };
+    let moving = match client.list_reassignments(request).await {
+        // Managing topics needs no right on the cluster.
+        Err(status) if status.code() == tonic::Code::PermissionDenied => Vec::new(),
+        result => response_of(result)?.reassignments,
+    };
+    let mut factors = BTreeMap::new();
+    for described in response_of(client.describe_topics(DescribeTopicsRequest { names }).await)?.topics {
+        check(described.error.as_ref())?;
+        for partition in described.partitions {
+            // A partition that moves lists both its old and its new replicas.
+            factors.insert(
+                partition.partition,
+                topic.replication_factor.min(partition.replicas.len() as i32),
+            );
+        }
+    }
+    factors.extend(
+        moving
+            .iter()
+            .map(|moved| (moved.partition, moved.target.len() as i32)),
+    );
+    Ok(factors.into_values().collect())
 }
 
 async fn own_configs(

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, anyhow, ensure};
 use serde::Deserialize;
 use serde::de::IgnoredAny;
-use serde_saphyr::Spanned;
+use serde_saphyr::{Spanned, UserMessageFormatter};
 
 use super::strimzi::{KubernetesKind, ObjectMetadata, ResourceSpec};
 
@@ -195,7 +195,13 @@ pub(super) fn parse(file: &Path, bytes: &[u8]) -> anyhow::Result<Vec<FileDocumen
         budget: serde_saphyr::budget! { max_documents: MAX_DOCUMENTS, enforce_alias_anchor_ratio: false },
     };
     let parsed: Vec<Option<Spanned<Document>>> = serde_saphyr::from_multiple_with_options(&text, options)
-        .map_err(|error| anyhow!("{}: {error}", file.display()))?;
+        .map_err(|error| {
+            anyhow!(
+                "{}: {}",
+                file.display(),
+                error.render_with_formatter(&UserMessageFormatter)
+            )
+        })?;
     let mut documents = Vec::new();
     for document in parsed.into_iter().flatten() {
         flatten(file, document, &mut documents);

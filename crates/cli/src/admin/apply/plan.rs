@@ -3,13 +3,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
 
-use security::acl::{AclBinding, Permission, ResourceType};
+use metadata::configs::SCHEMA_REGISTRY_KEY;
+use security::acl::{AclBinding, Operation, Permission, ResourceType};
 use security::scram::ScramMechanism;
 use security::{Principal, Secret};
 
 use super::desired::{DesiredState, DesiredTopic, QuotaOwner};
 
 const ACLS_PER_REQUEST: usize = 1000;
+const PROTECTION_KEY: &str = "ottla.deletion.protection";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, clap::ValueEnum)]
 pub(super) enum ResourceKind {
@@ -37,8 +39,9 @@ pub(super) struct CurrentState {
 #[derive(Debug, Default)]
 pub(super) struct CurrentTopic {
     pub(super) partitions: i32,
-    pub(super) replication_factor: i32,
-    /// The topic's own settings. They are read only for listed topics.
+    /// The numbers of replicas that its partitions have or are moving to. They are read only if the files name one.
+    pub(super) replication_factors: BTreeSet<i32>,
+    /// The topic's own settings. They are read only for topics that may change.
     pub(super) configs: BTreeMap<String, String>,
 }
 
@@ -173,7 +176,12 @@ pub(super) fn changes(
     let mut changes = topics(desired, current, prune, problems);
     changes.extend(quotas(desired, current, prune.contains(&ResourceKind::Quotas)));
     changes.extend(others);
-    changes.extend(acls(desired, current, prune.contains(&ResourceKind::Acls)));
+    changes.extend(acls(
+        desired,
+        current,
+        prune.contains(&ResourceKind::Acls),
+        problems,
+    ));
     changes.extend(own);
     changes
 }
@@ -186,6 +194,11 @@ fn key_changes<T: Clone + PartialEq>(
     let keys = new.keys().chain(old.keys().filter(|key| prunes(key)));
     let values = keys.map(|key| (key.clone(), (old.get(key).cloned(), new.get(key).cloned())));
     values.filter(|(_, (old, new))| old != new).collect()
+}
+
+/// A guard ends only when a file says so. The tool that throttles a reassignment removes its own settings.
+fn is_prunable(key: &str) -> bool {
+    key != PROTECTION_KEY && key != SCHEMA_REGISTRY_KEY && !key.ends_with(".throttled.replicas")
 }
 
 fn topics(
@@ -210,13 +223,12 @@ fn topics(
         } else if partitions < from {
             problems.push(format!("{}: topic {name:?} has {from} partitions, which cannot be reduced to {partitions}; write at least {from}", topic.at));
         }
-        let from = existing.replication_factor;
-        if let Some(to) = topic.replication_factor.filter(|&to| to != from) {
+        if let Some(to) = topic.replication_factor
+            && let Some(&from) = existing.replication_factors.iter().find(|&&from| from != to)
+        {
             push(Action::SetReplicationFactor { partitions, from, to });
         }
-        // The tool that throttles a reassignment removes its settings afterwards.
-        let prunes =
-            |key: &str| prune.contains(&ResourceKind::Configs) && !key.ends_with(".throttled.replicas");
+        let prunes = |key: &str| prune.contains(&ResourceKind::Configs) && is_prunable(key);
         let keys = key_changes(&existing.configs, &topic.configs, prunes);
         if !keys.is_empty() {
             push(Action::Configure(topic.clone(), keys));
@@ -228,8 +240,15 @@ fn topics(
                 || desired.topics.contains_key(name)
                 || desired.unmanaged_topics.contains(name)
         };
-        let unlisted = current.topics.keys().filter(|name| !is_kept(name));
-        changes.extend(unlisted.map(|name| Change::new(name, "--prune topics", Action::DeleteTopic)));
+        for (name, topic) in current.topics.iter().filter(|(name, _)| !is_kept(name)) {
+            let protection = topic.configs.get(PROTECTION_KEY);
+            if protection.is_some_and(|value| value.trim().eq_ignore_ascii_case("true")) {
+                problems.push(format!(
+                    "--prune topics: topic {name:?} is protected from deletion; list it, or set its {PROTECTION_KEY} to false first"
+                ));
+            }
+            changes.push(Change::new(name, "--prune topics", Action::DeleteTopic));
+        }
     }
     changes
 }
@@ -285,8 +304,24 @@ fn users(
     changes
 }
 
+/// Whether nodes or administrators need such an ACL. The command knows neither the nodes' principals, nor its own
+/// when it logs in with a certificate or a token.
+fn may_lock_out(acl: &AclBinding) -> bool {
+    acl.resource_type == ResourceType::Cluster
+        && acl.permission == Permission::Allow
+        && matches!(
+            acl.operation,
+            Operation::All | Operation::Alter | Operation::ClusterAction
+        )
+}
+
 /// A DENY comes before the ALLOWs that it limits, and goes after them, so that a failure halfway widens no access.
-fn acls(desired: &DesiredState, current: &CurrentState, prunes: bool) -> Vec<Change> {
+fn acls(
+    desired: &DesiredState,
+    current: &CurrentState,
+    prunes: bool,
+    problems: &mut Vec<String>,
+) -> Vec<Change> {
     let mut added: Vec<AclBinding> = desired
         .acls
         .keys()
@@ -306,6 +341,9 @@ fn acls(desired: &DesiredState, current: &CurrentState, prunes: bool) -> Vec<Cha
             .iter()
             .filter(|acl| !desired.acls.contains_key(acl) && !is_own(acl))
             .collect();
+        problems.extend(removed.iter().filter(|acl| may_lock_out(acl)).map(|acl| {
+            format!("--prune acls: the nodes or this command may depend on {acl}; list it, or delete it with `ottla acls remove`")
+        }));
         removed.sort_by_key(|acl| {
             (
                 acl.permission == Permission::Deny,

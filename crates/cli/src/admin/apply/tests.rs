@@ -34,7 +34,7 @@ fn rows(yaml: impl AsRef<[u8]>, current: &CurrentState, prune: &[ResourceKind]) 
 fn cluster() -> CurrentState {
     let topic = || CurrentTopic {
         partitions: 2,
-        replication_factor: 1,
+        replication_factors: [1].into(),
         configs: [("retention.ms".to_owned(), "-1".to_owned())].into(),
     };
     CurrentState {
@@ -64,6 +64,20 @@ fn only_the_requested_kinds_are_deleted() {
     assert_eq!(
         rows(yaml, &cluster(), &[ResourceKind::Users]),
         ["delete user app"]
+    );
+}
+
+#[test]
+fn one_partition_with_too_few_replicas_is_a_difference() {
+    let mut current = cluster();
+    current
+        .topics
+        .get_mut("orders")
+        .expect("a topic")
+        .replication_factors = [1, 3].into();
+    assert_eq!(
+        rows("topics: [{name: orders, replicationFactor: 3}]", &current, &[]),
+        ["change topic orders replicationFactor: 1 -> 3"]
     );
 }
 
