@@ -163,6 +163,20 @@ class GroupsAndAcls(MirrorTest):
         self.assertEqual(denied_users(west), {"eve"})
         self.assertIn("copied only for the principals", promotion)
 
+    def test_reversing_twice_adds_no_denial_beside_its_original(self) -> None:
+        east, west = self.east, self.west
+        add_administrator(west)
+        east.create("payroll")
+        east.ottla("acls", "add", *read_acl("eve", "*"))
+        east.ottla("acls", "add", *read_acl("*", "ord"), "--prefixed", "--deny")
+        east.ottla("acls", "add", *read_acl("*", "payroll"), "--deny")
+        west.link(east, "--exclude-topics", "payroll")
+        west.turn("reverse", east)
+        east.turn("reverse", west)
+        self.assertNotIn("placeholder", east.ottla("acls", "list"))
+        self.assertEqual(denied_users(east), {"*"})
+        self.assertIn("eve", denied_users(west))
+
     def test_a_narrowed_denial_keeps_its_topics_closed_without_any_other_acl(self) -> None:
         east, west = self.east, self.site({"allow.everyone.if.no.acl.found": "true"}, users=["eve"])
         east.create("news")

@@ -85,6 +85,13 @@ fn limit_of(deny: &AclBinding, allow: &AclBinding) -> Option<AclBinding> {
     }
 }
 
+fn placeholder_of(deny: &AclBinding) -> AclBinding {
+    AclBinding {
+        principal: Principal::user(PLACEHOLDER_USER),
+        ..deny.clone()
+    }
+}
+
 /// The ALLOWs of the principals that may alter this cluster.
 fn administrator_allows(image: &ClusterImage) -> impl Iterator<Item = AclBinding> {
     let allows = || {
@@ -232,10 +239,15 @@ impl<'a> AclPlanner<'a> {
         }
     }
 
+    /// A reversed link's first sync may run before any topic is demoted.
+    fn may_be_reversed(&self) -> bool {
+        self.is_reversed || self.mirrored.is_empty()
+    }
+
     /// This cluster's own ALLOWs on `*` for the principals that may alter it.
     fn administrator_acls(&self) -> Vec<AclBinding> {
-        // A reversed link adopts this cluster's ACLs. Its first sync may run before any topic is demoted.
-        let may_be_adopted = self.is_reversed || self.mirrored.is_empty();
+        // A reversed link adopts this cluster's ACLs.
+        let may_be_adopted = self.may_be_reversed();
         administrator_allows(self.image)
             .filter(|acl| prefix_of(acl) == Some(""))
             .filter(|acl| !self.is_copy(acl) || (may_be_adopted && self.source.contains(acl)))
@@ -263,12 +275,31 @@ impl<'a> AclPlanner<'a> {
                 .filter(|acl| !(is_for_everybody(&deny) && own.contains(acl)));
             wanted.extend(allows.filter_map(|allow| limit_of(&deny, allow)));
             if !wanted.contains(&deny) {
-                wanted.insert(AclBinding {
-                    principal: Principal::user(PLACEHOLDER_USER),
-                    ..deny
-                });
+                wanted.insert(placeholder_of(&deny));
             }
         }
+    }
+
+    /// Leaves out the narrowed copies of this cluster's own DENYs, which a reversed link finds at its source. They would
+    /// outlive their originals.
+    fn drop_returning_denials(&self, planned: &mut BTreeSet<AclBinding>) {
+        let originals = self.image.acls.iter().filter(|acl| {
+            acl.permission == Permission::Deny && !self.source.contains(acl) && !self.is_copy(acl)
+        });
+        let mut narrowed = BTreeSet::new();
+        for original in originals {
+            let placeholder = placeholder_of(&original);
+            let has_placeholder = self.source.contains(&placeholder);
+            if has_placeholder && !self.image.acls.contains(&placeholder) {
+                planned.remove(&placeholder);
+            }
+            let is_narrowed =
+                has_placeholder || (self.may_be_reversed() && self.scope(&original) == AclScope::Other);
+            if is_narrowed && is_for_everybody(&original) {
+                narrowed.insert(placeholder);
+            }
+        }
+        planned.retain(|acl| self.image.acls.contains(acl) || !narrowed.contains(&placeholder_of(acl)));
     }
 
     /// The source's ACLs for the link's resources.
@@ -423,8 +454,10 @@ pub fn plan_acls(
             .warnings
             .add(acl, "not copied, because Ottla cannot store this ACL");
     }
-    let wanted = planner.select();
-    let limits = planner.limits(&wanted);
+    let mut wanted = planner.select();
+    let mut limits = planner.limits(&wanted);
+    planner.drop_returning_denials(&mut wanted);
+    planner.drop_returning_denials(&mut limits);
     let mut changes = Vec::new();
     for acl in wanted.union(&limits) {
         let is_adopted = planner.is_copy(acl) || (planner.is_reversed && wanted.contains(acl));
