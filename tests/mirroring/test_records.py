@@ -1,9 +1,10 @@
 """A gap or a divergence stalls the link until it is repaired, whatever happens in between."""
 
+import contextlib
 import shutil
 
-from confluent_kafka import Producer
-from fixture import Broker, Controller, MirrorTest, values, wait_for
+from confluent_kafka import Consumer, Producer, TopicPartition
+from fixture import TIMEOUT, Broker, Controller, MirrorTest, values, wait_for
 
 COMPACTED = {"cleanup.policy": "compact", "segment.ms": 100, "min.cleanable.dirty.ratio": 0}
 
@@ -208,6 +209,12 @@ class RecordsTest(MirrorTest):
         # The second fetch has the gap, and uses up the rate limit for minutes.
         self.west.mirror("create", "--source-servers", self.east.address, "--rate-limit=5K")
         self.west.wait_for_status("deleted keys may remain")
+        # Groups can move before the keys are compared.
+        there, here = (
+            self.enterContext(contextlib.closing(Consumer(site.client() | {"group.id": "moving"}))) for site in (self.east, self.west)
+        )
+        wait_for("a commit", lambda: there.commit(offsets=[TopicPartition("t", 0, 1)], asynchronous=False))
+        wait_for("the copied offset", lambda: here.committed([TopicPartition("t", 0)], TIMEOUT)[0].offset == 1)
         self.assertIn("deleted keys may remain", self.west.mirror("failover", "--dry-run"))
         self.west.mirror("throttle", 0)
         self.west.mirror("promote")
@@ -244,6 +251,22 @@ class RecordsTest(MirrorTest):
         self.west.wait_for_status("no record left to compare")
         self.assertIn("no record left to compare", self.west.mirror("failover", "--dry-run"))
         self.assertIn("no record left to compare", self.west.mirror("promote"))
+
+    def test_an_archive_of_an_expired_topic_resumes_without_a_warning(self):
+        for topic in ("t", "first", "second", "third"):
+            self.east.create(topic)
+        self.east.produce("t", ["expired"])
+        self.west.link(self.east, "--own-retention")
+        self.delete_before(1)
+        # A fetch that has found an idle topic's record has listed all partitions.
+        for topic in ("first", "second", "third"):
+            self.east.produce(topic, ["x"])
+            wait_for("the copy", lambda topic=topic: self.west.read(topic))
+        self.east.stop()
+        self.east.start()
+        self.east.produce("t", ["next"])
+        wait_for("the copy", lambda: len(self.west.read("t")) == 2)
+        self.assertNotIn("no record left to compare", self.west.mirror("promote"))
 
     def test_ordinary_compaction_during_a_pause_does_not_stall(self):
         self.link_compacted(3_600_000)

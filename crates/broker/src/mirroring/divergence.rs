@@ -132,7 +132,9 @@ async fn diagnose_partition(
                 matches!(outcome, TailOutcome::Equal(from) if from >= suspect.min(Offset(log_end.0 - 1)));
             let mut state = state.lock();
             state.progress.on_logs_match(has_equal_records);
-            if !has_equal_records && log_start < log_end && !state.progress.follows_gap(log_end) {
+            let is_expected = state.progress.follows_gap(log_end)
+                || (source.start == log_end && state.progress.knows_empty_end(log_end));
+            if !has_equal_records && log_start < log_end && !is_expected {
                 state
                     .progress
                     .on_end_unchecked(source.start < log_end && log_end < source.end);

@@ -518,6 +518,12 @@ impl Fetcher {
             {
                 let mut state = partition.state.lock();
                 state.progress.on_copied(sent_ms, records.high_watermark, log_end);
+                if self.link.settings.own_retention
+                    && before.log_start < log_end
+                    && records.log_start_offset == Some(log_end)
+                {
+                    state.progress.on_source_emptied(log_end);
+                }
                 state.is_behind = log_end < records.high_watermark;
                 if !state.is_behind && log_end > before.log_start {
                     state.progress.on_caught_up(fetch.route.source_epoch);

@@ -28,7 +28,8 @@ const REPORT_TIMEOUT: Duration = Duration::from_secs(3);
 const METRICS_INTERVAL: Duration = Duration::from_secs(5);
 
 impl MirrorManager {
-    /// Reports the link's partitions that this broker leads, and the producers in those of `producer_topics`.
+    /// Reports the link's partitions that this broker leads, and the producers in those of `producer_topics`, which are
+    /// the topics of a promotion.
     pub fn inspect(&self, name: &str, producer_topics: &BTreeSet<TopicId>) -> RelayInspectMirrorReply {
         let Some(link) = self.links.lock().get(name).cloned() else {
             return RelayInspectMirrorReply::default();
@@ -36,7 +37,9 @@ impl MirrorManager {
         let (image, now_ms) = (self.image(), wall_ms());
         let partitions = led_partitions(&image, name, self.broker.node_id);
         let partitions = partitions
-            .filter_map(|(tp, _)| self.partition_report(&link, tp, now_ms))
+            .filter_map(|(tp, _)| {
+                self.partition_report(&link, tp, now_ms, producer_topics.contains(&tp.topic_id))
+            })
             .collect();
         let sync = link.sync_report(&image);
         RelayInspectMirrorReply {
@@ -54,6 +57,7 @@ impl MirrorManager {
         link: &RunningLink,
         tp: TopicPartition,
         now_ms: i64,
+        for_promotion: bool,
     ) -> Option<MirrorPartitionReport> {
         let replica = self.broker.replicas.partition(tp).ok()?;
         let position = replica.mirror_position().ok()?;
@@ -75,8 +79,10 @@ impl MirrorManager {
         if let Some(copied) = copied.filter(|copied| copied.leader_epoch == position.leader_epoch) {
             let state = copied.state.lock();
             let progress = &state.progress;
+            // Group offsets wait for the keys only if a restore may have given them another meaning.
+            let needs_keys = for_promotion || progress.stored().resumed_unchecked;
             report.unconfirmed = state.compared_in.is_none()
-                || progress.unchecked_gaps() > 0
+                || (needs_keys && progress.unchecked_gaps() > 0)
                 || progress.awaits_store(state.stored, self.image().metadata_version());
             report.source_high_watermark = progress.source_high_watermark().map(protocol::Offset::get);
             report.problem = progress.problem(now_ms).unwrap_or_default();

@@ -250,7 +250,16 @@ impl CopyProgress {
         }
     }
 
-    /// Whether [`CopyProgress::on_empty_end`] has seen this log end.
+    /// Notes that the source has deleted all copied records while the logs matched. Finding none of them after an
+    /// interruption is then no sign of a restore.
+    pub fn on_source_emptied(&mut self, log_end: Offset) {
+        self.empty_end = Some(MirrorLogEnd {
+            offset: log_end.get(),
+            max_timestamp: None,
+        });
+    }
+
+    /// Whether either log has been seen empty at this log end.
     pub fn knows_empty_end(&self, log_end: Offset) -> bool {
         self.empty_end.is_some_and(|known| known.offset == log_end.get())
     }
