@@ -415,6 +415,16 @@ tests:
       - {expr: *firing, eval_time: 9m, exp_samples: []}
       - {expr: *firing, eval_time: 10m, exp_samples: [{labels: '{alertname="TieringStalled"}', value: 1}]}
 
+  - name: the store's owner is in doubt
+    interval: 1m
+    input_series:
+      - *controller
+      - *broker
+      - {series: 'ottla_tier_ownership_in_doubt{job="a", instance="b1"}', values: 1x70}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 9m, exp_samples: []}
+      - {expr: *firing, eval_time: 10m, exp_samples: [{labels: '{alertname="TieringStalled"}', value: 1}]}
+
   - name: a remote segment is damaged
     interval: 1m
     input_series:

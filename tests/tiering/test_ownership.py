@@ -89,7 +89,7 @@ class Clones(OwnershipTest):
         production.ottla("tier", "claim", "--yes")
         self.assertIn("7200000", production.ottla("configs", "describe", "--topic", "orders").stdout)
 
-    def test_deletions_wait_for_a_claim_after_all_brokers_were_rebooted(self):
+    def rebooted(self):
         cluster = self.production({"ottla.tier.delete.delay.ms": 100})
         self.wait_for_renewals(2)
         cluster.stop(1)
@@ -101,6 +101,26 @@ class Clones(OwnershipTest):
         cluster.binary = rebooted
         cluster.resume()
         cluster.wait_for_problem("were rebooted")
+        return cluster
+
+    def test_manifests_do_not_list_all_earlier_ones_until_the_claim(self):
+        cluster = self.rebooted()
+
+        def next_manifest():
+            cluster.write("orders", b"more")
+            return max(self.objects("manifest"), key=lambda path: path.stat().st_mtime_ns)
+
+        first = next_manifest()
+        self.assertIn(first.name.encode(), next_manifest().read_bytes())
+        wait_for("a manifest without the first", lambda: first.name.encode() not in next_manifest().read_bytes())
+        self.assertTrue(first.exists())
+        cluster.ottla("tier", "claim", "--yes")
+        wait_for("the sweep", lambda: not first.exists())
+        self.assertEqual(len(cluster.read("orders")), cluster.list_offset("orders", -1))
+
+    def test_deletions_wait_for_a_claim_after_all_brokers_were_rebooted(self):
+        cluster = self.rebooted()
+        wait_for("the log line", lambda: "ottla tier claim" in cluster.log(1))
         wait_for("the metric", lambda: "ottla_tier_ownership_in_doubt 1" in cluster.http_get(1, "/metrics"))
         cluster.write("orders", b"second", until="local_start")
         cluster.ottla("topics", "delete", "--purge", "orders")

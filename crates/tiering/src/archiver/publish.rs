@@ -15,7 +15,7 @@ use super::{CLOCK_TOLERANCE_MS, PartitionArchiver, PendingDeletions, StepContext
 use crate::backup::find_manifest;
 use crate::compaction::CompactionChange;
 use crate::context::{RemoteStore, TaskError};
-use crate::format::{self, Expiry, Manifest, ObjectKind, Page, SegmentBuilder};
+use crate::format::{self, Expiry, Manifest, ObjectKind, ObjectName, Page, SegmentBuilder};
 use crate::housekeeping::confirm_store;
 use crate::leader_log::{LeaderLog, LeaderPosition};
 use crate::plan::{PartitionPlanner, PlannedUpload};
@@ -118,6 +118,18 @@ impl PartitionArchiver {
             if released.released_ms > draft.now_ms.saturating_add(CLOCK_TOLERANCE_MS) {
                 released.released_ms = draft.now_ms;
             }
+        }
+        if store.ownership.doubt(&step.image).is_some() {
+            // Otherwise each manifest would list all earlier ones until the claim. A sweep finds these objects as orphans.
+            let before_ms = draft
+                .now_ms
+                .saturating_sub(step.settings.sweep_interval().as_millis() as i64);
+            let directory = step.directory();
+            draft.manifest.0.released.retain(|released| {
+                released.released_ms >= before_ms
+                    || released.with_segments
+                    || ObjectName::parse_in(&released.key, &directory).is_none()
+            });
         }
         if let Some(previous) = &step.pointer.manifest {
             let early = step.settings.delete_delay.saturating_sub(MANIFEST_DELETE_DELAY);

@@ -142,6 +142,12 @@ async fn advance(
         previous_generation: previous.generation,
     };
     tier.alter_state(Kind::Owner(change)).await?;
+    if is_unconfirmed && !previous.is_unconfirmed {
+        tracing::warn!(
+            "all brokers were rebooted or moved at once, so deletions in the object store have stopped; if this cluster is no \
+             clone, run `ottla tier claim`"
+        );
+    }
     write_entry(tier, &owner).await
 }
 
