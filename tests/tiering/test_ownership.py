@@ -1,5 +1,6 @@
 """Clones, rehearsals, returning clusters and recovered quorums share a store with the cluster that needs its objects."""
 
+import itertools
 import json
 import shutil
 
@@ -199,6 +200,33 @@ class Clones(OwnershipTest):
         self.assertIn("age", snapshot.http_get(1, "/subjects/{subject}/versions/{version}".format(**reference)))
         self.assertIn("height", snapshot.http_get(1, "/subjects/person/versions/latest"))
         self.wait_for_backup_of(b"height")
+
+    def test_schema_changes_return_from_a_compacted_backup(self):
+        production = self.production({"log.cleaner.backoff.ms": 300})
+        registry = self.enterContext(SchemaRegistryClient({"url": f"http://{production.address(1)}"}))
+        registry.set_compatibility(level="NONE")
+        for field in ("age", "height"):
+            production.register("person", field)
+        self.wait_for_renewals(2)
+        for node in production.nodes:
+            production.stop(node)
+        snapshot = self.clone(production)
+        production.resume()
+        production.register("person", "weight")
+        registry.delete_version("person", 1)
+        for setting in ("segment.ms=100", "min.cleanable.dirty.ratio=0"):
+            production.alter("_schemas", setting)
+        levels = itertools.cycle(("FORWARD", "BACKWARD"))
+        wait_for("compaction", lambda: registry.set_compatibility(level=next(levels)) and production.read("_schemas")[0].offset > 1)
+        registry.set_compatibility(level="FULL")
+        self.wait_for_backup_of(b"FULL")
+        self.wait_for_renewals(2)
+        production.kill(*production.nodes)
+        snapshot.resume()
+        snapshot.wait_for_problem("another copy")
+        snapshot.ottla("tier", "claim", "--yes")
+        wait_for("the lost setting", lambda: "FULL" in snapshot.http_get(1, "/config"))
+        self.assertEqual(json.loads(snapshot.http_get(1, "/subjects/person/versions")), [2, 3])
 
     def test_an_old_snapshot_continues_after_the_uploads_once_it_has_claimed_the_store(self):
         production, snapshot = self.stopped_with_clone()
