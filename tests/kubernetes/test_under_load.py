@@ -67,3 +67,13 @@ def test_no_record_is_lost_from_the_previous_chart_to_a_secured_cluster(release:
     assert release.read("secured") == list(range(secured.sent))
     assert release.rows("doctor")["status"] == "healthy"
     print(f"\nall {plain.sent + secured.sent} records were read once")
+
+
+def test_a_rollback_to_the_previous_chart_loses_no_record(release: Release) -> None:
+    install_previous_chart(release)
+    release.ottla("topics create orders --partitions 6")
+    release.upgrade({"minReadySeconds": 0})
+    with Load("orders", {"bootstrap.servers": f"{release.host}:9092"}) as load:
+        run("helm", "rollback", "kafka", "--wait")
+        load.report("roll back")
+    assert release.read("orders") == list(range(load.sent))

@@ -34,6 +34,8 @@ spec:
 apiVersion: v1
 kind: Service
 metadata: {{- include "ottla.metadata" (list $.root (printf "-node-%d" $id)) | nindent 2 }}
+  {{- /* During a rollback to the first chart, the pods that are not replaced yet still advertise it. */}}
+  annotations: {helm.sh/resource-policy: keep}
 spec: {{- include "ottla.nodeService" (list $ (merge (dict "statefulset.kubernetes.io/pod-name" (printf "%s-%d" $.name $id)) $.selector)) | nindent 2 }}
 {{- end }}
 ---
