@@ -60,6 +60,11 @@ fn form(keyword: &str) -> Option<KeywordForm> {
     })
 }
 
+/// Whether a keyword is more than an annotation in some draft.
+pub(super) fn is_known(keyword: &str) -> bool {
+    form(keyword).is_some()
+}
+
 /// Whether a schema restricts values by itself, apart from `$ref`, `allOf`, `anyOf` and `oneOf`.
 pub(super) fn has_own_constraints(schema: &Value) -> bool {
     let is_constraint = |keyword: &str| {

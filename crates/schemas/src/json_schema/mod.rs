@@ -3,6 +3,7 @@
 //! A `$ref` resolves to a place in the schema or in a referenced schema. Its URL is only a name, and is never fetched.
 
 mod compatibility;
+mod drafts;
 mod equality;
 mod evaluated;
 mod keywords;
@@ -195,7 +196,7 @@ impl JsonSchema {
                     resolver.walk(target, document, &mut pointer, &base)?;
                     targets.insert(address(reference), (document, pointer));
                 }
-                // A meta-schema counts as allowing everything.
+                // Validators have the meta-schemas built in.
                 None if origin == SchemaOrigin::Stored
                     || source > 0
                     || url.contains("://json-schema.org/") => {}
@@ -217,11 +218,11 @@ impl JsonSchema {
         })
     }
 
-    /// Whether the draft is 2019-09 or later. Serializers assume draft 7 if the schema names none.
-    fn has_dated_draft(&self) -> bool {
-        self.root()["$schema"]
-            .as_str()
-            .is_some_and(|url| url.contains("/draft/20"))
+    /// Whether a subschema refers to something that the registry does not have, such as a meta-schema.
+    fn has_unknown_target(&self, schema: &Value) -> bool {
+        schema
+            .get("$ref")
+            .is_some_and(|reference| !self.targets.contains_key(&address(reference)))
     }
 
     fn root(&self) -> &Value {

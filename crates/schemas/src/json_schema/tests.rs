@@ -6,6 +6,8 @@ use crate::SchemaOrigin;
 use crate::compatibility::{Incompatibilities, StepBudget, TooComplexError};
 use crate::source::ReferencedSchema;
 
+const DRAFT_2020: &str = "https://json-schema.org/draft/2020-12/schema";
+
 fn parse(schema: &Value) -> Result<JsonSchema, String> {
     JsonSchema::parse(&schema.to_string(), &[], SchemaOrigin::Submitted)
 }
@@ -174,7 +176,7 @@ fn types_may_refer_to_each_other_freely() {
     let mut annotated = chain().root().clone();
     annotated["$defs"]["7"]["description"] = "new".into();
     assert_eq!(compare(&annotated, chain().root()), "");
-    let closed = |properties: Value| json!({"properties": properties, "unevaluatedProperties": false});
+    let closed = |properties: Value| json!({"$schema": DRAFT_2020, "properties": properties, "unevaluatedProperties": false});
     let (small, large) = (closed(json!({})), closed(json!({"a": {"type": "string"}})));
     assert_eq!(compare(&large, &small), "");
     assert!(compare(&small, &large).starts_with("PROPERTY_REMOVED"));
@@ -246,6 +248,63 @@ fn a_reader_that_refuses_a_written_value_is_incompatible() {
     let mut new = old.clone();
     new["$schema"] = "https://json-schema.org/draft/2020-12/schema".into();
     assert_eq!(compare(&new, &old), "DRAFT_CHANGED #");
+}
+
+#[test]
+fn a_keyword_that_the_writers_draft_ignores_promises_nothing() {
+    let text = json!({"type": "string"});
+    for (draft, reader, mut writer, value) in [
+        (
+            "07",
+            text.clone(),
+            json!({"$ref": "#/definitions/a", "type": "string", "definitions": {"a": {}}}),
+            json!(1),
+        ),
+        (
+            "07",
+            json!({"maxLength": 1}),
+            json!({"$ref": "#/allOf/0", "allOf": [text, {"maxLength": 1}]}),
+            json!("ab"),
+        ),
+        (
+            "07",
+            json!({"additionalProperties": false}),
+            json!({"unevaluatedProperties": false}),
+            json!({"a": 1}),
+        ),
+        (
+            "06",
+            json!({"if": true, "then": text}),
+            json!({"if": true, "then": text}),
+            json!(1),
+        ),
+        ("04", json!({"const": 1}), json!({"const": 1}), json!(2)),
+    ] {
+        writer["$schema"] = format!("http://json-schema.org/draft-{draft}/schema#").into();
+        assert!(
+            jsonschema::is_valid(&writer, &value) && !jsonschema::is_valid(&reader, &value),
+            "{writer}"
+        );
+        assert!(compare(&reader, &writer).contains("KEYWORD_IGNORED"), "{writer}");
+        assert!(
+            check_changed(&parse(&writer).unwrap()).unwrap().is_empty(),
+            "{writer}"
+        );
+        writer["$schema"] = DRAFT_2020.into();
+        assert_eq!(compare(&reader, &writer), "", "{writer}");
+    }
+    let into_ignored = json!({"$ref": "#/properties/a~1b", "properties": {"a/b": text}});
+    assert_eq!(compare(&text, &into_ignored), "");
+}
+
+#[test]
+fn a_reader_may_keep_but_not_add_a_reference_to_a_meta_schema() {
+    let schemas = json!({"$ref": "http://json-schema.org/draft-07/schema#"});
+    assert_eq!(
+        compare(&schemas, &json!({"type": "string"})),
+        "UNKNOWN_REFERENCE #"
+    );
+    assert!(check_changed(&parse(&schemas).unwrap()).unwrap().is_empty());
 }
 
 #[test]

@@ -82,21 +82,50 @@ struct JsonSchemaComparison<'a, 'b> {
 }
 
 impl JsonSchema {
+    /// Some validators apply every keyword that they know, and others only those of the schema's draft. The change must be safe for both.
     pub(crate) fn check_reads(&self, writer: &Self, budget: &mut StepBudget) -> CheckResult {
-        if self.has_dated_draft() != writer.has_dated_draft()
-            && self.depends_on_draft
-            && writer.depends_on_draft
-        {
+        if (self.draft(0) > 7) != (writer.draft(0) > 7) && self.depends_on_draft && writer.depends_on_draft {
             return Ok(single(
                 "DRAFT_CHANGED",
                 "#",
                 "only one of the drafts ignores keywords next to $ref, and those added after draft 7",
             ));
         }
-        let documents = self.documents.iter().zip(&writer.documents).collect();
-        if self.has_same_constraints(writer, documents, budget)? {
+        if self.is_equivalent(writer, budget)? {
+            let documents = self.documents.len();
+            if documents == writer.documents.len()
+                && (0..documents).all(|index| self.draft(index) == writer.draft(index))
+            {
+                return Ok(Incompatibilities::default());
+            }
+        } else {
+            let found = self.compare(writer, budget)?;
+            if !found.is_empty() {
+                return Ok(found);
+            }
+        }
+        let [read, written] = [self, writer].map(Self::without_ignored_keywords);
+        let (reader, writer) = (read.as_ref().unwrap_or(self), written.as_ref().unwrap_or(writer));
+        if (read.is_none() && written.is_none()) || reader.is_equivalent(writer, budget)? {
             return Ok(Incompatibilities::default());
         }
+        let mut found = reader.compare(writer, budget)?;
+        if !found.is_empty() {
+            found.add(
+                "KEYWORD_IGNORED",
+                "#",
+                "a draft ignores the keywords of other drafts, and up to draft 7, the default, also those next to $ref",
+            );
+        }
+        Ok(found)
+    }
+
+    fn is_equivalent(&self, other: &Self, budget: &mut StepBudget) -> Result<bool, TooComplexError> {
+        let documents = self.documents.iter().zip(&other.documents).collect();
+        self.has_same_constraints(other, documents, budget)
+    }
+
+    fn compare(&self, writer: &Self, budget: &mut StepBudget) -> CheckResult {
         let mut comparison = JsonSchemaComparison {
             budget,
             patterns: PatternCache::default(),
@@ -133,7 +162,7 @@ impl<'a> JsonSchemaComparison<'a, '_> {
             if !seen.insert(address(value)) {
                 continue;
             }
-            if keywords::has_own_constraints(value) {
+            if keywords::has_own_constraints(value) || schema.owner.has_unknown_target(value) {
                 found.push(Constraint::Keywords(
                     schema.with(value),
                     JsonTypes::possible(value),

@@ -78,7 +78,7 @@ impl<'a> JsonSchemaComparison<'a, '_> {
                 including.insert(key, positions.clone());
             }
             let [first, second] = positions;
-            if is_in_force(written) && first.iter().any(|one| second.iter().any(|other| one != other)) {
+            if first.iter().any(|one| second.iter().any(|other| one != other)) {
                 return Ok(true);
             }
         }
@@ -91,14 +91,13 @@ impl<'a> JsonSchemaComparison<'a, '_> {
         self.budget.spend(all.len())?;
         for (position, &constraint) in all.iter().enumerate() {
             match constraint {
-                Constraint::Keywords(schema, possible) if is_in_force(schema) => {
+                Constraint::Keywords(schema, possible) => {
                     schemas.push(schema);
                     types = types.intersection(possible);
                 }
-                Constraint::Choice(schema, keyword) if is_in_force(schema) => {
+                Constraint::Choice(schema, keyword) => {
                     choice.get_or_insert((position, schema, keyword));
                 }
-                _ => {}
             }
         }
         let mut remaining = types
@@ -173,11 +172,6 @@ impl<'a> JsonSchemaComparison<'a, '_> {
         }
         Ok(false)
     }
-}
-
-/// Whether a schema's own keywords apply. Drafts up to 7 ignore those next to a `$ref`.
-fn is_in_force(schema: Subschema<'_>) -> bool {
-    schema.value.get("$ref").is_none() || schema.owner.has_dated_draft()
 }
 
 /// Whether the schemas' bounds and patterns leave no value of one type.

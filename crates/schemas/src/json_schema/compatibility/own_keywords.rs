@@ -58,6 +58,16 @@ impl<'a> JsonSchemaComparison<'a, '_> {
                 "its target cannot be compared; use $ref, or set the level to NONE",
             );
         }
+        if reader.owner.has_unknown_target(read) && read["$ref"] != written["$ref"] {
+            found.add(
+                "UNKNOWN_REFERENCE",
+                path,
+                format_args!(
+                    "only the reader refers to {}; register that schema, and add a reference to it",
+                    excerpt(&read["$ref"])
+                ),
+            );
+        }
         for keyword in [UNEVALUATED_ITEMS, UNEVALUATED_PROPERTIES] {
             // Without subschemas, `properties` has treated the keyword as `additionalProperties`.
             let is_compared = [reader, writer].iter().all(|schema| {
