@@ -126,8 +126,11 @@ fn serve_requests() -> io::Result<()> {
             Err(outcome) => (outcome, Vec::new()),
         };
         *CPU_DEADLINE.lock() = None;
-        let cpu_used = cpu_time().saturating_sub(began);
-        (&socket).write_all(&wire::encode(&WorkerResponse { outcome, cpu_used }, &result)?)?;
+        let response = WorkerResponse {
+            outcome,
+            cpu_time: cpu_time(),
+        };
+        (&socket).write_all(&wire::encode(&response, &result)?)?;
     }
 }
 

@@ -4,6 +4,7 @@
 //!
 //! **Never** decides a request. A worker holds only a cache, so it can be killed at any time.
 
+mod account;
 mod child;
 mod pool;
 mod process;
@@ -15,6 +16,7 @@ use std::process::ExitCode;
 use std::sync::OnceLock;
 use std::time::Duration;
 
+pub use account::CpuAccount;
 pub use pool::{SchemaWorkers, WorkerQueue};
 
 /// The only argument of a worker process.
@@ -46,6 +48,8 @@ pub fn serve_if_requested() -> Option<ExitCode> {
         Some(PathBuf::from("/proc/self/exe"))
             .filter(|link| link.exists())
             .or_else(|| std::env::current_exe().ok())
+            // Without `/proc`, Linux tells only the name by which the program was started.
+            .or_else(|| std::env::args_os().next().map(PathBuf::from))
             .unwrap_or_else(|| "ottla".into())
     });
     None

@@ -13,7 +13,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::process::WorkerProcess;
 use crate::session::{RejectedSources, WorkerSession, cancelled};
-use crate::{CPU_TIME, OWN_PROGRAM};
+use crate::{CPU_TIME, CpuAccount, OWN_PROGRAM};
 
 /// How long a request waits for its turn. Clients give up after 30 seconds or more.
 const QUEUE_TIMEOUT: Duration = CPU_TIME.saturating_mul(10);
@@ -72,26 +72,45 @@ impl SchemaWorkers {
         }
     }
 
+    /// The account for one of the two checks of a change. The receiving broker and the leader of `_schemas` each get half the time.
+    pub fn account_for_change(&self) -> CpuAccount {
+        let account = CpuAccount::default();
+        account.charge(self.cpu_limit / 2);
+        account
+    }
+
     /// Runs one request's work on a blocking thread. Dropping the future ends its task.
     pub async fn run<T: Send + 'static>(
         self: &Arc<Self>,
         queue: WorkerQueue,
         work: impl FnOnce(&dyn TaskRunner) -> Result<T, RegistryError> + Send + 'static,
     ) -> Result<T, RegistryError> {
+        self.run_on_account(queue, CpuAccount::default(), work).await
+    }
+
+    /// Like [`Self::run`], for a request that may need several turns.
+    pub async fn run_on_account<T: Send + 'static>(
+        self: &Arc<Self>,
+        queue: WorkerQueue,
+        account: CpuAccount,
+        work: impl FnOnce(&dyn TaskRunner) -> Result<T, RegistryError> + Send + 'static,
+    ) -> Result<T, RegistryError> {
         let turn = self.turn(queue).await?;
         let (workers, cancel) = (Arc::clone(self), CancellationToken::new());
         let _cancel_on_drop = cancel.clone().drop_guard();
-        let done = tokio::task::spawn_blocking(move || workers.in_session(queue, turn, &cancel, work));
+        let done =
+            tokio::task::spawn_blocking(move || workers.in_session(queue, turn, &cancel, &account, work));
         done.await.map_err(|error| {
             RegistryErrorCode::StoreFailure.error(format!("The request failed inside the broker: {error}"))
         })?
     }
 
-    /// Like [`Self::run`], for a caller that is already on one of tokio's blocking threads.
+    /// Like [`Self::run_on_account`], for a caller that is already on one of tokio's blocking threads.
     pub fn run_blocking<T>(
         &self,
         queue: WorkerQueue,
         cancel: &CancellationToken,
+        account: &CpuAccount,
         work: impl FnOnce(&dyn TaskRunner) -> Result<T, RegistryError>,
     ) -> Result<T, RegistryError> {
         // It has no timeout, because a timer would panic while the runtime shuts down.
@@ -99,7 +118,7 @@ impl SchemaWorkers {
         let turn = tokio::runtime::Handle::current()
             .block_on(turn)
             .and_then(Result::ok);
-        self.in_session(queue, turn.ok_or_else(cancelled)?, cancel, work)
+        self.in_session(queue, turn.ok_or_else(cancelled)?, cancel, account, work)
     }
 
     /// Ends the workers that have had no work for `idle_time`, which frees their memory.
@@ -132,6 +151,7 @@ impl SchemaWorkers {
         queue: WorkerQueue,
         _turn: OwnedSemaphorePermit,
         cancel: &CancellationToken,
+        account: &CpuAccount,
         work: impl FnOnce(&dyn TaskRunner) -> T,
     ) -> T {
         let Some(program) = &self.program else {
@@ -144,7 +164,7 @@ impl SchemaWorkers {
             rejected,
             cancel,
             cpu_limit: self.cpu_limit,
-            cpu_used: Cell::default(),
+            account,
             may_raise_limits: matches!(queue, WorkerQueue::Descriptors | WorkerQueue::Validation),
             factor: Cell::new(1),
         };

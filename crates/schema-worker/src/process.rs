@@ -14,7 +14,7 @@ use schemas::tasks::SchemaTask;
 use tokio_util::sync::CancellationToken;
 
 use crate::wire::{self, WorkerRequest, WorkerResponse};
-use crate::{ARGUMENT, CPU_TIME, OUT_OF_TIME, RAISED_VARIABLE};
+use crate::{ARGUMENT, CPU_TIME, CpuAccount, OUT_OF_TIME, RAISED_VARIABLE};
 
 /// How often a waiting request checks whether its client has left.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
@@ -39,6 +39,8 @@ pub(crate) enum WorkerFailure {
 pub(crate) struct WorkerProcess {
     child: Child,
     socket: UnixStream,
+    /// The CPU time of the process at its last response.
+    cpu_time: Duration,
     /// When it last responded.
     pub(crate) last_used: Instant,
 }
@@ -48,10 +50,10 @@ impl WorkerProcess {
         let (socket, input) = UnixStream::pair()?;
         socket.set_read_timeout(Some(POLL_INTERVAL))?;
         socket.set_write_timeout(Some(POLL_INTERVAL))?;
-        // The environment may hold secrets, and a worker needs only its shared libraries.
-        let libraries = std::env::vars_os().filter(|(name, _)| name == "LD_LIBRARY_PATH");
+        // The environment may hold secrets, and a worker needs only to find its program and its shared libraries.
+        let paths = std::env::vars_os().filter(|(name, _)| name == "LD_LIBRARY_PATH" || name == "PATH");
         let mut command = Command::new(program);
-        command.arg0("ottla").arg(ARGUMENT).env_clear().envs(libraries);
+        command.arg0("ottla").arg(ARGUMENT).env_clear().envs(paths);
         command.envs(is_raised.then_some((RAISED_VARIABLE, "1")));
         let child = command
             .stdin(OwnedFd::from(input))
@@ -61,26 +63,36 @@ impl WorkerProcess {
         Ok(Self {
             child,
             socket,
+            cpu_time: Duration::ZERO,
             last_used: Instant::now(),
         })
     }
 
-    /// Sends a request, and waits for its response. After a failure, the process must be dropped.
+    /// Sends a request, waits for its response, and charges its time. After a failure, the process must be dropped.
     pub(crate) fn call(
         &mut self,
         request: &WorkerRequest<&SchemaSource, &SchemaTask>,
         data: &[u8],
         cancel: &CancellationToken,
+        account: &CpuAccount,
     ) -> Result<(WorkerResponse, Vec<u8>), WorkerFailure> {
+        let began = Instant::now();
         let mut stream = CancellableStream {
             socket: &self.socket,
             cancel,
-            deadline: Instant::now() + RESPONSE_TIMEOUT,
+            deadline: began + RESPONSE_TIMEOUT,
         };
         let response = wire::encode(request, data)
             .and_then(|bytes| stream.write_all(&bytes))
-            .and_then(|()| wire::read(&mut stream));
+            .and_then(|()| wire::read::<WorkerResponse>(&mut stream));
         self.last_used = Instant::now();
+        let cpu_time = match &response {
+            Ok((response, _)) => response.cpu_time,
+            Err(_) => self.cpu_time_from_kernel().unwrap_or(Duration::MAX),
+        };
+        // The elapsed time is an upper bound, which also leaves out what the watchdog used while the worker was idle.
+        account.charge(cpu_time.saturating_sub(self.cpu_time).min(began.elapsed()));
+        self.cpu_time = cpu_time;
         response.map_err(|error| match error.kind() {
             _ if cancel.is_cancelled() => WorkerFailure::Cancelled,
             ErrorKind::UnexpectedEof | ErrorKind::BrokenPipe | ErrorKind::ConnectionReset => {
@@ -88,6 +100,16 @@ impl WorkerProcess {
             }
             _ => WorkerFailure::Unavailable(error.to_string()),
         })
+    }
+
+    /// A dead worker cannot report its time, but Linux shows it until the process is reaped.
+    fn cpu_time_from_kernel(&self) -> Option<Duration> {
+        const TICK: Duration = Duration::from_millis(10);
+        let status = std::fs::read_to_string(format!("/proc/{}/stat", self.child.id())).ok()?;
+        let user_and_system = status.rsplit_once(')')?.1.split_whitespace().skip(11).take(2);
+        user_and_system
+            .map(|ticks| Some(TICK * ticks.parse::<u32>().ok()?))
+            .sum()
     }
 
     fn cause_of_exit(&mut self) -> WorkerFailure {

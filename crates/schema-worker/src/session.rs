@@ -12,7 +12,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::process::{WorkerFailure, WorkerProcess};
 use crate::wire::{CommandOutcome, WorkerCommand, WorkerRequest};
-use crate::{MEMORY_BYTES, RAISED_LIMITS};
+use crate::{CpuAccount, MEMORY_BYTES, RAISED_LIMITS};
 
 /// The sources that recently could not be loaded. Otherwise each record of such a schema would cost a worker.
 #[derive(Debug, Default)]
@@ -44,7 +44,7 @@ pub(crate) struct WorkerSession<'a> {
     pub(crate) rejected: &'a RejectedSources,
     pub(crate) cancel: &'a CancellationToken,
     pub(crate) cpu_limit: Duration,
-    pub(crate) cpu_used: Cell<Duration>,
+    pub(crate) account: &'a CpuAccount,
     pub(crate) may_raise_limits: bool,
     /// The factor that applies to the limits: 1, or [`RAISED_LIMITS`].
     pub(crate) factor: Cell<u32>,
@@ -59,13 +59,13 @@ impl WorkerSession<'_> {
         &self,
         command: WorkerCommand<&SchemaSource, &SchemaTask>,
         data: &[u8],
-        cpu_used: &Cell<Duration>,
+        account: &CpuAccount,
     ) -> Result<(CommandOutcome, Vec<u8>), WorkerFailure> {
         if self.cancel.is_cancelled() {
             return Err(WorkerFailure::Cancelled);
         }
         let cpu_limit = (self.cpu_limit * self.factor.get())
-            .checked_sub(cpu_used.get())
+            .checked_sub(account.used())
             .ok_or(WorkerFailure::OutOfTime)?;
         let process = self
             .process
@@ -74,9 +74,9 @@ impl WorkerSession<'_> {
         let mut process = process.map_err(|error| {
             WorkerFailure::Unavailable(format!("cannot start {}: {error}", self.program.display()))
         })?;
-        let (response, result) = process.call(&WorkerRequest { command, cpu_limit }, data, self.cancel)?;
+        let (response, result) =
+            process.call(&WorkerRequest { command, cpu_limit }, data, self.cancel, account)?;
         self.process.replace(Some(process));
-        cpu_used.set(cpu_used.get() + response.cpu_used);
         Ok((response.outcome, result))
     }
 
@@ -103,25 +103,22 @@ impl WorkerSession<'_> {
              compatibility level that compares fewer versions."
         ))
     }
-}
 
-impl TaskRunner for WorkerSession<'_> {
-    fn run(&self, source: &SchemaSource, task: &SchemaTask, data: &[u8]) -> Result<Vec<u8>, RegistryError> {
-        self.rejected.check(source)?;
-        let separate = Cell::default();
-        let cpu_used = if task.is_indexing() {
-            &separate
-        } else {
-            &self.cpu_used
-        };
-        let has_all_time = cpu_used.get().is_zero();
+    fn load_and_run(
+        &self,
+        source: &SchemaSource,
+        task: &SchemaTask,
+        data: &[u8],
+        account: &CpuAccount,
+    ) -> Result<Vec<u8>, RegistryError> {
+        let has_all_time = account.used().is_zero();
         let mut is_reused = self.process.borrow().is_some();
         let mut is_loading = !is_reused;
         loop {
             let response = if is_loading {
-                self.call(WorkerCommand::Load(source), &[], cpu_used)
+                self.call(WorkerCommand::Load(source), &[], account)
             } else {
-                self.call(WorkerCommand::Run(source.key(), task), data, cpu_used)
+                self.call(WorkerCommand::Run(source.key(), task), data, account)
             };
             let error = match response {
                 Ok((CommandOutcome::Done, result)) if !is_loading => return Ok(result),
@@ -134,23 +131,38 @@ impl TaskRunner for WorkerSession<'_> {
                     (is_reused, is_loading) = (false, true);
                     continue;
                 }
+                Err(WorkerFailure::OutOfTime) if account.has_indexed() => RegistryErrorCode::StoreFailure.error(
+                    "The request has used its CPU time to parse stored schemas. Retry it; the broker keeps the results.",
+                ),
                 Err(WorkerFailure::OutOfMemory | WorkerFailure::OutOfTime)
-                    if is_loading && has_all_time && self.may_raise_limits && self.factor.get() == 1 =>
+                    if is_loading && self.may_raise_limits && self.factor.get() == 1 =>
                 {
                     self.factor.set(RAISED_LIMITS);
                     continue;
                 }
                 Ok((CommandOutcome::Failed(error), _)) => error,
-                Err(failure) => {
-                    // A dead worker cannot report its time, and a request must not go on to kill one after another.
-                    cpu_used.set(Duration::MAX);
-                    self.error(failure)
-                }
+                Err(failure) => self.error(failure),
             };
             if is_loading && has_all_time && !error.is_transient() {
                 self.rejected.add(source, &error);
             }
             return Err(error);
         }
+    }
+}
+
+impl TaskRunner for WorkerSession<'_> {
+    fn run(&self, source: &SchemaSource, task: &SchemaTask, data: &[u8]) -> Result<Vec<u8>, RegistryError> {
+        self.rejected.check(source)?;
+        if !task.is_indexing() || self.account.has_indexed() {
+            return self.load_and_run(source, task, data, self.account);
+        }
+        // The first such task gets the whole limit. So each retry makes progress, and an expensive request cannot make a stored
+        // schema look unusable.
+        let own = CpuAccount::default();
+        let result = self.load_and_run(source, task, data, &own);
+        self.account.charge(own.used());
+        self.account.set_indexed();
+        result
     }
 }

@@ -36,7 +36,8 @@ pub(crate) enum CommandOutcome {
 #[derive(Serialize, Deserialize)]
 pub(crate) struct WorkerResponse {
     pub(crate) outcome: CommandOutcome,
-    pub(crate) cpu_used: Duration,
+    /// The CPU time since the process started.
+    pub(crate) cpu_time: Duration,
 }
 
 pub(crate) fn encode(header: &impl Serialize, data: &[u8]) -> io::Result<Vec<u8>> {

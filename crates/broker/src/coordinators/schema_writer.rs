@@ -154,9 +154,12 @@ impl SchemaWriter {
             let registry = snapshot
                 .registry
                 .with_id_floor(self.id_floor(epoch, snapshot.registry.highest_id_of_all()));
-            let planning = self.cache.workers.run(WorkerQueue::Changes, move |runner| {
-                rest::plan_with(&registry, &request, &|_| true, runner)
-            });
+            let workers = &self.cache.workers;
+            let planning = workers.run_on_account(
+                WorkerQueue::Changes,
+                workers.account_for_change(),
+                move |runner| rest::plan_with(&registry, &request, &|_| true, runner),
+            );
             let planned = caller_left.run_until_cancelled(planning).await;
             let planned = planned.ok_or_else(|| unchanged("the client has left"))??;
             self.append(&partition, epoch, &planned.records, deadline).await?;

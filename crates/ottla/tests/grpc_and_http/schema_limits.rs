@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use protocol::grpc::v1::NewRecord;
-use schema_worker::{SchemaWorkers, WorkerQueue};
-use schemas::tasks::TaskRunner;
+use schema_worker::{CpuAccount, SchemaWorkers, WorkerQueue};
+use schemas::tasks::{SchemaTask, TaskRunner};
 use schemas::{RegistryError, SchemaDefinition, SchemaOrigin, SchemaReference, SchemaSource, SchemaType};
 use serde_json::{Value, json};
 use tokio::sync::oneshot;
@@ -16,14 +16,17 @@ use crate::schemas::{request, succeeded};
 
 fn workers(cpu_limit: Duration) -> Arc<SchemaWorkers> {
     Arc::new(SchemaWorkers::new(
-        Some(env!("CARGO_BIN_EXE_ottla").into()),
+        Some(
+            std::env::var_os("CARGO_BIN_EXE_ottla")
+                .map_or_else(|| env!("CARGO_BIN_EXE_ottla").into(), Into::into),
+        ),
         cpu_limit,
     ))
 }
 
-/// Decodes with a file that publicly imports `files` others, each of which imports those before it. The compiler's work
+/// A file that publicly imports `files` others, each of which imports those before it. The compiler's work
 /// doubles with each file.
-fn decode_with_imports(files: i32, runner: &dyn TaskRunner) -> Result<(), RegistryError> {
+fn with_imports(files: i32) -> SchemaSource {
     let file = |number: i32| {
         let imports: Vec<_> = (0..number)
             .map(|earlier| format!("import public '{earlier}';"))
@@ -42,10 +45,17 @@ fn decode_with_imports(files: i32, runner: &dyn TaskRunner) -> Result<(), Regist
         references: references.collect(),
         ..file(files)
     };
-    let source = SchemaSource::collect(&root, ".", SchemaOrigin::Stored, |_, version| {
+    SchemaSource::collect(&root, ".", SchemaOrigin::Stored, |_, version| {
         Ok(file(version).into())
-    })?;
-    assert_eq!(source.decode(runner, &[&[0]])?[0].json.as_deref(), Ok("{}"));
+    })
+    .unwrap()
+}
+
+fn decode_with_imports(files: i32, runner: &dyn TaskRunner) -> Result<(), RegistryError> {
+    assert_eq!(
+        with_imports(files).decode(runner, &[&[0]])?[0].json.as_deref(),
+        Ok("{}")
+    );
     Ok(())
 }
 
@@ -61,6 +71,28 @@ fn endless_work_ends_at_the_cpu_limit() {
             error.status() == 422 && error.message.contains("100ms of CPU time"),
             "{error}"
         );
+    });
+}
+
+#[test]
+fn the_turns_of_a_request_share_one_limit_that_includes_stored_schemas() {
+    run(async {
+        let (workers, account) = (workers(Duration::from_millis(100)), CpuAccount::default());
+        let index = |files, account| {
+            let task: SchemaTask =
+                serde_json::from_value(json!({"Fingerprint": {"normalize": false}})).unwrap();
+            workers.run_on_account(WorkerQueue::Submissions, account, move |runner| {
+                runner.run(&with_imports(files), &task, &[])
+            })
+        };
+        assert_eq!(index(60, account.clone()).await.unwrap_err().status(), 422);
+        let error = index(61, account).await.unwrap_err();
+        assert!(
+            error.is_transient() && error.message.contains("Retry it"),
+            "{error}"
+        );
+        // The retry reaches a verdict on the next schema.
+        assert_eq!(index(61, CpuAccount::default()).await.unwrap_err().status(), 422);
     });
 }
 

@@ -44,10 +44,10 @@ pub(crate) enum TaskKind {
 }
 
 impl SchemaTask {
-    /// Whether the result is kept with a stored version. Such a task runs only once, so it need not count against the request
-    /// that happens to come first.
+    /// Whether the result is kept with a stored version. A request that runs out of time after such a task gets further
+    /// when it is retried.
     pub fn is_indexing(&self) -> bool {
-        matches!(self.0, TaskKind::Fingerprint { .. })
+        matches!(self.0, TaskKind::Fingerprint { .. } | TaskKind::RecordName)
     }
 }
 

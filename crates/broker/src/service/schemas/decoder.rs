@@ -6,7 +6,7 @@ use std::time::Duration;
 use metadata::configs::SCHEMAS_TOPIC;
 use parking_lot::Mutex;
 use protocol::grpc::v1::DecodedPayload;
-use schema_worker::WorkerQueue;
+use schema_worker::{CpuAccount, WorkerQueue};
 use schemas::payload::{FramedPayload, RecordPart, SchemaIdentifier};
 use schemas::tasks::DecodedBody;
 use schemas::{RegistryError, RegistryErrorCode, SchemaSource};
@@ -100,7 +100,7 @@ impl RecordDecoder {
                 continue;
             };
             let decoded = match snapshot.registry.source_for_reading(version) {
-                Ok(source) => self.decode_bodies(&source, &bodies)?,
+                Ok(source) => self.decode_bodies(&source, &bodies, &CpuAccount::default())?,
                 Err(error) => vec![undecoded(&error.message); bodies.len()],
             };
             for (position, body) in positions.into_iter().zip(decoded) {
@@ -128,6 +128,7 @@ impl RecordDecoder {
         &self,
         source: &SchemaSource,
         bodies: &[&[u8]],
+        account: &CpuAccount,
     ) -> Result<Vec<DecodedBody>, RegistryError> {
         if let ([body], Some(rejected)) = (bodies, self.rejected.lock().get(&source.key()))
             && rejected.rules_out(body)
@@ -138,7 +139,7 @@ impl RecordDecoder {
             ))]);
         }
         let workers = &self.cache().workers;
-        match workers.run_blocking(WorkerQueue::Decoding, &self.cancel, |runner| {
+        match workers.run_blocking(WorkerQueue::Decoding, &self.cancel, account, |runner| {
             source.decode(runner, bodies)
         }) {
             Err(error) if error.is_transient() => Err(error),
@@ -152,7 +153,11 @@ impl RecordDecoder {
                 Ok(vec![undecoded(&error.message)])
             }
             Err(_) => {
-                let each = bodies.chunks(1).map(|body| self.decode_bodies(source, body));
+                // They share one limit. Only the last can be large, so it takes no time from the others.
+                let account = CpuAccount::default();
+                let each = bodies
+                    .chunks(1)
+                    .map(|body| self.decode_bodies(source, body, &account));
                 Ok(each.collect::<Result<Vec<_>, _>>()?.concat())
             }
             decoded => decoded,

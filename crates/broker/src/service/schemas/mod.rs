@@ -10,7 +10,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use protocol::BrokerId;
 use protocol::grpc::v1::RelayChangeSchemasRequest;
-use schema_worker::WorkerQueue;
+use schema_worker::{CpuAccount, WorkerQueue};
 use schemas::rest::{self, RequiredPermission, RestRequest};
 use schemas::subject::acl_resource;
 use schemas::tasks::{TaskRunner, without_tasks};
@@ -47,6 +47,7 @@ pub struct RawSchemaRequest {
 async fn decide(
     cache: &SchemaCache,
     queue: WorkerQueue,
+    account: CpuAccount,
     snapshot: Arc<RegistrySnapshot>,
     request: Arc<RestRequest>,
     view: AuthorizedMetadataView,
@@ -69,7 +70,7 @@ async fn decide(
     };
     match decided {
         Some(decided) => decided,
-        None => cache.workers.run(queue, plan).await,
+        None => cache.workers.run_on_account(queue, account, plan).await,
     }
 }
 
@@ -147,7 +148,21 @@ impl CallerScopedBrokerService {
         } else {
             WorkerQueue::Submissions
         };
-        let decide = |snapshot| decide(cache, queue, snapshot, Arc::clone(&request), view.clone());
+        let account = if request.change().is_some() {
+            cache.workers.account_for_change()
+        } else {
+            CpuAccount::default()
+        };
+        let decide = |snapshot| {
+            decide(
+                cache,
+                queue,
+                account.clone(),
+                snapshot,
+                Arc::clone(&request),
+                view.clone(),
+            )
+        };
         if request.is_lookup_by_id()
             && let Ok(Some(body)) = decide(cache.latest()).await
         {
