@@ -205,6 +205,7 @@ fn a_reader_that_refuses_a_written_value_is_incompatible() {
     let tuple = |items: Value| json!({"prefixItems": items, "unevaluatedItems": false});
     let patterns = |all: Value| json!({"patternProperties": all, "additionalProperties": false});
     let words = patterns(json!({r"^\w{1,40}$": true}));
+    let defaulted = json!({"required": ["a"], "properties": {"a": {"default": 1}}});
     let mut listed = words.clone();
     listed["properties"] = json!({"a": text});
     for (reader, writer, value) in [
@@ -216,6 +217,12 @@ fn a_reader_that_refuses_a_written_value_is_incompatible() {
         (closed(json!({})), closed(json!({"a": true})), json!({"a": 1})),
         (tuple(json!([true])), tuple(json!([true, true])), json!([1, 2])),
         (json!({"if": true, "then": text}), json!({"then": text}), json!(1)),
+        (json!({"not": {}}), json!({"not": defaulted}), json!({})),
+        (
+            json!({"if": defaulted, "else": false}),
+            json!({"if": {}, "else": false}),
+            json!({}),
+        ),
         (listed, words, json!({"a": 1})),
         (
             patterns(json!({"^a": true, "b": text})),

@@ -19,8 +19,9 @@ use crate::limits::COMPARISON_DEPTH;
 
 type CheckResult = Result<Incompatibilities, TooComplexError>;
 
-/// The addresses of a reader's and a writer's subschema, and the types if only their own keywords are compared.
-type Pair = (usize, usize, Option<JsonTypes>);
+/// The addresses of a reader's and a writer's subschema, the types if only their own keywords are compared, and whether
+/// defaults apply.
+type Pair = (usize, usize, Option<JsonTypes>, bool);
 
 /// A subschema, with the schema that resolves its `$ref`.
 #[derive(Clone, Copy)]
@@ -79,6 +80,8 @@ struct JsonSchemaComparison<'a, 'b> {
     /// The compatible pairs in `results`, oldest first.
     compatible: Vec<Pair>,
     depth: usize,
+    /// Whether a default stands in for a required property.
+    applies_defaults: bool,
 }
 
 impl JsonSchema {
@@ -133,6 +136,7 @@ impl JsonSchema {
             in_progress: HashMap::new(),
             compatible: Vec::new(),
             depth: 0,
+            applies_defaults: true,
         };
         let [reader, writer] = [self, writer].map(|owner| Subschema {
             owner,
@@ -205,7 +209,12 @@ impl<'a> JsonSchemaComparison<'a, '_> {
 
     fn schemas(&mut self, reader: Subschema<'a>, writer: Subschema<'a>, path: &str) -> CheckResult {
         let (pair, start) = (
-            (address(reader.value), address(writer.value), None),
+            (
+                address(reader.value),
+                address(writer.value),
+                None,
+                self.applies_defaults,
+            ),
             self.compatible.len(),
         );
         if let Some(known) = self.begin(pair) {
@@ -216,6 +225,14 @@ impl<'a> JsonSchemaComparison<'a, '_> {
         let found = self.all_follow(&required, &given, path)?;
         self.finish(pair, start, &found);
         Ok(found)
+    }
+
+    /// Like [`Self::schemas`], for subschemas that only test a value. No reader fills in their defaults.
+    fn conditions(&mut self, wider: Subschema<'a>, narrower: Subschema<'a>, path: &str) -> CheckResult {
+        let outer = std::mem::replace(&mut self.applies_defaults, false);
+        let found = self.schemas(wider, narrower, path);
+        self.applies_defaults = outer;
+        found
     }
 
     /// Checks that the reader's constraints follow from the writer's.
@@ -302,7 +319,12 @@ impl<'a> JsonSchemaComparison<'a, '_> {
                 }
             }
             (Constraint::Keywords(read, _), Constraint::Keywords(written, types)) => {
-                let pair = (address(read.value), address(written.value), Some(types));
+                let pair = (
+                    address(read.value),
+                    address(written.value),
+                    Some(types),
+                    self.applies_defaults,
+                );
                 if let Some(known) = self.begin(pair) {
                     return Ok(known);
                 }

@@ -166,7 +166,7 @@ impl<'a> JsonSchemaComparison<'a, '_> {
         self.budget.spend(items(read).len() + items(written).len())?;
         let always: HashSet<&str> = names(written).collect();
         for name in names(read).filter(|name| !always.contains(name)) {
-            if reader.value["properties"][name].get("default").is_none() {
+            if !self.applies_defaults || reader.value["properties"][name].get("default").is_none() {
                 let detail =
                     "the writer may omit this property, and the reader requires it without a default";
                 found.add(

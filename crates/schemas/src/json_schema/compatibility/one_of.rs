@@ -70,7 +70,7 @@ impl<'a> JsonSchemaComparison<'a, '_> {
                 // These comparisons can recurse, and their stack frames are large.
                 self.depth += 2;
                 for (position, branch) in items(&written.value["oneOf"]).iter().enumerate() {
-                    if positions.len() < 2 && self.schemas(written.with(branch), read, path)?.is_empty() {
+                    if positions.len() < 2 && self.conditions(written.with(branch), read, path)?.is_empty() {
                         positions.push(position);
                     }
                 }

@@ -90,7 +90,7 @@ impl<'a> JsonSchemaComparison<'a, '_> {
             // The roles are reversed: the writer must exclude everything that the reader excludes.
             if written.get("not").is_none()
                 || !self
-                    .schemas(writer.child("not"), reader.child("not"), path)?
+                    .conditions(writer.child("not"), reader.child("not"), path)?
                     .is_empty()
             {
                 found.add(
@@ -111,9 +111,19 @@ impl<'a> JsonSchemaComparison<'a, '_> {
         ] {
             if read.get(keyword).is_some() {
                 let path = format!("{path:.300}/{keyword}");
-                found.extend(self.schemas(reader.child(keyword), writer.child(keyword), &path)?);
+                let compare = if keyword == "if" {
+                    Self::conditions
+                } else {
+                    Self::schemas
+                };
+                found.extend(compare(
+                    self,
+                    reader.child(keyword),
+                    writer.child(keyword),
+                    &path,
+                )?);
                 if keyword == "if" || (keyword == "contains" && read.get("maxContains").is_some()) {
-                    found.extend(self.schemas(writer.child(keyword), reader.child(keyword), &path)?);
+                    found.extend(self.conditions(writer.child(keyword), reader.child(keyword), &path)?);
                 }
                 if keyword == "contains" && written.get(keyword).is_none() {
                     found.add("CONTAINS_ADDED", path, "only the reader requires a matching item");
