@@ -19,7 +19,7 @@ import fastavro
 from fastavro.read import SchemaResolutionError
 from google.protobuf import descriptor_pb2, descriptor_pool, message_factory
 from google.protobuf.message import DecodeError
-from jsonschema import Draft202012Validator
+from jsonschema.validators import validator_for
 
 from . import cluster
 
@@ -65,12 +65,15 @@ def json_subschema(pick: Choices, at: str, depth: int) -> Any:
         ["prefixItems", "items", "allOf", "unevaluatedItems"],
         ["contains", "minContains", "maxContains"],
         ["oneOf", "properties"],
+        ["$ref", "allOf", "properties"],
         ["if", "then", "else", "not"],
     ):
         if pick(f"{at} omit {keyword}", False, False, True):
             continue
         if keyword == "properties":
             schema[keyword] = {pick(at + " name", "a", "b"): pick(at + " recursion", inner(keyword), {"$ref": "#"})}
+        elif keyword == "$ref":
+            schema[keyword] = "#/definitions/shared"
         elif keyword == "patternProperties":
             schema[keyword] = {pick(at + " pattern", "^a", "b$", r"^\w{1,40}$", "^(?!b)"): inner(keyword)}
         elif keyword in ("allOf", "anyOf", "oneOf", "prefixItems"):
@@ -81,11 +84,13 @@ def json_subschema(pick: Choices, at: str, depth: int) -> Any:
 
 
 def json_schema(pick: Choices) -> str:
-    return json.dumps({"$schema": "https://json-schema.org/draft/2020-12/schema", **json_subschema(pick, "", 2)})
+    draft = pick("draft", "https://json-schema.org/draft/2020-12/schema", "http://json-schema.org/draft-07/schema#")
+    definitions = {"shared": json_subschema(pick, "shared", 0)}
+    return json.dumps({"$schema": draft, "definitions": definitions, **json_subschema(pick, "", 2)})
 
 
 def json_reads(new: str, old: str) -> None:
-    reader, writer = (Draft202012Validator(json.loads(text)) for text in (new, old))
+    reader, writer = (validator_for(schema)(schema) for schema in map(json.loads, (new, old)))
     for value in filter(writer.is_valid, JSON_VALUES):
         assert reader.is_valid(value), f"{value} is refused"
 

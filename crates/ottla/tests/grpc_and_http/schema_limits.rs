@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use harness::server_node::ottla;
 use protocol::grpc::v1::NewRecord;
 use schema_worker::{CpuAccount, SchemaWorkers, WorkerQueue};
 use schemas::tasks::{SchemaTask, TaskRunner};
@@ -15,13 +16,8 @@ use crate::console::call;
 use crate::schemas::{request, succeeded};
 
 fn workers(cpu_limit: Duration) -> Arc<SchemaWorkers> {
-    Arc::new(SchemaWorkers::new(
-        Some(
-            std::env::var_os("CARGO_BIN_EXE_ottla")
-                .map_or_else(|| env!("CARGO_BIN_EXE_ottla").into(), Into::into),
-        ),
-        cpu_limit,
-    ))
+    let program = ottla::<&str>(&[]).get_program().into();
+    Arc::new(SchemaWorkers::new(Some(program), cpu_limit))
 }
 
 /// A file that publicly imports `files` others, each of which imports those before it. The compiler's work
