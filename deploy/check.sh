@@ -48,6 +48,12 @@ check_chart() {
   helm lint --strict $chart --set combined=true,tls.enabled=true,sasl.enabled=true,acls.enabled=true,rack.enabled=true
   local own=(--set 'tls.existingSecret=a,sasl.existingSecret=b,internalTls.existingSecret=c,internalTls.stage=require')
   diff <(render "${own[@]}") <(render "${own[@]}") || fail "two renders with existing Secrets differ"
+  # --reuse-values leaves out the defaults that the previous chart did not have.
+  local missing=() key
+  for key in combined addressing minReadySeconds tls sasl internalTls provisioning securityContext brokers.affinity; do
+    missing+=(--set "$key=null")
+  done
+  diff <(render) <(render "${missing[@]}") || fail "--reuse-values would render something else"
   refused 'extraProtocols[0]' SSL extraProtocols
   refused internalTls.stage on
   refused sasl.adminUser 'a;User:b'

@@ -4,13 +4,33 @@ Every template begins with it.
 */}}
 {{- define "ottla.prepare" -}}
 {{- if not .plan -}}
-  {{- if not .Values.internalTls -}}
-    {{- fail "the chart's new default values are missing: use --reset-then-reuse-values or --values in place of --reuse-values" -}}
-  {{- end -}}
+  {{- include "ottla.addDefaults" . -}}
   {{- $_ := set . "running" (include "ottla.running" . | fromJson) -}}
   {{- $_ := set . "plan" (include "ottla.plan" . | fromJson) -}}
   {{- include "ottla.checkValues" . -}}
   {{- include "ottla.checkChange" . -}}
+{{- end -}}
+{{- end }}
+
+{{/*
+With --reuse-values, Helm uses the previous chart's defaults in place of this chart's. This adds the missing ones.
+Templates cannot read values.yaml, so defaults.yaml links to it.
+*/}}
+{{- define "ottla.addDefaults" -}}
+{{- if not (and (hasKey .Values "combined") (hasKey .Values "dnsCacheSeconds")) -}}
+  {{- $defaults := .Files.Get "defaults.yaml" | fromYaml -}}
+  {{- if not $defaults.image }}{{ fail "the chart has no defaults.yaml: copy values.yaml to it, or use --reset-then-reuse-values" }}{{ end -}}
+  {{- /* A key that is missing from config was removed on purpose. */ -}}
+  {{- range $key, $default := omit $defaults "config" -}}
+    {{- $given := get $.Values $key -}}
+    {{- if not (hasKey $.Values $key) -}}
+      {{- $_ := set $.Values $key $default -}}
+    {{- else if kindIs "map" $given -}}
+      {{- range $field, $value := $default -}}
+        {{- if and (not (hasKey $given $field)) (ne $field "resources") }}{{ $_ := set $given $field $value }}{{ end -}}
+      {{- end -}}
+    {{- end -}}
+  {{- end -}}
 {{- end -}}
 {{- end }}
 
