@@ -139,7 +139,7 @@ fn schemas_that_need_too_much_memory_are_rejected() {
         .map(|name| json!({"name": name.to_string(), "subject": "small-objects", "version": 1}))
         .collect();
     // The printer repeats the name for each item.
-    let (name, items) = ("x".repeat(100_000), ["0"; 3000].join(","));
+    let (name, items) = ("x".repeat(100_000), vec!["0"; 3000].join(","));
     let option = format!(
         "import 'google/protobuf/descriptor.proto'; message L {{ repeated uint32 {name} = 1; }} \
          extend google.protobuf.MessageOptions {{ optional L l = 9999; }} message M {{ option (l) = {{ {name}: [{items}] }}; }}"

@@ -74,7 +74,7 @@ impl DesiredState {
     pub(super) fn of(documents: Vec<FileDocument>, problems: &mut Vec<String>) -> Self {
         let (mut state, mut strimzi) = (Self::default(), StrimziReader::with_secrets_of(&documents));
         let mut report = |at: &str, result: anyhow::Result<()>| {
-            problems.extend(result.err().map(|error| format!("{at}: {error:#}")))
+            problems.extend(result.err().map(|error| format!("{at}: {error:#}")));
         };
         for (file, document) in documents {
             let (start, mut document) = (position(&file, &document), document.value);

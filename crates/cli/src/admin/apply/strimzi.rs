@@ -239,7 +239,7 @@ impl StrimziReader {
             match r#type.as_str() {
                 "tls" | "tls-external" => name = format!("CN={name}"),
                 "scram-sha-512" => {
-                    state.add_user(at, &name, ScramMechanism::Sha512, self.password(&name, password)?)?
+                    state.add_user(at, &name, ScramMechanism::Sha512, self.password(&name, password)?)?;
                 }
                 other => bail!(
                     "unknown authentication type {other:?}; expected tls, tls-external or scram-sha-512"

@@ -171,7 +171,7 @@ pub(super) async fn wait_until_stopped(
         };
         match attempt.await {
             Ok((Some(now), _)) if !now.fenced && now.broker_epoch == broker.broker_epoch => {
-                last_response = Instant::now()
+                last_response = Instant::now();
             }
             Ok((_, client)) => return Ok(client),
             Err(error) if last_response.elapsed() >= RECONNECT_TIMEOUT => {
