@@ -63,6 +63,26 @@ def check_a_controller_on_its_own_machine() -> None:
         assert alter_config(controller, (BROKER, 1), "log.retention.ms", "1000000") == 0
 
 
+def check_an_upgrade_with_brokers_on_that_machine() -> None:
+    """The brokers advertise 127.0.0.1, and connect from MACHINE."""
+    with contextlib.ExitStack() as cleanup:
+        cluster = cleanup.push(Deployment(brokers=2, settings=OPEN_AUTHORIZER))
+        subprocess.run(["tar", "-xzf", RELEASED_DATA, "-C", cluster.root], check=True)
+        controller = f"{MACHINE}:{cluster.spare_port()}"
+        cluster.settings = cluster.settings | {"ottla.tier.url": cluster.root / "bucket", "controller.quorum.voters": f"101@{controller}"}
+        cluster.start(1, 2)
+        cluster.settings["listeners"] = f"CONTROLLER://{controller}"
+        cluster.start(101)
+        cluster.wait_until_ready(1, 2)
+        allow = ["acls", "add", "--principal", "User:ANONYMOUS", "--cluster", "--operation"]
+        cluster.ottla(*allow, "all", "--host", "127.0.0.1")
+        refusal = cluster.ottla("features", "upgrade", check=False).stderr
+        assert f"lock out broker 1 at {MACHINE}" in refusal, refusal
+        cluster.ottla(*allow, "cluster-action", "--host", MACHINE)
+        cluster.ottla("features", "upgrade")
+        cluster.create("after-the-upgrade", [1])
+
+
 class ControllerRights(unittest.TestCase):
     def test_host_acls_limit_node_calls_unless_the_internal_port_is_separate(self) -> None:
         with Deployment(brokers=1, settings=OPEN_AUTHORIZER) as cluster:
@@ -128,3 +148,4 @@ class ControllerRights(unittest.TestCase):
 
 if __name__ == "__main__":
     check_a_controller_on_its_own_machine()
+    check_an_upgrade_with_brokers_on_that_machine()

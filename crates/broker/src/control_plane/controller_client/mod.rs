@@ -207,6 +207,10 @@ impl ControllerClient {
         }
     }
 
+    pub(crate) fn locator(&self) -> &ControllerLocator {
+        &self.locator
+    }
+
     /// The lowest producer id that this broker may issue, according to its metadata.
     pub(crate) fn producer_id_range_start(&self) -> protocol::ProducerId {
         self.images.current().producer_id_range_start

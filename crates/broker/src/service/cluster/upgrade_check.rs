@@ -3,6 +3,7 @@
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use futures::future::join_all;
+use metadata::ClusterImage;
 use protocol::ErrorCode;
 use protocol::features::{ANONYMOUS_NODE_ACLS, METADATA_VERSION};
 use protocol::grpc::v1::FeatureUpdate;
@@ -12,6 +13,16 @@ use server::listener::has_node_address_acls;
 
 use crate::control_plane::controller_client::ControllerError;
 use crate::serving_node::ServingNode;
+
+/// The addresses of a sole controller that applies the ACLs to its own machine.
+async fn guarded_machine(node: &ServingNode, image: &ClusterImage) -> Option<Vec<IpAddr>> {
+    let voters = node.controller().locator().quorum();
+    let [voter] = &voters[..] else { return None };
+    let resolved = tokio::net::lookup_host(voter.address.clone()).await.ok()?;
+    let addresses: Vec<IpAddr> = resolved.map(|address| address.ip()).collect();
+    let has_local_broker = image.brokers.contains_key(&voter.id) || addresses.iter().any(IpAddr::is_loopback);
+    (!has_local_broker).then_some(addresses)
+}
 
 /// Checks the addresses that the brokers advertise to nodes. A broker behind NAT may connect from another.
 pub(super) async fn check_node_acls(
@@ -28,6 +39,7 @@ pub(super) async fn check_node_acls(
     let Some(authorizer) = node.authorizer().filter(|_| enables_acls) else {
         return Ok(());
     };
+    let machine = guarded_machine(node, &image).await;
     let is_admitted = |address: IpAddr| {
         let caller = AclSubject {
             principal: &principal,
@@ -56,6 +68,11 @@ pub(super) async fn check_node_acls(
     let mut denied = Vec::new();
     for ((id, _), found) in brokers.iter().zip(resolved) {
         let addresses: Vec<IpAddr> = found.into_iter().flatten().map(|address| address.ip()).collect();
+        // A broker that advertises a loopback address connects from the address at which it reaches the controller.
+        let addresses = machine
+            .as_ref()
+            .filter(|_| addresses.iter().any(IpAddr::is_loopback))
+            .unwrap_or(&addresses);
         if let Some(first) = addresses.first()
             && !addresses.iter().copied().any(is_admitted)
         {
