@@ -33,8 +33,8 @@ pub struct ApplyArgs {
     /// Also delete everything of these kinds that the files do not list.
     #[arg(long, value_name = "KINDS", value_delimiter = ',')]
     prune: Vec<ResourceKind>,
-    /// Delete topics and reset their settings without asking.
-    #[arg(long, requires = "prune")]
+    /// Delete topics and users, reset settings and lower replication factors without asking.
+    #[arg(long)]
     yes: bool,
     #[command(flatten)]
     target: ConnectionArgs,
@@ -64,7 +64,7 @@ impl ApplyArgs {
             if self.dry_run || changes.is_empty() {
                 return Ok(ExitCode::SUCCESS);
             }
-            if changes.iter().any(Change::may_delete_records) {
+            if changes.iter().any(Change::needs_confirmation) {
                 confirm(self.yes)?;
             }
             for change in &changes {

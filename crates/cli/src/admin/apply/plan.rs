@@ -92,11 +92,12 @@ impl Change {
         }
     }
 
-    /// A setting that is reset may shorten the retention, or end compaction.
-    pub(super) fn may_delete_records(&self) -> bool {
+    /// A setting that is reset may shorten the retention, or end compaction. A deleted user may be the login of a node.
+    pub(super) fn needs_confirmation(&self) -> bool {
         match &self.action {
             Action::Configure(_, keys) => keys.values().any(|(_, new)| new.is_none()),
-            action => matches!(action, Action::DeleteTopic),
+            Action::SetReplicationFactor { from, to, .. } => to < from,
+            action => matches!(action, Action::DeleteTopic | Action::DeleteUser),
         }
     }
 
@@ -224,7 +225,7 @@ fn topics(
             problems.push(format!("{}: topic {name:?} has {from} partitions, which cannot be reduced to {partitions}; write at least {from}", topic.at));
         }
         if let Some(to) = topic.replication_factor
-            && let Some(&from) = existing.replication_factors.iter().find(|&&from| from != to)
+            && let Some(&from) = existing.replication_factors.iter().rfind(|&&from| from != to)
         {
             push(Action::SetReplicationFactor { partitions, from, to });
         }

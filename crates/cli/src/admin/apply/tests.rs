@@ -82,6 +82,21 @@ fn one_partition_with_too_few_replicas_is_a_difference() {
 }
 
 #[test]
+fn removing_replicas_or_users_needs_confirmation() {
+    let mut current = cluster();
+    current
+        .topics
+        .get_mut("orders")
+        .expect("a topic")
+        .replication_factors = [1, 3].into();
+    let asks =
+        |yaml: &str, prune: &[ResourceKind]| plan(yaml, &current, prune).expect(yaml)[0].needs_confirmation();
+    assert!(asks("topics: [{name: orders, replicationFactor: 2}]", &[]));
+    assert!(!asks("topics: [{name: orders, replicationFactor: 3}]", &[]));
+    assert!(asks("users: []", &[ResourceKind::Users]));
+}
+
+#[test]
 fn a_missing_list_deletes_nothing() {
     for yaml in ["users: []", "topics:\n", "kind: List\nitems: []"] {
         let error = plan(yaml, &cluster(), &[ResourceKind::Topics]).expect_err(yaml);
