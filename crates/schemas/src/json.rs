@@ -73,6 +73,26 @@ pub(crate) fn rounded_numbers(text: &str) -> HashSet<u64> {
         .collect()
 }
 
+/// Turns the chosen numbers and literals of valid JSON into strings.
+pub(crate) fn quote_tokens(text: &str, is_chosen: impl Fn(&str) -> bool) -> String {
+    let (mut quoted, mut start) = (String::with_capacity(text.len()), 0);
+    let end_token = |output: &mut String, from: usize| {
+        if from < output.len() && is_chosen(&output[from..]) {
+            output.insert(from, '"');
+            output.push('"');
+        }
+    };
+    scan(text, |character, in_string| {
+        if in_string || !(character.is_ascii_alphanumeric() || matches!(character, '+' | '-' | '.')) {
+            end_token(&mut quoted, start);
+            start = quoted.len() + character.len_utf8();
+        }
+        quoted.push(character);
+    });
+    end_token(&mut quoted, start);
+    quoted
+}
+
 /// The approximate heap memory of a parsed value, in bytes.
 pub(crate) fn heap_bytes(value: &Value) -> usize {
     /// Even an object with one member allocates a whole B-tree node.

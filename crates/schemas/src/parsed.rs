@@ -90,6 +90,7 @@ impl ParsedSchema {
             Format::Protobuf(schema) if !schema.lacks_options => {
                 hash(schema.print_as(PrintStyle::Comparable, normalize))
             }
+            Format::Json(schema) if normalize => hash(schema.comparable()),
             Format::Protobuf(_) | Format::Json(_) => text,
         };
         Fingerprint { text, structure }
@@ -190,6 +191,7 @@ impl ParsedSchema {
             }
             Format::Avro(schema) => schema.encode(&value, text, &mut payload)?,
             Format::Json(schema) => {
+                schema.check_precision(&value, text)?;
                 schema.validate(&value)?;
                 payload.extend(json::minify(text).as_bytes());
             }

@@ -130,6 +130,8 @@ impl JsonSchema {
             depends_on_draft: self.depends_on_draft,
             has_dynamic_reference: self.has_dynamic_reference,
             subschemas,
+            // The original has been checked for them.
+            rounded: HashMap::new(),
             validator: OnceLock::new(),
         })
     }

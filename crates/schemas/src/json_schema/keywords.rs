@@ -2,6 +2,7 @@
 
 use serde_json::Value;
 
+use super::numbers::{decimal, parsed_text};
 use crate::json::excerpt;
 
 /// The schema that allows everything.
@@ -234,7 +235,19 @@ pub(super) fn allowed_values(schema: &Value) -> Option<&[Value]> {
 /// Whether two values are equal. The numbers 1 and 1.0 are.
 pub(super) fn is_equal(one: &Value, other: &Value) -> bool {
     let key = |number| NumberBound::Minimum.tightness(number, false);
-    one == other || (one.is_number() && key(one) == key(other))
+    match (one, other) {
+        (Value::Array(left), Value::Array(right)) => {
+            left.len() == right.len() && left.iter().zip(right).all(|(item, twin)| is_equal(item, twin))
+        }
+        (Value::Object(left), Value::Object(right)) => {
+            left.keys().eq(right.keys())
+                && left
+                    .values()
+                    .zip(right.values())
+                    .all(|(member, twin)| is_equal(member, twin))
+        }
+        _ => one == other || (one.is_number() && key(one) == key(other)),
+    }
 }
 
 /// Each property whose presence requires other properties or a schema.
@@ -286,13 +299,16 @@ impl NumberBound {
     }
 }
 
-/// Whether `number` is a multiple of `factor`, allowing for the rounding of decimal fractions.
+/// Whether `number` is a multiple of `factor`, with both read as decimals.
 pub(super) fn is_multiple(number: &Value, factor: &Value) -> bool {
-    if let [Some(number), Some(factor)] = [number, factor].map(|value| value.as_number()?.as_i128()) {
-        return number.checked_rem(factor) == Some(0);
-    }
-    let quotient = number.as_f64().unwrap_or(f64::NAN) / factor.as_f64().unwrap_or(f64::NAN);
-    (quotient - quotient.round()).abs() <= quotient.abs() * 4.0 * f64::EPSILON
+    let parts = [number, factor].map(|value| {
+        let (digits, exponent) = decimal(&parsed_text(value.as_number()?));
+        Some((digits.parse::<u128>().ok()?, exponent))
+    });
+    let [Some((dividend, high)), Some((divisor, low))] = parts else {
+        return false;
+    };
+    high >= low && (low..high).fold(dividend % divisor, |rest, _| rest * 10 % divisor) == 0
 }
 
 /// A set of JSON types.

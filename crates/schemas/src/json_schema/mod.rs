@@ -7,6 +7,7 @@ mod drafts;
 mod equality;
 mod evaluated;
 mod keywords;
+mod numbers;
 #[cfg(test)]
 mod tests;
 mod validate;
@@ -39,6 +40,7 @@ pub(crate) struct JsonSchema {
     has_dynamic_reference: bool,
     /// The addresses of the values that are schemas, and not data such as a `const`.
     subschemas: HashSet<usize>,
+    rounded: numbers::RoundedNumbers,
     validator: OnceLock<Result<jsonschema::Validator, String>>,
 }
 
@@ -170,7 +172,11 @@ impl JsonSchema {
                 "the name of a reference is longer than {MAX_URL_BYTES} bytes"
             ));
         }
-        let documents: Box<[Value]> = texts.into_iter().map(json::parse).collect::<Result<_, _>>()?;
+        let documents: Box<[Value]> = texts.iter().copied().map(json::parse).collect::<Result<_, _>>()?;
+        let mut rounded = HashMap::new();
+        for (text, document) in texts.into_iter().zip(&documents) {
+            rounded.extend(numbers::find_rounded(text, document)?);
+        }
         let mut resolver = RefResolver {
             named: HashMap::new(),
             unresolved: Vec::new(),
@@ -212,6 +218,7 @@ impl JsonSchema {
             depends_on_draft: resolver.depends_on_draft,
             has_dynamic_reference: resolver.has_dynamic_reference,
             subschemas: resolver.visited,
+            rounded,
             validator: OnceLock::new(),
             documents,
             targets,
@@ -237,6 +244,11 @@ impl JsonSchema {
 
     /// The text with sorted members.
     pub(crate) fn normalized(&self) -> String {
+        self.print_exactly(self.root())
+    }
+
+    /// Like [`Self::normalized`], with rounded numbers. Earlier releases stored this text, and lookups must still find it.
+    pub(crate) fn comparable(&self) -> String {
         self.root().to_string()
     }
 

@@ -38,6 +38,75 @@ fn invalid_schemas_are_rejected_with_the_place() {
     }
 }
 
+/// Writes 10^20 for `LOW`, and for `HIGH` the next integer, which has the same double.
+fn with_long_numbers(text: &str) -> String {
+    text.replace("LOW", "100000000000000000000")
+        .replace("HIGH", "100000000000000000001")
+}
+
+fn parse_text(text: &str) -> JsonSchema {
+    JsonSchema::parse(&with_long_numbers(text), &[], SchemaOrigin::Submitted).unwrap()
+}
+
+#[test]
+fn a_value_is_refused_if_rounding_could_decide() {
+    for (schema, text, is_exact) in [
+        (r#"{"maximum":LOW}"#, "HIGH", false),
+        (r#"{"items":{"minimum":HIGH}}"#, "[LOW]", false),
+        (r#"{"minimum":0}"#, "-1e-999", false),
+        (r#"{"multipleOf":2}"#, "HIGH", false),
+        (r#"{"type":"integer"}"#, "1.00000000000000000001", false),
+        (r#"{"type":"integer","maximum":HIGH,"default":LOW}"#, "HIGH", true),
+        (r#"{"maximum":LOW}"#, r#"["é HIGH", 1.0E+20, true]"#, true),
+        (r#"{"maximum":1}"#, "0.10000000000000001", true),
+    ] {
+        let text = with_long_numbers(text);
+        let result = parse_text(schema).check_precision(&crate::json::parse(&text).unwrap(), &text);
+        assert_eq!(result.is_ok(), is_exact, "{schema} {text}");
+    }
+}
+
+#[test]
+fn normalization_keeps_all_digits() {
+    let schema = parse_text(r#"{"title": "a", "enum": [HIGH, 1.50]}"#);
+    assert_eq!(
+        schema.normalized(),
+        with_long_numbers(r#"{"enum":[HIGH,1.5],"title":"a"}"#)
+    );
+}
+
+#[test]
+fn numbers_are_compared_exactly_or_refused() {
+    for (reader, writer, is_compatible) in [
+        (r#"{"maximum":LOW}"#, r#"{"maximum":HIGH}"#, false),
+        (r#"{"multipleOf":3}"#, r#"{"multipleOf":LOW}"#, false),
+        (
+            r#"{"multipleOf":0.3333333333333333}"#,
+            r#"{"multipleOf":1}"#,
+            false,
+        ),
+        (r#"{"type":"string"}"#, r#"{"const":[1],"enum":[[1.0]]}"#, false),
+        (r#"{"multipleOf":0.025}"#, r#"{"multipleOf":0.3}"#, true),
+        (r#"{"maximum":HIGH}"#, r#"{"maximum":HIGH,"minimum":0}"#, true),
+        (
+            r#"{"enum":[LOW,HIGH],"default":LOW}"#,
+            r#"{"enum":[LOW,HIGH]}"#,
+            true,
+        ),
+    ] {
+        let found = parse_text(reader).check_reads(&parse_text(writer), &mut StepBudget::default());
+        assert_eq!(found.unwrap().is_empty(), is_compatible, "{reader} {writer}");
+    }
+}
+
+#[test]
+fn no_default_applies_inside_contains() {
+    let writer = json!({"contains": {"properties": {"a": {"default": 1}}}});
+    let mut reader = writer.clone();
+    reader["contains"]["required"] = json!(["a"]);
+    assert!(compare(&reader, &writer).contains("REQUIRED"));
+}
+
 #[test]
 fn a_ref_reaches_into_a_referenced_schema() {
     let money = json!({"$defs": {"a/b": {"$ref": "#cents"}, "c": {"$anchor": "cents", "type": "integer"}}});

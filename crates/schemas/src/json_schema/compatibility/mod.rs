@@ -94,7 +94,14 @@ impl JsonSchema {
                 "only one of the drafts ignores keywords next to $ref, and those added after draft 7",
             ));
         }
-        if self.is_equivalent(writer, budget)? {
+        let is_equivalent = self.is_equivalent(writer, budget)?;
+        if let Some(number) = self.incomparable_number(writer, is_equivalent) {
+            let detail = format!(
+                "{number:.100} has too many digits to be compared exactly; set the level to NONE for this change"
+            );
+            return Ok(single("NUMBER_TOO_PRECISE", "#", detail));
+        }
+        if is_equivalent {
             let documents = self.documents.len();
             if documents == writer.documents.len()
                 && (0..documents).all(|index| self.draft(index) == writer.draft(index))

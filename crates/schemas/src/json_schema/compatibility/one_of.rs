@@ -140,7 +140,7 @@ impl<'a> JsonSchemaComparison<'a, '_> {
         let mut common: Vec<&Value> = first.iter().collect();
         for list in lists {
             self.budget.spend(common.len() * list.len() / 16)?;
-            // Within objects and arrays, `is_equal` would take 1 and 1.0 for different values.
+            // Objects and arrays may be large, so they are assumed to be common.
             common.retain(|value| {
                 value.is_object()
                     || value.is_array()

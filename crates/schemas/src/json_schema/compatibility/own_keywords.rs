@@ -111,7 +111,7 @@ impl<'a> JsonSchemaComparison<'a, '_> {
         ] {
             if read.get(keyword).is_some() {
                 let path = format!("{path:.300}/{keyword}");
-                let compare = if keyword == "if" {
+                let compare = if matches!(keyword, "if" | "contains") {
                     Self::conditions
                 } else {
                     Self::schemas
