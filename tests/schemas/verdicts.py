@@ -166,7 +166,8 @@ def protobuf_reads(new: str, old: str) -> None:
     for last in writer.DESCRIPTOR.fields:
         written = writer()
         for field in (*writer.DESCRIPTOR.fields, last):
-            setattr(written, field.name, "a" if field.type == field.TYPE_STRING else 5)
+            values = {field.TYPE_STRING: "a", field.TYPE_INT64: 2**63 - 1, field.TYPE_FIXED32: 2**32 - 1}
+            setattr(written, field.name, values.get(field.type, -(2**31)))
         read = reader.FromString(written.SerializeToString())
         assert read.IsInitialized(), "a required field is missing"
         for field, value in written.ListFields():

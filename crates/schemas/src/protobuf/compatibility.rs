@@ -21,6 +21,21 @@ fn wire_group(kind: &Kind) -> Option<&'static str> {
     })
 }
 
+/// Whether `read` can hold every value of `written`, which is in the same [`wire_group`].
+fn holds_all_values(read: &Kind, written: &Kind) -> bool {
+    read == written
+        || matches!(
+            (read, written),
+            (_, Kind::Bool)
+                | (Kind::Bytes | Kind::Sint64, _)
+                | (
+                    Kind::Int32 | Kind::Int64 | Kind::Enum(_),
+                    Kind::Int32 | Kind::Enum(_)
+                )
+                | (Kind::Int64 | Kind::Uint64, Kind::Uint32)
+        )
+}
+
 /// The name of the oneof that contains the field, unless that only marks it as optional.
 fn oneof_of(field: &FieldDescriptor) -> Option<String> {
     let oneof = field
@@ -141,6 +156,7 @@ impl ProtobufComparison<'_> {
             }
             (Kind::Message(_), _) | (_, Kind::Message(_)) => "FIELD_KIND_CHANGED",
             _ if wire_group(&read) != wire_group(&written) => "FIELD_SCALAR_KIND_CHANGED",
+            _ if !holds_all_values(&read, &written) => "FIELD_TYPE_NARROWED",
             // Repeated numbers are packed, which a singular field cannot read.
             _ if reader.is_list() != writer.is_list() && wire_group(&read) != Some("bytes") => {
                 "FIELD_NUMERIC_LABEL_CHANGED"

@@ -176,6 +176,16 @@ fn compatibility_rules_name_the_field() {
             "repeated int32 a = 1;",
             "FIELD_NUMERIC_LABEL_CHANGED M.a",
         ),
+        (
+            "optional int32 a = 1;",
+            "optional int64 a = 1;",
+            "FIELD_TYPE_NARROWED M.a",
+        ),
+        (
+            "optional string a = 1;",
+            "optional bytes a = 1;",
+            "FIELD_TYPE_NARROWED M.a",
+        ),
         ("required int32 a = 1;", "", "REQUIRED_FIELD_ADDED M.a"),
         ("", "required int32 a = 1;", "REQUIRED_FIELD_REMOVED M.a"),
         (
