@@ -163,7 +163,7 @@ class GroupsAndAcls(MirrorTest):
         self.assertEqual(denied_users(west), {"eve"})
         self.assertIn("copied only for the principals", promotion)
 
-    def test_reversing_twice_adds_no_denial_beside_its_original(self) -> None:
+    def test_reversing_twice_leaves_each_cluster_its_own_acls(self) -> None:
         east, west = self.east, self.west
         add_administrator(west)
         east.create("payroll")
@@ -171,11 +171,23 @@ class GroupsAndAcls(MirrorTest):
         east.ottla("acls", "add", *read_acl("*", "ord"), "--prefixed", "--deny")
         east.ottla("acls", "add", *read_acl("*", "payroll"), "--deny")
         west.link(east, "--exclude-topics", "payroll")
+        before = east.ottla("acls", "list")
         west.turn("reverse", east)
         east.turn("reverse", west)
-        self.assertNotIn("placeholder", east.ottla("acls", "list"))
-        self.assertEqual(denied_users(east), {"*"})
-        self.assertIn("eve", denied_users(west))
+        self.assertEqual(east.ottla("acls", "list"), before)
+        west.mirror("promote")
+        self.assertEqual(denied_users(west), {"eve"})
+        self.assertEqual(west.ottla("acls", "list").count("User:admin"), 2)
+
+    def test_a_placeholder_replaces_the_standby_administrator_on_an_open_primary(self) -> None:
+        east, west = self.site({"allow.everyone.if.no.acl.found": "true"}, users=["eve"]), self.west
+        east.create("news")
+        add_administrator(west)
+        west.link(east)
+        west.turn("reverse", east)
+        east.mirror("promote")
+        self.assertNotIn("User:admin", east.ottla("acls", "list"))
+        self.assertIn("placeholder", east.ottla("acls", "list"))
 
     def test_a_narrowed_denial_keeps_its_topics_closed_without_any_other_acl(self) -> None:
         east, west = self.east, self.site({"allow.everyone.if.no.acl.found": "true"}, users=["eve"])

@@ -21,7 +21,7 @@ use protocol::grpc::v1::{
     mirror_change::Change,
 };
 use protocol::{Offset, PartitionIndex};
-use security::acl::Permission;
+use security::acl::{NoAclPolicy, Permission};
 
 use crate::groups::GROUPS;
 use crate::site::{LINK, TOMBSTONE_RETENTION};
@@ -157,7 +157,7 @@ impl World {
                 Arc::make_mut(image.mirrors.topics.get_mut(id).unwrap()).state = MirrorTopicState::Mirroring;
             }
         }
-        let plan = plan_acls(&image, LINK, selection, source, &listing);
+        let plan = plan_acls(&image, LINK, selection, source, &listing, NoAclPolicy::Reject);
         for change in plan.changes {
             self.target.alter(self.now_ms, change)?;
         }

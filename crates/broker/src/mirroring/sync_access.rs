@@ -1,7 +1,9 @@
 //! The part of a link's sync that copies ACLs and quotas.
 
+use metadata::configs::node_setting;
 use mirror::client::ClusterMetadata;
 use mirror::link::{LinkNotes, access};
+use security::acl::NoAclPolicy;
 
 use super::sync::LinkSync;
 
@@ -13,11 +15,22 @@ impl LinkSync<'_> {
         let link = &self.link.name;
         let mut plans = Vec::new();
         if !settings.skip_acls {
+            let is_open: bool = node_setting(
+                &image,
+                &self.manager.broker.node_defaults,
+                "allow.everyone.if.no.acl.found",
+            );
+            let without_acl = if is_open {
+                NoAclPolicy::Allow
+            } else {
+                NoAclPolicy::Reject
+            };
             let listed = self.client.acls().await;
             plans.push((
                 "ACLs",
                 "--skip-acls",
-                listed.map(|acls| access::plan_acls(&image, link, &self.selection, source, &acls)),
+                listed
+                    .map(|acls| access::plan_acls(&image, link, &self.selection, source, &acls, without_acl)),
             ));
         }
         if !settings.skip_quotas {

@@ -9,7 +9,7 @@ use metadata::mirrors::MirrorLink;
 use metadata::{ClusterImage, access};
 use protocol::grpc::v1::{Acl, AclRecord, mirror_change::Change};
 use security::Principal;
-use security::acl::{AclBinding, Operation, PatternType, Permission, ResourceType};
+use security::acl::{AclBinding, NoAclPolicy, Operation, PatternType, Permission, ResourceType};
 
 use super::access::AccessPlan;
 use super::{GroupedMessages, LinkSelection};
@@ -92,6 +92,12 @@ fn placeholder_of(deny: &AclBinding) -> AclBinding {
     }
 }
 
+fn makes_administrator(acl: &AclBinding) -> bool {
+    (acl.resource_type, acl.permission) == (ResourceType::Cluster, Permission::Allow)
+        && matches!(acl.operation, Operation::Alter | Operation::All)
+        && !is_for_everybody(acl)
+}
+
 /// The ALLOWs of the principals that may alter this cluster.
 fn administrator_allows(image: &ClusterImage) -> impl Iterator<Item = AclBinding> {
     let allows = || {
@@ -101,10 +107,7 @@ fn administrator_allows(image: &ClusterImage) -> impl Iterator<Item = AclBinding
             .filter(|acl| acl.permission == Permission::Allow && !is_for_everybody(acl))
     };
     let administrators: BTreeSet<_> = allows()
-        .filter(|acl| {
-            acl.resource_type == ResourceType::Cluster
-                && matches!(acl.operation, Operation::Alter | Operation::All)
-        })
+        .filter(makes_administrator)
         .map(|acl| acl.principal)
         .collect();
     allows().filter(move |acl| administrators.contains(&acl.principal))
@@ -302,6 +305,46 @@ impl<'a> AclPlanner<'a> {
         planned.retain(|acl| self.image.acls.contains(acl) || !narrowed.contains(&placeholder_of(acl)));
     }
 
+    /// Leaves out the ALLOWs on `*` of a former standby's administrators. They would reach this cluster's other
+    /// resources, and the next reversal would take the originals for copies.
+    fn drop_standby_administrators(
+        &mut self,
+        wanted: &mut BTreeSet<AclBinding>,
+        source: &ClusterMetadata,
+        without_acl: NoAclPolicy,
+    ) {
+        // Before its topics are demoted, a reversed link finds this cluster's own topic ids at its source.
+        let awaits_demotion = source
+            .topics
+            .values()
+            .flatten()
+            .filter_map(|topic| self.image.topics.get(&topic.id))
+            .any(|topic| {
+                self.own.contains(topic.name.as_str()) && self.selection.has_topic(topic.name.as_str())
+            });
+        if !self.is_reversed && !awaits_demotion {
+            return;
+        }
+        let administrators = self.source.iter().filter(|acl| makes_administrator(acl));
+        let administrators: BTreeSet<_> = administrators.map(|acl| &acl.principal).collect();
+        for &acl in &self.source {
+            if acl.permission == Permission::Allow
+                && prefix_of(acl) == Some("")
+                && administrators.contains(&acl.principal)
+                && !self.image.acls.contains(acl)
+                && wanted.remove(acl)
+            {
+                self.warnings.add(acl, "not copied back, because it belongs to an administrator of the other cluster; add it with `ottla acls add` if you need it");
+                if without_acl == NoAclPolicy::Allow {
+                    wanted.insert(AclBinding {
+                        permission: Permission::Deny,
+                        ..placeholder_of(acl)
+                    });
+                }
+            }
+        }
+    }
+
     /// The source's ACLs for the link's resources.
     fn select(&mut self) -> BTreeSet<AclBinding> {
         let mut wanted = BTreeSet::new();
@@ -431,6 +474,7 @@ pub fn plan_acls(
     selection: &LinkSelection,
     topics: &ClusterMetadata,
     source: &AclListing,
+    without_acl: NoAclPolicy,
 ) -> AccessPlan {
     // A source without an authorizer says nothing about which ACLs should exist.
     let Some(link) = image.mirrors.links.get(name).filter(|_| source.has_authorizer) else {
@@ -455,6 +499,7 @@ pub fn plan_acls(
             .add(acl, "not copied, because Ottla cannot store this ACL");
     }
     let mut wanted = planner.select();
+    planner.drop_standby_administrators(&mut wanted, topics, without_acl);
     let mut limits = planner.limits(&wanted);
     planner.drop_returning_denials(&mut wanted);
     planner.drop_returning_denials(&mut limits);

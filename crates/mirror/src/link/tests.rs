@@ -15,7 +15,7 @@ use protocol::{
     BrokerId, ClusterId, DirectoryId, LeaderEpoch, Offset, PartitionEpoch, PartitionIndex, ProducerEpoch,
     ProducerId, TopicId, TopicName, TopicPartition,
 };
-use security::acl::AclBinding;
+use security::acl::{AclBinding, NoAclPolicy};
 
 use super::access::plan_acls;
 use super::copy::{CopyFailure, CopyProgress, has_compaction_gap};
@@ -374,7 +374,14 @@ fn acls_are_copied_denials_first_and_without_the_write_block() {
         ..MirrorLinkSettings::default()
     };
     let selection = LinkSelection::new(&settings).unwrap();
-    let plan = plan_acls(&image, "old", &selection, &source(&[]), &listing);
+    let plan = plan_acls(
+        &image,
+        "old",
+        &selection,
+        &source(&[]),
+        &listing,
+        NoAclPolicy::Reject,
+    );
     let expected = [(deny, false), (allow, false), (gone, true)].map(|(acl, removed)| {
         let acl = Some(access::acl_to_wire(&acl));
         Change::SyncAcl(protocol::grpc::v1::AclRecord { acl, removed })
@@ -389,7 +396,14 @@ fn acls_are_copied_denials_first_and_without_the_write_block() {
         acl(2, "*", "User:bob", 3),
         acl(2, "gone", "User:eve", 3),
     ];
-    let plan = plan_acls(&own, "old", &selection, &source(&[]), &listing);
+    let plan = plan_acls(
+        &own,
+        "old",
+        &selection,
+        &source(&[]),
+        &listing,
+        NoAclPolicy::Reject,
+    );
     assert_eq!(
         plan.changes.len(),
         2,
@@ -398,7 +412,15 @@ fn acls_are_copied_denials_first_and_without_the_write_block() {
     assert!(plan.warnings[0].contains("own topic a"), "{plan:?}");
     (listing.has_authorizer, listing.bindings) = (false, Vec::new());
     assert_eq!(
-        plan_acls(&image, "old", &selection, &source(&[]), &listing).changes,
+        plan_acls(
+            &image,
+            "old",
+            &selection,
+            &source(&[]),
+            &listing,
+            NoAclPolicy::Reject
+        )
+        .changes,
         []
     );
 }
