@@ -209,6 +209,7 @@ fn open(name: &str, text: &str) -> Result<File, String> {
             "a full name has {longest} bytes, and the limit is {PROTOBUF_NAME_BYTES}"
         ));
     }
+    check_top_level_names(descriptor)?;
     check_reserved(&descriptor.message_type, &descriptor.enum_type)?;
     let is_proto3 = descriptor.syntax() == "proto3";
     if similar_names::has_conflict(&descriptor.message_type, is_proto3) {
@@ -227,6 +228,26 @@ fn open(name: &str, text: &str) -> Result<File, String> {
         return Ok(File::from_file_descriptor_proto(descriptor));
     }
     Ok(file)
+}
+
+/// Rejects names with an empty part, which only a descriptor can have. prost-reflect panics when it looks them up.
+fn check_top_level_names(file: &FileDescriptorProto) -> Result<(), String> {
+    let package = Some(&file.package).filter(|_| !file.package().is_empty());
+    let names = package
+        .into_iter()
+        .chain(file.message_type.iter().map(|message| &message.name))
+        .chain(file.enum_type.iter().map(|values| &values.name))
+        .chain(file.extension.iter().map(|extension| &extension.name))
+        .chain(file.service.iter().map(|service| &service.name));
+    for name in names {
+        let name = name.as_deref().unwrap_or_default();
+        if name.split('.').any(str::is_empty) {
+            return Err(format!(
+                "{name:?} is not a valid name; send the descriptor that a compiler has produced"
+            ));
+        }
+    }
+    Ok(())
 }
 
 /// Rejects overlapping reserved ranges, as protoc does. The compiler would report each field once for every range.

@@ -312,3 +312,12 @@ fn field_names_may_differ_only_in_case_and_underscores() {
         assert!(ProtobufSchema::parse(&text, &[]).is_err(), "{fields}");
     }
 }
+
+#[test]
+fn a_descriptor_with_a_leading_dot_in_a_name_is_rejected() {
+    // The package ".a" with the service "S", and the message ".M".
+    for descriptor in ["EgIuYTIDCgFT", "IgQKAi5N"] {
+        let reason = ProtobufSchema::parse(descriptor, &[]).expect_err(descriptor);
+        assert!(reason.contains("is not a valid name"), "{reason}");
+    }
+}
