@@ -38,8 +38,11 @@ else
   for option in -Wl,--icf=all -Wl,-z,pack-relative-relocs; do
     if ! $is_cross && works "$option"; then smaller+=(-C "link-arg=$option"); fi
   done
-  # With --target, the flag stays away from build scripts and procedural macros, which it breaks.
-  RUSTFLAGS="-C target-feature=+crt-static" OPENSSL_STATIC=1 \
+  flags="-C target-feature=+crt-static"
+  # On arm64, position-independent code overflows the small global offset table that the static glibc can address.
+  [[ $triple != aarch64-* ]] || flags+=" -C relocation-model=static"
+  # With --target, the flags stay away from build scripts and procedural macros, which they break.
+  RUSTFLAGS=$flags OPENSSL_STATIC=1 \
     cargo rustc --quiet --locked --profile "$profile" --package ottla --bin ottla --target "$triple" \
     --manifest-path "$root/Cargo.toml" -- "${smaller[@]}" >&2
   [ "$profile" != dev ] || profile=debug
