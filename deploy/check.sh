@@ -50,7 +50,7 @@ check_chart() {
   diff <(render "${own[@]}") <(render "${own[@]}") || fail "two renders with existing Secrets differ"
   # --reuse-values leaves out the defaults that the previous chart did not have.
   local missing=() key
-  for key in combined addressing minReadySeconds tls sasl internalTls provisioning securityContext brokers.affinity; do
+  for key in hasDefaults addressing minReadySeconds tls sasl provisioning securityContext brokers.affinity; do
     missing+=(--set "$key=null")
   done
   diff <(render) <(render "${missing[@]}") || fail "--reuse-values would render something else"

@@ -192,3 +192,6 @@ podMonitor:
 prometheusRule:
   enabled: false
   labels: {}
+
+# Do not set this. Its absence tells the chart that --reuse-values has left out these defaults.
+hasDefaults: true

@@ -17,7 +17,7 @@ With --reuse-values, Helm uses the previous chart's defaults in place of this ch
 Templates cannot read values.yaml, so defaults.yaml links to it.
 */}}
 {{- define "ottla.addDefaults" -}}
-{{- if not (and (hasKey .Values "combined") (hasKey .Values "dnsCacheSeconds") (hasKey .Values "internalTls")) -}}
+{{- if not .Values.hasDefaults -}}
   {{- $defaults := .Files.Get "defaults.yaml" | fromYaml -}}
   {{- if not $defaults.image }}{{ fail "the chart has no defaults.yaml: copy values.yaml to it, or use --reset-then-reuse-values" }}{{ end -}}
   {{- /* A key that is missing from config was removed on purpose. */ -}}
