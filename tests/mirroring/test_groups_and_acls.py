@@ -179,6 +179,15 @@ class GroupsAndAcls(MirrorTest):
         self.assertEqual(denied_users(west), {"eve"})
         self.assertEqual(west.ottla("acls", "list").count("User:admin"), 2)
 
+    def test_a_revocation_right_after_a_reversal_arrives(self) -> None:
+        east, west = self.east, self.west
+        east.ottla("acls", "add", *read_acl("eve", "*"))
+        west.link(east)
+        west.mirror("reverse", "--peer-bootstrap-server", east.address, "--reverse-servers", west.address)
+        west.ottla("acls", "remove", *read_acl("eve", "*"))
+        east.mirror("promote")
+        self.assertNotIn("User:eve", east.ottla("acls", "list"))
+
     def test_a_placeholder_replaces_the_standby_administrator_on_an_open_primary(self) -> None:
         east, west = self.site({"allow.everyone.if.no.acl.found": "true"}, users=["eve"]), self.west
         east.create("news")

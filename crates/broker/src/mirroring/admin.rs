@@ -236,6 +236,9 @@ impl MirrorManager {
             .alter(&request.link, changes, request.validate_only)
             .await?
             .into_iter();
+        if !request.validate_only && !image.mirrors.has_demoted_topics(&request.link) {
+            self.adopt_access(&request.link).await;
+        }
         let results = plans.into_iter().map(|plan| match plan {
             Ok(Some(_)) => decided.next().unwrap_or_default(),
             Ok(None) => KafkaError::default(),

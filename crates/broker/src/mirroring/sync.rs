@@ -49,6 +49,8 @@ struct SyncMemory {
     offsets: GroupOffsetPlanner,
     /// The time and the notes of the last round that copied all settings, ACLs and quotas.
     full: Option<(Instant, LinkNotes)>,
+    /// The number of demoted topics in the last round. A demotion changes which settings and ACLs follow the source.
+    demoted: usize,
     /// When the current series of retriable errors from the source began.
     failing_since: Option<Instant>,
     /// The time and the warning of the last search for hidden topics, if it found none that the link selects.
@@ -73,6 +75,9 @@ pub(super) async fn run(manager: Arc<MirrorManager>, link: Arc<RunningLink>) {
             && !manager.broker.images.is_stale()
         {
             let demoted = link.demoted_topic_count(&manager.image());
+            if std::mem::replace(&mut memory.demoted, demoted) != demoted {
+                memory.full = None;
+            }
             if let Some(report) = round(&manager, &link, &mut memory).await {
                 let (earlier, _) = link
                     .sync

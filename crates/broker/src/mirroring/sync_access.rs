@@ -1,11 +1,37 @@
 //! The part of a link's sync that copies ACLs and quotas.
 
+use std::time::Duration;
+
 use metadata::configs::node_setting;
 use mirror::client::ClusterMetadata;
 use mirror::link::{LinkNotes, access};
 use security::acl::NoAclPolicy;
 
+use super::MirrorManager;
+use super::link::RunningLink;
 use super::sync::LinkSync;
+
+const ADOPTION_TIMEOUT: Duration = Duration::from_secs(10);
+
+impl MirrorManager {
+    /// Marks this cluster's ACLs as copies before a reversal returns, so that a revocation right afterwards arrives too.
+    /// After a failure, the link's next round does it or reports why it cannot.
+    pub(super) async fn adopt_access(&self, name: &str) {
+        let image = self.image();
+        let copy = async {
+            let link = RunningLink::new(name, image.mirrors.links.get(name)?);
+            let sync = LinkSync::new(self, &link).await.ok()?;
+            let source = sync.client.metadata(None).await.ok()?;
+            Some(sync.copy_access(&source).await)
+        };
+        if !matches!(tokio::time::timeout(ADOPTION_TIMEOUT, copy).await, Ok(Some(_))) {
+            tracing::warn!(
+                link = name,
+                "cannot read the source's ACLs after the demotion; retrying"
+            );
+        }
+    }
+}
 
 impl LinkSync<'_> {
     /// Copies ACLs and quotas, unless the link skips them.
