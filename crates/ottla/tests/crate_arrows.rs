@@ -8,6 +8,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("protocol", &[]),
     ("security", &[]),
     ("schemas", &[]),
+    ("schema-worker", &["schemas"]),
     ("transport", &["protocol", "security"]),
     ("metadata", &["protocol", "security"]),
     ("properties", &["security", "transport"]),
@@ -66,6 +67,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "mirror",
             "tiering",
             "schemas",
+            "schema-worker",
         ],
     ),
     (
@@ -87,6 +89,8 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "import",
             "properties",
             "tiering",
+            "schemas",
+            "schema-worker",
         ],
     ),
 ];
