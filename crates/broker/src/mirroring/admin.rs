@@ -236,7 +236,7 @@ impl MirrorManager {
             .alter(&request.link, changes, request.validate_only)
             .await?
             .into_iter();
-        if !request.validate_only && !image.mirrors.has_demoted_topics(&request.link) {
+        if !request.validate_only {
             self.adopt_access(&request.link).await;
         }
         let results = plans.into_iter().map(|plan| match plan {

@@ -22,12 +22,12 @@ impl MirrorManager {
             let link = RunningLink::new(name, image.mirrors.links.get(name)?);
             let sync = LinkSync::new(self, &link).await.ok()?;
             let source = sync.client.metadata(None).await.ok()?;
-            Some(sync.copy_access(&source).await)
+            Some(sync.copy_access(&source).await.problems.is_empty())
         };
-        if !matches!(tokio::time::timeout(ADOPTION_TIMEOUT, copy).await, Ok(Some(_))) {
+        if !matches!(tokio::time::timeout(ADOPTION_TIMEOUT, copy).await, Ok(Some(true))) {
             tracing::warn!(
                 link = name,
-                "cannot read the source's ACLs after the demotion; retrying"
+                "cannot copy the source's ACLs after the demotion; retrying"
             );
         }
     }
