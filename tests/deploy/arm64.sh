@@ -38,6 +38,9 @@ qemu-aarch64 "$work/images/plain/ottla" --version
 system=$work/images/kafka/system
 cp "$work/images/kafka/ottla" "$(type -P qemu-aarch64)" "$system/usr/bin/"
 DEPLOY_ARCH='' "$root/deploy/copy-libraries.sh" "$(type -P qemu-aarch64)" "$system"
+# A container runtime supplies these, and the static binary reads them.
+mkdir -p "$system/dev"
+cp --archive /dev/random /dev/urandom "$system/dev/"
 in_image() { chroot "$system" /usr/bin/qemu-aarch64 "/usr/bin/$1" "${@:2}"; }
 [ "$(in_image uname -m)" = aarch64 ]
 in_image bash -n /usr/bin/kafka-server-start
