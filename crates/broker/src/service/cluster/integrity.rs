@@ -168,6 +168,7 @@ impl CallerScopedBrokerService {
                     .collect(),
             ),
             repairs: integrity.repairs,
+            records: None,
         })
     }
 
