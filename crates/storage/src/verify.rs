@@ -10,6 +10,7 @@
 
 pub(crate) mod compacted;
 pub(crate) mod offline;
+mod record_hashes;
 mod search;
 
 use std::{fs::File, io, ops::Range};

@@ -7,7 +7,7 @@ use std::{fs::File, ops::Range, sync::atomic::Ordering, time::Instant};
 use protocol::Offset;
 
 use super::{Log, LogWriterState, verified::SegmentIdAndGeneration};
-use crate::verify::compacted::CompactedLayoutWriter;
+use crate::verify::compacted::{CompactedLayoutChecker, CompactedLayoutWriter};
 use crate::{error::StorageError, scan::BatchScanner, segment::Segment};
 
 /// How many further reads of the same size a check covers, so that those need no disk thread.
@@ -22,7 +22,7 @@ impl Log {
         }
         let version = || (self.rewrite_count(), self.files.damage.changes());
         let before = version();
-        let layout = extended_layout(segment);
+        let layout = extended_layout(segment, &CompactedLayoutChecker::default());
         let _structure = self.structure.lock();
         let writer = self.writer.lock();
         self.check_open()?;
@@ -46,28 +46,39 @@ impl Log {
                 .damage
                 .first_in(active.base()..self.log_end_offset())
                 .is_none()
-            && let Some(layout) = extended_layout(&active)
+            && let Some(layout) = extended_layout(&active, &active.compacted_layout())
         {
             self.store_placement(writer, &active, &layout);
         }
     }
 
     fn store_placement(&self, _writer: &LogWriterState, segment: &Segment, layout: &[u8]) {
-        segment.write_compacted_layout(layout);
-        if segment.listed_end().is_none() {
+        if segment.write_compacted_layout(layout) && segment.listed_end().is_none() {
             self.active_placed_bytes.store(segment.size(), Ordering::Release);
         }
     }
 
-    /// Reads the active segment's `.compacted` file after recovery or truncation. Removes one that describes lost batches.
+    /// Reads the active segment's `.compacted` file after recovery or truncation. One that describes lost batches is cut
+    /// back to the others: it is synced before them, so a power loss leaves such a file.
     pub(super) fn load_placement(&self) {
         let active = self.active();
-        let described = active.compacted_layout().described_bytes();
+        let mut stored = active.compacted_layout();
+        let mut described = stored.described_bytes();
         if described > active.size() {
-            active.remove_compacted_layout();
-        } else {
-            self.active_placed_bytes.store(described, Ordering::Release);
+            described = active.size();
+            stored.truncate(described);
+            let is_intact = self
+                .files
+                .damage
+                .first_in(active.base()..self.log_end_offset())
+                .is_none();
+            let layout = extended_layout(&active, &stored).filter(|_| is_intact);
+            if !layout.is_some_and(|layout| active.write_compacted_layout(&layout)) {
+                active.remove_compacted_layout();
+                described = 0;
+            }
         }
+        self.active_placed_bytes.store(described, Ordering::Release);
     }
 
     /// Whether the batches in `bytes` need no [`Self::check_placement`]. Not blocking.
@@ -132,11 +143,11 @@ impl Log {
 }
 
 /// The segment's `.compacted` file with the batches that follow it, or `None` if they cannot be read.
-fn extended_layout(segment: &Segment) -> Option<Vec<u8>> {
-    let (stored, size, file) = (segment.compacted_layout(), segment.size(), segment.file().ok()?);
-    let from = Some(stored.described_bytes()).filter(|&from| from < size)?;
+fn extended_layout(segment: &Segment, stored: &CompactedLayoutChecker) -> Option<Vec<u8>> {
+    let (size, file) = (segment.size(), segment.file().ok()?);
+    let from = Some(stored.described_bytes()).filter(|&from| size > 0 && from <= size)?;
     let mut scanner = BatchScanner::new(&file, from, size);
-    let mut layout = CompactedLayoutWriter::extending(&stored);
+    let mut layout = CompactedLayoutWriter::extending(stored);
     while let Some((header, position)) = scanner.next_header().ok()? {
         layout.add(&header, position);
     }

@@ -15,7 +15,7 @@ use super::Segment;
 use super::max_timestamp::MaxTimestamp;
 use crate::error::StorageError;
 use crate::format::{COMPACTED_EXTENSION, FileKind};
-use crate::fs::durable_file::read_if_present;
+use crate::fs::{disk, durable_file::read_if_present};
 use crate::verify::{compacted::CompactedLayoutChecker, offline};
 
 const EXTENSION: &str = "summary";
@@ -96,17 +96,23 @@ impl Segment {
         offline::compacted_layout(&self.path(FileKind::Log))
     }
 
-    /// Errors are ignored, because the scrubber writes a missing file.
-    pub(crate) fn write_compacted_layout(&self, layout: &[u8]) {
-        if let Err(error) = std::fs::write(self.layout_path(), layout) {
-            tracing::debug!(path = %self.layout_path().display(), %error, "cannot write the segment's .compacted file");
+    /// Replaces the `.compacted` file durably, and returns whether that succeeded. A failure keeps the previous file. It
+    /// does not fail the caller, whose batches are written already.
+    pub(crate) fn write_compacted_layout(&self, layout: &[u8]) -> bool {
+        let written = disk::replace_durably(&self.layout_path(), layout);
+        if let Err(error) = &written {
+            tracing::warn!(%error, "cannot write the segment's .compacted file, which protects its base offsets");
         }
+        written.is_ok()
     }
 
     /// Removes the `.compacted` file of a segment that is removed, or gets batches that compaction did not write. Errors
-    /// are ignored, because the change of the segment itself fails too.
+    /// are ignored, because the change of the segment itself fails too. A pinned segment keeps the file, because its
+    /// replacement may still fail.
     pub(crate) fn remove_compacted_layout(&self) {
-        let _ = std::fs::remove_file(self.layout_path());
+        if self.pinned.load().is_none() {
+            let _ = std::fs::remove_file(self.layout_path());
+        }
     }
 
     fn summary_path(&self) -> PathBuf {
@@ -164,12 +170,8 @@ impl Segment {
         let _ = std::fs::remove_file(self.summary_path());
     }
 
-    /// Writes the `.summary` file of a segment whose index files compaction has just written, and its `.compacted`
-    /// file if there is a `layout`.
-    pub(crate) fn summarize_compacted(&self, layout: Option<&[u8]>) {
-        if let Some(layout) = layout {
-            self.write_compacted_layout(layout);
-        }
+    /// Writes the `.summary` file of a segment whose index files compaction has just written.
+    pub(crate) fn summarize_compacted(&self) {
         let aborted = read_if_present(&self.path(FileKind::TransactionIndex));
         if let (Ok(aborted), Ok(newest)) = (aborted, self.newest()) {
             self.write_summary(SegmentSummary::new(

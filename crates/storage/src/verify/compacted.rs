@@ -139,6 +139,11 @@ impl CompactedLayoutChecker {
         start..ends().find(|&end| end >= bytes.end).unwrap_or(bytes.end)
     }
 
+    /// Drops the blocks that end beyond the first `size` bytes.
+    pub(crate) fn truncate(&mut self, size: u64) {
+        self.blocks.retain(|block| block.end_position <= size);
+    }
+
     /// Whether the file was missing or damaged.
     pub(crate) fn is_empty(&self) -> bool {
         self.blocks.is_empty()

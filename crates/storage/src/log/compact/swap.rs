@@ -2,10 +2,10 @@
 //!
 //! ```text
 //!   1  X.*.cleaned     written and synced
-//!   2  X.*index.swap   the indexes are renamed, then
+//!   2  X.*.swap        the `.compacted` file is written and the indexes are renamed, then
 //!      X.log.swap      the batches: from here on, the new segment is what counts
 //!   3                  the other old segments are removed
-//!   4  X.*index        the new indexes take the old ones' names, then
+//!   4  X.*             the new indexes and `.compacted` file take the old ones' names, then
 //!      X.log           the batches
 //! ```
 //! Each step is in the directory, durably, before the next begins. A crash before `X.log.swap` is there
@@ -25,10 +25,10 @@ use std::{
 use protocol::Offset;
 
 use crate::error::StorageError;
-use crate::format::{CLEANED_SUFFIX, FileKind, SWAP_SUFFIX};
+use crate::format::{CLEANED_SUFFIX, COMPACTED_EXTENSION, FileKind, SWAP_SUFFIX};
 use crate::fs::disk;
 use crate::log::{Log, SegmentList};
-use crate::segment::Segment;
+use crate::segment::{Segment, summary_base};
 use crate::verify::{ScanItem, SegmentExpectations, VerifyingScanner};
 
 /// The index files of a segment.
@@ -43,6 +43,18 @@ pub(super) fn suffixed(dir: &Path, kind: FileKind, base: Offset, suffix: &str) -
     let mut path: OsString = kind.path(dir, base).into();
     path.push(suffix);
     path.into()
+}
+
+/// The path of a segment's `.compacted` file, with a suffix that may be empty.
+fn layout_path(dir: &Path, base: Offset, suffix: &str) -> PathBuf {
+    FileKind::Log
+        .path(dir, base)
+        .with_extension(format!("{COMPACTED_EXTENSION}{suffix}"))
+}
+
+/// Puts the new segment's `.compacted` file in place, and returns whether there was one.
+fn swap_in_layout(dir: &Path, base: Offset) -> Result<bool, StorageError> {
+    disk::rename(&layout_path(dir, base, SWAP_SUFFIX), &layout_path(dir, base, ""))
 }
 
 impl Log {
@@ -79,6 +91,10 @@ impl Log {
             let bounds = self.bounds();
             self.own_checkpoint.notify(&dir, bounds, bounds)?;
         }
+        // An earlier version would leave the file behind when it truncates the segment.
+        if self.config.load().stores_gap_limit {
+            disk::replace_durably(&layout_path(&dir, base, SWAP_SUFFIX), &cleaned.layout)?;
+        }
         let renamed =
             |kind, from, to| disk::rename(&suffixed(&dir, kind, base, from), &suffixed(&dir, kind, base, to));
         // Only the transaction index may be missing, because few logs have one.
@@ -112,6 +128,9 @@ impl Log {
             for kind in INDEXES {
                 must_rename(kind, SWAP_SUFFIX, "")?;
             }
+            if !swap_in_layout(&dir, base)? {
+                disk::remove(&layout_path(&dir, base, ""))?;
+            }
             disk::sync_open_dir(&directory, &dir)?;
             must_rename(FileKind::Log, SWAP_SUFFIX, "")?;
             disk::sync_open_dir(&directory, &dir)
@@ -120,8 +139,7 @@ impl Log {
         finish().map_err(|error: StorageError| self.fail(&error))?;
 
         let new = Arc::new(Segment::existing(&self.files, base, cleaned.size));
-        // An earlier version would leave the file behind when it truncates the segment.
-        new.summarize_compacted(self.config.load().stores_gap_limit.then_some(&cleaned.layout));
+        new.summarize_compacted();
         let mut writer = self.writer.lock();
         let mut list = self.segments.load().as_ref().clone();
         let at = listed(&list).expect("only appends change the list while the structure lock is held");
@@ -142,6 +160,7 @@ impl Log {
                 let _ = disk::remove(&suffixed(&dir, kind, base, suffix));
             }
         }
+        let _ = disk::remove(&layout_path(&dir, base, SWAP_SUFFIX));
     }
 }
 
@@ -165,6 +184,7 @@ impl Log {
 
 /// Removes a replaced segment; the `.log` goes last.
 fn remove(dir: &Path, base: Offset) -> Result<(), StorageError> {
+    disk::remove(&layout_path(dir, base, ""))?;
     for kind in INDEXES
         .into_iter()
         .chain([FileKind::ProducerSnapshot, FileKind::Log])
@@ -195,6 +215,8 @@ pub(in crate::log) fn complete(dir: &Path) -> Result<Vec<DirEntry>, StorageError
             disk::remove(&dir.join(name))?;
         } else if let Some((base, kind)) = name.strip_suffix(SWAP_SUFFIX).and_then(FileKind::parse) {
             swaps.entry(base).or_default().push(kind);
+        } else if let Some(base) = name.strip_suffix(SWAP_SUFFIX).and_then(summary_base) {
+            swaps.entry(base).or_default();
         }
     }
     for (base, kinds) in swaps {
@@ -203,6 +225,7 @@ pub(in crate::log) fn complete(dir: &Path) -> Result<Vec<DirEntry>, StorageError
             for kind in kinds {
                 disk::remove(&swap(kind))?;
             }
+            disk::remove(&layout_path(dir, base, SWAP_SUFFIX))?;
             continue;
         }
         let end = end_of(&swap(FileKind::Log), base)?;
@@ -212,6 +235,7 @@ pub(in crate::log) fn complete(dir: &Path) -> Result<Vec<DirEntry>, StorageError
         for kind in kinds.into_iter().filter(|&kind| kind != FileKind::Log) {
             disk::rename(&swap(kind), &kind.path(dir, base))?;
         }
+        swap_in_layout(dir, base)?;
         disk::sync_dir(dir)?;
         disk::rename(&swap(FileKind::Log), &FileKind::Log.path(dir, base))?;
         disk::sync_dir(dir)?;

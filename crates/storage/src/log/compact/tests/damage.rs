@@ -1,14 +1,21 @@
 //! Tests for compacted logs with damage.
 
 use super::*;
+use crate::fs::disk::faults;
+use crate::fs::disk::power_loss::{DirectoryWriteOrdering, PowerLossRecorder};
 use crate::log::damage::tests::{ranges, repair_from, scrub};
+use crate::verify::offline::compacted_layout;
+
+fn with_layouts() -> LogConfig {
+    LogConfig {
+        stores_gap_limit: true,
+        ..config()
+    }
+}
 
 /// One sealed segment, of which compaction keeps the offsets 0, 4 and 7.
 fn overwritten() -> TestLog {
-    let log = TestLog::new(LogConfig {
-        stores_gap_limit: true,
-        ..config()
-    });
+    let log = TestLog::new(with_layouts());
     for (offset, key) in ["a", "b", "b", "b", "b", "c", "c", "c"].into_iter().enumerate() {
         put(&log, key, Some(&offset.to_string()));
     }
@@ -107,10 +114,7 @@ fn a_truncation_keeps_the_compacted_file_of_the_batches_below_it() {
     let source = overwritten();
     compacted(&source);
     put(&source, "d", Some("uncommitted"));
-    let log = TestLog::new(LogConfig {
-        stores_gap_limit: true,
-        ..config()
-    });
+    let log = TestLog::new(with_layouts());
     for base in [0, 8] {
         let bytes = fs::read(FileKind::Log.path(&source.dir(), Offset(base))).unwrap();
         log.append_as_follower(bytes.into()).unwrap();
@@ -121,5 +125,93 @@ fn a_truncation_keeps_the_compacted_file_of_the_batches_below_it() {
     log.truncate_to(Offset(8)).unwrap();
     assert!(layout.exists());
     log.truncate_to(Offset(7)).unwrap();
+    assert_layout_is_complete(&log.dir(), "the truncation");
+    log.truncate_to(Offset(0)).unwrap();
     assert!(!layout.exists());
+}
+
+/// Asserts that the first segment's `.compacted` file describes all of it.
+#[track_caller]
+fn assert_layout_is_complete(dir: &Path, moment: &str) {
+    let path = FileKind::Log.path(dir, Offset(0));
+    assert_eq!(
+        compacted_layout(&path).described_bytes(),
+        fs::metadata(&path).unwrap().len(),
+        "{moment}"
+    );
+}
+
+/// Cuts the power at each step of `change`, and checks the `.compacted` file after the recovery.
+fn lose_power_during(log: &Log, synced: i64, change: impl FnOnce()) {
+    let recorder = PowerLossRecorder::of(&log.dir());
+    for (at, moment) in (0..).zip(recorder.moments(|| faults::with(recorder.hook(), change))) {
+        for seed in 0..3 {
+            let spare = tempfile::tempdir().unwrap();
+            let dir = spare.path().join("t-0");
+            moment.leave(DirectoryWriteOrdering::Files, seed * 1000 + at, &dir);
+            let _recovered = Log::open(&dir, with_layouts(), synced_below(synced)).unwrap();
+            assert_sound_files(&dir);
+            assert_layout_is_complete(&dir, &moment.before);
+        }
+    }
+}
+
+#[test]
+fn a_power_loss_during_compaction_leaves_either_segment_with_its_compacted_file() {
+    let log = overwritten();
+    compacted(&log);
+    for key in ["b", "d"] {
+        put(&log, key, Some("new"));
+    }
+    log.roll(0).unwrap();
+    log.flush().unwrap();
+    lose_power_during(&log, 10, || assert_eq!(compacted(&log), [0, 7, 8, 9]));
+}
+
+#[test]
+fn the_copied_gaps_that_survive_a_power_loss_are_in_the_compacted_file() {
+    let (source, log) = (overwritten(), TestLog::new(with_layouts()));
+    compacted(&source);
+    let mut first = fs::read(FileKind::Log.path(&source.dir(), Offset(0))).unwrap();
+    let unsynced = first.split_off(2 * 74);
+    let recorder = PowerLossRecorder::of(&log.dir());
+    let moments = recorder.moments(|| {
+        faults::with(recorder.hook(), || {
+            log.append_as_follower(first.into()).unwrap();
+            log.flush().unwrap();
+            log.append_as_follower(unsynced.into()).unwrap();
+        });
+    });
+    for seed in 0..12 {
+        let spare = tempfile::tempdir().unwrap();
+        let dir = spare.path().join("t-0");
+        moments
+            .last()
+            .unwrap()
+            .leave(DirectoryWriteOrdering::Files, seed, &dir);
+        let _recovered = Log::open(&dir, with_layouts(), synced_below(5)).unwrap();
+        assert_layout_is_complete(&dir, &format!("seed {seed}"));
+    }
+}
+
+#[test]
+fn compaction_keeps_the_hashes_of_records() {
+    let log = overwritten();
+    // Compaction rewrites a tombstone's batch with a delete horizon.
+    put(&log, "c", None);
+    log.roll(0).unwrap();
+    log.flush().unwrap();
+    let hashes = || {
+        let (mut from, mut found) = (Offset(0), Vec::new());
+        while from < Offset(9) {
+            from = log
+                .hash_records(from, Offset(9), found.len() + 2, &mut found)
+                .unwrap();
+        }
+        found
+    };
+    let before = hashes();
+    assert!(before.windows(2).all(|pair| pair[0].1 != pair[1].1));
+    compacted(&log);
+    assert_eq!(hashes(), [before[0], before[4], before[8]]);
 }

@@ -204,7 +204,7 @@ fn the_model_detects_a_lost_transaction_index() {
         let files = std::sync::Arc::new(crate::segment::LogFiles::new(dir.to_owned()));
         for base in lose_transaction_indexes(dir) {
             let size = fs::metadata(FileKind::Log.path(dir, base)).map_or(0, |file| file.len());
-            crate::segment::Segment::existing(&files, base, size).summarize_compacted(None);
+            crate::segment::Segment::existing(&files, base, size).summarize_compacted();
         }
     };
     let found = TestRunner::new(config).run(&any_history(), |(deletes, history)| {
