@@ -54,6 +54,16 @@ class UncheckedFieldsTest(unittest.TestCase):
             [record.offset for record in self.cluster.read("read")], [0, 4, 6, 7, 8]
         )
 
+    def test_verify_reports_a_moved_batch_whose_compacted_file_is_lost(self):
+        self.move_a_batch_inside_a_gap("lost", mask=0)
+        self.assertIn("intact", self.cluster.ottla("partitions", "verify", "lost").stdout)
+        segment = self.cluster.segments(1, "lost")[0]
+        segment.with_suffix(".compacted").unlink()
+        flip_bit(segment, stored_batches(segment)[1].position + 7, 1)
+        result = self.cluster.ottla("partitions", "verify", "lost", check=False)
+        self.assertIn("[1] and [2] have the same record at offsets 5 and 4", result.stdout)
+        self.assertEqual(result.returncode, 1)
+
     def test_a_batch_that_moved_inside_a_copied_gap_is_not_served(self):
         cluster = self.cluster
         self.move_a_batch_inside_a_gap("copied", mask=0)

@@ -250,6 +250,12 @@ export interface DemoteTopicsRequest {
 
 export interface DemoteTopicsResponse {
   results: KafkaError[];
+  access?: AccessAdoption;
+}
+
+export interface AccessAdoption {
+  problems: string[];
+  warnings: string[];
 }
 
 export interface SetTopicsReadOnlyRequest {
@@ -814,6 +820,12 @@ export interface VerifyReplicaRequest {
   partition: number;
   startOffset: string;
   endOffset: string;
+  listRecords: boolean;
+}
+
+export interface RecordHashes {
+  offsets: string[];
+  hashes: string[];
 }
 
 export interface VerifyReplicaResponse {
@@ -826,6 +838,7 @@ export interface VerifyReplicaResponse {
   logEndOffset: string;
   damaged: DamagedOffsets[];
   repairs: string;
+  records?: RecordHashes;
 }
 
 export interface SkipDamagedRecordsRequest {

@@ -1,5 +1,6 @@
 //! `ottla partitions`: reassigns replicas, verifies them, and recovers offline or damaged partitions.
 
+mod compacted_records;
 mod damage;
 pub(super) mod plan;
 mod recover;

@@ -6,8 +6,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use protocol::grpc::v1::{
-    BrokerIntegrity, DamageState, DamagedOffsets, SkipDamagedRecordsRequest, SkipDamagedRecordsResponse,
-    VerifyReplicaRequest, VerifyReplicaResponse,
+    BrokerIntegrity, DamageState, DamagedOffsets, RecordHashes, SkipDamagedRecordsRequest,
+    SkipDamagedRecordsResponse, VerifyReplicaRequest, VerifyReplicaResponse,
 };
 use protocol::{BrokerId, ErrorCode, Offset, ProducerId, TopicPartition, batch::TransactionOutcome};
 use replication::{Partition, RepairState, ReplicaDamage};
@@ -21,6 +21,8 @@ use crate::service::{AuthorizationGrant, CallerScopedBrokerService, ForwardingPo
 const MAX_RANGES: usize = 100;
 /// The bytes that one call verifies.
 const VERIFY_BYTES: u64 = 16 << 20;
+/// The most record hashes in one response.
+const MAX_HASHES: usize = 100_000;
 /// The timeout of a forwarded call, which may wait for a repair.
 const FORWARD_TIMEOUT: Duration = Duration::from_secs(80);
 
@@ -62,6 +64,25 @@ fn outcomes(request: &SkipDamagedRecordsRequest) -> Result<HashMap<ProducerId, T
         }
     }
     Ok(chosen)
+}
+
+/// The hashes of the first records in `start..end`, and the offset at which to continue.
+async fn list_records(
+    replica: &Partition,
+    start: Offset,
+    end: Offset,
+) -> anyhow::Result<(RecordHashes, Offset)> {
+    let log = replica.log();
+    tokio::task::spawn_blocking(move || {
+        let mut found = Vec::new();
+        let next = log.hash_records(start.min(end), end, MAX_HASHES, &mut found)?;
+        let (offsets, hashes) = found
+            .into_iter()
+            .map(|(offset, hash)| (offset.get(), hash))
+            .unzip();
+        anyhow::Ok((RecordHashes { offsets, hashes }, next))
+    })
+    .await?
 }
 
 fn denied(code: ErrorCode) -> Status {
@@ -147,15 +168,20 @@ impl CallerScopedBrokerService {
         }
         let replica = self.online_replica(grant, tp)?;
         let end = Offset(request.end_offset).min(replica.offsets().log_end);
-        let verified = replica
-            .verify(Offset(request.start_offset.max(0)), end, VERIFY_BYTES)
-            .await;
-        let verified = verified.map_err(|error| Status::unavailable(error.to_string()))?;
+        let start = Offset(request.start_offset.max(0));
+        let mut read = VerifyReplicaResponse::default();
+        if request.list_records {
+            let listed = list_records(&replica, start, end).await;
+            let (records, next) = listed.map_err(|error| Status::unavailable(error.to_string()))?;
+            (read.records, read.next_offset) = (Some(records), (next < end).then_some(next.get()));
+        } else {
+            let verified = replica.verify(start, end, VERIFY_BYTES).await;
+            let verified = verified.map_err(|error| Status::unavailable(error.to_string()))?;
+            read.next_offset = verified.next.map(Offset::get);
+            (read.bytes, read.digest) = (verified.bytes, verified.digest);
+        }
         let (offsets, integrity) = (replica.offsets(), replica.integrity());
         Ok(VerifyReplicaResponse {
-            next_offset: verified.next.map(Offset::get),
-            bytes: verified.bytes,
-            digest: verified.digest,
             local_start_offset: replica.log().log_start_offset().get(),
             comparable_from: replica.comparable_from().get(),
             high_watermark: offsets.high_watermark.get(),
@@ -168,7 +194,7 @@ impl CallerScopedBrokerService {
                     .collect(),
             ),
             repairs: integrity.repairs,
-            records: None,
+            ..read
         })
     }
 

@@ -1,7 +1,8 @@
-//! `ottla partitions verify`: has every replica read its log, and compares their digests.
+//! `ottla partitions verify`: has every replica read its log, and compares their digests. Where compaction has made
+//! those differ, it compares the records.
 
 use std::cell::Cell;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::convert::Infallible;
 use std::ops::Range;
 use std::process::ExitCode;
@@ -15,6 +16,7 @@ use protocol::grpc::v1::{
     DescribeTopicsRequest, PartitionDescription, VerifyReplicaRequest, VerifyReplicaResponse,
 };
 
+use super::compacted_records::{Disagreement, RecordComparison};
 use super::damage::{describe, is_unreadable};
 use crate::admin::{AuthenticatedAdminClient, OutputFormat, check, output::OutputTable, response_of, units};
 use crate::printable::eprint_line;
@@ -73,6 +75,39 @@ impl PartitionReport {
 
 /// A replica's state after it was read. Its `digest` covers the compared range, and `repairs` only the time of the read.
 type ReplicaResult = anyhow::Result<VerifyReplicaResponse>;
+
+/// Reads the offsets and hashes of one replica's records in a range.
+struct RecordCursor {
+    client: AuthenticatedAdminClient,
+    /// The request for the rest of the range.
+    request: VerifyReplicaRequest,
+    records: VecDeque<(i64, u64)>,
+}
+
+impl RecordCursor {
+    async fn next_offset(&mut self) -> anyhow::Result<Option<i64>> {
+        while self.records.is_empty() && self.request.start_offset < self.request.end_offset {
+            let response = response_of(self.client.verify_replica(self.request.clone()).await)?;
+            let listed = response
+                .records
+                .context("a broker cannot list its records; upgrade it")?;
+            self.records.extend(listed.offsets.into_iter().zip(listed.hashes));
+            let next = response.next_offset.unwrap_or(self.request.end_offset);
+            ensure!(
+                next > self.request.start_offset,
+                "the read does not advance beyond offset {next}"
+            );
+            self.request.start_offset = next;
+        }
+        Ok(self.records.front().map(|&(offset, _)| offset))
+    }
+
+    /// Consumes the next record if it is at `offset`, and returns its hash.
+    fn take_at(&mut self, offset: i64) -> Option<u64> {
+        self.records.front().filter(|(next, _)| *next == offset)?;
+        self.records.pop_front().map(|(_, hash)| hash)
+    }
+}
 
 struct Verifier {
     client: AuthenticatedAdminClient,
@@ -193,9 +228,21 @@ impl Verifier {
                 .iter()
                 .zip(states)
                 .map(|(replica, state)| self.read_log(replica, state, compared.clone()));
-            let results = join_all(reads).await;
+            let (mut results, mut variants) = (Vec::new(), BTreeMap::<u64, Vec<_>>::new());
+            for (replica, read) in replicas.iter().zip(join_all(reads).await) {
+                if let Ok((_, digest_below)) = &read
+                    && partition.isr.contains(&replica.broker_id)
+                {
+                    variants.entry(*digest_below).or_default().push(replica);
+                }
+                results.push(read.map(|(state, _)| state));
+            }
+            let compacted = compacted_range(&results, compared.start);
             report = judge(partition, compared, &results);
-            if report.has_equal_digests {
+            let mut variants: Vec<_> = variants.into_values().collect();
+            variants.sort_by_key(|equal| equal[0].broker_id);
+            let agrees = self.compare_compacted(&variants, &compacted, &mut report).await;
+            if report.has_equal_digests && agrees {
                 break;
             }
         }
@@ -203,24 +250,91 @@ impl Verifier {
         report
     }
 
+    /// Compares the records of each pair of `variants`, which are groups of replicas with equal batches in `range`. Returns
+    /// whether all agree.
+    async fn compare_compacted(
+        &self,
+        variants: &[Vec<&VerifyReplicaRequest>],
+        range: &Range<i64>,
+        report: &mut PartitionReport,
+    ) -> bool {
+        let before = report.details.len();
+        for (at, second) in variants.iter().enumerate() {
+            for first in &variants[..at] {
+                let [one, other] = [first, second]
+                    .map(|equal| equal.iter().map(|replica| replica.broker_id).collect::<Vec<_>>());
+                let (verdict, finding) = match self.compare_records([first[0], second[0]], range).await {
+                    Ok(None) => continue,
+                    Ok(Some(Disagreement::Replaced(offset))) => (
+                        Verdict::Different,
+                        format!("have different records at offset {offset}"),
+                    ),
+                    Ok(Some(Disagreement::Moved([here, there]))) => (
+                        Verdict::Different,
+                        format!("have the same record at offsets {here} and {there}"),
+                    ),
+                    Ok(Some(Disagreement::Undecided(offset))) => (
+                        Verdict::Incomplete,
+                        format!("have compacted too differently to be compared at offset {offset}"),
+                    ),
+                    Err(error) => (
+                        Verdict::Incomplete,
+                        format!("were not compared below offset {}: {error}", range.end),
+                    ),
+                };
+                report.add(verdict, format!("brokers {one:?} and {other:?} {finding}"));
+            }
+        }
+        report.details.len() == before
+    }
+
+    async fn compare_records(
+        &self,
+        replicas: [&VerifyReplicaRequest; 2],
+        range: &Range<i64>,
+    ) -> anyhow::Result<Option<Disagreement>> {
+        let [mut first, mut second] = replicas.map(|replica| RecordCursor {
+            client: self.client.clone(),
+            request: VerifyReplicaRequest {
+                start_offset: range.start,
+                end_offset: range.end,
+                list_records: true,
+                ..replica.clone()
+            },
+            records: VecDeque::new(),
+        });
+        let mut comparison = RecordComparison::default();
+        loop {
+            let next = [first.next_offset().await?, second.next_offset().await?];
+            let Some(offset) = next.into_iter().flatten().min() else {
+                return Ok(None);
+            };
+            if let Some(found) = comparison.add(offset, [first.take_at(offset), second.take_at(offset)]) {
+                return Ok(Some(found));
+            }
+        }
+    }
+
+    /// Reads a whole replica. Returns its [state](ReplicaResult), and the digest of the batches below `compared`.
     async fn read_log(
         &self,
         replica: &VerifyReplicaRequest,
         before: ReplicaResult,
         compared: Range<i64>,
-    ) -> ReplicaResult {
-        let before = before?;
-        for outside in [
-            before.local_start_offset..compared.start,
-            compared.end..before.log_end_offset,
-        ] {
-            if !outside.is_empty() {
-                self.read(replica, outside).await?;
-            }
+    ) -> anyhow::Result<(VerifyReplicaResponse, u64)> {
+        let (before, mut digest_below) = (before?, 0);
+        if before.local_start_offset < compared.start {
+            digest_below = self
+                .read(replica, before.local_start_offset..compared.start)
+                .await?
+                .digest;
+        }
+        if compared.end < before.log_end_offset {
+            self.read(replica, compared.end..before.log_end_offset).await?;
         }
         let mut after = self.read(replica, compared).await?;
         after.repairs = after.repairs.saturating_sub(before.repairs);
-        Ok(after)
+        Ok((after, digest_below))
     }
 
     /// Reads a range, and returns the last response with the digest of the whole range.
@@ -264,6 +378,14 @@ fn comparable_range(states: &[ReplicaResult]) -> Range<i64> {
         .min()
         .unwrap_or(0);
     start..end.max(start)
+}
+
+/// The committed offsets below `comparable_from` that retention has left on every replica.
+fn compacted_range(states: &[ReplicaResult], comparable_from: i64) -> Range<i64> {
+    let states = || states.iter().flatten();
+    let start = states().map(|state| state.local_start_offset).max();
+    let committed = states().map(|state| state.high_watermark).max();
+    start.unwrap_or(0)..committed.unwrap_or(0).min(comparable_from)
 }
 
 /// `results` are in the order of the partition's replicas.
