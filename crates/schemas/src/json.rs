@@ -50,6 +50,32 @@ pub(crate) fn parse(text: &str) -> Result<Value, String> {
     serde_json::from_str(text).map_err(not_json)
 }
 
+/// Fails if an object in valid JSON has a key twice. [`parse`] keeps only the last value, and other readers the first.
+pub(crate) fn check_unique_keys(text: &str) -> Result<(), String> {
+    let (mut objects, mut string, mut repeated) = (Vec::<HashSet<String>>::new(), String::new(), None);
+    scan(text, |character, in_string| match character {
+        _ if in_string => string.push(character),
+        '{' => objects.push(HashSet::new()),
+        '}' => drop(objects.pop()),
+        ',' => string.clear(),
+        ':' => {
+            if let (Some(keys), Ok(key)) = (objects.last_mut(), serde_json::from_str(&string))
+                && repeated.is_none()
+            {
+                repeated = keys.replace(key);
+            }
+            string.clear();
+        }
+        _ => {}
+    });
+    repeated.map_or(Ok(()), |key| {
+        Err(format!(
+            "an object has the key {} twice; keep one of them",
+            excerpt(&Value::String(key))
+        ))
+    })
+}
+
 pub(crate) fn not_json(error: serde_json::Error) -> String {
     format!("it is not JSON: {error}")
 }

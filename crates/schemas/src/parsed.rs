@@ -179,6 +179,7 @@ impl ParsedSchema {
     /// Converts JSON to a payload with this schema's `id`. `message` names a Protobuf message other than the first.
     pub fn encode(&self, id: i32, message: Option<&str>, text: &str) -> Result<Vec<u8>, String> {
         let value = json::parse(text)?;
+        json::check_unique_keys(text)?;
         let mut payload = vec![0];
         payload.extend(id.to_be_bytes());
         match &self.format {
@@ -208,4 +209,71 @@ pub(crate) fn check_payload_size(body: &[u8]) -> Result<(), String> {
         ));
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const PROTOBUF: &str =
+        "syntax = 'proto3'; message M { int32 a = 1; int32 b_c = 2; map<int32, M> m = 3; repeated M r = 4; }";
+
+    fn stored(schema_type: SchemaType, text: &str) -> ParsedSchema {
+        let source = SchemaSource::new(schema_type, text.to_owned(), Vec::new(), SchemaOrigin::Stored);
+        ParsedSchema::from_source(&source).unwrap()
+    }
+
+    #[test]
+    fn a_duplicate_key_is_refused_in_a_value_but_not_in_a_stored_schema() {
+        for schema in [
+            stored(
+                SchemaType::Json,
+                r#"{"title":"a","title":"b","properties":{"a":{"type":"integer"}}}"#,
+            ),
+            stored(
+                SchemaType::Avro,
+                r#"{"type":"map","values":"int","values":"int"}"#,
+            ),
+            stored(SchemaType::Protobuf, PROTOBUF),
+        ] {
+            assert!(schema.encode(1, None, r#"{"a":1}"#).is_ok());
+            for text in [
+                r#"{"a":"x", "a" :1}"#,
+                r#"{"a":{"b":["c"]},"\u0061":1}"#,
+                r#"{"r":["s",{"a":1,"a":1}]}"#,
+            ] {
+                let reason = schema.encode(1, None, text).unwrap_err();
+                assert!(reason.contains(r#"the key "a" twice"#), "{reason}");
+            }
+        }
+    }
+
+    #[test]
+    fn equal_keys_of_different_objects_are_encoded_and_decoding_drops_none() {
+        let schema = stored(SchemaType::Json, "{}");
+        assert!(
+            schema
+                .encode(1, None, r#"{"b":[{"a":"a"},{"a":"\"a\":"}],"a":{"a":1}}"#)
+                .is_ok()
+        );
+        assert_eq!(schema.decode(br#"{"a":1, "a":2}"#).unwrap(), r#"{"a":1,"a":2}"#);
+    }
+
+    #[test]
+    fn two_spellings_of_a_protobuf_key_are_refused() {
+        let schema = stored(SchemaType::Protobuf, PROTOBUF);
+        assert!(
+            schema
+                .encode(1, None, r#"{"bC":1,"m":{"1":{"b_c":2},"2":{}}}"#)
+                .is_ok()
+        );
+        for text in [
+            r#"{"b_c":1,"bC":2}"#,
+            r#"{"m":{"1":{},"01":{}}}"#,
+            r#"{"m":{"1":{"r":[{"b_c":1,"bC":2}]}}}"#,
+        ] {
+            let reason = schema.encode(1, None, text).unwrap_err();
+            assert!(reason.contains("name the same field"), "{reason}");
+        }
+    }
 }

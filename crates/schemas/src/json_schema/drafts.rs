@@ -5,7 +5,7 @@ use std::sync::OnceLock;
 
 use serde_json::Value;
 
-use super::keywords::{self, items, members};
+use super::keywords::{self, JsonTypes, items, members};
 use super::{JsonSchema, address};
 
 /// This prefix turns a keyword into an unknown one. It cannot be removed, because a `$ref` may lead into it.
@@ -32,6 +32,34 @@ impl JsonSchema {
         named_draft(&self.documents[document])
             .or_else(|| named_draft(self.root()))
             .unwrap_or(7)
+    }
+
+    /// Whether a subschema's `type` accepts `1` but not `1.0`, as `integer` does in draft 4.
+    pub(super) fn rejects_zero_fraction(&self, schema: &Value) -> bool {
+        JsonTypes::declared(schema).intersection(JsonTypes::NUMBER) == JsonTypes::INTEGER
+            && self
+                .draft_4_subschemas
+                .get_or_init(|| self.find_draft_4_subschemas())
+                .contains(&address(schema))
+    }
+
+    fn find_draft_4_subschemas(&self) -> HashSet<usize> {
+        let documents = self.documents.iter().enumerate();
+        let mut pending: Vec<_> = documents
+            .map(|(index, document)| (self.draft(index), document))
+            .collect();
+        let mut found = HashSet::new();
+        while let Some((mut draft, value)) = pending.pop() {
+            if self.subschemas.contains(&address(value)) {
+                draft = named_draft(value).unwrap_or(draft);
+                found.extend((draft == 4).then(|| address(value)));
+            }
+            let children = items(value)
+                .iter()
+                .chain(members(value).map(|(_, member)| member));
+            pending.extend(children.map(|child| (draft, child)));
+        }
+        found
     }
 
     /// Whether `draft` ignores a member of `value`.
@@ -130,6 +158,7 @@ impl JsonSchema {
             depends_on_draft: self.depends_on_draft,
             has_dynamic_reference: self.has_dynamic_reference,
             subschemas,
+            draft_4_subschemas: OnceLock::new(),
             // The original has been checked for them.
             rounded: HashMap::new(),
             validator: OnceLock::new(),

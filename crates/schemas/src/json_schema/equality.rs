@@ -26,6 +26,7 @@ impl JsonSchema {
             let targets = (self.target(left), other.target(right));
             let is_same = (*left == false) == (*right == false)
                 && keywords::plain_keywords(left) == keywords::plain_keywords(right)
+                && self.rejects_zero_fraction(left) == other.rejects_zero_fraction(right)
                 && names(left).eq(names(right))
                 && targets.0.is_some() == targets.1.is_some()
                 && own

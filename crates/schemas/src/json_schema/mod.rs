@@ -40,6 +40,8 @@ pub(crate) struct JsonSchema {
     has_dynamic_reference: bool,
     /// The addresses of the values that are schemas, and not data such as a `const`.
     subschemas: HashSet<usize>,
+    /// The addresses of the subschemas to which draft 4 applies.
+    draft_4_subschemas: OnceLock<HashSet<usize>>,
     rounded: numbers::RoundedNumbers,
     validator: OnceLock<Result<jsonschema::Validator, String>>,
 }
@@ -218,6 +220,7 @@ impl JsonSchema {
             depends_on_draft: resolver.depends_on_draft,
             has_dynamic_reference: resolver.has_dynamic_reference,
             subschemas: resolver.visited,
+            draft_4_subschemas: OnceLock::new(),
             rounded,
             validator: OnceLock::new(),
             documents,

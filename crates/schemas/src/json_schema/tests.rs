@@ -558,3 +558,39 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn an_integer_of_draft_4_does_not_read_one_of_a_later_draft() {
+    let integer = json!({"type": "integer"});
+    // Each value is valid only in the first of the two drafts.
+    for (schema, value, drafts) in [
+        (integer.clone(), json!(1.0), [7, 4]),
+        (
+            json!({"properties": {"a": {"type": ["integer", "null"]}}}),
+            json!({"a": 1.0}),
+            [6, 4],
+        ),
+        (
+            json!({"items": {"$ref": "#/definitions/a"}, "definitions": {"a": integer}}),
+            json!([1.0]),
+            [7, 4],
+        ),
+        (
+            json!({"oneOf": [integer, {"type": "string"}]}),
+            json!(1.0),
+            [7, 4],
+        ),
+        (json!({"not": integer}), json!(1.0), [4, 7]),
+    ] {
+        let [wider, narrower] = drafts.map(|draft| {
+            let mut schema = schema.clone();
+            schema["$schema"] = format!("http://json-schema.org/draft-0{draft}/schema#").into();
+            schema
+        });
+        let accepts = |schema: &Value| parse(schema).unwrap().validate(&value).is_ok();
+        assert!(accepts(&wider) && !accepts(&narrower), "{schema}");
+        assert_ne!(compare(&narrower, &wider), "", "{schema}");
+        assert_eq!(compare(&wider, &narrower), "", "{schema}");
+        assert_eq!(compare(&narrower, &narrower), "", "{schema}");
+    }
+}

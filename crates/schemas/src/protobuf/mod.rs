@@ -7,6 +7,7 @@ mod imports;
 mod leniency;
 mod payload;
 mod print;
+mod repeated_keys;
 mod similar_names;
 #[cfg(test)]
 mod tests;

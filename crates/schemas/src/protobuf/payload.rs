@@ -11,7 +11,7 @@ use prost_reflect::{Cardinality, DynamicMessage, MessageDescriptor, ReflectMessa
 use serde_json::Value;
 use serde_json::ser::{CompactFormatter, Formatter, Serializer};
 
-use super::{ProtobufSchema, similar_names};
+use super::{ProtobufSchema, repeated_keys, similar_names};
 use crate::limits::{JSON_DEPTH, PROTOBUF_DEPTH, decoded_bytes};
 use crate::payload::{read_zigzag, write_zigzag};
 
@@ -89,6 +89,7 @@ fn check_required(message: &DynamicMessage) -> Result<(), String> {
 }
 
 fn from_json(descriptor: MessageDescriptor, value: Value) -> Result<DynamicMessage, String> {
+    repeated_keys::check(&descriptor, &value)?;
     let name = descriptor.full_name().to_owned();
     let message =
         DynamicMessage::deserialize(descriptor, value).map_err(|error| format!("{name}: {error}"))?;

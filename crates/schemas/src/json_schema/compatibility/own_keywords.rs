@@ -35,6 +35,12 @@ impl<'a> JsonSchemaComparison<'a, '_> {
                 format_args!("the reader accepts {accepted}, and the writer allows {types}"),
             ));
         }
+        if types.overlaps(JsonTypes::INTEGER)
+            && reader.owner.rejects_zero_fraction(read)
+            && !writer.owner.rejects_zero_fraction(written)
+        {
+            found.add("INTEGER_NARROWED", path, "the writer allows numbers such as 1.0, which are no integers in the reader's draft 4; use a later draft");
+        }
         self.listed_values(read, written, types, path, &mut found)?;
         bounds(read, written, types, path, &mut found);
         if types.overlaps(JsonTypes::ARRAY) {
