@@ -19,6 +19,8 @@ use crate::service::{AuthorizationGrant, AuthorizedMetadataView, CallerScopedBro
 
 /// How long a read of records waits for the registry. After that, it decodes with the schemas that the broker has.
 const REFRESH_TIMEOUT: Duration = Duration::from_secs(3);
+/// A larger payload is decoded in a task of its own.
+const LARGE_PAYLOAD_BYTES: usize = 64 << 10;
 
 /// Decodes the records of one topic for one caller.
 #[derive(Debug)]
@@ -123,7 +125,8 @@ impl RecordDecoder {
         &self.service.broker(AuthorizationGrant::FREE).schemas
     }
 
-    /// Decodes payloads in one task. If that exceeds a limit, each gets its own, so that only the expensive ones fail.
+    /// Decodes payloads in one task. If that exceeds a limit, each gets its own, so that only the expensive ones fail. All
+    /// tasks share the time of `account`.
     fn decode_bodies(
         &self,
         source: &SchemaSource,
@@ -137,6 +140,15 @@ impl RecordDecoder {
                 "it was skipped after similar records failed. {}",
                 rejected.reason
             ))]);
+        }
+        // Only a group's last payload can be large. It runs after the others, so that it cannot use up their time.
+        if let [others @ .., last] = bodies
+            && !others.is_empty()
+            && last.len() > LARGE_PAYLOAD_BYTES
+        {
+            let mut decoded = self.decode_bodies(source, others, account)?;
+            decoded.extend(self.decode_bodies(source, &[*last], account)?);
+            return Ok(decoded);
         }
         let workers = &self.cache().workers;
         match workers.run_blocking(WorkerQueue::Decoding, &self.cancel, account, |runner| {
@@ -153,11 +165,9 @@ impl RecordDecoder {
                 Ok(vec![undecoded(&error.message)])
             }
             Err(_) => {
-                // They share one limit. Only the last can be large, so it takes no time from the others.
-                let account = CpuAccount::default();
                 let each = bodies
                     .chunks(1)
-                    .map(|body| self.decode_bodies(source, body, &account));
+                    .map(|body| self.decode_bodies(source, body, account));
                 Ok(each.collect::<Result<Vec<_>, _>>()?.concat())
             }
             decoded => decoded,
