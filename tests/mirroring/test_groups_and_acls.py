@@ -188,6 +188,25 @@ class GroupsAndAcls(MirrorTest):
         east.mirror("promote")
         self.assertNotIn("User:eve", east.ottla("acls", "list"))
 
+    def test_a_reversal_fails_until_the_peer_has_adopted_its_acls(self) -> None:
+        east, west = self.east, self.west
+        east.ottla("acls", "add", *read_acl("bob", "orders"))
+        west.link(east)
+        reverse = ("reverse", "--peer-bootstrap-server", east.address)
+        denied = west.mirror(*reverse, "--reverse-config", west.client_file("eve"), succeeds=False)
+        self.assertIn("on the peer: cannot read the source's ACLs", denied)
+        west.ottla("acls", "remove", *read_acl("bob", "orders"))
+        east.mirror("pause")
+        self.assertIn("on the peer: the link is paused", west.mirror(*reverse, "--reverse-servers", west.address, succeeds=False))
+        east.mirror("resume")
+        self.assertNotIn("do not follow", west.turn("reverse", east))
+        self.assertNotIn("User:bob", east.ottla("acls", "list"))
+
+    def test_a_failback_says_that_the_link_skips_acls(self) -> None:
+        self.west.link(self.east, "--skip-acls")
+        self.west.mirror("promote")
+        self.assertIn("because the link has --skip-acls", self.west.turn("failback", self.east, "--yes"))
+
     def test_a_placeholder_replaces_the_standby_administrator_on_an_open_primary(self) -> None:
         east, west = self.site({"allow.everyone.if.no.acl.found": "true"}, users=["eve"]), self.west
         east.create("news")

@@ -84,8 +84,7 @@ pub(super) async fn demote(
 ) -> Result<DemoteTopicsResponse, Status> {
     let topics = request.topics.iter().map(|topic| &*topic.name);
     let mirrors = service.mirrors_to_change("demote topics", topics, request.validate_only);
-    let results = mirrors.map_err(denied)?.demote_topics(&request).await?;
-    Ok(DemoteTopicsResponse { results, access: None })
+    Ok(mirrors.map_err(denied)?.demote_topics(&request).await?)
 }
 
 pub(super) async fn set_read_only(

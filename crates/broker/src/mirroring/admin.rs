@@ -14,9 +14,10 @@ use mirror::link::{LinkSelection, NamePattern};
 use protocol::grpc::v1::{
     AlterLinkChange, AlterMirrorLinkRequest, BeginTruncationChange, CreateLinkChange,
     CreateMirrorLinkRequest, CreateMirrorLinkResponse, DeleteLinkChange, DeleteMirrorLinkRequest,
-    DeleteMirrorLinkResponse, DemoteTopicChange, DemoteTopicsRequest, DescribeMirrorLinksRequest,
-    DescribeMirrorLinksResponse, KafkaError, MirrorRepair, MirrorResync, MirrorTopicDescription,
-    ReadOnlyTopicRecord, ResyncMirrorRequest, SetTopicsReadOnlyRequest, mirror_change::Change,
+    DeleteMirrorLinkResponse, DemoteTopicChange, DemoteTopicsRequest, DemoteTopicsResponse,
+    DescribeMirrorLinksRequest, DescribeMirrorLinksResponse, KafkaError, MirrorRepair, MirrorResync,
+    MirrorTopicDescription, ReadOnlyTopicRecord, ResyncMirrorRequest, SetTopicsReadOnlyRequest,
+    mirror_change::Change,
 };
 use protocol::{ErrorCode, TopicId};
 
@@ -218,7 +219,10 @@ impl MirrorManager {
     }
 
     /// Demotes the local topics of which the link's source has promoted copies.
-    pub async fn demote_topics(&self, request: &DemoteTopicsRequest) -> OperationResult<Vec<KafkaError>> {
+    pub async fn demote_topics(
+        &self,
+        request: &DemoteTopicsRequest,
+    ) -> OperationResult<DemoteTopicsResponse> {
         let image = self.image();
         let plans: Vec<_> = request
             .topics
@@ -236,9 +240,11 @@ impl MirrorManager {
             .alter(&request.link, changes, request.validate_only)
             .await?
             .into_iter();
-        if !request.validate_only {
-            self.adopt_access(&request.link).await;
-        }
+        let access = if request.validate_only {
+            None
+        } else {
+            Some(self.adopt_access(&request.link).await)
+        };
         let results = plans.into_iter().map(|plan| match plan {
             Ok(Some(_)) => decided.next().unwrap_or_default(),
             Ok(None) => KafkaError::default(),
@@ -247,7 +253,10 @@ impl MirrorManager {
                 message,
             },
         });
-        Ok(results.collect())
+        Ok(DemoteTopicsResponse {
+            results: results.collect(),
+            access,
+        })
     }
 
     pub async fn set_read_only(

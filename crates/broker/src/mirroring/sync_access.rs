@@ -4,32 +4,66 @@ use std::time::Duration;
 
 use metadata::configs::node_setting;
 use mirror::client::ClusterMetadata;
-use mirror::link::{LinkNotes, access};
+use mirror::link::{LinkNotes, abridged, access};
+use protocol::grpc::v1::AccessAdoption;
 use security::acl::NoAclPolicy;
 
-use super::MirrorManager;
 use super::link::RunningLink;
 use super::sync::LinkSync;
+use super::{MirrorManager, MirrorOperationError, OperationResult};
 
 const ADOPTION_TIMEOUT: Duration = Duration::from_secs(10);
 
 impl MirrorManager {
     /// Marks this cluster's ACLs as copies before a reversal returns, so that a revocation right afterwards arrives too.
-    /// After a failure, the link's next round does it or reports why it cannot.
-    pub(super) async fn adopt_access(&self, name: &str) {
-        let image = self.image();
-        let copy = async {
-            let link = RunningLink::new(name, image.mirrors.links.get(name)?);
-            let sync = LinkSync::new(self, &link).await.ok()?;
-            let source = sync.client.metadata(None).await.ok()?;
-            Some(sync.copy_access(&source).await.problems.is_empty())
-        };
-        if !matches!(tokio::time::timeout(ADOPTION_TIMEOUT, copy).await, Ok(Some(true))) {
-            tracing::warn!(
-                link = name,
-                "cannot copy the source's ACLs after the demotion; retrying"
-            );
+    /// Returns what the operator must know if that fails or is skipped.
+    pub(super) async fn adopt_access(&self, name: &str) -> AccessAdoption {
+        let mut notes = LinkNotes::default();
+        match tokio::time::timeout(ADOPTION_TIMEOUT, self.try_adoption(name)).await {
+            Ok(Ok(copied)) => notes = copied,
+            Ok(Err(error)) => notes.problems.push(error.to_string()),
+            Err(_) => notes
+                .problems
+                .push(format!("copying them took more than {ADOPTION_TIMEOUT:?}")),
         }
+        AccessAdoption {
+            problems: abridged(notes.problems),
+            warnings: abridged(notes.warnings),
+        }
+    }
+
+    async fn try_adoption(&self, name: &str) -> OperationResult<LinkNotes> {
+        let image = self.image();
+        let link = image.mirrors.links.get(name);
+        let link = link
+            .ok_or_else(|| MirrorOperationError::Rejected(format!("mirror link {name:?} does not exist")))?;
+        if link.paused {
+            return Err(MirrorOperationError::Rejected(format!(
+                "the link is paused; run `ottla mirror resume {name}`"
+            )));
+        }
+        let mut notes = LinkNotes::default();
+        for (is_skipped, warning) in [
+            (
+                link.settings.skip_acls,
+                "ACLs do not follow the source, because the link has --skip-acls",
+            ),
+            (
+                link.settings.skip_quotas,
+                "quotas do not follow the source, because the link has --skip-quotas",
+            ),
+            (
+                !image.mirrors.has_demoted_topics(name),
+                "existing ACLs and quotas do not follow the source, because no topic was demoted",
+            ),
+        ] {
+            notes.warnings.extend(is_skipped.then(|| warning.to_owned()));
+        }
+        let link = RunningLink::new(name, link);
+        let sync = LinkSync::new(self, &link).await?;
+        let source = sync.client.metadata(None).await?;
+        notes.extend(sync.copy_access(&source).await);
+        Ok(notes)
     }
 }
 
@@ -52,6 +86,14 @@ impl LinkSync<'_> {
                 NoAclPolicy::Reject
             };
             let listed = self.client.acls().await;
+            if listed.as_ref().is_ok_and(|acls| !acls.has_authorizer)
+                && image.mirrors.has_demoted_topics(link)
+                && image.acls.iter().next().is_some()
+            {
+                notes
+                    .warnings
+                    .push("ACLs do not follow the source, because it has no authorizer".to_owned());
+            }
             plans.push((
                 "ACLs",
                 "--skip-acls",

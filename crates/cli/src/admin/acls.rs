@@ -11,6 +11,19 @@ use security::acl::{CLUSTER, Operation, PatternType, Permission, ResourceType};
 use super::{ConnectionArgs, OutputFormat, acl_hints, check, failure, output::OutputTable, response_of};
 use crate::printable::{eprint_line, print_line};
 
+/// The filter that matches only this ACL.
+pub(super) fn exact_filter(acl: AdminAcl) -> AdminAclFilter {
+    AdminAclFilter {
+        resource_type: acl.resource_type,
+        pattern_type: acl.pattern_type,
+        resource_name: acl.resource_name,
+        principal: acl.principal,
+        host: acl.host,
+        operation: acl.operation,
+        permission: acl.permission,
+    }
+}
+
 /// Arguments of `ottla acls`.
 #[derive(Debug, clap::Args)]
 pub struct AclsArgs {

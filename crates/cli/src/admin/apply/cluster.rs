@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use anyhow::{Context, ensure};
 use metadata::access::to_admin_acl;
 use protocol::grpc::v1::{
-    AddAclsRequest, AddPartitionsRequest, AdminAcl, AdminAclFilter, AdminAlterConfigsRequest,
+    AddAclsRequest, AddPartitionsRequest, AdminAclFilter, AdminAlterConfigsRequest,
     AdminAlterReassignmentsRequest, AdminConfigScope, AdminCreateTopicsRequest, AdminDeleteTopicsRequest,
     AdminNewTopic, AlterQuotasRequest, DescribeClusterRequest, DescribeConfigsRequest, DescribeTopicsRequest,
     ListAclsRequest, ListQuotasRequest, ListReassignmentsRequest, ListTopicsRequest, ListUsersRequest,
@@ -15,7 +15,9 @@ use protocol::grpc::v1::{
 use super::desired::{DesiredState, QuotaOwner, bindings};
 use super::document::AclEntry;
 use super::plan::{Action, Change, CurrentState, CurrentTopic, KeyChanges, ResourceKind};
-use crate::admin::{AuthenticatedAdminClient, check, deleted_topics, response_of, users::scram_keys};
+use crate::admin::{
+    AuthenticatedAdminClient, acls::exact_filter, check, deleted_topics, response_of, users::scram_keys,
+};
 use crate::passwords;
 
 /// Reads only the kinds that may change, so that the caller needs no other rights.
@@ -326,24 +328,7 @@ async fn send(
                 .try_for_each(|(acl, result)| check(Some(result)).with_context(|| acl.to_string()))
         }
         Action::DeleteAcl(acl) => {
-            let AdminAcl {
-                resource_type,
-                pattern_type,
-                resource_name,
-                principal,
-                host,
-                operation,
-                permission,
-            } = to_admin_acl(acl);
-            let filter = AdminAclFilter {
-                resource_type,
-                pattern_type,
-                resource_name,
-                principal,
-                host,
-                operation,
-                permission,
-            };
+            let filter = exact_filter(to_admin_acl(acl));
             let response = response_of(
                 client
                     .remove_acls(RemoveAclsRequest { filter: Some(filter) })

@@ -13,13 +13,14 @@ use mirror::link::access::{acl_from_wire, to_admin_acl};
 use mirror::link::promotion::PRODUCER_ID_CONFLICT;
 use mirror::link::reversal::reverse_settings;
 use protocol::grpc::v1::{
-    Acl, AdminAcl, AdminAclFilter, AlterMirrorLinkRequest, CreateMirrorLinkRequest, DeleteMirrorLinkRequest,
+    AccessAdoption, Acl, AlterMirrorLinkRequest, CreateMirrorLinkRequest, DeleteMirrorLinkRequest,
     DemoteTopicsRequest, KafkaError, MirrorLinkDescription, MirrorLinkSettings, MirrorTopicDescription,
     PromoteMirrorRequest, RemoveAclsRequest, SetTopicsReadOnlyRequest,
 };
 
 use super::promote::{Promotion, TimeoutArgs, print_warnings};
 use super::{LinkArgs, describe, describe_one};
+use crate::admin::acls::exact_filter;
 use crate::admin::output::OutputTable;
 use crate::admin::{AuthenticatedAdminClient, ConnectionArgs, OutputFormat, confirm, failure, response_of};
 use crate::printable::eprint_line;
@@ -300,6 +301,7 @@ impl<'a> ClusterPair<'a> {
         } = describe_one(self.local, self.name, false).await?;
         self.revoke_on_peer(&revoked_acls).await?;
         self.create_reverse_link(false).await?;
+        let mut adoption = None;
         for topics in topics.chunks(TOPICS_PER_CALL) {
             let without_details = |topic: &MirrorTopicDescription| MirrorTopicDescription {
                 partitions: Vec::new(),
@@ -311,11 +313,12 @@ impl<'a> ClusterPair<'a> {
                 validate_only: false,
                 require_read_only,
             };
-            check_results(
-                topics,
-                &response_of(self.peer.demote_topics(request).await)?.results,
-            )?;
+            let response = response_of(self.peer.demote_topics(request).await)?;
+            check_results(topics, &response.results)?;
+            // Each call adopts the ACLs of all topics so far, so the last result counts.
+            adoption = response.access;
         }
+        check_adoption(self.name, adoption)?;
         let request = DeleteMirrorLinkRequest {
             name: self.name.to_owned(),
             ..DeleteMirrorLinkRequest::default()
@@ -399,17 +402,28 @@ fn print_other_topics(link: &MirrorLinkDescription) {
     }
 }
 
-/// The filter that matches only this ACL.
-fn exact_filter(acl: AdminAcl) -> AdminAclFilter {
-    AdminAclFilter {
-        resource_type: acl.resource_type,
-        pattern_type: acl.pattern_type,
-        resource_name: acl.resource_name,
-        principal: acl.principal,
-        host: acl.host,
-        operation: acl.operation,
-        permission: acl.permission,
+/// Fails unless the peer's ACLs and quotas follow this cluster's. The link then stays here, and keeps track of revocations.
+fn check_adoption(name: &str, adoption: Option<AccessAdoption>) -> anyhow::Result<()> {
+    let Some(AccessAdoption { problems, warnings }) = adoption else {
+        eprint_line!(
+            "warning: the peer has not confirmed that its ACLs and quotas follow this cluster's, because the link has no topics \
+             or the peer runs an older release; compare `ottla acls list` on both clusters after a revocation"
+        );
+        return Ok(());
+    };
+    for warning in warnings {
+        eprint_line!("warning: on the peer: {warning}");
     }
+    for problem in &problems {
+        eprint_line!("on the peer: {problem}");
+    }
+    if !problems.is_empty() {
+        bail!(
+            "this cluster is the primary now, but the peer's ACLs and quotas do not follow it, so a revocation would not \
+             arrive there; correct that and repeat the command, or accept it with `ottla mirror delete {name}` here"
+        );
+    }
+    Ok(())
 }
 
 fn is_unknown_topic(result: &KafkaError) -> bool {
