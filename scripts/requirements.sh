@@ -8,6 +8,7 @@ rust_needed=$(sed -n 's/^rust-version = "\(.*\)"/\1/p' "$ottla_source/Cargo.toml
 go_needed=1.24
 node_needed=20.19
 python_needed=3.11
+mdbook_needed=0.5
 # The Rust release whose clippy, rustdoc and rustfmt the code satisfies. Other releases have other lints.
 lint_toolchain=1.95
 # conda-forge's Rust for cross builds. Without a version, the solver may pair the compiler with another release's standard library.
@@ -76,6 +77,7 @@ has() {
     go) version_at_least $go_needed go version ;;
     node) version_at_least $node_needed node --version && has npm ;;
     python3) version_at_least $python_needed python3 --version ;;
+    mdbook) version_at_least $mdbook_needed mdbook --version ;;
     python3-venv) python3 -c 'import ensurepip, venv' 2>/dev/null ;;
     chromium) type -P "${CHROMIUM:-chromium}" >/dev/null ;;
     x86-64) [ "$(uname -m)" = x86_64 ] ;;
@@ -92,7 +94,7 @@ debian_supplies() {
   case $1 in
     rust-arm64 | x86-64) false ;;
     go | node) version_at_least 13 cat /etc/debian_version ;;
-    cgroup-v1 | micromamba) false ;;
+    cgroup-v1 | micromamba | mdbook) false ;;
     cargo | clippy | rustfmt | rustup | cargo-fuzz | weed | helm | root | user-namespaces | history) false ;;
   esac
 }
@@ -111,6 +113,7 @@ advice_for() {
     go) echo "Go $go_needed or newer (https://go.dev/dl/), or micromamba to install it" ;;
     node) echo "Node.js $node_needed or newer with npm (https://nodejs.org), or micromamba to install it" ;;
     weed) echo "weed (https://github.com/seaweedfs/seaweedfs), or micromamba to install it" ;;
+    mdbook) echo "mdBook $mdbook_needed or newer (https://github.com/rust-lang/mdBook), or micromamba to install it" ;;
     helm) echo "helm (https://helm.sh/docs/intro/install/), or micromamba to install it" ;;
     root) echo 'root (sudo -E env "PATH=$PATH" "HOME=$HOME" CARGO_TARGET_DIR="$PWD/target/root" scripts/test.sh NAME)' ;;
     user-namespaces) echo "permission to create user namespaces, or root" ;;
@@ -133,6 +136,7 @@ install_from_conda() {
     go) package="go-nocgo>=$go_needed" programs+=(gofmt) ;;
     node) package="nodejs>=$node_needed" programs+=(npm) ;;
     weed) package=seaweedfs ;;
+    mdbook) package="mdbook=$mdbook_needed" ;;
     helm) package=kubernetes-helm ;;
     *) return 1 ;;
   esac

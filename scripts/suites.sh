@@ -97,6 +97,18 @@ suite_released_data() { tests/upgrade/data.sh; }
 suite demo default kcat "the README's demo"
 suite_demo() { scripts/demo.sh --test; }
 
+suite examples default "kcat curl ip user-namespaces" "the commands of the README and the quickstart, as written"
+suite_examples() { tests/manual/examples.sh; }
+
+suite reference default python3 "the generated references of commands and metrics are current"
+suite_reference() {
+  require_ottla
+  python3 -B -m scripts.manual
+}
+
+suite book default "mdbook python3" "the manual as a book, and its links"
+suite_book() { python3 -B -m unittest --verbose tests/manual/test_book.py; }
+
 suite damage default "$python_tools" "damaged files, and a sample of the damage matrix"
 suite_damage() {
   tests/damage/run.sh matrix --rounds 2 --cases 40
