@@ -30,15 +30,6 @@ suite_scripts() {
   python3 -B -m unittest --quiet bench.compare.headline.test_report
 }
 
-suite go default go "Go lints, and franz-go for the client tests"
-suite_go() {
-  gofmt -d bench/keyed-load | diff /dev/null -
-  again go -C bench/keyed-load mod download
-  # -trimpath shares the build cache with the client tests, which use the same franz-go.
-  go -C bench/keyed-load vet -trimpath .
-  again go -C tests/clients/go build -trimpath -o /dev/null .
-}
-
 suite console default node "the console's types, lints, unit tests and built files"
 suite_console() {
   cd console || return
@@ -48,45 +39,22 @@ suite_console() {
   ../../console/node_modules/.bin/biome lint --error-on-warnings .
 }
 
+# The Rust tests compile beside the suites from `go` to `backup`. These must not run cargo when OTTLA_BIN is set, or change sources.
+
+suite go default go "Go lints, and franz-go for the client tests"
+suite_go() {
+  gofmt -d bench/keyed-load | diff /dev/null -
+  again go -C bench/keyed-load mod download
+  # -trimpath shares the build cache with the client tests, which use the same franz-go.
+  go -C bench/keyed-load vet -trimpath .
+  again go -C tests/clients/go build -trimpath -o /dev/null .
+}
+
 suite alert-rules default "" "the alert rules and the dashboard's queries"
 suite_alert_rules() { deploy/check.sh rules; }
 
-suite rust default "kcat kill faketime openssl java" "the tests of every crate"
-suite_rust() {
-  local status=0 cargo_test=(cargo test --workspace --locked --no-fail-fast)
-  "${cargo_test[@]}" --no-run
-  "${cargo_test[@]}" --lib --no-run --color never 2>&1 | sed -n 's/.*(\(.*\/storage-[0-9a-f]*\))$/\1/p' >"$work/storage-tests"
-  # Two halves run at a time, because many tests mostly wait.
-  "${cargo_test[@]}" --test '[!a-g]*' >"$work/second-half" 2>&1 &
-  "${cargo_test[@]}" --lib --bins --test '[a-g]*' || status=$?
-  wait $! || status=$?
-  cat "$work/second-half"
-  return $status
-}
-
-suite s3 default "weed curl" "tiered storage on an S3 server"
-suite_s3() { scripts/with-s3.sh cargo test --workspace --locked --test tiered_storage -- --ignored; }
-
-suite clippy default clippy "Rust lints"
-suite_clippy() {
-  local level=--cap-lints=warn
-  if enforces_rust_lints; then level=--deny=warnings; fi
-  nice -n 19 cargo clippy --workspace --all-targets --locked --quiet -- $level
-}
-
-suite clients default "$client_tools" "stock clients, Kafka's tools, Kafka Streams and a mirror link from Kafka"
-suite_clients() { tests/clients/run.sh; }
-
-conformance_tools="java javac mvn python3 openssl ip user-namespaces"
-
-suite conformance default "$conformance_tools" "a selection of Apache Kafka's own integration tests"
-suite_conformance() { tests/conformance/run.sh; }
-
 suite serializers default "$python_tools" "the stock Avro, Protobuf and JSON Schema serializers"
 suite_serializers() { tests/schemas/run.sh serializers; }
-
-suite browser default "node chromium kill" "the console in a browser"
-suite_browser() { tests/console/run.sh --short; }
 
 suite restart default "kcat python3" "a rolling restart under load"
 suite_restart() { tests/upgrade/run.sh; }
@@ -125,6 +93,45 @@ suite_deployments() { tests/deployments/run.sh; }
 
 suite backup default "openssl $python_tools" "a restore under an exactly-once application, and a clone beside its original"
 suite_backup() { tests/tiering/run.sh; }
+
+suite s3 default "weed curl" "tiered storage on an S3 server"
+suite_s3() { scripts/with-s3.sh cargo test --workspace --locked --test tiered_storage -- --ignored; }
+
+suite clippy default clippy "Rust lints"
+suite_clippy() {
+  local level=--cap-lints=warn
+  if enforces_rust_lints; then level=--deny=warnings; fi
+  nice -n 19 cargo clippy --workspace --all-targets --locked --quiet -- $level
+}
+
+suite rust default "kcat kill faketime openssl java" "the tests of every crate"
+suite_rust() {
+  local status=0 cargo_test=(cargo test --workspace --locked --no-fail-fast)
+  "${cargo_test[@]}" --no-run
+  "${cargo_test[@]}" --lib --no-run --color never 2>&1 | sed -n 's/.*(\(.*\/storage-[0-9a-f]*\))$/\1/p' >"$work/storage-tests"
+  # Two halves run at a time, because many tests mostly wait.
+  "${cargo_test[@]}" --test '[!a-g]*' >"$work/rust.second-half" 2>&1 &
+  "${cargo_test[@]}" --lib --bins --test '[a-g]*' || status=$?
+  wait $! || status=$?
+  cat "$work/rust.second-half"
+  return $status
+}
+
+# Whether the suite `rust` no longer needs cargo's lock on the build directory.
+rust_tests_have_started() {
+  [ -e "$work/rust.result" ] || { grep -qs '^running ' "$work/rust.output" && grep -qs '^running ' "$work/rust.second-half"; }
+}
+
+suite clients default "$client_tools" "stock clients, Kafka's tools, Kafka Streams and a mirror link from Kafka"
+suite_clients() { tests/clients/run.sh; }
+
+conformance_tools="java javac mvn python3 openssl ip user-namespaces"
+
+suite conformance default "$conformance_tools" "a selection of Apache Kafka's own integration tests"
+suite_conformance() { tests/conformance/run.sh; }
+
+suite browser default "node chromium kill" "the console in a browser"
+suite_browser() { tests/console/run.sh --short; }
 
 suite chaos default "" "30 seconds of faults, and a loss that the checker must notice"
 suite_chaos() {

@@ -104,14 +104,38 @@ run_suite() {
   echo "$outcome in $((SECONDS - started)) s" >"$work/$1.result"
 }
 
+# Many suites mostly wait, so a run of all suites compiles beside them at the lowest priority: first the Rust tests, then clippy.
+# Cargo locks its directory meanwhile, which is why the suites are given binaries that are already built.
+prepare_for() {
+  case $1 in
+    go)
+      printf '\n== building the binaries (%s)\n' "$(date +%T)"
+      cargo build --locked "${as_tested[@]}" --bin ottla --bin chaos
+      export OTTLA_BIN=${OTTLA_BIN:-${CARGO_TARGET_DIR:-$PWD/target}/debug/ottla}
+      nice -n 19 cargo test --workspace --locked --no-run >"$work/compile.log" 2>&1 &
+      compile_job=$!
+      ;;
+    s3)
+      printf '\n== building the rest of the Rust tests (%s)\n' "$(date +%T)"
+      # After a compile error, the suite `rust` fails too.
+      wait "$compile_job" || true
+      sed '/^ *Executable /d' "$work/compile.log"
+      ;;
+    clients)
+      STORAGE_TESTS_BIN=$(cat "$work/storage-tests" 2>/dev/null) || true
+      export STORAGE_TESTS_BIN
+      ;;
+  esac
+}
+
 for name in "${selected[@]}"; do
+  if [ "$named" -eq 0 ]; then prepare_for "$name"; fi
   [ -z "${result[$name]:-}" ] || continue
-  if [ "$name" = clippy ] && [ -e "$work/storage-tests" ]; then
-    # The next suites mostly wait, so clippy uses the idle CPU time. Cargo locks its directory meanwhile, which is why
-    # the suites are given the binaries that the tests have built.
-    STORAGE_TESTS_BIN=$(cat "$work/storage-tests")
-    export STORAGE_TESTS_BIN OTTLA_BIN=${OTTLA_BIN:-${CARGO_TARGET_DIR:-$PWD/target}/debug/ottla}
-    run_suite clippy >"$work/clippy.log" 2>&1 &
+  if [ "$name" = clippy ] && [ "$named" -eq 0 ] && [ -z "${result[rust]:-}" ]; then
+    {
+      until rust_tests_have_started; do sleep 1; done
+      run_suite clippy
+    } >"$work/clippy.log" 2>&1 &
     clippy_job=$!
   else
     run_suite "$name"
