@@ -24,10 +24,15 @@ class Cluster:
     name = ""
 
     def __init__(self, folder, base_port, properties, brokers=BROKERS, controllers=CONTROLLERS, keystore=None):
-        """`properties` are added to every node's. With a PEM `keystore`, each broker also has a TLS listener for clients."""
+        """`properties` are added to every node's. With a PEM `keystore`, each broker also has a TLS listener for clients.
+
+        With no `controllers`, the first broker is also the controller.
+        """
         self.folder = Path(folder)
         self.base_port = base_port
         self.properties = properties
+        self.environment = {}
+        self.voters = max(1, controllers)
         self.brokers, self.controllers, self.keystore = brokers, controllers, keystore
         stride = max(10, self.brokers)
         self.internal_port, self.controller_port = base_port + stride, base_port + 2 * stride
@@ -39,7 +44,7 @@ class Cluster:
     def ports(self):
         yield from range(self.base_port, self.base_port + self.brokers)
         yield from range(self.internal_port, self.internal_port + self.brokers)
-        yield from range(self.controller_port, self.controller_port + self.controllers)
+        yield from range(self.controller_port, self.controller_port + self.voters)
         if self.keystore:
             yield from range(self.tls_port, self.tls_port + self.brokers)
 
@@ -47,7 +52,8 @@ class Cluster:
         """Writes every node's file; returns (role, name, path) of each."""
         for folder in ("config", "logs", "data"):
             (self.folder / folder).mkdir(parents=True, exist_ok=True)
-        voters = ",".join(f"{101 + i}@127.0.0.1:{self.controller_port + i}" for i in range(self.controllers))
+        first_voter = 101 if self.controllers else 1
+        voters = ",".join(f"{first_voter + i}@127.0.0.1:{self.controller_port + i}" for i in range(self.voters))
         common = {
             "controller.quorum.voters": voters,
             "controller.listener.names": "CONTROLLER",
@@ -78,6 +84,9 @@ class Cluster:
                 "advertised.listeners": listeners,
                 "inter.broker.listener.name": "INTERNAL",
             }
+            if i == 0 and not self.controllers:
+                keys["process.roles"] = "broker,controller"
+                keys["listeners"] += f",CONTROLLER://127.0.0.1:{self.controller_port}"
             if self.keystore:
                 # Only for this listener, so that replication stays unencrypted.
                 keys["listener.name.tls.ssl.keystore.type"] = "PEM"
@@ -98,7 +107,7 @@ class Cluster:
         since = time.time()
         for role, name, path in files:
             log = self.folder / "logs" / f"{name}.log"
-            self.nodes[role].append(Node(name, self.command(path), log))
+            self.nodes[role].append(Node(name, self.command(path), log, self.environment))
         return since
 
     def broker(self, node_id):
@@ -107,7 +116,7 @@ class Cluster:
     def restart(self, node_id):
         """Starts a broker that was killed once more."""
         old = self.broker(node_id)
-        self.nodes["brokers"][node_id - 1] = Node(old.name, old.command, old.log)
+        self.nodes["brokers"][node_id - 1] = Node(old.name, old.command, old.log, self.environment)
 
     def all_nodes(self):
         return [node for group in self.nodes.values() for node in group]
@@ -143,7 +152,7 @@ class Ottla(Cluster):
 
     def format(self, files):
         for role, _, path in files:
-            if role == "controllers":
+            if role == "controllers" or not self.controllers:
                 command = [self.program, "format", "--cluster-id", CLUSTER_ID, "--config", path]
                 run(command, timeout=30)
 
@@ -175,6 +184,31 @@ class Kafka(Cluster):
 
     def command(self, path):
         return [*JAVA, "-cp", self.class_path, "kafka.Kafka", path]
+
+
+class Floor(Cluster):
+    """The nodes of bench/floor. They need no controller, and serve one fixed topic."""
+
+    name = "floor"
+
+    def __init__(self, folder, base_port, program, brokers, partitions, write_through):
+        super().__init__(folder, base_port, {}, brokers, controllers=0)
+        self.program, self.partitions = program, partitions
+        self.mode = ["write-through"] if write_through else []
+
+    def ports(self):
+        return range(self.base_port, self.base_port + 2 * BROKERS)
+
+    def configure(self):
+        (self.folder / "logs").mkdir(parents=True)
+        return [("brokers", f"floor-{i}", self.folder / "data" / str(i)) for i in range(self.brokers)]
+
+    def format(self, files):
+        for _, _, path in files:
+            path.mkdir(parents=True)
+
+    def command(self, path):
+        return [self.program, path.name, self.brokers, self.base_port, self.partitions, path, *self.mode]
 
 
 def run(command, timeout):

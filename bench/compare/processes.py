@@ -21,7 +21,7 @@ class Ended(Exception):
 class Node:
     """One server process, whose output goes to a file."""
 
-    def __init__(self, name, command, log):
+    def __init__(self, name, command, log, environment=None):
         self.name, self.command, self.log = name, command, Path(log)
         with open(self.log, "ab") as output:
             self.process = subprocess.Popen(
@@ -29,6 +29,7 @@ class Node:
                 stdin=subprocess.DEVNULL,
                 stdout=output,
                 stderr=output,
+                env=os.environ | (environment or {}),
                 preexec_fn=end_with_parent,
             )
         self.pid = self.process.pid

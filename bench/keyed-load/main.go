@@ -24,6 +24,7 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
 const (
@@ -36,6 +37,9 @@ const (
 type options struct {
 	bootstrap, topic                         string
 	partitions, rate, producers, recordBytes int
+	replicas                                 int
+	topicConfigs                             []kmsg.CreateTopicsRequestTopicConfig
+	consumeOnly, deleteOnly                  bool
 }
 
 func main() {
@@ -43,13 +47,17 @@ func main() {
 	log.SetPrefix("keyed-load: ")
 	var o options
 	flag.StringVar(&o.bootstrap, "bootstrap", "", "brokers, as host:port,...")
-	flag.StringVar(&o.topic, "topic", "", "an existing, empty topic")
+	flag.StringVar(&o.topic, "topic", "", "an empty topic, which must exist unless -create-replicas is given")
 	flag.IntVar(&o.partitions, "partitions", 0, "the topic's partition count")
 	flag.IntVar(&o.rate, "rate", 5000, "records per second, from all producers together")
 	flag.IntVar(&o.producers, "producers", 4, "number of producers, each with its own connections")
 	flag.IntVar(&o.recordBytes, "record-bytes", 1024, "size of a record's value")
+	flag.IntVar(&o.replicas, "create-replicas", 0, "create the topic first, with this replication factor")
+	flag.Func("config", "a setting of the created topic, as KEY=VALUE; may be repeated", o.addTopicConfig)
+	flag.BoolVar(&o.consumeOnly, "consume-only", false, "count the records of another producer; latencies are then meaningless")
+	flag.BoolVar(&o.deleteOnly, "delete", false, "delete the topic and exit")
 	flag.Parse()
-	if o.bootstrap == "" || o.topic == "" || o.partitions < 1 {
+	if o.bootstrap == "" || o.topic == "" || (o.partitions < 1 && !o.deleteOnly) {
 		log.Fatal("-bootstrap, -topic and -partitions are required; see -help")
 	}
 	if o.rate < 1 || o.producers < 1 || o.recordBytes < dueBytes {
@@ -61,6 +69,14 @@ func main() {
 }
 
 func run(o options) error {
+	if o.deleteOnly {
+		return deleteTopic(o)
+	}
+	if o.replicas > 0 {
+		if err := createTopic(o); err != nil {
+			return fmt.Errorf("cannot create topic %s: %w", o.topic, err)
+		}
+	}
 	consumer := o.connect(kgo.ConsumeTopics(o.topic), kgo.FetchMaxWait(500*time.Millisecond))
 	if err := awaitPartitions(o, consumer); err != nil {
 		return fmt.Errorf("topic %s is not ready: %w", o.topic, err)
@@ -80,7 +96,9 @@ func run(o options) error {
 	acknowledged, consumed := &recorder{started: started}, &recorder{started: started}
 	stop := make(chan struct{})
 	go consume(consumer, consumed)
-	go produce(o, producers, acknowledged, stop)
+	if !o.consumeOnly {
+		go produce(o, producers, acknowledged, stop)
+	}
 
 	if _, err := input.ReadString('\n'); err != nil {
 		return fmt.Errorf("no input line opened the window: %w", err)

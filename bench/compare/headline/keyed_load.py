@@ -2,6 +2,7 @@
 
 import json
 import subprocess
+from collections.abc import Sequence
 from pathlib import Path
 
 from ..client import Failed
@@ -18,9 +19,13 @@ EXIT_TIMEOUT_SECONDS = 30
 class KeyedLoad:
     """One run of the load generator. Call the methods in the order in which they are defined."""
 
-    def __init__(self, program: Path, bootstrap: str, topic: str, partitions: int) -> None:
+    STAGES: tuple[str, ...] = ("acknowledged", "consumed")
+
+    def __init__(
+        self, program: Path, bootstrap: str, topic: str, partitions: int, rate: int = RECORDS_PER_SECOND, flags: Sequence[str] = ()
+    ) -> None:
         command = [program, "-bootstrap", bootstrap, "-topic", topic, "-partitions", partitions]
-        command += ["-rate", RECORDS_PER_SECOND, "-producers", PRODUCERS, "-record-bytes", RECORD_BYTES]
+        command += ["-rate", rate, "-producers", PRODUCERS, "-record-bytes", RECORD_BYTES, *flags]
         self.process = subprocess.Popen(
             [str(part) for part in command],
             stdin=subprocess.PIPE,
@@ -40,6 +45,9 @@ class KeyedLoad:
     def start_schedule(self) -> None:
         self._send_line()
 
+    def pids(self) -> list[int]:
+        return [self.process.pid]
+
     def open_window(self) -> None:
         self._send_line()
 
@@ -52,7 +60,7 @@ class KeyedLoad:
         if self.process.returncode != 0:
             raise Failed(f"keyed-load exited with code {self.process.returncode}: {errors.strip()[-600:]}")
         results: Figures = json.loads(output)
-        for stage in ("acknowledged", "consumed"):
+        for stage in self.STAGES:
             if results[stage]["errors"]:
                 raise Failed(f"{results[stage]['errors']} errors before records were {stage}: {results[stage]['first_error']}")
             if not results[stage]["records"]:

@@ -1,0 +1,1 @@
+"""The keyed workload beside the machine's limit. bench/keyed.sh runs this package."""

@@ -1,0 +1,142 @@
+"""Runs the rounds, and saves each measurement as soon as it ends."""
+
+import argparse
+import json
+import mmap
+import os
+import signal
+import subprocess
+import sys
+import tempfile
+import time
+from dataclasses import asdict
+from datetime import UTC, datetime
+from itertools import cycle
+from pathlib import Path
+
+from ..__main__ import Log, Results
+from ..client import Failed
+from ..headline import Figures
+from ..headline.__main__ import Interrupted, interrupt
+from ..measure import RECORD_BYTES, machine
+from . import counters, plot, programs, tables
+from .options import KAFKA, Row, Side, parse
+from .runner import Runner
+from .summary import failures, is_warm
+
+LOGGED = (*tables.TIMES, "stolen_cores", "jit_share", "allocations_per_record", "system_calls_per_record")
+
+
+class Comparison:
+    def __init__(self, options: argparse.Namespace, runner: Runner) -> None:
+        self.options, self.runner = options, runner
+        self.say = Log(options.out / "run.log")
+        head = {
+            "started": datetime.now(UTC).strftime("%Y-%m-%d %H:%M UTC"),
+            "machine": machine(),
+            "nodes": options.nodes,
+            "seconds": options.seconds,
+            "warm_up_seconds": options.warm_up_seconds,
+            "producer": "librdkafka" if options.librdkafka else "franz-go",
+            "sides": {side.name: {"broker": side.broker_settings, "topic": side.topic_settings} for side in options.sides},
+        }
+        self.results = Results(options.out / "results.json", head)
+
+    def run(self) -> None:
+        if self.options.count and not counters.can_count_system_calls():
+            self.say(f"perf cannot read {counters.SYSTEM_CALL_EVENT}; install linux-perf and run as root to count system calls")
+        for side in self.options.sides:
+            self.say(f"{side.name} is {self.runner.servers[side.name]}")
+            if side.name == KAFKA:
+                self.warm_up(side)
+        self.touch_memory()
+        for number in range(1, self.options.rounds + 1):
+            self.run_round("timed", number)
+        if self.options.count:
+            self.run_round("counted", 1)
+
+    def touch_memory(self) -> None:
+        """A virtual machine's host backs a page on its first use. The first side to fill the page cache must not pay for that."""
+        options = self.options
+        records = max(row.rate for row in options.rows) * (options.warm_up_seconds + options.seconds)
+        size = min(int(2 * records * RECORD_BYTES * options.nodes), os.sysconf("SC_AVPHYS_PAGES") * mmap.PAGESIZE // 2)
+        mmap.mmap(-1, max(size, mmap.PAGESIZE), flags=mmap.MAP_PRIVATE | mmap.MAP_POPULATE).close()
+
+    def warm_up(self, kafka: Side) -> None:
+        """Rehearses whole measurements, because new topics, connections and rates make the JVM compile again."""
+        deadline = time.monotonic() + self.options.max_warm_up_seconds
+        windows: list[Figures] = []
+        rows = cycle(self.options.rows)
+        while not is_warm(windows) and time.monotonic() < deadline:
+            if not (figures := self.measure("warm-up", len(windows) + 1, kafka, next(rows))):
+                return
+            windows.append(figures)
+        self.say("Kafka is warm" if is_warm(windows) else "Kafka is not warm yet; raise --max-warm-up-seconds")
+
+    def run_round(self, what: str, number: int) -> None:
+        # The order rotates, so that no side is always first.
+        first = (number - 1) % len(self.options.sides)
+        for row in self.options.rows:
+            for side in self.options.sides[first:] + self.options.sides[:first]:
+                self.measure(what, number, side, row)
+
+    def measure(self, what: str, number: int, side: Side, row: Row) -> Figures | None:
+        """Returns None after a failure, which is saved and does not end the run."""
+        try:
+            figures = self.runner.measure(side, row, counting=what == "counted")
+            outcome = " ".join(f"{key}={figures[key]:.3f}" for key in LOGGED if figures.get(key))
+        except Exception as failure:  # noqa: BLE001
+            figures = {"failure": str(failure) or repr(failure)}
+            outcome = f"FAILED: {figures['failure']}"
+        self.results.keep(side.name, number, {"what": what, **asdict(row), **figures})
+        self.say(f"{what} {number}, {row}, {side.name}: {outcome}")
+        return None if "failure" in figures else figures
+
+
+def compare(options: argparse.Namespace, work: Path) -> int:
+    runner = Runner(options, work)
+    options.out = options.out or programs.BUILT / time.strftime("keyed-%Y%m%d-%H%M%S")
+    options.out.mkdir(parents=True, exist_ok=True)
+    comparison = Comparison(options, runner)
+    for number in (signal.SIGTERM, signal.SIGINT, signal.SIGHUP):
+        signal.signal(number, interrupt)
+    try:
+        comparison.run()
+        exit_code = 1 if failures(comparison.results.values) else 0
+    except Interrupted as interrupted:
+        exit_code = 128 + interrupted.signal
+    finally:
+        runner.close()
+    report = tables.report(comparison.results.values)
+    (options.out / "tables.md").write_text(report + "\n")
+    print(report, flush=True)
+    comparison.say(f"the results are in {options.out}")
+    return exit_code
+
+
+def report_saved(path: Path, plot_path: Path | None) -> None:
+    try:
+        results = json.loads(path.read_bytes())
+        print(tables.report(results))
+    except (ValueError, KeyError, TypeError) as error:
+        raise Failed(f"{path} is not a result of this command ({error!r}); check --from") from error
+    if plot_path:
+        plot_path.write_text(plot.svg(results))
+
+
+def main() -> int:
+    options = parse()
+    try:
+        if options.earlier:
+            report_saved(options.earlier / "results.json", options.plot)
+            return 0
+        # /tmp is often in memory, where a sync costs nothing.
+        with tempfile.TemporaryDirectory(prefix="ottla-bench-", dir=os.environ.get("TMPDIR") or "/var/tmp") as work:
+            return compare(options, Path(work).resolve())
+    except (Failed, OSError, subprocess.CalledProcessError) as error:
+        print(f"bench/keyed.sh: {error}", file=sys.stderr)
+        return 2
+
+
+if __name__ == "__main__":
+    sys.exit(main())

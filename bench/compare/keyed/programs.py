@@ -1,0 +1,55 @@
+"""Builds or downloads the programs that a run needs and was not given."""
+
+import os
+import platform
+import subprocess
+from pathlib import Path
+
+from ..__main__ import ROOT
+from .options import KAFKA, Side
+
+TARGET = Path(os.environ.get("CARGO_TARGET_DIR", ROOT / "target")).resolve()
+BUILT = TARGET / "bench"
+
+
+def shell(script: str, *arguments: str | Path) -> str:
+    """Runs `script` in the repository's root with the project's shell functions, and returns its output."""
+    prelude = "set -euo pipefail; . scripts/requirements.sh; . bench/kafka/jars.sh"
+    command = ["bash", "-c", f"{prelude}; {script}", "bench/keyed.sh", *arguments]
+    return subprocess.run(command, cwd=ROOT, check=True, stdout=subprocess.PIPE, text=True).stdout.strip()
+
+
+def compile_c(name: str, sources: list[Path], *flags: str) -> Path:
+    output = BUILT / name
+    if not output.exists() or any(source.stat().st_mtime > output.stat().st_mtime for source in (*sources, Path(__file__))):
+        BUILT.mkdir(parents=True, exist_ok=True)
+        units = [source for source in sources if source.suffix == ".c"]
+        shell('require cc; cc -O2 -Wall -Wextra -o "$@"', output, *flags, *units)
+    return output
+
+
+def allocation_counter() -> Path:
+    return compile_c("count-allocations.so", [ROOT / "bench/count-allocations.c"], "-shared", "-fPIC")
+
+
+def keyed_load() -> Path:
+    shell('require go; go -C bench/keyed-load build -trimpath -buildvcs=false -o "$1" .', BUILT / "keyed-load")
+    return BUILT / "keyed-load"
+
+
+def server(side: Side) -> Path:
+    if side.name == KAFKA:
+        shell("require java")
+    if side.path:
+        return side.path
+    if side.is_floor:
+        crc_instructions = "-march=armv8-a+crc" if platform.machine() == "aarch64" else "-msse4.2"
+        return compile_c("floor", sorted(ROOT.glob("bench/floor/*.[ch]")), "-flto", "-pthread", crc_instructions)
+    if side.name == KAFKA:
+        folder = BUILT / f"kafka-{shell('kafka_version bench/kafka/pom.xml')}"
+        shell('require mvn; fetch_jars bench/kafka/pom.xml "$1"', folder)
+        return folder / "libs"
+    if given := os.environ.get("OTTLA_BIN"):
+        return Path(given).resolve()
+    shell('require cargo cc make; cargo build --release --locked --package ottla --target-dir "$1"', TARGET)
+    return TARGET / "release/ottla"
