@@ -14,7 +14,7 @@ REPLICA_FILES = {
 BROKER_FILES = {
     ".lock", "meta.properties", "recovery-point-offset-checkpoint", "log-start-offset-checkpoint", "cleaner-offset-checkpoint",
     "topic-id-checkpoint", "*.journal", "*.journal-files", "clean-shutdown", "closed-segments", "last-boot", "last-broker-epoch",
-    "registering", "applied-metadata", "last-metadata", "accepted-recovery", "quorum-voters",
+    "*.journal-sequence", "registering", "applied-metadata", "last-metadata", "accepted-recovery", "quorum-voters",
     "hints/conf", "hints/db", "hints/snap.*", "scrub-progress", "listener-stores", "recovery-point-offset-checkpoint.checked",
     "log-start-offset-checkpoint.checked", "cleaner-offset-checkpoint.checked", "topic-id-checkpoint.checked",
 }  # fmt: skip

@@ -281,7 +281,24 @@ fn run<T: Default>(job: impl FnOnce() -> T) -> T {
     })
 }
 
+/// The right to run a job of a serial executor on the current thread. Jobs that arrive meanwhile start when it is dropped.
+pub(crate) struct SerialExecutorClaim<'a>(&'a SerialExecutor);
+
+impl Drop for SerialExecutorClaim<'_> {
+    fn drop(&mut self) {
+        if !self.0.queue.release_if_empty() {
+            self.0.pool.push_strand(Arc::clone(&self.0.queue));
+        }
+    }
+}
+
 impl SerialExecutor {
+    /// Lets the caller run a job itself, unless another job is queued or running, or the executor is paused.
+    pub(crate) fn try_claim(&self) -> Option<SerialExecutorClaim<'_>> {
+        let was_idle = !std::mem::replace(&mut self.queue.state.lock().scheduled, true);
+        was_idle.then(|| SerialExecutorClaim(self))
+    }
+
     /// Queues a job. Fails if this executor's queue is full.
     pub(crate) fn submit(
         &self,

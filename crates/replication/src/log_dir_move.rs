@@ -6,7 +6,7 @@
 //! was truncated after the comparison.
 
 use protocol::{LeaderEpoch, Offset};
-use storage::{AppendError, FullDisk, Log, ReadRequest, StorageError};
+use storage::{AppendError, AppendMode, FullDisk, Log, ReadRequest, StorageError};
 
 use crate::{
     EpochLookup,
@@ -213,7 +213,7 @@ fn copy(
         )?;
         future.copy_skipped(from, end, &read.bytes)?;
     } else if !read.bytes.is_empty() {
-        let appended = append_following(future, from, read.bytes)?;
+        let appended = append_following(future, AppendMode::Blocking, from, &read.bytes)?;
         // The future log has no readers yet, so its completed transactions can be treated as committed.
         future.last_stable_offset(appended.next_offset);
     }

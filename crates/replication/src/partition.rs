@@ -70,7 +70,7 @@ use crate::{
     metric_names,
     repair::RepairTracker,
     shared::SharedReplicaContext,
-    waiters::{CompletedProduceResponse, ProduceWaiters},
+    waiters::{DueResponses, ProduceWaiters},
 };
 use delete::PendingDeleteRecords;
 use tail::TailCache;
@@ -147,7 +147,7 @@ impl DiskStatus {
 /// Actions that are collected under the partition's state lock and run after it is released.
 #[derive(Default)]
 struct ActionsAfterUnlock {
-    due: Vec<CompletedProduceResponse>,
+    due: DueResponses,
     propose: Option<AlterIsr>,
     durable_moved: bool,
     moved: bool,

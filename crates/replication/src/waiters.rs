@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 
 use protocol::Offset;
+use smallvec::SmallVec;
 use tokio::sync::oneshot;
 
 use crate::error::PartitionAppendError;
@@ -21,6 +22,9 @@ pub struct AppendResult {
 
 /// The sender for an append's outcome. Dropping it tells the receiver that the outcome is unknown.
 pub(crate) type AppendResultSender = oneshot::Sender<Result<AppendResult, PartitionAppendError>>;
+
+/// The responses that one event completes, which is usually one.
+pub(crate) type DueResponses = SmallVec<[CompletedProduceResponse; 1]>;
 
 /// A response that is ready. It is sent after the partition's lock is released.
 #[derive(Debug)]
@@ -68,7 +72,7 @@ impl ProduceWaiters {
     }
 
     /// Completes every request whose offset is at most `reached`.
-    pub(crate) fn release(&mut self, reached: Offset, due: &mut Vec<CompletedProduceResponse>) {
+    pub(crate) fn release(&mut self, reached: Offset, due: &mut DueResponses) {
         while let Some(entry) = self.waiting.first_entry() {
             if entry.key().0 > reached {
                 break;
@@ -79,7 +83,7 @@ impl ProduceWaiters {
     }
 
     /// Fails every waiting request with `why`.
-    pub(crate) fn fail_all(&mut self, why: PartitionAppendError, due: &mut Vec<CompletedProduceResponse>) {
+    pub(crate) fn fail_all(&mut self, why: PartitionAppendError, due: &mut DueResponses) {
         for (_, (_, reply)) in std::mem::take(&mut self.waiting) {
             due.push(CompletedProduceResponse::new(reply, Err(why)));
         }
@@ -107,7 +111,7 @@ mod tests {
             waiters.wait(Offset(until), result(until - 1), reply);
             answers.push((until, response));
         }
-        let mut due = Vec::new();
+        let mut due = DueResponses::new();
         waiters.release(Offset(2), &mut due);
         assert_eq!(due.len(), 3);
         due.into_iter().for_each(CompletedProduceResponse::send);

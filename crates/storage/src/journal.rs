@@ -1,9 +1,9 @@
 //! The write-ahead journal of a log directory, which makes small appends to many logs durable with one fdatasync.
 //!
-//! An append goes to its segment through the page cache, and the log keeps a copy of the bytes. A group commit
-//! ([`Journal::commit`]) writes the copies of all waiting logs to the journal, syncs it, and advances their durable
-//! offsets. A [`checkpoint`] syncs the segments later, after which the journal's files are reused. At startup,
-//! [`replay`] writes the remaining entries to their segments before any log is opened.
+//! An append goes to its segment's write buffer in memory. A group commit ([`Journal::commit`]) writes the new bytes of
+//! all waiting logs to the journal, syncs it, and advances their durable offsets. A [`checkpoint`] writes and syncs the
+//! segments later, after which the journal's files are reused. At startup, [`replay`] writes the remaining entries to
+//! their segments before any log is opened.
 //!
 //! An entry is physical: it names a segment, a byte position and the bytes. Replaying it is therefore idempotent. It
 //! applies only to the log whose directory holds its token, and a log removes its token before it changes bytes
@@ -18,6 +18,7 @@ mod maintenance;
 pub(crate) mod owner;
 pub(crate) mod replay;
 mod segment_replay;
+mod sequence;
 mod space;
 
 use std::{
@@ -26,7 +27,7 @@ use std::{
     path::{Path, PathBuf},
     sync::{
         Arc, Weak,
-        atomic::{AtomicBool, AtomicU32, AtomicUsize, Ordering},
+        atomic::{AtomicBool, AtomicU32, Ordering},
     },
     time::Instant,
 };
@@ -38,20 +39,20 @@ use self::format::{
     BLOCK, ENTRY_HEADER_LEN, GroupBuffer, GroupHeader, JournalId, JournalToken, MAX_GROUP_BYTES,
 };
 pub(crate) use self::maintenance::JournalThreads;
+use self::sequence::SequenceFile;
 use self::space::{JournalFileWithSize, JournalSpaceAllocator, NextGroupCommitPosition};
 use crate::error::StorageError;
 use crate::fs::{disk, syncfs};
 use crate::health::DirectoryHealth;
 use crate::log::{AddToGroupCommitResult, Log};
 use crate::metric_names;
+use crate::segment::{FileWrite, WriteBufferBudget};
 
 /// The most unflushed bytes of one log that go through the journal. For more, a sync of the segment costs less than
 /// writing them twice.
 pub(crate) const MAX_ENTRY_BYTES: usize = 128 << 10;
 /// The room that a group must have left to take any entry.
 const ROOM_FOR_ENTRY: usize = MAX_ENTRY_BYTES + ENTRY_HEADER_LEN;
-/// The limit on the copies that a directory's logs keep for the next group commit.
-const MAX_BUFFERED_BYTES: usize = 32 << 20;
 
 /// The result of a group commit for one log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -80,7 +81,7 @@ pub(crate) struct Journal {
     is_frozen: AtomicBool,
     /// Whether the maintenance threads must end.
     is_stopping: AtomicBool,
-    buffered_bytes: AtomicUsize,
+    write_buffers: Arc<WriteBufferBudget>,
     /// Held while a group is built and written, and taken before `space`.
     writer: Mutex<GroupWriter>,
     space: Mutex<JournalSpaceAllocator<Weak<Log>>>,
@@ -91,6 +92,7 @@ pub(crate) struct Journal {
 #[derive(Debug)]
 struct GroupWriter {
     group: GroupBuffer,
+    sequence: SequenceFile,
     /// The file that was written last.
     file: Option<JournalFile>,
     /// The use of a file that the last group was in, or `None` if that group found no room.
@@ -100,9 +102,10 @@ struct GroupWriter {
 impl Journal {
     /// Creates a disabled journal without files. The files of an earlier process must be replayed before it is enabled.
     pub(crate) fn new(dir: &Path, health: Arc<DirectoryHealth>) -> Result<Self, StorageError> {
+        let id = JournalId::random();
         Ok(Self {
             dir: dir.to_owned(),
-            id: JournalId::random(),
+            id,
             next_token: AtomicU32::new(0),
             unlisted_file: Mutex::default(),
             // The crash model runs on tmpfs, and simulates `syncfs`.
@@ -112,9 +115,10 @@ impl Journal {
             is_enabled: AtomicBool::new(false),
             is_frozen: AtomicBool::new(false),
             is_stopping: AtomicBool::new(false),
-            buffered_bytes: AtomicUsize::new(0),
+            write_buffers: Arc::default(),
             writer: Mutex::new(GroupWriter {
                 group: GroupBuffer::new(MAX_GROUP_BYTES),
+                sequence: SequenceFile::new(dir, id),
                 file: None,
                 activation: None,
             }),
@@ -165,22 +169,15 @@ impl Journal {
         (space.total_bytes(), space.used_bytes())
     }
 
-    /// Accounts for a log's copy of appended bytes. Returns `false` if that would exceed the limit.
-    pub(crate) fn reserve_buffer(&self, bytes: usize) -> bool {
-        let fits = self.buffered_bytes.fetch_add(bytes, Ordering::Relaxed) + bytes <= MAX_BUFFERED_BYTES;
-        if !fits {
-            self.release_buffer(bytes);
-        }
-        fits
-    }
-
-    pub(crate) fn release_buffer(&self, bytes: usize) {
-        self.buffered_bytes.fetch_sub(bytes, Ordering::Relaxed);
+    /// The memory budget of the directory's write buffers.
+    pub(crate) fn write_buffers(&self) -> &Arc<WriteBufferBudget> {
+        &self.write_buffers
     }
 
     /// Makes the appends of `logs` durable through the journal where possible, and returns the outcome for each. That
-    /// takes one write and one fdatasync, unless the entries exceed the size of a group.
-    pub(crate) fn commit(&self, logs: &[&Arc<Log>]) -> Vec<CommitOutcome> {
+    /// takes one write and one fdatasync, unless the entries exceed the size of a group. `write` says whether the bytes must
+    /// also be in their segments' files before they count as durable.
+    pub(crate) fn commit(&self, logs: &[&Arc<Log>], write: FileWrite) -> Vec<CommitOutcome> {
         let mut outcomes = Vec::with_capacity(logs.len());
         let mut writer = self.writer.lock();
         while outcomes.len() < logs.len() && self.is_enabled() {
@@ -189,7 +186,7 @@ impl Journal {
                 metrics::counter!(metric_names::JOURNAL_FULL_TOTAL).increment(left as u64);
                 break;
             };
-            self.commit_group(&mut writer, slot, &logs[outcomes.len()..], &mut outcomes);
+            self.commit_group(&mut writer, slot, &logs[outcomes.len()..], write, &mut outcomes);
         }
         outcomes.resize(logs.len(), CommitOutcome::NeedsFlush);
         outcomes
@@ -223,9 +220,15 @@ impl Journal {
     /// Writes one group with the entries of the first `logs`, as many as fit, and adds their outcomes.
     fn commit_group(
         &self,
-        GroupWriter { group, file, .. }: &mut GroupWriter,
+        GroupWriter {
+            group,
+            file,
+            sequence,
+            ..
+        }: &mut GroupWriter,
         slot: NextGroupCommitPosition,
         logs: &[&Arc<Log>],
+        write: FileWrite,
         outcomes: &mut Vec<CommitOutcome>,
     ) {
         let room = slot.room.min(MAX_GROUP_BYTES as u64) as usize;
@@ -272,7 +275,11 @@ impl Journal {
         self.space
             .lock()
             .on_written(slot, bytes, new.map(|(log, _)| Arc::downgrade(log)));
+        let may_defer = write == FileWrite::Deferred && sequence.write(slot.sequence).is_ok();
         for (log, entry) in taken {
+            if !may_defer {
+                log.write_buffered();
+            }
             if !log.publish_journaled(entry) {
                 let requests = logs.iter().zip(&mut outcomes[first..]);
                 for (_, outcome) in requests.filter(|(other, _)| Arc::ptr_eq(other, log)) {

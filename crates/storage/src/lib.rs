@@ -81,9 +81,10 @@ pub use format::clean_shutdown::boot_id;
 pub use fs::durable_file::{read_if_present, remove_durably, sync_dir, write_atomically, write_for_owner};
 pub use fs::paced_file::IncrementallySyncedFile;
 pub use log::{
-    AbortedTransaction, AppendError, AppendInfo, AppendOutcome, CompactError, CompactionRunOptions,
-    CompactionStats, FileRange, LeaderAppend, Log, OpenOptions, PreparedLogRead, ReadCommittedResult,
-    ReadOutcome, ReadRequest, Records, ScrubProgress, SegmentSpan, TimestampedOffset, TransferMode,
+    AbortedTransaction, AppendError, AppendInfo, AppendMode, AppendOutcome, CompactError,
+    CompactionRunOptions, CompactionStats, FileRange, LeaderAppend, Log, OpenOptions, PreparedLogRead,
+    ReadCommittedResult, ReadOutcome, ReadRequest, Records, ScrubProgress, SegmentSpan, TimestampedOffset,
+    TransferMode,
 };
 pub use log_config::LogConfig;
 pub use manager::{

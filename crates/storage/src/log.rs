@@ -42,6 +42,7 @@ mod transactions;
 mod truncate;
 mod verified;
 mod window;
+mod write;
 
 use std::{
     collections::VecDeque,
@@ -56,7 +57,7 @@ use arc_swap::{ArcSwap, Guard};
 use parking_lot::{Mutex, RwLock};
 use protocol::{LeaderEpoch, Offset, ProducerId};
 
-pub use append::{AppendError, AppendInfo, AppendOutcome, LeaderAppend};
+pub use append::{AppendError, AppendInfo, AppendMode, AppendOutcome, LeaderAppend};
 pub use cached_read::{PreparedLogRead, TransferMode};
 pub use compact::{CompactError, CompactionRunOptions, CompactionStats};
 pub use file_range::{FileRange, Records};
@@ -132,6 +133,8 @@ pub struct Log {
     deleted: Mutex<Vec<retention::PendingFileDeletion>>,
     /// Whether the log may have a flush due or files to remove. See [`pending`].
     pending_work: AtomicBool,
+    /// The log end offset when the pending work was last checked.
+    end_at_maintenance: AtomicI64,
     /// Held while removing segments from the list or replacing their files, and taken before the writer lock. Appends
     /// do not take it, so they do not wait for that disk I/O.
     structure: Mutex<()>,
@@ -167,6 +170,8 @@ struct LogWriterState {
     now_ms: i64,
     /// The number of bytes preallocated for the active segment's file.
     reserved: u64,
+    /// Whether the last preallocation succeeded, so that a write below `reserved` needs no more disk space.
+    is_preallocated: bool,
 }
 
 impl Log {
@@ -242,7 +247,7 @@ impl Log {
     /// advances to the log end offset.
     pub fn set_config(&self, config: LogConfig) {
         let _writer = self.writer.lock();
-        if !config.syncs_before_ack() {
+        if !config.syncs_before_ack() && self.write_buffered() {
             self.durable.store(self.log_end_offset().0, Ordering::Release);
         }
         self.config.store(Arc::new(config));

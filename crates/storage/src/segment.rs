@@ -9,10 +9,11 @@ mod max_timestamp;
 mod replay;
 mod scanning;
 mod snapshot;
+mod stored_end;
 mod summary;
 mod sync;
-mod tail;
 mod truncation;
+mod write_buffer;
 
 use std::{
     fs::File,
@@ -36,6 +37,8 @@ pub(crate) use self::summary::summary_base;
 pub(crate) use self::sync::SegmentSyncPoint;
 use self::sync::SyncProgress;
 use self::truncation::ZeroCopySendTruncationLock;
+use self::write_buffer::WriteBuffer;
+pub(crate) use self::write_buffer::{FileWrite, WriteBufferBudget};
 use crate::damaged_ranges::DamageRegistry;
 use crate::error::{CorruptionKind, StorageError};
 use crate::format::{FileKind, TransactionIndexEntry};
@@ -172,6 +175,7 @@ pub(crate) struct Segment {
     sync_progress: Mutex<SyncProgress>,
     /// Bytes of whole batches that readers may see.
     size: AtomicU64,
+    write_buffer: WriteBuffer,
     /// The offset and time indexes, which are kept in memory while the segment is active.
     indexes: RwLock<Option<SegmentIndexes>>,
     aborted: RwLock<AbortedTransactionIndex>,
@@ -229,6 +233,7 @@ impl Segment {
             hold: Mutex::new(SegmentWritableState::new(true)),
             sync_progress: Mutex::default(),
             size: AtomicU64::new(0),
+            write_buffer: WriteBuffer::new(0),
             sent: ZeroCopySendTruncationLock::new(0),
             indexes: RwLock::new(Some(SegmentIndexes::new(base, interval))),
             aborted: RwLock::new(AbortedTransactionIndex::InMemory(Vec::new())),
@@ -251,6 +256,7 @@ impl Segment {
             hold: Mutex::new(SegmentWritableState::new(false)),
             sync_progress: Mutex::new(SyncProgress::new(size)),
             size: AtomicU64::new(size),
+            write_buffer: WriteBuffer::new(size),
             sent: ZeroCopySendTruncationLock::new(size),
             indexes: RwLock::new(None),
             aborted: RwLock::new(AbortedTransactionIndex::InFile),
@@ -271,7 +277,7 @@ impl Segment {
         self.base
     }
 
-    /// Bytes of whole batches.
+    /// Bytes of whole batches, of which the file may still lack some. See [`Self::stored_size`].
     pub(crate) fn size(&self) -> u64 {
         self.size.load(Ordering::Acquire)
     }
@@ -282,6 +288,7 @@ impl Segment {
         self.size.store(size, Ordering::Release);
         if let Some(progress) = &mut progress {
             progress.truncate(size);
+            self.write_buffer.discard(size);
         }
     }
 
@@ -410,6 +417,7 @@ impl Segment {
 
     /// When the `.log` file was last written, ms since 1970: the age of batches without timestamps.
     pub(crate) fn modified_ms(&self) -> Result<i64, StorageError> {
+        self.write_buffered()?;
         let path = self.path(FileKind::Log);
         let modified = std::fs::metadata(&path)
             .and_then(|metadata| metadata.modified())
@@ -572,6 +580,7 @@ impl Segment {
 
     /// Like [`Self::close`], for a segment whose file stays and is listed again.
     pub(crate) fn close_file(&self) {
+        self.write_buffer.discard(0);
         self.give_up_names();
         let mut hold = self.hold.lock();
         hold.is_held = false;

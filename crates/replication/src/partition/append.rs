@@ -1,20 +1,22 @@
-//! The produce path. It has two phases: appends are queued in call order, and the waits for their acknowledgements
+//! The produce path. It has two phases: appends run in call order, and the waits for their acknowledgements
 //! overlap.
 
+use std::ops::ControlFlow;
 use std::sync::LazyLock;
 
 use bytes::Bytes;
 use protocol::{LeaderEpoch, Offset};
 use storage::{
-    AppendError, AppendOrigin, AppendOutcome, LeaderAppend, TransactionError, TransactionVerificationStatus,
+    AppendError, AppendMode, AppendOrigin, AppendOutcome, LeaderAppend, TransactionError,
+    TransactionVerificationStatus,
 };
-use tokio::sync::oneshot;
-use tokio::time::Instant;
+use tokio::sync::oneshot::{self, error::TryRecvError};
+use tokio::time::{Instant, timeout_at};
 
 use super::{ActionsAfterUnlock, Partition, tail::TailCacheEntry};
 use crate::{
     PartitionAppendError, PartitionState, RoleError,
-    disk::DiskJobCompletionCallback,
+    disk::{DiskJobCompletionCallback, SerialExecutorClaim},
     metric_names,
     shared::SharedReplicaContext,
     waiters::{AppendResult, AppendResultSender, CompletedProduceResponse},
@@ -46,51 +48,59 @@ pub struct ProduceAppendRequest {
     pub log_append_time: Option<i64>,
 }
 
-/// A handle for waiting on a queued append.
+/// A handle for waiting on an append.
 #[derive(Debug)]
 pub struct PendingAppendHandle {
-    appended: oneshot::Receiver<Result<AppendResult, PartitionAppendError>>,
+    progress: AppendProgress,
     done: oneshot::Receiver<Result<AppendResult, PartitionAppendError>>,
-    not_queued: Option<PartitionAppendError>,
+}
+
+#[derive(Debug)]
+enum AppendProgress {
+    NotQueued(PartitionAppendError),
+    /// A disk thread runs the append.
+    Queued(oneshot::Receiver<Result<AppendResult, PartitionAppendError>>),
+    /// The calling thread has run the append.
+    Finished(Result<AppendResult, PartitionAppendError>),
 }
 
 impl PendingAppendHandle {
     /// Returns the error if the append was rejected before it was queued. The waiting methods return the same error.
     pub fn not_queued(&self) -> Option<PartitionAppendError> {
-        self.not_queued
+        match self.progress {
+            AppendProgress::NotQueued(why) => Some(why),
+            AppendProgress::Queued(_) | AppendProgress::Finished(_) => None,
+        }
     }
 
     /// Waits until the records are in the leader's log, where they may not be durable yet. It may be awaited only once.
     /// It is for `acks=0` and for callers that need the offsets early.
     pub async fn appended(&mut self) -> Result<AppendResult, PartitionAppendError> {
-        self.not_queued.map_or(Ok(()), Err)?;
-        // The job was dropped with its queue, because the disk threads have stopped.
-        (&mut self.appended)
-            .await
-            .unwrap_or(Err(PartitionAppendError::Busy))
+        match &mut self.progress {
+            AppendProgress::NotQueued(why) => Err(*why),
+            // The job is dropped with its queue if the disk threads have stopped.
+            AppendProgress::Queued(result) => result.await.unwrap_or(Err(PartitionAppendError::Busy)),
+            AppendProgress::Finished(result) => *result,
+        }
     }
 
     /// Waits until the requested acknowledgement level is reached, or until `deadline`.
-    pub async fn committed(self, deadline: Instant) -> Result<AppendResult, PartitionAppendError> {
-        self.not_queued.map_or(Ok(()), Err)?;
-        match tokio::time::timeout_at(deadline, self.done).await {
-            Ok(Ok(response)) => response,
-            Ok(Err(_)) | Err(_) => Err(PartitionAppendError::TimedOut),
-        }
+    pub async fn committed(mut self, deadline: Instant) -> Result<AppendResult, PartitionAppendError> {
+        self.not_queued().map_or(Ok(()), Err)?;
+        // The partitions of a request usually complete together, so only the first needs a timer.
+        let response = match self.done.try_recv() {
+            Err(TryRecvError::Empty) => timeout_at(deadline, self.done).await.ok().and_then(Result::ok),
+            finished => finished.ok(),
+        };
+        response.unwrap_or(Err(PartitionAppendError::TimedOut))
     }
 }
 
-/// The sending side of a [`PendingAppendHandle`], through which the append's results are reported.
-struct PendingAppendSenders {
-    appended: AppendResultSender,
+/// An append that has not run yet.
+struct AppendJob {
+    origin: AppendOrigin,
+    request: ProduceAppendRequest,
     done: AppendResultSender,
-}
-
-impl PendingAppendSenders {
-    fn reject(self, why: PartitionAppendError) {
-        CompletedProduceResponse::new(self.appended, Err(why)).send();
-        CompletedProduceResponse::new(self.done, Err(why)).send();
-    }
 }
 
 /// Checks that a request may be appended now, and returns the leader epoch.
@@ -117,7 +127,7 @@ impl Partition {
         admit(&self.core.lock().state, origin, acks, None).map(|_| ())
     }
 
-    /// Queues an append and returns immediately. Appends run in call order. A transactional batch is accepted only if
+    /// Starts an append and does not block. Appends run in call order. A transactional batch is accepted only if
     /// its transaction is open in this partition. See [`Partition::append_from`].
     pub fn append(&self, request: ProduceAppendRequest) -> PendingAppendHandle {
         self.append_from(
@@ -128,48 +138,77 @@ impl Partition {
 
     /// Like [`Partition::append`], but `origin` says who sends the batches and thereby how they are validated.
     pub fn append_from(&self, origin: AppendOrigin, request: ProduceAppendRequest) -> PendingAppendHandle {
-        let (appended_reply, appended) = oneshot::channel();
-        let (done_reply, done) = oneshot::channel();
-        let senders = PendingAppendSenders {
-            appended: appended_reply,
-            done: done_reply,
-        };
-        // Reject early if possible. The strand checks again.
-        let admitted = admit(
-            &self.core.lock().state,
-            origin,
-            request.acks,
-            request.leader_epoch,
-        );
-        let queued = admitted.and_then(|_| {
-            let (partition, directory) = (self.this(), self.log.load().directory_key());
-            let queued = self.strand.submit_append(directory, move || {
-                let mut after = ActionsAfterUnlock::default();
-                partition.append_now(origin, request, senders, &mut after);
-                // Notify the followers of the records before waiting for the local flush.
-                let flush = std::mem::take(&mut after.flush);
-                partition.run_deferred(after);
-                flush.then(|| -> DiskJobCompletionCallback {
-                    Box::new(move |blocking| partition.flush(blocking))
-                })
-            });
-            queued.map_err(|_| PartitionAppendError::Busy)
-        });
-        PendingAppendHandle {
-            appended,
-            done,
-            not_queued: queued.err(),
-        }
+        let (sender, done) = oneshot::channel();
+        let progress = self
+            .start_append(AppendJob {
+                origin,
+                request,
+                done: sender,
+            })
+            .unwrap_or_else(AppendProgress::NotQueued);
+        PendingAppendHandle { progress, done }
     }
 
-    /// Appends the records. Runs on the partition's serial executor.
+    /// Runs an append on this thread if it needs no disk I/O and no other job is ahead of it. Otherwise queues it.
+    fn start_append(&self, mut job: AppendJob) -> Result<AppendProgress, PartitionAppendError> {
+        // Reject early if possible. The job checks again.
+        admit(
+            &self.core.lock().state,
+            job.origin,
+            job.request.acks,
+            job.request.leader_epoch,
+        )?;
+        if let Some(claim) = self.claim_to_buffer(job.request.batches.len()) {
+            let mut after = ActionsAfterUnlock::default();
+            match self.append_now(AppendMode::NonBlocking, job, &mut after) {
+                ControlFlow::Break(result) => {
+                    drop(claim);
+                    self.run_deferred(after);
+                    return Ok(AppendProgress::Finished(result));
+                }
+                ControlFlow::Continue(blocked) => job = blocked,
+            }
+        }
+        let (sender, appended) = oneshot::channel();
+        let (partition, directory) = (self.this(), self.log.load().directory_key());
+        let queued = self.strand.submit_append(directory, move || {
+            let mut after = ActionsAfterUnlock::default();
+            let result = partition
+                .append_now(AppendMode::Blocking, job, &mut after)
+                .break_value()?;
+            CompletedProduceResponse::new(sender, result).send();
+            // Notify the followers of the records before waiting for the local flush.
+            let flush = std::mem::take(&mut after.flush);
+            partition.run_deferred(after);
+            flush
+                .then(|| -> DiskJobCompletionCallback { Box::new(move |blocking| partition.flush(blocking)) })
+        });
+        queued
+            .map(|()| AppendProgress::Queued(appended))
+            .map_err(|_| PartitionAppendError::Busy)
+    }
+
+    /// Claims the serial executor if it is idle and the log is likely to take `len` bytes without disk I/O.
+    pub(super) fn claim_to_buffer(&self, len: usize) -> Option<SerialExecutorClaim<'_>> {
+        self.log.load().may_buffer(len).then(|| self.strand.try_claim())?
+    }
+
+    /// Appends the records, or returns the job if it would block. Runs on the partition's serial executor.
     fn append_now(
         &self,
-        origin: AppendOrigin,
-        request: ProduceAppendRequest,
-        senders: PendingAppendSenders,
+        mode: AppendMode,
+        job: AppendJob,
         after: &mut ActionsAfterUnlock,
-    ) {
+    ) -> ControlFlow<Result<AppendResult, PartitionAppendError>, AppendJob> {
+        let AppendJob {
+            origin,
+            request,
+            done,
+        } = job;
+        let reject = |done, why| {
+            CompletedProduceResponse::new(done, Err(why)).send();
+            ControlFlow::Break(Err(why))
+        };
         let (admitted, has_followers) = {
             let state = &self.core.lock().state;
             let has_followers = state.leader().is_ok_and(|leader| leader.replicas().len() > 1);
@@ -180,27 +219,28 @@ impl Partition {
         };
         let epoch = match admitted {
             Ok(epoch) => epoch,
-            Err(why) => return senders.reject(why),
+            Err(why) => return reject(done, why),
         };
-        let acks = request.acks;
-        // Keep a shared slice of the request for the tail cache. With LogAppendTime, the log stores different bytes.
-        let batches = request.log_append_time.is_none().then(|| request.batches.clone());
-        let appended = self.log.load().append_as_leader(LeaderAppend {
+        let (acks, log) = (request.acks, self.log.load());
+        let append = LeaderAppend {
             batches: request.batches,
             leader_epoch: epoch,
             now_ms: SharedReplicaContext::wall_clock_ms(),
             log_append_time: request.log_append_time,
             origin,
-        });
+        };
+        let appended = log.append_as_leader_in(mode, &append);
         let mut piece = None;
         let (first_offset, until, log_append_time) = match appended {
             Ok(AppendOutcome::Appended(info)) => {
                 after.moved = true;
                 after.flush = info.flush_due;
                 BYTES_IN.increment(info.bytes);
-                piece = batches.filter(|_| has_followers).and_then(|batches| {
-                    TailCacheEntry::placed(&batches, info.first_offset, info.next_offset, epoch)
-                });
+                // With LogAppendTime, the log stores other bytes than the request has.
+                if has_followers && append.log_append_time.is_none() {
+                    piece =
+                        TailCacheEntry::placed(&append.batches, info.first_offset, info.next_offset, epoch);
+                }
                 (info.first_offset, info.next_offset, info.log_append_time)
             }
             Ok(AppendOutcome::Duplicate {
@@ -208,40 +248,47 @@ impl Partition {
                 last_offset,
                 log_append_time,
             }) => (first_offset, last_offset.next(), log_append_time),
-            Err(error) => return senders.reject(self.map_append_error(&error)),
+            Err(AppendError::WouldBlock) => {
+                let request = ProduceAppendRequest {
+                    batches: append.batches,
+                    ..request
+                };
+                return ControlFlow::Continue(AppendJob {
+                    origin,
+                    request,
+                    done,
+                });
+            }
+            Err(error) => return reject(done, self.map_append_error(&error)),
         };
         let result = AppendResult {
             base_offset: first_offset,
             log_append_time,
-            log_start_offset: self.log.load().log_start_offset(),
+            log_start_offset: log.log_start_offset(),
         };
-        {
-            let mut core = self.core.lock();
-            core.refresh(&self.log.load(), after);
+        let mut core = self.core.lock();
+        core.refresh(&log, after);
+        // The broker may have resigned its leaderships during the write.
+        if let Err(why) = core.state.check_append(Some(epoch)) {
             after
                 .due
-                .push(CompletedProduceResponse::new(senders.appended, Ok(result)));
-            // The broker may have resigned its leaderships during the write.
-            match core.state.check_append(Some(epoch)) {
-                Err(why) => after
-                    .due
-                    .push(CompletedProduceResponse::new(senders.done, Err(why.into()))),
-                Ok(_) => {
-                    if let Some(piece) = piece {
-                        core.tail.push(piece);
-                    }
-                    match acks {
-                        Acks::None => after
-                            .due
-                            .push(CompletedProduceResponse::new(senders.done, Ok(result))),
-                        Acks::Leader => core.durable_here.wait(until, result, senders.done),
-                        Acks::All => core.wait_committed(until, result, senders.done, after),
-                    }
-                    core.durable_moved(&self.log.load(), after);
-                    core.event(self, after, PartitionState::on_log_progress);
-                }
-            }
+                .push(CompletedProduceResponse::new(done, Err(why.into())));
+            return ControlFlow::Break(Ok(result));
         }
+        if let Some(piece) = piece {
+            core.tail.push(piece);
+        }
+        match acks {
+            Acks::None => after.due.push(CompletedProduceResponse::new(done, Ok(result))),
+            Acks::Leader => core.durable_here.wait(until, result, done),
+            Acks::All => core.wait_committed(until, result, done, after),
+        }
+        core.durable_moved(&log, after);
+        // Only a higher durable offset can commit records.
+        if after.durable_moved {
+            core.event(self, after, PartitionState::on_log_progress);
+        }
+        ControlFlow::Break(Ok(result))
     }
 
     fn map_append_error(&self, error: &AppendError) -> PartitionAppendError {
@@ -249,6 +296,7 @@ impl Partition {
             AppendError::OutOfOrderSequence { .. } => PartitionAppendError::OutOfOrderSequence,
             AppendError::InvalidProducerEpoch { .. } => PartitionAppendError::InvalidProducerEpoch,
             AppendError::Transaction(error) => map_transaction_error(error),
+            AppendError::WouldBlock => PartitionAppendError::Busy,
             AppendError::Empty | AppendError::Batch(_) => PartitionAppendError::Malformed,
             AppendError::OffsetWentBack { .. }
             | AppendError::EpochWentBack { .. }

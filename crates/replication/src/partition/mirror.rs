@@ -106,7 +106,7 @@ impl Partition {
         let last_epoch = highest_epoch(&batches, reset.unwrap_or(LeaderEpoch::ZERO))?;
         self.check_mirror_position(position, last_epoch)?;
         let log = self.log.load();
-        let appended = append_following(&log, position.log_end, batches);
+        let appended = append_following(&log, storage::AppendMode::Blocking, position.log_end, &batches);
         let (reply, commit) = oneshot::channel();
         {
             let mut core = self.core.lock();

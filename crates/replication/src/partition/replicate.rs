@@ -5,7 +5,7 @@ use std::sync::{Arc, LazyLock};
 
 use bytes::Bytes;
 use protocol::{LeaderEpoch, Offset, batch::BatchHeader};
-use storage::{AppendError, AppendInfo, Log, StorageError};
+use storage::{AppendError, AppendInfo, AppendMode, Log, StorageError};
 use tokio::sync::oneshot;
 
 use super::{ActionsAfterUnlock, Partition};
@@ -27,6 +27,16 @@ pub(crate) enum ReplicatedAppendOutcome {
     /// The append succeeded on the calling thread, or a flush is about to notify the partition's listeners.
     NeedsNoWakeUp,
     Finished(Result<(), ReplicationError>),
+}
+
+impl ReplicatedAppendOutcome {
+    fn on_calling_thread(result: Result<(), ReplicationError>) -> Self {
+        if result.is_ok() {
+            Self::NeedsNoWakeUp
+        } else {
+            Self::Finished(result)
+        }
+    }
 }
 
 impl Partition {
@@ -85,16 +95,37 @@ impl Partition {
         let log_start = self.start_to_follow(leader_epoch, log_start, log.log_start_offset());
         let deletes_records = log_start > log.log_start_offset();
         if batches.is_empty() && !deletes_records {
-            return report(match self.apply_high_watermark(leader_epoch, high_watermark) {
-                Ok(()) => ReplicatedAppendOutcome::NeedsNoWakeUp,
-                failed => ReplicatedAppendOutcome::Finished(failed),
-            });
+            let applied = self.apply_high_watermark(leader_epoch, high_watermark);
+            return report(ReplicatedAppendOutcome::on_calling_thread(applied));
+        }
+        if !deletes_records && let Some(claim) = self.claim_to_buffer(batches.len()) {
+            let mut after = ActionsAfterUnlock::default();
+            let appended = self.append_sent(
+                AppendMode::NonBlocking,
+                leader_epoch,
+                previous,
+                &batches,
+                high_watermark,
+                &mut after,
+            );
+            drop(claim);
+            if !matches!(appended, Err(ReplicationError::Busy)) {
+                after.nothing_to_acknowledge = appended.is_ok() && !after.durable_moved;
+                self.run_deferred(after);
+                return report(ReplicatedAppendOutcome::on_calling_thread(appended));
+            }
         }
         let partition = self.this();
         let job = move || -> Option<DiskJobCompletionCallback> {
             let (mut after, is_small) = (ActionsAfterUnlock::default(), batches.len() < SMALL_APPEND_BYTES);
-            let mut appended =
-                partition.append_sent(leader_epoch, previous, batches, high_watermark, &mut after);
+            let mut appended = partition.append_sent(
+                AppendMode::Blocking,
+                leader_epoch,
+                previous,
+                &batches,
+                high_watermark,
+                &mut after,
+            );
             // A follower can free space on a full disk only by advancing its log start offset.
             if deletes_records && matches!(appended, Ok(()) | Err(ReplicationError::Exhausted)) {
                 let followed = partition.follow_log_start(log_start);
@@ -148,12 +179,14 @@ impl Partition {
         Ok(())
     }
 
-    /// Appends the leader's batches. Runs on the partition's serial executor.
+    /// Appends the leader's batches. Runs on the partition's serial executor. [`ReplicationError::Busy`] means that the
+    /// append would block, and that nothing has changed.
     fn append_sent(
         &self,
+        mode: AppendMode,
         epoch: LeaderEpoch,
         previous: Offset,
-        batches: Bytes,
+        batches: &[u8],
         high_watermark: Offset,
         after: &mut ActionsAfterUnlock,
     ) -> Result<(), ReplicationError> {
@@ -169,13 +202,14 @@ impl Partition {
             core.state.removal_bounds().removed_below
         };
         if previous < removed_below && self.log.load().removed_below() < removed_below {
+            mode.check_may_block().map_err(|_| ReplicationError::Busy)?;
             let raised = self.log.load().raise_removed_below(removed_below);
             raised.map_err(|error| self.replica_error(&error.into()))?;
         }
         let appends = !batches.is_empty();
         let appended = if appends {
-            check_epochs(&batches, epoch)?;
-            append_following(&self.log.load(), previous, batches).map(|info| {
+            check_epochs(batches, epoch)?;
+            append_following(&self.log.load(), mode, previous, batches).map(|info| {
                 REPLICATION_BYTES_IN.increment(info.bytes);
                 after.flush = info.flush_due;
                 after.moved = true;
@@ -183,6 +217,9 @@ impl Partition {
         } else {
             Ok(())
         };
+        if matches!(appended, Err(AppendError::WouldBlock)) {
+            return Err(ReplicationError::Busy);
+        }
         {
             let mut core = self.core.lock();
             match &appended {
@@ -250,6 +287,7 @@ impl Partition {
                 self.storage_failed_if_dead();
                 ReplicationError::Exhausted
             }
+            AppendError::WouldBlock => ReplicationError::Busy,
             AppendError::Empty
             | AppendError::Batch(_)
             | AppendError::OffsetWentBack { .. }
@@ -492,16 +530,18 @@ fn check_epochs(batches: &[u8], leader_epoch: LeaderEpoch) -> Result<(), Replica
 /// records. An empty log then stores the whole batch and sets its own start offset inside it.
 pub(crate) fn append_following(
     log: &Log,
+    mode: AppendMode,
     previous: Offset,
-    batches: Bytes,
+    batches: &[u8],
 ) -> Result<AppendInfo, AppendError> {
-    let first = BatchHeader::parse(&batches)?;
+    let first = BatchHeader::parse(batches)?;
     let holds_previous = first.base_offset < previous && previous < first.next_offset();
     if !holds_previous || log.log_start_offset() != log.log_end_offset() {
-        return log.append_as_follower(batches);
+        return log.append_as_follower_in(mode, batches);
     }
+    mode.check_may_block()?;
     log.truncate_fully_and_start_at(first.base_offset)?;
-    let info = log.append_as_follower(batches)?;
+    let info = log.append_as_follower_in(mode, batches)?;
     log.advance_log_start(previous)?;
     // `previous` was already reported as durable, and the durable offset never decreases without a truncation.
     log.flush()?;

@@ -4,10 +4,11 @@ use std::{sync::Arc, time::Instant};
 
 use parking_lot::{Condvar, Mutex, MutexGuard};
 
-use super::pacing::{GroupCommitPacer, SingleActiveLogDetector};
+use super::pacing::{GroupCommitPacer, SingleActiveLogDetector, SustainedLoadDetector};
 use super::{FlushRequest, FlusherInner, NoopFlushListener};
 use crate::journal::{CommitOutcome, Journal};
 use crate::metric_names;
+use crate::segment::FileWrite;
 
 /// The requests for one journal. One group commit runs at a time, on the queue's thread or on a caller's.
 pub(super) struct GroupCommitQueue {
@@ -23,6 +24,7 @@ struct QueueState {
     submissions: usize,
     pacer: GroupCommitPacer,
     lone: SingleActiveLogDetector,
+    sustained: SustainedLoadDetector,
     is_committing: bool,
     /// Whether the queue's thread waits without a timeout.
     is_parked: bool,
@@ -117,7 +119,13 @@ impl GroupCommitQueue {
         let capacity = state.requests.len().min(256);
         let mut requests = std::mem::replace(&mut state.requests, Vec::with_capacity(capacity));
         let submissions = std::mem::take(&mut state.submissions);
-        state.pacer.on_group(submissions, Instant::now());
+        let now = Instant::now();
+        state.pacer.on_group(submissions, now);
+        let write = if state.sustained.on_group(now) {
+            FileWrite::Deferred
+        } else {
+            FileWrite::Done
+        };
         MutexGuard::unlocked(state, move || {
             let identity = |request: &FlushRequest| {
                 (
@@ -129,7 +137,7 @@ impl GroupCommitQueue {
             requests.sort_unstable_by_key(identity);
             requests.dedup_by_key(|request| identity(request));
             let logs: Vec<_> = requests.iter().map(|request| &request.log).collect();
-            let mut outcomes = self.journal.commit(&logs).into_iter();
+            let mut outcomes = self.journal.commit(&logs, write).into_iter();
             let mut direct: Vec<_> = requests
                 .extract_if(.., |_| outcomes.next() != Some(CommitOutcome::Durable))
                 .collect();
@@ -146,6 +154,12 @@ impl GroupCommitQueue {
                     listener.flushed(Ok(log.durable_offset()));
                 }
             });
+            let threshold = self.journal.write_buffers().write_threshold();
+            for FlushRequest { log, .. } in &requests {
+                if log.unwritten_bytes() > threshold {
+                    log.write_buffered();
+                }
+            }
         });
         state.is_committing = false;
     }

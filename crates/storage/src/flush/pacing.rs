@@ -37,6 +37,33 @@ impl GroupCommitPacer {
     }
 }
 
+/// Detects a sustained load, under which merging the writes to a segment saves CPU time. At other times, a record is in
+/// its segment's file before it is acknowledged, so that the file can be inspected or copied at once.
+#[derive(Debug, Default)]
+pub(super) struct SustainedLoadDetector {
+    last_group: Option<Instant>,
+    groups_without_pause: u32,
+}
+
+impl SustainedLoadDetector {
+    const GROUPS: u32 = 200;
+    const PAUSE: Duration = Duration::from_millis(200);
+
+    /// Records the start of a group commit, and returns whether the load is sustained.
+    pub(super) fn on_group(&mut self, now: Instant) -> bool {
+        let continues = self
+            .last_group
+            .replace(now)
+            .is_some_and(|last| now < last + Self::PAUSE);
+        self.groups_without_pause = if continues {
+            self.groups_without_pause.saturating_add(1)
+        } else {
+            0
+        };
+        self.groups_without_pause >= Self::GROUPS
+    }
+}
+
 /// Detects that only one log of a directory is being written. Syncing its segment then takes no more syncs than the
 /// journal would, and writes the bytes once.
 #[derive(Debug, Default)]

@@ -123,6 +123,13 @@ impl Journal {
         let covered: Vec<_> = open
             .filter_map(|log| Some((log.sync_target()?, Arc::downgrade(&log))))
             .collect();
+        if !covered
+            .iter()
+            .filter_map(|(_, log)| log.upgrade())
+            .all(|log| log.write_buffered())
+        {
+            return false;
+        }
         if let Err(error) = disk::sync_file_system(dir, &self.dir) {
             self.has_syncfs_failed.store(true, Ordering::Relaxed);
             tracing::warn!(%error, "syncfs failed; journal checkpoints sync each log separately until the broker restarts");

@@ -156,7 +156,12 @@ pub(super) fn remove_all(dir: &Path, journal: JournalId) -> Result<(), StorageEr
     // A startup keeps files that have no list.
     disk::sync_dir(dir)?;
     let list = journal.list_file_name();
-    for name in [format!("{list}{TEMP_SUFFIX}"), list, journal.kept_file_name()] {
+    for name in [
+        format!("{list}{TEMP_SUFFIX}"),
+        list,
+        journal.kept_file_name(),
+        journal.sequence_file_name(),
+    ] {
         disk::remove(&dir.join(name))?;
     }
     disk::sync_dir(dir)

@@ -62,6 +62,11 @@ impl JournalId {
         format!("{:08x}.journal-kept", self.0)
     }
 
+    /// The name of the file with the sequence of the last synced group.
+    pub(crate) fn sequence_file_name(self) -> String {
+        format!("{:08x}.journal-sequence", self.0)
+    }
+
     /// The name of the file that lists the journal's files, each on a line with its size.
     pub(crate) fn list_file_name(self) -> String {
         format!("{:08x}{LIST_SUFFIX}", self.0)

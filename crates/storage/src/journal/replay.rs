@@ -19,6 +19,7 @@ use protocol::Offset;
 
 use super::format::{self, EntryHeader, JournalFileId, JournalId, JournalToken};
 use super::segment_replay::replay_segment;
+use super::sequence::SequenceFile;
 use super::{file, owner};
 use crate::error::StorageError;
 use crate::fs::{disk, syncfs};
@@ -163,7 +164,7 @@ fn replay_one(
     report: &mut ReplayReport,
 ) -> Result<(), StorageError> {
     let paths: Vec<_> = files.iter().map(|id| dir.join(id.file_name())).collect();
-    let contents = scan(files, &paths)?;
+    let contents = scan(files, &paths, SequenceFile::new(dir, journal).read())?;
     let lacks_files = files.is_empty() || file::lacks_listed_file(dir, journal)?;
     let is_damaged = lacks_files || contents.missing_groups > 0;
     let current = || members.iter().filter(|member| !member.is_stale);
@@ -254,10 +255,14 @@ pub(crate) fn tokens_in(log: &Path) -> Result<Vec<JournalToken>, StorageError> {
         .collect())
 }
 
-fn scan(ids: &[JournalFileId], paths: &[PathBuf]) -> Result<JournalContents, StorageError> {
+fn scan(
+    ids: &[JournalFileId],
+    paths: &[PathBuf],
+    last_synced: Option<u64>,
+) -> Result<JournalContents, StorageError> {
     let mut contents = JournalContents::default();
     let (mut sequences, mut replay_from) = (Vec::new(), 1);
-    let mut last_begun = 0;
+    let mut last_begun = last_synced.map_or(0, |synced| synced.saturating_add(1));
     for (index, (&id, path)) in ids.iter().zip(paths).enumerate() {
         let bytes = file::read(path)?;
         last_begun = format::last_begun(id, &bytes).unwrap_or(0).max(last_begun);

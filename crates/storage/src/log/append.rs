@@ -1,9 +1,9 @@
-//! Appends. A leader assigns offsets to batches; a follower appends batches that already have them. Record bytes are
-//! copied only when the leader overwrites their timestamps.
+//! Appends. A leader assigns offsets to batches; a follower appends batches that already have them.
 
-use std::{io::IoSlice, ops::Range, sync::atomic::Ordering};
+use std::ops::Range;
 
 use bytes::{Bytes, BytesMut};
+use parking_lot::MutexGuard;
 use protocol::{
     LeaderEpoch, Offset, ProducerEpoch, ProducerId,
     batch::{
@@ -11,22 +11,36 @@ use protocol::{
         verify_crc,
     },
 };
+use smallvec::SmallVec;
 
 use super::{Log, LogWriterState};
 use crate::error::StorageError;
-use crate::format::FileKind;
-use crate::fs::disk;
 use crate::producers::{
     AppendOrigin, ProducerError, ProducerState, SequenceCheck, SequenceError, TransactionError,
 };
 
 /// The length of the batch prefix with the fields that the leader assigns: base offset and leader epoch.
 const PREFIX_LEN: usize = 16;
-/// A log that acknowledges from the page cache is still flushed after this many bytes. Flushing a whole segment at roll
-/// time would fill the disk queue and stall appends for tenths of a second, and only flushed pages can be evicted.
-const WRITE_BEHIND_BYTES: u64 = 16 << 20;
 /// How many offsets after a gap in a follower's batches may have further gaps without another sync.
 const GAP_HEADROOM: i64 = 1 << 16;
+
+/// Whether an append may wait for the disk.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum AppendMode {
+    /// The append does whatever disk I/O it needs.
+    Blocking,
+    /// The append only copies to memory. If that is not enough, it fails with [`AppendError::WouldBlock`].
+    NonBlocking,
+}
+
+impl AppendMode {
+    /// Fails in non-blocking mode. Call it before a step that needs the disk, while nothing has changed yet.
+    pub fn check_may_block(self) -> Result<(), AppendError> {
+        (self == Self::Blocking)
+            .then_some(())
+            .ok_or(AppendError::WouldBlock)
+    }
+}
 
 /// The arguments of a leader append.
 #[derive(Clone, Debug)]
@@ -129,6 +143,9 @@ pub enum AppendError {
     /// There are no offsets left for the batch.
     #[error("the log's offsets are exhausted: the next offset would overflow")]
     OffsetsExhausted,
+    /// A non-blocking append needs the disk. Nothing has changed.
+    #[error("the append has to wait for the disk")]
+    WouldBlock,
     /// A disk operation failed, or the log has already failed.
     #[error(transparent)]
     Storage(#[from] StorageError),
@@ -170,19 +187,28 @@ impl From<ProducerError> for AppendError {
 
 /// A batch of the buffer that is being appended.
 #[derive(Clone, Debug)]
-struct PendingBatch {
-    header: BatchHeader,
+pub(super) struct PendingBatch {
+    pub(super) header: BatchHeader,
     /// The parsed marker, if the batch ends a transaction.
-    marker: Option<EndMarker>,
+    pub(super) marker: Option<EndMarker>,
     /// The batch's position in the buffer.
-    range: Range<usize>,
+    pub(super) range: Range<usize>,
     /// The new first 16 bytes of the batch, with the base offset and leader epoch that the leader assigned, if it did.
     prefix: Option<[u8; PREFIX_LEN]>,
 }
 
+impl PendingBatch {
+    /// The batch in the buffer `bytes`, with the base offset and leader epoch that the leader assigned.
+    pub(super) fn slices<'a>(&'a self, bytes: &'a [u8]) -> impl Iterator<Item = &'a [u8]> {
+        let prefix = self.prefix.as_ref().map(|prefix| &prefix[..]);
+        let rest = &bytes[self.range.start + prefix.map_or(0, <[u8]>::len)..self.range.end];
+        prefix.into_iter().chain([rest])
+    }
+}
+
 /// Checks that `bytes` are whole batches, back to back.
-fn parse(bytes: &[u8]) -> Result<Vec<PendingBatch>, AppendError> {
-    let mut batches = Vec::with_capacity(1);
+fn parse(bytes: &[u8]) -> Result<SmallVec<[PendingBatch; 2]>, AppendError> {
+    let mut batches = SmallVec::new();
     let mut at = 0;
     while at < bytes.len() {
         let header = BatchHeader::parse(&bytes[at..])?;
@@ -227,13 +253,30 @@ impl Log {
     /// sequences and batches that fail transaction validation are not appended ([`ProducerState::admit`]). The batches
     /// are readable on return, and durable once [`Log::durable_offset`] has passed them.
     pub fn append_as_leader(&self, append: LeaderAppend) -> Result<AppendOutcome, AppendError> {
-        let mut batches = parse(&append.batches)?;
-        let bytes = match append.log_append_time {
-            Some(time) => stamped(&append.batches, &mut batches, time)?,
-            None => append.batches,
-        };
+        self.append_as_leader_in(AppendMode::Blocking, &append)
+    }
 
-        let mut writer = self.writer.lock();
+    fn lock_writer(&self, mode: AppendMode) -> Result<MutexGuard<'_, LogWriterState>, AppendError> {
+        match mode {
+            AppendMode::Blocking => Ok(self.writer.lock()),
+            AppendMode::NonBlocking => self.writer.try_lock().ok_or(AppendError::WouldBlock),
+        }
+    }
+
+    /// [`Log::append_as_leader`] in the given mode.
+    pub fn append_as_leader_in(
+        &self,
+        mode: AppendMode,
+        append: &LeaderAppend,
+    ) -> Result<AppendOutcome, AppendError> {
+        let mut batches = parse(&append.batches)?;
+        let stamped = append
+            .log_append_time
+            .map(|time| stamped(&append.batches, &mut batches, time))
+            .transpose()?;
+        let bytes = stamped.as_ref().unwrap_or(&append.batches);
+
+        let mut writer = self.lock_writer(mode)?;
         self.check_usable(&writer)?;
         self.check_room()?;
         if let Some(latest) = self.latest_epoch()
@@ -275,7 +318,7 @@ impl Log {
                 .ok_or(AppendError::OffsetsExhausted)?;
         }
         writer.now_ms = writer.now_ms.max(append.now_ms);
-        let mut info = self.write(&mut writer, &bytes, &batches)?;
+        let mut info = self.write(&mut writer, bytes, &batches, mode)?;
         info.log_append_time = append.log_append_time;
         if append.origin == AppendOrigin::Marker(TransactionVersion::V1) {
             let mut producers = self.producers.lock();
@@ -292,12 +335,17 @@ impl Log {
     /// epochs. Offsets may have gaps from compaction. After an error, a prefix of the batches may have been appended;
     /// check the log end offset.
     pub fn append_as_follower(&self, batches: Bytes) -> Result<AppendInfo, AppendError> {
-        let placed = parse(&batches)?;
+        self.append_as_follower_in(AppendMode::Blocking, &batches)
+    }
+
+    /// [`Log::append_as_follower`] in the given mode.
+    pub fn append_as_follower_in(&self, mode: AppendMode, batches: &[u8]) -> Result<AppendInfo, AppendError> {
+        let placed = parse(batches)?;
         for batch in &placed {
             verify_crc(&batches[batch.range.clone()])?;
         }
 
-        let mut writer = self.writer.lock();
+        let mut writer = self.lock_writer(mode)?;
         self.check_usable(&writer)?;
         self.check_room()?;
         let (mut expected, mut latest) = (self.log_end_offset(), self.latest_epoch());
@@ -322,13 +370,16 @@ impl Log {
             }
             (expected, latest) = (header.next_offset(), Some(header.leader_epoch));
         }
+        let segment_bytes = self.config.load().segment_bytes as usize;
+        if last_gap_end.is_some() || batches.len() > segment_bytes {
+            mode.check_may_block()?;
+        }
         // The source has checked the reason for its gaps while reading.
         if let Some(end) = last_gap_end.filter(|&end| end > self.files.gaps_below()) {
             self.allow_gaps_below(Offset(end.0.saturating_add(GAP_HEADROOM)))?;
         }
 
         // Append only as many batches at once as fit in a segment, so that followers' segments respect the size limit.
-        let segment_bytes = self.config.load().segment_bytes as usize;
         let mut info: Option<AppendInfo> = None;
         let mut rest = &placed[..];
         while let Some(first) = rest.first() {
@@ -337,7 +388,7 @@ impl Log {
                 .take_while(|b| b.range.end - first.range.start <= segment_bytes)
                 .count();
             let (now, later) = rest.split_at(fitting.max(1));
-            let written = self.write(&mut writer, &batches, now)?;
+            let written = self.write(&mut writer, batches, now, mode)?;
             if last_gap_end.is_some() {
                 self.extend_placement(&writer);
             }
@@ -353,79 +404,6 @@ impl Log {
             rest = later;
         }
         info.ok_or(AppendError::Empty)
-    }
-
-    /// Atomically writes validated batches at the end of the log and makes them visible.
-    fn write(
-        &self,
-        writer: &mut LogWriterState,
-        bytes: &Bytes,
-        batches: &[PendingBatch],
-    ) -> Result<AppendInfo, StorageError> {
-        let (first, last) = (&batches[0], &batches[batches.len() - 1]);
-        let len = (last.range.end - first.range.start) as u64;
-        self.roll_before(writer, len, batches.iter().map(|batch| &batch.header))?;
-
-        let active = self.active();
-        let file = self.open_for_write(&active)?;
-        let position = active.size();
-        self.reserve(writer, &file, position + len);
-        let path = active.path(FileKind::Log);
-        if let Err(error) = disk::write_at(&file, &path, &mut slices(bytes, batches), position) {
-            // Readers and recovery must not see the partial write.
-            disk::set_len(&file, &path, position).map_err(|error| self.fail(&error))?;
-            writer.reserved = position;
-            self.note_error(&error);
-            return Err(error);
-        }
-
-        let mut at = position;
-        let mut records = 0;
-        for PendingBatch { header, marker, .. } in batches {
-            active.add_to_indexes(header, at);
-            at += header.size as u64;
-            records += u64::from(header.last_offset_delta.unsigned_abs()) + 1;
-            if let Some(aborted) = self.producers.lock().apply_batch(header, *marker) {
-                active.add_aborted(aborted);
-            }
-            if self
-                .latest_epoch()
-                .is_none_or(|latest| latest < header.leader_epoch)
-            {
-                writer.epochs_dirty |= self
-                    .epochs
-                    .write()
-                    .assign(header.leader_epoch, header.base_offset);
-            }
-        }
-        if position == 0 {
-            self.active_placed_bytes.store(0, Ordering::Release);
-            writer.first_timestamp = Some(first.header.max_timestamp).filter(|&t| t >= 0);
-        }
-        writer.active_dirty = true;
-        writer.unflushed_records += records;
-        writer.unflushed_since_ms.get_or_insert(writer.now_ms);
-        self.note_pending_work();
-
-        let next_offset = last.header.next_offset();
-        self.note_verified(&active, self.generation(), position..position + len);
-        active.set_size(position + len);
-        self.end.store(next_offset.0, Ordering::Release);
-        self.buffer_for_journal(active.base(), position, len as usize, || slices(bytes, batches));
-        let flush_messages = self.config.load().flush_messages;
-        if flush_messages > 1 {
-            self.durable.store(next_offset.0, Ordering::Release);
-        }
-        Ok(AppendInfo {
-            first_offset: first.header.base_offset,
-            last_offset: last.header.last_offset(),
-            log_append_time: None,
-            log_start_offset: self.log_start_offset(),
-            next_offset,
-            bytes: len,
-            flush_due: writer.unflushed_records >= flush_messages
-                || position % WRITE_BEHIND_BYTES + len >= WRITE_BEHIND_BYTES,
-        })
     }
 }
 
@@ -453,20 +431,4 @@ fn admit(
         }
     }
     Ok(None)
-}
-
-/// The batches as slices for a vectored write, with the base offsets and leader epochs that the leader assigned.
-fn slices<'a>(bytes: &'a Bytes, batches: &'a [PendingBatch]) -> Vec<IoSlice<'a>> {
-    let mut slices = Vec::with_capacity(batches.len() * 2);
-    for batch in batches {
-        let whole = &bytes[batch.range.clone()];
-        match &batch.prefix {
-            Some(prefix) => {
-                slices.push(IoSlice::new(prefix));
-                slices.push(IoSlice::new(&whole[PREFIX_LEN..]));
-            }
-            None => slices.push(IoSlice::new(whole)),
-        }
-    }
-    slices
 }

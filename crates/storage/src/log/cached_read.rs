@@ -1,4 +1,4 @@
-//! Non-blocking reads from the page cache, on the caller's thread.
+//! Non-blocking reads from the write buffer and the page cache, on the caller's thread.
 //!
 //! These reads never wait for the disk or return an error. In any unusual case (a cache miss, a closed file,
 //! corruption, a file system without `RWF_NOWAIT`) they return `None`, and the caller falls back to [`Log::read`].
@@ -164,7 +164,8 @@ impl PreparedLogRead {
         let (mut has_transactions, mut expected, mut ends_after_gap) = (false, self.first, false);
         let epochs = self.log.epochs.try_read()?;
         let limits = self.limits(&epochs);
-        while bytes.end < self.bytes.end && next < request.upper {
+        let written = self.segment.written_size().min(self.bytes.end);
+        while bytes.end < written && next < request.upper {
             let worth_reading = (HEADERS_MIN + (bytes.end - start) / BYTES_PER_HEADER).min(HEADERS_MAX);
             headers += 1;
             if headers > worth_reading {
@@ -280,7 +281,11 @@ impl PreparedLogRead {
     }
 
     fn read(&self, file: &File, position: u64, buffer: &mut [u8]) -> Option<()> {
-        let read = read_if_cached(file, position, buffer);
+        let from_file = self.segment.read_buffered(position, buffer);
+        if from_file == 0 {
+            return Some(());
+        }
+        let read = read_if_cached(file, position, &mut buffer[..from_file]);
         if read.is_none() {
             // From here on, the kernel's read-ahead loads data from the disk.
             self.log.verified.lock().forget(self.version());

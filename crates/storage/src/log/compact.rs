@@ -216,7 +216,7 @@ impl Log {
             }
             if config.max_compaction_lag_ms().is_some() {
                 let file = segment.file()?;
-                let first = BatchScanner::new(&file, 0, segment.size()).next_header();
+                let first = BatchScanner::new(&file, 0, segment.stored_size()?).next_header();
                 let first = first.map_err(|error| segment.scan_error(error, 0))?;
                 facts.first_ms = first.map(|(header, _)| header.max_timestamp).filter(|&t| t > 0);
             }

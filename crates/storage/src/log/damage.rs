@@ -101,7 +101,7 @@ impl Log {
         let was_replaced = self.reload_if_replaced(structure, base)?;
         let (segment, end) = self.segment_at(base);
         let file = direct::open(&segment.path(FileKind::Log))?;
-        let mut scanner = segment.scanner(&file, Some(end), self.expected_epochs());
+        let mut scanner = segment.scanner(&file, Some(end), self.expected_epochs())?;
         let found = scanner
             .all_damage(segment.compacted_layout())
             .map_err(|error| segment.read_error(error))?;

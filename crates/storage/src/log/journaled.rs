@@ -9,10 +9,9 @@
 //!
 //! An entry is written only if everything before it is durable, and so are the name of its segment and its leader epoch.
 //! Otherwise the log is flushed directly. That happens once after joining, after each roll or leader change, and after an
-//! append that was too large to copy.
+//! append that was too large to buffer.
 
 use std::{
-    io::IoSlice,
     path::Path,
     sync::{
         Arc, OnceLock,
@@ -28,7 +27,8 @@ use crate::error::StorageError;
 use crate::fs::disk;
 use crate::journal::format::{EntryHeader, GroupBuffer, JournalToken};
 use crate::journal::{Journal, MAX_ENTRY_BYTES, owner};
-use crate::segment::SegmentSyncPoint;
+use crate::log_config::LogConfig;
+use crate::segment::{Segment, SegmentSyncPoint, WriteBufferBudget};
 
 /// The average number of journaled bytes after which a log is flushed without waiting for a checkpoint. A larger sync
 /// would delay the group commits that queue behind it on the disk.
@@ -42,6 +42,8 @@ pub(super) struct LogJournalState {
     /// Set and cleared only under the flush lock. This lock is taken last and never held during disk I/O, so a group
     /// commit does not wait for a log that rolls.
     membership: Mutex<Option<JournaledLogProgress>>,
+    /// Whether `membership` is set. Appends read this without the lock, because they are correct with either answer.
+    has_token: AtomicBool,
     /// Whether the next direct flush joins the journal.
     wants_to_join: AtomicBool,
     /// The bytes that were appended since a flush or a group commit last began.
@@ -60,13 +62,14 @@ struct JournaledLogProgress {
     ready: Option<LogLayout>,
     /// The base offset of the segment of the last append.
     last_segment: Offset,
+    /// The size of that segment after the append.
+    last_segment_size: u64,
     /// The log end offset.
     appended: Offset,
     /// The end of the last entry.
     journaled: Offset,
     /// The use of a journal file that the last entry is in.
     activation: Option<u64>,
-    copy: Option<AppendedBytesToJournal>,
 }
 
 /// The state of a log that only a direct flush makes durable: its segment files and its leader epoch file.
@@ -75,22 +78,6 @@ pub(super) struct LogLayout {
     active_base: Option<Offset>,
     /// The latest leader epoch and its start offset.
     latest_epoch: Option<(LeaderEpoch, Option<Offset>)>,
-}
-
-/// A copy of the last bytes of the log, for the next group commit.
-#[derive(Debug)]
-struct AppendedBytesToJournal {
-    journal: Arc<Journal>,
-    /// The log end offset before these bytes.
-    from: Offset,
-    position: u32,
-    bytes: Vec<u8>,
-}
-
-impl Drop for AppendedBytesToJournal {
-    fn drop(&mut self) {
-        self.journal.release_buffer(self.bytes.len());
-    }
 }
 
 /// What a log contributes to a group commit.
@@ -161,41 +148,32 @@ impl Log {
         is_due
     }
 
-    /// Keeps a copy of an append for the next group commit. Its `len` bytes were written at `position` of the segment with the
-    /// base offset `segment`. The caller holds the writer lock and has published the new log end offset.
-    pub(super) fn buffer_for_journal<'a>(
-        &self,
-        segment: Offset,
-        position: u64,
-        len: usize,
-        slices: impl FnOnce() -> Vec<IoSlice<'a>>,
-    ) {
+    /// Whether the log has a token. Not blocking.
+    pub(super) fn is_journaled(&self) -> bool {
+        self.journal.has_token.load(Ordering::Relaxed)
+    }
+
+    /// Whether a non-blocking append of `len` bytes is worth trying. Not blocking.
+    pub fn may_buffer(&self, len: usize) -> bool {
+        let unflushed = self.journal.unflushed_bytes.load(Ordering::Relaxed);
+        self.is_journaled() && unflushed + len as u64 <= MAX_ENTRY_BYTES as u64
+    }
+
+    /// The memory budget for an append of `len` bytes, if the next group commit can take it. Not blocking.
+    pub(super) fn budget_to_buffer(&self, config: &LogConfig, len: u64) -> Option<&Arc<WriteBufferBudget>> {
+        let journal = self.journal.journal.get()?;
+        (self.may_buffer(len as usize) && journal.is_enabled() && config.syncs_before_ack())
+            .then(|| journal.write_buffers())
+    }
+
+    /// Offers an append of `len` bytes to the next group commit. The caller holds the writer lock, and has published
+    /// the size of `active` and the log end offset.
+    pub(super) fn note_appended(&self, active: &Segment, len: u64) {
         let mut membership = self.journal.membership.lock();
-        self.journal
-            .unflushed_bytes
-            .fetch_add(len as u64, Ordering::Relaxed);
-        let Some(member) = &mut *membership else { return };
-        let from = std::mem::replace(&mut member.appended, self.log_end_offset());
-        let is_same_segment = std::mem::replace(&mut member.last_segment, segment) == segment;
-        let earlier = member.copy.take().filter(|_| is_same_segment);
-        let Some((journal, position)) = self.enabled_journal().zip(u32::try_from(position).ok()) else {
-            return;
-        };
-        let earlier_len = earlier.as_ref().map_or(0, |copy| copy.bytes.len());
-        if earlier_len + len > MAX_ENTRY_BYTES || !journal.reserve_buffer(len) {
-            return;
-        }
-        let copy = member
-            .copy
-            .insert(earlier.unwrap_or_else(|| AppendedBytesToJournal {
-                journal: Arc::clone(journal),
-                from,
-                position,
-                bytes: Vec::new(),
-            }));
-        copy.bytes.reserve(len);
-        for slice in slices() {
-            copy.bytes.extend_from_slice(&slice);
+        self.journal.unflushed_bytes.fetch_add(len, Ordering::Relaxed);
+        if let Some(member) = &mut *membership {
+            member.appended = self.log_end_offset();
+            (member.last_segment, member.last_segment_size) = (active.base(), active.size());
         }
     }
 
@@ -216,24 +194,31 @@ impl Log {
         // The durable offset cannot be used here: with `flush.messages` above 1 it also counts the page cache.
         let persisted = member.journaled.max(self.recovery_point());
         if persisted >= member.appended {
-            member.copy = None;
             return AddToGroupCommitResult::Nothing;
         }
-        let Some(copy) = member.copy.take_if(|copy| copy.from <= persisted) else {
+        let push = |position, batches: &[u8]| {
+            let header = EntryHeader {
+                token: member.token,
+                segment: member.last_segment,
+                position,
+                end: member.appended,
+            };
+            group.push(header, batches);
+        };
+        let segments = self.segments.load();
+        let active = segments
+            .last()
+            .filter(|active| active.base() == member.last_segment);
+        let Some(len) = active
+            .and_then(|active| active.take_for_journal(member.last_segment_size, MAX_ENTRY_BYTES, push))
+        else {
             return AddToGroupCommitResult::NeedsFlush;
         };
-        let header = EntryHeader {
-            token: member.token,
-            segment: member.last_segment,
-            position: copy.position,
-            end: member.appended,
-        };
-        group.push(header, &copy.bytes);
         member.journaled = member.appended;
         self.journal.unflushed_bytes.store(0, Ordering::Relaxed);
         self.journal
             .journaled_bytes
-            .fetch_add(copy.bytes.len() as u64, Ordering::Relaxed);
+            .fetch_add(len as u64, Ordering::Relaxed);
         AddToGroupCommitResult::Entry(JournaledEntry {
             token: member.token,
             end: member.appended,
@@ -286,11 +271,12 @@ impl Log {
             first_segment: active,
             ready: None,
             last_segment: active,
+            last_segment_size: self.active().size(),
             appended: self.log_end_offset(),
             journaled: Offset::ZERO,
             activation: None,
-            copy: None,
         });
+        self.journal.has_token.store(true, Ordering::Relaxed);
     }
 
     /// The log's current layout. Not blocking.
@@ -307,9 +293,6 @@ impl Log {
     pub(super) fn after_direct_flush(&self, layout: LogLayout) {
         if let Some(member) = &mut *self.journal.membership.lock() {
             member.ready = Some(layout);
-            if member.appended <= self.recovery_point() {
-                member.copy = None;
-            }
             self.journal.journaled_bytes.store(0, Ordering::Relaxed);
         }
     }
@@ -430,6 +413,7 @@ impl Log {
             .map_err(|error| self.fail(&error))?;
         self.journal.journaled_bytes.store(0, Ordering::Relaxed);
         *self.journal.membership.lock() = None;
+        self.journal.has_token.store(false, Ordering::Relaxed);
         Ok(())
     }
 
@@ -452,6 +436,7 @@ impl Log {
             return self.leave_journal(&flushing);
         }
         *self.journal.membership.lock() = None;
+        self.journal.has_token.store(false, Ordering::Relaxed);
         Ok(())
     }
 

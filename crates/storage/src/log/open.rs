@@ -141,6 +141,7 @@ impl Log {
             first_timestamp: opened.tail.first_timestamp,
             created_ms: options.now_ms,
             now_ms: options.now_ms,
+            is_preallocated: false,
             reserved: opened.segments.last().map_or(0, |active| active.size()),
         };
         let log = Self {
@@ -178,6 +179,7 @@ impl Log {
             home: OnceLock::new(),
             unlisted: Mutex::default(),
             deleted: Mutex::default(),
+            end_at_maintenance: AtomicI64::new(-1),
             pending_work: AtomicBool::new(true),
             structure: Mutex::new(()),
             writer: Mutex::new(writer),
@@ -217,6 +219,7 @@ impl Log {
             let mut writer = self.writer.lock();
             self.check_usable(&writer)?;
             let active = self.active();
+            active.write_buffered()?;
             active.write_indexes()?;
             self.write_snapshot(&mut writer, self.log_end_offset())?;
             if writer.reserved > active.size() {
@@ -238,6 +241,8 @@ impl Log {
             let _writer = self.writer.lock();
             self.closed.store(true, Ordering::Release);
         }
+        // The caller may keep the files, or read them by their names.
+        self.write_buffered();
         self.close_journal(clean)
     }
 }
@@ -536,7 +541,7 @@ fn clean_tail(
     let file = active.hold_for_write()?;
     let first = BatchScanner::new(&file, 0, active.size()).next_header();
     let Ok(first) = first else { return Ok(None) };
-    let mut scanner = active.scanner(&file, None, epochs.clone()).reading(LOOKUP_BYTES);
+    let mut scanner = active.scanner(&file, None, epochs.clone())?.reading(LOOKUP_BYTES);
     let read_error = |error| active.read_error(error);
     if let Some(entry) = indexes.entry_for(UNBOUNDED) {
         scanner.seek_indexed(entry).map_err(read_error)?;

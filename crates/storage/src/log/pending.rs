@@ -1,4 +1,4 @@
-//! A log's deferred work: scheduled flushes and files to remove.
+//! A log's deferred work: scheduled flushes, buffered bytes to write and files to remove.
 //!
 //! Most logs on a large broker have none, which one flag indicates. The flag is set after work is created, or under the
 //! lock that guards the work, and is cleared before the work is checked. So no work is missed.
@@ -35,10 +35,20 @@ impl Log {
             is_flush_due: self.flush_due(now_ms),
             has_deleted_segments: self.has_files_to_remove(),
         };
-        if work.is_flush_due || work.has_deleted_segments || self.will_flush_by_time() {
+        let is_buffering = self.write_buffered_if_idle();
+        if is_buffering || work.is_flush_due || work.has_deleted_segments || self.will_flush_by_time() {
             self.note_pending_work();
         }
         work
+    }
+
+    /// Writes the buffered bytes if nothing was appended since the last call. Returns whether some remain.
+    fn write_buffered_if_idle(&self) -> bool {
+        let end = self.log_end_offset().0;
+        if self.end_at_maintenance.swap(end, Ordering::Relaxed) == end {
+            self.write_buffered();
+        }
+        self.unwritten_bytes() > 0 && !self.has_failed()
     }
 
     fn will_flush_by_time(&self) -> bool {

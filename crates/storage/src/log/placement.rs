@@ -109,7 +109,7 @@ impl Log {
         if self.is_placement_checked(segment, generation, bytes) {
             return Ok(());
         }
-        let (mut layout, size) = (segment.compacted_layout(), segment.size());
+        let (mut layout, size) = (segment.compacted_layout(), segment.stored_size()?);
         let fits = segment
             .listed_end()
             .map_or_else(|| layout.described_bytes() <= size, |end| layout.fits(end, size));
@@ -144,7 +144,7 @@ impl Log {
 
 /// The segment's `.compacted` file with the batches that follow it, or `None` if they cannot be read.
 fn extended_layout(segment: &Segment, stored: &CompactedLayoutChecker) -> Option<Vec<u8>> {
-    let (size, file) = (segment.size(), segment.file().ok()?);
+    let (size, file) = (segment.stored_size().ok()?, segment.file().ok()?);
     let from = Some(stored.described_bytes()).filter(|&from| size > 0 && from <= size)?;
     let mut scanner = BatchScanner::new(&file, from, size);
     let mut layout = CompactedLayoutWriter::extending(stored);

@@ -188,7 +188,7 @@ impl Log {
         generation: u64,
     ) -> Result<ReadOutcome, StorageError> {
         // Read the size after the log end offset, so that any extra bytes are at or above that offset.
-        let size = segment.size();
+        let size = segment.stored_size()?;
         let upper = request.upper.min(end);
         let file = segment.file()?;
         let hint = self

@@ -378,7 +378,7 @@ fn bytes_from(segments: &SegmentList, offset: Offset) -> Result<u64, StorageErro
     let holder = &segments[at];
     let later: u64 = segments[at + 1..].iter().map(|segment| segment.size()).sum();
     let indexed = holder.with_indexes(|indexes| indexes.position_for(offset))?;
-    let (file, size) = (holder.file()?, holder.size());
+    let (file, size) = (holder.file()?, holder.stored_size()?);
     let mut scanner = BatchScanner::new(&file, indexed.min(size), size);
     loop {
         match scanner.next_header() {

@@ -14,8 +14,10 @@ use crate::fs::disk;
 use crate::segment::Segment;
 
 /// The segment size below which no disk space is preallocated, so that an idle partition uses only one block.
+/// A journaled log preallocates from the start, because it defers only writes whose space is reserved.
 const RESERVE_FROM: u64 = 64 * 1024;
-/// The minimum and the maximum number of bytes that are preallocated in one step.
+/// The minimum and the maximum number of bytes that are preallocated in one step. Below [`RESERVE_FROM`], a step
+/// is proportionally smaller.
 const RESERVE_STEP: (u64, u64) = (1 << 20, 32 << 20);
 
 impl Log {
@@ -53,14 +55,14 @@ impl Log {
         age > max_age - (hasher.finish() % max_jitter.unsigned_abs()) as i64
     }
 
-    /// Rolls if `len` more bytes of these batches do not fit the active segment, by Kafka's rules.
-    pub(super) fn roll_before<'a>(
+    /// Whether `len` more bytes of these batches do not fit the active segment, by Kafka's rules.
+    pub(super) fn must_roll_before<'a>(
         &self,
-        writer: &mut LogWriterState,
+        writer: &LogWriterState,
+        (active, config): (&Segment, &LogConfig),
         len: u64,
         headers: impl Iterator<Item = &'a BatchHeader>,
-    ) -> Result<(), StorageError> {
-        let active = self.active();
+    ) -> Result<bool, StorageError> {
         let size = active.size();
         if size == 0 {
             // Only an offset gap can make an empty segment unfit: its base is then too far below.
@@ -76,9 +78,8 @@ impl Log {
                     },
                 ));
             }
-            return Ok(());
+            return Ok(false);
         }
-        let config = self.config.load();
         let (mut last, mut timestamp) = (active.base(), -1);
         for header in headers {
             last = header.last_offset();
@@ -90,14 +91,10 @@ impl Log {
             _ => writer.now_ms.saturating_sub(writer.created_ms),
         };
         let full = size + len > u64::from(config.segment_bytes).min(MAX_RELATIVE);
-        if full
-            || self.is_too_old(&config, age)
+        Ok(full
+            || self.is_too_old(config, age)
             || active.indexes_full(config.segment_index_bytes)
-            || too_far(active.base(), last)
-        {
-            self.roll_locked(writer)?;
-        }
-        Ok(())
+            || too_far(active.base(), last))
     }
 
     /// Seals the active segment and begins the next. On an error the active segment stays active.
@@ -111,6 +108,7 @@ impl Log {
     /// Like [`Self::roll_locked`], for a next segment that begins at `base`.
     pub(super) fn roll_to(&self, writer: &mut LogWriterState, base: Offset) -> Result<(), StorageError> {
         let active = self.active();
+        active.write_buffered()?;
         active.write_indexes()?;
         self.write_snapshot(writer, base)?;
         self.checkpoint_before_roll(&active, base)?;
@@ -190,10 +188,12 @@ impl Log {
 
     /// Reserves disk space ahead of a write that ends at `end`, in steps that grow with the segment.
     pub(super) fn reserve(&self, writer: &mut LogWriterState, file: &File, end: u64) {
-        if end <= writer.reserved || end < RESERVE_FROM {
+        if end <= writer.reserved || (end < RESERVE_FROM && !self.is_journaled()) {
             return;
         }
-        let step = (end / 4).clamp(RESERVE_STEP.0, RESERVE_STEP.1);
+        let step = (end / 4)
+            .clamp(RESERVE_STEP.0, RESERVE_STEP.1)
+            .min(end * RESERVE_STEP.0 / RESERVE_FROM);
         let target = (end + step).min(u64::from(self.config.load().segment_bytes));
         if target > end {
             self.reserve_up_to(writer, file, target);
@@ -205,7 +205,9 @@ impl Log {
     fn reserve_up_to(&self, writer: &mut LogWriterState, file: &File, target: u64) {
         let from = writer.reserved;
         writer.reserved = target;
-        if let Err(error) = rustix::fs::fallocate(file, FallocateFlags::KEEP_SIZE, from, target - from) {
+        let allocated = rustix::fs::fallocate(file, FallocateFlags::KEEP_SIZE, from, target - from);
+        writer.is_preallocated = allocated.is_ok();
+        if let Err(error) = allocated {
             tracing::debug!(log = %self.files.dir().display(), %error, "failed to preallocate the segment");
         }
     }

@@ -69,7 +69,7 @@ impl Log {
         let (segment, end) = self.segment_at(from);
         let is_sealed = segment.listed_end() == Some(end);
         let file = direct::open(&segment.path(FileKind::Log))?;
-        let scanner = segment.scanner(&file, Some(end), self.expected_epochs());
+        let scanner = segment.scanner(&file, Some(end), self.expected_epochs())?;
         let mut scanner = scanner.reading(max_bytes.clamp(LOOKUP_BYTES, READ_BYTES));
         let cursor = self.scrub_cursor.lock().take();
         let (mut layout, mut has_gaps) = (CompactedLayoutChecker::default(), false);

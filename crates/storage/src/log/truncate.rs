@@ -241,7 +241,7 @@ fn find_cut(segment: &Segment, offset: Offset, interval: u32) -> Result<Truncati
     indexes.cut(offset);
     indexes.set_interval(interval);
     let read_error = |error| segment.read_error(error);
-    let first = BatchScanner::new(&file, 0, segment.size())
+    let first = BatchScanner::new(&file, 0, segment.stored_size()?)
         .header_at(0)
         .map_err(read_error)?;
     let mut scanner = segment.scanner_at(&file, segment.base())?;

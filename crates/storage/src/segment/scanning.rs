@@ -45,15 +45,15 @@ impl Segment {
         file: &'a File,
         end: Option<Offset>,
         epochs: EpochCache,
-    ) -> VerifyingScanner<'a> {
+    ) -> Result<VerifyingScanner<'a>, StorageError> {
         // An append allows its gap before it changes the size.
-        let size = self.size();
+        let size = self.stored_size()?;
         let expected = SegmentExpectations {
             end,
             epochs,
             ..self.expectations()
         };
-        VerifyingScanner::new(file, size, expected)
+        Ok(VerifyingScanner::new(file, size, expected))
     }
 
     /// A scanner at a batch at or before `offset`, for a caller that does not depend on leader epochs.
@@ -62,7 +62,7 @@ impl Segment {
         file: &'a File,
         offset: Offset,
     ) -> Result<VerifyingScanner<'a>, StorageError> {
-        let mut scanner = self.scanner(file, self.listed_end(), EpochCache::default());
+        let mut scanner = self.scanner(file, self.listed_end(), EpochCache::default())?;
         self.seek(&mut scanner, offset)?;
         Ok(scanner)
     }

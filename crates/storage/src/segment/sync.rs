@@ -65,6 +65,7 @@ impl Segment {
         let mut progress = self.sync_progress.lock();
         if (point.segment, point.truncations) == (self.id, progress.truncations) {
             progress.synced = progress.synced.max(point.size);
+            self.write_buffer.note_synced(point.size);
         }
     }
 
@@ -80,6 +81,7 @@ impl Segment {
             let progress = self.sync_progress.lock();
             (*progress, self.size())
         };
+        self.write_buffered()?;
         disk::sync_data(&file, &self.path(FileKind::Log))?;
         let checked = if closes == before.closes {
             Ok(())
@@ -93,6 +95,7 @@ impl Segment {
         }
         checked?;
         progress.synced = progress.synced.max(size);
+        self.write_buffer.note_synced(size);
         progress.closes = progress.closes.max(closes);
         Ok(())
     }

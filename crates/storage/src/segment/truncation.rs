@@ -143,6 +143,8 @@ impl Segment {
     /// Returns whether it did. The caller keeps appends out.
     pub(crate) fn restore_from_open_file(&self, end: Offset) -> Result<bool, StorageError> {
         let (path, size) = (self.path(FileKind::Log), self.size());
+        // If this fails, the open file is incomplete and is not used.
+        let _ = self.write_buffered();
         let stored = path.metadata().ok();
         // An operator may have replaced a damaged file with an intact one.
         let may_be_better = stored.as_ref().is_some_and(|stored| stored.len() >= size)

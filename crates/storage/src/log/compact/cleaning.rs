@@ -193,7 +193,7 @@ impl CompactionRun<'_> {
         mut each: impl FnMut(&BatchHeader, &[u8]) -> Result<ControlFlow<()>, CompactError>,
     ) -> Result<(), CompactError> {
         let file = segment.file()?;
-        let scanner = segment.scanner(&file, Some(*end), self.log.expected_epochs());
+        let scanner = segment.scanner(&file, Some(*end), self.log.expected_epochs())?;
         let mut scanner = scanner.reading(self.resources.io_buffer);
         segment.seek(&mut scanner, from)?;
         // A rewrite would make a batch that has moved inside a gap look right.

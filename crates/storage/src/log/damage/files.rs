@@ -18,7 +18,7 @@ impl Log {
     /// Whether the file at the segment's path is missing, too short, or not the one that is open.
     pub(in crate::log) fn is_replaced(segment: &Segment) -> Result<bool, StorageError> {
         let (path, is_sealed) = (segment.path(FileKind::Log), segment.listed_end().is_some());
-        let size = segment.size();
+        let size = segment.written_size();
         let stored = match path.metadata().map_err(StorageError::io("stat", &path)) {
             Err(error) if error.is_not_found() => return Ok(true),
             stored => stored?,

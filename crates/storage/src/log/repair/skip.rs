@@ -191,7 +191,7 @@ impl Log {
         }
         let (segment, end) = self.segment_at(offsets.start);
         let file = segment.file()?;
-        let mut scanner = segment.scanner(&file, Some(end), self.expected_epochs());
+        let mut scanner = segment.scanner(&file, Some(end), self.expected_epochs())?;
         let mut entry = DamageEntry::new(offsets.clone(), 0..0, &skipped.cause);
         while let Some((header, position)) = segment.next_applied(&mut scanner, offsets.end)? {
             if !overlap(&(header.base_offset..header.next_offset()), offsets) {

@@ -27,7 +27,7 @@ impl SegmentReplay {
         end: Offset,
         producers: &mut ProducerState,
     ) -> Result<(), StorageError> {
-        let mut scanner = segment.scanner(file, Some(end), EpochCache::default());
+        let mut scanner = segment.scanner(file, Some(end), EpochCache::default())?;
         scanner.seek(self.next, self.position);
         while let Some((header, position)) = segment.next_applied(&mut scanner, end)? {
             self.indexes.add(&header, position);

@@ -2,6 +2,7 @@
 
 mod copies;
 mod power_loss;
+mod write_buffer;
 
 use std::sync::{atomic::AtomicBool, mpsc};
 
@@ -11,6 +12,7 @@ use crate::format::FileKind;
 use crate::fs::disk::faults;
 use crate::journal::format::BLOCK;
 use crate::journal::{CommitOutcome, Journal, MAX_ENTRY_BYTES};
+use crate::segment::FileWrite;
 use crate::{CompactionRunOptions, IoThrottler, TombstoneRemovalBounds, dump};
 
 const JOURNAL: &str = ".journal";
@@ -31,7 +33,7 @@ fn try_commit(manager: &LogManager, logs: &[Arc<Log>]) -> Result<usize, StorageE
             .iter()
             .filter(|log| log.dir().starts_with(home.path()))
             .collect();
-        for (log, outcome) in own.iter().zip(home.journal().commit(&own)) {
+        for (log, outcome) in own.iter().zip(home.journal().commit(&own, FileWrite::Deferred)) {
             if outcome == CommitOutcome::NeedsFlush {
                 direct += 1;
                 log.flush()?;
@@ -292,6 +294,13 @@ fn a_torn_last_group_is_ignored_and_damage_before_it_is_reported() {
         if damaged == "third" {
             let (path, at) = fixture.find_in_journal("fourth");
             flip(&path, at / BLOCK * BLOCK);
+        }
+        // After a power loss, the sequence file may be empty.
+        for name in names_in(fixture.dir.path())
+            .iter()
+            .filter(|name| name.ends_with(".journal-sequence"))
+        {
+            set_len(&fixture.dir.path().join(name), 0);
         }
         let (path, at) = fixture.find_in_journal(damaged);
         flip(&path, at);

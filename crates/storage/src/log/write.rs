@@ -1,0 +1,142 @@
+//! Stores validated batches at the end of the active segment, in its write buffer or in its file.
+
+use std::io::IoSlice;
+use std::sync::{Arc, atomic::Ordering};
+
+use super::append::{AppendError, AppendInfo, AppendMode, PendingBatch};
+use super::{Log, LogWriterState};
+use crate::error::StorageError;
+use crate::format::FileKind;
+use crate::fs::disk;
+use crate::segment::{FileWrite, Segment};
+
+/// A log that acknowledges from the page cache is still flushed after this many bytes. Flushing a whole segment at roll
+/// time would fill the disk queue and stall appends for tenths of a second, and only flushed pages can be evicted.
+const WRITE_BEHIND_BYTES: u64 = 16 << 20;
+
+impl Log {
+    /// Writes the active segment's buffered bytes to its file, and returns whether that succeeded. Otherwise the next
+    /// flush or checkpoint tries again, and fails the log if it cannot write them either.
+    pub(crate) fn write_buffered(&self) -> bool {
+        !self.has_failed()
+            && self
+                .active()
+                .write_buffered()
+                .inspect_err(|error| self.note_error(error))
+                .is_ok()
+    }
+
+    /// The number of appended bytes that are not in the segment's file yet. Not blocking.
+    pub(crate) fn unwritten_bytes(&self) -> usize {
+        self.segments
+            .load()
+            .last()
+            .map_or(0, |active| active.unwritten_bytes())
+    }
+
+    /// Writes the batches to the file, after the buffered bytes.
+    fn write_through(
+        &self,
+        writer: &mut LogWriterState,
+        active: &Arc<Segment>,
+        mut slices: Vec<IoSlice<'_>>,
+        len: u64,
+    ) -> Result<(), StorageError> {
+        let file = self.open_for_write(active)?;
+        let position = active.stored_size().inspect_err(|error| self.note_error(error))?;
+        self.reserve(writer, &file, position + len);
+        let path = active.path(FileKind::Log);
+        if let Err(error) = disk::write_at(&file, &path, &mut slices, position) {
+            // Readers and recovery must not see the partial write.
+            disk::set_len(&file, &path, position).map_err(|error| self.fail(&error))?;
+            writer.reserved = position;
+            self.note_error(&error);
+            return Err(error);
+        }
+        Ok(())
+    }
+
+    /// Atomically adds validated batches to the end of the log and makes them visible.
+    pub(super) fn write(
+        &self,
+        writer: &mut LogWriterState,
+        bytes: &[u8],
+        batches: &[PendingBatch],
+        mode: AppendMode,
+    ) -> Result<AppendInfo, AppendError> {
+        let (first, last) = (&batches[0], &batches[batches.len() - 1]);
+        let len = (last.range.end - first.range.start) as u64;
+        let (mut active, config) = (self.active(), self.config.load());
+        if self.must_roll_before(
+            writer,
+            (&active, &config),
+            len,
+            batches.iter().map(|batch| &batch.header),
+        )? {
+            mode.check_may_block()?;
+            self.roll_locked(writer)?;
+            active = self.active();
+        }
+
+        let (active, position) = (&active, active.size());
+        let slices = || batches.iter().flat_map(|batch| batch.slices(bytes));
+        let budget = self.budget_to_buffer(&config, len);
+        let buffer =
+            |write| budget.is_some_and(|budget| active.buffer(budget, (len as usize, slices()), write));
+        // A full disk must reject a record before it is acknowledged.
+        let is_reserved = writer.is_preallocated && position + len <= writer.reserved;
+        if !(is_reserved && buffer(FileWrite::Deferred)) {
+            mode.check_may_block()?;
+            self.write_through(writer, active, slices().map(IoSlice::new).collect(), len)?;
+            buffer(FileWrite::Done);
+        }
+
+        let mut at = position;
+        let mut records = 0;
+        for PendingBatch { header, marker, .. } in batches {
+            active.add_to_indexes(header, at);
+            at += header.size as u64;
+            records += u64::from(header.last_offset_delta.unsigned_abs()) + 1;
+            if let Some(aborted) = self.producers.lock().apply_batch(header, *marker) {
+                active.add_aborted(aborted);
+            }
+            if self
+                .latest_epoch()
+                .is_none_or(|latest| latest < header.leader_epoch)
+            {
+                writer.epochs_dirty |= self
+                    .epochs
+                    .write()
+                    .assign(header.leader_epoch, header.base_offset);
+            }
+        }
+        if position == 0 {
+            self.active_placed_bytes.store(0, Ordering::Release);
+            writer.first_timestamp = Some(first.header.max_timestamp).filter(|&t| t >= 0);
+        }
+        writer.active_dirty = true;
+        writer.unflushed_records += records;
+        writer.unflushed_since_ms.get_or_insert(writer.now_ms);
+        self.note_pending_work();
+
+        let next_offset = last.header.next_offset();
+        self.note_verified(active, self.generation(), position..position + len);
+        active.set_size(position + len);
+        self.end.store(next_offset.0, Ordering::Release);
+        self.note_appended(active, len);
+        let flush_messages = config.flush_messages;
+        if flush_messages > 1 {
+            self.durable.store(next_offset.0, Ordering::Release);
+        }
+        Ok(AppendInfo {
+            first_offset: first.header.base_offset,
+            last_offset: last.header.last_offset(),
+            log_append_time: None,
+            log_start_offset: self.log_start_offset(),
+            next_offset,
+            bytes: len,
+            flush_due: writer.unflushed_records >= flush_messages
+                || position % WRITE_BEHIND_BYTES + len >= WRITE_BEHIND_BYTES,
+        })
+    }
+}

@@ -1,0 +1,159 @@
+//! Appends whose bytes reach the segment's file after they were acknowledged.
+
+use super::*;
+use crate::{AppendError, AppendMode, ReadRequest, Records, TransferMode};
+
+const BUFFERED: &str = "only in memory and in the journal";
+
+/// Two logs whose third record is durable, but is not in their segments.
+fn with_buffered_record() -> Fixture {
+    let fixture = Fixture::new(2);
+    assert_eq!(
+        fixture.write(&"reserves space".repeat(100)) + fixture.write(BUFFERED),
+        0
+    );
+    assert!(!is_in_segment(&fixture));
+    fixture
+}
+
+fn is_in_segment(fixture: &Fixture) -> bool {
+    String::from_utf8_lossy(&fs::read(fixture.segment(0)).expect("read")).contains(BUFFERED)
+}
+
+fn try_append(log: &Log, value_bytes: usize) -> Result<AppendOutcome, AppendError> {
+    let append = LeaderAppend {
+        batches: crate::test_support::batch(1, value_bytes),
+        leader_epoch: LeaderEpoch(0),
+        now_ms: 1_000,
+        log_append_time: None,
+        origin: AppendOrigin::Client(TransactionVerificationStatus::Inside),
+    };
+    log.append_as_leader_in(AppendMode::NonBlocking, &append)
+}
+
+#[test]
+fn a_non_blocking_append_does_no_disk_io_and_changes_nothing_if_it_needs_some() {
+    let fixture = with_buffered_record();
+    let log = &fixture.logs[0];
+    let would_block = |bytes| matches!(try_append(log, bytes), Err(AppendError::WouldBlock));
+    let done = operations(|| {
+        try_append(log, 10).expect("is buffered");
+        assert!(would_block(100_000), "the space is not reserved");
+        log.set_config(LogConfig {
+            segment_bytes: 100,
+            ..LogConfig::default()
+        });
+        assert!(would_block(10), "the segment must roll");
+    });
+    assert_eq!((done.len(), log.log_end_offset()), (0, Offset(4)));
+}
+
+#[test]
+fn a_consumer_reads_buffered_records_without_writing_them() {
+    let fixture = with_buffered_record();
+    let log = &fixture.logs[0];
+    let from = |offset| ReadRequest {
+        from: Offset(offset),
+        upper: log.log_end_offset(),
+        max_bytes: 1 << 20,
+        min_one_batch: true,
+    };
+    log.read(from(0)).expect("finds the end position");
+    fixture.write("fourth");
+    let cached = log
+        .cached_read(from(3))
+        .and_then(|read| read.records(TransferMode::ZeroCopy));
+    let Some((Records::Memory(bytes), Offset(4))) = cached else {
+        panic!("{cached:?}")
+    };
+    assert_eq!(bytes.len(), log.unwritten_bytes());
+    assert_eq!(bytes, log.read(from(3)).expect("read").bytes);
+}
+
+#[test]
+fn whatever_needs_the_file_writes_the_buffer_first_and_frees_it() {
+    let steps: [fn(&Fixture, &Log); 11] = [
+        |_, log| assert!(contains(log, BUFFERED)),
+        |_, log| _ = log.scrub(Offset::ZERO, 1 << 20).expect("scrub"),
+        |_, log| log.roll(0).expect("roll"),
+        |_, log| _ = log.flush().expect("flush"),
+        |_, log| log.close(true).expect("close"),
+        |_, log| _ = append(log, &"x".repeat(MAX_ENTRY_BYTES)),
+        |_, log| {
+            append(log, "truncated");
+            log.truncate_to(Offset(3)).expect("truncate");
+        },
+        |_, log| {
+            log.set_config(LogConfig {
+                flush_messages: 1000,
+                ..LogConfig::default()
+            })
+        },
+        |_, log| _ = (log.pending_work(0), log.pending_work(0)),
+        |fixture, _| fixture.journal().checkpoint(Duration::ZERO).expect("checkpoint"),
+        |fixture, _| {
+            fixture
+                .journal()
+                .checkpoint_with(Duration::ZERO, 0)
+                .expect("syncfs")
+        },
+    ];
+    for (number, step) in steps.into_iter().enumerate() {
+        let fixture = with_buffered_record();
+        fixture.logs.iter().for_each(|log| step(&fixture, log));
+        assert!(
+            is_in_segment(&fixture) && fixture.logs[0].damaged_ranges().is_empty(),
+            "step {number}"
+        );
+        assert_eq!(fixture.journal().write_buffers().used_bytes(), 0, "step {number}");
+    }
+}
+
+#[test]
+fn a_crash_loses_no_buffered_record() {
+    let fixture = with_buffered_record();
+    let id = fixture.ids[0];
+    let (_dir, manager, report) = fixture.crash();
+    assert!(report.damaged.is_empty() && contains(&manager.get(id).expect("opens"), BUFFERED));
+}
+
+#[test]
+fn a_damaged_last_group_and_an_older_journal_file_are_reported() {
+    for is_older_copy in [false, true] {
+        let fixture = with_buffered_record();
+        let path = fixture.find_in_journal(BUFFERED).0;
+        let older = fs::read(&path).expect("read");
+        assert_eq!(fixture.write("the last record"), 0);
+        if is_older_copy {
+            fs::write(&path, older).expect("write");
+        } else {
+            flip(&path, fixture.find_in_journal("the last record").1);
+        }
+        assert_eq!(fixture.crash().2.damaged.len(), 2);
+    }
+}
+
+#[test]
+fn a_failed_write_keeps_the_bytes_for_the_next_attempt() {
+    let fixture = with_buffered_record();
+    let full = |_, _: &Path| Err(rustix::io::Errno::NOSPC.into());
+    assert!(!faults::with(full, || fixture.logs[0].write_buffered()));
+    assert!(fixture.logs[0].write_buffered() && is_in_segment(&fixture));
+}
+
+#[test]
+fn scans_beside_buffered_appends_find_no_damage() {
+    let fixture = with_buffered_record();
+    let log = &fixture.logs[0];
+    std::thread::scope(|scope| {
+        let writer = scope.spawn(|| (0..300).for_each(|_| _ = fixture.write("more")));
+        while !writer.is_finished() {
+            log.scrub(Offset::ZERO, 1 << 20).expect("scrub");
+            assert!(contains(log, BUFFERED));
+        }
+    });
+    assert_eq!(
+        (log.damaged_ranges().len(), log.log_end_offset()),
+        (0, Offset(303))
+    );
+}
