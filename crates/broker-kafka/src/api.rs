@@ -1,6 +1,8 @@
 //! The table of Kafka APIs that this broker serves. It is the single source for ApiVersions, request dispatch, metric
 //! labels and `docs/protocol-support.md`.
 
+use std::{sync::OnceLock, time::Duration};
+
 use bytes::Bytes;
 use kafka_protocol::messages::ApiKey as CodecKey;
 use protocol::messages::Declared;
@@ -56,6 +58,21 @@ impl KafkaApi {
     /// Its name in Kafka's protocol guide, which is also the `request` label of its metrics.
     pub fn name(&self) -> &'static str {
         self.key.name()
+    }
+
+    /// Counts a finished request and its duration in the metrics.
+    pub(crate) fn record_request(&self, took: Duration) {
+        // Looking up a labelled metric costs more than updating it.
+        static BY_KEY: [OnceLock<(metrics::Counter, metrics::Histogram)>; 128] =
+            [const { OnceLock::new() }; 128];
+        let (count, seconds) = BY_KEY[self.key as usize].get_or_init(|| {
+            (
+                metrics::counter!(metric_names::REQUESTS, "request" => self.name()),
+                metrics::histogram!(metric_names::REQUEST_SECONDS, "request" => self.name()),
+            )
+        });
+        count.increment(1);
+        seconds.record(took);
     }
 
     /// Counts a per-partition error in the metrics. Does nothing for `NONE`.

@@ -3,7 +3,8 @@
 //! As in Kafka, requests are handled one at a time. The exception is consecutive Produce requests, which queue their
 //! appends in order and wait for their acknowledgements concurrently.
 
-use std::{collections::VecDeque, future::poll_fn, net::SocketAddr, sync::Arc, time::Duration};
+use std::sync::LazyLock;
+use std::{collections::VecDeque, future::poll_fn, net::SocketAddr, pin::pin, sync::Arc, time::Duration};
 
 use futures::{
     StreamExt,
@@ -43,6 +44,8 @@ const PIPELINE: usize = 64;
 /// The byte limit for pipelined Produce requests. A connection holds at most this much memory plus two requests of the
 /// maximum size.
 const PIPELINE_BYTES: usize = 32 << 20;
+
+static BYTES_IN: LazyLock<metrics::Counter> = LazyLock::new(|| metrics::counter!(metric_names::BYTES_IN));
 
 /// A connection's listener and client details.
 #[derive(Clone, Debug)]
@@ -170,6 +173,8 @@ async fn run(
     let mut deadline = Instant::now() + idle;
     // A client over its quota gets the response immediately, and its connection is then muted (KIP-219).
     let mut muted_until: Option<Instant> = None;
+    // These stay registered between requests. The timer may fire before `deadline`, which only moves later.
+    let (mut idle_timer, mut stopped) = (pin!(sleep_until(deadline)), pin!(stop.cancelled()));
 
     loop {
         let may_start = |next: &mut RequestOrUnsupportedApiVersions| match next {
@@ -215,6 +220,7 @@ async fn run(
             }
         }
         let responded = in_flight.is_empty();
+        let may_read = held.is_none() && starting.is_none() && muted_until.is_none();
         tokio::select! {
             biased;
             Some((bytes, served)) = OptionFuture::from(in_flight.front_mut()) => {
@@ -245,35 +251,36 @@ async fn run(
                 bytes_in_flight += bytes;
                 in_flight.push_back(pending);
             }
-            () = stop.cancelled(), if held.is_none() && starting.is_none() && responded => {
+            () = &mut stopped, if held.is_none() && starting.is_none() && responded => {
                 return Ok(());
             }
-            () = sleep_until(muted_until.unwrap_or(deadline)), if muted_until.is_some() => {
+            Some(()) = OptionFuture::from(muted_until.map(sleep_until)) => {
                 muted_until = None;
                 deadline = Instant::now() + idle;
             }
-            frame = timeout_at(deadline, frames.next()),
-                if held.is_none() && starting.is_none() && muted_until.is_none() =>
-            {
-                let frame = match frame {
-                    Err(_) if responded => return Err(DisconnectReason::Idle),
-                    // A connection with a request in flight, such as a long poll, is not idle.
-                    Err(_) => {
-                        deadline = Instant::now() + idle;
-                        continue;
-                    }
-                    Ok(None) => return Ok(()),
-                    Ok(Some(frame)) => frame?,
+            frame = frames.next(), if may_read => {
+                let Some(frame) = frame.transpose()? else {
+                    return Ok(());
                 };
                 let RequestFrame { bytes: frame, held: needs } = frame;
                 memory = needs;
                 deadline = Instant::now() + idle;
-                metrics::counter!(metric_names::BYTES_IN).increment(frame.len() as u64 + 4);
+                BYTES_IN.increment(frame.len() as u64 + 4);
                 let next = dispatch::classify(&frame)?;
                 if !next.is(ApiKey::SaslHandshake) && authenticator.as_ref().is_some_and(SaslAuthenticator::is_expired) {
                     return Err(DisconnectReason::Expired);
                 }
                 held = Some(next);
+            }
+            () = &mut idle_timer, if may_read => {
+                if deadline <= Instant::now() {
+                    // A connection with a request in flight, such as a long poll, is not idle.
+                    if responded {
+                        return Err(DisconnectReason::Idle);
+                    }
+                    deadline = Instant::now() + idle;
+                }
+                idle_timer.as_mut().reset(deadline);
             }
         }
     }
@@ -348,10 +355,7 @@ fn start(
             } else {
                 pending.await.map(RequestOutcome::from)
             };
-            let api = api.name();
-            metrics::counter!(metric_names::REQUESTS, "request" => api).increment(1);
-            metrics::histogram!(metric_names::REQUEST_SECONDS, "request" => api)
-                .record(began.elapsed().as_secs_f64());
+            api.record_request(began.elapsed());
             drop(memory);
             (bytes, served)
         });

@@ -156,6 +156,7 @@ pub(crate) fn encode(correlation_id: i32, version: i16, fetched: FetchResponseDa
     let session_id = fetched.session.as_ref().map_or(0, FetchSessionReceipt::id);
     let mut out = FetchResponseWriter {
         response: EncodedResponse {
+            chunks: Vec::with_capacity((2 * entries).min(64)),
             fetch_session: fetched.session,
             ..EncodedResponse::default()
         },

@@ -1,6 +1,7 @@
 //! Writes responses to a connection. Large ones are written in steps, interleaved with other clients. Records in files
 //! are sent with `sendfile`.
 
+use std::sync::LazyLock;
 use std::{
     collections::VecDeque,
     future::poll_fn,
@@ -26,6 +27,8 @@ const FILE_STEP: usize = 1 << 20;
 const COPY_STEP: usize = 256 << 10;
 /// Linux' `IOV_MAX`. A Fetch response has two slices per partition with records, so 500 of them leave in one write.
 const SLICES_MAX: usize = 1024;
+
+static BYTES_OUT: LazyLock<metrics::Counter> = LazyLock::new(|| metrics::counter!(metric_names::BYTES_OUT));
 
 /// Writes responses. Fails with [`io::ErrorKind::TimedOut`] if the client stops reading.
 pub(super) struct ResponseWriter<'a> {
@@ -62,7 +65,7 @@ impl<'a> ResponseWriter<'a> {
             SockRef::from(socket).set_tcp_cork(false)?;
         }
         self.unless_stalled(stream.flush()).await?;
-        metrics::counter!(metric_names::BYTES_OUT).increment(size as u64);
+        BYTES_OUT.increment(size as u64);
         Ok(())
     }
 
@@ -125,7 +128,9 @@ fn next_step(chunks: &VecDeque<Bytes>) -> Vec<IoSlice<'_>> {
             room -= len;
             (len > 0).then(|| IoSlice::new(&chunk[..len]))
         });
-    slices.take(SLICES_MAX).collect()
+    let mut step = Vec::with_capacity(chunks.len().min(SLICES_MAX));
+    step.extend(slices.take(SLICES_MAX));
+    step
 }
 
 fn advance(chunks: &mut VecDeque<Bytes>, mut bytes: usize) {

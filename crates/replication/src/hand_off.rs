@@ -9,6 +9,7 @@ use std::future::poll_fn;
 use std::pin::pin;
 use std::sync::Arc;
 
+use smallvec::SmallVec;
 use storage::FlushRequest;
 use tokio::sync::Notify;
 
@@ -22,9 +23,9 @@ thread_local! {
 
 #[derive(Default)]
 struct DeferredAppendsAndWakeUps {
-    wake_ups: Vec<Arc<Notify>>,
+    wake_ups: SmallVec<[Arc<Notify>; 4]>,
     appends: Vec<AppendGroup>,
-    flushes: Vec<(Arc<Partition>, BlockingMode)>,
+    flushes: SmallVec<[(Arc<Partition>, BlockingMode); 8]>,
 }
 
 /// Ends the outermost scope when it is dropped. A panic must not leave a partition's appends unscheduled.

@@ -115,6 +115,8 @@ struct PartitionMutableState {
     copying: ThrottleConfig,
     /// The high watermark that was last saved to disk for use after a restart; zero if none has been saved.
     hinted: Offset,
+    /// The recovery point when pages were last evicted. Only a sync of the segment makes more of them clean.
+    evicted_at: Offset,
     /// The leader epoch and the offset of the last unscheduled retention check. Such a check runs when a follower
     /// reports a log start offset above the leader's.
     retention_checked: Option<(LeaderEpoch, Offset)>,
@@ -315,6 +317,7 @@ impl Partition {
                 room: DiskStatus::default(),
                 copying: ThrottleConfig::default(),
                 hinted: remembered.unwrap_or(Offset::ZERO),
+                evicted_at: Offset::ZERO,
                 retention_checked: None,
                 released: None,
                 led_epoch: None,
@@ -489,15 +492,19 @@ impl FlushListener for Partition {
             return;
         }
         let mut after = ActionsAfterUnlock::default();
-        let follows = {
-            let mut core = self.core.lock();
+        let may_evict = {
+            let (mut core, log) = (self.core.lock(), self.log.load());
             after.moved |= std::mem::take(&mut core.room.rejects_flushes);
-            core.durable_moved(&self.log.load(), &mut after);
-            core.event(self, &mut after, PartitionState::on_log_progress);
-            core.state.following().is_some()
+            core.durable_moved(&log, &mut after);
+            // A follower's high watermark does not depend on its durable offset.
+            let follows = core.state.following().is_some();
+            if !follows {
+                core.event(self, &mut after, PartitionState::on_log_progress);
+            }
+            follows && std::mem::replace(&mut core.evicted_at, log.recovery_point()) != core.evicted_at
         };
         self.run_deferred(after);
-        if follows {
+        if may_evict {
             self.evict_page_cache();
         }
     }

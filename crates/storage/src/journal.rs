@@ -26,7 +26,7 @@ use std::{
     os::unix::fs::MetadataExt,
     path::{Path, PathBuf},
     sync::{
-        Arc, Weak,
+        Arc, LazyLock, Weak,
         atomic::{AtomicBool, AtomicU32, Ordering},
     },
     time::Instant,
@@ -53,6 +53,14 @@ use crate::segment::{FileWrite, WriteBufferBudget};
 pub(crate) const MAX_ENTRY_BYTES: usize = 128 << 10;
 /// The room that a group must have left to take any entry.
 const ROOM_FOR_ENTRY: usize = MAX_ENTRY_BYTES + ENTRY_HEADER_LEN;
+
+static FLUSH_SECONDS: LazyLock<metrics::Histogram> =
+    LazyLock::new(|| metrics::histogram!(metric_names::FLUSH_SECONDS));
+static FLUSHES: LazyLock<metrics::Counter> = LazyLock::new(|| metrics::counter!(metric_names::FLUSHES_TOTAL));
+static COMMITS: LazyLock<metrics::Counter> =
+    LazyLock::new(|| metrics::counter!(metric_names::JOURNAL_COMMITS_TOTAL));
+static WRITTEN_BYTES: LazyLock<metrics::Counter> =
+    LazyLock::new(|| metrics::counter!(metric_names::JOURNAL_WRITTEN_BYTES_TOTAL));
 
 /// The result of a group commit for one log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -258,8 +266,8 @@ impl Journal {
         let began = Instant::now();
         let file = file.as_ref().expect("opened with the slot");
         let written = file.write_group(group, header, slot.position);
-        metrics::histogram!(metric_names::FLUSH_SECONDS).record(began.elapsed());
-        metrics::counter!(metric_names::FLUSHES_TOTAL).increment(1);
+        FLUSH_SECONDS.record(began.elapsed());
+        FLUSHES.increment(1);
         let bytes = match written {
             Ok(bytes) => bytes,
             Err(error) => {
@@ -269,8 +277,8 @@ impl Journal {
                 return;
             }
         };
-        metrics::counter!(metric_names::JOURNAL_COMMITS_TOTAL).increment(1);
-        metrics::counter!(metric_names::JOURNAL_WRITTEN_BYTES_TOTAL).increment(bytes);
+        COMMITS.increment(1);
+        WRITTEN_BYTES.increment(bytes);
         let new = taken.iter().filter(|(_, entry)| entry.is_first_in_file);
         self.space
             .lock()

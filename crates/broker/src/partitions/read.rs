@@ -3,6 +3,7 @@
 //! While a fetch waits, it reads only new records, and only from partitions that advanced. Rereading everything on each
 //! append would take quadratic time.
 
+use std::sync::LazyLock;
 use std::{sync::Arc, time::Duration};
 
 use protocol::{BrokerId, ErrorCode, LeaderEpoch, Offset};
@@ -23,6 +24,9 @@ pub(crate) const MAX_RESPONSE: usize = 64 * 1024 * 1024;
 /// How long a fetch that is waiting for `min_bytes` may keep the records it has already read in memory, if client
 /// memory is low.
 const HOLDING: Duration = Duration::from_secs(1);
+
+static TOPIC_BYTES_OUT: LazyLock<metrics::Counter> =
+    LazyLock::new(|| metrics::counter!(metric_names::TOPIC_BYTES_OUT));
 
 /// One partition to read.
 #[derive(Debug)]
@@ -207,7 +211,7 @@ pub(super) async fn read_watched(
         }
     }
     let bytes: usize = found.iter().flatten().map(|read| read.records.len()).sum();
-    metrics::counter!(metric_names::TOPIC_BYTES_OUT).increment(bytes as u64);
+    TOPIC_BYTES_OUT.increment(bytes as u64);
     found
 }
 

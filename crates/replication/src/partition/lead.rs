@@ -93,6 +93,27 @@ impl Partition {
         }
     }
 
+    /// Like [`Partition::read_for_follower`], but only from the cache of the newest batches. Not blocking.
+    pub(crate) fn read_tail(
+        &self,
+        from: Offset,
+        max_bytes: usize,
+        epoch: LeaderEpoch,
+    ) -> Option<BatchesForFollower> {
+        let core = self.core.lock();
+        core.state.check_append(Some(epoch)).ok()?;
+        let (high_watermark, log_start) = (core.state.high_watermark(), core.view(&self.log.load()).start);
+        let found = core.tail.find(from, max_bytes).filter(|_| from >= log_start)?;
+        drop(core);
+        Some(BatchesForFollower {
+            base: from,
+            next: found.next,
+            batches: found.into_bytes(),
+            high_watermark,
+            log_start,
+        })
+    }
+
     /// Reads the batches from `from` on for a follower in this leader epoch. This includes records that are neither
     /// committed nor durable on the leader, so that all replicas write to their disks in parallel.
     ///
@@ -104,13 +125,15 @@ impl Partition {
         max_bytes: usize,
         epoch: LeaderEpoch,
     ) -> Result<BatchesForFollower, ErrorCode> {
-        let (upper, high_watermark, log_start, tail, read_guard) = {
+        if let Some(read) = self.read_tail(from, max_bytes, epoch) {
+            return Ok(read);
+        }
+        let (upper, high_watermark, log_start, read_guard) = {
             let core = self.core.lock();
             core.state.check_append(Some(epoch)).map_err(RoleError::code)?;
             let view = core.view(&self.log.load());
-            let tail = core.tail.find(from, max_bytes);
             let high_watermark = core.state.high_watermark();
-            (view.end, high_watermark, view.start, tail, self.read_guard())
+            (view.end, high_watermark, view.start, self.read_guard())
         };
         let nothing = BatchesForFollower {
             batches: bytes::Bytes::new(),
@@ -127,13 +150,6 @@ impl Partition {
         }
         if from == upper {
             return Ok(nothing);
-        }
-        if let Some(found) = tail {
-            return Ok(BatchesForFollower {
-                next: found.next,
-                batches: found.into_bytes(),
-                ..nothing
-            });
         }
         // A read passes over a skipped range, but the follower must store it. On this error it calls `describe_gap`.
         let damaged = self.next_damaged_range(from);

@@ -12,6 +12,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use bytes::Bytes;
 use protocol::batch::{BatchHeader, placed_prefix};
 use protocol::{LeaderEpoch, Offset};
+use smallvec::SmallVec;
 
 /// The maximum total size of a broker's tail caches, which hold each led partition's newest batches.
 const BROKER_BYTES_MAX: usize = 16 << 20;
@@ -81,7 +82,7 @@ impl TailCacheEntry {
 pub(super) struct TailCacheHit {
     /// The offset after the last batch.
     pub(super) next: Offset,
-    pieces: Vec<Bytes>,
+    pieces: SmallVec<[Bytes; 2]>,
 }
 
 impl TailCacheHit {
@@ -141,7 +142,7 @@ impl TailCache {
         {
             self.drop_oldest();
         }
-        if self.pieces.is_empty() {
+        if self.pieces.is_empty() && self.pieces.capacity() > 4 {
             // Free the capacity, so that thousands of partitions do not keep the memory of a burst.
             self.pieces = VecDeque::new();
         }
@@ -159,7 +160,7 @@ impl TailCache {
         let at = self.pieces.binary_search_by_key(&from, |piece| piece.base).ok()?;
         let mut found = TailCacheHit {
             next: from,
-            pieces: Vec::new(),
+            pieces: SmallVec::new(),
         };
         let mut bytes = 0;
         for piece in self.pieces.range(at..) {

@@ -18,9 +18,14 @@ pub(super) struct ChangedPartitions {
 }
 
 impl ChangedPartitions {
-    /// Returns the partitions that have changed since the last call.
-    pub(super) fn take(&self) -> impl Iterator<Item = TopicPartition> + use<> {
-        std::mem::take(&mut *self.partitions.lock()).into_iter()
+    /// Passes on the partitions that have changed since the last call. `changed` must not notify listeners.
+    pub(super) fn drain(&self, changed: impl FnMut(TopicPartition)) {
+        let mut partitions = self.partitions.lock();
+        if !partitions.is_empty() {
+            partitions.drain().for_each(changed);
+            // Draining takes time in proportion to the capacity.
+            partitions.shrink_to(64);
+        }
     }
 
     /// Returns the signal that [`ChangedPartitions::wait`] waits for, so that other events can wake the task too.
@@ -37,7 +42,7 @@ impl ChangedPartitions {
 impl ProgressListener for ChangedPartitions {
     fn progressed(&self, partition: TopicPartition) {
         if self.partitions.lock().insert(partition) {
-            // This stores a permit if no task is waiting, so a change between `take` and `wait` is not lost.
+            // This stores a permit if no task is waiting, so a change between `drain` and `wait` is not lost.
             notify_after_hand_offs(&self.wake);
         }
     }

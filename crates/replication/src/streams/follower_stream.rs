@@ -172,7 +172,7 @@ impl FollowerStreamTask {
                     Some(command) => FollowerStreamEvent::Command(command),
                     None => return,
                 },
-                done = self.repairs.next() => FollowerStreamEvent::Repaired(done),
+                done = self.repairs.next(), if self.repairs.len() > 0 => FollowerStreamEvent::Repaired(done),
                 () = self.moved.wait() => FollowerStreamEvent::ChangedPartitions,
                 event = next_event(&mut self.stream, self.full) => event,
                 () = timer.no_later_than(deadline) => FollowerStreamEvent::Timer,
@@ -277,9 +277,7 @@ impl FollowerStreamTask {
                 }
             }
         });
-        for partition in self.moved.take() {
-            self.state.on_progress(partition);
-        }
+        self.moved.drain(|partition| self.state.on_progress(partition));
         for partition in self.state.take_moves() {
             if let Some((serial, _)) = self.assigned.remove(&partition) {
                 (self.context.on_move)(MovePartitionToOtherStreamRequest { partition, serial });

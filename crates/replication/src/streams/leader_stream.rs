@@ -262,25 +262,28 @@ impl LeaderStreamTask {
         self.on_message(first)?;
         let mut timer = DeadlineTimer::default();
         loop {
-            for partition in self.moved.take() {
-                self.state.on_progress(partition);
-            }
+            self.moved.drain(|partition| self.state.on_progress(partition));
             self.serve();
+            while self.outbox.is_due()
+                && let Ok(permit) = outbound.try_reserve()
+            {
+                if let Some(message) = self.outbox.pop() {
+                    permit.send(Ok(message));
+                    self.sent = Instant::now();
+                }
+                self.serve();
+            }
             let deadline = self.next_deadline();
             tokio::select! {
                 message = inbound.message(), if self.outbox.update_count() < OUTBOX_UPDATES => match message? {
                     Some(message) => merge_hand_offs(|| self.on_message(message))?,
                     None => return Ok(()),
                 },
-                (order, outcome) = self.reads.next() => self.take_read(&order, outcome),
+                (order, outcome) = self.reads.next(), if self.reads.len() > 0 => self.take_read(&order, outcome),
                 () = self.moved.wait() => {}
                 permit = outbound.reserve(), if self.outbox.is_due() => {
-                    let Ok(permit) = permit else {
+                    if permit.is_err() {
                         return Ok(());
-                    };
-                    if let Some(message) = self.outbox.pop() {
-                        permit.send(Ok(message));
-                        self.sent = Instant::now();
                     }
                 }
                 () = timer.no_later_than(deadline) => self.on_time(Instant::now())?,
@@ -378,10 +381,13 @@ impl LeaderStreamTask {
                 Some(LeaderAction::SendUpdate(update)) => self.enqueue(Some(update)),
                 Some(LeaderAction::Read(order)) => {
                     // A read from the tail cache is ready at once, and goes into the same message as the others.
-                    let mut read = self.view.partitions.read(order);
-                    match (&mut read).now_or_never() {
-                        Some(outcome) => self.take_read(&order, outcome),
-                        None => self.reads.push(Box::pin(async move { (order, read.await) })),
+                    match self.view.partitions.read_cached(&order) {
+                        Some(read) => self.take_read(&order, Ok(read)),
+                        None => {
+                            let read = self.view.partitions.read(order);
+                            self.reads
+                                .push(Box::pin(read.map(move |outcome| (order, outcome))));
+                        }
                     }
                 }
                 None => break,

@@ -74,8 +74,10 @@ impl FollowerOutbox {
                 *size += bytes;
             }
             _ => {
+                let mut data = Vec::with_capacity(16);
+                data.push(update.into_wire());
                 let message = LeaderMessage {
-                    data: vec![update.into_wire()],
+                    data,
                     heartbeat: false,
                 };
                 self.messages.push_back((message, bytes));

@@ -93,6 +93,11 @@ pub trait LeaderPartitions: Send + Sync {
     /// Charges the throttle for bytes that were read for a follower that is catching up.
     fn sent(&self, _follower: BrokerId, _partition: TopicPartition, _bytes: u64) {}
 
+    /// Returns the batches for a follower if they are in memory.
+    fn read_cached(&self, _order: &FollowerReadRequest) -> Option<BatchesForFollower> {
+        None
+    }
+
     /// Reads batches for a follower. Dropping the future abandons the read.
     fn read(&self, order: FollowerReadRequest) -> BoxFuture<'static, Result<BatchesForFollower, ErrorCode>>;
 

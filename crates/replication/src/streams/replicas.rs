@@ -85,6 +85,12 @@ impl LeaderPartitions for ReplicaManager {
         }
     }
 
+    fn read_cached(&self, order: &FollowerReadRequest) -> Option<BatchesForFollower> {
+        self.partition(order.partition)
+            .ok()?
+            .read_tail(order.from, order.max_bytes, order.leader_epoch)
+    }
+
     fn read(&self, order: FollowerReadRequest) -> BoxFuture<'static, Result<BatchesForFollower, ErrorCode>> {
         let replica = self.partition(order.partition);
         Box::pin(async move {

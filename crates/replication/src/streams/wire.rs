@@ -1,6 +1,8 @@
 //! The typed messages of a replication stream (a follower's fetch and a leader's update), and their conversion from and
 //! to `proto/ottla/v1/replication.proto`. Sentinel values (−1, 0) do not leave this module.
 
+use std::cell::RefCell;
+
 use bytes::Bytes;
 use protocol::grpc::v1;
 use protocol::{ErrorCode, LeaderEpoch, Offset, PartitionIndex, StreamGeneration, TopicId, TopicPartition};
@@ -112,7 +114,17 @@ fn partition_from(topic_id: &[u8], partition: i32) -> Result<TopicPartition, Wir
 }
 
 fn topic_id_of(partition: TopicPartition) -> Bytes {
-    Bytes::copy_from_slice(partition.topic_id.0.as_bytes())
+    thread_local! {
+        /// Consecutive partitions usually belong to one topic, and then share this allocation.
+        static LAST: RefCell<Bytes> = const { RefCell::new(Bytes::new()) };
+    }
+    let id = partition.topic_id.0.as_bytes();
+    LAST.with_borrow_mut(|last| {
+        if last[..] != id[..] {
+            *last = Bytes::copy_from_slice(id);
+        }
+        last.clone()
+    })
 }
 
 fn offset_from(field: &'static str, value: i64) -> Result<Offset, WireError> {

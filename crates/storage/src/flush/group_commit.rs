@@ -1,5 +1,6 @@
 //! The queue of flush requests that wait for one directory's journal.
 
+use std::sync::LazyLock;
 use std::{sync::Arc, time::Instant};
 
 use parking_lot::{Condvar, Mutex, MutexGuard};
@@ -9,6 +10,9 @@ use super::{FlushRequest, FlusherInner, NoopFlushListener};
 use crate::journal::{CommitOutcome, Journal};
 use crate::metric_names;
 use crate::segment::FileWrite;
+
+static FLUSH_REQUESTS_TOTAL: LazyLock<metrics::Counter> =
+    LazyLock::new(|| metrics::counter!(metric_names::FLUSH_REQUESTS_TOTAL));
 
 /// The requests for one journal. One group commit runs at a time, on the queue's thread or on a caller's.
 pub(super) struct GroupCommitQueue {
@@ -141,8 +145,7 @@ impl GroupCommitQueue {
             let mut direct: Vec<_> = requests
                 .extract_if(.., |_| outcomes.next() != Some(CommitOutcome::Durable))
                 .collect();
-            metrics::counter!(metric_names::FLUSH_REQUESTS_TOTAL)
-                .increment((submitted - direct.len()) as u64);
+            FLUSH_REQUESTS_TOTAL.increment((submitted - direct.len()) as u64);
             let large = requests.iter().filter(|request| request.log.claim_write_behind());
             direct.extend(large.map(|request| FlushRequest {
                 log: Arc::clone(&request.log),

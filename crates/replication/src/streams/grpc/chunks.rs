@@ -31,6 +31,20 @@ impl EncodedChunks {
         self.closed.push_back(piece);
     }
 
+    /// Like [`Self::push`], but an empty queue shares even a small buffer, because that is usually a whole message.
+    pub(super) fn push_received(&mut self, piece: Bytes) {
+        if self.has_remaining() || piece.is_empty() {
+            return self.push(piece);
+        }
+        self.closed_bytes = piece.len();
+        self.closed.push_back(piece);
+    }
+
+    /// Makes room for a message of `len` bytes, unless it is so large that its buffers may be shared.
+    pub(super) fn reserve(&mut self, len: usize) {
+        self.open.reserve(len.min(SHARED_BYTES));
+    }
+
     /// Returns the buffer at the end of the queue, to which new bytes are written.
     pub(super) fn end(&mut self) -> &mut impl BufMut {
         &mut self.open

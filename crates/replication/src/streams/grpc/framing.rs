@@ -21,8 +21,10 @@ const BATCHES_FIELD: u32 = 9;
 /// Encodes a message. prost writes every field except the batches, which are appended last in their partition's entry.
 /// Protobuf allows any field order.
 pub(super) fn encode(mut message: LeaderMessage, out: &mut EncodedChunks) {
+    let len = message.encoded_len();
+    out.reserve(PREFIX_BYTES + len);
     out.end().put_u8(UNCOMPRESSED);
-    out.end().put_u32(message.encoded_len() as u32);
+    out.end().put_u32(len as u32);
     for mut data in std::mem::take(&mut message.data) {
         begin_field(DATA_FIELD, data.encoded_len(), out);
         let batches = std::mem::take(&mut data.batches);
@@ -51,7 +53,7 @@ pub(super) struct GrpcMessageDecoder {
 
 impl GrpcMessageDecoder {
     pub(super) fn push(&mut self, frame: Bytes) {
-        self.received.push(frame);
+        self.received.push_received(frame);
     }
 
     /// Whether an incomplete message is buffered.
@@ -67,7 +69,13 @@ impl GrpcMessageDecoder {
         let Some(len) = self.awaited.take_if(|len| *len <= self.received.remaining()) else {
             return Ok(None);
         };
-        LeaderMessage::decode((&mut self.received).take(len))
+        // Decoding is faster from a single buffer.
+        let decoded = if len <= self.received.chunk().len() {
+            LeaderMessage::decode(self.received.copy_to_bytes(len))
+        } else {
+            LeaderMessage::decode((&mut self.received).take(len))
+        };
+        decoded
             .map(Some)
             .map_err(|error| Status::internal(error.to_string()))
     }
