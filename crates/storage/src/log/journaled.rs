@@ -32,7 +32,7 @@ use crate::segment::{Segment, SegmentSyncPoint, WriteBufferBudget};
 
 /// The average number of journaled bytes after which a log is flushed without waiting for a checkpoint. A larger sync
 /// would delay the group commits that queue behind it on the disk.
-const WRITE_BEHIND_BYTES: u64 = 256 << 10;
+const WRITE_BEHIND_BYTES: u64 = 1 << 20;
 
 /// A log's link to the journal of its directory.
 #[derive(Debug, Default)]
