@@ -27,7 +27,7 @@ suite_format() { cargo fmt --all --check || ! enforces_rust_lints; }
 suite scripts default "shellcheck $python_tools" "shell and Python lints, and the benchmark's tables"
 suite_scripts() {
   scripts/lint.sh
-  python3 -B -m unittest --quiet bench.compare.headline.test_report
+  python3 -B -m unittest --quiet bench.compare.headline.test_report bench.compare.keyed.test_report
 }
 
 suite console default node "the console's types, lints, unit tests and built files"
