@@ -354,7 +354,6 @@ impl Segment {
         let (file, indexes) = (self.file()?, self.load_indexes()?);
         self.pinned
             .store(Some(Arc::new(PinnedSegmentResources { file, indexes })));
-        self.remove_compacted_layout();
         self.give_up_names();
         self.files.forget_sealed(self.id);
         Ok(())
