@@ -76,7 +76,9 @@ pub enum StartError {
     /// not come back empty and vote.
     #[error(
         "{log_dir} is not formatted. A controller is formatted once, by hand: run `ottla format --cluster-id \
-         <ID>` with this node's configuration, then start again. If this controller has run before, mount its \
+         <ID>` with this node's configuration, then start again. If the cluster exists already, format with \
+         --no-initial-controllers, and after the start run `ottla quorum add`, or `ottla quorum replace` for a lost \
+         disk. If this controller has run before and its disk is intact, mount that \
          disk instead: a controller whose directory is formatted again counts as a new node and has no vote in \
          the quorum",
         log_dir = log_dir.display()
