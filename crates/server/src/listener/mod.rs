@@ -336,7 +336,12 @@ impl ListenerState {
                 return None;
             }
             (_, Some(_)) if matches!(self.services.tls, TlsMode::Always(_)) => {
-                self.should_log(address, PLAINTEXT_ON_TLS);
+                // A health check finds out that a port has TLS by trying HTTP first.
+                if matches!(protocol, DetectedProtocol::Http) {
+                    debug!(peer = %address, "closed an HTTP connection on a TLS port; it must use HTTPS");
+                } else {
+                    self.should_log(address, PLAINTEXT_ON_TLS);
+                }
                 return None;
             }
             _ => return Some((protocol, stream.into_plain(), Peer::plain(address))),
