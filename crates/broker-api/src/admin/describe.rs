@@ -22,6 +22,7 @@ pub(super) fn cluster(image: &ClusterImage, quorum: DescribeQuorumReply) -> Desc
         active: voter.node_id == quorum.leader_id,
         log_end_offset: voter.log_end_offset,
         lag: (quorum.log_end_offset - voter.log_end_offset).max(0),
+        unreachable: false,
     });
     DescribeClusterResponse {
         cluster_id: image
@@ -113,6 +114,7 @@ pub(super) fn topics(view: &AuthorizedMetadataView, include_internal: bool) -> L
             }),
             offline: count(|partition| partition.leader.is_none()),
             figures: None,
+            mirror_state: String::new(),
         }
     });
     ListTopicsResponse {

@@ -279,6 +279,7 @@ impl HealthReportInputs<'_> {
             bytes_in_per_second: self.traffic.bytes_in_per_second,
             bytes_out_per_second: self.traffic.bytes_out_per_second,
             unavailable,
+            problems_by_cause: problems.clone(),
             problems,
             notes,
             integrity: self.integrity.clone(),

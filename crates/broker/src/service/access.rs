@@ -313,6 +313,11 @@ impl AuthorizedMetadataView {
         self.image.configs.get(&ConfigResource::Topic(topic.name.clone()))
     }
 
+    /// Whether the topic is a read-only copy that a mirror link fills.
+    pub fn is_mirror(&self, topic: &Topic) -> bool {
+        self.image.mirrors.unpromoted(topic.id).is_some()
+    }
+
     /// Whether an operation is allowed on a topic name, whether or not the topic exists. Writes no audit line.
     pub fn may_with_topic(&self, name: &str, operation: Operation) -> bool {
         let resource = of(ResourceType::Topic, name);

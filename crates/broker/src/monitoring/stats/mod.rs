@@ -52,6 +52,7 @@ impl BrokerStatsCache {
             let rate = rates.of(topic);
             let figures = TopicFigures {
                 size_bytes: *size_bytes,
+                remote_bytes: 0,
                 bytes_in_per_second: rate.map(|rate| rate.bytes_in),
                 records_in_per_second: rate.map(|rate| rate.records_in),
                 bytes_out_per_second: rate.map(|rate| rate.bytes_out),
@@ -75,6 +76,7 @@ impl TopicStatsByName {
         let known = self.topics.entry(topic).or_default();
         *known = TopicFigures {
             size_bytes: known.size_bytes + more.size_bytes,
+            remote_bytes: known.remote_bytes + more.remote_bytes,
             bytes_in_per_second: sum(known.bytes_in_per_second, more.bytes_in_per_second),
             records_in_per_second: sum(known.records_in_per_second, more.records_in_per_second),
             bytes_out_per_second: sum(known.bytes_out_per_second, more.bytes_out_per_second),

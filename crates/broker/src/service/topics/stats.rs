@@ -48,7 +48,13 @@ fn measure_here(broker: &BrokerContext) -> TopicStatsByName {
             .partition(replica.tp())
             .is_some_and(|partition| partition.leader == me)
     });
-    broker.figures.measure(&led)
+    let mut measured = broker.figures.measure(&led);
+    for tiered in broker.tiering.describe(None).topics {
+        if let (Some(figures), Some(usage)) = (measured.topics.get_mut(&tiered.name), tiered.usage) {
+            figures.remote_bytes = usage.remote_bytes;
+        }
+    }
+    measured
 }
 
 async fn gather(broker: &BrokerContext) -> TopicStatsByName {
