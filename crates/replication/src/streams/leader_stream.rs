@@ -381,13 +381,14 @@ impl LeaderStreamTask {
                 Some(LeaderAction::SendUpdate(update)) => self.enqueue(Some(update)),
                 Some(LeaderAction::Read(order)) => {
                     // A read from the tail cache is ready at once, and goes into the same message as the others.
-                    match self.view.partitions.read_cached(&order) {
-                        Some(read) => self.take_read(&order, Ok(read)),
-                        None => {
-                            let read = self.view.partitions.read(order);
-                            self.reads
-                                .push(Box::pin(read.map(move |outcome| (order, outcome))));
-                        }
+                    if let Some(cached) = self.view.partitions.read_cached(&order) {
+                        self.take_read(&order, Ok(cached));
+                        continue;
+                    }
+                    let mut read = self.view.partitions.read(order);
+                    match (&mut read).now_or_never() {
+                        Some(outcome) => self.take_read(&order, outcome),
+                        None => self.reads.push(Box::pin(async move { (order, read.await) })),
                     }
                 }
                 None => break,
