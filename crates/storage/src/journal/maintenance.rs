@@ -12,6 +12,7 @@ use parking_lot::Mutex;
 
 use super::Journal;
 use super::file::{self, JournalFile};
+use super::format::JournalFileId;
 use super::space::{CHECKPOINT_AGE, JournalFileWithSize, Resize};
 use crate::error::StorageError;
 use crate::fs::disk;
@@ -140,17 +141,28 @@ impl Journal {
             // The disk reserve is for deletions and checkpoints.
             Resize::Allocate(_) if self.health.full().is_some() => return false,
             Resize::Allocate(size) => self.add_file(size),
-            Resize::Remove(id) => {
-                // An open file would keep its disk space.
-                self.writer.lock().file.take_if(|file| file.id() == id);
-                let files = self.space.lock().files();
-                file::write_list(&self.dir, self.id, &files)
-                    .and_then(|()| disk::remove(&self.dir.join(id.file_name())))
-            }
+            Resize::Remove(id) => self.remove_file(id),
         };
         applied
             .inspect_err(|error| self.note_maintenance_error(error, "resize the journal"))
             .is_ok()
+    }
+
+    fn remove_file(&self, id: JournalFileId) -> Result<(), StorageError> {
+        {
+            // A spare file stays spare while this lock is held, so no checkpoint writes a newer marker to it.
+            let mut writer = self.writer.lock();
+            // An open file would keep its disk space.
+            writer.file.take_if(|file| file.id() == id);
+            // The file may have the only marker of the last checkpoint, without which its groups would count as lost.
+            let spare = self.space.lock().spare_for_marker();
+            if let Some((spare, replay_from)) = spare {
+                JournalFile::open(&self.dir, spare)?.write_marker(replay_from)?;
+            }
+        }
+        let files = self.space.lock().files();
+        file::write_list(&self.dir, self.id, &files)?;
+        disk::remove(&self.dir.join(id.file_name()))
     }
 
     fn add_file(&self, size: u64) -> Result<(), StorageError> {

@@ -245,6 +245,11 @@ impl<L: Clone> JournalSpaceAllocator<L> {
         (!is_idle && self.spare_bytes() < size).then_some(Resize::Allocate(size))
     }
 
+    /// A spare file, if there is one, and the marker of the last checkpoint.
+    pub(super) fn spare_for_marker(&self) -> Option<(JournalFileId, u64)> {
+        Some((self.spare.front()?.id, self.replay_from))
+    }
+
     /// When the journal shrinks if it is empty and no group needs space until then.
     pub(super) fn shrink_due(&self) -> Option<Instant> {
         Some(self.last_needed? + SHRINK_AFTER)

@@ -43,7 +43,11 @@ impl Log {
         tracing::error!(segment = %path.display(), "segment file was removed or changed, and not by this broker");
         {
             // A removed file that is still open may be the last copy.
-            let _writer = segment.listed_end().is_none().then(|| self.writer.lock());
+            let mut writer = segment.listed_end().is_none().then(|| self.writer.lock());
+            if let Some(writer) = &mut writer {
+                // The reserved space belonged to the old file.
+                writer.is_preallocated = false;
+            }
             if segment.restore_from_open_file(end)? {
                 tracing::warn!(segment = %path.display(), "restored the segment from the file that was still open");
                 return Ok(false);

@@ -157,3 +157,24 @@ fn scans_beside_buffered_appends_find_no_damage() {
         (0, Offset(303))
     );
 }
+
+#[test]
+fn a_crash_after_the_journal_has_shrunk_reports_no_loss() {
+    let fixture = with_buffered_record();
+    let used = fixture.find_in_journal(BUFFERED).0;
+    fixture.journal().checkpoint(Duration::ZERO).expect("checkpoint");
+    fixture.journal().set_capacity(0);
+    fixture.journal().resize_now();
+    assert!(!used.exists());
+    assert_eq!(fixture.crash().2.damaged, []);
+}
+
+#[test]
+fn a_restored_segment_file_has_no_reserved_space() {
+    let fixture = with_buffered_record();
+    let log = &fixture.logs[0];
+    fs::remove_file(fixture.segment(0)).expect("remove");
+    log.scrub(Offset::ZERO, 1 << 20).expect("scrub");
+    assert!(is_in_segment(&fixture));
+    assert!(matches!(try_append(log, 10), Err(AppendError::WouldBlock)));
+}
