@@ -1,0 +1,162 @@
+//! The calls for configurations.
+
+use metadata::ConfigResource;
+use protocol::grpc::v1::{
+    AdminAlterConfigsRequest, AdminAlterConfigsResponse, AdminConfigScope, AlterConfig, AlterConfigsRequest,
+    AlterConfigsResource, ConfigDescription, ConfigOp, ConfigResourceType, DescribeConfigsRequest,
+    DescribeConfigsResponse, KafkaError,
+};
+use protocol::{BrokerId, ErrorCode, TopicName};
+use tonic::{Request, Response, Status};
+
+use crate::admin::{AdminService, QUERY_TIMEOUT, convert, refused, status, timeout};
+use broker::service::DescribeConfigsError;
+
+pub(super) async fn describe_configs(
+    admin: &AdminService,
+    request: Request<DescribeConfigsRequest>,
+) -> Result<Response<DescribeConfigsResponse>, Status> {
+    let service = admin.service(&request);
+    let request = request.into_inner();
+    service.known_view()?;
+    let (_, _, resource) = match config_resource(request.scope, &request.name) {
+        Ok(resource) => resource,
+        Err(error) => {
+            return Ok(Response::new(DescribeConfigsResponse {
+                error: Some(error),
+                configs: Vec::new(),
+            }));
+        }
+    };
+    if let ConfigResource::Topic(topic) = &resource {
+        service
+            .confirm_partitions(vec![(topic.as_str(), 0)])
+            .await
+            .check_all()
+            .map_err(|timeout| crate::records::status::of(&timeout.into()))?;
+    }
+    let described = match service.describe_configs(&resource) {
+        Ok(described) => described,
+        Err(error @ DescribeConfigsError::Refused(code)) => {
+            return Ok(Response::new(DescribeConfigsResponse {
+                error: Some(refused(code, error.to_string())),
+                configs: Vec::new(),
+            }));
+        }
+        Err(error @ DescribeConfigsError::NoSuchTopic(_)) => {
+            let error = refused(ErrorCode::UnknownTopicOrPartition, error.to_string());
+            return Ok(Response::new(DescribeConfigsResponse {
+                error: Some(error),
+                configs: Vec::new(),
+            }));
+        }
+        Err(DescribeConfigsError::OtherBroker { owner, .. }) => {
+            return service
+                .peer(owner, QUERY_TIMEOUT)
+                .await?
+                .describe_configs(request)
+                .await;
+        }
+    };
+    let configs = described
+        .into_iter()
+        .map(|config| ConfigDescription {
+            name: config.name.into_owned(),
+            value: config.value.unwrap_or_default(),
+            source: convert::config_source(config.source).to_owned(),
+            read_only: config.read_only,
+            documentation: config.doc.to_owned(),
+        })
+        .collect();
+    Ok(Response::new(DescribeConfigsResponse { error: None, configs }))
+}
+
+pub(super) async fn admin_alter_configs(
+    admin: &AdminService,
+    request: Request<AdminAlterConfigsRequest>,
+) -> Result<Response<AdminAlterConfigsResponse>, Status> {
+    let service = admin.service(&request);
+    let request = request.into_inner();
+    let (kind, name, _) = match config_resource(request.scope, &request.name) {
+        Ok(resource) => resource,
+        Err(error) => return Ok(Response::new(AdminAlterConfigsResponse { error: Some(error) })),
+    };
+    let set = request.set.into_iter().map(|(key, value)| AlterConfig {
+        key,
+        op: ConfigOp::Set as i32,
+        value: Some(value),
+    });
+    let delete = request.delete.into_iter().map(|key| AlterConfig {
+        key,
+        op: ConfigOp::Delete as i32,
+        value: None,
+    });
+    let resource = AlterConfigsResource {
+        resource_type: kind as i32,
+        resource_name: name,
+        configs: set.chain(delete).collect(),
+    };
+    let alter = AlterConfigsRequest {
+        resources: vec![resource],
+        validate_only: request.validate_only,
+        replace_all: false,
+    };
+    let (_, deadline) = timeout(None);
+    let reply = service
+        .alter_configs(alter, deadline)
+        .await
+        .map_err(|error| status(&error))?;
+    let error = reply
+        .resources
+        .into_iter()
+        .next()
+        .and_then(|resource| resource.error);
+    Ok(Response::new(AdminAlterConfigsResponse { error }))
+}
+
+/// Parses a resource type (`scope`) and a name into a configuration resource. An error is meant for the response body,
+/// not for a gRPC status.
+fn config_resource(
+    scope: i32,
+    name: &str,
+) -> Result<(ConfigResourceType, String, ConfigResource), KafkaError> {
+    let invalid = |message: String| refused(ErrorCode::InvalidRequest, message);
+    match AdminConfigScope::try_from(scope) {
+        Ok(AdminConfigScope::Topic) => TopicName::new(name)
+            .map(|topic| {
+                (
+                    ConfigResourceType::Topic,
+                    name.to_owned(),
+                    ConfigResource::Topic(topic),
+                )
+            })
+            .map_err(|error| refused(ErrorCode::InvalidTopicException, error.to_string())),
+        Ok(AdminConfigScope::Broker) => name
+            .parse()
+            .map(|id| {
+                (
+                    ConfigResourceType::Broker,
+                    name.to_owned(),
+                    ConfigResource::Broker(BrokerId(id)),
+                )
+            })
+            .map_err(|_| invalid(format!("{name:?} is not a broker id"))),
+        Ok(AdminConfigScope::Cluster) if name.is_empty() => Ok((
+            ConfigResourceType::Broker,
+            String::new(),
+            ConfigResource::ClusterDefault,
+        )),
+        Ok(AdminConfigScope::Cluster) => Err(invalid(format!(
+            "the cluster-wide default takes no resource name, but {name:?} was given"
+        ))),
+        Ok(AdminConfigScope::Group) if name.is_empty() => Err(invalid("the group id is empty".to_owned())),
+        Ok(AdminConfigScope::Group) => Ok((
+            ConfigResourceType::Group,
+            name.to_owned(),
+            ConfigResource::Group(name.to_owned()),
+        )),
+        Ok(AdminConfigScope::Unspecified) | Err(_) => Err(invalid(format!(
+            "configuration scope {scope} is unknown: 1 topic, 2 broker, 3 cluster, 4 group"
+        ))),
+    }
+}
