@@ -7,7 +7,8 @@ use protocol::{
     BrokerId, ErrorCode, TopicName,
     grpc::v1::{
         BrokerNode, ControllerNode, DescribeClusterResponse, DescribeQuorumReply, KafkaError,
-        ListTopicsResponse, PartitionDescription, TopicDescription, TopicSummary,
+        ListTopicsResponse, MirrorLinkDescription, MirrorTopicState, PartitionDescription, TopicDescription,
+        TopicSummary,
     },
 };
 use security::acl::Operation;
@@ -15,14 +16,20 @@ use security::acl::Operation;
 use broker::monitoring::stats::TopicStatsByName;
 use broker::service::{AuthorizedMetadataView, ForwardingPolicy};
 
+/// The time without contact after which a controller counts as unreachable. It gets several heartbeats per second.
+const UNREACHABLE_AFTER_MS: i64 = 3_000;
+const UNKNOWN_MIRROR_STATE: &str = "mirror";
+
 pub(super) fn cluster(image: &ClusterImage, quorum: DescribeQuorumReply) -> DescribeClusterResponse {
-    let controllers = quorum.voters.iter().map(|voter| ControllerNode {
+    let voters = super::quorum::describe(&quorum).voters;
+    let controllers = voters.iter().map(|voter| ControllerNode {
         node_id: voter.node_id,
         address: voter.address.clone(),
         active: voter.node_id == quorum.leader_id,
         log_end_offset: voter.log_end_offset,
-        lag: (quorum.log_end_offset - voter.log_end_offset).max(0),
-        unreachable: false,
+        lag: voter.lag,
+        unreachable: voter.node_id != quorum.leader_id
+            && voter.last_seen_ago_ms.is_none_or(|ms| ms > UNREACHABLE_AFTER_MS),
     });
     DescribeClusterResponse {
         cluster_id: image
@@ -114,7 +121,12 @@ pub(super) fn topics(view: &AuthorizedMetadataView, include_internal: bool) -> L
             }),
             offline: count(|partition| partition.leader.is_none()),
             figures: None,
-            mirror_state: String::new(),
+            mirror_state: if view.is_mirror(topic) {
+                UNKNOWN_MIRROR_STATE
+            } else {
+                ""
+            }
+            .to_owned(),
         }
     });
     ListTopicsResponse {
@@ -138,6 +150,35 @@ pub(super) fn add_stats(
     }
     listed.topics.retain(|topic| topic.figures.is_some());
     listed.unavailable.clone_from(&known.unavailable);
+}
+
+/// Gives each mirror in a topic list the state that its link reports.
+pub(super) fn add_mirror_states(listed: &mut ListTopicsResponse, links: &[MirrorLinkDescription]) {
+    let mut states = HashMap::new();
+    for link in links {
+        for topic in &link.topics {
+            let state = match topic.state() {
+                MirrorTopicState::Promoted => "",
+                _ if link.state == "paused" => "paused",
+                _ if topic
+                    .partitions
+                    .iter()
+                    .any(|partition| !partition.problem.is_empty()) =>
+                {
+                    "stalled"
+                }
+                MirrorTopicState::Promoting | MirrorTopicState::FailingOver => "promoting",
+                MirrorTopicState::Mirroring if topic.lag.is_none() => UNKNOWN_MIRROR_STATE,
+                MirrorTopicState::Mirroring => "mirroring",
+            };
+            states.insert(&topic.topic_id, state);
+        }
+    }
+    for topic in &mut listed.topics {
+        if let Some(&state) = states.get(&topic.topic_id) {
+            state.clone_into(&mut topic.mirror_state);
+        }
+    }
 }
 
 pub(super) fn named_topic(view: &AuthorizedMetadataView, name: String) -> TopicDescription {

@@ -185,6 +185,7 @@ impl HealthReportInputs<'_> {
         let causes = OutOfSyncAnalyzer::new(image, &self.disks);
         let mut found = PartitionProblems::find(image, &causes);
         problems.extend(comparisons::problems(image));
+        let of_topics = problems.len()..problems.len() + found.problems.len();
         problems.append(&mut found.problems);
         let fenced: Vec<i32> = image
             .brokers
@@ -235,9 +236,28 @@ impl HealthReportInputs<'_> {
             .partition(|found| found.level() == HealthLevel::Ok);
         problems.extend(warnings);
         notes.truncate(MAX_PROBLEMS);
+        let mut problems_by_cause = [
+            &problems[..of_topics.start],
+            found.by_cause.as_slice(),
+            &problems[of_topics.end..],
+        ]
+        .concat();
+        for down in problems_by_cause
+            .iter_mut()
+            .filter(|problem| problem.kind == "fenced-broker")
+        {
+            let id = BrokerId(down.broker_id());
+            if let Some(topics) = found.waiting_for.get(&id) {
+                down.sentence = format!(
+                    "Broker {id} is down, which leaves {} under-replicated.",
+                    named("topic", topics)
+                );
+            }
+        }
         if self.controller.is_none() {
             for found in problems
                 .iter_mut()
+                .chain(&mut problems_by_cause)
                 .chain(&mut notes)
                 .filter(|found| found.advice.contains('`'))
             {
@@ -250,6 +270,7 @@ impl HealthReportInputs<'_> {
         }
         // The sort is stable, so problems of the same level keep the order above.
         problems.sort_by_key(|problem| std::cmp::Reverse(problem.level));
+        problems_by_cause.sort_by_key(|problem| std::cmp::Reverse(problem.level));
         let count = |problem_kind| found.counts.get(&problem_kind).copied().unwrap_or_default();
         let directories = self
             .disks
@@ -279,7 +300,7 @@ impl HealthReportInputs<'_> {
             bytes_in_per_second: self.traffic.bytes_in_per_second,
             bytes_out_per_second: self.traffic.bytes_out_per_second,
             unavailable,
-            problems_by_cause: problems.clone(),
+            problems_by_cause,
             problems,
             notes,
             integrity: self.integrity.clone(),
@@ -287,6 +308,7 @@ impl HealthReportInputs<'_> {
         };
         health.summary = summary(&health);
         health.problems.truncate(MAX_PROBLEMS);
+        health.problems_by_cause.truncate(MAX_PROBLEMS);
         health
     }
 
@@ -323,8 +345,12 @@ fn of_disk(id: BrokerId, directory: &BrokerLogDirectory) -> Option<HealthProblem
                 "Log directory {path} of broker {id} is offline: {}.",
                 directory.offline
             ),
-            "Repair or replace the disk, then restart the broker. Only replicas whose partitions have a leader on another \
-             broker can be rebuilt.",
+            if directory.offline.contains("Permission denied") {
+                "Make the broker's user the owner of the directory and its files, then restart the broker."
+            } else {
+                "Repair or replace the disk, then restart the broker. Only replicas whose partitions have a leader on another \
+                 broker can be rebuilt."
+            },
         )
     } else if !directory.full.is_empty() {
         problem(
@@ -381,7 +407,7 @@ fn summary(health: &DescribeHealthResponse) -> String {
             return count(partitions, one, many);
         }
     }
-    match health.problems.as_slice() {
+    match health.problems_by_cause.as_slice() {
         [] => format!(
             "All is well: {}, {}, {}.",
             count(health.brokers, "broker", "brokers"),

@@ -7,14 +7,17 @@ use protocol::grpc::v1::{
     AddPartitionsRequest, AddPartitionsResponse, AdminCreateTopicsRequest, AdminCreateTopicsResponse,
     AdminDeleteTopicsRequest, AdminDeleteTopicsResponse, CheckDeletedReplicasRequest,
     CheckDeletedReplicasResponse, CreatePartitionsRequest, CreateTopicsRequest, DeleteTopicsRequest,
-    DescribeActivityRequest, DescribeActivityResponse, DescribeTopicsRequest, DescribeTopicsResponse,
-    EmptyTopicRequest, EmptyTopicResponse, ListDeletedTopicsRequest, ListDeletedTopicsResponse,
-    ListTopicsRequest, ListTopicsResponse, NewPartitions, PurgeDeletedTopicRequest,
-    PurgeDeletedTopicResponse, TopicRef, UndeleteTopicRequest, UndeleteTopicResponse,
+    DescribeActivityRequest, DescribeActivityResponse, DescribeMirrorLinksRequest, DescribeTopicsRequest,
+    DescribeTopicsResponse, EmptyTopicRequest, EmptyTopicResponse, ListDeletedTopicsRequest,
+    ListDeletedTopicsResponse, ListTopicsRequest, ListTopicsResponse, NewPartitions,
+    PurgeDeletedTopicRequest, PurgeDeletedTopicResponse, TopicRef, UndeleteTopicRequest,
+    UndeleteTopicResponse,
 };
+use security::acl::Operation;
 use tonic::{Request, Response, Status};
 
-use crate::admin::{AdminService, convert, denied, describe, status, timeout, topic_id};
+use crate::admin::{AdminService, convert, denied, describe, mirrors, status, timeout, topic_id};
+use broker::service::ForwardingPolicy;
 
 pub(super) async fn admin_create_topics(
     admin: &AdminService,
@@ -71,7 +74,23 @@ pub(super) async fn list_topics(
     let request = request.into_inner();
     let mut listed = describe::topics(&service.known_view()?, request.include_internal);
     if request.include_figures {
-        let figures = service.figures(forwarding).await;
+        let needs_links = forwarding == ForwardingPolicy::Cluster
+            && listed.topics.iter().any(|topic| !topic.mirror_state.is_empty())
+            && service.view().may_with_cluster(Operation::Describe);
+        let links = async {
+            if !needs_links {
+                return Ok(Vec::new());
+            }
+            let request = DescribeMirrorLinksRequest {
+                include_topics: true,
+                ..DescribeMirrorLinksRequest::default()
+            };
+            mirrors::describe(&service, request)
+                .await
+                .map(|described| described.links)
+        };
+        let (figures, links) = tokio::join!(service.figures(forwarding), links);
+        describe::add_mirror_states(&mut listed, &links?);
         describe::add_stats(&mut listed, &figures, forwarding);
     }
     Ok(Response::new(listed))

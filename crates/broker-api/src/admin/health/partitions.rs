@@ -1,4 +1,4 @@
-//! Partitions without a leader or with replicas out of sync, grouped by topic.
+//! Partitions without a leader or with replicas out of sync, grouped by topic and by cause.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -85,10 +85,50 @@ impl PartitionProblemKind {
             ..found
         }
     }
+
+    /// One problem for all the topics that have the same causes.
+    fn merged_problem(self, image: &ClusterImage, mut topics: AffectedTopics<'_>) -> HealthProblem {
+        if topics.len() == 1
+            && let Some((topic, affected)) = topics.pop_first()
+        {
+            return self.problem(image, topic, affected);
+        }
+        let count: usize = topics.values().map(|affected| affected.partitions.len()).sum();
+        let which = format!("{count} partitions of {}", named("topic", topics.keys()));
+        let all = AffectedPartitions {
+            causes: topics
+                .into_values()
+                .flat_map(|affected| affected.causes)
+                .collect(),
+            ..AffectedPartitions::default()
+        };
+        HealthProblem {
+            topic: String::new(),
+            sentence: match self {
+                Self::Offline => format!("{which} have no leader: clients can neither write nor read."),
+                Self::UnderMinIsr => {
+                    format!("{which} reject records with acks=all: too few replicas are in sync.")
+                }
+                Self::UnderReplicated => format!("Not all replicas of {which} are in sync."),
+            },
+            ..self.problem(image, "TOPIC", all)
+        }
+    }
+}
+
+type AffectedTopics<'a> = BTreeMap<&'a str, AffectedPartitions>;
+
+/// The brokers that are down, if there is no other cause.
+fn only_down(causes: impl IntoIterator<Item = OutOfSyncCause>) -> BTreeSet<BrokerId> {
+    let down = causes.into_iter().map(|cause| match cause {
+        OutOfSyncCause::Down(id) => Some(id),
+        _ => None,
+    });
+    down.collect::<Option<_>>().unwrap_or_default()
 }
 
 /// The partitions of one topic that have the same kind of problem.
-#[derive(Default)]
+#[derive(Clone, Default)]
 struct AffectedPartitions {
     partitions: Vec<i32>,
     causes: BTreeSet<OutOfSyncCause>,
@@ -113,7 +153,12 @@ impl AffectedPartitions {
 /// The health problems found in all partitions of the cluster.
 #[derive(Default)]
 pub(super) struct PartitionProblems {
+    /// One for each topic and kind.
     pub(super) problems: Vec<HealthProblem>,
+    /// One for each kind and set of causes, without the topics in `waiting_for`.
+    pub(super) by_cause: Vec<HealthProblem>,
+    /// The topics that are under-replicated only because brokers are down, by broker.
+    pub(super) waiting_for: BTreeMap<BrokerId, BTreeSet<String>>,
     pub(super) counts: BTreeMap<PartitionProblemKind, u32>,
     /// The brokers that are down, if they are the only cause of the worst kind of problem.
     pub(super) blamed: BTreeSet<BrokerId>,
@@ -123,6 +168,7 @@ impl PartitionProblems {
     pub(super) fn find(image: &ClusterImage, causes: &OutOfSyncAnalyzer<'_>) -> Self {
         let mut found = Self::default();
         let mut all_causes: BTreeMap<PartitionProblemKind, BTreeSet<OutOfSyncCause>> = BTreeMap::new();
+        let mut by_cause: BTreeMap<_, AffectedTopics<'_>> = BTreeMap::new();
         for topic in image.topics.values() {
             let mut problems: BTreeMap<PartitionProblemKind, AffectedPartitions> = BTreeMap::new();
             for (index, partition) in &topic.partitions {
@@ -139,6 +185,19 @@ impl PartitionProblems {
             }
             for (problem, affected) in problems {
                 all_causes.entry(problem).or_default().extend(&affected.causes);
+                let down = only_down(affected.causes.iter().copied());
+                if problem == PartitionProblemKind::UnderReplicated && !down.is_empty() {
+                    for id in down {
+                        found
+                            .waiting_for
+                            .entry(id)
+                            .or_default()
+                            .insert(topic.name.to_string());
+                    }
+                } else {
+                    let alike = by_cause.entry((problem, affected.causes.clone())).or_default();
+                    alike.insert(topic.name.as_str(), affected.clone());
+                }
                 found
                     .problems
                     .push(problem.problem(image, topic.name.as_str(), affected));
@@ -149,11 +208,11 @@ impl PartitionProblems {
         let worst = worst
             .into_iter()
             .filter(|cause| !matches!(cause, OutOfSyncCause::Added(_)));
-        let down = worst.map(|cause| match cause {
-            OutOfSyncCause::Down(id) => Some(id),
-            _ => None,
-        });
-        found.blamed = down.collect::<Option<_>>().unwrap_or_default();
+        found.blamed = only_down(worst);
+        found.by_cause = by_cause
+            .into_iter()
+            .map(|((kind, _), topics)| kind.merged_problem(image, topics))
+            .collect();
         found
     }
 }
