@@ -8,6 +8,7 @@
 
 mod commands;
 mod config;
+mod help;
 mod logging;
 mod roles;
 
@@ -30,7 +31,7 @@ struct Arguments {
 
 /// Parses the command line, with the defaults of the profile that it selects. Exits after a usage error or the help.
 fn parse(words: &[OsString]) -> anyhow::Result<Command> {
-    let matches = Arguments::command().get_matches_from(words);
+    let matches = help::with_groups(Arguments::command()).get_matches_from(words);
     let parser = cli::profiles::apply_selected(Arguments::command(), &matches)?;
     Ok(Arguments::from_arg_matches(&parser.get_matches_from(words))?.command)
 }

@@ -4,7 +4,9 @@ use std::{path::PathBuf, time::Duration};
 
 use anyhow::{Context, ensure};
 use properties::address::parse_address;
-use protocol::grpc::v1::{DescribeListenerRequest, admin_client::AdminClient};
+use protocol::grpc::v1::{
+    DescribeHealthRequest, DescribeHealthResponse, DescribeListenerRequest, admin_client::AdminClient,
+};
 use tonic::{Code, Response, Status};
 use transport::{ConnectFailure, Dialer};
 
@@ -94,6 +96,17 @@ pub(super) async fn should_try_another(client: &mut AuthenticatedAdminClient) ->
             | CallError::Denied,
         ) => false,
     }
+}
+
+/// The cluster's health, with one problem for each cause. A broker of an older release reports one for each topic.
+pub(super) async fn health_by_cause(
+    mut client: AuthenticatedAdminClient,
+) -> Result<DescribeHealthResponse, CallError> {
+    let mut health = call(client.describe_health(DescribeHealthRequest {})).await?;
+    if !health.problems_by_cause.is_empty() {
+        health.problems = std::mem::take(&mut health.problems_by_cause);
+    }
+    Ok(health)
 }
 
 /// Why a gRPC call failed.

@@ -11,6 +11,7 @@ use protocol::grpc::v1::{
 };
 use serde_json::Value;
 
+use super::output::size;
 use super::{
     AuthenticatedAdminClient, ConnectionArgs, OutputFormat, check, output::OutputTable, response_of,
 };
@@ -209,7 +210,7 @@ async fn describe(
         ) {
             Ok(described) => {
                 aside = aside.or_else(|| described.aside.first().map(|first| (id, first.name.clone())));
-                push_rows(&mut rows, id, described);
+                push_rows(&mut rows, id, described, format);
             }
             Err(error) => {
                 eprint_line!("ottla: {error}");
@@ -227,11 +228,11 @@ async fn describe(
     Ok(code)
 }
 
-fn push_rows(rows: &mut OutputTable, id: i32, described: DescribeBrokerResponse) {
+fn push_rows(rows: &mut OutputTable, id: i32, described: DescribeBrokerResponse, format: OutputFormat) {
     let text = |text: String| if text.is_empty() { Value::Null } else { text.into() };
     for directory in described.log_directories {
         let is_online = directory.offline.is_empty();
-        let known = |number: u64| if is_online { number.into() } else { Value::Null };
+        let known = |value: Value| if is_online { value } else { Value::Null };
         rows.push([
             id.into(),
             if is_online { "online" } else { "offline" }.into(),
@@ -239,8 +240,8 @@ fn push_rows(rows: &mut OutputTable, id: i32, described: DescribeBrokerResponse)
             Value::Null,
             Value::Null,
             known(directory.replicas.into()),
-            known(directory.replica_bytes),
-            known(directory.usable_bytes),
+            known(size(directory.replica_bytes, format)),
+            known(size(directory.usable_bytes, format)),
             text(directory.offline),
         ]);
     }
@@ -252,7 +253,7 @@ fn push_rows(rows: &mut OutputTable, id: i32, described: DescribeBrokerResponse)
             text(replica.topic),
             replica.partition.into(),
             Value::Null,
-            replica.size_bytes.into(),
+            size(replica.size_bytes, format),
             Value::Null,
             replica.explanation.into(),
         ]);

@@ -31,11 +31,16 @@ impl ClusterArgs {
             let cluster = response_of(client.describe_cluster(DescribeClusterRequest {}).await)?;
             let mut rows = OutputTable::new(["node", "role", "address", "state", "lag", "cluster"]);
             for controller in cluster.controllers {
+                let state = match (controller.active, controller.unreachable) {
+                    (true, _) => "active",
+                    (false, true) => "unreachable",
+                    (false, false) => "standby",
+                };
                 rows.push([
                     controller.node_id.into(),
                     "controller".into(),
                     controller.address.into(),
-                    if controller.active { "active" } else { "standby" }.into(),
+                    state.into(),
                     controller.lag.into(),
                     cluster.cluster_id.clone().into(),
                 ]);

@@ -3,17 +3,16 @@
 use std::process::ExitCode;
 
 use anyhow::{Context, bail};
+use protocol::features::{METADATA_VERSION, TOPIC_UNDELETE};
 use protocol::grpc::v1::{
-    AdminDeleteTopicsResponse, DeletedTopicSummary, ListDeletedTopicsRequest, ListDeletedTopicsResponse,
-    PurgeDeletedTopicRequest, UndeleteTopicRequest,
+    AdminDeleteTopicsResponse, DeletedTopicSummary, DescribeFeaturesRequest, ListDeletedTopicsRequest,
+    ListDeletedTopicsResponse, PurgeDeletedTopicRequest, UndeleteTopicRequest,
 };
 
 use super::{
     AuthenticatedAdminClient, OutputFormat, failure, output::OutputTable, response_of, timestamp, units,
 };
 use crate::printable::eprint_line;
-
-const HOW_TO_ENABLE: &str = "To keep deleted topics for an hour, run `ottla features upgrade` and `ottla configs alter --cluster --set ottla.topic.undelete.ms=3600000`";
 
 /// Selects one deleted topic.
 #[derive(Debug, clap::Args)]
@@ -42,6 +41,23 @@ async fn fetch(client: &mut AuthenticatedAdminClient) -> anyhow::Result<ListDele
     response_of(client.list_deleted_topics(ListDeletedTopicsRequest {}).await)
 }
 
+/// The commands that make later deletions restorable.
+async fn how_to_enable(client: &mut AuthenticatedAdminClient) -> String {
+    let described = client.describe_features(DescribeFeaturesRequest {}).await;
+    let mut features = described.iter().flat_map(|response| &response.get_ref().features);
+    let is_too_low = features.any(|feature| {
+        feature.name == METADATA_VERSION && feature.finalized_level < i32::from(TOPIC_UNDELETE)
+    });
+    let upgrade = if is_too_low {
+        "`ottla features upgrade` and "
+    } else {
+        ""
+    };
+    format!(
+        "To keep deleted topics for an hour, run {upgrade}`ottla configs alter --cluster --set ottla.topic.undelete.ms=3600000`"
+    )
+}
+
 fn period(millis: i64) -> String {
     units::duration(millis as f64 / 1000.0)
 }
@@ -55,7 +71,8 @@ impl DeletedTopicArgs {
         match listed.topics.as_slice() {
             [only] => Ok(only.clone()),
             [] if listed.undelete_period_ms == 0 => {
-                bail!("this cluster deletes topics permanently. {HOW_TO_ENABLE}")
+                let advice = how_to_enable(client).await;
+                bail!("this cluster deletes topics permanently. {advice}")
             }
             [] => bail!(
                 "{name}{} is not among the deleted topics, which `ottla topics list --deleted` shows. A topic leaves that \
@@ -136,15 +153,15 @@ pub(super) async fn list(
         "name in use",
     ]);
     for topic in listed.topics {
-        let until = topic
-            .deleted_ms
-            .map(|ms| ms.saturating_add(listed.undelete_period_ms));
+        // The period begins when the controller records the time, which it is about to do if there is none.
+        let deleted_ms = topic.deleted_ms.unwrap_or_else(timestamp::now);
+        let until = deleted_ms.saturating_add(listed.undelete_period_ms);
         rows.push([
             topic.name.into(),
             topic.topic_id.into(),
             topic.partitions.into(),
-            topic.deleted_ms.map(timestamp::format).into(),
-            until.map(timestamp::format).into(),
+            timestamp::format(deleted_ms).into(),
+            timestamp::format(until).into(),
             topic.name_in_use.into(),
         ]);
     }
@@ -165,7 +182,7 @@ pub(super) async fn purge_all(
 }
 
 /// Says on standard error how each deletion can be undone.
-pub(super) fn print_undo(deleted: &AdminDeleteTopicsResponse) {
+pub(super) async fn print_undo(client: &mut AuthenticatedAdminClient, deleted: &AdminDeleteTopicsResponse) {
     for topic in deleted
         .topics
         .iter()
@@ -177,7 +194,8 @@ pub(super) fn print_undo(deleted: &AdminDeleteTopicsResponse) {
             let period = period(deleted.undelete_period_ms);
             eprint_line!("To undo this within {period}: ottla topics undelete --id {id} {separator}{name}");
         } else if deleted.undelete_period_ms == 0 {
-            eprint_line!("{name} is deleted permanently. {HOW_TO_ENABLE}.");
+            let advice = how_to_enable(client).await;
+            eprint_line!("{name} is deleted permanently. {advice}.");
         }
     }
 }

@@ -3,7 +3,8 @@
 use std::process::ExitCode;
 
 use anyhow::{Context, bail};
-use protocol::grpc::v1::{AdminUpdateFeaturesRequest, DescribeFeaturesRequest, WantedLevel};
+use protocol::features::SUPPORTED;
+use protocol::grpc::v1::{AdminUpdateFeaturesRequest, DescribeFeaturesRequest, FeatureLevel, WantedLevel};
 
 use super::{ConnectionArgs, check, failure, output::OutputTable, pairs, response_of};
 
@@ -21,7 +22,7 @@ enum FeaturesCommand {
     /// Show the finalized feature levels and the levels that this broker supports.
     #[command(after_help = "Example:\n  ottla features describe")]
     Describe,
-    /// Finalize feature levels, by default the highest that the broker supports. Only transaction.version can be
+    /// Finalize feature levels, by default the highest, which every node must support. Only transaction.version can be
     /// downgraded afterwards.
     #[command(after_help = "Example:\n  ottla features upgrade --dry-run")]
     Upgrade {
@@ -101,6 +102,10 @@ fn finalize(target: &ConnectionArgs, request: AdminUpdateFeaturesRequest) -> any
         "finalized"
     };
     target.run(async |mut client| {
+        if request.levels.is_empty() {
+            let described = response_of(client.describe_features(DescribeFeaturesRequest {}).await)?;
+            check_broker_is_upgraded(&described.features)?;
+        }
         let updated = response_of(client.admin_update_features(request).await)?;
         check(updated.error.as_ref())?;
         let rejected = updated
@@ -115,10 +120,47 @@ fn finalize(target: &ConnectionArgs, request: AdminUpdateFeaturesRequest) -> any
     })
 }
 
+/// A request without levels means those of the broker that receives it. An old broker would report success although the
+/// upgrade has not happened.
+fn check_broker_is_upgraded(of_broker: &[FeatureLevel]) -> anyhow::Result<()> {
+    for own in SUPPORTED {
+        let (name, level) = (own.name, own.max);
+        let known = of_broker.iter().find(|known| known.name == name);
+        let highest = known.map_or(0, |known| known.max_supported_level);
+        if highest < i32::from(level) {
+            bail!(
+                "nothing was changed: the broker runs an older release, which supports {name} up to {highest}, not {level}. \
+                 Upgrade every node first, or choose lower levels, such as --feature {name}={highest}"
+            );
+        }
+    }
+    Ok(())
+}
+
 fn wanted((name, level): (String, String)) -> anyhow::Result<WantedLevel> {
     let level = level
         .trim()
         .parse()
         .with_context(|| format!("{level:?} is not a valid level of {name}: expected a number"))?;
     Ok(WantedLevel { name, level })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_an_older_broker_blocks_the_default_upgrade() {
+        let outcome = |difference: i32| {
+            let levels = SUPPORTED.iter().map(|own| FeatureLevel {
+                name: own.name.to_owned(),
+                max_supported_level: i32::from(own.max) + difference,
+                ..FeatureLevel::default()
+            });
+            check_broker_is_upgraded(&levels.collect::<Vec<_>>())
+        };
+        assert!(outcome(0).is_ok() && outcome(1).is_ok());
+        let error = outcome(-1).expect_err("an old broker").to_string();
+        assert!(error.contains("Upgrade every node first"), "{error}");
+    }
 }

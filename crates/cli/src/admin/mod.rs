@@ -44,6 +44,7 @@ use std::{
 
 use ::mirror::client::{ClientSettings, KafkaClient};
 use anyhow::{Context, bail};
+use properties::address::parse_address;
 use properties::client_file::{bootstrap_servers, read_client_properties};
 use protocol::grpc::v1::{AssignedTopic, KafkaError, admin_client::AdminClient};
 use serde_json::Value;
@@ -123,6 +124,9 @@ impl ConnectionArgs {
         let ClientConfig { dialer, login, .. } = config;
         let addresses = servers.split(',').map(str::trim);
         let addresses: Vec<&str> = addresses.filter(|address| !address.is_empty()).collect();
+        if let Some(Err(error)) = addresses.iter().copied().map(parse_address).reduce(Result::or) {
+            return Err(error.context("--bootstrap-server"));
+        }
         let (mut last, mut fallback) = (None, None);
         for (index, &address) in addresses.iter().enumerate() {
             let started = Instant::now();

@@ -5,6 +5,7 @@ use std::io::Write;
 use comfy_table::{Table, presets};
 use serde_json::{Map, Value};
 
+use super::units;
 use crate::printable::{eprint_line, print_line, printable, printable_json};
 
 /// The output format.
@@ -35,6 +36,14 @@ impl OutputFormat {
             Self::Table => print_line!("{text}"),
             Self::Json => eprint_line!("{text}"),
         }
+    }
+}
+
+/// A size: rounded in a table, and in bytes in JSON.
+pub(super) fn size(bytes: u64, format: OutputFormat) -> Value {
+    match format {
+        OutputFormat::Table => units::bytes(bytes).into(),
+        OutputFormat::Json => bytes.into(),
     }
 }
 

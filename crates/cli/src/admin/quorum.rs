@@ -104,7 +104,8 @@ async fn replace(
         if added.node_id != Some(node) {
             check(added.error.as_ref())?;
         }
-        format.print_progress(remove(client, node, None).await?);
+        remove(client, node, None).await?;
+        format.print_progress(format_args!("the old disk of controller {node} no longer has a vote; leave the controller at {address} running"));
         added = add(client, address, catch_up).await?;
     }
     check(added.error.as_ref())?;

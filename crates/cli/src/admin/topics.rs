@@ -9,7 +9,10 @@ use protocol::grpc::v1::{
 
 use super::delete_records::DeleteRecordsArgs;
 use super::deleted_topics::{self, DeletedTopicArgs, UndeleteArgs};
-use super::{ConnectionArgs, check, failure, output::OutputTable, pairs, partitions, response_of};
+use super::{
+    ConnectionArgs, OutputFormat, check, failure, or_none, output::OutputTable, pairs, partitions,
+    response_of,
+};
 use crate::printable::eprint_line;
 
 /// Create, list, describe and delete topics.
@@ -126,7 +129,7 @@ impl TopicsArgs {
                 };
                 self.target.run(async |mut client| {
                     let reply = response_of(client.admin_create_topics(request).await)?;
-                    Ok(print_results(reply.topics, format))
+                    Ok(print_results(reply.topics, "topic", format))
                 })
             }
             TopicsCommand::Undelete(command) => self.target.run(|client| command.run(client, format)),
@@ -135,14 +138,15 @@ impl TopicsArgs {
                 self.target.run(|client| deleted_topics::list(client, format))
             }
             TopicsCommand::List { internal, .. } => self.target.run(async |mut client| {
-                let reply = response_of(
-                    client
-                        .list_topics(ListTopicsRequest {
-                            include_internal: internal,
-                            ..ListTopicsRequest::default()
-                        })
-                        .await,
-                )?;
+                let request = |include_figures| ListTopicsRequest {
+                    include_internal: internal,
+                    include_figures,
+                };
+                let mut reply = response_of(client.list_topics(request(false)).await)?;
+                // The state of a mirror comes with the statistics, for which every broker is asked.
+                if reply.topics.iter().any(|topic| !topic.mirror_state.is_empty()) {
+                    reply = response_of(client.list_topics(request(true)).await)?;
+                }
                 let mut rows = OutputTable::new([
                     "topic",
                     "id",
@@ -150,6 +154,7 @@ impl TopicsArgs {
                     "replication factor",
                     "under replicated",
                     "offline",
+                    "mirror",
                 ]);
                 for topic in reply.topics {
                     rows.push([
@@ -159,6 +164,7 @@ impl TopicsArgs {
                         topic.replication_factor.into(),
                         topic.under_replicated.into(),
                         topic.offline.into(),
+                        or_none(topic.mirror_state),
                     ]);
                 }
                 rows.print(format);
@@ -206,11 +212,15 @@ impl TopicsArgs {
                     timeout_ms: None,
                 };
                 let reply = response_of(client.admin_delete_topics(request).await)?;
-                let code = print_results(reply.topics.clone(), format);
+                let heading = match format {
+                    OutputFormat::Table => "deleted topic",
+                    OutputFormat::Json => "topic",
+                };
+                let code = print_results(reply.topics.clone(), heading, format);
                 if purge {
                     deleted_topics::purge_all(client, reply).await?;
                 } else {
-                    deleted_topics::print_undo(&reply);
+                    deleted_topics::print_undo(&mut client, &reply).await;
                 }
                 Ok(code)
             }),
@@ -248,8 +258,8 @@ impl TopicsArgs {
 }
 
 /// Prints the successful results. Failures go to standard error and set the exit code.
-fn print_results(results: Vec<AdminTopicResult>, format: super::OutputFormat) -> ExitCode {
-    let mut rows = OutputTable::new(["topic", "id", "partitions", "replication factor"]);
+fn print_results(results: Vec<AdminTopicResult>, heading: &'static str, format: OutputFormat) -> ExitCode {
+    let mut rows = OutputTable::new([heading, "id", "partitions", "replication factor"]);
     let mut code = ExitCode::SUCCESS;
     for topic in results {
         if let Some(message) = failure(topic.error.as_ref()) {

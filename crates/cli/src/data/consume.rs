@@ -372,6 +372,15 @@ impl ConsumeArgs {
                     }
                 }
                 Some(Err(error))
+                    if error.rdkafka_error_code() == Some(RDKafkaErrorCode::InconsistentGroupProtocol) =>
+                {
+                    bail!(
+                        "group {} is of another type, such as a share group, or its members use another assignor: choose \
+                         another --group, or see `ottla groups describe`",
+                        self.group.as_deref().unwrap_or_default()
+                    );
+                }
+                Some(Err(error))
                     if is_of_one_broker(&error) || self.group.is_some() && is_transient(&error) =>
                 {
                     let text = error.to_string();

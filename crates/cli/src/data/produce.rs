@@ -27,6 +27,7 @@ use super::schema_codec::SchemaCodec;
 use super::{KafkaClientArgs, configured_servers, json_record, stall, token, unreachable};
 use crate::admin::{OutputFormat, OutputTable};
 use crate::printable::eprint_line;
+use crate::profiles::PARTITIONERS;
 
 /// librdkafka's default for `message.max.bytes`.
 const DEFAULT_MAX_RECORD_BYTES: u64 = 1_000_000;
@@ -41,6 +42,10 @@ pub struct ProduceArgs {
     /// Write to this partition instead of partitioning by key.
     #[arg(long, short)]
     pub(crate) partition: Option<i32>,
+    /// How keys are hashed: with crc32 like librdkafka, or with murmur2 like the Java client, the console and gRPC.
+    /// [default: crc32]
+    #[arg(long, value_parser = PARTITIONERS)]
+    pub(crate) partitioner: Option<String>,
     /// The input format. JSON is what `ottla consume --output json` prints; its records keep their partitions and
     /// timestamps.
     #[arg(long, value_enum, default_value_t)]
@@ -108,6 +113,12 @@ impl ProducerContext for DeliveryReportContext {
                         Some(RDKafkaErrorCode::UnknownPartition) => {
                             missing_partition(message.topic(), partition)
                         }
+                        // librdkafka drops the broker's message, and this is its only reason for the code.
+                        Some(RDKafkaErrorCode::PolicyViolation) => format!(
+                            "{error}: topic {} is a read-only mirror; write to its source, or promote its link, which \
+                             `ottla mirror list` shows",
+                            message.topic()
+                        ),
                         _ => error.to_string(),
                     };
                     eprint_line!("ottla: a record for partition {partition} failed: {reason}");
@@ -130,11 +141,17 @@ impl ProduceArgs {
         let mut config = self.client.config()?;
         let mut encoder =
             InputRecordEncoder::new(SchemaCodec::new(self.client.target()), &self.topic, &self.schemas)?;
+        let mut owes_notice = self.partitioner.is_none() && config.get("partitioner").is_none();
+        let partitioner = match self.partitioner.as_deref() {
+            Some("murmur2") => "murmur2_random",
+            _ => "consistent_random",
+        };
         // These are defaults. Properties from the command line take precedence.
         for (key, value) in [
             ("acks", "all"),
             ("enable.idempotence", "true"),
             ("linger.ms", "5"),
+            ("partitioner", partitioner),
         ] {
             if config.get(key).is_none() {
                 config.set(key, value);
@@ -156,6 +173,13 @@ impl ProduceArgs {
         let mut send_all = || {
             while let Some(line) = lines.read()? {
                 if let Some(record) = self.parse(&line, &mut encoder)? {
+                    if owes_notice && record.key.is_some() && self.partition_of(&record).is_none() {
+                        owes_notice = false;
+                        eprint_line!(
+                            "ottla: keys are hashed with CRC-32, but the Java client and the console use murmur2; choose with \
+                             --partitioner crc32 or --partitioner murmur2"
+                        );
+                    }
                     self.send(&producer, &record)?;
                     counts.sent.fetch_add(1, Ordering::Relaxed);
                     progress.set_position(counts.acknowledged());
@@ -207,6 +231,12 @@ impl ProduceArgs {
         Ok(Some(record))
     }
 
+    /// The record's partition, unless the partitioner chooses it.
+    fn partition_of(&self, input: &InputRecord) -> Option<i32> {
+        self.partition
+            .or_else(|| input.partition.filter(|_| !self.repartition))
+    }
+
     fn send(
         &self,
         producer: &ThreadedProducer<DeliveryReportContext>,
@@ -216,9 +246,7 @@ impl ProduceArgs {
         record.payload = input.value.as_deref();
         record.key = input.key.as_deref();
         record.timestamp = input.timestamp;
-        record.partition = self
-            .partition
-            .or_else(|| input.partition.filter(|_| !self.repartition));
+        record.partition = self.partition_of(input);
         record.headers = (!input.headers.is_empty()).then(|| input.owned_headers());
         loop {
             match producer.send(record) {

@@ -79,6 +79,7 @@ impl ConsoleProducer {
         ProduceArgs {
             topic: self.topic,
             partition: None,
+            partitioner: None,
             input: RecordEncoding::Text,
             repartition: false,
             schemas: crate::data::SchemaOptions::default(),

@@ -11,6 +11,9 @@ use crate::admin::{OutputFormat, OutputTable};
 pub use option::{add_option, apply_selected};
 use store::{ConnectionProfile, ProfileStore};
 
+/// The values of `--partitioner`.
+pub(crate) const PARTITIONERS: [&str; 2] = ["crc32", "murmur2"];
+
 /// The arguments of `ottla profiles`.
 #[derive(Debug, clap::Args)]
 pub struct ProfilesArgs {
@@ -36,6 +39,9 @@ enum ProfilesCommand {
         /// A client properties file. The profile stores only its path.
         #[arg(long = "command-config")]
         file: Option<PathBuf>,
+        /// How `ottla produce` hashes keys.
+        #[arg(long, value_parser = PARTITIONERS)]
+        partitioner: Option<String>,
     },
     /// List the profiles.
     #[command(after_help = "Example:\n  ottla profiles list")]
@@ -53,8 +59,13 @@ impl ProfilesArgs {
     pub fn run(self) -> anyhow::Result<ExitCode> {
         let store = ProfileStore::of_user()?;
         let names = match self.action {
-            ProfilesCommand::Set { name, servers, file } => {
-                store.write(&name, &new_profile(servers, file)?)?;
+            ProfilesCommand::Set {
+                name,
+                servers,
+                file,
+                partitioner,
+            } => {
+                store.write(&name, &new_profile(servers, file, partitioner)?)?;
                 vec![name]
             }
             ProfilesCommand::List => store.names()?,
@@ -63,13 +74,14 @@ impl ProfilesArgs {
                 store.names()?
             }
         };
-        let mut rows = OutputTable::new(["profile", "bootstrap server", "command config"]);
+        let mut rows = OutputTable::new(["profile", "bootstrap server", "command config", "partitioner"]);
         for name in names {
             let profile = store.read(&name)?;
             rows.push([
                 name.into(),
                 profile.bootstrap_server.into(),
                 profile.command_config.into(),
+                profile.partitioner.into(),
             ]);
         }
         rows.print(self.output);
@@ -77,7 +89,11 @@ impl ProfilesArgs {
     }
 }
 
-fn new_profile(servers: Option<String>, file: Option<PathBuf>) -> anyhow::Result<ConnectionProfile> {
+fn new_profile(
+    servers: Option<String>,
+    file: Option<PathBuf>,
+    partitioner: Option<String>,
+) -> anyhow::Result<ConnectionProfile> {
     for address in servers.iter().flat_map(|list| list.split(',')) {
         properties::address::parse_address(address.trim()).context("--bootstrap-server")?;
     }
@@ -94,5 +110,6 @@ fn new_profile(servers: Option<String>, file: Option<PathBuf>) -> anyhow::Result
     Ok(ConnectionProfile {
         bootstrap_server: servers,
         command_config: file.map(absolute).transpose()?,
+        partitioner,
     })
 }

@@ -11,6 +11,7 @@ use super::store::{ConnectionProfile, ProfileStore};
 const PROFILE: &str = "profile";
 const BOOTSTRAP_SERVER: &str = "bootstrap_server";
 const COMMAND_CONFIG: &str = "command_config";
+const PARTITIONER: &str = "partitioner";
 
 /// Adds `--profile` to `command` if it has connection options, and likewise to its subcommands.
 pub fn add_option(command: Command) -> Command {
@@ -56,6 +57,7 @@ fn with_defaults(command: Command, profile: &ConnectionProfile) -> Command {
         let value = match argument.get_id().as_str() {
             BOOTSTRAP_SERVER => &profile.bootstrap_server,
             COMMAND_CONFIG => &profile.command_config,
+            PARTITIONER => &profile.partitioner,
             _ => return argument,
         };
         // clap requires static defaults. This runs once per process.

@@ -12,6 +12,9 @@ pub(super) struct ConnectionProfile {
     pub(super) bootstrap_server: Option<String>,
     /// An absolute path.
     pub(super) command_config: Option<String>,
+    /// Omitted if unset, because older releases reject unknown fields.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) partitioner: Option<String>,
 }
 
 /// The directory of a user's profiles.
@@ -116,6 +119,7 @@ mod tests {
         let profile = ConnectionProfile {
             bootstrap_server: Some("a:1".to_owned()),
             command_config: None,
+            partitioner: None,
         };
         assert!(store.names().expect("no directory yet").is_empty());
         for name in ["test", "prod"] {

@@ -33,6 +33,12 @@ enum ConfigSubcommand {
         after_help = "Example:\n  ottla config kubernetes-rack --node worker-1 --host 10.96.0.1 --port 443 --credentials account --out rack"
     )]
     KubernetesRack(cli::kubernetes_rack::KubernetesRackArgs),
+    /// Catches the subcommands of `ottla configs`.
+    #[command(hide = true, alias = "alter", disable_help_flag = true)]
+    Describe {
+        #[arg(allow_hyphen_values = true)]
+        arguments: Vec<String>,
+    },
 }
 
 #[derive(Debug, clap::Args)]
@@ -85,6 +91,15 @@ impl Config {
         let check = match self.action {
             ConfigSubcommand::Check(check) => check,
             ConfigSubcommand::KubernetesRack(rack) => return rack.run(),
+            ConfigSubcommand::Describe { arguments } => anyhow::bail!(
+                "`ottla config` checks a node's file. For a running cluster, use `ottla configs describe` or `ottla configs \
+                 alter`{}",
+                if arguments.is_empty() {
+                    ""
+                } else {
+                    " with the same options"
+                }
+            ),
         };
         let report = ConfigCheckReport::of(config::layers(check.file.as_deref(), &check.settings));
         match check.output {

@@ -286,7 +286,7 @@ async fn send(
                     })
                     .await,
             )?;
-            deleted_topics::print_undo(&response);
+            deleted_topics::print_undo(client, &response).await;
             response
                 .topics
                 .iter()

@@ -7,14 +7,14 @@ use std::time::{Instant, SystemTime, UNIX_EPOCH};
 use futures::future::{OptionFuture, join_all};
 use protocol::BrokerId;
 use protocol::grpc::v1::{
-    AdminDescribeBalanceRequest, BrokerNode, DescribeHealthRequest, DescribeListenerRequest,
-    DiagnoseBrokerRequest, ListBrokersRequest,
+    AdminDescribeBalanceRequest, BrokerNode, DescribeListenerRequest, DiagnoseBrokerRequest,
+    ListBrokersRequest,
 };
 
 use super::observation::{
     ClockOffset, CollectedClusterDiagnostics, CollectedDiagnostics, ProbeOutcome, ProbedAddress,
 };
-use crate::admin::bootstrap::{CallError, call, connect};
+use crate::admin::bootstrap::{CallError, call, connect, health_by_cause};
 use crate::admin::{AuthenticatedAdminClient, ClientConfig};
 
 /// A connection attempt, and the connection if it succeeded.
@@ -116,7 +116,7 @@ async fn cluster(
         let request = DiagnoseBrokerRequest { broker_id: id.get() };
         (id, call(client.diagnose_broker(request)).await)
     });
-    let health = async { call(client.clone().describe_health(DescribeHealthRequest {})).await };
+    let health = health_by_cause(client.clone());
     let balance = async {
         call(
             client

@@ -287,12 +287,24 @@ fn of_member(member: &GroupMember) -> [Value; 7] {
     ]
 }
 
+/// A share group commits no offsets, but has a start offset. The JSON key is the same for all types of groups.
+fn offset_heading(groups: &[DescribeGroupResponse], format: OutputFormat) -> &'static str {
+    let shared = groups.iter().filter(|group| group.group_type == "share").count();
+    if shared == 0 || format == OutputFormat::Json {
+        "committed offset"
+    } else if shared == groups.len() {
+        "start offset"
+    } else {
+        "committed or start offset"
+    }
+}
+
 fn print_lag(groups: Vec<DescribeGroupResponse>, format: OutputFormat) {
     let mut rows = OutputTable::new([
         "group",
         "topic",
         "partition",
-        "committed offset",
+        offset_heading(&groups, format),
         "end offset",
         "lag",
         "member",
@@ -320,4 +332,23 @@ fn print_lag(groups: Vec<DescribeGroupResponse>, format: OutputFormat) {
         }
     }
     rows.print(format);
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_share_group_has_a_start_offset_except_in_json() {
+        let groups = ["share", "classic"].map(|name| DescribeGroupResponse {
+            group_type: name.to_owned(),
+            ..DescribeGroupResponse::default()
+        });
+        assert_eq!(offset_heading(&groups[..1], OutputFormat::Table), "start offset");
+        assert_eq!(
+            offset_heading(&groups[1..], OutputFormat::Table),
+            "committed offset"
+        );
+        assert_eq!(offset_heading(&groups, OutputFormat::Json), "committed offset");
+    }
 }

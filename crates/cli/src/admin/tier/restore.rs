@@ -10,9 +10,10 @@ use protocol::grpc::v1::{
 };
 use serde_json::Value;
 
-use super::status::{age, size};
+use super::status::age;
 use super::verify::moment;
 use crate::admin::output::OutputTable;
+use crate::admin::output::size;
 use crate::admin::{AuthenticatedAdminClient, OutputFormat, or_none, response_of, timestamp};
 use crate::printable::eprint_line;
 

@@ -7,15 +7,9 @@ use protocol::grpc::v1::{DescribeTieringRequest, TierUsage};
 use serde_json::Value;
 
 use crate::admin::output::OutputTable;
-use crate::admin::{AuthenticatedAdminClient, OutputFormat, incomplete, or_none, response_of, units};
-
-/// A size: rounded in a table, and in bytes in JSON.
-pub(super) fn size(bytes: u64, format: OutputFormat) -> Value {
-    match format {
-        OutputFormat::Table => units::bytes(bytes).into(),
-        OutputFormat::Json => bytes.into(),
-    }
-}
+use crate::admin::{
+    AuthenticatedAdminClient, OutputFormat, incomplete, or_none, output::size, response_of, units,
+};
 
 /// A duration: rounded in a table, and in seconds in JSON.
 pub(super) fn age(ms: u64, format: OutputFormat) -> Value {

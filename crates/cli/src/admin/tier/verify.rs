@@ -7,8 +7,8 @@ use protocol::grpc::v1::{TierBackup, VerifyTierBackupRequest, VerifyTierBackupRe
 use serde_json::Value;
 
 use super::restore::backups;
-use super::status::size;
 use crate::admin::output::OutputTable;
+use crate::admin::output::size;
 use crate::admin::{AuthenticatedAdminClient, OutputFormat, response_of, timestamp, units};
 use crate::printable::eprint_line;
 

@@ -26,14 +26,27 @@ pub(super) fn topics(known: &ClusterSnapshot) -> Table {
     let rows = topics.map(|topic| {
         let figures = topic.figures.unwrap_or_default();
         let state = match (topic.offline, topic.under_replicated) {
-            (0, 0) => TableCell::text("ok"),
+            (0, _) if topic.mirror_state == "stalled" => {
+                TableCell::text("mirror stalled").colored(Color::Red)
+            }
+            (0, 0) => match topic.mirror_state.as_str() {
+                "" if figures.remote_bytes > 0 => TableCell::text("ok, tiered"),
+                "" => TableCell::text("ok"),
+                "paused" => TableCell::text("mirror paused").colored(Color::Yellow),
+                state => TableCell::text(state),
+            },
             (0, count) => TableCell::text(&format!("{count} under-repl.")).colored(Color::Yellow),
             (count, _) => TableCell::text(&format!("{count} offline")).colored(Color::Red),
         };
         vec![
             TableCell::text(&topic.name),
             state,
-            bytes(topic.figures.map(|figures| figures.size_bytes as f64)),
+            // Uploaded records stay on disk for a while, so a sum would count them twice.
+            bytes(
+                topic
+                    .figures
+                    .map(|figures| figures.size_bytes.max(figures.remote_bytes) as f64),
+            ),
             bytes(figures.bytes_in_per_second),
             bytes(figures.bytes_out_per_second),
             count(figures.records_in_per_second),

@@ -7,15 +7,15 @@ use std::time::{Duration, Instant};
 use futures::{StreamExt, future::join_all, stream};
 use protocol::BrokerId;
 use protocol::grpc::v1::{
-    AdminDescribeQuorumRequest, DescribeBrokerRequest, DescribeGroupLagRequest, DescribeHealthRequest,
-    ListBrokersRequest, ListGroupsRequest, ListTopicsRequest,
+    AdminDescribeQuorumRequest, DescribeBrokerRequest, DescribeGroupLagRequest, ListBrokersRequest,
+    ListGroupsRequest, ListTopicsRequest,
 };
 use tokio::sync::watch::Sender;
 
 use super::connection::{BrokerAddressesToTry, BrokerConnection};
 use super::snapshot::{ClusterSnapshot, GroupLagTrend};
 use crate::admin::AuthenticatedAdminClient;
-use crate::admin::bootstrap::call;
+use crate::admin::bootstrap::{call, health_by_cause};
 
 /// How long a group's polled lag counts as current. Coordinators measure lag every ten seconds.
 const LAG_FRESH_FOR: Duration = Duration::from_secs(5);
@@ -52,8 +52,8 @@ pub(super) async fn run(
     }
 }
 
-async fn health(mut client: AuthenticatedAdminClient, snapshot: &Sender<ClusterSnapshot>) {
-    let response = call(client.describe_health(DescribeHealthRequest {})).await;
+async fn health(client: AuthenticatedAdminClient, snapshot: &Sender<ClusterSnapshot>) {
+    let response = health_by_cause(client).await;
     snapshot.send_modify(|known| known.health.update(response));
 }
 

@@ -27,6 +27,7 @@ fn add_topic(known: &mut ClusterSnapshot, name: &str, bytes_in: f64, bytes_out: 
             partitions: 6,
             figures: Some(TopicFigures {
                 size_bytes: 3 << 30,
+                remote_bytes: 0,
                 bytes_in_per_second: Some(bytes_in),
                 bytes_out_per_second: Some(bytes_out),
                 records_in_per_second: None,
@@ -222,5 +223,18 @@ fn group_lag_is_polled_in_rotation() {
     assert_eq!(
         lags_due(&known, requested + Duration::from_secs(5)),
         ["audit", "new", "billing"]
+    );
+}
+
+#[test]
+fn tiered_topics_and_stalled_mirrors_are_marked() {
+    let mut known = cluster();
+    let topics = &mut known.topics.last.as_mut().unwrap().topics;
+    topics[0].figures.as_mut().unwrap().remote_bytes = 50 << 30;
+    topics[1].mirror_state.push_str("stalled");
+    let all = screen(&known, "").concat();
+    assert!(
+        all.contains("logs ok, tiered 50 GiB") && all.contains("orders mirror stalled"),
+        "{all}"
     );
 }

@@ -36,6 +36,7 @@ pub(super) fn validate(cluster: &CollectedClusterDiagnostics, report: &mut Docto
             "voters" => report.add(finding(CheckKind::Quorum, problem)),
             "mirror-link" => report.add(finding(CheckKind::Mirror, problem)),
             "tiered-storage" => report.add(finding(CheckKind::Tier, problem)),
+            "offline-partitions" | "under-replicated" => report.add(finding(CheckKind::Partition, problem)),
             _ if problem.topic.is_empty() => report.add(finding(CheckKind::Broker, problem)),
             _ => report.add(finding(CheckKind::Partition, problem)),
         }
