@@ -1,10 +1,10 @@
 // Written by console/build.mjs: the pages' files, each with its path below the broker's address.
 &[
     ConsoleFile {
-        path: "console/app-JK7AABQJ.js",
+        path: "console/app-L557A3LR.js",
         media_type: "text/javascript; charset=utf-8",
         caching: CachePolicy::Forever,
-        content: include_bytes!("app-JK7AABQJ.js"),
+        content: include_bytes!("app-L557A3LR.js"),
     },
     ConsoleFile {
         path: "console/chunk-INX62LK3.js",
@@ -43,9 +43,9 @@
         content: include_bytes!("start.js"),
     },
     ConsoleFile {
-        path: "console/style-K3Z3LQQL.css",
+        path: "console/style-K6RDABOG.css",
         media_type: "text/css; charset=utf-8",
         caching: CachePolicy::Forever,
-        content: include_bytes!("style-K3Z3LQQL.css"),
+        content: include_bytes!("style-K6RDABOG.css"),
     },
 ]

@@ -4,14 +4,17 @@ import { Access } from "./pages/access.tsx";
 import { Client, Clients } from "./pages/clients.tsx";
 import { Group } from "./pages/group.tsx";
 import { Groups } from "./pages/groups.tsx";
+import { MirrorLinks } from "./pages/mirror_links.tsx";
 import { Node } from "./pages/node.tsx";
 import { Nodes } from "./pages/nodes.tsx";
 import { Overview } from "./pages/overview.tsx";
 import { Schemas } from "./pages/schemas.tsx";
 import { Settings } from "./pages/settings.tsx";
 import { Subject } from "./pages/subject.tsx";
+import { TieredTopics } from "./pages/tiered_topics.tsx";
 import { Topic } from "./pages/topic.tsx";
 import { Topics } from "./pages/topics.tsx";
+import { Transaction, Transactions } from "./pages/transactions.tsx";
 import { Frame, Title } from "./parts/frame.tsx";
 import { Empty } from "./parts/notice.tsx";
 
@@ -26,6 +29,16 @@ function Page() {
       return name ? <Topic key={name} path={rest} query={query} /> : <Topics query={query} />;
     case "groups":
       return name ? <Group key={name} path={rest} query={query} /> : <Groups query={query} />;
+    case "transactions":
+      return name ? <Transaction key={name} id={name} /> : <Transactions query={query} />;
+    case "copies":
+      return (
+        <>
+          <Title of="Copies" />
+          <MirrorLinks />
+          <TieredTopics />
+        </>
+      );
     case "clients":
       return name ? <Client key={name} id={name} query={query} /> : <Clients query={query} />;
     case "schemas":

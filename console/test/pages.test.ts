@@ -6,6 +6,8 @@ import * as format from "../src/lib/format.ts";
 import { headline, inOrder } from "../src/lib/health.ts";
 import { afterStopOf } from "../src/lib/restart.ts";
 import { parse, to } from "../src/lib/route.ts";
+import { appliesTo, bySubject } from "../src/lib/setting_groups.ts";
+import { conditionOf, sizeOf } from "../src/lib/topic_summary.ts";
 import { joined } from "../src/lib/use_search.ts";
 import { withNewest } from "../src/lib/use_tail.ts";
 import { wanted } from "../src/lib/wanted.ts";
@@ -138,6 +140,7 @@ test("a broker that is down is blamed only for what it causes", () => {
     level: "WARNING" as const,
     summary: "Not all replicas of orders are in sync. And 7 other problems.",
     problems: [],
+    problemsByCause: [],
     offlinePartitions: 0,
     underMinIsrPartitions: 0,
     underReplicatedPartitions: 14,
@@ -170,6 +173,7 @@ test("topics with faults are on the map before all others", () => {
   const topic = (name: string, partitions: number, underReplicated = 0): TopicSummary => ({
     name,
     topicId: "",
+    mirrorState: "",
     partitions,
     replicationFactor: 3,
     underReplicated,
@@ -205,4 +209,24 @@ test("lines come out whole, however they were cut", async () => {
     for await (const line of lines(body)) found.push(line);
     assert.deepEqual(found, ['{"a":"grün"}', '{"b":2}', '{"c":3}']);
   }
+});
+
+test("a tiered topic is not empty, and a stalled mirror is not in sync", () => {
+  const tiered = { figures: { sizeBytes: "0", remoteBytes: "900" } } as TopicSummary;
+  assert.equal(sizeOf(tiered), 900);
+  assert.deepEqual(conditionOf(tiered), ["ok", 0, "in sync, tiered"]);
+  assert.deepEqual(conditionOf({ ...tiered, mirrorState: "stalled" }), ["bad", 0, "mirror stalled"]);
+});
+
+test("settings are grouped by subject, and a group sees the keys of its type", () => {
+  const groups = bySubject(["ssl.client.auth", "node.id", "group.share.max.size"].map((name) => ({ name })));
+  assert.deepEqual(
+    groups.map(([subject]) => subject),
+    ["Node and quorum", "Share groups", "TLS"],
+  );
+  const keys = ["share.isolation.level", "errors.deadletterqueue.topic.name", "consumer.session.timeout.ms"];
+  assert.deepEqual(
+    keys.map((key) => appliesTo("share", key)),
+    [true, true, false],
+  );
 });

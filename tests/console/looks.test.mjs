@@ -75,6 +75,9 @@ const PAGES = {
   activity: ["/topics/orders/activity", "Last hour"],
   schemas: ["/schemas", "notes-value"],
   subject: ["/schemas/notes-value", "schema id"],
+  transactions: ["/transactions", "no transactional producers"],
+  copies: ["/copies", "No topic is tiered"],
+  "cluster-settings": ["/settings", "Retention and compaction"],
   access: ["/access", "ACLs"],
   nowhere: ["/nowhere", "Page not found"],
 };

@@ -12,3 +12,18 @@ test("the overview leads to a topic and its records", async () => {
   });
   await visit("/topics/smoke/records", (page) => page.getByText("hello from the smoke test").first().waitFor());
 });
+
+test("the advice for ACLs keeps an administrator", () =>
+  visit("/access", (page) => page.getByText("super.users=User:ANONYMOUS").waitFor()));
+
+test("a search opens the group of a setting", () =>
+  visit("/settings", async (page) => {
+    await page.getByText("Retention and compaction").waitFor();
+    const setting = page.getByRole("button", { name: "Change log.retention.ms" });
+    await setting.waitFor({ state: "hidden" });
+    await page.getByRole("searchbox").fill("log.retention.ms");
+    await setting.waitFor();
+  }));
+
+test("the transactions page loads", () =>
+  visit("/transactions", (page) => page.getByText("There are no transactional producers").waitFor()));

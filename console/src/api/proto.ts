@@ -367,6 +367,7 @@ export interface DescribeHealthResponse {
   notes: HealthProblem[];
   blamedBrokers: number[];
   integrity: BrokerIntegrity[];
+  problemsByCause: HealthProblem[];
 }
 
 export interface HealthProblem {
@@ -522,6 +523,7 @@ export interface ControllerNode {
   active: boolean;
   logEndOffset: string;
   lag: string;
+  unreachable: boolean;
 }
 
 export interface BrokerNode {
@@ -584,6 +586,7 @@ export interface TopicSummary {
   underReplicated: number;
   offline: number;
   figures?: TopicFigures;
+  mirrorState: string;
 }
 
 export interface TopicFigures {
@@ -591,6 +594,7 @@ export interface TopicFigures {
   bytesInPerSecond?: number;
   recordsInPerSecond?: number;
   bytesOutPerSecond?: number;
+  remoteBytes: string;
 }
 
 export interface DescribeTopicsRequest {

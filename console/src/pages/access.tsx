@@ -1,5 +1,7 @@
 // The lists of ACLs, users and quotas.
+
 import { useState } from "preact/hooks";
+import { useSession } from "../api/asked.ts";
 import { call, rejection } from "../api/client.ts";
 import { usePoll } from "../api/poll.ts";
 import type { AdminAcl, AdminQuotas, QuotaEntity, ScramUser } from "../api/proto.ts";
@@ -48,10 +50,17 @@ const ACLS: Column<AdminAcl>[] = [
 const SECURITY_DISABLED = 54;
 
 function Unjudged() {
+  const user = useSession().data?.user ?? "ANONYMOUS";
   return (
     <Empty title="No authorizer is configured">
-      <p>All requests are allowed. To enforce ACLs, add this to every node's configuration file:</p>
+      <p>All requests are allowed. To enforce ACLs, add these lines to every node's configuration file:</p>
       <Command>authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer</Command>
+      <Command>{`super.users=User:${user.replace(/^User:/, "").replaceAll("\\", "\\\\")}`}</Command>
+      <p>
+        The second line keeps you an administrator. After the restart, other users can do only what an ACL allows.
+        {user.endsWith("ANONYMOUS") &&
+          " Every client without a login is ANONYMOUS, so name a real user once you have set up SASL or mutual TLS."}
+      </p>
     </Empty>
   );
 }

@@ -20,7 +20,7 @@ export function DeletedTopics({ filter }: { filter: string }) {
       name: "until",
       title: "Restorable until",
       from: "middle",
-      cell: ({ deletedMs }) => (deletedMs ? time(Number(deletedMs) + Number(data.undeletePeriodMs)) : "…"),
+      cell: ({ deletedMs }) => time(Number(deletedMs ?? Date.now()) + Number(data.undeletePeriodMs)),
     },
     {
       name: "actions",

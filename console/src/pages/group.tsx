@@ -47,7 +47,8 @@ export function Group({ path, query }: { path: string[]; query: Query }) {
     if (part === "tasks" && part in tabs) return <Tasks of={group} />;
     if (part === "members") return <Members of={group} />;
     if (part === "reset") return <Reset group={group} />;
-    if (part === "settings") return <Configs scope="ADMIN_CONFIG_SCOPE_GROUP" name={id} query={query} />;
+    if (part === "settings")
+      return <Configs scope="ADMIN_CONFIG_SCOPE_GROUP" groupType={group.groupType} name={id} query={query} />;
     return <Lag group={group} query={query} />;
   };
   return (

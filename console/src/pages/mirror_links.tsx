@@ -1,11 +1,13 @@
 // The links that copy topics from other clusters.
+
 import { call } from "../api/client.ts";
 import { usePoll } from "../api/poll.ts";
 import type { MirrorLinkDescription } from "../api/proto.ts";
 import { count, counted } from "../lib/format.ts";
+import { DecodedRecord } from "../parts/notice.tsx";
 import { State, type Tone } from "../parts/state.tsx";
 import { type Column, Table } from "../parts/table.tsx";
-import { Text } from "../parts/text.tsx";
+import { Prose, Text } from "../parts/text.tsx";
 
 function tone(link: MirrorLinkDescription): Tone {
   if (link.problems.length > 0) return "bad";
@@ -14,23 +16,42 @@ function tone(link: MirrorLinkDescription): Tone {
 }
 
 const LINKS: Column<MirrorLinkDescription>[] = [
-  { name: "link", title: "Link", cell: (link) => <Text of={link.name} /> },
+  { name: "link", title: "Link", kind: "wide", cell: (link) => <Text of={link.name} /> },
   { name: "state", title: "State", cell: (link) => <State tone={tone(link)}>{link.state}</State> },
-  { name: "source", title: "Source cluster", cell: (link) => <Text of={link.sourceClusterId} /> },
-  { name: "topics", title: "Topics", cell: (link) => count(link.topicCount) },
-  { name: "promoted", title: "Promoted", cell: (link) => count(link.promotedTopicCount) },
+  { name: "source", title: "Source cluster", from: "middle", cell: (link) => <Text of={link.sourceClusterId} /> },
+  { name: "topics", title: "Topics", from: "middle", cell: (link) => count(link.topicCount) },
+  { name: "promoted", title: "Promoted", from: "middle", cell: (link) => count(link.promotedTopicCount) },
   { name: "lag", title: "Lag in offsets", cell: (link) => (link.lag === undefined ? "unknown" : count(link.lag)) },
-  { name: "problem", title: "First problem", kind: "wide", cell: (link) => <Text of={link.problems[0] ?? ""} /> },
 ];
 
 export function MirrorLinks() {
   const known = usePoll("mirror-links", (signal) => call("DescribeMirrorLinks", {}, { signal }), 5_000);
-  const links = known.data?.links ?? [];
-  if (links.length === 0) return null;
   return (
     <section class="moves">
       <h2>Mirror links</h2>
-      <Table caption={counted(links.length, "link")} columns={LINKS} rows={links} id={(link) => link.name} />
+      <DecodedRecord of={known} what="Mirror links">
+        {({ links }) =>
+          links.length === 0 ? (
+            <p class="soft">No link copies topics from another cluster.</p>
+          ) : (
+            <>
+              <Table caption={counted(links.length, "link")} columns={LINKS} rows={links} id={(link) => link.name} />
+              <ul class="link-problems">
+                {links.flatMap(({ name, problems }) =>
+                  problems.map((problem) => (
+                    <li key={`${name} ${problem}`}>
+                      <b>
+                        <Text of={name} />
+                      </b>
+                      : <Prose of={problem} />
+                    </li>
+                  )),
+                )}
+              </ul>
+            </>
+          )
+        }
+      </DecodedRecord>
     </section>
   );
 }

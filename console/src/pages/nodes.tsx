@@ -13,8 +13,6 @@ import { type Column, Table } from "../parts/table.tsx";
 import { Text } from "../parts/text.tsx";
 import { Moves } from "./balance.tsx";
 import { Integrity } from "./integrity.tsx";
-import { MirrorLinks } from "./mirror_links.tsx";
-import { TieredTopics } from "./tiered_topics.tsx";
 
 function Condition({ of }: { of: BrokerNode }) {
   if (of.fenced) return <State tone="bad">fenced</State>;
@@ -65,7 +63,7 @@ const BROKERS: Column<BrokerNode>[] = [
   { name: "leaders", title: "Leaders", kind: "number", cell: (broker) => count(broker.leaders) },
   { name: "replicas", title: "Replicas", kind: "number", from: "middle", cell: (broker) => count(broker.replicas) },
   { name: "disks", title: "Disks", from: "middle", cell: (broker) => <Disks broker={broker} /> },
-  { name: "version", title: "Version", from: "large", cell: (broker) => broker.version },
+  { name: "version", title: "Version", from: "large", cell: (broker) => broker.version.split("+")[0] },
 ];
 
 const CONTROLLERS: Column<ControllerNode>[] = [
@@ -82,7 +80,10 @@ const CONTROLLERS: Column<ControllerNode>[] = [
   {
     name: "role",
     title: "Role",
-    cell: (node) => (node.active ? <State tone="ok">active</State> : <State tone="none">standby</State>),
+    cell: (node) => {
+      if (node.unreachable) return <State tone="bad">unreachable</State>;
+      return node.active ? <State tone="ok">active</State> : <State tone="none">standby</State>;
+    },
   },
   { name: "lag", title: "Lag", kind: "number", cell: (node) => count(node.lag) },
   { name: "end", title: "Log end offset", kind: "number", from: "middle", cell: (node) => node.logEndOffset },
@@ -103,8 +104,6 @@ export function Nodes() {
               id={(broker) => String(broker.brokerId)}
             />
             <Moves />
-            <MirrorLinks />
-            <TieredTopics />
             <MayRestart brokers={data.brokers} />
             <Table
               caption={counted(data.controllers.length, "controller")}

@@ -3,6 +3,7 @@ import type { DescribeHealthResponse, HealthProblem, TopicSummary } from "../api
 import { bytes, count, counted, perSecond } from "../lib/format.ts";
 import { headline, inOrder } from "../lib/health.ts";
 import { to } from "../lib/route.ts";
+import { sizeOf } from "../lib/topic_summary.ts";
 import { Title } from "../parts/frame.tsx";
 import { Command, DecodedRecord, Empty, Missing } from "../parts/notice.tsx";
 import { PartitionMap } from "../parts/partition_map.tsx";
@@ -23,7 +24,7 @@ export function Overview() {
       <DecodedRecord of={health} what="The cluster's health">
         {(data) => (
           <>
-            <Problems of={[...data.problems, ...data.notes]} />
+            <Problems of={[...data.problemsByCause, ...data.notes]} />
             <Figures of={data} />
             <Missing of={data.unavailable} what="Statistics" />
           </>
@@ -63,13 +64,7 @@ function TopicsAtWork({ all, own }: { all: TopicSummary[]; own: TopicSummary[] }
           shown={(value) => perSecond(value, "bytes")}
           none="No topic has traffic at the moment."
         />
-        <Ranking
-          title="Largest topics"
-          topics={own}
-          by={(topic) => Number(topic.figures?.sizeBytes ?? 0)}
-          shown={bytes}
-          none="No records are stored yet."
-        />
+        <Ranking title="Largest topics" topics={own} by={sizeOf} shown={bytes} none="No records are stored yet." />
       </div>
     </>
   );
@@ -114,10 +109,10 @@ function about(problem: HealthProblem): { address: string; words: string } | und
   if (problem.brokerId !== undefined) {
     return { address: to(["nodes", problem.brokerId]), words: `Broker ${problem.brokerId}` };
   }
-  return undefined;
+  return problem.kind === "mirror-link" ? { address: to(["copies"]), words: "Mirror links" } : undefined;
 }
 
-/** The number of problems shown at first. One broker that is down affects every topic. */
+/** The number of problems shown at first. */
 const MAX_PROBLEMS = 5;
 
 function Problems({ of }: { of: HealthProblem[] }) {

@@ -106,8 +106,20 @@ const SUBJECTS: Column<string>[] = [
   },
 ];
 
+/** The columns about each subject's latest version. They stay empty for a subject that is not among `versions`. */
+function versionColumns(versions: SchemaVersion[]): Column<string>[] {
+  const latest = new Map(versions.map((version) => [version.subject, version]));
+  return [
+    { name: "Type", cell: (subject) => latest.has(subject) && TYPE_NAMES[latest.get(subject)?.schemaType ?? "AVRO"] },
+    { name: "Latest version", kind: "number", from: "middle", cell: (subject) => latest.get(subject)?.version },
+    { name: "Schema id", kind: "number", from: "middle", cell: (subject) => latest.get(subject)?.id },
+  ];
+}
+
 export function Schemas({ query }: { query: Query }) {
   const known = useRegistry<string[]>("subjects");
+  // This listing includes the schemas' texts, so it is limited.
+  const latest = useRegistry<SchemaVersion[]>("schemas?latestOnly=true&limit=1000").data ?? [];
   const [isRegistering, register] = useState(false);
   const wanted = (query.q ?? "").toLowerCase();
   const list = (all: string[]) => {
@@ -124,7 +136,12 @@ export function Schemas({ query }: { query: Query }) {
           />
         </div>
         {rows.length > 0 ? (
-          <Table caption={counted(rows.length, "subject")} columns={SUBJECTS} rows={rows} id={(subject) => subject} />
+          <Table
+            caption={counted(rows.length, "subject")}
+            columns={[...SUBJECTS, ...versionColumns(latest)]}
+            rows={rows}
+            id={(subject) => subject}
+          />
         ) : (
           <Empty title="No matching subjects" />
         )}

@@ -1,9 +1,11 @@
 // The sizes and the upload lag of tiered topics.
+
 import { call } from "../api/client.ts";
 import { usePoll } from "../api/poll.ts";
 import type { TieredPartitionStatus, TieredTopicStatus, TierUsage } from "../api/proto.ts";
 import { bytes, count, counted, duration } from "../lib/format.ts";
 import { to } from "../lib/route.ts";
+import { DecodedRecord } from "../parts/notice.tsx";
 import { type Column, Table } from "../parts/table.tsx";
 import { Text } from "../parts/text.tsx";
 
@@ -42,12 +44,24 @@ function useTiering(topic: string) {
 }
 
 export function TieredTopics() {
-  const topics = useTiering("").data?.topics ?? [];
-  if (topics.length === 0) return null;
+  const known = useTiering("");
   return (
     <section class="moves">
       <h2>Tiered storage</h2>
-      <Table caption={counted(topics.length, "tiered topic")} columns={TOPICS} rows={topics} id={(row) => row.name} />
+      <DecodedRecord of={known} what="Tiered topics">
+        {({ topics }) =>
+          topics.length === 0 ? (
+            <p class="soft">No topic is tiered.</p>
+          ) : (
+            <Table
+              caption={counted(topics.length, "tiered topic")}
+              columns={TOPICS}
+              rows={topics}
+              id={(row) => row.name}
+            />
+          )
+        }
+      </DecodedRecord>
     </section>
   );
 }

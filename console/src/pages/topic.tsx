@@ -1,11 +1,12 @@
 import type { ComponentChildren } from "preact";
 import { useState } from "preact/hooks";
-import { useDeletedTopics, useSession, useTopic } from "../api/asked.ts";
+import { useDeletedTopics, useSession, useTopic, useTopics } from "../api/asked.ts";
 import { call, Failure, rejection } from "../api/client.ts";
 import { refresh } from "../api/poll.ts";
-import type { TopicDescription } from "../api/proto.ts";
+import type { TopicDescription, TopicSummary } from "../api/proto.ts";
 import { counted, duration, ranges } from "../lib/format.ts";
 import { go, type Query, to } from "../lib/route.ts";
+import { conditionOf } from "../lib/topic_summary.ts";
 import { forgetLastSearch } from "../lib/use_search.ts";
 import { Configs } from "../parts/configs.tsx";
 import { Dialog, Field, Form } from "../parts/dialog.tsx";
@@ -13,6 +14,7 @@ import { Title } from "../parts/frame.tsx";
 import { ChangeButton, Confirm } from "../parts/inputs.tsx";
 import { DecodedRecord, Empty } from "../parts/notice.tsx";
 import { say } from "../parts/said.tsx";
+import { State } from "../parts/state.tsx";
 import { Tabs } from "../parts/tabs.tsx";
 import { Activity, TopicGroups } from "./activity.tsx";
 import { Produce } from "./produce.tsx";
@@ -26,12 +28,13 @@ const TABS = {
   groups: "Groups",
   partitions: "Partitions",
   settings: "Settings",
-  produce: "Produce",
 };
 
 export function Topic({ path, query }: { path: string[]; query: Query }) {
   const [name = "", tab = "records"] = path;
   const known = useTopic(name);
+  const mirror = useTopics().data?.topics.find((topic) => topic.name === name && topic.mirrorState);
+  const tabs = mirror ? TABS : { ...TABS, produce: "Produce" };
   const isReadOnly = useSession().data?.access === "read";
   const [isDeleting, startDeleting] = useState(false);
   const [isEmptying, startEmptying] = useState(false);
@@ -63,18 +66,19 @@ export function Topic({ path, query }: { path: string[]; query: Query }) {
     if (tab === "activity") return <Activity topic={name} />;
     if (tab === "groups") return <TopicGroups topic={name} query={query} />;
     if (tab === "settings") return <Configs scope="ADMIN_CONFIG_SCOPE_TOPIC" name={name} query={query} />;
-    if (tab === "produce") return <Produce topic={topic} />;
+    if (tab === "produce" && !mirror) return <Produce topic={topic} />;
     return <Records key={emptied} topic={topic} path={path.slice(2)} query={query} />;
   };
   return (
     <>
       <Title of={name} up={{ name: "Topics", path: ["topics"] }}>
-        <ChangeButton run={() => startEmptying(true)}>Empty…</ChangeButton>
+        {!mirror && <ChangeButton run={() => startEmptying(true)}>Empty…</ChangeButton>}
         <button type="button" disabled={isReadOnly} onClick={() => startDeleting(true)}>
           Delete…
         </button>
       </Title>
-      <Tabs names={TABS} open={tab in TABS ? tab : "records"} path={["topics", name]} />
+      {mirror && <MirrorNotice of={mirror} />}
+      <Tabs names={tabs} open={tab in tabs ? tab : "records"} path={["topics", name]} />
       <DecodedRecord of={known} what={`Topic ${name}`}>
         {(topic) => {
           const error = rejection(topic?.error);
@@ -97,6 +101,18 @@ export function Topic({ path, query }: { path: string[]; query: Query }) {
         <Delete topic={name} partitions={known.data?.partitions.length} close={() => startDeleting(false)} />
       )}
     </>
+  );
+}
+
+function MirrorNotice({ of }: { of: TopicSummary }) {
+  const [tone, , words] = conditionOf(of);
+  return (
+    <p class="buttons">
+      <State tone={tone}>{words}</State>{" "}
+      <span>
+        This topic is a read-only copy that a <a href={to(["copies"])}>mirror link</a> fills.
+      </span>
+    </p>
   );
 }
 

@@ -6,21 +6,17 @@ import type { TopicSummary } from "../api/proto.ts";
 import { bytes, count, counted, perSecond } from "../lib/format.ts";
 import { go, type Query, refine, to } from "../lib/route.ts";
 import { plain } from "../lib/text.ts";
+import { conditionOf, sizeOf } from "../lib/topic_summary.ts";
 import { Dialog, Field, Form } from "../parts/dialog.tsx";
 import { Title } from "../parts/frame.tsx";
 import { Command, DecodedRecord, Empty, Missing } from "../parts/notice.tsx";
 import { say } from "../parts/said.tsx";
-import { State, type Tone } from "../parts/state.tsx";
+import { State } from "../parts/state.tsx";
 import { type Column, Table } from "../parts/table.tsx";
 import { DeletedTopics } from "./deleted_topics.tsx";
 
 function Condition({ of }: { of: TopicSummary }) {
-  const [tone, faults, words]: [Tone, number, string] =
-    of.offline > 0
-      ? ["bad", of.offline, "offline"]
-      : of.underReplicated > 0
-        ? ["warn", of.underReplicated, "under-replicated"]
-        : ["ok", 0, "in sync"];
+  const [tone, faults, words] = conditionOf(of);
   return (
     <State tone={tone}>
       {faults > 0 && count(faults)} <span class="from-small">{words}</span>
@@ -40,7 +36,7 @@ const COLUMNS: Column<TopicSummary>[] = [
     name: "state",
     title: "State",
     // Worst last, so that the second click on the column header shows the problems first.
-    by: (topic) => topic.offline * 1e6 + topic.underReplicated,
+    by: (topic) => topic.offline * 1e6 + (topic.mirrorState === "stalled" ? 5e5 : 0) + topic.underReplicated,
     cell: (topic) => <Condition of={topic} />,
   },
   {
@@ -63,8 +59,8 @@ const COLUMNS: Column<TopicSummary>[] = [
     name: "size",
     title: "Size",
     kind: "number",
-    by: (topic) => Number(topic.figures?.sizeBytes ?? 0),
-    cell: (topic) => (topic.figures ? bytes(topic.figures.sizeBytes) : "…"),
+    by: sizeOf,
+    cell: (topic) => (topic.figures ? bytes(sizeOf(topic)) : "…"),
   },
   {
     name: "records",

@@ -1,4 +1,5 @@
 // The configuration of a topic, group, broker or the cluster, with each key's value, source and description.
+
 import { useEffect, useState } from "preact/hooks";
 import { useSession } from "../api/asked.ts";
 import { asFailure, call, isAbort, rejection } from "../api/client.ts";
@@ -6,6 +7,7 @@ import { refresh, usePoll } from "../api/poll.ts";
 import type { AdminConfigScope, ConfigDescription } from "../api/proto.ts";
 import { counted } from "../lib/format.ts";
 import { type Query, refine } from "../lib/route.ts";
+import { appliesTo, bySubject } from "../lib/setting_groups.ts";
 import { Dialog, Field, Form } from "./dialog.tsx";
 import { DecodedRecord, Empty } from "./notice.tsx";
 import { say } from "./said.tsx";
@@ -38,15 +40,18 @@ interface ConfigsProps extends ConfigResource {
   query: Query;
   /** The resource that changes apply to, if it differs from the one displayed. */
   changes?: ConfigResource;
+  /** Hides the keys for other types of groups, unless this group overrides them. */
+  groupType?: string;
 }
 
-export function Configs({ scope, name, query, changes = { scope, name } }: ConfigsProps) {
+export function Configs({ scope, name, query, groupType, changes = { scope, name } }: ConfigsProps) {
   const isReadOnly = useSession().data?.access === "read";
   const key = `configs/${scope}/${name}`;
   const known = usePoll(key, (signal) => call("DescribeConfigs", { scope, name }, { signal }), 15_000);
   const [edited, edit] = useState<ConfigDescription>();
   const wanted = (query.q ?? "").toLowerCase();
   const fits = (config: ConfigDescription): boolean =>
+    (!groupType || appliesTo(groupType, config.name) || config.source === OWN[scope]) &&
     (!query.changed || config.source !== "DEFAULT_CONFIG") &&
     `${config.name} ${config.documentation}`.toLowerCase().includes(wanted);
   return (
@@ -74,7 +79,23 @@ export function Configs({ scope, name, query, changes = { scope, name } }: Confi
           if (error) return <Empty title={error.message} />;
           const rows = data.configs.filter(fits);
           if (rows.length === 0) return <Empty title="No matching settings" />;
-          return <List rows={rows} edit={isReadOnly ? undefined : edit} />;
+          const change = isReadOnly ? undefined : edit;
+          if (scope !== "ADMIN_CONFIG_SCOPE_BROKER") return <List rows={rows} edit={change} />;
+          return bySubject(rows).map(([subject, settings]) => {
+            const changed = settings.filter(({ source }) => source !== "DEFAULT_CONFIG").length;
+            return (
+              <details key={subject} class="setting-group" open={Boolean(wanted || query.changed)}>
+                <summary>
+                  <b>{subject}</b>{" "}
+                  <span class="soft">
+                    {counted(settings.length, "setting")}
+                    {changed > 0 && `, ${changed} set`}
+                  </span>
+                </summary>
+                <List rows={settings} edit={change} />
+              </details>
+            );
+          });
         }}
       </DecodedRecord>
       {edited && <Edit {...changes} config={edited} close={() => edit(undefined)} />}

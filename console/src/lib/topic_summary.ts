@@ -1,0 +1,17 @@
+// A topic's size and state in lists. `ottla top` follows the same rules.
+import type { TopicSummary } from "../api/proto.ts";
+import type { Tone } from "../parts/state.tsx";
+
+/** Uploaded records stay on disk for a while, so a sum would count them twice. */
+export const sizeOf = ({ figures }: TopicSummary): number =>
+  Math.max(Number(figures?.sizeBytes ?? 0), Number(figures?.remoteBytes ?? 0));
+
+/** The worst thing to say about a topic, and the number of partitions that it concerns, if any. */
+export function conditionOf({ offline, underReplicated, mirrorState, figures }: TopicSummary): [Tone, number, string] {
+  if (offline > 0) return ["bad", offline, "offline"];
+  if (mirrorState === "stalled") return ["bad", 0, "mirror stalled"];
+  if (underReplicated > 0) return ["warn", underReplicated, "under-replicated"];
+  if (mirrorState === "paused") return ["warn", 0, "mirror paused"];
+  if (mirrorState) return [mirrorState === "mirroring" ? "ok" : "none", 0, mirrorState];
+  return ["ok", 0, Number(figures?.remoteBytes ?? 0) > 0 ? "in sync, tiered" : "in sync"];
+}
