@@ -6,7 +6,7 @@
 #
 # Run again on the same DIR it brings the same cluster back: data, ids and ports are kept, and only
 # nodes that do not run are started. --disks gives every broker so many log directories. --debug uses the
-# development build. --set is passed to every node. --secure makes an authority and certificates in
+# development build. --set is passed to every node, and kept in DIR/settings for later starts. --secure makes an authority and certificates in
 # DIR/certificates: nodes and clients then connect by TLS and show theirs, and clients may do what ACLs allow.
 # DIR/certificates/admin.properties, which may do everything, is what Kafka's tools and `ottla` take as --command-config.
 # The last line on standard output is `bootstrap: host:port,…`; everything else goes to standard error.
@@ -20,7 +20,7 @@ data="$root/data"
 base_port=9092
 profile=release
 secure=false
-settings=()
+given=()
 
 usage() {
   sed -n '2,12s/^# \{0,1\}//p' "${BASH_SOURCE[0]}" >&2
@@ -37,7 +37,7 @@ while [ $# -gt 0 ]; do
     --disks) disks=${2:?--disks needs a number}; shift 2 ;;
     --data) data=${2:?--data needs a folder}; shift 2 ;;
     --base-port) base_port=${2:?--base-port needs a port}; shift 2 ;;
-    --set) settings+=(--set "${2:?--set needs key=value}"); shift 2 ;;
+    --set) given+=("${2:?--set needs key=value}"); shift 2 ;;
     --secure) secure=true; shift ;;
     --debug) profile=debug; shift ;;
     *) usage ;;
@@ -93,6 +93,26 @@ else
 fi
 [ -f "$data/cluster-id" ] || "$ottla" random-cluster-id >"$data/cluster-id"
 cluster_id=$(cat "$data/cluster-id")
+
+# The settings of earlier starts apply too, unless their key is given again. The file has one on each line, with \\ and \n escaped.
+kept=()
+if [ -f "$data/settings" ]; then
+  while IFS= read -r line || [ -n "$line" ]; do
+    printf -v setting %b "${line%$'\r'}"
+    for new in ${given[@]+"${given[@]}"}; do
+      [ "${new%%=*}" != "${setting%%=*}" ] || continue 2
+    done
+    [ -z "$setting" ] || kept+=("$setting")
+  done <"$data/settings"
+fi
+[ ${#kept[@]} -eq 0 ] || echo "keeping ${kept[*]%%=*} from $data/settings" >&2
+settings=()
+stored=""
+for setting in ${kept[@]+"${kept[@]}"} ${given[@]+"${given[@]}"}; do
+  settings+=(--set "$setting")
+  line=${setting//\\/\\\\}
+  stored+=${line//$'\n'/\\n}$'\n'
+done
 
 voters=""
 for ((i = 1; i <= controllers; i++)); do
@@ -221,5 +241,11 @@ for ((i = 1; i <= brokers; i++)); do
   # The internal port tells everybody whether a node is ready, also where clients need a certificate.
   wait_ready "broker-$i" $((base_port + 10000 + i - 1))
 done
+# Only settings with which a node has started are stored, so that a mistake does not block the next start. They may be passwords.
+if [ ${#started[@]} -gt 0 ]; then
+  (umask 077 && printf %s "$stored" >"$data/settings.new" && mv "$data/settings.new" "$data/settings")
+elif [ ${#given[@]} -gt 0 ]; then
+  echo "start-cluster: every node was running already, so --set changed nothing" >&2
+fi
 echo "cluster $cluster_id: $controllers controllers, $brokers brokers, ${#started[@]} processes started, data in $data" >&2
 echo "bootstrap: $bootstrap"
