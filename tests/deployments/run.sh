@@ -13,5 +13,5 @@ cd "$root"
 # shellcheck source=/dev/null
 . tests/clients/venv.sh
 require_ottla
-export PYTHONDONTWRITEBYTECODE=1 PYTHONUNBUFFERED=1 PYTHONPATH=tests/damage
+export PYTHONDONTWRITEBYTECODE=1 PYTHONUNBUFFERED=1 PYTHONPATH=tests/damage:tests/clients
 exec "${venv:?}/bin/python" -m unittest discover --verbose --start-directory tests/deployments "$@"
