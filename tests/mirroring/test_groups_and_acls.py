@@ -202,6 +202,15 @@ class GroupsAndAcls(MirrorTest):
         self.assertNotIn("do not follow", west.turn("reverse", east))
         self.assertNotIn("User:bob", east.ottla("acls", "list"))
 
+    def test_a_failback_names_the_diverged_records_although_the_adoption_fails(self) -> None:
+        east, west = self.east, self.west
+        west.link(east)
+        west.mirror("promote")
+        east.produce("orders", values("late", 3))
+        peer = ("--peer-bootstrap-server", east.address, "--reverse-config", west.client_file("eve"))
+        self.assertRegex(west.mirror("failback", *peer, "--yes", succeeds=False), r"orders +0 +10 +12 |still truncating 1 partitions")
+        self.assertIn("are promoted here", west.mirror("reverse", *peer, "--cancel", succeeds=False))
+
     def test_a_failback_says_that_the_link_skips_acls(self) -> None:
         self.west.link(self.east, "--skip-acls")
         self.west.mirror("promote")

@@ -26,6 +26,8 @@ use crate::admin::{AuthenticatedAdminClient, ConnectionArgs, OutputFormat, confi
 use crate::printable::eprint_line;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(300);
+/// How long a command that fails after the demotion still waits to list the diverged records.
+const REPORT_TIMEOUT: Duration = Duration::from_secs(5);
 /// The number of topics in one call.
 const TOPICS_PER_CALL: usize = 500;
 
@@ -295,7 +297,7 @@ impl<'a> ClusterPair<'a> {
     }
 
     /// Makes the peer a mirror of this cluster's promoted topics, and deletes the link here.
-    async fn turn_around(&mut self, require_read_only: bool) -> anyhow::Result<()> {
+    async fn turn_around(&mut self, require_read_only: bool, format: OutputFormat) -> anyhow::Result<()> {
         let MirrorLinkDescription {
             topics, revoked_acls, ..
         } = describe_one(self.local, self.name, false).await?;
@@ -318,7 +320,16 @@ impl<'a> ClusterPair<'a> {
             // Each call adopts the ACLs of all topics so far, so the last result counts.
             adoption = response.access;
         }
-        check_adoption(self.name, adoption)?;
+        if let Err(error) = check_adoption(self.name, adoption) {
+            // The peer truncates its topics all the same, and the operator may never repeat the command.
+            if let Err(why) = self
+                .report_diverged(Instant::now() + REPORT_TIMEOUT, format)
+                .await
+            {
+                eprint_line!("warning: cannot list the diverged records: {why}");
+            }
+            return Err(error);
+        }
         let request = DeleteMirrorLinkRequest {
             name: self.name.to_owned(),
             ..DeleteMirrorLinkRequest::default()
@@ -472,7 +483,7 @@ impl FailbackArgs {
                 return Ok(ExitCode::SUCCESS);
             }
             confirm(self.yes)?;
-            pair.turn_around(false).await?;
+            pair.turn_around(false, format).await?;
         }
         pair.report_diverged(self.timeout.deadline(), format).await
     }
@@ -495,6 +506,11 @@ impl ReverseArgs {
             return pair.report_diverged(deadline, format).await;
         };
         if self.cancel {
+            if link.state == "promoted" {
+                bail!(
+                    "nothing was changed, because all of the link's topics are promoted here; repeat the command without --cancel to finish it"
+                );
+            }
             pair.cancel_reversal().await?;
             self.link
                 .report("is running, and its source accepts writes to the topics that are not promoted");
@@ -522,7 +538,7 @@ impl ReverseArgs {
                 self.link.report("is turned around");
                 return Ok(ExitCode::SUCCESS);
             }
-            pair.turn_around(true).await?;
+            pair.turn_around(true, format).await?;
             return pair.report_diverged(deadline, format).await;
         }
         let request = PromoteMirrorRequest {
@@ -571,7 +587,7 @@ impl ReverseArgs {
                 return Err(error.context(outcome));
             }
         }
-        pair.turn_around(true).await?;
+        pair.turn_around(true, format).await?;
         pair.report_diverged(deadline, format).await
     }
 }
