@@ -37,22 +37,51 @@ impl JsonSchema {
     /// Whether a subschema's `type` accepts `1` but not `1.0`, as `integer` does in draft 4.
     pub(super) fn rejects_zero_fraction(&self, schema: &Value) -> bool {
         JsonTypes::declared(schema).intersection(JsonTypes::NUMBER) == JsonTypes::INTEGER
-            && self
-                .draft_4_subschemas
-                .get_or_init(|| self.find_draft_4_subschemas())
-                .contains(&address(schema))
+            && self.draft_at(schema) == Some(4)
     }
 
-    fn find_draft_4_subschemas(&self) -> HashSet<usize> {
+    /// The draft that applies to a value, if it is a subschema. An embedded schema may name its own.
+    fn draft_at(&self, value: &Value) -> Option<u16> {
+        self.drafts
+            .get_or_init(|| self.find_drafts())
+            .get(&address(value))
+            .copied()
+    }
+
+    /// The drafts of all subschemas. Equivalent schemas list them in the same order.
+    pub(super) fn all_drafts(&self) -> impl Iterator<Item = u16> {
+        self.all_subschemas().filter_map(|schema| self.draft_at(schema))
+    }
+
+    /// Whether the drafts disagree on the items that match a `contains`. Only 2020-12 exempts them from `unevaluatedItems`.
+    pub(super) fn evaluates_contains_unlike(&self, other: &Self) -> bool {
+        let drafts_with = |keyword: &str| {
+            [self, other].map(|owner| {
+                let users = owner
+                    .all_subschemas()
+                    .filter(|schema| schema.get(keyword).is_some());
+                users
+                    .filter_map(|schema| owner.draft_at(schema))
+                    .collect::<HashSet<_>>()
+            })
+        };
+        let [own, others] = drafts_with("contains");
+        own != others
+            && !own.is_empty()
+            && !others.is_empty()
+            && !drafts_with("unevaluatedItems").iter().any(HashSet::is_empty)
+    }
+
+    fn find_drafts(&self) -> HashMap<usize, u16> {
         let documents = self.documents.iter().enumerate();
         let mut pending: Vec<_> = documents
             .map(|(index, document)| (self.draft(index), document))
             .collect();
-        let mut found = HashSet::new();
+        let mut found = HashMap::new();
         while let Some((mut draft, value)) = pending.pop() {
             if self.subschemas.contains(&address(value)) {
                 draft = named_draft(value).unwrap_or(draft);
-                found.extend((draft == 4).then(|| address(value)));
+                found.insert(address(value), draft);
             }
             let children = items(value)
                 .iter()
@@ -62,53 +91,52 @@ impl JsonSchema {
         found
     }
 
-    /// Whether `draft` ignores a member of `value`.
-    fn ignores(&self, draft: u16, value: &Value, name: &str) -> bool {
-        self.subschemas.contains(&address(value))
-            && match name {
-                "$ref" | "$defs" | "definitions" => false,
-                _ if draft <= 7 && value.get("$ref").is_some() => keywords::is_known(name),
-                "const" | "contains" | "propertyNames" => draft < 6,
-                "if" | "then" | "else" => draft < 7,
-                "dependentRequired"
-                | "dependentSchemas"
-                | "maxContains"
-                | "minContains"
-                | "unevaluatedItems"
-                | "unevaluatedProperties" => draft < 2019,
-                "prefixItems" => draft < 2020,
-                "dependencies" => draft >= 2019,
-                _ => false,
-            }
+    /// Whether `value` is a subschema whose draft ignores this member.
+    fn ignores(&self, value: &Value, name: &str) -> bool {
+        self.draft_at(value).is_some_and(|draft| match name {
+            "$ref" | "$defs" | "definitions" => false,
+            _ if draft <= 7 && value.get("$ref").is_some() => keywords::is_known(name),
+            "const" | "contains" | "propertyNames" => draft < 6,
+            "if" | "then" | "else" => draft < 7,
+            "dependentRequired"
+            | "dependentSchemas"
+            | "maxContains"
+            | "minContains"
+            | "unevaluatedItems"
+            | "unevaluatedProperties" => draft < 2019,
+            "prefixItems" | "$dynamicRef" => draft < 2020,
+            "$recursiveRef" => draft != 2019,
+            "dependencies" => draft >= 2019,
+            _ => false,
+        })
     }
 
-    fn ignores_any(&self, draft: u16, value: &Value) -> bool {
-        items(value).iter().any(|item| self.ignores_any(draft, item))
-            || members(value)
-                .any(|(name, member)| self.ignores(draft, value, name) || self.ignores_any(draft, member))
+    fn ignores_any(&self, value: &Value) -> bool {
+        items(value).iter().any(|item| self.ignores_any(item))
+            || members(value).any(|(name, member)| self.ignores(value, name) || self.ignores_any(member))
     }
 
-    fn name_in_copy(&self, draft: u16, value: &Value, name: &str) -> String {
-        let is_renamed = self.ignores(draft, value, name)
+    fn name_in_copy(&self, value: &Value, name: &str) -> String {
+        let is_renamed = self.ignores(value, name)
             || name.starts_with(DISABLED) && self.subschemas.contains(&address(value));
         [if is_renamed { DISABLED } else { "" }, name].concat()
     }
 
-    fn copy(&self, draft: u16, value: &Value) -> Value {
+    fn copy(&self, value: &Value) -> Value {
         match value {
-            Value::Array(items) => items.iter().map(|item| self.copy(draft, item)).collect(),
+            Value::Array(items) => items.iter().map(|item| self.copy(item)).collect(),
             Value::Object(_) => members(value)
-                .map(|(name, member)| (self.name_in_copy(draft, value, name), self.copy(draft, member)))
+                .map(|(name, member)| (self.name_in_copy(value, name), self.copy(member)))
                 .collect(),
             other => other.clone(),
         }
     }
 
     fn pointer_in_copy(&self, document: usize, pointer: &str) -> String {
-        let (draft, mut value, mut copy) = (self.draft(document), &self.documents[document], String::new());
+        let (mut value, mut copy) = (&self.documents[document], String::new());
         for segment in pointer.split('/').skip(1) {
             copy.push('/');
-            copy.push_str(&self.name_in_copy(draft, value, segment));
+            copy.push_str(&self.name_in_copy(value, segment));
             value = value
                 .pointer(&format!("/{segment}"))
                 .unwrap_or(&keywords::ANYTHING);
@@ -118,23 +146,16 @@ impl JsonSchema {
 
     /// The schema as a validator sees it that follows its draft exactly, or `None` if that makes no difference.
     pub(super) fn without_ignored_keywords(&self) -> Option<Self> {
-        let originals = self
-            .documents
-            .iter()
-            .enumerate()
-            .map(|(index, document)| (self.draft(index), document));
-        if !originals
-            .clone()
-            .any(|(draft, document)| self.ignores_any(draft, document))
-        {
+        if !self.documents.iter().any(|document| self.ignores_any(document)) {
             return None;
         }
-        let documents: Box<[Value]> = originals
-            .clone()
-            .map(|(draft, document)| self.copy(draft, document))
+        let documents: Box<[Value]> = self
+            .documents
+            .iter()
+            .map(|document| self.copy(document))
             .collect();
         let (mut targets, mut subschemas) = (HashMap::new(), HashSet::new());
-        for ((draft, original), copy) in originals.zip(documents.iter()) {
+        for (original, copy) in self.documents.iter().zip(documents.iter()) {
             let mut pending = vec![(original, copy)];
             while let Some((original, copy)) = pending.pop() {
                 if let Some((document, pointer)) = self.targets.get(&address(original)) {
@@ -148,7 +169,7 @@ impl JsonSchema {
                 }
                 pending.extend(items(original).iter().zip(items(copy)));
                 for (name, member) in members(original) {
-                    pending.push((member, &copy[self.name_in_copy(draft, original, name)]));
+                    pending.push((member, &copy[self.name_in_copy(original, name)]));
                 }
             }
         }
@@ -158,7 +179,7 @@ impl JsonSchema {
             depends_on_draft: self.depends_on_draft,
             has_dynamic_reference: self.has_dynamic_reference,
             subschemas,
-            draft_4_subschemas: OnceLock::new(),
+            drafts: OnceLock::new(),
             // The original has been checked for them.
             rounded: HashMap::new(),
             validator: OnceLock::new(),

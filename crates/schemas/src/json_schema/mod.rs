@@ -40,8 +40,8 @@ pub(crate) struct JsonSchema {
     has_dynamic_reference: bool,
     /// The addresses of the values that are schemas, and not data such as a `const`.
     subschemas: HashSet<usize>,
-    /// The addresses of the subschemas to which draft 4 applies.
-    draft_4_subschemas: OnceLock<HashSet<usize>>,
+    /// The draft of each subschema, by its address.
+    drafts: OnceLock<HashMap<usize, u16>>,
     rounded: numbers::RoundedNumbers,
     validator: OnceLock<Result<jsonschema::Validator, String>>,
 }
@@ -220,7 +220,7 @@ impl JsonSchema {
             depends_on_draft: resolver.depends_on_draft,
             has_dynamic_reference: resolver.has_dynamic_reference,
             subschemas: resolver.visited,
-            draft_4_subschemas: OnceLock::new(),
+            drafts: OnceLock::new(),
             rounded,
             validator: OnceLock::new(),
             documents,

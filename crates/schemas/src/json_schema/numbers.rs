@@ -97,7 +97,7 @@ fn collision<'a>(numbers: &[SourceNumber<'a>]) -> Option<&'a String> {
 }
 
 impl JsonSchema {
-    fn all_subschemas(&self) -> impl Iterator<Item = &Value> {
+    pub(super) fn all_subschemas(&self) -> impl Iterator<Item = &Value> {
         descendants(self.documents.iter().collect()).filter(|value| self.subschemas.contains(&address(value)))
     }
 

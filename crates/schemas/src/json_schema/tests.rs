@@ -594,3 +594,42 @@ fn an_integer_of_draft_4_does_not_read_one_of_a_later_draft() {
         assert_eq!(compare(&narrower, &narrower), "", "{schema}");
     }
 }
+
+#[test]
+fn a_draft_that_gives_a_keyword_more_effect_is_incompatible_also_in_an_embedded_schema() {
+    let seven = "http://json-schema.org/draft-07/schema#";
+    let [earlier, latest] = [
+        "https://json-schema.org/draft/2019-09/schema",
+        "https://json-schema.org/draft/2020-12/schema",
+    ];
+    for (schema, drafts) in [
+        (json!({"dependentRequired": {"a": ["b"]}}), [seven, latest]),
+        (
+            json!({"type": "array", "items": {"$recursiveRef": "#"}}),
+            [seven, earlier],
+        ),
+        (
+            json!({"$dynamicAnchor": "a", "type": "array", "items": {"$dynamicRef": "#a"}}),
+            [earlier, latest],
+        ),
+        (
+            json!({"contains": {"type": "string"}, "unevaluatedItems": false}),
+            [latest, earlier],
+        ),
+    ] {
+        let roots = drafts.map(|draft| {
+            let mut root = schema.clone();
+            root["$schema"] = draft.into();
+            root["$id"] = "https://example.com/a".into();
+            root
+        });
+        let embedded = roots
+            .clone()
+            .map(|inner| json!({"$schema": latest, "properties": {"a": inner}}));
+        for [wider, narrower] in [roots, embedded] {
+            assert_ne!(compare(&narrower, &wider), "", "{narrower}");
+            assert_eq!(compare(&narrower, &narrower), "", "{narrower}");
+            assert_eq!(compare(&wider, &wider), "", "{wider}");
+        }
+    }
+}

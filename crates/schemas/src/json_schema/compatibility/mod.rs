@@ -94,6 +94,13 @@ impl JsonSchema {
                 "only one of the drafts ignores keywords next to $ref, and those added after draft 7",
             ));
         }
+        if self.evaluates_contains_unlike(writer) {
+            return Ok(single(
+                "DRAFT_CHANGED",
+                "#",
+                "only draft 2020-12 exempts the items that match contains from unevaluatedItems",
+            ));
+        }
         let is_equivalent = self.is_equivalent(writer, budget)?;
         if let Some(number) = self.incomparable_number(writer, is_equivalent) {
             let detail = format!(
@@ -102,10 +109,7 @@ impl JsonSchema {
             return Ok(single("NUMBER_TOO_PRECISE", "#", detail));
         }
         if is_equivalent {
-            let documents = self.documents.len();
-            if documents == writer.documents.len()
-                && (0..documents).all(|index| self.draft(index) == writer.draft(index))
-            {
+            if self.all_drafts().eq(writer.all_drafts()) {
                 return Ok(Incompatibilities::default());
             }
         } else {
