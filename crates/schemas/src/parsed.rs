@@ -183,7 +183,7 @@ impl ParsedSchema {
         let mut payload = vec![0];
         payload.extend(id.to_be_bytes());
         match &self.format {
-            Format::Protobuf(schema) => schema.encode(message, value, &mut payload)?,
+            Format::Protobuf(schema) => schema.encode(message, value, text, &mut payload)?,
             _ if message.is_some() => {
                 return Err(format!(
                     "only Protobuf has messages, and this schema is {}",
@@ -257,6 +257,29 @@ mod tests {
                 .is_ok()
         );
         assert_eq!(schema.decode(br#"{"a":1, "a":2}"#).unwrap(), r#"{"a":1,"a":2}"#);
+    }
+
+    #[test]
+    fn a_protobuf_integer_is_never_rounded() {
+        let schema = stored(
+            SchemaType::Protobuf,
+            "syntax = 'proto3'; import 'google/protobuf/wrappers.proto'; message M { int64 a = 1; repeated sint64 r = 2; \
+             map<string, int64> m = 3; google.protobuf.Int64Value w = 4; double d = 5; }",
+        );
+        for shape in [r#"{"a":N}"#, r#"{"r":[N]}"#, r#"{"m":{"k":N}}"#, r#"{"w":N}"#] {
+            let encode = |number: &str| schema.encode(1, None, &shape.replace('N', number));
+            for number in [
+                "9007199254740993.0",
+                "1.234567890123457e18",
+                "-9223372036854775809",
+                "1.00000000000000000001",
+            ] {
+                assert!(encode(number).is_err(), "{number} in {shape}");
+            }
+            assert!(encode("9007199254740993").is_ok(), "{shape}");
+            assert_eq!(encode("1e18").unwrap(), encode("1000000000000000000").unwrap());
+        }
+        assert!(schema.encode(1, None, r#"{"d":9007199254740993.0}"#).is_ok());
     }
 
     #[test]

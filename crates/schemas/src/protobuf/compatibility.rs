@@ -1,8 +1,8 @@
 //! Checks that a Protobuf schema reads another one's messages. Fields are matched by number, and messages by name.
 
-use std::collections::{BTreeSet, HashMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
-use prost_reflect::{Cardinality, FieldDescriptor, Kind, MessageDescriptor};
+use prost_reflect::{Cardinality, FieldDescriptor, Kind, MessageDescriptor, Syntax};
 
 use super::{ProtobufSchema, similar_names};
 use crate::compatibility::{Incompatibilities, StepBudget, TooComplexError};
@@ -34,6 +34,63 @@ fn holds_all_values(read: &Kind, written: &Kind) -> bool {
                 )
                 | (Kind::Int64 | Kind::Uint64, Kind::Uint32)
         )
+}
+
+/// Whether `read` is a proto2 enum without some value of `written`. Its readers take that value for a missing field.
+fn lacks_enum_value(read: &Kind, written: &Kind) -> bool {
+    let Some(closed) = read
+        .as_enum()
+        .filter(|values| values.parent_file().syntax() == Syntax::Proto2)
+    else {
+        return false;
+    };
+    written.as_enum().is_none_or(|source| {
+        source
+            .values()
+            .any(|value| closed.get_value(value.number()).is_none())
+    })
+}
+
+/// A field or an extension. They have the same encoding.
+struct WireField {
+    full_name: String,
+    number: u32,
+    kind: Kind,
+    cardinality: Cardinality,
+    is_group: bool,
+}
+
+impl WireField {
+    fn is_repeated(&self) -> bool {
+        self.cardinality == Cardinality::Repeated
+    }
+
+    fn is_map(&self) -> bool {
+        self.kind
+            .as_message()
+            .is_some_and(MessageDescriptor::is_map_entry)
+    }
+}
+
+fn wire_fields(message: &MessageDescriptor) -> BTreeMap<u32, WireField> {
+    let fields = message.fields().map(|field| WireField {
+        full_name: field.full_name().to_owned(),
+        number: field.number(),
+        kind: field.kind(),
+        cardinality: field.cardinality(),
+        is_group: field.is_group(),
+    });
+    let extensions = message.extensions().map(|extension| WireField {
+        full_name: extension.full_name().to_owned(),
+        number: extension.number(),
+        kind: extension.kind(),
+        cardinality: extension.cardinality(),
+        is_group: extension.is_group(),
+    });
+    fields
+        .chain(extensions)
+        .map(|field| (field.number, field))
+        .collect()
 }
 
 /// The name of the oneof that contains the field, unless that only marks it as optional.
@@ -133,18 +190,24 @@ impl ProtobufComparison<'_> {
                 let detail = "the reader requires this field, and the writer may omit it";
                 self.found.add("REQUIRED_FIELD_ADDED", read.full_name(), detail);
             }
-            if let Some(written) = written {
-                self.fields(&read, &written);
+        }
+        let written_fields = wire_fields(writer);
+        for (number, read) in wire_fields(reader) {
+            if let Some(written) = written_fields.get(&number) {
+                self.fields(&read, written);
             }
         }
     }
 
-    fn fields(&mut self, reader: &FieldDescriptor, writer: &FieldDescriptor) {
-        let (read, written) = (reader.kind(), writer.kind());
-        let rule = match (&read, &written) {
-            (Kind::Message(_), Kind::Message(_)) if reader.is_group() != writer.is_group() => {
+    fn fields(&mut self, reader: &WireField, writer: &WireField) {
+        let (read, written) = (&reader.kind, &writer.kind);
+        // A singular field keeps only the last value, or merges all messages into one.
+        let drops_items = writer.is_repeated() && !reader.is_repeated();
+        let rule = match (read, written) {
+            (Kind::Message(_), Kind::Message(_)) if reader.is_group != writer.is_group => {
                 "FIELD_KIND_CHANGED"
             }
+            (Kind::Message(_), Kind::Message(_)) if drops_items => "FIELD_LABEL_NARROWED",
             (Kind::Message(read), Kind::Message(written)) => {
                 let is_same = local_name(read, self.packages.0) == local_name(written, self.packages.1)
                     || read.full_name() == written.full_name();
@@ -155,23 +218,32 @@ impl ProtobufComparison<'_> {
                 "FIELD_NAMED_TYPE_CHANGED"
             }
             (Kind::Message(_), _) | (_, Kind::Message(_)) => "FIELD_KIND_CHANGED",
-            _ if wire_group(&read) != wire_group(&written) => "FIELD_SCALAR_KIND_CHANGED",
-            _ if !holds_all_values(&read, &written) => "FIELD_TYPE_NARROWED",
+            _ if wire_group(read) != wire_group(written) => "FIELD_SCALAR_KIND_CHANGED",
+            _ if !holds_all_values(read, written) => "FIELD_TYPE_NARROWED",
             // Repeated numbers are packed, which a singular field cannot read.
-            _ if reader.is_list() != writer.is_list() && wire_group(&read) != Some("bytes") => {
+            _ if reader.is_repeated() != writer.is_repeated() && wire_group(read) != Some("bytes") => {
                 "FIELD_NUMERIC_LABEL_CHANGED"
             }
+            _ if drops_items => "FIELD_LABEL_NARROWED",
+            _ if reader.cardinality == Cardinality::Required && lacks_enum_value(read, written) => {
+                let detail =
+                    "the reader requires this field, and its enum lacks a value that the writer allows";
+                return self
+                    .found
+                    .add("REQUIRED_ENUM_NARROWED", &reader.full_name, detail);
+            }
+            _ if written.as_enum().is_none() && lacks_enum_value(read, written) => "FIELD_TYPE_NARROWED",
             _ => return,
         };
         let [read, written] = [reader, writer].map(|field| {
-            let label = if field.is_list() { "repeated " } else { "" };
-            format!("{label}{:?}", field.kind())
+            let label = if field.is_repeated() { "repeated " } else { "" };
+            format!("{label}{:?}", field.kind)
         });
         let detail = format_args!(
             "field {} is {read} in the reader, and {written} in the writer",
-            reader.number()
+            reader.number
         );
-        self.found.add(rule, reader.full_name(), detail);
+        self.found.add(rule, &reader.full_name, detail);
     }
 
     fn oneofs(&mut self, reader: &MessageDescriptor, writer: &MessageDescriptor) {

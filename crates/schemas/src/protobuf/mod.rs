@@ -3,11 +3,11 @@
 //! Both forms are compiled to descriptors and stored as printed text, so they get the same id.
 
 mod compatibility;
+mod exact_json;
 mod imports;
 mod leniency;
 mod payload;
 mod print;
-mod repeated_keys;
 mod similar_names;
 #[cfg(test)]
 mod tests;

@@ -11,7 +11,7 @@ use prost_reflect::{Cardinality, DynamicMessage, MessageDescriptor, ReflectMessa
 use serde_json::Value;
 use serde_json::ser::{CompactFormatter, Formatter, Serializer};
 
-use super::{ProtobufSchema, repeated_keys, similar_names};
+use super::{ProtobufSchema, exact_json, similar_names};
 use crate::limits::{JSON_DEPTH, PROTOBUF_DEPTH, decoded_bytes};
 use crate::payload::{read_zigzag, write_zigzag};
 
@@ -89,7 +89,6 @@ fn check_required(message: &DynamicMessage) -> Result<(), String> {
 }
 
 fn from_json(descriptor: MessageDescriptor, value: Value) -> Result<DynamicMessage, String> {
-    repeated_keys::check(&descriptor, &value)?;
     let name = descriptor.full_name().to_owned();
     let message =
         DynamicMessage::deserialize(descriptor, value).map_err(|error| format!("{name}: {error}"))?;
@@ -209,7 +208,13 @@ impl ProtobufSchema {
         ))
     }
 
-    pub(crate) fn encode(&self, name: Option<&str>, value: Value, out: &mut Vec<u8>) -> Result<(), String> {
+    pub(crate) fn encode(
+        &self,
+        name: Option<&str>,
+        value: Value,
+        text: &str,
+        out: &mut Vec<u8>,
+    ) -> Result<(), String> {
         let descriptor = match name {
             None => self.file.messages().next().ok_or("the schema has no message")?,
             Some(name) => {
@@ -237,6 +242,7 @@ impl ProtobufSchema {
         for &index in indexes {
             write_zigzag(out, index as i64);
         }
+        exact_json::check(&descriptor, &value, &crate::json::rounded_numbers(text))?;
         out.extend(from_json(descriptor, value)?.encode_to_vec());
         Ok(())
     }

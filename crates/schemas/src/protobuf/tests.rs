@@ -83,7 +83,7 @@ fn message_indexes_survive_printing() {
         let stored = parse(&schema.print(false));
         let mut payload = Vec::new();
         stored
-            .encode(Some("B.C"), json!({"n": -1}), &mut payload)
+            .encode(Some("B.C"), json!({"n": -1}), r#"{"n":-1}"#, &mut payload)
             .unwrap();
         assert_eq!(payload, [4, 2, index, 8, 1]);
         assert_eq!(stored.decode(&payload).unwrap(), r#"{"n":-1}"#);
@@ -231,6 +231,53 @@ fn compatibility_rules_name_the_field() {
 }
 
 #[test]
+fn a_reader_that_drops_items_or_values_is_incompatible() {
+    let file = |body: &str| {
+        parse(&format!(
+            "enum One {{ A = 0; }} enum Two {{ B = 0; C = 1; }} message M {{ {body} }}"
+        ))
+    };
+    let compare = |reader: &str, writer: &str| {
+        file(reader)
+            .check_reads(&file(writer), &mut StepBudget::default())
+            .unwrap()
+            .summary()
+    };
+    for (narrower, wider, rule) in [
+        (
+            "optional string a = 1;",
+            "repeated string a = 1;",
+            "FIELD_LABEL_NARROWED",
+        ),
+        ("optional M a = 1;", "repeated M a = 1;", "FIELD_LABEL_NARROWED"),
+        (
+            "optional M a = 3;",
+            "map<int32, int32> a = 3;",
+            "FIELD_LABEL_NARROWED",
+        ),
+        (
+            "required One a = 1;",
+            "required Two a = 1;",
+            "REQUIRED_ENUM_NARROWED",
+        ),
+        (
+            "optional One a = 1;",
+            "optional int32 a = 1;",
+            "FIELD_TYPE_NARROWED",
+        ),
+        (
+            "extensions 1; extend M { optional int32 a = 1; }",
+            "optional int64 a = 1;",
+            "FIELD_TYPE_NARROWED",
+        ),
+    ] {
+        assert_eq!(compare(narrower, wider), format!("{rule} M.a"));
+        assert_eq!(compare(wider, narrower), "", "{wider}");
+    }
+    assert_eq!(compare("optional One a = 1;", "optional Two a = 1;"), "");
+}
+
+#[test]
 fn indexes_skip_the_entries_that_the_text_does_not_spell_out() {
     let schema = parse("package p; message M { map<int32, int32> map_entry = 1; message A {} message B {} }");
     assert_eq!(schema.message_name(&[4, 0, 0]).unwrap(), "p.M.A");
@@ -241,7 +288,7 @@ fn indexes_skip_the_entries_that_the_text_does_not_spell_out() {
 fn missing_required_fields_and_unknown_fields_are_reported() {
     let schema = parse("message M { repeated N n = 1; } message N { required int32 a = 1; }");
     let reason = schema
-        .encode(None, json!({"n": [{}]}), &mut Vec::new())
+        .encode(None, json!({"n": [{}]}), r#"{"n":[{}]}"#, &mut Vec::new())
         .unwrap_err();
     assert!(reason.contains("N.a is missing"), "{reason}");
     let check = |body: &[u8]| schema.check_copy(body, schema.decode(body).unwrap().parse().unwrap());
@@ -296,7 +343,9 @@ fn field_names_may_differ_only_in_case_and_underscores() {
         for schema in [schema, from_descriptor] {
             assert_eq!(schema.print(false), text);
             let mut body = Vec::new();
-            schema.encode(None, json.parse().unwrap(), &mut body).unwrap();
+            schema
+                .encode(None, json.parse().unwrap(), json, &mut body)
+                .unwrap();
             assert_eq!(
                 (&body[..3], schema.decode(&body).unwrap().as_str()),
                 (&[0, 8, 1][..], json)
