@@ -55,6 +55,7 @@ pub use background::CleanupBounds;
 pub use cleaner::CleanerConfig;
 pub use deletion_clock::{RetentionClock, WallClock};
 pub use describe::{DirectorySpace, DirectoryStatus, ReplicaSize};
+pub(crate) use directory::is_in_use;
 pub use error::OpenError;
 pub use log_dir_move::LogDirLookup;
 pub use new_logs::LogCreationRequest;

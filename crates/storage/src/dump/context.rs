@@ -10,6 +10,7 @@ use crate::format::checkpoint::{RECOVERY_POINTS, read_offsets};
 use crate::format::{LOG_SUMMARY_FILE, OWN_CHECKPOINT_FILE, clean_shutdown};
 use crate::fs::disk;
 use crate::journal::format::{JournalFileId, JournalToken, groups};
+use crate::manager::is_in_use;
 use crate::verify::{UNBOUNDED, offline};
 
 /// Prints the wrong offsets and epochs and the missing batches of the segment at `path`, and returns their number.
@@ -45,9 +46,16 @@ pub(super) fn check(path: &Path, base: Offset, out: &mut dyn Write) -> Result<u6
         ));
     }
     if let Some(end) = journaled_end(path, dir, base)? {
-        problems.push(format!(
-            "Records up to offset {end} are only in the journal. Start the broker to replay it, or dump the .journal files"
-        ));
+        if dir.parent().is_some_and(is_in_use) {
+            writeln!(
+                out,
+                "The running broker has not written all records below offset {end} to this file yet. They are in the .journal files"
+            )?;
+        } else {
+            problems.push(format!(
+                "Records up to offset {end} are only in the journal. Start the broker to replay it, or dump the .journal files"
+            ));
+        }
     }
     problems
         .iter()

@@ -601,6 +601,13 @@ impl DataDirectory {
     }
 }
 
+/// Whether a running broker uses the log directory. If none does, this holds its lock for an instant.
+pub(crate) fn is_in_use(dir: &Path) -> bool {
+    File::open(dir.join(LOCK_FILE)).is_ok_and(|file| {
+        flock(&file, FlockOperation::NonBlockingLockShared) == Err(rustix::io::Errno::WOULDBLOCK)
+    })
+}
+
 fn acquire_lock(dir: &Path) -> Result<File, OpenError> {
     let path = dir.join(LOCK_FILE);
     let file = File::options()

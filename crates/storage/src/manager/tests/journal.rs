@@ -626,7 +626,9 @@ fn dump_log_prints_entries_with_their_logs_and_reports_a_missing_group() {
         .expect("prints")
         .is_sound()
     };
-    assert!(!is_complete(), "its last record is still in the write buffer");
+    assert!(is_complete(), "a running broker may buffer the last record");
+    fs::remove_file(fixture.dir.path().join(".lock")).expect("as if the broker had ended");
+    assert!(!is_complete(), "its last record is only in the journal");
     assert!(fixture.logs[0].write_buffered() && is_complete());
     fs::write(fixture.segment(0), "").expect("as after a power loss");
     assert!(!is_complete(), "its records are only in the journal");
