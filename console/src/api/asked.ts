@@ -8,6 +8,7 @@ import type {
   ListGroupsResponse,
   ListTopicsResponse,
   TopicDescription,
+  TopicSummary,
 } from "./proto.ts";
 
 /** The current user, and whether the console may make changes. */
@@ -31,6 +32,10 @@ export const useCluster = (): PollState<DescribeClusterResponse> =>
 
 export const useTopics = (): PollState<ListTopicsResponse> =>
   usePoll("topics", (signal) => call("ListTopics", { includeInternal: true, includeFigures: true }, { signal }));
+
+/** The topic's summary, if it is a read-only mirror. */
+export const useMirror = (name: string): TopicSummary | undefined =>
+  useTopics().data?.topics.find((topic) => topic.name === name && topic.mirrorState);
 
 export const useDeletedTopics = (): PollState<ListDeletedTopicsResponse> =>
   usePoll("topics/deleted", (signal) => call("ListDeletedTopics", {}, { signal }));

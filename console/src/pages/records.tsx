@@ -1,4 +1,5 @@
 import { useEffect, useState } from "preact/hooks";
+import { useMirror } from "../api/asked.ts";
 import type { TopicDescription } from "../api/proto.ts";
 import { bytes, count, counted, localInput, time } from "../lib/format.ts";
 import { type Row, rowId, shownRecord, sizeOf } from "../lib/record.ts";
@@ -273,6 +274,11 @@ function End({ of, topic, query }: { of: Search; topic: string; query: Query }) 
   }
   if (of.rows.length > 0) return <p class="end soft">There are no more records.</p>;
   if (query.q || query.from || query.p) return <Empty title="No matching records" />;
+  return <NoRecords topic={topic} />;
+}
+
+function NoRecords({ topic }: { topic: string }) {
+  if (useMirror(topic)) return <Empty title="The mirror has no records" />;
   return (
     <Empty title="There are no records yet">
       <p>

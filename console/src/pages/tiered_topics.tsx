@@ -13,8 +13,13 @@ function usageColumns<Row extends { usage?: TierUsage }>(): Column<Row>[] {
   return [
     { name: "local", title: "Local", cell: (row) => bytes(row.usage?.localBytes ?? 0) },
     { name: "remote", title: "Remote", cell: (row) => bytes(row.usage?.remoteBytes ?? 0) },
-    { name: "pending", title: "Not uploaded", cell: (row) => bytes(row.usage?.uploadLagBytes ?? 0) },
-    { name: "lag", title: "Upload lag", cell: (row) => duration(Number(row.usage?.uploadLagMs ?? 0) / 1000) },
+    { name: "pending", title: "Not uploaded", from: "middle", cell: (row) => bytes(row.usage?.uploadLagBytes ?? 0) },
+    {
+      name: "lag",
+      title: "Upload lag",
+      from: "middle",
+      cell: (row) => duration(Number(row.usage?.uploadLagMs ?? 0) / 1000),
+    },
     { name: "problem", title: "Problem", kind: "wide", cell: (row) => <Text of={row.usage?.error ?? ""} /> },
   ];
 }

@@ -1,6 +1,6 @@
 import type { ComponentChildren } from "preact";
 import { useState } from "preact/hooks";
-import { useDeletedTopics, useSession, useTopic, useTopics } from "../api/asked.ts";
+import { useDeletedTopics, useMirror, useSession, useTopic } from "../api/asked.ts";
 import { call, Failure, rejection } from "../api/client.ts";
 import { refresh } from "../api/poll.ts";
 import type { TopicDescription, TopicSummary } from "../api/proto.ts";
@@ -33,7 +33,7 @@ const TABS = {
 export function Topic({ path, query }: { path: string[]; query: Query }) {
   const [name = "", tab = "records"] = path;
   const known = useTopic(name);
-  const mirror = useTopics().data?.topics.find((topic) => topic.name === name && topic.mirrorState);
+  const mirror = useMirror(name);
   const tabs = mirror ? TABS : { ...TABS, produce: "Produce" };
   const isReadOnly = useSession().data?.access === "read";
   const [isDeleting, startDeleting] = useState(false);
@@ -109,8 +109,8 @@ function MirrorNotice({ of }: { of: TopicSummary }) {
   return (
     <p class="buttons">
       <State tone={tone}>{words}</State>{" "}
-      <span>
-        This topic is a read-only copy that a <a href={to(["copies"])}>mirror link</a> fills.
+      <span class="soft">
+        · This topic is a read-only copy that a <a href={to(["copies"])}>mirror link</a> fills.
       </span>
     </p>
   );
