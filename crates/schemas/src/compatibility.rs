@@ -8,6 +8,24 @@ use crate::limits::STEPS;
 
 /// The most incompatibilities that one comparison reports.
 pub(crate) const MAX_INCOMPATIBILITIES: usize = 20;
+/// The most incompatibilities that one comparison collects while some of them may be inherited.
+const MAX_INHERITED: usize = 1000;
+
+/// The rules that Confluent's registry and earlier releases lack. A history can break them although it was always checked.
+const STRICTER_RULES: [&str; 12] = [
+    "AMBIGUOUS_FIELD_ALIAS",
+    "DRAFT_CHANGED",
+    "DYNAMIC_REFERENCE",
+    "FIELD_LABEL_NARROWED",
+    "FIELD_TYPE_NARROWED",
+    "INTEGER_NARROWED",
+    "LOGICAL_TYPE_MISMATCH",
+    "NUMBER_TOO_PRECISE",
+    "ONE_OF_BRANCHES_OVERLAP",
+    "REQUIRED_ENUM_NARROWED",
+    "UNEVALUATED_EXTENDED",
+    "UNKNOWN_REFERENCE",
+];
 
 /// Which earlier versions a new schema is compared with, and in which direction.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -92,7 +110,17 @@ pub(crate) struct Incompatibilities(pub(crate) Vec<Incompatibility>);
 
 impl Incompatibilities {
     pub(crate) fn add(&mut self, rule: &'static str, path: impl fmt::Display, detail: impl fmt::Display) {
-        if self.0.len() < MAX_INCOMPATIBILITIES {
+        // Those that may be removed as inherited must not crowd out one that stays.
+        let may_be_inherited = self
+            .0
+            .last()
+            .is_some_and(|last| STRICTER_RULES.contains(&last.rule));
+        let limit = if may_be_inherited {
+            MAX_INHERITED
+        } else {
+            MAX_INCOMPATIBILITIES
+        };
+        if self.0.len() < limit {
             self.0.push(Incompatibility {
                 rule,
                 path: format!("{:.300}", path.to_string()),
@@ -107,6 +135,19 @@ impl Incompatibilities {
                 self.0.push(found);
             }
         }
+    }
+
+    /// Removes the violations of [`STRICTER_RULES`] that the latest version has too. Often no schema could avoid them.
+    pub(crate) fn remove_inherited(&mut self, of_latest: &Self) {
+        if self.0.len() >= MAX_INHERITED {
+            return;
+        }
+        // This rule marks the results of a second comparison, which is stricter as a whole.
+        let are_all_stricter = self.0.iter().any(|found| found.rule == "KEYWORD_IGNORED");
+        self.0.retain(|found| {
+            let is_stricter = are_all_stricter || STRICTER_RULES.contains(&found.rule);
+            !(is_stricter && of_latest.0.contains(found))
+        });
     }
 
     pub(crate) fn is_empty(&self) -> bool {

@@ -325,21 +325,32 @@ impl Registry {
         let earlier = self.versions_of(subject, false).rev().filter(is_in_group);
         let earlier = earlier.filter(|version| only.is_none_or(|only| only.version == version.version));
         let (mut budget, mut messages) = (StepBudget::default(), Vec::new());
+        let mut latest = None;
         for earlier in earlier.take(level.versions()) {
             let version = earlier.version;
             let earlier = self
                 .source(earlier)
                 .map_err(|error| error.in_earlier_version(version))?;
-            let task = TaskKind::Compare {
-                earlier,
-                version,
-                level,
-                budget,
+            let compare = |latest| -> Result<(Vec<String>, StepBudget), RegistryError> {
+                let task = TaskKind::Compare {
+                    earlier: earlier.clone(),
+                    latest,
+                    version,
+                    level,
+                    budget: budget.clone(),
+                };
+                candidate.source.run(candidate.runner, task, &[])
             };
-            (messages, budget) = candidate.source.run(candidate.runner, task, &[])?;
+            // Few histories need the latest version, so it is sent and parsed only after a failure.
+            let mut result = compare(None)?;
+            if !result.0.is_empty() && latest.is_some() {
+                result = compare(latest.clone())?;
+            }
+            (messages, budget) = result;
             if !messages.is_empty() {
                 break;
             }
+            latest.get_or_insert_with(|| Box::new(earlier));
         }
         Ok(messages)
     }

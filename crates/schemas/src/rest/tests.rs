@@ -144,6 +144,58 @@ fn a_schema_has_one_id_in_each_context() {
 }
 
 #[test]
+fn only_an_inherited_violation_of_a_stricter_rule_passes_a_transitive_level() {
+    // There are more changed fields than one comparison reports.
+    let proto = |kind: &str, more: &str| {
+        let fields: Vec<_> = (1..30)
+            .map(|number| format!("{kind} f{number} = {number};"))
+            .collect();
+        let text = format!("syntax = 'proto3'; message M {{ {} {more} }}", fields.concat());
+        json!({"schemaType": "PROTOBUF", "schema": text})
+    };
+    let time = |unit: &str, name: &str| {
+        avro(json!([
+            {"name": "t", "type": {"type": "long", "logicalType": unit}},
+            {"name": name, "type": "int", "default": 0},
+        ]))
+    };
+    let choice = |names: &[&str], most: u8| {
+        let branch = |&name: &&str| json!({"type": "object", "properties": {name: {"type": "string"}}});
+        let branches: Vec<_> = names.iter().map(branch).collect();
+        let schema = json!({"properties": {"e": {"oneOf": branches}, "n": {"maximum": most}}});
+        json!({"schemaType": "JSON", "schema": schema.to_string()})
+    };
+    let widened = [proto("int32", "int32 gone = 40;"), proto("int64", "")];
+    let broken = [proto("string", ""), proto("int64", "")];
+    let rescaled = [time("timestamp-millis", "a"), time("timestamp-micros", "a")];
+    let overlapping = [choice(&["a", "b"], 1), choice(&["a", "b", "c"], 1)];
+    for (level, history, new, expected) in [
+        ("FULL", &widened, proto("int64", "string added = 41;"), true),
+        ("FORWARD", &widened, proto("int64", "string added = 41;"), true),
+        ("FORWARD", &widened, proto("int64", "string gone = 40;"), false),
+        ("FULL", &widened, proto("int64", "int64 gone = 40;"), false),
+        ("FULL", &widened, proto("int32", ""), false),
+        ("FULL", &broken, proto("int64", "string added = 41;"), false),
+        ("FULL", &rescaled, time("timestamp-micros", "b"), true),
+        ("BACKWARD", &overlapping, choice(&["a", "b", "c"], 2), true),
+    ] {
+        let mut test = TestRegistry::default();
+        test.set("/config", json!({"compatibility": "NONE"}));
+        for version in history {
+            test.register("s", version.clone()).unwrap();
+        }
+        test.set("/config", json!({"compatibility": format!("{level}_TRANSITIVE")}));
+        let tested = test.call("POST /compatibility/subjects/s/versions", new.clone());
+        assert_eq!(tested.unwrap()["is_compatible"], expected, "{level} {new}");
+        if expected {
+            let with_first = test.call("POST /compatibility/subjects/s/versions/1", new.clone());
+            assert_eq!(with_first.unwrap()["is_compatible"], false, "{level} {new}");
+        }
+        assert_eq!(test.register("s", new).is_ok(), expected);
+    }
+}
+
+#[test]
 fn levels_choose_the_versions_and_the_direction() {
     let (none, optional) = (avro(json!([])), numbered(0));
     let required = avro(json!([{"name": "a", "type": "int"}]));

@@ -36,10 +36,11 @@ impl LoadedSchema {
             TaskKind::Fingerprint { normalize } => to_vec(&parsed.fingerprint(&self.source.text, *normalize)),
             TaskKind::Compare {
                 earlier,
+                latest,
                 version,
                 level,
                 budget,
-            } => to_vec(&self.compare(earlier, *version, *level, budget.clone())?),
+            } => to_vec(&self.compare(earlier, latest.as_deref(), *version, *level, budget.clone())?),
             TaskKind::Reprint { normalize } => to_vec(&self.reprint(*normalize)?),
             TaskKind::Descriptor => to_vec(&parsed.protobuf().map(ProtobufSchema::serialized)),
             TaskKind::RecordName => to_vec(&(
@@ -97,6 +98,7 @@ impl LoadedSchema {
     fn compare(
         &self,
         earlier: &SchemaSource,
+        latest: Option<&SchemaSource>,
         version: i32,
         level: CompatibilityLevel,
         mut budget: StepBudget,
@@ -110,17 +112,29 @@ impl LoadedSchema {
         budget
             .spend(earlier.bytes() / PARSED_BYTES_PER_STEP)
             .map_err(too_complex)?;
+        let latest = latest.map(ParsedSchema::from_source).transpose()?;
         let old_name = format!("version {version}");
-        let (new, old) = ((&self.parsed, "the new schema"), (&old, old_name.as_str()));
         let directions = [
-            level.is_backward().then_some((new, old)),
-            level.is_forward().then_some((old, new)),
+            level
+                .is_backward()
+                .then_some((true, "the new schema", old_name.as_str())),
+            level
+                .is_forward()
+                .then_some((false, old_name.as_str(), "the new schema")),
         ];
         let mut messages = Vec::new();
-        for ((reader, reader_name), (writer, writer_name)) in directions.into_iter().flatten() {
-            let found = reader.check_reads(writer, &mut budget).map_err(too_complex)?.0;
+        for (is_backward, reader_name, writer_name) in directions.into_iter().flatten() {
+            let mut check = |newer: &ParsedSchema| {
+                let (reader, writer) = if is_backward { (newer, &old) } else { (&old, newer) };
+                reader.check_reads(writer, &mut budget).map_err(too_complex)
+            };
+            let mut found = check(&self.parsed)?;
+            if let Some(latest) = latest.as_ref().filter(|_| !found.is_empty()) {
+                found.remove_inherited(&check(latest)?);
+            }
             messages.extend(
                 found
+                    .0
                     .iter()
                     .map(|found| format!("{found} (reader: {reader_name}, writer: {writer_name})")),
             );

@@ -27,6 +27,8 @@ pub(crate) enum TaskKind {
     /// The messages about incompatibilities with an earlier version, and the updated [`StepBudget`].
     Compare {
         earlier: SchemaSource,
+        /// The version from which the new schema may inherit incompatibilities with `earlier`.
+        latest: Option<Box<SchemaSource>>,
         version: i32,
         level: CompatibilityLevel,
         budget: StepBudget,
