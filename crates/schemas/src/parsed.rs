@@ -283,6 +283,39 @@ mod tests {
     }
 
     #[test]
+    fn an_avro_union_takes_the_branch_that_keeps_a_number() {
+        let schema = stored(SchemaType::Avro, r#"["float","double","long"]"#);
+        for (text, expected) in [
+            ("5", r#"{"float":5.0}"#),
+            ("0.1", r#"{"float":0.1}"#),
+            ("16777217", r#"{"double":16777217.0}"#),
+            ("0.1234567890123", r#"{"double":0.1234567890123}"#),
+            ("9007199254740993", r#"{"long":9007199254740993}"#),
+            (r#"{"float":16777217}"#, r#"{"float":16777216.0}"#),
+        ] {
+            let payload = schema.encode(1, None, text).unwrap();
+            assert_eq!(schema.decode(&payload[5..]).unwrap(), expected);
+        }
+    }
+
+    #[test]
+    fn a_quoted_protobuf_number_neither_overflows_nor_loses_places() {
+        let schema = stored(
+            SchemaType::Protobuf,
+            "syntax = 'proto3'; import 'google/protobuf/duration.proto'; \
+             message M { float f = 1; repeated double d = 2; google.protobuf.Duration u = 3; }",
+        );
+        for (fitting, changed) in [
+            (r#"{"f":"1e38"}"#, r#"{"f":"1e39"}"#),
+            (r#"{"d":["1e39","-Infinity"]}"#, r#"{"d":["-1e999"]}"#),
+            (r#"{"u":"1.000000001s"}"#, r#"{"u":"1.0000000019s"}"#),
+        ] {
+            assert!(schema.encode(1, None, fitting).is_ok(), "{fitting}");
+            assert!(schema.encode(1, None, changed).is_err(), "{changed}");
+        }
+    }
+
+    #[test]
     fn two_spellings_of_a_protobuf_key_are_refused() {
         let schema = stored(SchemaType::Protobuf, PROTOBUF);
         assert!(

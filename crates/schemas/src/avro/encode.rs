@@ -71,6 +71,24 @@ fn raw_bytes(value: &Value) -> Result<Vec<u8>, String> {
     })
 }
 
+/// How coarsely a type rounds a number. It is 0 if the type keeps the number or refuses it.
+fn rounding(target: &AvroType, number: &Value) -> u8 {
+    let wide = number.as_f64().unwrap_or_default();
+    let narrow = wide as f32;
+    let is_kept = |stored: f64, shortest: String| {
+        if number.is_f64() {
+            stored.to_bits() == wide.to_bits() || shortest == wide.to_string()
+        } else {
+            number.as_number().and_then(serde_json::Number::as_i128) == Some(stored as i128)
+        }
+    };
+    match target {
+        AvroType::Double if !is_kept(wide, wide.to_string()) => 1,
+        AvroType::Float if !is_kept(narrow.into(), narrow.to_string()) => 2,
+        _ => 0,
+    }
+}
+
 impl AvroEncoder<'_> {
     fn float(&self, value: &Value) -> Option<f64> {
         match value.as_str() {
@@ -235,7 +253,7 @@ impl AvroEncoder<'_> {
         encoded
     }
 
-    /// Writes the branch that the value names, or else the first branch that fits it.
+    /// Writes the branch that the value names, or else the first branch that fits it with the least rounding.
     fn union(&mut self, branches: &[TypeIndex], value: &Value, depth: usize) -> Result<(), String> {
         self.budget
             .spend(branches.len() / 64)
@@ -256,7 +274,10 @@ impl AvroEncoder<'_> {
         } else {
             (None, named)
         };
-        let plain = (0..branches.len()).map(|position| (position, value));
+        let mut plain: Vec<_> = (0..branches.len()).map(|position| (position, value)).collect();
+        if value.is_number() && !self.is_default {
+            plain.sort_by_key(|&(position, _)| rounding(&types[branches[position]], value));
+        }
         let (start, mut reasons) = (self.out.len(), Vec::new());
         for (position, value) in before.into_iter().chain(plain).chain(after) {
             write_zigzag(self.out, position as i64);

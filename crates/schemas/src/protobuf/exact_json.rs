@@ -1,4 +1,4 @@
-//! Finds JSON that the encoder would change silently: two keys for one field or map entry, and integers that were rounded.
+//! Finds JSON that the encoder would change silently: two keys for one field or map entry, and numbers that do not fit.
 
 use std::collections::{HashMap, HashSet};
 
@@ -21,12 +21,16 @@ pub(super) fn check(message: &MessageDescriptor, json: &Value, rounded: &HashSet
                 None => Ok(()),
             };
         }
+        (_, "google.protobuf.Duration" | "google.protobuf.Timestamp") => {
+            // Within an `Any`, the text is the member `value`.
+            return check_nanoseconds(json.get("value").unwrap_or(json).as_str().unwrap_or_default());
+        }
         (Value::Object(members), _) => members,
         // A wrapper such as `Int64Value` is written as its only field.
         _ => {
             return message
                 .get_field(1)
-                .map_or(Ok(()), |field| check_integers(&field.kind(), json, rounded));
+                .map_or(Ok(()), |field| check_numbers(&field.kind(), json, rounded));
         }
     };
     let mut seen = HashMap::new();
@@ -55,21 +59,51 @@ pub(super) fn check(message: &MessageDescriptor, json: &Value, rounded: &HashSet
         if let Kind::Message(inner) = kind {
             check(&inner, member, rounded)?;
         } else {
-            check_integers(&kind, member, rounded)?;
+            check_numbers(&kind, member, rounded)?;
         }
     }
     Ok(())
 }
 
-/// A number with a point or an exponent, or beyond 64 bits, is parsed as a double. That may be another integer than the text's.
-fn check_integers(kind: &Kind, json: &Value, rounded: &HashSet<u64>) -> Result<(), String> {
-    if matches!(
-        kind,
-        Kind::Double | Kind::Float | Kind::Bool | Kind::String | Kind::Bytes | Kind::Message(_)
-    ) {
-        return Ok(());
+/// The encoder drops the digits after the ninth place.
+fn check_nanoseconds(text: &str) -> Result<(), String> {
+    let fraction = text.split_once('.').unwrap_or_default().1;
+    if fraction
+        .bytes()
+        .take_while(u8::is_ascii_digit)
+        .skip(9)
+        .any(|digit| digit != b'0')
+    {
+        return Err(format!(
+            "\"{text:.60}\" is more precise than a nanosecond; write at most 9 places"
+        ));
     }
+    Ok(())
+}
+
+fn check_numbers(kind: &Kind, json: &Value, rounded: &HashSet<u64>) -> Result<(), String> {
     let values = json.as_array().map_or(std::slice::from_ref(json), Vec::as_slice);
+    match kind {
+        Kind::Float => check_range(values, |text| text.parse().is_ok_and(f32::is_infinite)),
+        Kind::Double => check_range(values, |text| text.parse().is_ok_and(f64::is_infinite)),
+        Kind::Bool | Kind::String | Kind::Bytes | Kind::Message(_) => Ok(()),
+        _ => check_integers(values, rounded),
+    }
+}
+
+/// The encoder turns a quoted number that is too large into infinity.
+fn check_range(values: &[Value], is_infinite: impl Fn(&str) -> bool) -> Result<(), String> {
+    let mut texts = values.iter().filter_map(Value::as_str);
+    match texts.find(|text| is_infinite(text) && text.bytes().any(|byte| byte.is_ascii_digit())) {
+        Some(text) => Err(format!(
+            "the number {text:.60} is out of the field's range; write a smaller one, or \"Infinity\""
+        )),
+        None => Ok(()),
+    }
+}
+
+/// A number with a point or an exponent, or beyond 64 bits, is parsed as a double. That may be another integer than the text's.
+fn check_integers(values: &[Value], rounded: &HashSet<u64>) -> Result<(), String> {
     for double in values
         .iter()
         .filter(|value| value.is_f64())
