@@ -211,6 +211,20 @@ class GroupsAndAcls(MirrorTest):
         self.assertRegex(west.mirror("failback", *peer, "--yes", succeeds=False), r"orders +0 +10 +12 |still truncating 1 partitions")
         self.assertIn("are promoted here", west.mirror("reverse", *peer, "--cancel", succeeds=False))
 
+    def test_a_failback_names_the_diverged_records_although_another_topic_is_rejected(self) -> None:
+        east, west = self.east, self.west
+        east.create("other")
+        west.link(east)
+        west.mirror("promote")
+        east.produce("orders", values("late", 3))
+        east.delete("other")
+        east.create("other")
+        peer = ("--peer-bootstrap-server", east.address, "--reverse-servers", west.address)
+        output = west.mirror("failback", *peer, "--yes", succeeds=False)
+        self.assertIn("the peer rejected 1 topics", output)
+        self.assertRegex(output, r"orders +0 +10 +12 |still truncating 1 partitions")
+        self.assertNotIn("now runs on the peer", output)
+
     def test_a_failback_says_that_the_link_skips_acls(self) -> None:
         self.west.link(self.east, "--skip-acls")
         self.west.mirror("promote")

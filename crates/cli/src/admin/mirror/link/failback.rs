@@ -303,6 +303,22 @@ impl<'a> ClusterPair<'a> {
         } = describe_one(self.local, self.name, false).await?;
         self.revoke_on_peer(&revoked_acls).await?;
         self.create_reverse_link(false).await?;
+        let result = self.demote_and_unlink(&topics, require_read_only).await;
+        // The peer truncates the topics that it has accepted all the same, and the operator may never repeat the command.
+        if result.is_err()
+            && let Err(why) = self.print_diverged(Instant::now() + REPORT_TIMEOUT, format).await
+        {
+            eprint_line!("warning: cannot list the diverged records: {why}");
+        }
+        result
+    }
+
+    /// The part of [`Self::turn_around`] after whose failure the peer may have truncated some topics.
+    async fn demote_and_unlink(
+        &mut self,
+        topics: &[MirrorTopicDescription],
+        require_read_only: bool,
+    ) -> anyhow::Result<()> {
         let mut adoption = None;
         for topics in topics.chunks(TOPICS_PER_CALL) {
             let without_details = |topic: &MirrorTopicDescription| MirrorTopicDescription {
@@ -320,16 +336,7 @@ impl<'a> ClusterPair<'a> {
             // Each call adopts the ACLs of all topics so far, so the last result counts.
             adoption = response.access;
         }
-        if let Err(error) = check_adoption(self.name, adoption) {
-            // The peer truncates its topics all the same, and the operator may never repeat the command.
-            if let Err(why) = self
-                .report_diverged(Instant::now() + REPORT_TIMEOUT, format)
-                .await
-            {
-                eprint_line!("warning: cannot list the diverged records: {why}");
-            }
-            return Err(error);
-        }
+        check_adoption(self.name, adoption)?;
         let request = DeleteMirrorLinkRequest {
             name: self.name.to_owned(),
             ..DeleteMirrorLinkRequest::default()
@@ -338,7 +345,7 @@ impl<'a> ClusterPair<'a> {
     }
 
     /// Waits until the peer has truncated its topics, and prints the records that it moved to stray replicas.
-    async fn report_diverged(&mut self, deadline: Instant, format: OutputFormat) -> anyhow::Result<ExitCode> {
+    async fn print_diverged(&mut self, deadline: Instant, format: OutputFormat) -> anyhow::Result<()> {
         let link = loop {
             let link = describe_one(&mut self.peer, self.name, false).await?;
             let left = link
@@ -383,6 +390,12 @@ impl<'a> ClusterPair<'a> {
             }
         }
         rows.print_if_any(format);
+        Ok(())
+    }
+
+    /// Ends a successful command.
+    async fn report_diverged(&mut self, deadline: Instant, format: OutputFormat) -> anyhow::Result<ExitCode> {
+        self.print_diverged(deadline, format).await?;
         eprint_line!(
             "link {} now runs on the peer, and copies from this cluster",
             self.name
