@@ -136,6 +136,19 @@ impl ParsedSchema {
         }
     }
 
+    /// The incompatibilities that [`Self::check_reads`] may have omitted after the violation of a stricter rule.
+    pub(crate) fn check_omitted(
+        &self,
+        writer: &Self,
+        budget: &mut StepBudget,
+    ) -> Result<Incompatibilities, TooComplexError> {
+        match (&self.format, &writer.format) {
+            (Format::Json(reader), Format::Json(writer)) => reader.check_basic_rules(writer, budget),
+            // The other comparisons continue after such a violation.
+            _ => Ok(Incompatibilities::default()),
+        }
+    }
+
     /// The full name of the record or message in `body`, or the title of a JSON schema. `body` is a payload without its
     /// schema id.
     pub fn record_name(&self, body: &[u8]) -> Option<String> {

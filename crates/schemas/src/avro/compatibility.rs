@@ -67,21 +67,22 @@ fn keeps_meaning(reader: Option<&LogicalUnit>, writer: Option<&LogicalUnit>) -> 
     }
 }
 
-/// The first of the reader's fields that matches two of the writer's, or one that another field matches too.
-fn ambiguous_field<'a>(reader: &'a [AvroField], writer: &[AvroField]) -> Option<&'a AvroField> {
+/// The reader's fields that match two of the writer's, or one that another field matches too.
+fn ambiguous_fields<'a>(reader: &'a [AvroField], writer: &[AvroField]) -> Vec<&'a AvroField> {
     let is_same = |(read, written): (&AvroField, &AvroField)| {
         read.name == written.name && read.aliases == written.aliases
     };
     if reader.len() == writer.len() && reader.iter().zip(writer).all(is_same) {
-        return None;
+        return Vec::new();
     }
     let written: HashSet<&String> = writer.iter().map(|field| &field.name).collect();
     let mut taken = HashSet::new();
-    reader.iter().find(|field| {
+    let ambiguous = reader.iter().filter(|field| {
         let names = field.aliases.iter().chain([&field.name]);
         let matches: HashSet<&String> = names.filter(|name| written.contains(name)).collect();
         matches.len() > 1 || matches.into_iter().any(|name| !taken.insert(name))
-    })
+    });
+    ambiguous.collect()
 }
 
 impl AvroSchema {
@@ -146,15 +147,6 @@ impl AvroSchema {
                 _ if discriminant(read) != discriminant(written) && !is_promotion(read, written) => {
                     found.add("TYPE_MISMATCH", path, names);
                 }
-                _ if !keeps_meaning(units[0], units[1]) => {
-                    let [read, written] =
-                        units.map(|unit| unit.map_or_else(|| "none".to_owned(), ToString::to_string));
-                    found.add(
-                        "LOGICAL_TYPE_MISMATCH",
-                        path,
-                        format_args!("the reader has {read}, and the writer has {written}"),
-                    );
-                }
                 _ if !has_matching_name(read, written) => {
                     found.add(
                         "NAME_MISMATCH",
@@ -169,6 +161,16 @@ impl AvroSchema {
                 (AvroType::Fixed { size, .. }, AvroType::Fixed { size: written, .. }) if size != written => {
                     let detail = format_args!("the reader has {size} bytes, and the writer has {written}");
                     found.add("FIXED_SIZE_MISMATCH", path, detail);
+                }
+                // This follows the name and the size, because an inherited violation must not hide them.
+                _ if !keeps_meaning(units[0], units[1]) => {
+                    let [read, written] =
+                        units.map(|unit| unit.map_or_else(|| "none".to_owned(), ToString::to_string));
+                    found.add(
+                        "LOGICAL_TYPE_MISMATCH",
+                        path,
+                        format_args!("the reader has {read}, and the writer has {written}"),
+                    );
                 }
                 (
                     AvroType::Enum {
@@ -192,7 +194,7 @@ impl AvroSchema {
                     budget.spend(
                         written.len() + fields.iter().map(|field| 1 + field.aliases.len()).sum::<usize>(),
                     )?;
-                    if let Some(field) = ambiguous_field(fields, written) {
+                    for field in ambiguous_fields(fields, written) {
                         let detail =
                             "names and aliases match the writer's fields in several ways; remove an alias";
                         found.add(

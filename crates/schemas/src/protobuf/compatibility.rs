@@ -207,23 +207,27 @@ impl ProtobufComparison<'_> {
             (Kind::Message(_), Kind::Message(_)) if reader.is_group != writer.is_group => {
                 "FIELD_KIND_CHANGED"
             }
-            (Kind::Message(_), Kind::Message(_)) if drops_items => "FIELD_LABEL_NARROWED",
             (Kind::Message(read), Kind::Message(written)) => {
                 let is_same = local_name(read, self.packages.0) == local_name(written, self.packages.1)
                     || read.full_name() == written.full_name();
                 if is_same || reader.is_map() || writer.is_map() {
                     self.pending.push((read.clone(), written.clone()));
-                    return;
+                    if !drops_items {
+                        return;
+                    }
+                    "FIELD_LABEL_NARROWED"
+                } else {
+                    "FIELD_NAMED_TYPE_CHANGED"
                 }
-                "FIELD_NAMED_TYPE_CHANGED"
             }
             (Kind::Message(_), _) | (_, Kind::Message(_)) => "FIELD_KIND_CHANGED",
             _ if wire_group(read) != wire_group(written) => "FIELD_SCALAR_KIND_CHANGED",
-            _ if !holds_all_values(read, written) => "FIELD_TYPE_NARROWED",
             // Repeated numbers are packed, which a singular field cannot read.
             _ if reader.is_repeated() != writer.is_repeated() && wire_group(read) != Some("bytes") => {
                 "FIELD_NUMERIC_LABEL_CHANGED"
             }
+            // The stricter rules come last, because an inherited violation of one must not hide another rule.
+            _ if !holds_all_values(read, written) => "FIELD_TYPE_NARROWED",
             _ if drops_items => "FIELD_LABEL_NARROWED",
             _ if reader.cardinality == Cardinality::Required && lacks_enum_value(read, written) => {
                 let detail =

@@ -195,6 +195,89 @@ fn only_an_inherited_violation_of_a_stricter_rule_passes_a_transitive_level() {
     }
 }
 
+/// Registers two versions unchecked. The third is compatible with the second, and must break `rule` against the first.
+fn assert_not_inherited([first, second, third]: [Value; 3], rule: &str) {
+    let mut test = TestRegistry::default();
+    test.set("/config", json!({"compatibility": "NONE"}));
+    test.register("s", first).unwrap();
+    test.register("s", second).unwrap();
+    test.set("/config", json!({"compatibility": "BACKWARD_TRANSITIVE"}));
+    let tested = test.call(
+        "POST /compatibility/subjects/s/versions?verbose=true",
+        third.clone(),
+    );
+    let tested = tested.unwrap().to_string();
+    assert!(
+        tested.contains(rule) && tested.contains("version 1"),
+        "{third}: {tested}"
+    );
+    assert!(test.register("s", third).is_err());
+}
+
+#[test]
+fn an_inherited_json_violation_hides_no_other() {
+    let (draft_4, draft_7) = (
+        "http://json-schema.org/draft-04/schema#",
+        "http://json-schema.org/draft-07/schema#",
+    );
+    // The first ends the comparison at once, and the second fills its list.
+    for (later, property) in [
+        (
+            "https://json-schema.org/draft/2020-12/schema",
+            json!({"dependentRequired": {"a": ["b"]}}),
+        ),
+        (draft_4, json!({"type": "integer"})),
+    ] {
+        let version = |draft: &str, required: &[&str], last: Value| {
+            let mut schema = json!({"$schema": draft, "required": required, "properties": {"z": last}});
+            for number in 0..25 {
+                schema["properties"][format!("p{number}")] = property.clone();
+            }
+            json!({"schemaType": "JSON", "schema": schema.to_string()})
+        };
+        let versions = [
+            version(draft_7, &["p0"], json!({})),
+            version(later, &["p0", "z"], json!({"default": 0})),
+            version(later, &["p0", "z"], json!({})),
+        ];
+        assert_not_inherited(versions, "REQUIRED_ATTRIBUTE_ADDED");
+    }
+}
+
+#[test]
+fn an_inherited_avro_or_protobuf_violation_hides_no_other() {
+    let decimal = |name: &str, aliases: &[&str], scale: u8| {
+        avro(json!([{"name": "d", "type": {
+            "type": "fixed", "name": name, "aliases": aliases, "size": 8,
+            "logicalType": "decimal", "precision": 9, "scale": scale,
+        }}]))
+    };
+    assert_not_inherited(
+        [
+            decimal("A", &[], 2),
+            decimal("B", &["A"], 3),
+            decimal("B", &[], 3),
+        ],
+        "NAME_MISMATCH",
+    );
+
+    let field = |name: &str, aliases: &[&str]| json!({"name": name, "aliases": aliases, "type": "int"});
+    let aliased = [
+        json!(["a", "b", "c", "d"].map(|name| field(name, &[]))),
+        json!([field("a", &["b"]), field("c", &[])]),
+        json!([field("a", &["b"]), field("c", &["d"])]),
+    ];
+    assert_not_inherited(aliased.map(avro), "AMBIGUOUS_FIELD_ALIAS");
+
+    let proto = |fields: &str| json!({"schemaType": "PROTOBUF", "schema": format!("syntax = 'proto3'; message M {{ {fields} }}")});
+    let entries = [
+        "map<string, int32> m = 1;",
+        "E m = 1; message E { string key = 1; }",
+        "E m = 1; message E { string key = 1; string value = 2; }",
+    ];
+    assert_not_inherited(entries.map(proto), "FIELD_SCALAR_KIND_CHANGED");
+}
+
 #[test]
 fn levels_choose_the_versions_and_the_direction() {
     let (none, optional) = (avro(json!([])), numbered(0));

@@ -124,13 +124,18 @@ impl LoadedSchema {
         ];
         let mut messages = Vec::new();
         for (is_backward, reader_name, writer_name) in directions.into_iter().flatten() {
-            let mut check = |newer: &ParsedSchema| {
-                let (reader, writer) = if is_backward { (newer, &old) } else { (&old, newer) };
+            let roles = |newer| if is_backward { (newer, &old) } else { (&old, newer) };
+            let mut check = |newer| {
+                let (reader, writer): (&ParsedSchema, _) = roles(newer);
                 reader.check_reads(writer, &mut budget).map_err(too_complex)
             };
             let mut found = check(&self.parsed)?;
             if let Some(latest) = latest.as_ref().filter(|_| !found.is_empty()) {
                 found.remove_inherited(&check(latest)?);
+                if found.is_empty() {
+                    let (reader, writer) = roles(&self.parsed);
+                    found = reader.check_omitted(writer, &mut budget).map_err(too_complex)?;
+                }
             }
             messages.extend(
                 found

@@ -82,6 +82,8 @@ struct JsonSchemaComparison<'a, 'b> {
     depth: usize,
     /// Whether a default stands in for a required property.
     applies_defaults: bool,
+    /// Whether the rules apply that Confluent's registry and earlier releases lack.
+    is_strict: bool,
 }
 
 impl JsonSchema {
@@ -113,7 +115,7 @@ impl JsonSchema {
                 return Ok(Incompatibilities::default());
             }
         } else {
-            let found = self.compare(writer, budget)?;
+            let found = self.compare(writer, true, budget)?;
             if !found.is_empty() {
                 return Ok(found);
             }
@@ -123,7 +125,7 @@ impl JsonSchema {
         if (read.is_none() && written.is_none()) || reader.is_equivalent(writer, budget)? {
             return Ok(Incompatibilities::default());
         }
-        let mut found = reader.compare(writer, budget)?;
+        let mut found = reader.compare(writer, true, budget)?;
         if !found.is_empty() {
             found.add(
                 "KEYWORD_IGNORED",
@@ -134,12 +136,20 @@ impl JsonSchema {
         Ok(found)
     }
 
+    /// Like [`Self::check_reads`] without the stricter rules, at whose violation that comparison may stop.
+    pub(crate) fn check_basic_rules(&self, writer: &Self, budget: &mut StepBudget) -> CheckResult {
+        if self.is_equivalent(writer, budget)? {
+            return Ok(Incompatibilities::default());
+        }
+        self.compare(writer, false, budget)
+    }
+
     fn is_equivalent(&self, other: &Self, budget: &mut StepBudget) -> Result<bool, TooComplexError> {
         let documents = self.documents.iter().zip(&other.documents).collect();
         self.has_same_constraints(other, documents, budget)
     }
 
-    fn compare(&self, writer: &Self, budget: &mut StepBudget) -> CheckResult {
+    fn compare(&self, writer: &Self, is_strict: bool, budget: &mut StepBudget) -> CheckResult {
         let mut comparison = JsonSchemaComparison {
             budget,
             patterns: PatternCache::default(),
@@ -148,6 +158,7 @@ impl JsonSchema {
             compatible: Vec::new(),
             depth: 0,
             applies_defaults: true,
+            is_strict,
         };
         let [reader, writer] = [self, writer].map(|owner| Subschema {
             owner,
@@ -255,7 +266,8 @@ impl<'a> JsonSchemaComparison<'a, '_> {
     ) -> CheckResult {
         let mut found = self.each_follows(reader, writer, path)?;
         for &required in reader {
-            if found.is_empty()
+            if self.is_strict
+                && found.is_empty()
                 && let Constraint::Choice(read, "oneOf") = required
             {
                 found = self.one_branch_at_most(read, writer, path)?;

@@ -35,7 +35,8 @@ impl<'a> JsonSchemaComparison<'a, '_> {
                 format_args!("the reader accepts {accepted}, and the writer allows {types}"),
             ));
         }
-        if types.overlaps(JsonTypes::INTEGER)
+        if self.is_strict
+            && types.overlaps(JsonTypes::INTEGER)
             && reader.owner.rejects_zero_fraction(read)
             && !writer.owner.rejects_zero_fraction(written)
         {
@@ -57,14 +58,14 @@ impl<'a> JsonSchemaComparison<'a, '_> {
     /// Compares the keywords whose subschemas apply under a condition.
     fn applicators(&mut self, reader: Subschema<'a>, writer: Subschema<'a>, path: &str) -> CheckResult {
         let (read, written, mut found) = (reader.value, writer.value, Incompatibilities::default());
-        if keywords::has_dynamic_reference(read) {
+        if self.is_strict && keywords::has_dynamic_reference(read) {
             found.add(
                 "DYNAMIC_REFERENCE",
                 path,
                 "its target cannot be compared; use $ref, or set the level to NONE",
             );
         }
-        if reader.owner.has_unknown_target(read) && read["$ref"] != written["$ref"] {
+        if self.is_strict && reader.owner.has_unknown_target(read) && read["$ref"] != written["$ref"] {
             found.add(
                 "UNKNOWN_REFERENCE",
                 path,
@@ -79,7 +80,8 @@ impl<'a> JsonSchemaComparison<'a, '_> {
             let is_compared = [reader, writer].iter().all(|schema| {
                 std::ptr::eq(schema.additional_properties().value, schema.child(keyword).value)
             });
-            if *reader.child(keyword).value != true
+            if self.is_strict
+                && *reader.child(keyword).value != true
                 && !is_compared
                 && !reader
                     .owner
