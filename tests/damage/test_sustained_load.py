@@ -11,8 +11,8 @@ TOPICS = ("first", "second")
 DAMAGED_JOURNAL = "the journal is damaged or missing"
 
 
-def write_until_deferred(cluster: Cluster, written: dict[str, list[Record]]) -> bytes:
-    """Adds records to `written` until broker 1 acknowledges one that its segment lacks, and returns that value."""
+def write_until_deferred(cluster: Cluster, written: dict[str, list[Record]], count: int = 1) -> bytes:
+    """Adds records to `written` until broker 1 has acknowledged `count` that its segment lacks, and returns the last value."""
     producer = Producer({"bootstrap.servers": cluster.bootstrap, "linger.ms": 0, "enable.idempotence": True, "log_level": 0})
 
     def on_delivery(error: KafkaError | None, message: Message) -> None:
@@ -25,7 +25,8 @@ def write_until_deferred(cluster: Cluster, written: dict[str, list[Record]]) -> 
         value = f"{topic}-{len(written[topic]):06}".encode()
         producer.produce(topic, value, on_delivery=on_delivery)
         assert producer.flush(TIMEOUT) == 0
-        if value not in cluster.segments(1, topic)[-1].read_bytes():
+        count -= value not in cluster.segments(1, topic)[-1].read_bytes()
+        if count == 0:
             return value
     raise AssertionError("no write was deferred")
 
@@ -59,3 +60,15 @@ class SustainedLoadTest(unittest.TestCase):
             if was_only_copy:
                 self.assertIn(DAMAGED_JOURNAL, cluster.log(1))
             self.assertNotIn(DAMAGED_JOURNAL, cluster.log(2))
+
+    def test_two_journals_with_different_damaged_groups_repair_each_other(self) -> None:
+        with Cluster(brokers=2) as cluster:
+            written: dict[str, list[Record]] = {topic: [] for topic in TOPICS}
+            cluster.create("first", [1, 2])
+            cluster.create("second", [2, 1])
+            write_until_deferred(cluster, written, count=20)
+            cluster.kill(1, 2)
+            for broker, (_, _, value) in ((1, written["first"][-6]), (2, written["first"][-3])):
+                for journal in (path for path in cluster.home(broker).glob("*.journal") if value in path.read_bytes()):
+                    flip_bit(journal, journal.read_bytes().index(value))
+            self.assert_complete_after_restart(cluster, written)

@@ -18,7 +18,7 @@ use std::{
 use protocol::Offset;
 
 use super::format::{self, EntryHeader, JournalFileId, JournalId, JournalToken};
-use super::segment_replay::replay_segment;
+use super::segment_replay::{ReplayRules, replay_segment};
 use super::sequence::SequenceFile;
 use super::{file, owner};
 use crate::error::StorageError;
@@ -182,15 +182,29 @@ fn replay_one(
     let work: Vec<_> = current()
         .filter_map(|member| Some((member, &contents.entries.get(&member.token)?[..])))
         .collect();
-    let fitted = write_and_sync(dir, &paths, &work, is_last_run).or_else(|error| {
+    // The entries after a damaged group are still replayed. Recovery finds the hole that the group leaves in a segment, and
+    // treats it as a damaged range.
+    let has_all_files = is_last_run && !lacks_files;
+    let max_hole = if has_all_files {
+        contents
+            .missing_groups
+            .saturating_mul(format::MAX_GROUP_BYTES as u64)
+    } else {
+        0
+    };
+    let rules = ReplayRules {
+        is_last_run,
+        max_hole,
+    };
+    let fitted = write_and_sync(dir, &paths, &work, rules).or_else(|error| {
         // The error may come from an earlier write-back that has not been reported yet.
         tracing::warn!(dir = %dir.display(), %error, "cannot replay the journal; retrying");
-        write_and_sync(dir, &paths, &work, is_last_run)
+        write_and_sync(dir, &paths, &work, rules)
     })?;
     for (&(member, entries), &fits) in work.iter().zip(&fitted) {
         if fits {
             report.bytes += entries.iter().map(|entry| u64::from(entry.len)).sum::<u64>();
-            if let Some(last) = entries.last().filter(|_| !is_damaged && is_last_run) {
+            if let Some(last) = entries.last().filter(|_| has_all_files) {
                 report.synced_below.insert(member.log.clone(), last.header.end);
             }
         } else if is_unreported(member) {
@@ -302,14 +316,14 @@ fn write_and_sync(
     dir: &Path,
     paths: &[PathBuf],
     work: &[(&Member, &[JournalEntryWithPosition])],
-    is_last_run: bool,
+    rules: ReplayRules,
 ) -> Result<Vec<bool>, StorageError> {
     let open = |path: &PathBuf| Ok((disk::open(path)?, path.clone()));
     let journal: Vec<_> = paths.iter().map(open).collect::<Result<_, StorageError>>()?;
     for_all_then_sync(dir, work, |&(member, entries), sync| {
         let mut fits = true;
         for entries in entries.chunk_by(|a, b| a.header.segment == b.header.segment) {
-            fits &= replay_segment(&journal, &member.log, entries, is_last_run, sync)?;
+            fits &= replay_segment(&journal, &member.log, entries, rules, sync)?;
         }
         Ok(fits)
     })

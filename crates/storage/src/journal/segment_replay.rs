@@ -20,13 +20,24 @@ use crate::scan::BatchScanner;
 /// The size from which adjacent entries are no longer merged into one write.
 const WRITE_BYTES: usize = 1 << 20;
 
+/// What is known about the journal whose entries are replayed.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct ReplayRules {
+    /// Whether the journal is that of the process that used the log last.
+    pub(super) is_last_run: bool,
+    /// The most bytes that a segment may lack before an entry, because the journal has damaged groups.
+    pub(super) max_hole: u64,
+}
+
 /// Writes `entries`, which all belong to one segment of `log`. Returns `false` if some of them do not fit it.
-/// `is_last_run` says that the journal is that of the process that used the log last.
 pub(super) fn replay_segment(
     journal: &[(File, PathBuf)],
     log: &Path,
     entries: &[JournalEntryWithPosition],
-    is_last_run: bool,
+    ReplayRules {
+        is_last_run,
+        max_hole,
+    }: ReplayRules,
     sync: bool,
 ) -> Result<bool, StorageError> {
     let base = entries[0].header.segment;
@@ -44,6 +55,7 @@ pub(super) fn replay_segment(
         file,
         path,
         is_last_run,
+        max_hole,
     };
     let fits = segment.write(journal, entries)?;
     if sync {
@@ -66,6 +78,7 @@ struct ReplayedSegment {
     file: File,
     path: PathBuf,
     is_last_run: bool,
+    max_hole: u64,
 }
 
 impl ReplayedSegment {
@@ -109,9 +122,10 @@ impl ReplayedSegment {
             .map_err(StorageError::io("stat", &self.path))?
             .len();
         // The bytes before an entry are synced or in an earlier entry.
-        let Some(present) = len.checked_sub(position) else {
+        if position.saturating_sub(len) > self.max_hole {
             return Ok(false);
-        };
+        }
+        let present = len.saturating_sub(position);
         let mut found = vec![0; present.min(batches.len() as u64) as usize];
         let is_readable = self.file.read_exact_at(&mut found, position).is_ok();
         if is_readable && found == batches {

@@ -134,6 +134,35 @@ fn a_damaged_last_group_and_an_older_journal_file_are_reported() {
 }
 
 #[test]
+fn a_damaged_group_costs_only_its_own_records() {
+    let fixture = with_buffered_record();
+    assert_eq!(fixture.write("after the damage"), 0);
+    let ((path, at), id) = (fixture.find_in_journal(BUFFERED), fixture.ids[0]);
+    flip(&path, at);
+    let (dir, manager, report) = fixture.crash();
+    assert_eq!(report.damaged.len(), 2);
+    let check = |manager: Arc<LogManager>| {
+        let log = manager.get(id).expect("opens");
+        let read = |from| {
+            log.read(ReadRequest {
+                from: Offset(from),
+                upper: Offset(4),
+                max_bytes: 1 << 20,
+                min_one_batch: true,
+            })
+        };
+        assert!(
+            matches!(read(2), Err(StorageError::Damaged { .. })),
+            "{:?}",
+            read(2)
+        );
+        assert_eq!(read(3).expect("is intact").next_offset, Offset(4));
+    };
+    check(manager);
+    check(open(dir.path()).0);
+}
+
+#[test]
 fn a_failed_write_keeps_the_bytes_for_the_next_attempt() {
     let fixture = with_buffered_record();
     let full = |_, _: &Path| Err(rustix::io::Errno::NOSPC.into());
