@@ -59,6 +59,7 @@ use protocol::{LeaderEpoch, Offset, ProducerId};
 
 pub use append::{AppendError, AppendInfo, AppendMode, AppendOutcome, LeaderAppend};
 pub use cached_read::{PreparedLogRead, TransferMode};
+pub(crate) use checkpoint_override::raise_recovery_point;
 pub use compact::{CompactError, CompactionRunOptions, CompactionStats};
 pub use file_range::{FileRange, Records};
 pub(crate) use journaled::AddToGroupCommitResult;

@@ -23,7 +23,7 @@ use super::sequence::SequenceFile;
 use super::{file, owner};
 use crate::error::StorageError;
 use crate::fs::{disk, syncfs};
-use crate::log::loss;
+use crate::log::{loss, raise_recovery_point};
 use crate::manager::in_parallel;
 
 /// The number of logs that are replayed concurrently. A replay mostly waits for fdatasync.
@@ -206,6 +206,10 @@ fn replay_one(
             report.bytes += entries.iter().map(|entry| u64::from(entry.len)).sum::<u64>();
             if let Some(last) = entries.last().filter(|_| has_all_files) {
                 report.synced_below.insert(member.log.clone(), last.header.end);
+                if is_damaged {
+                    // Recovery truncates at a hole above the recovery point, and no later startup replays these entries.
+                    raise_recovery_point(&member.log, last.header.end)?;
+                }
             }
         } else if is_unreported(member) {
             loss::note(&member.log)?;

@@ -288,6 +288,16 @@ impl LogOffsetsCheckpoint {
     }
 }
 
+/// Durably records that the replica in `dir`, which is not open, is synced below `offset`.
+pub(crate) fn raise_recovery_point(dir: &Path, offset: Offset) -> Result<(), StorageError> {
+    let (checkpoint, stored) = LogOffsetsCheckpoint::open(dir, OpenOptions::default())?;
+    let raised = CheckpointOffsets {
+        recovery_point: stored.recovery_point.map_or(offset, |stored| stored.max(offset)),
+        log_start: stored.log_start_offset,
+    };
+    checkpoint.notify(dir, raised, raised)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

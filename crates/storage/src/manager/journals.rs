@@ -99,14 +99,6 @@ impl DataDirectory {
                 }
             }
         }
-        if !report.kept.is_empty() {
-            // Without a recovery point, a log that is in no checkpoint yet would be truncated where a damaged group left a hole.
-            for name in &listing.partitions {
-                if let Some(&end) = report.synced_below.get(&self.partition_dir(name)) {
-                    checkpoints.recovery_points.entry(name.clone()).or_insert(end);
-                }
-            }
-        }
         *self.kept_journal_files.lock() = report.kept;
         Ok(report.bytes)
     }

@@ -163,6 +163,20 @@ fn a_damaged_group_costs_only_its_own_records() {
 }
 
 #[test]
+fn the_records_after_a_damaged_group_survive_a_crash_between_replay_and_recovery() {
+    let fixture = with_buffered_record();
+    assert_eq!(fixture.write("after the damage"), 0);
+    let ((path, at), id) = (fixture.find_in_journal(BUFFERED), fixture.ids[0]);
+    flip(&path, at);
+    let home = &fixture.manager.directories[0];
+    home.replay_journal(&home.list().expect("lists"), &mut home.read_checkpoints(), false)
+        .expect("replays");
+    let (_dir, manager, _) = fixture.crash();
+    let log = manager.get(id).expect("opens");
+    assert_eq!((log.damaged_ranges().len(), log.log_end_offset()), (1, Offset(4)));
+}
+
+#[test]
 fn a_failed_write_keeps_the_bytes_for_the_next_attempt() {
     let fixture = with_buffered_record();
     let full = |_, _: &Path| Err(rustix::io::Errno::NOSPC.into());
