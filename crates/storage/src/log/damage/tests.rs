@@ -527,6 +527,24 @@ fn batches_inside_a_damaged_record_are_not_believed() {
 }
 
 #[test]
+fn a_batch_inside_a_record_between_two_holes_is_not_believed() {
+    let log = TestLog::new(LogConfig::default());
+    let value = placed(1, 0, 1, 1).to_vec();
+    let outer = BatchBuilder::default().build_records(&[(None, Some(&value))]);
+    let second = outer.len();
+    lead(&log, outer.into(), 0);
+    lead(&log, batch(2, 10), 0);
+    lead(&log, batch(2, 10), 0);
+    let log = damage(log, Broker::Killed, |log| {
+        edit(&segment(log, 0), |bytes| {
+            bytes[..HEADER_LEN].fill(0);
+            bytes[second..second + SIZE].fill(0);
+        });
+    });
+    assert_eq!(ranges(&log), [(0, 3)]);
+}
+
+#[test]
 fn a_dump_fails_on_wrong_offsets_and_missing_batches() {
     let changes: [fn(&mut Vec<u8>); 3] = [
         |bytes| bytes[SIZE + 7] ^= 1,
