@@ -82,7 +82,9 @@ fn check_nanoseconds(text: &str) -> Result<(), String> {
 }
 
 fn check_numbers(kind: &Kind, json: &Value, rounded: &HashSet<u64>) -> Result<(), String> {
-    let values = json.as_array().map_or(std::slice::from_ref(json), Vec::as_slice);
+    let values = json
+        .as_array()
+        .map_or_else(|| std::slice::from_ref(json), Vec::as_slice);
     match kind {
         Kind::Float => check_range(values, |text| text.parse().is_ok_and(f32::is_infinite)),
         Kind::Double => check_range(values, |text| text.parse().is_ok_and(f64::is_infinite)),
