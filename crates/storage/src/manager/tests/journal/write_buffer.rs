@@ -87,7 +87,7 @@ fn whatever_needs_the_file_writes_the_buffer_first_and_frees_it() {
             log.set_config(LogConfig {
                 flush_messages: 1000,
                 ..LogConfig::default()
-            })
+            });
         },
         |_, log| _ = (log.pending_work(0), log.pending_work(0)),
         |fixture, _| fixture.journal().checkpoint(Duration::ZERO).expect("checkpoint"),
@@ -95,7 +95,7 @@ fn whatever_needs_the_file_writes_the_buffer_first_and_frees_it() {
             fixture
                 .journal()
                 .checkpoint_with(Duration::ZERO, 0)
-                .expect("syncfs")
+                .expect("syncfs");
         },
     ];
     for (number, step) in steps.into_iter().enumerate() {
