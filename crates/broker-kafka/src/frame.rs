@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use bytes::{Buf, Bytes, BytesMut};
+use metadata::configs::node_keys;
 use tokio_util::codec::Decoder;
 
 use broker::clients::memory::PAGE;
@@ -35,14 +36,14 @@ impl FrameSizeLimits {
         Self {
             smallest: SMALLEST,
             largest,
-            setting: "socket.request.max.bytes",
+            setting: node_keys::SOCKET_REQUEST_MAX_BYTES.name,
         }
     }
 
     /// The frame size limits for Kafka requests during SASL authentication.
     pub(crate) const fn logins(largest: usize) -> Self {
         Self {
-            setting: "sasl.server.max.receive.size",
+            setting: node_keys::SASL_SERVER_MAX_RECEIVE_SIZE.name,
             ..Self::requests(largest)
         }
     }

@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use metadata::Endpoint;
+use metadata::configs::node_keys;
 use protocol::grpc::v1::Listener;
 use security::Principal;
 use security::tls::ClientAuth;
@@ -159,7 +160,7 @@ fn with_port(address: &HostPort, bound: u16) -> HostPort {
 pub(super) fn node_policy(config: &BrokerConfig, identity: &NodeIdentity) -> InterNodeAccessPolicy {
     let super_users = config
         .node_defaults
-        .value("super.users")
+        .value(node_keys::SUPER_USERS.name)
         .unwrap_or_default()
         .split(';');
     let access = BrokerListenerAccess {

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
+use metadata::configs::node_keys;
 use protocol::{BrokerEpoch, DirectoryId, IncarnationId};
 use storage::OpenError;
 use storage::format::meta_properties::MetaPropertiesError;
@@ -272,7 +273,7 @@ impl CoreBrokerComponents {
             has_copied_log_dir: report.has_unclean_copy,
             static_flush_messages: config
                 .node_defaults
-                .value("log.flush.interval.messages")
+                .value(node_keys::LOG_FLUSH_INTERVAL_MESSAGES.name)
                 .and_then(|value| value.trim().parse().ok()),
             damaged: report.damaged.clone(),
         }

@@ -6,7 +6,7 @@ use std::sync::{Arc, Once};
 use std::time::Duration;
 
 use metadata::ClusterImage;
-use metadata::configs::NodeDefaults;
+use metadata::configs::{NodeDefaults, node_keys};
 use parking_lot::Mutex;
 use protocol::features::TIER_OWNERSHIP;
 use protocol::grpc::v1::GroupOffsetsBackup;
@@ -152,7 +152,9 @@ impl TieredStorage {
             let handle = background.clone();
             let client = tokio::task::spawn_blocking(move || StoreClient::open(&settings, handle));
             let client = client.await.map_err(std::io::Error::other)??;
-            let cache_bytes = parts.node.value_or_default("ottla.tier.cache.bytes");
+            let cache_bytes = parts
+                .node
+                .value_or_default(node_keys::OTTLA_TIER_CACHE_BYTES.name);
             let cache_bytes = cache_bytes
                 .and_then(|bytes| bytes.trim().parse().ok())
                 .unwrap_or(usize::MAX / 2);

@@ -16,6 +16,7 @@ use kafka_protocol::{
     },
     protocol::StrBytes,
 };
+use metadata::configs::node_keys;
 use protocol::ErrorCode;
 
 use crate::api::KafkaApi;
@@ -32,9 +33,9 @@ const LOGGER_SOURCE: i8 = 6;
 
 /// Kafka lists these keys only while they are set, and tools take a listed one for an active throttle.
 const THROTTLES: [&str; 3] = [
-    "follower.replication.throttled.rate",
-    "leader.replication.throttled.rate",
-    "replica.alter.log.dirs.io.max.bytes.per.second",
+    node_keys::FOLLOWER_REPLICATION_THROTTLED_RATE.name,
+    node_keys::LEADER_REPLICATION_THROTTLED_RATE.name,
+    node_keys::REPLICA_ALTER_LOG_DIRS_IO_MAX_BYTES_PER_SECOND.name,
 ];
 
 async fn handle(request: RequestContext, message: DescribeConfigsRequest) -> DescribeConfigsResponse {
@@ -95,7 +96,11 @@ fn describe(
         (code, error.to_string())
     })?;
     configs.retain(|config| !(config.is_default && THROTTLES.contains(&&*config.name)));
-    if let Some(mut alias) = configs.iter().find(|config| config.name == "node.id").cloned() {
+    if let Some(mut alias) = configs
+        .iter()
+        .find(|config| config.name == node_keys::NODE_ID.name)
+        .cloned()
+    {
         alias.name = "broker.id".into();
         configs.push(alias);
     }

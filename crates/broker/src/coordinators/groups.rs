@@ -10,6 +10,7 @@ use coordinator::group::{
 use coordinator::group_runtime::{GroupConfigAndTopicsPublisher, GroupRequestWithCaller};
 use coordinator::runtime::{self, ShardRegistry, placement};
 use metadata::ClusterImage;
+use metadata::configs::{node_keys, topic_keys};
 use protocol::{BrokerId, CONSUMER_OFFSETS, ErrorCode, PartitionIndex};
 use replication::{EndTransaction, ReplicaManager};
 use tokio::time::Instant;
@@ -210,11 +211,14 @@ fn offsets_topic(settings: &GroupSettings) -> InternalTopicSpec {
         name: CONSUMER_OFFSETS,
         partitions: settings.topic_partitions,
         replication_factor: settings.topic_replication_factor,
-        replication_factor_key: "offsets.topic.replication.factor",
+        replication_factor_key: node_keys::OFFSETS_TOPIC_REPLICATION_FACTOR.name,
         configs: vec![
-            ("cleanup.policy", "compact".to_owned()),
-            ("compression.type", "producer".to_owned()),
-            ("segment.bytes", settings.topic_segment_bytes.to_string()),
+            (topic_keys::CLEANUP_POLICY.name, "compact".to_owned()),
+            (topic_keys::COMPRESSION_TYPE.name, "producer".to_owned()),
+            (
+                topic_keys::SEGMENT_BYTES.name,
+                settings.topic_segment_bytes.to_string(),
+            ),
         ],
     }
 }

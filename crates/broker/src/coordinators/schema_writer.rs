@@ -7,7 +7,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use metadata::configs::{SCHEMA_REGISTRY_KEY, SCHEMAS_TOPIC, is_registry_topic};
+use metadata::configs::{SCHEMA_REGISTRY_KEY, SCHEMAS_TOPIC, is_registry_topic, node_keys, topic_keys};
 use metadata::{ClusterImage, Topic};
 use mirror::link::reversal::schema_id_floor;
 use protocol::batch::{BatchBuilder, KeyValue};
@@ -84,15 +84,15 @@ impl SchemaWriter {
     /// Creates the writer. `_schemas` gets the replication factor of the groups' offsets topic.
     pub fn new(cache: Arc<SchemaCache>, parts: &GroupCoordinatorDependencies) -> Self {
         let configs = [
-            ("cleanup.policy", "compact"),
-            ("unclean.leader.election.enable", "false"),
+            (topic_keys::CLEANUP_POLICY.name, "compact"),
+            (topic_keys::UNCLEAN_LEADER_ELECTION_ENABLE.name, "false"),
             (SCHEMA_REGISTRY_KEY, "true"),
         ];
         let spec = InternalTopicSpec {
             name: SCHEMAS_TOPIC,
             partitions: 1,
             replication_factor: parts.settings.topic_replication_factor,
-            replication_factor_key: "offsets.topic.replication.factor",
+            replication_factor_key: node_keys::OFFSETS_TOPIC_REPLICATION_FACTOR.name,
             configs: configs.map(|(key, value)| (key, value.to_owned())).into(),
         };
         Self {

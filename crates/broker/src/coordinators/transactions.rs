@@ -11,6 +11,7 @@ use coordinator::transaction::{
 };
 use coordinator::transaction_runtime::TransactionConfigPublisher;
 use metadata::ClusterImage;
+use metadata::configs::{node_keys, topic_keys};
 use protocol::{BrokerId, ErrorCode, TRANSACTION_STATE};
 use replication::ReplicaManager;
 use tokio::sync::mpsc;
@@ -170,14 +171,23 @@ fn state_topic(settings: &TransactionSettings) -> InternalTopicSpec {
         name: TRANSACTION_STATE,
         partitions: settings.topic_partitions,
         replication_factor: settings.topic_replication_factor,
-        replication_factor_key: "transaction.state.log.replication.factor",
+        replication_factor_key: node_keys::TRANSACTION_STATE_LOG_REPLICATION_FACTOR.name,
         configs: vec![
-            ("cleanup.policy", "compact".to_owned()),
-            ("compression.type", "uncompressed".to_owned()),
-            ("min.insync.replicas", settings.topic_min_isr.to_string()),
-            ("segment.bytes", settings.topic_segment_bytes.to_string()),
+            (topic_keys::CLEANUP_POLICY.name, "compact".to_owned()),
+            (topic_keys::COMPRESSION_TYPE.name, "uncompressed".to_owned()),
+            (
+                topic_keys::MIN_INSYNC_REPLICAS.name,
+                settings.topic_min_isr.to_string(),
+            ),
+            (
+                topic_keys::SEGMENT_BYTES.name,
+                settings.topic_segment_bytes.to_string(),
+            ),
             // If its outcome were lost, a transaction could be both committed and aborted.
-            ("unclean.leader.election.enable", "false".to_owned()),
+            (
+                topic_keys::UNCLEAN_LEADER_ELECTION_ENABLE.name,
+                "false".to_owned(),
+            ),
         ],
     }
 }

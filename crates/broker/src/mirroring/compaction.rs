@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use metadata::configs::TopicSettings;
+use metadata::configs::{TopicSettings, topic_keys};
 use mirror::client::{ConfigEntry, FetchedRecords, KafkaClient};
 use mirror::link::copy::{CopyFailure, has_compaction_gap};
 use protocol::TopicName;
@@ -44,7 +44,8 @@ impl Compaction {
     }
 
     fn of_source(configs: &[ConfigEntry]) -> Self {
-        if !ConfigEntry::value_of(configs, "cleanup.policy").is_some_and(|policy| policy.contains("compact"))
+        if !ConfigEntry::value_of(configs, topic_keys::CLEANUP_POLICY.name)
+            .is_some_and(|policy| policy.contains("compact"))
         {
             return Self::OFF;
         }
@@ -55,8 +56,8 @@ impl Compaction {
                 .filter(|&millis| millis >= 0)
         };
         Self {
-            min_lag_ms: millis("min.compaction.lag.ms").unwrap_or(0),
-            delete_retention_ms: millis("delete.retention.ms").unwrap_or(i64::MAX),
+            min_lag_ms: millis(topic_keys::MIN_COMPACTION_LAG_MS.name).unwrap_or(0),
+            delete_retention_ms: millis(topic_keys::DELETE_RETENTION_MS.name).unwrap_or(i64::MAX),
         }
     }
 }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use metadata::configs::node_setting;
+use metadata::configs::{node_keys, node_setting};
 use mirror::client::ClusterMetadata;
 use mirror::link::{LinkNotes, abridged, access};
 use protocol::grpc::v1::AccessAdoption;
@@ -78,7 +78,7 @@ impl LinkSync<'_> {
             let is_open: bool = node_setting(
                 &image,
                 &self.manager.broker.node_defaults,
-                "allow.everyone.if.no.acl.found",
+                node_keys::ALLOW_EVERYONE_IF_NO_ACL_FOUND,
             );
             let without_acl = if is_open {
                 NoAclPolicy::Allow

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use metadata::{
     BrokerRegistration, ClusterImage, PartitionRegistration,
-    configs::{NodeDefaults, flush_messages},
+    configs::{NodeDefaults, flush_messages, node_keys},
     records,
 };
 use protocol::{
@@ -175,7 +175,7 @@ fn registration(request: &Register, epoch: BrokerEpoch) -> Result<BrokerRegistra
 /// otherwise contain them.
 fn static_flush(request: &Register) -> BTreeMap<String, String> {
     let set = (request.static_flush_messages != 0).then(|| request.static_flush_messages.to_string());
-    set.map(|value| ("log.flush.interval.messages".to_owned(), value))
+    set.map(|value| (node_keys::LOG_FLUSH_INTERVAL_MESSAGES.name.to_owned(), value))
         .into_iter()
         .collect()
 }

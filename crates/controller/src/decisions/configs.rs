@@ -7,7 +7,8 @@ use metadata::{
     configs::{
         CleanerSettings, ConfigError, ConfigScope, ConfigType, DEAD_LETTER_COPY_KEY, DEAD_LETTER_TOPIC_KEY,
         MAX_SUBSCRIPTIONS, NodeDefaults, SCHEMA_REGISTRY_KEY, TopicSettings, check_group_overrides,
-        config_kind, effective_value, is_own_mark, list_items, subscription_names, validate,
+        config_kind, effective_value, is_own_mark, list_items, node_keys, subscription_names, topic_keys,
+        validate,
     },
     records,
 };
@@ -25,8 +26,8 @@ use super::{
 
 /// The configuration keys that determine which replicas may be elected leader. Controllers and partition leaders must
 /// agree on their values.
-const ELECTION_KEYS: [&str; 2] = [MIN_ISR, "unclean.leader.election.enable"];
-const MIN_ISR: &str = "min.insync.replicas";
+const ELECTION_KEYS: [&str; 2] = [MIN_ISR, topic_keys::UNCLEAN_LEADER_ELECTION_ENABLE.name];
+const MIN_ISR: &str = topic_keys::MIN_INSYNC_REPLICAS.name;
 /// The internal configuration key that stores the cluster-wide default of [`MIN_ISR`] as last read from a controller's
 /// configuration file. Clients can neither set nor see this key.
 const FROM_FILE: &str = "ottla.min.insync.replicas.from.file";
@@ -295,8 +296,8 @@ fn check_batch_limit(resource: &ConfigResource, key: &str, value: &str) -> Resul
     /// The size of the smallest record batch, in bytes: a batch header and one record without key or value.
     const SMALLEST_BATCH: i64 = 68;
     let limit = match resource {
-        ConfigResource::Broker(_) | ConfigResource::ClusterDefault => "message.max.bytes",
-        ConfigResource::Topic(name) if name.is_internal() => "max.message.bytes",
+        ConfigResource::Broker(_) | ConfigResource::ClusterDefault => node_keys::MESSAGE_MAX_BYTES.name,
+        ConfigResource::Topic(name) if name.is_internal() => topic_keys::MAX_MESSAGE_BYTES.name,
         ConfigResource::Topic(_) | ConfigResource::Group(_) | ConfigResource::ClientMetrics(_) => {
             return Ok(());
         }

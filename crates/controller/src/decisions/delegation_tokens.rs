@@ -2,7 +2,10 @@
 //!
 //! The controller sees only token ids. The broker authorizes creation and finds the token that an HMAC belongs to.
 
-use metadata::{DelegationToken, configs::node_setting};
+use metadata::{
+    DelegationToken,
+    configs::{NodeKey, node_keys, node_setting},
+};
 use prost::Message;
 use protocol::{
     ErrorCode,
@@ -43,7 +46,9 @@ pub fn alter_delegation_token(
     let caller = user(&request.caller)?;
     let period_ms = match &request.change {
         Some(Change::Create(new)) => return create(view, &request.token_id, caller, new, now_ms),
-        Some(Change::RenewPeriodMs(period_ms)) => capped(view, "delegation.token.expiry.time.ms", *period_ms),
+        Some(Change::RenewPeriodMs(period_ms)) => {
+            capped(view, node_keys::DELEGATION_TOKEN_EXPIRY_TIME_MS, *period_ms)
+        }
         Some(Change::ExpirePeriodMs(period_ms)) => *period_ms,
         None => {
             return Err(error(
@@ -109,10 +114,14 @@ fn create(
     }
     let max_ms = now_ms.saturating_add(capped(
         view,
-        "delegation.token.max.lifetime.ms",
+        node_keys::DELEGATION_TOKEN_MAX_LIFETIME_MS,
         new.max_lifetime_ms,
     ));
-    let period_ms = node_setting(view.image, view.defaults, "delegation.token.expiry.time.ms");
+    let period_ms = node_setting(
+        view.image,
+        view.defaults,
+        node_keys::DELEGATION_TOKEN_EXPIRY_TIME_MS,
+    );
     let token = DelegationToken {
         id: id.to_owned(),
         owner: user(&new.owner)?,
@@ -155,7 +164,7 @@ fn create(
 }
 
 /// The requested duration, limited to the value of `key`. A request for 0 or less selects that value.
-fn capped(view: DecisionContext<'_>, key: &'static str, requested_ms: i64) -> i64 {
+fn capped(view: DecisionContext<'_>, key: NodeKey<i64>, requested_ms: i64) -> i64 {
     let limit_ms: i64 = node_setting(view.image, view.defaults, key);
     if requested_ms > 0 {
         requested_ms.min(limit_ms)

@@ -3,7 +3,9 @@
 
 use metadata::{
     ClusterImage,
-    configs::{ConfigError, NodeDefaults, TopicSettings, is_registry_topic, may_delete_internal_topics},
+    configs::{
+        ConfigError, NodeDefaults, TopicSettings, is_registry_topic, may_delete_internal_topics, topic_keys,
+    },
 };
 use protocol::{CONSUMER_OFFSETS, TRANSACTION_STATE, TopicName};
 
@@ -69,7 +71,7 @@ pub(super) fn check_cleanup_policy(
             continue;
         };
         return Err(ConfigError::InvalidValue {
-            key: "cleanup.policy".to_owned(),
+            key: topic_keys::CLEANUP_POLICY.name.to_owned(),
             value: value.to_owned(),
             why: format!("{consequence} {name}; keep cleanup.policy=compact on it"),
         });

@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use metadata::{
     AssignmentOrigin, ClusterImage, ConfigResource, PartitionRegistration,
     configs::{
-        ConfigScope, TopicSettings, describe, is_protected_from_deletion, min_insync_replicas,
-        undelete_period_ms, validate,
+        ConfigScope, TopicSettings, describe, is_protected_from_deletion, min_insync_replicas, node_keys,
+        topic_keys, undelete_period_ms, validate,
     },
     records,
 };
@@ -101,13 +101,13 @@ fn create_topic(
         && !requested_change
             .configs
             .iter()
-            .any(|config| config.key == "cleanup.policy")
+            .any(|config| config.key == topic_keys::CLEANUP_POLICY.name)
     {
         // The topic is being created manually, before its coordinator does. It must not inherit the default, which is
         // `delete`.
         new_records.push(records::config_record(
             &resource,
-            "cleanup.policy",
+            topic_keys::CLEANUP_POLICY.name,
             Some("compact"),
         ));
     }
@@ -361,7 +361,11 @@ pub(super) fn deletion_record(
 }
 
 pub(super) fn find(view: DecisionContext<'_>, named: &TopicRef) -> Result<(TopicId, TopicName), TopicError> {
-    if view.defaults.value_or_default("delete.topic.enable") == Some("false") {
+    if view
+        .defaults
+        .value_or_default(node_keys::DELETE_TOPIC_ENABLE.name)
+        == Some("false")
+    {
         return Err(TopicError::DeletionDisabled);
     }
     let topic = if named.name.is_empty() {
@@ -440,7 +444,7 @@ impl<'a> TopicRequestWorkingState<'a> {
     /// Places a new topic by number of partitions and replication factor.
     fn place_new(&mut self, requested_change: &NewTopic) -> Result<Vec<Vec<BrokerId>>, TopicError> {
         let replication_factor = match requested_change.replication_factor {
-            -1 => self.default_number("default.replication.factor"),
+            -1 => self.default_number(node_keys::DEFAULT_REPLICATION_FACTOR.name),
             factor if factor > 0 => factor as usize,
             factor => {
                 return Err(TopicError::ReplicationFactor(format!(
@@ -449,7 +453,7 @@ impl<'a> TopicRequestWorkingState<'a> {
             }
         };
         let partitions = match requested_change.partitions {
-            -1 => self.default_number("num.partitions"),
+            -1 => self.default_number(node_keys::NUM_PARTITIONS.name),
             count if count > 0 => count as usize,
             count => {
                 return Err(TopicError::Partitions(format!(

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use metadata::configs::topic_keys;
 use protocol::grpc::v1::{Acl, DelegationTokenRecord};
 use protocol::{BrokerId, DirectoryId, TopicId, TopicName};
 use security::scram::{ScramCredential, ScramMechanism};
@@ -154,7 +155,7 @@ impl KafkaMetadata {
 
     /// Whether the dynamic configuration lets Kafka elect any replica of the topic. Kafka's files may also allow that.
     pub(crate) fn allows_unclean_election(&self, topic: &TopicName) -> bool {
-        const KEY: &str = "unclean.leader.election.enable";
+        const KEY: &str = topic_keys::UNCLEAN_LEADER_ELECTION_ENABLE.name;
         let default = || self.configs.get(&(BROKER_RESOURCE, String::new()))?.get(KEY);
         let value = self.topic_config(topic, KEY).or_else(default);
         value.is_some_and(|value| value.trim().eq_ignore_ascii_case("true"))

@@ -5,6 +5,7 @@ use std::fs::File;
 use std::io;
 use std::path::{Path, PathBuf};
 
+use metadata::configs::topic_keys;
 use metadata::{ClusterImage, ConfigResource};
 use protocol::{BrokerId, DirectoryId, Offset, TopicPartition};
 use rustix::fs::FlockOperation;
@@ -17,7 +18,11 @@ use crate::error::{MigrationError, Result, io_error, reject};
 use crate::files;
 
 /// The topic keys that decide which records are deleted.
-pub(super) const RETENTION_KEYS: [&str; 3] = ["cleanup.policy", "retention.bytes", "retention.ms"];
+pub(super) const RETENTION_KEYS: [&str; 3] = [
+    topic_keys::CLEANUP_POLICY.name,
+    topic_keys::RETENTION_BYTES.name,
+    topic_keys::RETENTION_MS.name,
+];
 const CLEAN_SHUTDOWN_FILE: &str = "clean-shutdown";
 /// The files that mark a replica as lacking records.
 const LOSS_FILES: [&str; 2] = [LOSS_FILE, storage::format::SEGMENTS_MISSING_FILE];

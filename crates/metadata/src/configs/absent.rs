@@ -201,7 +201,7 @@ mod tests {
     fn no_key_is_in_two_tables() {
         assert!(KNOWN_BUT_ABSENT.is_sorted());
         assert!(IGNORED_CONFIGS.is_sorted_by_key(|def| def.name));
-        for def in NODE_CONFIGS {
+        for def in NODE_CONFIGS.as_slice() {
             assert!(!is_known_but_absent(def.name), "{}", def.name);
         }
         for def in IGNORED_CONFIGS {

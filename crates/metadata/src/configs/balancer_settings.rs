@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use protocol::{BrokerId, DirectoryId, grpc::v1::MetadataRecord};
 
+use super::node_keys;
 use super::resolve::{NodeDefaults, node_setting};
 use crate::{ClusterImage, ConfigResource, records};
 
@@ -24,10 +25,10 @@ pub struct BalancerSettings {
 impl BalancerSettings {
     /// Resolves the settings from `image` and the controller's static configuration.
     pub fn resolve(image: &ClusterImage, node: &NodeDefaults) -> Self {
-        let delay: i64 = node_setting(image, node, "ottla.replica.recovery.delay.ms");
+        let delay: i64 = node_setting(image, node, node_keys::OTTLA_REPLICA_RECOVERY_DELAY_MS);
         Self {
             recovery_delay: u64::try_from(delay).ok().map(Duration::from_millis),
-            even_out: node_setting(image, node, "ottla.balance.enable"),
+            even_out: node_setting(image, node, node_keys::OTTLA_BALANCE_ENABLE),
         }
     }
 }

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use super::{
     def::ConfigError,
+    node_keys,
     resolve::{NodeDefaults, node_setting},
 };
 use crate::ClusterImage;
@@ -34,13 +35,13 @@ impl CleanerSettings {
     /// Resolves the node's log cleaner settings from the metadata `image` and its static configuration.
     pub fn resolve(image: &ClusterImage, node: &NodeDefaults) -> Self {
         Self {
-            enabled: node_setting(image, node, "log.cleaner.enable"),
-            threads: node_setting(image, node, "log.cleaner.threads"),
-            dedupe_buffer_bytes: node_setting(image, node, "log.cleaner.dedupe.buffer.size"),
-            load_factor: node_setting(image, node, "log.cleaner.io.buffer.load.factor"),
-            io_buffer_bytes: node_setting(image, node, "log.cleaner.io.buffer.size"),
-            max_bytes_per_second: node_setting(image, node, "log.cleaner.io.max.bytes.per.second"),
-            backoff: Duration::from_millis(node_setting(image, node, "log.cleaner.backoff.ms")),
+            enabled: node_setting(image, node, node_keys::LOG_CLEANER_ENABLE),
+            threads: node_setting(image, node, node_keys::LOG_CLEANER_THREADS),
+            dedupe_buffer_bytes: node_setting(image, node, node_keys::LOG_CLEANER_DEDUPE_BUFFER_SIZE),
+            load_factor: node_setting(image, node, node_keys::LOG_CLEANER_IO_BUFFER_LOAD_FACTOR),
+            io_buffer_bytes: node_setting(image, node, node_keys::LOG_CLEANER_IO_BUFFER_SIZE),
+            max_bytes_per_second: node_setting(image, node, node_keys::LOG_CLEANER_IO_MAX_BYTES_PER_SECOND),
+            backoff: Duration::from_millis(node_setting(image, node, node_keys::LOG_CLEANER_BACKOFF_MS)),
         }
     }
 

@@ -4,14 +4,15 @@ use security::quota::connection_rate;
 
 use super::def::BrokerSynonym;
 use super::listener_keys::listener_prefix;
+use super::node_keys;
 use super::resolve::{ConfigSource, NodeDefaults, node_setting, node_values};
 use crate::ClusterImage;
 
 /// The connection limit keys that would block every client if they were set to 0.
 pub(super) const CONNECTION_LIMITS: [&str; 3] = [
-    "max.connections",
-    "max.connections.per.ip",
-    "max.connection.creation.rate",
+    node_keys::MAX_CONNECTIONS.name,
+    node_keys::MAX_CONNECTIONS_PER_IP.name,
+    node_keys::MAX_CONNECTION_CREATION_RATE.name,
 ];
 
 /// The built-in default of the connection limits, which means unlimited.
@@ -45,8 +46,8 @@ impl ListenerConnectionLimits {
             value.trim().parse::<u32>().ok()
         };
         Self {
-            total: own("max.connections").map(|total| total as usize),
-            creation_rate: own("max.connection.creation.rate"),
+            total: own(node_keys::MAX_CONNECTIONS.name).map(|total| total as usize),
+            creation_rate: own(node_keys::MAX_CONNECTION_CREATION_RATE.name),
         }
     }
 }
@@ -55,9 +56,9 @@ impl BrokerConnectionLimits {
     /// Resolves the node's connection limits from the metadata `image` and its static configuration.
     pub fn resolve(image: &ClusterImage, node: &NodeDefaults) -> Self {
         Self {
-            total: limit(image, node, "max.connections") as usize,
-            per_address: limit(image, node, "max.connections.per.ip") as usize,
-            creation_rate: limit(image, node, "max.connection.creation.rate"),
+            total: limit(image, node, node_keys::MAX_CONNECTIONS.name) as usize,
+            per_address: limit(image, node, node_keys::MAX_CONNECTIONS_PER_IP.name) as usize,
+            creation_rate: limit(image, node, node_keys::MAX_CONNECTION_CREATION_RATE.name),
         }
     }
 }
@@ -70,7 +71,7 @@ pub fn address_connection_rate(image: &ClusterImage, node: &NodeDefaults, addres
 }
 
 fn applies_dynamic_limits(image: &ClusterImage, node: &NodeDefaults) -> bool {
-    node_setting(image, node, "ottla.dynamic.connection.limits.enable")
+    node_setting(image, node, node_keys::OTTLA_DYNAMIC_CONNECTION_LIMITS_ENABLE)
 }
 
 /// The value of a connection limit from the source with the highest precedence. A dynamic value of 0, which an earlier

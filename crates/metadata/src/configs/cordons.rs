@@ -5,13 +5,13 @@
 
 use protocol::{BrokerId, DirectoryId};
 
-use super::{BrokerSynonym, NodeDefaults, list_items, resolve::node_values};
+use super::{BrokerSynonym, NodeDefaults, list_items, node_keys, resolve::node_values};
 use crate::{ClusterImage, ConfigResource};
 
 /// The key that operators set.
-pub const PATHS_KEY: &str = "cordoned.log.dirs";
+pub const PATHS_KEY: &str = node_keys::CORDONED_LOG_DIRS.name;
 /// The key that brokers set.
-pub const IDS_KEY: &str = "ottla.cordoned.log.dir.ids";
+pub const IDS_KEY: &str = node_keys::OTTLA_CORDONED_LOG_DIR_IDS.name;
 
 /// The broker's effective value of [`PATHS_KEY`].
 pub fn paths(image: &ClusterImage, node: &NodeDefaults) -> String {

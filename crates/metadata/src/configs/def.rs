@@ -225,6 +225,15 @@ impl ConfigDef {
         })
     }
 
+    /// Reads `value` as a `T`. `None` if it is invalid for this key.
+    pub(super) fn parse<T: std::str::FromStr>(&self, value: &str) -> Option<T> {
+        self.check(value).ok()?;
+        match self.kind {
+            ConfigType::Boolean => value.trim().to_ascii_lowercase().parse().ok(),
+            _ => value.trim().parse().ok(),
+        }
+    }
+
     fn check_neutral(&self, text: &str) -> Result<(), String> {
         match self.valid {
             ValidValues::Only(neutral, why) if !neutral.iter().any(|one| one.eq_ignore_ascii_case(text)) => {

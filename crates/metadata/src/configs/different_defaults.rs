@@ -1,5 +1,7 @@
 //! The configuration keys whose defaults make a node behave differently from a Kafka broker.
 
+use super::node_keys;
+
 /// A configuration key whose default differs between Kafka and Ottla.
 #[derive(Clone, Copy, Debug)]
 pub struct KafkaDefaultDifference {
@@ -14,22 +16,22 @@ pub struct KafkaDefaultDifference {
 /// The defaults that differ, sorted by key.
 pub static DIFFERENT_DEFAULTS: &[KafkaDefaultDifference] = &[
     KafkaDefaultDifference {
-        key: "broker.heartbeat.interval.ms",
+        key: node_keys::BROKER_HEARTBEAT_INTERVAL_MS.name,
         kafka: "2000",
         ottla: "500, to match the shorter session timeout",
     },
     KafkaDefaultDifference {
-        key: "broker.session.timeout.ms",
+        key: node_keys::BROKER_SESSION_TIMEOUT_MS.name,
         kafka: "9000",
         ottla: "3000, so an unresponsive broker is fenced sooner",
     },
     KafkaDefaultDifference {
-        key: "log.flush.interval.messages",
+        key: node_keys::LOG_FLUSH_INTERVAL_MESSAGES.name,
         kafka: "9223372036854775807",
         ottla: "1, so records are on disk before they are acknowledged",
     },
     KafkaDefaultDifference {
-        key: "min.insync.replicas",
+        key: node_keys::MIN_INSYNC_REPLICAS.name,
         kafka: "1",
         ottla: "2 for topics with three or more replicas, otherwise 1",
     },

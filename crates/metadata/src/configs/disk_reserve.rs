@@ -1,12 +1,13 @@
 //! The free space that a broker reserves in each log directory.
 
+use super::node_keys;
 use super::resolve::{NodeDefaults, node_setting};
 use crate::ClusterImage;
 
 /// The node's `ottla.disk.reserve.bytes` in this metadata image: the free space below which a log directory rejects
 /// produce requests. `None` means that it is derived from the disk's size.
 pub fn disk_reserve(image: &ClusterImage, node: &NodeDefaults) -> Option<u64> {
-    let bytes: i64 = node_setting(image, node, "ottla.disk.reserve.bytes");
+    let bytes: i64 = node_setting(image, node, node_keys::OTTLA_DISK_RESERVE_BYTES);
     u64::try_from(bytes).ok()
 }
 

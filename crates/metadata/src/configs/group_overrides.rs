@@ -7,26 +7,28 @@ use std::str::FromStr;
 
 use super::{
     SessionAndHeartbeatOverrides,
-    def::{ConfigError, ConfigType},
-    group_table::{GROUP_CONFIGS, group_def},
+    def::{ConfigDef, ConfigError},
+    group_keys::{self, GROUP_CONFIGS},
+    key::GroupKey,
     resolve::{NodeDefaults, node_values},
 };
 use crate::{ClusterImage, ConfigResource};
 
 /// The group's own value for `key`. A value that another version wrote and this version rejects counts as unset.
-pub(super) fn group_value<T: FromStr>(image: &ClusterImage, group: &str, key: &str) -> Option<T> {
-    let value = image.config(&ConfigResource::Group(group.to_owned()), key)?;
-    let def = group_def(key).expect("a key that is looked up is in the table");
-    def.check(value).ok()?;
-    match def.kind {
-        ConfigType::Boolean => value.trim().to_ascii_lowercase().parse().ok(),
-        _ => value.trim().parse().ok(),
-    }
+pub(super) fn group_value<T: FromStr>(image: &ClusterImage, group: &str, key: GroupKey<T>) -> Option<T> {
+    own_value(image, group, key.def)
 }
 
-/// The node's default for the group key `key`.
-pub(super) fn node_value<T: FromStr>(image: &ClusterImage, key: &str, node: &NodeDefaults) -> Option<T> {
-    let def = group_def(key)?;
+fn own_value<T: FromStr>(image: &ClusterImage, group: &str, def: &ConfigDef) -> Option<T> {
+    def.parse(image.config(&ConfigResource::Group(group.to_owned()), def.name)?)
+}
+
+/// The node's default for a group key.
+pub(super) fn node_value<T: FromStr>(
+    image: &ClusterImage,
+    def: &ConfigDef,
+    node: &NodeDefaults,
+) -> Option<T> {
     let mut set = def
         .synonyms
         .iter()
@@ -88,35 +90,52 @@ pub(super) fn check_heartbeat(
     }
 }
 
-/// The keys of one group type whose defaults come from the node.
-fn inherited_keys(group_type: &str) -> impl Iterator<Item = &'static str> {
-    let inherited = GROUP_CONFIGS.iter().filter(|def| !def.synonyms.is_empty());
-    inherited
-        .map(|def| def.name)
-        .filter(move |key| key.starts_with(group_type))
+/// The keys of share groups or of streams groups.
+pub(super) struct GroupTypeKeys {
+    prefix: &'static str,
+    session: GroupKey<i32>,
+    heartbeat: GroupKey<i32>,
+}
+
+pub(super) const SHARE: GroupTypeKeys = GroupTypeKeys {
+    prefix: "share",
+    session: group_keys::SHARE_SESSION_TIMEOUT_MS,
+    heartbeat: group_keys::SHARE_HEARTBEAT_INTERVAL_MS,
+};
+pub(super) const STREAMS: GroupTypeKeys = GroupTypeKeys {
+    prefix: "streams",
+    session: group_keys::STREAMS_SESSION_TIMEOUT_MS,
+    heartbeat: group_keys::STREAMS_HEARTBEAT_INTERVAL_MS,
+};
+
+impl GroupTypeKeys {
+    /// The keys whose defaults come from the node.
+    fn inherited(&self) -> impl Iterator<Item = &'static ConfigDef> {
+        GROUP_CONFIGS
+            .iter()
+            .filter(|def| !def.synonyms.is_empty() && def.name.starts_with(self.prefix))
+    }
 }
 
 /// Checks that the node's defaults for one group type (`share` or `streams`) are within the bounds that its file sets.
 /// The default bounds do not apply, because files for Kafka 4.1 and for older Ottla versions may exceed them.
-pub(super) fn check_node_defaults(group_type: &str, node: &NodeDefaults) -> Result<(), ConfigError> {
+pub(super) fn check_node_defaults(keys: &GroupTypeKeys, node: &NodeDefaults) -> Result<(), ConfigError> {
     let image = ClusterImage::default();
-    for key in inherited_keys(group_type) {
-        if let Some(value) = node_value(&image, key, node) {
-            check_within(key, &format!("group.{key}"), value, |bound| node.value(bound))?;
+    for def in keys.inherited() {
+        if let Some(value) = node_value(&image, def, node) {
+            check_within(def.name, &format!("group.{}", def.name), value, |bound| {
+                node.value(bound)
+            })?;
         }
     }
-    let [session, heartbeat] = timing_keys(group_type);
+    let (session, heartbeat) = (keys.session, keys.heartbeat);
     check_heartbeat(
-        (&format!("group.{session}"), node_value(&image, &session, node)),
+        (&format!("group.{session}"), node_value(&image, session.def, node)),
         (
             &format!("group.{heartbeat}"),
-            node_value(&image, &heartbeat, node),
+            node_value(&image, heartbeat.def, node),
         ),
     )
-}
-
-fn timing_keys(group_type: &str) -> [String; 2] {
-    ["session.timeout.ms", "heartbeat.interval.ms"].map(|name| format!("{group_type}.{name}"))
 }
 
 /// Checks that all of a group's overrides are within the node's bounds and consistent with each other.
@@ -126,19 +145,19 @@ pub fn check_group_overrides(
     node: &NodeDefaults,
 ) -> Result<(), ConfigError> {
     SessionAndHeartbeatOverrides::set_for(image, group).check(image, node)?;
-    for group_type in ["share", "streams"] {
-        for key in inherited_keys(group_type) {
-            if let Some(value) = group_value(image, group, key) {
-                check_bounds(key, key, value, node)?;
+    for keys in [SHARE, STREAMS] {
+        for def in keys.inherited() {
+            if let Some(value) = own_value(image, group, def) {
+                check_bounds(def.name, def.name, value, node)?;
             }
         }
-        let [session, heartbeat] = timing_keys(group_type);
-        let own = |key: &str| group_value::<i32>(image, group, key);
-        if own(&session).is_some() || own(&heartbeat).is_some() {
-            let effective = |key: &str| own(key).or_else(|| node_value(image, key, node));
+        let (session, heartbeat) = (keys.session, keys.heartbeat);
+        let own = |key: GroupKey<i32>| group_value(image, group, key);
+        if own(session).is_some() || own(heartbeat).is_some() {
+            let effective = |key: GroupKey<i32>| own(key).or_else(|| node_value(image, key.def, node));
             check_heartbeat(
-                (&session, effective(&session)),
-                (&heartbeat, effective(&heartbeat)),
+                (session.name, effective(session)),
+                (heartbeat.name, effective(heartbeat)),
             )?;
         }
     }

@@ -2,8 +2,9 @@
 
 use super::{
     def::ConfigError,
+    group_keys::{CONSUMER_HEARTBEAT_INTERVAL_MS as HEARTBEAT, CONSUMER_SESSION_TIMEOUT_MS as SESSION},
     group_overrides::{check_bounds, check_heartbeat, group_value, node_value},
-    group_table::{HEARTBEAT, SESSION},
+    key::GroupKey,
     resolve::NodeDefaults,
 };
 use crate::ClusterImage;
@@ -31,16 +32,16 @@ impl SessionAndHeartbeatOverrides {
     /// Checks that the overrides are within the node's limits and consistent with each other. The node's default stands
     /// in for a missing override.
     pub fn check(self, image: &ClusterImage, node: &NodeDefaults) -> Result<(), ConfigError> {
-        within(SESSION, self.session_timeout_ms, node)?;
-        within(HEARTBEAT, self.heartbeat_interval_ms, node)?;
+        within(SESSION.name, self.session_timeout_ms, node)?;
+        within(HEARTBEAT.name, self.heartbeat_interval_ms, node)?;
         if self == Self::default() {
             return Ok(());
         }
-        let of_node = |key: &str| node_value(image, key, node);
+        let of_node = |key: GroupKey<i32>| node_value(image, key.def, node);
         check_heartbeat(
-            (SESSION, self.session_timeout_ms.or_else(|| of_node(SESSION))),
+            (SESSION.name, self.session_timeout_ms.or_else(|| of_node(SESSION))),
             (
-                HEARTBEAT,
+                HEARTBEAT.name,
                 self.heartbeat_interval_ms.or_else(|| of_node(HEARTBEAT)),
             ),
         )
@@ -75,7 +76,7 @@ mod tests {
 
     #[test]
     fn only_valid_group_overrides_apply() {
-        let image = image(&[(SESSION, "50000"), (HEARTBEAT, "often")]);
+        let image = image(&[(SESSION.name, "50000"), (HEARTBEAT.name, "often")]);
         let expected = SessionAndHeartbeatOverrides {
             session_timeout_ms: Some(50_000),
             heartbeat_interval_ms: None,
@@ -96,25 +97,28 @@ mod tests {
         };
         let kafka = NodeDefaults::default();
         assert_eq!(check(&[], &kafka), Ok(()));
-        assert_eq!(check(&[(SESSION, "60000"), (HEARTBEAT, "15000")], &kafka), Ok(()));
+        assert_eq!(
+            check(&[(SESSION.name, "60000"), (HEARTBEAT.name, "15000")], &kafka),
+            Ok(())
+        );
         for (key, value, why) in [
             (
-                SESSION,
+                SESSION.name,
                 "44999",
                 "at least group.consumer.min.session.timeout.ms, which is 45000",
             ),
             (
-                SESSION,
+                SESSION.name,
                 "60001",
                 "at most group.consumer.max.session.timeout.ms, which is 60000",
             ),
             (
-                HEARTBEAT,
+                HEARTBEAT.name,
                 "4999",
                 "at least group.consumer.min.heartbeat.interval.ms, which is 5000",
             ),
             (
-                HEARTBEAT,
+                HEARTBEAT.name,
                 "15001",
                 "at most group.consumer.max.heartbeat.interval.ms, which is 15000",
             ),
@@ -131,8 +135,8 @@ mod tests {
             Ok(()),
             "what nobody has set is nobody's fault"
         );
-        let error = check(&[(HEARTBEAT, "5000")], &quick).expect_err("as long as the session");
+        let error = check(&[(HEARTBEAT.name, "5000")], &quick).expect_err("as long as the session");
         assert!(error.contains("must be greater than"), "{error}");
-        assert_eq!(check(&[(SESSION, "5001")], &quick), Ok(()));
+        assert_eq!(check(&[(SESSION.name, "5001")], &quick), Ok(()));
     }
 }

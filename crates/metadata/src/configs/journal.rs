@@ -2,6 +2,7 @@
 
 use protocol::features::WRITE_AHEAD_JOURNAL;
 
+use super::node_keys;
 use super::resolve::{NodeDefaults, node_setting};
 use crate::ClusterImage;
 
@@ -11,7 +12,7 @@ pub fn journal_bytes(image: &ClusterImage, node: &NodeDefaults) -> u64 {
     if image.metadata_version() < WRITE_AHEAD_JOURNAL {
         return 0;
     }
-    let bytes: i64 = node_setting(image, node, "ottla.journal.bytes");
+    let bytes: i64 = node_setting(image, node, node_keys::OTTLA_JOURNAL_BYTES);
     u64::try_from(bytes).unwrap_or(0)
 }
 

@@ -64,7 +64,7 @@ fn find(key: &KafkaConfigKey) -> Option<&'static ConfigDef> {
     let tables: &[&[ConfigDef]] = if key.of_topic {
         &[TOPIC_CONFIGS]
     } else {
-        &[NODE_CONFIGS, IGNORED_CONFIGS]
+        &[NODE_CONFIGS.as_slice(), IGNORED_CONFIGS]
     };
     let mut defs = tables.iter().copied().flatten();
     defs.find(|def| def.name == key.name)

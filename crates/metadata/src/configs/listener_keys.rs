@@ -4,7 +4,7 @@
 
 use super::{
     def::ConfigDef,
-    node_table::{NODE_CONFIGS, node_def},
+    node_keys::{self, NODE_CONFIGS, node_def},
     validate::nearest as nearest_key,
 };
 
@@ -21,10 +21,10 @@ pub fn listener_prefix(listener: &str) -> String {
 fn is_per_listener_key(key: &str) -> bool {
     ["ssl.", "sasl."].iter().any(|prefix| key.starts_with(prefix))
         || [
-            "max.connection.creation.rate",
-            "max.connections",
-            "connections.max.reauth.ms",
-            "connection.failed.authentication.delay.ms",
+            node_keys::MAX_CONNECTION_CREATION_RATE.name,
+            node_keys::MAX_CONNECTIONS.name,
+            node_keys::CONNECTIONS_MAX_REAUTH_MS.name,
+            node_keys::CONNECTION_FAILED_AUTHENTICATION_DELAY_MS.name,
         ]
         .contains(&key)
 }
@@ -63,7 +63,7 @@ pub(super) fn nearest(key: &str) -> Option<String> {
     if super::absent::is_known_but_absent(rest) || node_def(rest).is_some() {
         return None;
     }
-    let known = nearest_key(rest, NODE_CONFIGS).filter(|known| is_per_listener_key(known))?;
+    let known = nearest_key(rest, &NODE_CONFIGS).filter(|known| is_per_listener_key(known))?;
     Some(format!("{PREFIX}{listener}.{known}"))
 }
 
@@ -82,7 +82,7 @@ pub fn key_of_variable(variable: &str) -> Option<String> {
     // Only these are meaningless without a mechanism.
     let mechanism = MECHANISMS
         .iter()
-        .filter(|_| def.name == "sasl.jaas.config")
+        .filter(|_| def.name == node_keys::SASL_JAAS_CONFIG.name)
         .find_map(|mechanism| Some((before(listener, &as_variable(mechanism), '_')?, mechanism)));
     Some(match mechanism {
         Some((listener, mechanism)) => format!("{}{mechanism}.{}", listener_prefix(listener), def.name),

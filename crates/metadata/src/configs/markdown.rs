@@ -33,7 +33,7 @@ pub fn to_markdown() -> String {
          `listener.name.NAME.MECHANISM.KEY`. The most specific setting applies.\n\n",
     );
     page.push_str("| Key | Type | Default | Valid values | Changed | Meaning |\n|---|---|---|---|---|---|\n");
-    for def in NODE_CONFIGS {
+    for def in NODE_CONFIGS.as_slice() {
         row(
             &mut page,
             def,

@@ -1,8 +1,8 @@
 //! The table of configuration keys: names, types, defaults and bounds.
 //!
-//! One table ([`TOPIC_CONFIGS`], [`GROUP_CONFIGS`], [`NODE_CONFIGS`]) serves validation ([`validate`]),
-//! typed lookup ([`TopicSettings`], [`SessionAndHeartbeatOverrides`], [`NodeDefaults`]), DescribeConfigs ([`describe`]) and the generated
-//! documentation ([`to_markdown`]).
+//! Each key is a typed constant in [`node_keys`], [`topic_keys`] or [`group_keys`], and code reads its value through
+//! that constant. The tables that are built from them ([`NODE_CONFIGS`], [`TOPIC_CONFIGS`], [`GROUP_CONFIGS`]) serve
+//! validation ([`validate`]), DescribeConfigs ([`describe`]) and the generated documentation ([`to_markdown`]).
 //!
 //! Where a topic's key is set in several places, the nearest wins: the topic itself, then this
 //! broker's dynamic value, then the cluster-wide dynamic default, then the node's file, then the
@@ -21,18 +21,19 @@ mod describe;
 mod different_defaults;
 mod disk_reserve;
 mod follower_cache;
+pub mod group_keys;
 mod group_overrides;
-mod group_table;
 mod group_times;
 mod ignored_keys;
 mod internal_topics;
 mod journal;
 #[cfg(test)]
 mod kafka_keys;
+mod key;
 mod listener_keys;
 mod markdown;
 mod move_rate;
-mod node_table;
+pub mod node_keys;
 mod partition_verification;
 mod replication_rates;
 mod resolve;
@@ -42,8 +43,8 @@ mod share_settings;
 mod streams_settings;
 mod tier_settings;
 mod topic_deletion;
+pub mod topic_keys;
 mod topic_settings;
-mod topic_table;
 mod validate;
 
 pub use absent::{KNOWN_BUT_ABSENT, PREFIXES, is_known_but_absent};
@@ -63,16 +64,17 @@ pub use describe::{ConfigSynonym, DescribedConfig, describe, describe_listeners,
 pub use different_defaults::{DIFFERENT_DEFAULTS, KafkaDefaultDifference};
 pub use disk_reserve::disk_reserve;
 pub use follower_cache::follower_cache_bytes;
+pub use group_keys::GROUP_CONFIGS;
 pub use group_overrides::check_group_overrides;
-pub use group_table::{DEAD_LETTER_COPY_KEY, DEAD_LETTER_TOPIC_KEY, GROUP_CONFIGS};
 pub use group_times::SessionAndHeartbeatOverrides;
 pub use ignored_keys::IGNORED_CONFIGS;
 pub use internal_topics::may_delete_internal_topics;
 pub use journal::journal_bytes;
+pub use key::{GroupKey, Key, NoDefault, NodeKey, TopicKey};
 pub use listener_keys::{key_of_variable, listener_prefix};
 pub use markdown::to_markdown;
 pub use move_rate::move_bytes_per_second;
-pub use node_table::{NODE_CONFIGS, node_default};
+pub use node_keys::{NODE_CONFIGS, node_default};
 pub use partition_verification::verifies_partitions;
 pub use replication_rates::{ReplicationThrottleRates, ThrottleSide, is_throttled};
 pub use resolve::{ConfigSource, NodeDefaults, node_setting};
@@ -80,16 +82,19 @@ pub use schema_settings::{
     SCHEMA_REGISTRY_KEY, SCHEMA_VALIDATION_KEYS, SCHEMAS_TOPIC, SubjectNameStrategy, is_registry_topic,
 };
 pub use scrub::ScrubSettings;
-pub use share_settings::{ShareBrokerSettings, ShareGroupSettings, ShareOffsetReset, accepts_dead_letters};
+pub use share_settings::{
+    DEAD_LETTER_COPY_KEY, DEAD_LETTER_TOPIC_KEY, ShareBrokerSettings, ShareGroupSettings, ShareOffsetReset,
+    accepts_dead_letters,
+};
 pub use streams_settings::{StreamsBrokerSettings, StreamsGroupSettings};
 pub use tier_settings::{
     BrokerTierSettings, RetentionLimits, TIERING_KEY, TopicCompaction, TopicTierSettings, UploadPolicy,
     followers_skip_tiered_records, is_tiering_key, remote_fetch_wait_ms, tier_url,
 };
 pub use topic_deletion::{is_protected_from_deletion, undelete_period_ms};
+pub use topic_keys::TOPIC_CONFIGS;
 pub use topic_settings::{
     CleanupPolicy, TopicCompression, TopicSettings, flush_messages, min_insync_replicas,
     unclean_leader_election,
 };
-pub use topic_table::TOPIC_CONFIGS;
 pub use validate::{ConfigScope, config_kind, validate};

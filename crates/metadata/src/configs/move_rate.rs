@@ -1,12 +1,17 @@
 //! How fast a broker may copy replicas between its log directories.
 
+use super::node_keys;
 use super::resolve::{NodeDefaults, node_setting};
 use crate::ClusterImage;
 
 /// The node's `replica.alter.log.dirs.io.max.bytes.per.second` in this metadata image: the combined rate limit of all
 /// its log directory moves.
 pub fn move_bytes_per_second(image: &ClusterImage, node: &NodeDefaults) -> u64 {
-    node_setting(image, node, "replica.alter.log.dirs.io.max.bytes.per.second")
+    node_setting(
+        image,
+        node,
+        node_keys::REPLICA_ALTER_LOG_DIRS_IO_MAX_BYTES_PER_SECOND,
+    )
 }
 
 #[cfg(test)]

@@ -1,12 +1,13 @@
 //! Whether leaders verify with the coordinator that a partition is part of a transaction.
 
+use super::node_keys;
 use super::resolve::{NodeDefaults, node_setting};
 use crate::ClusterImage;
 
 /// The node's `transaction.partition.verification.enable` at `image`. It affects only transaction protocol V1; in V2,
 /// the same request adds the partition to the transaction.
 pub fn verifies_partitions(image: &ClusterImage, node: &NodeDefaults) -> bool {
-    node_setting(image, node, "transaction.partition.verification.enable")
+    node_setting(image, node, node_keys::TRANSACTION_PARTITION_VERIFICATION_ENABLE)
 }
 
 #[cfg(test)]

@@ -4,7 +4,9 @@ use protocol::{BrokerId, PartitionIndex, TopicName};
 
 use super::{
     def::list_items,
+    node_keys,
     resolve::{NodeDefaults, node_setting},
+    topic_keys,
 };
 use crate::{ClusterImage, ConfigResource};
 
@@ -21,8 +23,8 @@ impl ThrottleSide {
     /// The topic key that lists the replicas throttled on this side (KIP-73).
     const fn replicas_key(self) -> &'static str {
         match self {
-            Self::Leader => "leader.replication.throttled.replicas",
-            Self::Follower => "follower.replication.throttled.replicas",
+            Self::Leader => topic_keys::LEADER_REPLICATION_THROTTLED_REPLICAS.name,
+            Self::Follower => topic_keys::FOLLOWER_REPLICATION_THROTTLED_REPLICAS.name,
         }
     }
 }
@@ -44,9 +46,13 @@ impl ReplicationThrottleRates {
     /// Resolves the node's replication throttles from the metadata `image` and its static configuration.
     pub fn resolve(image: &ClusterImage, node: &NodeDefaults) -> Self {
         Self {
-            leader: node_setting(image, node, "leader.replication.throttled.rate"),
-            follower: node_setting(image, node, "follower.replication.throttled.rate"),
-            recovery: node_setting(image, node, "ottla.replica.recovery.max.bytes.per.second"),
+            leader: node_setting(image, node, node_keys::LEADER_REPLICATION_THROTTLED_RATE),
+            follower: node_setting(image, node, node_keys::FOLLOWER_REPLICATION_THROTTLED_RATE),
+            recovery: node_setting(
+                image,
+                node,
+                node_keys::OTTLA_REPLICA_RECOVERY_MAX_BYTES_PER_SECOND,
+            ),
         }
     }
 }

@@ -6,7 +6,8 @@ use protocol::{BrokerId, TopicName};
 
 use super::{
     def::{BrokerSynonym, ConfigDef, list_items},
-    node_table::{node_def, node_default},
+    key::NodeKey,
+    node_keys::{self, node_default},
 };
 use crate::{ClusterImage, ConfigResource};
 
@@ -26,10 +27,10 @@ impl NodeDefaults {
     /// dynamic values for its `node.id` apply too.
     pub fn new(values: BTreeMap<String, String>) -> Self {
         let is_broker = values
-            .get("process.roles")
+            .get(node_keys::PROCESS_ROLES.name)
             .is_some_and(|roles| list_items(roles).contains(&"broker"));
         let broker = values
-            .get("node.id")
+            .get(node_keys::NODE_ID.name)
             .filter(|_| is_broker)
             .and_then(|id| id.trim().parse().ok())
             .map(BrokerId);
@@ -150,7 +151,7 @@ pub(crate) fn node_values<'a>(
     synonym: BrokerSynonym,
     node: &'a NodeDefaults,
 ) -> impl Iterator<Item = SourcedValue> + use<'a> {
-    let agreed = synonym.key == "min.insync.replicas";
+    let agreed = synonym.key == node_keys::MIN_INSYNC_REPLICAS.name;
     let broker = node
         .broker
         .filter(|_| !agreed)
@@ -173,16 +174,10 @@ pub(crate) fn node_values<'a>(
 }
 
 /// The effective value of a broker or controller configuration key: the valid value with the highest precedence, or its
-/// built-in default. The key must be defined and have a default of type `T`.
-pub fn node_setting<T: FromStr>(image: &ClusterImage, node: &NodeDefaults, key: &'static str) -> T {
-    let def = node_def(key).expect("a key that is looked up is in the table");
-    let set = node_values(image, BrokerSynonym::of(key), node)
-        .map(|found| found.value)
-        .filter(|value| def.check(value).is_ok())
-        .find_map(|value| value.trim().to_ascii_lowercase().parse().ok());
-    set.unwrap_or_else(|| {
-        node_default(key)
-            .and_then(|value| value.parse().ok())
-            .expect("the built-in default is of the key's type")
-    })
+/// built-in default.
+pub fn node_setting<T: FromStr>(image: &ClusterImage, node: &NodeDefaults, key: NodeKey<T>) -> T {
+    node_values(image, BrokerSynonym::of(key.name), node)
+        .find_map(|found| key.def.parse(&found.value))
+        .or_else(|| key.def.default?.parse().ok())
+        .expect("config_keys! tests that each default has its key's type")
 }

@@ -5,21 +5,22 @@ use protocol::features::{METADATA_VERSION, SCHEMA_REGISTRY};
 
 use super::def::ConfigError;
 use super::resolve::NodeDefaults;
+use super::topic_keys;
 use super::topic_settings::{TopicConfigLookup, TopicSettings};
 use crate::{ClusterImage, ConfigResource};
 
 /// The topic that stores the schema registry.
 pub const SCHEMAS_TOPIC: &str = "_schemas";
 /// The key of `_schemas` that makes Ottla's registry its only writer.
-pub const SCHEMA_REGISTRY_KEY: &str = "ottla.schema.registry";
+pub const SCHEMA_REGISTRY_KEY: &str = topic_keys::OTTLA_SCHEMA_REGISTRY.name;
 /// The keys that turn on the validation of schema ids in keys and in values.
 pub const SCHEMA_VALIDATION_KEYS: [&str; 2] = [
-    "confluent.key.schema.validation",
-    "confluent.value.schema.validation",
+    topic_keys::CONFLUENT_KEY_SCHEMA_VALIDATION.name,
+    topic_keys::CONFLUENT_VALUE_SCHEMA_VALIDATION.name,
 ];
-const STRATEGY_KEYS: [&str; 2] = [
-    "confluent.key.subject.name.strategy",
-    "confluent.value.subject.name.strategy",
+const STRATEGY_KEYS: [super::TopicKey<String>; 2] = [
+    topic_keys::CONFLUENT_KEY_SUBJECT_NAME_STRATEGY,
+    topic_keys::CONFLUENT_VALUE_SUBJECT_NAME_STRATEGY,
 ];
 
 pub(super) const DEFAULT_STRATEGY: &str = "io.confluent.kafka.serializers.subject.TopicNameStrategy";
@@ -82,7 +83,10 @@ pub(super) fn check(image: &ClusterImage, topic: &TopicName, node: &NodeDefaults
     }
     let policy = TopicSettings::resolve(image, topic, node).cleanup_policy;
     let has_own_policy = image
-        .config(&ConfigResource::Topic(topic.clone()), "cleanup.policy")
+        .config(
+            &ConfigResource::Topic(topic.clone()),
+            topic_keys::CLEANUP_POLICY.name,
+        )
         .is_some();
     let problem = if topic.as_str() != SCHEMAS_TOPIC {
         format!("applies only to the topic {SCHEMAS_TOPIC}")

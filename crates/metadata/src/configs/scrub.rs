@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use super::node_keys;
 use super::resolve::{NodeDefaults, node_setting};
 use crate::ClusterImage;
 
@@ -17,8 +18,8 @@ pub struct ScrubSettings {
 impl ScrubSettings {
     /// Returns the node's settings in this metadata image.
     pub fn resolve(image: &ClusterImage, node: &NodeDefaults) -> Self {
-        let rate: i64 = node_setting(image, node, "ottla.scrub.bytes.per.second");
-        let interval: i64 = node_setting(image, node, "ottla.scrub.interval.ms");
+        let rate: i64 = node_setting(image, node, node_keys::OTTLA_SCRUB_BYTES_PER_SECOND);
+        let interval: i64 = node_setting(image, node, node_keys::OTTLA_SCRUB_INTERVAL_MS);
         Self {
             bytes_per_second: rate.unsigned_abs(),
             interval: Duration::from_millis(interval.unsigned_abs()),

@@ -5,11 +5,18 @@ use std::{str::FromStr, time::Duration};
 use protocol::TopicName;
 
 use super::{
-    ConfigError, DEAD_LETTER_COPY_KEY, DEAD_LETTER_TOPIC_KEY, NodeDefaults,
-    group_overrides::{check_node_defaults, group_value},
+    ConfigError, NodeDefaults, group_keys,
+    group_overrides::{SHARE, check_node_defaults, group_value},
+    node_keys,
     resolve::node_setting,
+    topic_keys,
 };
 use crate::{ClusterImage, ConfigResource};
+
+/// The group key that names a share group's dead-letter topic.
+pub const DEAD_LETTER_TOPIC_KEY: &str = group_keys::ERRORS_DEADLETTERQUEUE_TOPIC_NAME.name;
+/// The group key that makes dead letters contain the original key and value.
+pub const DEAD_LETTER_COPY_KEY: &str = group_keys::ERRORS_DEADLETTERQUEUE_COPY_RECORD_ENABLE.name;
 
 /// A broker's settings for all share groups.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -68,29 +75,41 @@ pub enum ShareOffsetReset {
 impl ShareBrokerSettings {
     /// Reads a node's static configuration. Fails if a default is outside the node's own bounds.
     pub fn from_node(node: &NodeDefaults) -> Result<Self, ConfigError> {
-        check_node_defaults("share", node)?;
+        check_node_defaults(&SHARE, node)?;
         let image = ClusterImage::default();
-        let prefix = node.value_or_default("errors.deadletterqueue.topic.name.prefix");
+        let prefix = node.value_or_default(node_keys::ERRORS_DEADLETTERQUEUE_TOPIC_NAME_PREFIX.name);
         Ok(Self {
-            max_size: node_setting(&image, node, "group.share.max.size"),
-            max_share_sessions: node_setting(&image, node, "group.share.max.share.sessions"),
+            max_size: node_setting(&image, node, node_keys::GROUP_SHARE_MAX_SIZE),
+            max_share_sessions: node_setting(&image, node, node_keys::GROUP_SHARE_MAX_SHARE_SESSIONS),
             dead_letter_topic_prefix: prefix.unwrap_or_default().trim().to_owned(),
             dead_letter_auto_create: node_setting(
                 &image,
                 node,
-                "errors.deadletterqueue.auto.create.topics.enable",
+                node_keys::ERRORS_DEADLETTERQUEUE_AUTO_CREATE_TOPICS_ENABLE,
             ),
             defaults: ShareGroupSettings {
-                record_lock_duration_ms: node_setting(&image, node, "group.share.record.lock.duration.ms"),
-                delivery_count_limit: node_setting(&image, node, "group.share.delivery.count.limit"),
+                record_lock_duration_ms: node_setting(
+                    &image,
+                    node,
+                    node_keys::GROUP_SHARE_RECORD_LOCK_DURATION_MS,
+                ),
+                delivery_count_limit: node_setting(&image, node, node_keys::GROUP_SHARE_DELIVERY_COUNT_LIMIT),
                 partition_max_record_locks: node_setting(
                     &image,
                     node,
-                    "group.share.partition.max.record.locks",
+                    node_keys::GROUP_SHARE_PARTITION_MAX_RECORD_LOCKS,
                 ),
-                session_timeout_ms: node_setting(&image, node, "group.share.session.timeout.ms"),
-                heartbeat_interval_ms: node_setting(&image, node, "group.share.heartbeat.interval.ms"),
-                assignment_interval_ms: node_setting(&image, node, "group.share.assignment.interval.ms"),
+                session_timeout_ms: node_setting(&image, node, node_keys::GROUP_SHARE_SESSION_TIMEOUT_MS),
+                heartbeat_interval_ms: node_setting(
+                    &image,
+                    node,
+                    node_keys::GROUP_SHARE_HEARTBEAT_INTERVAL_MS,
+                ),
+                assignment_interval_ms: node_setting(
+                    &image,
+                    node,
+                    node_keys::GROUP_SHARE_ASSIGNMENT_INTERVAL_MS,
+                ),
                 auto_offset_reset: ShareOffsetReset::Latest,
                 read_committed: false,
                 renew_acknowledge_enable: true,
@@ -105,29 +124,37 @@ impl ShareBrokerSettings {
         let defaults = &self.defaults;
         let text = |key| group_value::<String>(image, group, key);
         ShareGroupSettings {
-            record_lock_duration_ms: group_value(image, group, "share.record.lock.duration.ms")
+            record_lock_duration_ms: group_value(image, group, group_keys::SHARE_RECORD_LOCK_DURATION_MS)
                 .unwrap_or(defaults.record_lock_duration_ms),
-            delivery_count_limit: group_value(image, group, "share.delivery.count.limit")
+            delivery_count_limit: group_value(image, group, group_keys::SHARE_DELIVERY_COUNT_LIMIT)
                 .unwrap_or(defaults.delivery_count_limit),
-            partition_max_record_locks: group_value(image, group, "share.partition.max.record.locks")
-                .unwrap_or(defaults.partition_max_record_locks),
-            session_timeout_ms: group_value(image, group, "share.session.timeout.ms")
+            partition_max_record_locks: group_value(
+                image,
+                group,
+                group_keys::SHARE_PARTITION_MAX_RECORD_LOCKS,
+            )
+            .unwrap_or(defaults.partition_max_record_locks),
+            session_timeout_ms: group_value(image, group, group_keys::SHARE_SESSION_TIMEOUT_MS)
                 .unwrap_or(defaults.session_timeout_ms),
-            heartbeat_interval_ms: group_value(image, group, "share.heartbeat.interval.ms")
+            heartbeat_interval_ms: group_value(image, group, group_keys::SHARE_HEARTBEAT_INTERVAL_MS)
                 .unwrap_or(defaults.heartbeat_interval_ms),
-            assignment_interval_ms: group_value(image, group, "share.assignment.interval.ms")
+            assignment_interval_ms: group_value(image, group, group_keys::SHARE_ASSIGNMENT_INTERVAL_MS)
                 .unwrap_or(defaults.assignment_interval_ms),
-            auto_offset_reset: group_value(image, group, "share.auto.offset.reset")
+            auto_offset_reset: group_value(image, group, group_keys::SHARE_AUTO_OFFSET_RESET)
                 .unwrap_or(defaults.auto_offset_reset),
-            renew_acknowledge_enable: group_value(image, group, "share.renew.acknowledge.enable")
+            renew_acknowledge_enable: group_value(image, group, group_keys::SHARE_RENEW_ACKNOWLEDGE_ENABLE)
                 .unwrap_or(defaults.renew_acknowledge_enable),
-            read_committed: text("share.isolation.level")
+            read_committed: text(group_keys::SHARE_ISOLATION_LEVEL)
                 .map_or(defaults.read_committed, |level| level == "read_committed"),
-            dead_letter_topic: text(DEAD_LETTER_TOPIC_KEY)
+            dead_letter_topic: text(group_keys::ERRORS_DEADLETTERQUEUE_TOPIC_NAME)
                 .or_else(|| defaults.dead_letter_topic.clone())
                 .filter(|topic| !topic.is_empty()),
-            dead_letter_copy_record: group_value(image, group, DEAD_LETTER_COPY_KEY)
-                .unwrap_or(defaults.dead_letter_copy_record),
+            dead_letter_copy_record: group_value(
+                image,
+                group,
+                group_keys::ERRORS_DEADLETTERQUEUE_COPY_RECORD_ENABLE,
+            )
+            .unwrap_or(defaults.dead_letter_copy_record),
         }
     }
 }
@@ -144,7 +171,7 @@ pub fn accepts_dead_letters(image: &ClusterImage, topic: &str) -> bool {
     TopicName::new(topic).is_ok_and(|topic| {
         let value = image.config(
             &ConfigResource::Topic(topic),
-            "errors.deadletterqueue.group.enable",
+            topic_keys::ERRORS_DEADLETTERQUEUE_GROUP_ENABLE.name,
         );
         value.is_some_and(|value| value.trim().eq_ignore_ascii_case("true"))
     })

@@ -6,14 +6,16 @@ use protocol::TopicName;
 use protocol::features::{METADATA_VERSION, TIERED_STORAGE};
 
 use super::def::{ConfigError, list_items};
+use super::key::TopicKey;
 use super::resolve::{NodeDefaults, node_setting};
 use super::schema_settings::SCHEMAS_TOPIC;
 use super::topic_settings::{TopicConfigLookup, TopicSettings};
+use super::{node_keys, topic_keys};
 use crate::ClusterImage;
 use crate::tiering::TierPointer;
 
 /// The topic key that turns tiered storage on.
-pub const TIERING_KEY: &str = "remote.storage.enable";
+pub const TIERING_KEY: &str = topic_keys::REMOTE_STORAGE_ENABLE.name;
 
 /// The value of a `local.retention` key that selects the total retention.
 const SAME_AS_TOTAL: i64 = -2;
@@ -91,7 +93,7 @@ pub struct TopicTierSettings {
 }
 
 /// The local and the total value of a retention key, such as `retention.ms`, with -2 resolved.
-fn local_and_total(lookup: &TopicConfigLookup<'_>, local: &'static str, total: &'static str) -> (i64, i64) {
+fn local_and_total(lookup: &TopicConfigLookup<'_>, local: TopicKey<i64>, total: TopicKey<i64>) -> (i64, i64) {
     let total = lookup.number(total);
     match lookup.number(local) {
         SAME_AS_TOTAL => (total, total),
@@ -103,21 +105,26 @@ impl TopicTierSettings {
     /// Resolves the settings of `topic` on the node at `image`.
     pub fn resolve(image: &ClusterImage, topic: &TopicName, node: &NodeDefaults) -> Self {
         let lookup = TopicConfigLookup { image, topic, node };
-        let (local_ms, total_ms) = local_and_total(&lookup, "local.retention.ms", "retention.ms");
-        let (local_bytes, total_bytes) = local_and_total(&lookup, "local.retention.bytes", "retention.bytes");
+        let (local_ms, total_ms) =
+            local_and_total(&lookup, topic_keys::LOCAL_RETENTION_MS, topic_keys::RETENTION_MS);
+        let (local_bytes, total_bytes) = local_and_total(
+            &lookup,
+            topic_keys::LOCAL_RETENTION_BYTES,
+            topic_keys::RETENTION_BYTES,
+        );
         let or_local = |key, local| Some(lookup.number(key)).filter(|&lag| lag >= 0).unwrap_or(local);
         let lag = RetentionLimits::new(
-            or_local("remote.copy.lag.ms", local_ms),
-            or_local("remote.copy.lag.bytes", local_bytes),
+            or_local(topic_keys::REMOTE_COPY_LAG_MS, local_ms),
+            or_local(topic_keys::REMOTE_COPY_LAG_BYTES, local_bytes),
         );
-        let uploads = if lookup.actual("remote.log.copy.disable") {
+        let uploads = if lookup.flag(topic_keys::REMOTE_LOG_COPY_DISABLE) {
             UploadPolicy::Disabled
         } else if lag.ms == Some(0) || lag.bytes == Some(0) || lag == RetentionLimits::default() {
             UploadPolicy::Prompt
         } else {
             UploadPolicy::Delayed(lag)
         };
-        let policy = lookup.text("cleanup.policy");
+        let policy = lookup.text(topic_keys::CLEANUP_POLICY);
         let policy = list_items(&policy);
         Self {
             total: if policy.contains(&"delete") {
@@ -144,7 +151,7 @@ impl TopicTierSettings {
     /// Whether the topic's configuration asks for tiered storage.
     pub fn is_requested(image: &ClusterImage, topic: &TopicName) -> bool {
         let node = &NodeDefaults::default();
-        TopicConfigLookup { image, topic, node }.actual(TIERING_KEY)
+        TopicConfigLookup { image, topic, node }.flag(topic_keys::REMOTE_STORAGE_ENABLE)
     }
 
     /// Checks that the topic can be tiered with its configuration in `image`.
@@ -161,8 +168,8 @@ impl TopicTierSettings {
             return conflict(format!("the internal topic {topic} cannot be tiered"));
         }
         let lookup = TopicConfigLookup { image, topic, node };
-        if lookup.actual("remote.log.copy.disable")
-            && list_items(&lookup.text("cleanup.policy")).contains(&"compact")
+        if lookup.flag(topic_keys::REMOTE_LOG_COPY_DISABLE)
+            && list_items(&lookup.text(topic_keys::CLEANUP_POLICY)).contains(&"compact")
         {
             return conflict(format!(
                 "topic {topic} cannot have both remote.log.copy.disable=true and a cleanup.policy with compact, \
@@ -170,8 +177,8 @@ impl TopicTierSettings {
             ));
         }
         for (local_key, total_key) in [
-            ("local.retention.ms", "retention.ms"),
-            ("local.retention.bytes", "retention.bytes"),
+            (topic_keys::LOCAL_RETENTION_MS, topic_keys::RETENTION_MS),
+            (topic_keys::LOCAL_RETENTION_BYTES, topic_keys::RETENTION_BYTES),
         ] {
             let (local, total) = local_and_total(&lookup, local_key, total_key);
             if total >= 0 && (local < 0 || local > total) {
@@ -179,7 +186,7 @@ impl TopicTierSettings {
                     "{local_key} ({local}) must not exceed {total_key} ({total})"
                 ));
             }
-            if local != total && lookup.actual("remote.log.copy.disable") {
+            if local != total && lookup.flag(topic_keys::REMOTE_LOG_COPY_DISABLE) {
                 return conflict(format!(
                     "with remote.log.copy.disable=true, {local_key} ({local}) must equal {total_key} ({total}) or be -2"
                 ));
@@ -203,7 +210,7 @@ impl TopicTierSettings {
             )));
         }
         let node = &NodeDefaults::default();
-        if (TopicConfigLookup { image, topic, node }).actual("remote.log.delete.on.disable") {
+        if (TopicConfigLookup { image, topic, node }).flag(topic_keys::REMOTE_LOG_DELETE_ON_DISABLE) {
             return Ok(());
         }
         Err(ConfigError::Conflict(format!(
@@ -241,20 +248,20 @@ impl BrokerTierSettings {
         const MAX_MS: u64 = 10 * 365 * 24 * 3_600_000;
         let duration = |key| Duration::from_millis(node_setting::<u64>(image, node, key).min(MAX_MS));
         Self {
-            task_interval: duration("remote.log.manager.task.interval.ms"),
-            upload_interval: duration("ottla.tier.upload.interval.ms"),
-            delete_delay: duration("ottla.tier.delete.delay.ms"),
-            min_free_disk_percent: node_setting(image, node, "ottla.tier.min.free.disk.percent"),
-            search_timeout: duration("remote.list.offsets.request.timeout.ms"),
+            task_interval: duration(node_keys::REMOTE_LOG_MANAGER_TASK_INTERVAL_MS),
+            upload_interval: duration(node_keys::OTTLA_TIER_UPLOAD_INTERVAL_MS),
+            delete_delay: duration(node_keys::OTTLA_TIER_DELETE_DELAY_MS),
+            min_free_disk_percent: node_setting(image, node, node_keys::OTTLA_TIER_MIN_FREE_DISK_PERCENT),
+            search_timeout: duration(node_keys::REMOTE_LIST_OFFSETS_REQUEST_TIMEOUT_MS),
             upload_bytes_per_second: node_setting(
                 image,
                 node,
-                "remote.log.manager.copy.max.bytes.per.second",
+                node_keys::REMOTE_LOG_MANAGER_COPY_MAX_BYTES_PER_SECOND,
             ),
             download_bytes_per_second: node_setting(
                 image,
                 node,
-                "remote.log.manager.fetch.max.bytes.per.second",
+                node_keys::REMOTE_LOG_MANAGER_FETCH_MAX_BYTES_PER_SECOND,
             ),
         }
     }
@@ -273,18 +280,18 @@ impl BrokerTierSettings {
 
 /// The node's `ottla.tier.url`, unless it has none or `remote.log.storage.system.enable` is `false`.
 pub fn tier_url(node: &NodeDefaults) -> Option<&str> {
-    let enabled = node.value("remote.log.storage.system.enable");
+    let enabled = node.value(node_keys::REMOTE_LOG_STORAGE_SYSTEM_ENABLE.name);
     let is_off = enabled.is_some_and(|enabled| enabled.trim().eq_ignore_ascii_case("false"));
-    let url = node.value("ottla.tier.url").map(str::trim);
+    let url = node.value(node_keys::OTTLA_TIER_URL.name).map(str::trim);
     url.filter(|url| !is_off && !url.is_empty())
 }
 
 /// The node's `remote.fetch.max.wait.ms` at `image`.
 pub fn remote_fetch_wait_ms(image: &ClusterImage, node: &NodeDefaults) -> u32 {
-    node_setting(image, node, "remote.fetch.max.wait.ms")
+    node_setting(image, node, node_keys::REMOTE_FETCH_MAX_WAIT_MS)
 }
 
 /// The node's `follower.fetch.last.tiered.offset.enable` at `image`.
 pub fn followers_skip_tiered_records(image: &ClusterImage, node: &NodeDefaults) -> bool {
-    node_setting(image, node, "follower.fetch.last.tiered.offset.enable")
+    node_setting(image, node, node_keys::FOLLOWER_FETCH_LAST_TIERED_OFFSET_ENABLE)
 }

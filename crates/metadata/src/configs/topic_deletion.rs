@@ -3,11 +3,11 @@
 use protocol::TopicName;
 use protocol::features::{METADATA_VERSION, TOPIC_UNDELETE};
 
-use super::ConfigError;
 use super::resolve::{NodeDefaults, node_setting};
+use super::{ConfigError, node_keys, topic_keys};
 use crate::{ClusterImage, ConfigResource};
 
-const PROTECTION_KEY: &str = "ottla.deletion.protection";
+const PROTECTION_KEY: &str = topic_keys::OTTLA_DELETION_PROTECTION.name;
 const NEW_CLUSTER_PERIOD_MS: i64 = 3_600_000;
 
 /// For how long a deleted topic can be restored. 0 means that deletions are permanent.
@@ -15,7 +15,7 @@ pub fn undelete_period_ms(image: &ClusterImage, node: &NodeDefaults) -> i64 {
     if image.metadata_version() < TOPIC_UNDELETE {
         return 0;
     }
-    match node_setting::<i64>(image, node, "ottla.topic.undelete.ms") {
+    match node_setting(image, node, node_keys::OTTLA_TOPIC_UNDELETE_MS) {
         -1 if image.undelete.is_on_by_default => NEW_CLUSTER_PERIOD_MS,
         period => period.max(0),
     }

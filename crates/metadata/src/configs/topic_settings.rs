@@ -10,15 +10,12 @@ use protocol::{
 
 use super::{
     def::{ConfigError, list_items},
+    key::TopicKey,
     resolve::{NodeDefaults, topic_values},
     schema_settings::{self, SubjectNameStrategy},
-    topic_table::topic_def,
+    topic_keys::{self, CLEANUP_POLICY, MAX_COMPACTION_LAG_MS, MIN_COMPACTION_LAG_MS},
 };
 use crate::{ClusterImage, ConfigResource, PartitionRegistration};
-
-const CLEANUP_POLICY: &str = "cleanup.policy";
-const MIN_COMPACTION_LAG: &str = "min.compaction.lag.ms";
-const MAX_COMPACTION_LAG: &str = "max.compaction.lag.ms";
 
 /// A topic's `cleanup.policy`. If neither `delete` nor `compact` is set, all records are kept.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -102,7 +99,7 @@ impl TopicSettings {
         let lookup = TopicConfigLookup { image, topic, node };
         let policy = lookup.text(CLEANUP_POLICY);
         let policy = list_items(&policy);
-        let compression = match lookup.text("compression.type").as_str() {
+        let compression = match lookup.text(topic_keys::COMPRESSION_TYPE).as_str() {
             "uncompressed" => TopicCompression::Fixed(Compression::None),
             "gzip" => TopicCompression::Fixed(Compression::Gzip),
             "snappy" => TopicCompression::Fixed(Compression::Snappy),
@@ -117,31 +114,34 @@ impl TopicSettings {
             },
             compression,
             compression_level: lookup.compression_level(compression),
-            delete_retention: lookup.duration("delete.retention.ms"),
-            file_delete_delay: lookup.duration("file.delete.delay.ms"),
-            flush_messages: lookup.number("flush.messages").unsigned_abs(),
-            flush_interval: lookup.limit("flush.ms"),
-            index_interval_bytes: lookup.size("index.interval.bytes"),
-            max_compaction_lag: lookup.limit(MAX_COMPACTION_LAG),
-            max_decompressed_bytes: lookup.size("max.decompressed.message.bytes"),
-            max_message_bytes: lookup.size("max.message.bytes"),
-            timestamp_after_max: lookup.duration("message.timestamp.after.max.ms"),
-            timestamp_before_max: lookup.limit("message.timestamp.before.max.ms"),
-            timestamp_type: match lookup.text("message.timestamp.type").as_str() {
+            delete_retention: lookup.duration(topic_keys::DELETE_RETENTION_MS),
+            file_delete_delay: lookup.duration(topic_keys::FILE_DELETE_DELAY_MS),
+            flush_messages: lookup.number(topic_keys::FLUSH_MESSAGES).unsigned_abs(),
+            flush_interval: lookup.limit(topic_keys::FLUSH_MS),
+            index_interval_bytes: lookup.size(topic_keys::INDEX_INTERVAL_BYTES),
+            max_compaction_lag: lookup.limit(MAX_COMPACTION_LAG_MS),
+            max_decompressed_bytes: lookup.size(topic_keys::MAX_DECOMPRESSED_MESSAGE_BYTES),
+            max_message_bytes: lookup.size(topic_keys::MAX_MESSAGE_BYTES),
+            timestamp_after_max: lookup.duration(topic_keys::MESSAGE_TIMESTAMP_AFTER_MAX_MS),
+            timestamp_before_max: lookup.limit(topic_keys::MESSAGE_TIMESTAMP_BEFORE_MAX_MS),
+            timestamp_type: match lookup.text(topic_keys::MESSAGE_TIMESTAMP_TYPE).as_str() {
                 "LogAppendTime" => TimestampType::LogAppendTime,
                 _ => TimestampType::CreateTime,
             },
-            min_cleanable_dirty_ratio: lookup.text("min.cleanable.dirty.ratio").parse().unwrap_or(0.5),
-            min_compaction_lag: lookup.duration(MIN_COMPACTION_LAG),
-            preallocate: lookup.actual("preallocate"),
-            retention_bytes: u64::try_from(lookup.number("retention.bytes")).ok(),
-            retention: lookup.limit("retention.ms"),
+            min_cleanable_dirty_ratio: lookup
+                .text(topic_keys::MIN_CLEANABLE_DIRTY_RATIO)
+                .parse()
+                .unwrap_or(0.5),
+            min_compaction_lag: lookup.duration(MIN_COMPACTION_LAG_MS),
+            preallocate: lookup.flag(topic_keys::PREALLOCATE),
+            retention_bytes: u64::try_from(lookup.number(topic_keys::RETENTION_BYTES)).ok(),
+            retention: lookup.limit(topic_keys::RETENTION_MS),
             schema_validation: schema_settings::schema_validation(&lookup),
-            segment_bytes: lookup.size("segment.bytes"),
-            segment_index_bytes: lookup.size("segment.index.bytes"),
-            segment_age: lookup.duration("segment.ms"),
-            segment_jitter: lookup.duration("segment.jitter.ms"),
-            unclean_leader_election: lookup.actual("unclean.leader.election.enable"),
+            segment_bytes: lookup.size(topic_keys::SEGMENT_BYTES),
+            segment_index_bytes: lookup.size(topic_keys::SEGMENT_INDEX_BYTES),
+            segment_age: lookup.duration(topic_keys::SEGMENT_MS),
+            segment_jitter: lookup.duration(topic_keys::SEGMENT_JITTER_MS),
+            unclean_leader_election: lookup.flag(topic_keys::UNCLEAN_LEADER_ELECTION_ENABLE),
         }
     }
 
@@ -155,7 +155,7 @@ impl TopicSettings {
         super::topic_deletion::check(image, topic)?;
         let resource = ConfigResource::Topic(topic.clone());
         let keeps_all = image
-            .config(&resource, CLEANUP_POLICY)
+            .config(&resource, CLEANUP_POLICY.name)
             .is_some_and(|policy| list_items(policy).is_empty());
         if keeps_all && image.metadata_version() < NUMBERED_ENTRIES {
             return Err(ConfigError::Conflict(format!(
@@ -164,9 +164,9 @@ impl TopicSettings {
                 image.metadata_version()
             )));
         }
-        if [MIN_COMPACTION_LAG, MAX_COMPACTION_LAG]
+        if [MIN_COMPACTION_LAG_MS, MAX_COMPACTION_LAG_MS]
             .iter()
-            .all(|key| image.config(&resource, key).is_none())
+            .all(|key| image.config(&resource, key.name).is_none())
         {
             return Ok(());
         }
@@ -175,7 +175,7 @@ impl TopicSettings {
         match settings.max_compaction_lag.filter(|limit| least > *limit) {
             None => Ok(()),
             Some(limit) => Err(ConfigError::Conflict(format!(
-                "conflict topic config setting {MIN_COMPACTION_LAG} ({}) > {MAX_COMPACTION_LAG} ({})",
+                "conflict topic config setting {MIN_COMPACTION_LAG_MS} ({}) > {MAX_COMPACTION_LAG_MS} ({})",
                 least.as_millis(),
                 limit.as_millis()
             ))),
@@ -210,7 +210,7 @@ pub(super) fn default_min_insync_replicas(
         node: &nobody,
     };
     let configured = lookup
-        .find("min.insync.replicas")
+        .find(topic_keys::MIN_INSYNC_REPLICAS)
         .and_then(|value| value.parse::<usize>().ok());
     let built_in = if replication_factor >= 3 { 2 } else { 1 };
     configured.unwrap_or(built_in).min(replication_factor).max(1)
@@ -218,13 +218,13 @@ pub(super) fn default_min_insync_replicas(
 
 /// `unclean.leader.election.enable` of a topic.
 pub fn unclean_leader_election(image: &ClusterImage, topic: &TopicName, node: &NodeDefaults) -> bool {
-    TopicConfigLookup { image, topic, node }.actual("unclean.leader.election.enable")
+    TopicConfigLookup { image, topic, node }.flag(topic_keys::UNCLEAN_LEADER_ELECTION_ENABLE)
 }
 
 /// `flush.messages` of a topic.
 pub fn flush_messages(image: &ClusterImage, topic: &TopicName, node: &NodeDefaults) -> u64 {
     TopicConfigLookup { image, topic, node }
-        .number("flush.messages")
+        .number(topic_keys::FLUSH_MESSAGES)
         .unsigned_abs()
 }
 
@@ -235,19 +235,18 @@ pub(super) struct TopicConfigLookup<'a> {
 }
 
 impl TopicConfigLookup<'_> {
-    fn find(&self, key: &'static str) -> Option<String> {
-        let def = topic_def(key)?;
-        topic_values(self.image, self.topic, def, self.node)
+    fn find<T>(&self, key: TopicKey<T>) -> Option<String> {
+        topic_values(self.image, self.topic, key.def, self.node)
             .next()
             .map(|found| found.value.trim().to_owned())
     }
 
-    pub(super) fn text(&self, key: &'static str) -> String {
+    pub(super) fn text<T: std::str::FromStr>(&self, key: TopicKey<T>) -> String {
         self.find(key)
-            .expect("a key that is looked up by text is in the table, with a default")
+            .expect("only a key of type NoDefault has no default")
     }
 
-    pub(super) fn number(&self, key: &'static str) -> i64 {
+    pub(super) fn number(&self, key: TopicKey<i64>) -> i64 {
         // The value has already been validated.
         self.text(key)
             .parse()
@@ -257,10 +256,10 @@ impl TopicConfigLookup<'_> {
     /// The codec's configured level, or `None` if it is the value that selects the codec's default.
     fn compression_level(&self, compression: TopicCompression) -> Option<i32> {
         let (key, codec_s_own) = match compression {
-            TopicCompression::Fixed(Compression::Gzip) => ("compression.gzip.level", -1),
+            TopicCompression::Fixed(Compression::Gzip) => (topic_keys::COMPRESSION_GZIP_LEVEL, -1),
             // Kafka's default level selects a different compressor than the other levels.
-            TopicCompression::Fixed(Compression::Lz4) => ("compression.lz4.level", 9),
-            TopicCompression::Fixed(Compression::Zstd) => ("compression.zstd.level", 3),
+            TopicCompression::Fixed(Compression::Lz4) => (topic_keys::COMPRESSION_LZ4_LEVEL, 9),
+            TopicCompression::Fixed(Compression::Zstd) => (topic_keys::COMPRESSION_ZSTD_LEVEL, 3),
             TopicCompression::Fixed(Compression::None | Compression::Snappy) | TopicCompression::Producer => {
                 return None;
             }
@@ -269,20 +268,20 @@ impl TopicConfigLookup<'_> {
         (level != codec_s_own).then_some(level)
     }
 
-    pub(super) fn actual(&self, key: &'static str) -> bool {
+    pub(super) fn flag(&self, key: TopicKey<bool>) -> bool {
         self.text(key).eq_ignore_ascii_case("true")
     }
 
-    fn size(&self, key: &'static str) -> u32 {
+    fn size(&self, key: TopicKey<i64>) -> u32 {
         u32::try_from(self.number(key)).unwrap_or(0)
     }
 
-    fn duration(&self, key: &'static str) -> Duration {
+    fn duration(&self, key: TopicKey<i64>) -> Duration {
         Duration::from_millis(u64::try_from(self.number(key)).unwrap_or(0))
     }
 
     /// Reads a duration setting. Returns `None` for −1 and `Long.MAX_VALUE`, which mean that there is no limit.
-    fn limit(&self, key: &'static str) -> Option<Duration> {
+    fn limit(&self, key: TopicKey<i64>) -> Option<Duration> {
         u64::try_from(self.number(key))
             .ok()
             .filter(|&millis| millis < i64::MAX as u64)

@@ -5,11 +5,9 @@ use super::{
     absent::is_known_but_absent,
     connection_limits::CONNECTION_LIMITS,
     def::{ConfigDef, ConfigError, ConfigType, UpdateMode, ValidValues, list_items},
-    group_table::group_def,
     ignored_keys::ignored_def,
     listener_keys,
-    node_table::node_def,
-    topic_table::topic_def,
+    node_keys::node_def,
 };
 
 /// The level at which a configuration key is set.
@@ -45,14 +43,14 @@ impl ConfigScope {
             Self::Topic => TOPIC_CONFIGS,
             Self::Group => GROUP_CONFIGS,
             Self::ClientMetrics => CLIENT_METRICS_CONFIGS,
-            Self::Broker | Self::ClusterDefault | Self::Node => NODE_CONFIGS,
+            Self::Broker | Self::ClusterDefault | Self::Node => &NODE_CONFIGS,
         }
     }
 
     fn definition(self, key: &str) -> Result<&'static ConfigDef, ConfigError> {
         let found = match self {
-            Self::Topic => topic_def(key),
-            Self::Group => group_def(key),
+            Self::Topic => TOPIC_CONFIGS.iter().find(|def| def.name == key),
+            Self::Group => GROUP_CONFIGS.iter().find(|def| def.name == key),
             Self::ClientMetrics => CLIENT_METRICS_CONFIGS.iter().find(|def| def.name == key),
             Self::Broker | Self::ClusterDefault => node_def(key).or_else(|| ignored_def(key)),
             Self::Node => node_def(key).or_else(|| listener_keys::listener_def(key)),
@@ -150,7 +148,7 @@ mod tests {
         let tables = [
             TOPIC_CONFIGS,
             GROUP_CONFIGS,
-            NODE_CONFIGS,
+            NODE_CONFIGS.as_slice(),
             IGNORED_CONFIGS,
             CLIENT_METRICS_CONFIGS,
         ];
@@ -163,7 +161,7 @@ mod tests {
         }
         assert!(TOPIC_CONFIGS.is_sorted_by_key(|def| def.name));
         assert!(GROUP_CONFIGS.is_sorted_by_key(|def| def.name));
-        assert!(NODE_CONFIGS.is_sorted_by_key(|def| def.name));
+        assert!(NODE_CONFIGS.is_sorted_by(|a, b| a.name < b.name));
     }
 
     #[test]

@@ -2,6 +2,8 @@
 
 use std::{collections::BTreeMap, num::NonZeroU64, time::Duration};
 
+use metadata::configs::topic_keys;
+
 use super::FindingLevel::{Blocker, Unchecked, Warning};
 use super::{FindingCollector, SourceObservation, TargetObservation};
 use crate::client::{ConfigEntry, NamedPartition};
@@ -123,10 +125,10 @@ fn free_bytes(target: &TargetObservation, findings: &mut FindingCollector) -> Op
 
 fn check_retention(source: &SourceObservation, copy_time: Duration, findings: &mut FindingCollector) {
     for (configs, topics) in source.configurations() {
-        let policy = ConfigEntry::value_of(configs, "cleanup.policy").unwrap_or("delete");
+        let policy = ConfigEntry::value_of(configs, topic_keys::CLEANUP_POLICY.name).unwrap_or("delete");
         for (cleanup, key, loss) in [
-            ("delete", "retention.ms", "records"),
-            ("compact", "delete.retention.ms", "tombstones"),
+            ("delete", topic_keys::RETENTION_MS.name, "records"),
+            ("compact", topic_keys::DELETE_RETENTION_MS.name, "tombstones"),
         ] {
             // A negative value means no limit, and does not parse.
             let millis = ConfigEntry::value_of(configs, key).and_then(|value| value.parse().ok());

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use metadata::configs::node_keys;
 use protocol::ErrorCode;
 
 use super::FindingLevel::{Blocker, Note, Warning};
@@ -125,7 +126,7 @@ fn check_transactions(source: &SourceObservation, findings: &mut FindingCollecto
 
     let coordinated: BTreeSet<_> = open().map(|transaction| transaction.producer_id).collect();
     let timeouts = broker_configs(&source.brokers).filter_map(|(_, configs)| {
-        ConfigEntry::value_of(configs, "transaction.max.timeout.ms")?
+        ConfigEntry::value_of(configs, node_keys::TRANSACTION_MAX_TIMEOUT_MS.name)?
             .parse()
             .ok()
     });

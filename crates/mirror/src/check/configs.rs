@@ -1,6 +1,6 @@
 //! Checks the configuration of the source's topics and brokers against what Ottla supports.
 
-use metadata::configs::{ConfigDef, ConfigScope, TOPIC_CONFIGS, list_items, validate};
+use metadata::configs::{ConfigDef, ConfigScope, TOPIC_CONFIGS, list_items, node_keys, validate};
 use protocol::TopicName;
 
 use super::FindingLevel::{self, Blocker, Note, Warning};
@@ -214,11 +214,11 @@ fn has_sasl_listener(configs: &[ConfigEntry]) -> bool {
             .split(',')
             .map(str::trim)
     };
-    items("listeners")
+    items(node_keys::LISTENERS.name)
         .filter_map(|listener| listener.split_once(':'))
         .any(|(name, _)| {
-            let mut mapped =
-                items("listener.security.protocol.map").filter_map(|entry| entry.split_once(':'));
+            let mut mapped = items(node_keys::LISTENER_SECURITY_PROTOCOL_MAP.name)
+                .filter_map(|entry| entry.split_once(':'));
             let protocol = mapped
                 .find(|(mapped, _)| mapped.eq_ignore_ascii_case(name))
                 .map_or(name, |(_, protocol)| protocol);
@@ -262,7 +262,7 @@ fn broker_problem(
                 "Set delegation.token.secret.key on the target's brokers, and create new tokens there.",
             )
         }
-        _ if key.ends_with("sasl.enabled.mechanisms")
+        _ if key.ends_with(node_keys::SASL_ENABLED_MECHANISMS.name)
             && value.contains("GSSAPI")
             && has_sasl_listener(configs) =>
         {

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use metadata::configs::{
     ConfigScope, NodeDefaults, SCHEMA_REGISTRY_KEY, SCHEMA_VALIDATION_KEYS, TIERING_KEY, TopicSettings,
-    is_tiering_key, validate,
+    is_tiering_key, topic_keys, validate,
 };
 use metadata::{ClusterImage, ConfigResource, records};
 use protocol::TopicName;
@@ -16,16 +16,16 @@ use crate::client::{BrokerError, ClusterMetadata, ConfigEntry, ConfigSource, Top
 /// The keys that decide which records a topic accepts and keeps. They are set here even if the source has them only as defaults,
 /// because this cluster's defaults may differ.
 const PINNED_KEYS: [&str; 10] = [
-    "cleanup.policy",
-    "delete.retention.ms",
-    "max.compaction.lag.ms",
-    "max.message.bytes",
-    "message.timestamp.after.max.ms",
-    "message.timestamp.before.max.ms",
-    "message.timestamp.type",
-    "min.compaction.lag.ms",
-    "retention.bytes",
-    "retention.ms",
+    topic_keys::CLEANUP_POLICY.name,
+    topic_keys::DELETE_RETENTION_MS.name,
+    topic_keys::MAX_COMPACTION_LAG_MS.name,
+    topic_keys::MAX_MESSAGE_BYTES.name,
+    topic_keys::MESSAGE_TIMESTAMP_AFTER_MAX_MS.name,
+    topic_keys::MESSAGE_TIMESTAMP_BEFORE_MAX_MS.name,
+    topic_keys::MESSAGE_TIMESTAMP_TYPE.name,
+    topic_keys::MIN_COMPACTION_LAG_MS.name,
+    topic_keys::RETENTION_BYTES.name,
+    topic_keys::RETENTION_MS.name,
 ];
 /// The key that limits timestamps in both directions before Kafka 3.6.
 const TIMESTAMP_DIFFERENCE_KEY: &str = "message.timestamp.difference.max.ms";
@@ -33,10 +33,10 @@ const TIMESTAMP_DIFFERENCE_KEY: &str = "message.timestamp.difference.max.ms";
 const KEEP_TOMBSTONES_MS: &str = "3155760000000";
 /// The keys about durability. They are copied when the topic is created, and then belong to this cluster's operator.
 const INITIAL_KEYS: [&str; 4] = [
-    "flush.messages",
-    "flush.ms",
-    "min.insync.replicas",
-    "unclean.leader.election.enable",
+    topic_keys::FLUSH_MESSAGES.name,
+    topic_keys::FLUSH_MS.name,
+    topic_keys::MIN_INSYNC_REPLICAS.name,
+    topic_keys::UNCLEAN_LEADER_ELECTION_ENABLE.name,
 ];
 
 /// How a topic of the source relates to this cluster.
@@ -354,7 +354,9 @@ impl<'a> TopicPlanner<'a> {
                 continue;
             }
             // Each cluster has its own store, so its operator decides about a tiered mirror's uploads and local copies.
-            if is_tiered && is_tiering_key(key) || becomes_tiered && key == "remote.log.copy.disable" {
+            if is_tiered && is_tiering_key(key)
+                || becomes_tiered && key == topic_keys::REMOTE_LOG_COPY_DISABLE.name
+            {
                 continue;
             }
             let limits_disk =
@@ -366,7 +368,7 @@ impl<'a> TopicPlanner<'a> {
             let Some(value) = entry.value.as_deref() else {
                 continue;
             };
-            let value = if key == "delete.retention.ms" && value.starts_with('-') {
+            let value = if key == topic_keys::DELETE_RETENTION_MS.name && value.starts_with('-') {
                 KEEP_TOMBSTONES_MS
             } else {
                 value
@@ -391,7 +393,7 @@ impl<'a> TopicPlanner<'a> {
                     format!("set {key}=true once this cluster's registry has the schemas")
                 }
                 // Operators use it to stop writes at the source before a promotion.
-                Ok(()) if key == "max.message.bytes" && value.trim() == "0" => {
+                Ok(()) if key == topic_keys::MAX_MESSAGE_BYTES.name && value.trim() == "0" => {
                     "max.message.bytes=0 would reject every write".to_owned()
                 }
                 Ok(()) => {
@@ -407,8 +409,8 @@ impl<'a> TopicPlanner<'a> {
         // From Kafka 3.6 to 3.9, the old key applies in each direction whose own key is unlimited.
         let difference = ConfigEntry::value_of(configs, TIMESTAMP_DIFFERENCE_KEY);
         for key in [
-            "message.timestamp.after.max.ms",
-            "message.timestamp.before.max.ms",
+            topic_keys::MESSAGE_TIMESTAMP_AFTER_MAX_MS.name,
+            topic_keys::MESSAGE_TIMESTAMP_BEFORE_MAX_MS.name,
         ] {
             let is_unlimited =
                 ConfigEntry::value_of(configs, key).is_none_or(|value| value.parse::<i64>() == Ok(i64::MAX));
@@ -419,8 +421,11 @@ impl<'a> TopicPlanner<'a> {
             }
         }
         for (local_key, total_key) in [
-            ("local.retention.ms", "retention.ms"),
-            ("local.retention.bytes", "retention.bytes"),
+            (topic_keys::LOCAL_RETENTION_MS.name, topic_keys::RETENTION_MS.name),
+            (
+                topic_keys::LOCAL_RETENTION_BYTES.name,
+                topic_keys::RETENTION_BYTES.name,
+            ),
         ] {
             // A local retention above the source's new total would make the controller reject all of the topic's changes.
             let resource = ConfigResource::Topic(name.clone());

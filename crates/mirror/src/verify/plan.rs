@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use metadata::configs::topic_keys;
 use protocol::{BrokerId, ErrorCode, Offset, TopicId, TopicName};
 
 use super::ClusterSide::{Source, Target};
@@ -161,7 +162,7 @@ async fn compacted_topics(
     partitions: &[NamedPartition],
 ) -> Result<ResultsByKey<TopicName, bool>, ClientError> {
     let is_compacted = |configs: Vec<ConfigEntry>| {
-        let policy = ConfigEntry::value_of(&configs, "cleanup.policy");
+        let policy = ConfigEntry::value_of(&configs, topic_keys::CLEANUP_POLICY.name);
         policy.is_some_and(|policy| policy.contains("compact"))
     };
     let topics = Vec::from_iter(

@@ -12,6 +12,7 @@ use std::{fs, io, path::Path};
 use anyhow::{Context, bail, ensure};
 use broker::config::HostPort;
 use controller::{first_credentials, imported_metadata, initial_controllers};
+use metadata::configs::node_keys;
 use protocol::{ClusterId, DirectoryId};
 use storage::format::{kafka_directory, meta_properties};
 
@@ -107,7 +108,10 @@ fn reject_unlisted_controllers(
         InitialQuorum::Voters(voters) if voters.len() == 1 => Some(&voters[0].1),
         _ => return Ok(()),
     };
-    let (values, auto_join) = (&node.properties.values, "controller.quorum.auto.join.enable");
+    let (values, auto_join) = (
+        &node.properties.values,
+        node_keys::CONTROLLER_QUORUM_AUTO_JOIN_ENABLE.name,
+    );
     let sign = match replica_count_above_one(values) {
         _ if values
             .get(auto_join)

@@ -3,6 +3,7 @@
 use std::{path::PathBuf, process::ExitCode};
 
 use anyhow::Context;
+use metadata::configs::node_keys;
 use protocol::{ClusterId, DirectoryId};
 use storage::format::meta_properties;
 
@@ -43,25 +44,31 @@ impl DevArgs {
         );
         let properties = ConfigLayers::default()
             .with_values([
-                ("process.roles", "broker,controller".to_owned()),
-                ("node.id", "1".to_owned()),
-                ("controller.quorum.voters", format!("1@127.0.0.1:{controller}")),
-                ("listeners", listeners),
-                ("inter.broker.listener.name", "INTERNAL".to_owned()),
-                ("controller.listener.names", "CONTROLLER".to_owned()),
-                ("log.dirs", self.data.join("logs").display().to_string()),
+                (node_keys::PROCESS_ROLES.name, "broker,controller".to_owned()),
+                (node_keys::NODE_ID.name, "1".to_owned()),
                 (
-                    "metadata.log.dir",
+                    node_keys::CONTROLLER_QUORUM_VOTERS.name,
+                    format!("1@127.0.0.1:{controller}"),
+                ),
+                (node_keys::LISTENERS.name, listeners),
+                (node_keys::INTER_BROKER_LISTENER_NAME.name, "INTERNAL".to_owned()),
+                (node_keys::CONTROLLER_LISTENER_NAMES.name, "CONTROLLER".to_owned()),
+                (
+                    node_keys::LOG_DIRS.name,
+                    self.data.join("logs").display().to_string(),
+                ),
+                (
+                    node_keys::METADATA_LOG_DIR.name,
                     self.data.join("metadata").display().to_string(),
                 ),
                 (
-                    "ottla.tier.url",
+                    node_keys::OTTLA_TIER_URL.name,
                     std::path::absolute(self.data.join("tier"))?.display().to_string(),
                 ),
-                ("default.replication.factor", "1".to_owned()),
-                ("offsets.topic.replication.factor", "1".to_owned()),
+                (node_keys::DEFAULT_REPLICATION_FACTOR.name, "1".to_owned()),
+                (node_keys::OFFSETS_TOPIC_REPLICATION_FACTOR.name, "1".to_owned()),
                 // As in Kafka's sample configuration, a new group does not wait for more members.
-                ("group.initial.rebalance.delay.ms", "0".to_owned()),
+                (node_keys::GROUP_INITIAL_REBALANCE_DELAY_MS.name, "0".to_owned()),
             ])
             .with_environment(std::env::vars())
             .with_settings(&self.settings)?

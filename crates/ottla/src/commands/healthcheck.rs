@@ -12,6 +12,7 @@ use std::{
 };
 
 use anyhow::{Context, ensure};
+use metadata::configs::node_keys;
 use properties::client_file::DEFAULT_BOOTSTRAP_SERVER;
 use security::tls::{ClientAuth, StorePasswords};
 use transport::HealthCheckTls;
@@ -127,9 +128,9 @@ fn first_server(list: &str) -> &str {
 /// defaults.
 fn is_configured(node: &NodeConfig) -> bool {
     let keys = [
-        "process.roles",
-        "listeners",
-        "advertised.listeners",
+        node_keys::PROCESS_ROLES.name,
+        node_keys::LISTENERS.name,
+        node_keys::ADVERTISED_LISTENERS.name,
         "zookeeper.connect",
     ];
     keys.iter()

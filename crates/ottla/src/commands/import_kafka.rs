@@ -9,7 +9,7 @@ use import::KafkaNodePaths;
 use import::from_kafka::{ImportPlan, OttlaNodePaths};
 use indicatif::{HumanBytes, HumanDuration};
 use metadata::ConfigResource;
-use metadata::configs::{NodeDefaults, TopicSettings};
+use metadata::configs::{NodeDefaults, TopicSettings, topic_keys};
 use metadata::state_kinds::StateKind;
 
 use super::copy_progress::with_progress;
@@ -180,7 +180,10 @@ fn print_summary(plan: &ImportPlan, node: &NodeConfig) {
         .keys()
         .filter(|name| {
             image
-                .config(&ConfigResource::Topic((*name).clone()), "retention.ms")
+                .config(
+                    &ConfigResource::Topic((*name).clone()),
+                    topic_keys::RETENTION_MS.name,
+                )
                 .is_none()
         })
         .map(|name| TopicSettings::resolve(image, name, &defaults))

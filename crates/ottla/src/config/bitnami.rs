@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use anyhow::{Context, bail, ensure};
-use metadata::configs::{list_items, listener_prefix};
+use metadata::configs::{list_items, listener_prefix, node_keys};
 use properties::jaas_file::{JaasSource, jvm_options};
 use security::{Secret, node::BITNAMI_DEFAULT_PASSWORD as DEFAULT_PASSWORD};
 
@@ -163,7 +163,7 @@ impl BitnamiVariables {
             return Ok(());
         }
         draft.set_default(
-            "ssl.client.auth",
+            node_keys::SSL_CLIENT_AUTH.name,
             self.get("TLS_CLIENT_AUTH").unwrap_or("required"),
             SOURCE,
         );
@@ -196,21 +196,23 @@ impl BitnamiVariables {
             _ => bail!("KAFKA_TLS_TYPE={kind}: expected JKS or PEM"),
         };
         if let Some(password) = self.get("CERTIFICATE_PASSWORD") {
-            draft.set_default("ssl.key.password", password, SOURCE);
+            draft.set_default(node_keys::SSL_KEY_PASSWORD.name, password, SOURCE);
             if !is_pem {
-                draft.set_default("ssl.keystore.password", password, SOURCE);
-                draft.set_default("ssl.truststore.password", password, SOURCE);
+                draft.set_default(node_keys::SSL_KEYSTORE_PASSWORD.name, password, SOURCE);
+                draft.set_default(node_keys::SSL_TRUSTSTORE_PASSWORD.name, password, SOURCE);
             }
         }
         let trust_store = self.get("TLS_TRUSTSTORE_FILE").map(str::to_owned);
         let trust_store =
             trust_store.or_else(|| find(&format!("kafka.truststore.{}", kind.to_ascii_lowercase())));
-        if let Some(path) = trust_store.filter(|_| !draft.has("ssl.truststore.certificates")) {
-            draft.set_default("ssl.truststore.type", &kind, SOURCE);
-            draft.set_default("ssl.truststore.location", &path, SOURCE);
+        if let Some(path) = trust_store.filter(|_| !draft.has(node_keys::SSL_TRUSTSTORE_CERTIFICATES.name)) {
+            draft.set_default(node_keys::SSL_TRUSTSTORE_TYPE.name, &kind, SOURCE);
+            draft.set_default(node_keys::SSL_TRUSTSTORE_LOCATION.name, &path, SOURCE);
         }
-        let names_keys =
-            |key: &String| key.ends_with("ssl.keystore.location") || key.ends_with("ssl.keystore.key");
+        let names_keys = |key: &String| {
+            key.ends_with(node_keys::SSL_KEYSTORE_LOCATION.name)
+                || key.ends_with(node_keys::SSL_KEYSTORE_KEY.name)
+        };
         if draft.values.keys().any(names_keys) {
             return Ok(());
         }
@@ -222,16 +224,23 @@ impl BitnamiVariables {
                 )
             })
         };
-        draft.set_default("ssl.keystore.type", &kind, SOURCE);
+        draft.set_default(node_keys::SSL_KEYSTORE_TYPE.name, &kind, SOURCE);
         if is_pem {
             for (key, name) in [
-                ("ssl.keystore.key", "kafka.keystore.key"),
-                ("ssl.keystore.certificate.chain", "kafka.keystore.pem"),
+                (node_keys::SSL_KEYSTORE_KEY.name, "kafka.keystore.key"),
+                (
+                    node_keys::SSL_KEYSTORE_CERTIFICATE_CHAIN.name,
+                    "kafka.keystore.pem",
+                ),
             ] {
                 draft.set_default(key, &files.read(&required(name)?)?, SOURCE);
             }
         } else {
-            draft.set_default("ssl.keystore.location", &required("kafka.keystore.jks")?, SOURCE);
+            draft.set_default(
+                node_keys::SSL_KEYSTORE_LOCATION.name,
+                &required("kafka.keystore.jks")?,
+                SOURCE,
+            );
         }
         Ok(())
     }
@@ -248,23 +257,27 @@ impl BitnamiVariables {
             return Ok(Vec::new());
         }
         draft.set_default(
-            "sasl.enabled.mechanisms",
+            node_keys::SASL_ENABLED_MECHANISMS.name,
             "PLAIN,SCRAM-SHA-256,SCRAM-SHA-512",
             SOURCE,
         );
         let mut jaas_files = CONFIG_DIRS.iter().map(|dir| format!("{dir}/kafka_jaas.conf"));
         let jaas_file = jaas_files.find(|path| files.exists(path));
         if let Some(path) = &jaas_file {
-            draft.set_default("ottla.sasl.jaas.file", path, SOURCE);
+            draft.set_default(node_keys::OTTLA_SASL_JAAS_FILE.name, path, SOURCE);
         }
-        let has_jaas_file = self.has_jaas_option || draft.has("ottla.sasl.jaas.file");
+        let has_jaas_file = self.has_jaas_option || draft.has(node_keys::OTTLA_SASL_JAAS_FILE.name);
         let mut clients = self.clients()?;
         let inter_broker = self.login("INTER_BROKER", "user");
         let controller = self.login("CONTROLLER", "controller_user");
         let mut scram = BTreeMap::new();
         let mut in_use = Vec::new();
         // The default user is not created if the operator defines the users in another way.
-        let has_own_users = has_jaas_file || draft.values.keys().any(|key| key.ends_with("sasl.jaas.config"));
+        let has_own_users = has_jaas_file
+            || draft
+                .values
+                .keys()
+                .any(|key| key.ends_with(node_keys::SASL_JAAS_CONFIG.name));
         let has_client_passwords = self
             .get("CLIENT_PASSWORDS")
             .or_else(|| self.get("BROKER_PASSWORD"))
@@ -293,10 +306,10 @@ impl BitnamiVariables {
             let prefix = listener_prefix(&name);
             let is_controller = draft.controller_listener_names().contains(&name);
             let own = if is_controller {
-                Some((controller, "sasl.mechanism.controller.protocol"))
+                Some((controller, node_keys::SASL_MECHANISM_CONTROLLER_PROTOCOL.name))
             } else {
                 (draft.inter_broker_listener() == name)
-                    .then_some((inter_broker, "sasl.mechanism.inter.broker.protocol"))
+                    .then_some((inter_broker, node_keys::SASL_MECHANISM_INTER_BROKER_PROTOCOL.name))
             };
             let mut own_mechanism = String::new();
             if let Some((_, key)) = own {
@@ -351,7 +364,7 @@ impl BitnamiVariables {
             }
         }
         // A dedicated controller has no inter-broker listener, but must create that user too.
-        if let Some(mechanism) = draft.get("sasl.mechanism.inter.broker.protocol")
+        if let Some(mechanism) = draft.get(node_keys::SASL_MECHANISM_INTER_BROKER_PROTOCOL.name)
             && self.get("INTER_BROKER_USER").is_some()
             && (allows_defaults || has_password("INTER_BROKER"))
         {
@@ -405,13 +418,13 @@ impl BitnamiVariables {
 /// Whether the node is a broker and the only controller, at a loopback address.
 fn is_alone(draft: &UnvalidatedNodeConfig) -> bool {
     let is_local = |voter: &str| voter.contains("@localhost:") || voter.contains("@127.0.0.1:");
-    draft.list("process.roles").len() == 2
-        && matches!(draft.list("controller.quorum.voters")[..], [voter] if is_local(voter))
+    draft.list(node_keys::PROCESS_ROLES.name).len() == 2
+        && matches!(draft.list(node_keys::CONTROLLER_QUORUM_VOTERS.name)[..], [voter] if is_local(voter))
 }
 
 /// The SASL mechanisms that are enabled on the listener with this configuration key prefix.
 fn mechanisms(draft: &UnvalidatedNodeConfig, prefix: &str) -> Vec<String> {
-    let key = "sasl.enabled.mechanisms";
+    let key = node_keys::SASL_ENABLED_MECHANISMS.name;
     let list = draft.get(&format!("{prefix}{key}")).or_else(|| draft.get(key));
     let list = list_items(list.unwrap_or_default());
     list.into_iter().map(str::to_ascii_uppercase).collect()

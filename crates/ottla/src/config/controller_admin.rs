@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use broker::config::{ListenerConfig, SecurityProtocol};
 use broker::serving_node::ControllerAdminConfig;
-use metadata::configs::NodeDefaults;
+use metadata::configs::{NodeDefaults, node_keys};
 use transport::ListenerStores;
 
 use super::node::delegation_token_key;
@@ -55,8 +55,9 @@ impl NodeConfig {
             delegation_token_key: delegation_token_key(&reader),
             node_defaults: NodeDefaults::of_broker(self.node_id, self.properties.values.clone())
                 .hiding(self.properties.sensitive_keys()),
-            idle: reader.millis_or_never("connections.max.idle.ms")?,
-            socket_request_max_bytes: MAX_REQUEST_BYTES.min(reader.number("socket.request.max.bytes")?),
+            idle: reader.millis_or_never(node_keys::CONNECTIONS_MAX_IDLE_MS)?,
+            socket_request_max_bytes: MAX_REQUEST_BYTES
+                .min(reader.number(node_keys::SOCKET_REQUEST_MAX_BYTES)?),
         })
     }
 }

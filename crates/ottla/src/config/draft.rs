@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use metadata::configs::list_items;
+use metadata::configs::{list_items, node_keys};
 
 use super::properties::ConfigKeySources;
 
@@ -49,28 +49,31 @@ impl UnvalidatedNodeConfig {
     /// The upper-case names in `listeners`.
     pub(super) fn listener_names(&self) -> Vec<String> {
         let names = self
-            .list("listeners")
+            .list(node_keys::LISTENERS.name)
             .into_iter()
             .filter_map(|entry| entry.split(':').next());
         names.map(str::to_ascii_uppercase).collect()
     }
 
     pub(super) fn controller_listener_names(&self) -> Vec<String> {
-        let names = list_items(self.get("controller.listener.names").unwrap_or("CONTROLLER"));
+        let names = list_items(
+            self.get(node_keys::CONTROLLER_LISTENER_NAMES.name)
+                .unwrap_or("CONTROLLER"),
+        );
         names.into_iter().map(str::to_ascii_uppercase).collect()
     }
 
     /// The name of the listener on which brokers reach each other.
     pub(super) fn inter_broker_listener(&self) -> String {
-        let named = self.get("inter.broker.listener.name");
-        let named = named.or_else(|| self.get("security.inter.broker.protocol"));
+        let named = self.get(node_keys::INTER_BROKER_LISTENER_NAME.name);
+        let named = named.or_else(|| self.get(node_keys::SECURITY_INTER_BROKER_PROTOCOL.name));
         named.unwrap_or("INTERNAL").to_ascii_uppercase()
     }
 
     /// The names of the listeners that this node serves or connects to and whose security protocol, in upper case,
     /// satisfies `matches`.
     pub(super) fn listeners_with(&self, matches: impl Fn(&str) -> bool) -> Vec<String> {
-        let map = self.list("listener.security.protocol.map");
+        let map = self.list(node_keys::LISTENER_SECURITY_PROTOCOL_MAP.name);
         let map: BTreeMap<String, String> = map
             .into_iter()
             .filter_map(|entry| entry.split_once(':'))

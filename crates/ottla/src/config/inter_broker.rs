@@ -11,6 +11,7 @@ use broker::config::{
     HostPort, InterBrokerListenerClientAccess, InterBrokerListenerServingClients, ListenerConfig,
     SecurityProtocol,
 };
+use metadata::configs::node_keys;
 use security::tls::ClientAuth;
 
 use super::listeners::{Listener, ProtocolMap, parse_list};
@@ -20,9 +21,9 @@ use super::security::client_listener;
 
 /// The default name of the inter-broker listener.
 pub(super) const INTERNAL: &str = "INTERNAL";
-pub(super) const NAME_KEY: &str = "inter.broker.listener.name";
-pub(super) const PROTOCOL_KEY: &str = "security.inter.broker.protocol";
-pub(super) const CLIENTS_KEY: &str = "ottla.inter.broker.listener.clients";
+pub(super) const NAME_KEY: &str = node_keys::INTER_BROKER_LISTENER_NAME.name;
+pub(super) const PROTOCOL_KEY: &str = node_keys::SECURITY_INTER_BROKER_PROTOCOL.name;
+pub(super) const CLIENTS_KEY: &str = node_keys::OTTLA_INTER_BROKER_LISTENER_CLIENTS.name;
 /// The distance from a broker's client port to its internal port, if no configured listener serves inter-node traffic.
 const INTERNAL_PORT_DISTANCE: u16 = 10_000;
 
@@ -126,7 +127,7 @@ pub(super) fn sort_listeners(
     let listener = client_listener(reader, inter_broker.clone(), protocol)?;
     let has_client_auth = reader
         .of_listener(&listener.name)
-        .text("ssl.client.auth")
+        .text(node_keys::SSL_CLIENT_AUTH.name)
         .is_some();
     let with_node_certificates = if is_needed || (is_wanted && has_client_auth) {
         InterBrokerListenerClientAccess::AsConfigured
@@ -176,7 +177,10 @@ fn is_wildcard(address: &HostPort) -> bool {
 fn loopback_port(reader: &ConfigReader<'_>, first: &HostPort) -> anyhow::Result<u16> {
     let (client, listeners) = (
         first.port,
-        parse_list("listeners", &reader.or_default("listeners")?)?,
+        parse_list(
+            node_keys::LISTENERS.name,
+            &reader.or_default(node_keys::LISTENERS.name)?,
+        )?,
     );
     let is_free = |port: &u16| {
         !listeners.iter().any(|Listener { address, .. }| {
@@ -205,7 +209,7 @@ fn replaces_loopback(
         SecurityProtocol::SaslPlaintext | SecurityProtocol::SaslSsl => return wanted.has_sasl(),
         SecurityProtocol::Ssl => {
             let configures_loopback = protocols.get(INTERNAL).is_some()
-                || reader.text("ottla.internal.tls").is_some()
+                || reader.text(node_keys::OTTLA_INTERNAL_TLS.name).is_some()
                 || reader
                     .values()
                     .keys()
@@ -215,7 +219,8 @@ fn replaces_loopback(
         SecurityProtocol::Plaintext => {}
     }
     // The one exception is an open cluster without room for the loopback port, where 0.1.0 did not start.
-    let is_open = reader.text("authorizer.class.name").is_none() && !listeners.iter().any(authenticates);
+    let is_open =
+        reader.text(node_keys::AUTHORIZER_CLASS_NAME.name).is_none() && !listeners.iter().any(authenticates);
     is_open && loopback_port(reader, &listeners[0].bind).is_err()
 }
 

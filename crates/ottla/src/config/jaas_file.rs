@@ -5,7 +5,7 @@
 use std::collections::BTreeSet;
 
 use anyhow::ensure;
-use metadata::configs::{HIDDEN, listener_prefix};
+use metadata::configs::{HIDDEN, listener_prefix, node_keys};
 use properties::jaas_file::{JAAS_FILE_KEY, JaasSource};
 use security::jaas::module_for;
 
@@ -59,12 +59,15 @@ pub(super) fn apply(properties: &mut Properties, jvm_options: &str) -> anyhow::R
 fn unset_logins(reader: &ConfigReader<'_>) -> anyhow::Result<BTreeSet<(String, String)>> {
     let protocols = ProtocolMap::parse(
         reader
-            .text("listener.security.protocol.map")
+            .text(node_keys::LISTENER_SECURITY_PROTOCOL_MAP.name)
             .map_or("", String::as_str),
     )?;
-    let own = parse_list("listeners", &reader.or_default("listeners")?)?;
+    let own = parse_list(
+        node_keys::LISTENERS.name,
+        &reader.or_default(node_keys::LISTENERS.name)?,
+    )?;
     // A broker logs in to the controllers' listener, which is not among its own.
-    let controllers = reader.list("controller.listener.names");
+    let controllers = reader.list(node_keys::CONTROLLER_LISTENER_NAMES.name);
     let names = own.into_iter().map(|listener| listener.name).chain(controllers);
     let mut unset = BTreeSet::new();
     for name in names.map(|name| name.to_ascii_uppercase()) {
@@ -72,17 +75,17 @@ fn unset_logins(reader: &ConfigReader<'_>) -> anyhow::Result<BTreeSet<(String, S
             continue;
         }
         let listener = reader.of_listener(&name);
-        let mut mechanisms = listener.list_or_default("sasl.enabled.mechanisms")?;
+        let mut mechanisms = listener.list_or_default(node_keys::SASL_ENABLED_MECHANISMS.name)?;
         for key in [
-            "sasl.mechanism.inter.broker.protocol",
-            "sasl.mechanism.controller.protocol",
+            node_keys::SASL_MECHANISM_INTER_BROKER_PROTOCOL.name,
+            node_keys::SASL_MECHANISM_CONTROLLER_PROTOCOL.name,
         ] {
             mechanisms.extend(reader.list(key));
         }
         for mechanism in mechanisms {
             if listener
                 .only_of_mechanism(&mechanism)
-                .secret("sasl.jaas.config")
+                .secret(node_keys::SASL_JAAS_CONFIG.name)
                 .is_none()
             {
                 unset.insert((name.clone(), mechanism.to_ascii_uppercase()));

@@ -1,31 +1,31 @@
 //! Adapts values that Kafka accepts, and that Ottla's bounds or changed defaults would not.
 
-use metadata::configs::{NODE_CONFIGS, ValidValues};
+use metadata::configs::{NODE_CONFIGS, ValidValues, node_keys};
 use security::jaas::system_properties;
 
 use super::{draft::UnvalidatedNodeConfig, sasl::ALLOWED_URLS_KEY};
 
 /// Keys with a minimum that Kafka does not have. The minimum has the same meaning as a smaller value, or is as safe.
 const RAISED_TO_MINIMUM: [&str; 19] = [
-    "broker.heartbeat.interval.ms",
-    "broker.session.timeout.ms",
-    "connections.max.idle.ms",
-    "connections.max.reauth.ms",
-    "group.initial.rebalance.delay.ms",
-    "group.max.session.timeout.ms",
-    "group.min.session.timeout.ms",
-    "log.flush.interval.ms",
-    "log.retention.bytes",
-    "log.retention.hours",
-    "log.retention.minutes",
-    "log.retention.ms",
-    "log.roll.ms",
-    "offset.metadata.max.bytes",
-    "offsets.topic.segment.bytes",
-    "replica.lag.time.max.ms",
-    "sasl.oauthbearer.clock.skew.seconds",
-    "sasl.server.max.receive.size",
-    "transaction.state.log.segment.bytes",
+    node_keys::BROKER_HEARTBEAT_INTERVAL_MS.name,
+    node_keys::BROKER_SESSION_TIMEOUT_MS.name,
+    node_keys::CONNECTIONS_MAX_IDLE_MS.name,
+    node_keys::CONNECTIONS_MAX_REAUTH_MS.name,
+    node_keys::GROUP_INITIAL_REBALANCE_DELAY_MS.name,
+    node_keys::GROUP_MAX_SESSION_TIMEOUT_MS.name,
+    node_keys::GROUP_MIN_SESSION_TIMEOUT_MS.name,
+    node_keys::LOG_FLUSH_INTERVAL_MS.name,
+    node_keys::LOG_RETENTION_BYTES.name,
+    node_keys::LOG_RETENTION_HOURS.name,
+    node_keys::LOG_RETENTION_MINUTES.name,
+    node_keys::LOG_RETENTION_MS.name,
+    node_keys::LOG_ROLL_MS.name,
+    node_keys::OFFSET_METADATA_MAX_BYTES.name,
+    node_keys::OFFSETS_TOPIC_SEGMENT_BYTES.name,
+    node_keys::REPLICA_LAG_TIME_MAX_MS.name,
+    node_keys::SASL_OAUTHBEARER_CLOCK_SKEW_SECONDS.name,
+    node_keys::SASL_SERVER_MAX_RECEIVE_SIZE.name,
+    node_keys::TRANSACTION_STATE_LOG_SEGMENT_BYTES.name,
 ];
 
 /// The longest heartbeat interval that is safe with Ottla's default session timeout.
@@ -43,9 +43,9 @@ pub(super) fn adapt(draft: &mut UnvalidatedNodeConfig, jvm_options: &str) {
         }
     }
     // The controllers' session timeout applies, which the file of a dedicated broker does not show.
-    let knows_timeout =
-        draft.has("broker.session.timeout.ms") && draft.list("process.roles").contains(&"controller");
-    let heartbeat = "broker.heartbeat.interval.ms";
+    let knows_timeout = draft.has(node_keys::BROKER_SESSION_TIMEOUT_MS.name)
+        && draft.list(node_keys::PROCESS_ROLES.name).contains(&"controller");
+    let heartbeat = node_keys::BROKER_HEARTBEAT_INTERVAL_MS.name;
     if !knows_timeout && number(draft, heartbeat).is_some_and(|value| value > MAX_HEARTBEAT_MS) {
         replace(
             draft,
@@ -54,7 +54,7 @@ pub(super) fn adapt(draft: &mut UnvalidatedNodeConfig, jvm_options: &str) {
             "the default broker.session.timeout.ms is shorter than Kafka's",
         );
     }
-    if let Some(assignors) = draft.values.get_mut("group.consumer.assignors") {
+    if let Some(assignors) = draft.values.get_mut(node_keys::GROUP_CONSUMER_ASSIGNORS.name) {
         for (class, name) in [("UniformAssignor", "uniform"), ("RangeAssignor", "range")] {
             *assignors = assignors.replace(
                 &format!("org.apache.kafka.coordinator.group.assignor.{class}"),
@@ -62,15 +62,15 @@ pub(super) fn adapt(draft: &mut UnvalidatedNodeConfig, jvm_options: &str) {
             );
         }
     }
-    let two_phase = "transaction.two.phase.commit.enable";
+    let two_phase = node_keys::TRANSACTION_TWO_PHASE_COMMIT_ENABLE.name;
     if draft
         .get(two_phase)
         .is_some_and(|value| value.eq_ignore_ascii_case("true"))
     {
         replace(draft, two_phase, false, "Ottla has no two-phase commit");
     }
-    if !draft.has("ssl.enabled.protocols") {
-        draft.values.remove("ssl.enabled.protocols");
+    if !draft.has(node_keys::SSL_ENABLED_PROTOCOLS.name) {
+        draft.values.remove(node_keys::SSL_ENABLED_PROTOCOLS.name);
     }
     if let Some(urls) = system_properties(jvm_options).get("org.apache.kafka.sasl.oauthbearer.allowed.urls") {
         draft.set_default(ALLOWED_URLS_KEY, urls, "JVM option");

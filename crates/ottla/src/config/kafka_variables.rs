@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use anyhow::Context;
+use metadata::configs::node_keys;
 
 use super::{
     bitnami::{self, BitnamiVariables},
@@ -20,16 +21,31 @@ const SECRETS_DIR: &str = "/etc/kafka/secrets";
 /// Variables that name a file in [`SECRETS_DIR`]. For a key store or trust store, the configuration key is set to the
 /// file's path. For a password, it is set to the file's content.
 const SECRET_FILES: [(&str, &str); 5] = [
-    ("KAFKA_SSL_KEYSTORE_FILENAME", "ssl.keystore.location"),
-    ("KAFKA_SSL_TRUSTSTORE_FILENAME", "ssl.truststore.location"),
-    ("KAFKA_SSL_KEYSTORE_CREDENTIALS", "ssl.keystore.password"),
-    ("KAFKA_SSL_KEY_CREDENTIALS", "ssl.key.password"),
-    ("KAFKA_SSL_TRUSTSTORE_CREDENTIALS", "ssl.truststore.password"),
+    (
+        "KAFKA_SSL_KEYSTORE_FILENAME",
+        node_keys::SSL_KEYSTORE_LOCATION.name,
+    ),
+    (
+        "KAFKA_SSL_TRUSTSTORE_FILENAME",
+        node_keys::SSL_TRUSTSTORE_LOCATION.name,
+    ),
+    (
+        "KAFKA_SSL_KEYSTORE_CREDENTIALS",
+        node_keys::SSL_KEYSTORE_PASSWORD.name,
+    ),
+    ("KAFKA_SSL_KEY_CREDENTIALS", node_keys::SSL_KEY_PASSWORD.name),
+    (
+        "KAFKA_SSL_TRUSTSTORE_CREDENTIALS",
+        node_keys::SSL_TRUSTSTORE_PASSWORD.name,
+    ),
 ];
 
 /// Keys for which an empty value has a different meaning from an unset one. For all other keys, an empty variable
 /// counts as unset.
-const MAY_BE_EMPTY: [&str; 2] = ["ssl.endpoint.identification.algorithm", "log.cleanup.policy"];
+const MAY_BE_EMPTY: [&str; 2] = [
+    node_keys::SSL_ENDPOINT_IDENTIFICATION_ALGORITHM.name,
+    node_keys::LOG_CLEANUP_POLICY.name,
+];
 
 /// The environment, by variable name.
 pub(super) type EnvironmentVariables = BTreeMap<String, String>;

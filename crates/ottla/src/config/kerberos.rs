@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use anyhow::{Context, bail, ensure};
+use metadata::configs::node_keys;
 use properties::jaas_file::jvm_options;
 use security::{
     Secret,
@@ -76,12 +77,12 @@ pub(super) fn kerberos(
         reader.only_of_mechanism(mechanism),
         reader.of_mechanism(mechanism),
     );
-    let text = own.secret("sasl.jaas.config").context(
+    let text = own.secret(node_keys::SASL_JAAS_CONFIG.name).context(
         "GSSAPI, the default of sasl.enabled.mechanisms, needs a Krb5LoginModule in \
          listener.name.NAME.gssapi.sasl.jaas.config or in the JAAS file. To use passwords instead, set \
          sasl.enabled.mechanisms to SCRAM-SHA-256, SCRAM-SHA-512 or PLAIN",
     )?;
-    let key = own.called("sasl.jaas.config");
+    let key = own.called(node_keys::SASL_JAAS_CONFIG.name);
     let module = LoginModule::parse(text.expose()).with_context(|| key.clone())?;
     ensure!(
         module.class == "Krb5LoginModule",
@@ -95,7 +96,9 @@ pub(super) fn kerberos(
         .find_map(|scheme| keytab.strip_prefix(scheme))
         .unwrap_or(keytab);
 
-    let configured_name = reader.text("sasl.kerberos.service.name").map(String::as_str);
+    let configured_name = reader
+        .text(node_keys::SASL_KERBEROS_SERVICE_NAME.name)
+        .map(String::as_str);
     let service = match (option("principal"), option("serviceName"), configured_name) {
         (_, Some(one), Some(other)) if one != other => {
             bail!("{key} has serviceName={one}, but sasl.kerberos.service.name={other}: remove one of them")
@@ -118,7 +121,7 @@ pub(super) fn kerberos(
         ServicePrincipal::Exact(name) => Some(name.realm.clone()),
         ServicePrincipal::AnyHost(_) => None,
     });
-    let rules_key = "sasl.kerberos.principal.to.local.rules";
+    let rules_key = node_keys::SASL_KERBEROS_PRINCIPAL_TO_LOCAL_RULES.name;
     let rules = reader.list_or_default(rules_key)?;
     ensure!(
         realm.is_some() || !rules.iter().any(|rule| rule == "DEFAULT"),

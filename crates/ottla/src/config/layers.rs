@@ -14,7 +14,7 @@ use metadata::{
     ClusterImage,
     configs::{
         CleanerSettings, ConfigError, ConfigScope, ConfigType, HIDDEN, NodeDefaults, config_kind,
-        is_known_but_absent, key_of_variable, validate,
+        is_known_but_absent, key_of_variable, node_keys, validate,
     },
 };
 use properties::providers;
@@ -176,9 +176,11 @@ impl ConfigLayers {
             }
         }
         // An operator who sets this expects ACLs to be enforced.
-        let default_rule = "allow.everyone.if.no.acl.found";
+        let default_rule = node_keys::ALLOW_EVERYONE_IF_NO_ACL_FOUND.name;
         if properties.values.contains_key(default_rule)
-            && !properties.values.contains_key("authorizer.class.name")
+            && !properties
+                .values
+                .contains_key(node_keys::AUTHORIZER_CLASS_NAME.name)
         {
             properties
                 .without_effect

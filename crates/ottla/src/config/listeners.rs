@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use anyhow::{Context, bail};
 use broker::config::{HostPort, SecurityProtocol};
+use metadata::configs::node_keys;
 use properties::address::parse_address;
 
 /// One entry of `listeners` or `advertised.listeners`.
@@ -38,7 +39,7 @@ impl ProtocolMap {
     /// Parses `listener.security.protocol.map`. Entries for listeners that do not exist are ignored, because Kafka's
     /// default map has such entries too.
     pub(crate) fn parse(text: &str) -> anyhow::Result<Self> {
-        const KEY: &str = "listener.security.protocol.map";
+        const KEY: &str = node_keys::LISTENER_SECURITY_PROTOCOL_MAP.name;
         let entries = text.split(',').map(str::trim).filter(|entry| !entry.is_empty());
         let read = entries.map(|entry| {
             let Some((name, protocol)) = entry.split_once(':') else {

@@ -7,6 +7,7 @@
 use std::path::Path;
 
 use anyhow::bail;
+use metadata::configs::node_keys;
 
 use super::{
     ConfigLayers, Properties,
@@ -61,7 +62,7 @@ fn layers_in(
             variables.get(name).cloned()
         }))
         .with_settings(settings)?;
-    let is_complete = layers.has("process.roles") || layers.has("zookeeper.connect");
+    let is_complete = layers.has(node_keys::PROCESS_ROLES.name) || layers.has("zookeeper.connect");
     if !switch.unwrap_or(!is_complete) {
         return Ok(layers);
     }

@@ -10,7 +10,7 @@ use broker::config::{
 use broker::config::{ConsoleAccess, ConsoleSettings};
 use coordinator::group::{AssignorKind, MigrationPolicy};
 use metadata::Endpoint;
-use metadata::configs::{NodeDefaults, ShareBrokerSettings, StreamsBrokerSettings, list_items};
+use metadata::configs::{NodeDefaults, ShareBrokerSettings, StreamsBrokerSettings, list_items, node_keys};
 use properties::address::parse_address;
 use protocol::BrokerId;
 use security::acl::Authorizer;
@@ -80,13 +80,16 @@ impl NodeConfig {
     /// that they are consistent with each other.
     pub(crate) fn from_properties(properties: Properties) -> anyhow::Result<Self> {
         let reader = ConfigReader::new(&properties);
-        let node_id = BrokerId(reader.number("node.id")?);
+        let node_id = BrokerId(reader.parse(node_keys::NODE_ID.name)?);
         let roles = roles(&reader)?;
         let voters = voters(&reader)?;
         let known = [voters.clone(), bootstrap_servers(&reader)?].concat();
         let log_dirs = log_dirs(&reader)?;
-        let listeners = parse_list("listeners", &reader.or_default("listeners")?)?;
-        let map = reader.text("listener.security.protocol.map");
+        let listeners = parse_list(
+            node_keys::LISTENERS.name,
+            &reader.or_default(node_keys::LISTENERS.name)?,
+        )?;
+        let map = reader.text(node_keys::LISTENER_SECURITY_PROTOCOL_MAP.name);
         let protocols = ProtocolMap::parse(map.map_or("", |map| map))?;
         let controller_names = controller_listener_names(&reader);
         let controller = if roles.controller {
@@ -137,7 +140,7 @@ impl NodeConfig {
             broker,
             node_security,
             authorizer: authorizer(&reader)?.map(Arc::new),
-            kafka_metric_names: reader.flag("ottla.metrics.kafka.names.enable")?,
+            kafka_metric_names: reader.flag(node_keys::OTTLA_METRICS_KAFKA_NAMES_ENABLE)?,
             properties: with_notices,
             has_default_internal_port: inter_broker
                 .is_some_and(|name| listeners.iter().all(|listener| listener.name != name)),
@@ -178,7 +181,7 @@ impl NodeConfig {
 }
 
 fn roles(reader: &ConfigReader<'_>) -> anyhow::Result<RoleSet> {
-    let names = reader.list("process.roles");
+    let names = reader.list(node_keys::PROCESS_ROLES.name);
     let has = |role: &str| names.iter().any(|name| name == role);
     let roles = RoleSet {
         broker: has("broker"),
@@ -192,7 +195,7 @@ fn roles(reader: &ConfigReader<'_>) -> anyhow::Result<RoleSet> {
 }
 
 fn voters(reader: &ConfigReader<'_>) -> anyhow::Result<Vec<ControllerVoter>> {
-    let key = "controller.quorum.voters";
+    let key = node_keys::CONTROLLER_QUORUM_VOTERS.name;
     let mut voters: Vec<ControllerVoter> = Vec::new();
     for entry in reader.list(key) {
         let Some((id, address)) = entry.split_once('@') else {
@@ -209,7 +212,7 @@ fn voters(reader: &ConfigReader<'_>) -> anyhow::Result<Vec<ControllerVoter>> {
         );
         voters.push(ControllerVoter { id, address });
     }
-    let bootstrap = "controller.quorum.bootstrap.servers";
+    let bootstrap = node_keys::CONTROLLER_QUORUM_BOOTSTRAP_SERVERS.name;
     ensure!(
         !voters.is_empty() || !reader.list(bootstrap).is_empty(),
         "required configuration {key} is missing: id@host:port of every controller; or {bootstrap}"
@@ -219,7 +222,7 @@ fn voters(reader: &ConfigReader<'_>) -> anyhow::Result<Vec<ControllerVoter>> {
 
 /// Parses `controller.quorum.bootstrap.servers` into controllers whose node ids are unknown.
 fn bootstrap_servers(reader: &ConfigReader<'_>) -> anyhow::Result<Vec<ControllerVoter>> {
-    let key = "controller.quorum.bootstrap.servers";
+    let key = node_keys::CONTROLLER_QUORUM_BOOTSTRAP_SERVERS.name;
     let server = |entry: &String| {
         let address = parse_address(entry).with_context(|| format!("{key}: {entry:?}"))?;
         Ok(ControllerVoter {
@@ -231,12 +234,12 @@ fn bootstrap_servers(reader: &ConfigReader<'_>) -> anyhow::Result<Vec<Controller
 }
 
 fn log_dirs(reader: &ConfigReader<'_>) -> anyhow::Result<Vec<PathBuf>> {
-    let mut dirs = reader.list("log.dirs");
+    let mut dirs = reader.list(node_keys::LOG_DIRS.name);
     if dirs.is_empty() {
-        dirs = reader.list("log.dir");
+        dirs = reader.list(node_keys::LOG_DIR.name);
     }
     if dirs.is_empty() && !roles(reader)?.broker {
-        dirs.extend(reader.text("metadata.log.dir").cloned());
+        dirs.extend(reader.text(node_keys::METADATA_LOG_DIR.name).cloned());
     }
     ensure!(
         !dirs.is_empty(),
@@ -246,7 +249,7 @@ fn log_dirs(reader: &ConfigReader<'_>) -> anyhow::Result<Vec<PathBuf>> {
 }
 
 pub(super) fn controller_listener_names(reader: &ConfigReader<'_>) -> Vec<String> {
-    let names = reader.list("controller.listener.names");
+    let names = reader.list(node_keys::CONTROLLER_LISTENER_NAMES.name);
     let names = if names.is_empty() {
         vec!["CONTROLLER".to_owned()]
     } else {
@@ -273,8 +276,10 @@ fn controller(
             )
         })?;
     let advertised = parse_list(
-        "advertised.listeners",
-        reader.text("advertised.listeners").map_or("", |text| text),
+        node_keys::ADVERTISED_LISTENERS.name,
+        reader
+            .text(node_keys::ADVERTISED_LISTENERS.name)
+            .map_or("", |text| text),
     )?;
     // A controller that will be added to a quorum is not in the voter list yet.
     let in_list = voters.iter().find(|voter| voter.id == node_id);
@@ -284,7 +289,7 @@ fn controller(
         .map(|advertised| advertised.address)
         .or_else(|| in_list.map(|voter| voter.address.clone()));
     let log_dir = reader
-        .text("metadata.log.dir")
+        .text(node_keys::METADATA_LOG_DIR.name)
         .map_or_else(|| log_dirs[0].clone(), PathBuf::from);
     Ok(ControllerSettings {
         listen: listener.address.clone(),
@@ -306,8 +311,10 @@ fn broker(
         shared,
     } = listeners;
     let mut advertised = parse_list(
-        "advertised.listeners",
-        reader.text("advertised.listeners").map_or("", |text| text),
+        node_keys::ADVERTISED_LISTENERS.name,
+        reader
+            .text(node_keys::ADVERTISED_LISTENERS.name)
+            .map_or("", |text| text),
     )?;
     // A controller in the same process may have an address of its own.
     let controller_names = controller_listener_names(reader);
@@ -342,7 +349,7 @@ fn broker(
     let endpoints: Vec<Endpoint> = endpoints.collect();
     let values = reader.values();
     let node_defaults = NodeDefaults::new(values.clone()).hiding(reader.properties.sensitive_keys());
-    let secret = reader.secret("ottla.tier.secret.access.key");
+    let secret = reader.secret(node_keys::OTTLA_TIER_SECRET_ACCESS_KEY.name);
     let object_store = tiering::StoreSettings::of(&node_defaults, secret.map(security::Secret::expose))?;
     Ok(BrokerConfig {
         node_id,
@@ -355,37 +362,37 @@ fn broker(
         internal_advertised,
         controllers: voters.to_vec(),
         log_dirs,
-        rack: reader.text("broker.rack").cloned(),
+        rack: reader.text(node_keys::BROKER_RACK.name).cloned(),
         replica_selector: replica_selector(reader)?,
-        heartbeat_interval: reader.millis("broker.heartbeat.interval.ms")?,
-        session_timeout: reader.millis("broker.session.timeout.ms")?,
-        controlled_shutdown_timeout: reader.millis("ottla.controlled.shutdown.timeout.ms")?,
-        shutdown_min_isr_wait: reader.millis("ottla.controlled.shutdown.min.isr.wait.ms")?,
-        replica_lag_time_max: reader.millis("replica.lag.time.max.ms")?,
-        socket_request_max_bytes: reader.number("socket.request.max.bytes")?,
-        fetch_max_bytes: reader.number("fetch.max.bytes")?,
-        fetch_session_slots: reader.number("max.incremental.fetch.session.cache.slots")?,
-        client_memory_bytes: usize::try_from(reader.number::<i64>("ottla.client.memory.bytes")?).ok(),
+        heartbeat_interval: reader.millis(node_keys::BROKER_HEARTBEAT_INTERVAL_MS)?,
+        session_timeout: reader.millis(node_keys::BROKER_SESSION_TIMEOUT_MS)?,
+        controlled_shutdown_timeout: reader.millis(node_keys::OTTLA_CONTROLLED_SHUTDOWN_TIMEOUT_MS)?,
+        shutdown_min_isr_wait: reader.millis(node_keys::OTTLA_CONTROLLED_SHUTDOWN_MIN_ISR_WAIT_MS)?,
+        replica_lag_time_max: reader.millis(node_keys::REPLICA_LAG_TIME_MAX_MS)?,
+        socket_request_max_bytes: reader.number(node_keys::SOCKET_REQUEST_MAX_BYTES)?,
+        fetch_max_bytes: reader.number(node_keys::FETCH_MAX_BYTES)?,
+        fetch_session_slots: reader.number(node_keys::MAX_INCREMENTAL_FETCH_SESSION_CACHE_SLOTS)?,
+        client_memory_bytes: usize::try_from(reader.number(node_keys::OTTLA_CLIENT_MEMORY_BYTES)?).ok(),
         connections: ConnectionLimits {
-            total: reader.number("max.connections")?,
-            per_address: reader.number("max.connections.per.ip")?,
-            idle: reader.millis_or_never("connections.max.idle.ms")?,
+            total: reader.number(node_keys::MAX_CONNECTIONS)?,
+            per_address: reader.number(node_keys::MAX_CONNECTIONS_PER_IP)?,
+            idle: reader.millis_or_never(node_keys::CONNECTIONS_MAX_IDLE_MS)?,
         },
-        auto_create_topics: reader.flag("auto.create.topics.enable")?,
+        auto_create_topics: reader.flag(node_keys::AUTO_CREATE_TOPICS_ENABLE)?,
         authorizer: authorizer(reader)?.map(Arc::new),
         delegation_token_key: delegation_token_key(reader),
-        telemetry_max_bytes: reader.number("telemetry.max.bytes")?,
-        metric_names_public: reader.flag("ottla.metrics.names.public")?,
+        telemetry_max_bytes: reader.number(node_keys::TELEMETRY_MAX_BYTES)?,
+        metric_names_public: reader.flag(node_keys::OTTLA_METRICS_NAMES_PUBLIC)?,
         node_security: NodeSecurity::default(),
-        max_partitions_described: reader.number("max.request.partition.size.limit")?,
+        max_partitions_described: reader.number(node_keys::MAX_REQUEST_PARTITION_SIZE_LIMIT)?,
         console: console(reader)?,
-        batch_validation_header_only: reader.or_default("ottla.batch.validation")? == "header",
+        batch_validation_header_only: reader.or_default(node_keys::OTTLA_BATCH_VALIDATION.name)? == "header",
         groups: groups(reader)?,
         transactions: transactions(reader)?,
-        disk_threads: reader.number("num.io.threads")?,
-        flush_threads: reader.number("ottla.flush.threads")?,
-        retention_check: reader.millis("log.retention.check.interval.ms")?,
-        recovery_threads_per_dir: reader.number("num.recovery.threads.per.data.dir")?,
+        disk_threads: reader.number(node_keys::NUM_IO_THREADS)?,
+        flush_threads: reader.number(node_keys::OTTLA_FLUSH_THREADS)?,
+        retention_check: reader.millis(node_keys::LOG_RETENTION_CHECK_INTERVAL_MS)?,
+        recovery_threads_per_dir: reader.number(node_keys::NUM_RECOVERY_THREADS_PER_DATA_DIR)?,
         object_store,
         node_defaults,
         static_values: values.clone(),
@@ -395,17 +402,17 @@ fn broker(
 fn groups(reader: &ConfigReader<'_>) -> anyhow::Result<GroupSettings> {
     let node = NodeDefaults::new(reader.values().clone());
     let settings = GroupSettings {
-        topic_partitions: reader.number("offsets.topic.num.partitions")?,
-        topic_replication_factor: reader.number("offsets.topic.replication.factor")?,
-        topic_segment_bytes: reader.number("offsets.topic.segment.bytes")?,
-        offset_metadata_max_bytes: reader.number("offset.metadata.max.bytes")?,
-        commit_timeout: reader.millis("offsets.commit.timeout.ms")?,
-        offsets_retention: Duration::from_secs(60 * reader.number::<u64>("offsets.retention.minutes")?),
-        offsets_retention_check: reader.millis("offsets.retention.check.interval.ms")?,
-        session_timeout_min: reader.millis("group.min.session.timeout.ms")?,
-        session_timeout_max: reader.millis("group.max.session.timeout.ms")?,
-        max_size: reader.number("group.max.size")?,
-        initial_rebalance_delay: reader.millis("group.initial.rebalance.delay.ms")?,
+        topic_partitions: reader.number(node_keys::OFFSETS_TOPIC_NUM_PARTITIONS)?,
+        topic_replication_factor: reader.number(node_keys::OFFSETS_TOPIC_REPLICATION_FACTOR)?,
+        topic_segment_bytes: reader.number(node_keys::OFFSETS_TOPIC_SEGMENT_BYTES)?,
+        offset_metadata_max_bytes: reader.number(node_keys::OFFSET_METADATA_MAX_BYTES)?,
+        commit_timeout: reader.millis(node_keys::OFFSETS_COMMIT_TIMEOUT_MS)?,
+        offsets_retention: Duration::from_secs(60 * reader.number(node_keys::OFFSETS_RETENTION_MINUTES)?),
+        offsets_retention_check: reader.millis(node_keys::OFFSETS_RETENTION_CHECK_INTERVAL_MS)?,
+        session_timeout_min: reader.millis(node_keys::GROUP_MIN_SESSION_TIMEOUT_MS)?,
+        session_timeout_max: reader.millis(node_keys::GROUP_MAX_SESSION_TIMEOUT_MS)?,
+        max_size: reader.number(node_keys::GROUP_MAX_SIZE)?,
+        initial_rebalance_delay: reader.millis(node_keys::GROUP_INITIAL_REBALANCE_DELAY_MS)?,
         consumer: consumer_groups(reader)?,
         share: ShareBrokerSettings::from_node(&node)?,
         streams: StreamsBrokerSettings::from_node(&node)?,
@@ -418,16 +425,16 @@ fn groups(reader: &ConfigReader<'_>) -> anyhow::Result<GroupSettings> {
 }
 
 fn console(reader: &ConfigReader<'_>) -> anyhow::Result<ConsoleSettings> {
-    let access = reader.or_default("ottla.console.access")?;
+    let access = reader.or_default(node_keys::OTTLA_CONSOLE_ACCESS.name)?;
     Ok(ConsoleSettings {
         access: ConsoleAccess::by_name(&access)
             .with_context(|| format!("ottla.console.access={access}: expected off, read or full"))?,
-        hosts: reader.list("ottla.console.hosts"),
+        hosts: reader.list(node_keys::OTTLA_CONSOLE_HOSTS.name),
     })
 }
 
 fn replica_selector(reader: &ConfigReader<'_>) -> anyhow::Result<ReplicaSelector> {
-    let key = "replica.selector.class";
+    let key = node_keys::REPLICA_SELECTOR_CLASS.name;
     let Some(class) = reader.text(key).map(|class| class.trim()) else {
         return Ok(ReplicaSelector::Leader);
     };
@@ -443,44 +450,52 @@ fn replica_selector(reader: &ConfigReader<'_>) -> anyhow::Result<ReplicaSelector
 
 fn transactions(reader: &ConfigReader<'_>) -> anyhow::Result<TransactionSettings> {
     Ok(TransactionSettings {
-        topic_partitions: reader.number("transaction.state.log.num.partitions")?,
-        topic_replication_factor: reader.number("transaction.state.log.replication.factor")?,
-        topic_min_isr: reader.number("transaction.state.log.min.isr")?,
-        topic_segment_bytes: reader.number("transaction.state.log.segment.bytes")?,
-        max_timeout: reader.millis("transaction.max.timeout.ms")?,
-        id_expiration: reader.millis("transactional.id.expiration.ms")?,
-        timeout_check: reader.millis("transaction.abort.timed.out.transaction.cleanup.interval.ms")?,
-        expiration_check: reader.millis("transaction.remove.expired.transaction.cleanup.interval.ms")?,
+        topic_partitions: reader.number(node_keys::TRANSACTION_STATE_LOG_NUM_PARTITIONS)?,
+        topic_replication_factor: reader.number(node_keys::TRANSACTION_STATE_LOG_REPLICATION_FACTOR)?,
+        topic_min_isr: reader.number(node_keys::TRANSACTION_STATE_LOG_MIN_ISR)?,
+        topic_segment_bytes: reader.number(node_keys::TRANSACTION_STATE_LOG_SEGMENT_BYTES)?,
+        max_timeout: reader.millis(node_keys::TRANSACTION_MAX_TIMEOUT_MS)?,
+        id_expiration: reader.millis(node_keys::TRANSACTIONAL_ID_EXPIRATION_MS)?,
+        timeout_check: reader
+            .millis(node_keys::TRANSACTION_ABORT_TIMED_OUT_TRANSACTION_CLEANUP_INTERVAL_MS)?,
+        expiration_check: reader
+            .millis(node_keys::TRANSACTION_REMOVE_EXPIRED_TRANSACTION_CLEANUP_INTERVAL_MS)?,
         join_backoff: AddPartitionsBackoff {
-            pause: reader.millis("add.partitions.to.txn.retry.backoff.ms")?,
-            limit: reader.millis("add.partitions.to.txn.retry.backoff.max.ms")?,
+            pause: reader.millis(node_keys::ADD_PARTITIONS_TO_TXN_RETRY_BACKOFF_MS)?,
+            limit: reader.millis(node_keys::ADD_PARTITIONS_TO_TXN_RETRY_BACKOFF_MAX_MS)?,
         },
     })
 }
 
 fn consumer_groups(reader: &ConfigReader<'_>) -> anyhow::Result<ConsumerGroupSettings> {
-    let assignors = reader.or_default("group.consumer.assignors")?;
-    let migration = reader.or_default("group.consumer.migration.policy")?;
+    let assignors = reader.or_default(node_keys::GROUP_CONSUMER_ASSIGNORS.name)?;
+    let migration = reader.or_default(node_keys::GROUP_CONSUMER_MIGRATION_POLICY.name)?;
     let settings = ConsumerGroupSettings {
         assignors: list_items(&assignors)
             .into_iter()
             .map(|name| AssignorKind::by_name(name).with_context(|| format!("unknown assignor {name}")))
             .collect::<anyhow::Result<_>>()?,
-        session_timeout: reader.millis("group.consumer.session.timeout.ms")?,
-        heartbeat_interval: reader.millis("group.consumer.heartbeat.interval.ms")?,
-        max_size: reader.number("group.consumer.max.size")?,
+        session_timeout: reader.millis(node_keys::GROUP_CONSUMER_SESSION_TIMEOUT_MS)?,
+        heartbeat_interval: reader.millis(node_keys::GROUP_CONSUMER_HEARTBEAT_INTERVAL_MS)?,
+        max_size: reader.number(node_keys::GROUP_CONSUMER_MAX_SIZE)?,
         migration: MigrationPolicy::by_name(migration.trim())
             .with_context(|| format!("unknown consumer group migration policy {migration}"))?,
     };
-    for (kind, time) in [
-        ("session.timeout.ms", settings.session_timeout),
-        ("heartbeat.interval.ms", settings.heartbeat_interval),
+    for (key, min, max) in [
+        (
+            node_keys::GROUP_CONSUMER_SESSION_TIMEOUT_MS,
+            node_keys::GROUP_CONSUMER_MIN_SESSION_TIMEOUT_MS,
+            node_keys::GROUP_CONSUMER_MAX_SESSION_TIMEOUT_MS,
+        ),
+        (
+            node_keys::GROUP_CONSUMER_HEARTBEAT_INTERVAL_MS,
+            node_keys::GROUP_CONSUMER_MIN_HEARTBEAT_INTERVAL_MS,
+            node_keys::GROUP_CONSUMER_MAX_HEARTBEAT_INTERVAL_MS,
+        ),
     ] {
-        let least = reader.millis(&format!("group.consumer.min.{kind}"))?;
-        let limit = reader.millis(&format!("group.consumer.max.{kind}"))?;
         ensure!(
-            (least..=limit).contains(&time),
-            "group.consumer.{kind} must lie between group.consumer.min.{kind} and group.consumer.max.{kind}"
+            (reader.millis(min)?..=reader.millis(max)?).contains(&reader.millis(key)?),
+            "{key} must lie between {min} and {max}"
         );
     }
     ensure!(
@@ -504,7 +519,7 @@ fn names_no_host(address: &HostPort) -> bool {
 }
 
 pub(super) fn delegation_token_key(reader: &ConfigReader<'_>) -> Option<DelegationTokenKey> {
-    let secret = reader.secret("delegation.token.secret.key")?;
+    let secret = reader.secret(node_keys::DELEGATION_TOKEN_SECRET_KEY.name)?;
     (!secret.expose().trim().is_empty()).then(|| DelegationTokenKey::new(secret))
 }
 

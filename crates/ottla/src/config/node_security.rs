@@ -4,6 +4,7 @@
 
 use anyhow::{Context, bail, ensure};
 use broker::config::SecurityProtocol;
+use metadata::configs::node_keys;
 use protocol::BrokerId;
 use security::jaas::LoginModule;
 use security::node::{
@@ -20,9 +21,9 @@ use super::released::{accepted_ssl_listener, has_trust_store};
 use super::sasl::node_sasl;
 use super::security::listener_tls;
 
-const STEP_KEY: &str = "ottla.internal.tls";
-const BROKER_MECHANISM_KEY: &str = "sasl.mechanism.inter.broker.protocol";
-const CONTROLLER_MECHANISM_KEY: &str = "sasl.mechanism.controller.protocol";
+const STEP_KEY: &str = node_keys::OTTLA_INTERNAL_TLS.name;
+const BROKER_MECHANISM_KEY: &str = node_keys::SASL_MECHANISM_INTER_BROKER_PROTOCOL.name;
+const CONTROLLER_MECHANISM_KEY: &str = node_keys::SASL_MECHANISM_CONTROLLER_PROTOCOL.name;
 
 /// The listener names and other properties of a node that determine how it secures connections to and from other nodes.
 pub(super) struct NodeListeners<'a> {
@@ -288,7 +289,9 @@ fn login(
         );
     };
     let key = format!("listener.name.{listener}.{}.sasl.jaas.config", mechanism.name()).to_ascii_lowercase();
-    let text = reader.of_mechanism(mechanism.name()).secret("sasl.jaas.config");
+    let text = reader
+        .of_mechanism(mechanism.name())
+        .secret(node_keys::SASL_JAAS_CONFIG.name);
     let module = text
         .map(|text| LoginModule::parse(text.expose()))
         .transpose()

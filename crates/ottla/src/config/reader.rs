@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use anyhow::{Context, anyhow};
-use metadata::configs::{list_items, listener_prefix, node_default};
+use metadata::configs::{NodeKey, list_items, listener_prefix, node_default};
 use security::Secret;
 
 use super::Properties;
@@ -110,19 +110,24 @@ impl<'a> ConfigReader<'a> {
             .with_context(|| format!("required configuration {key} is missing"))
     }
 
-    pub(super) fn number<T: std::str::FromStr>(&self, key: &str) -> anyhow::Result<T> {
+    pub(super) fn number<T: std::str::FromStr>(&self, key: NodeKey<T>) -> anyhow::Result<T> {
+        self.parse(key.name)
+    }
+
+    /// Reads a configuration key as a `T`. Fails if the key is not set and has no default.
+    pub(super) fn parse<T: std::str::FromStr>(&self, key: &str) -> anyhow::Result<T> {
         let text = self.or_default(key)?;
         text.trim()
             .parse()
             .map_err(|_| anyhow!("invalid value {text:?} for configuration {}", self.called(key)))
     }
 
-    pub(super) fn millis(&self, key: &str) -> anyhow::Result<Duration> {
+    pub(super) fn millis(&self, key: NodeKey<u64>) -> anyhow::Result<Duration> {
         Ok(Duration::from_millis(self.number(key)?))
     }
 
     /// Reads a duration in milliseconds, for which −1 means "never".
-    pub(super) fn millis_or_never(&self, key: &str) -> anyhow::Result<Duration> {
+    pub(super) fn millis_or_never(&self, key: NodeKey<i64>) -> anyhow::Result<Duration> {
         /// The duration that stands for "never". It is longer than any process runs, but small enough to add to a clock
         /// without overflow.
         const NEVER: Duration = Duration::from_secs(100 * 365 * 24 * 60 * 60);
@@ -130,8 +135,8 @@ impl<'a> ConfigReader<'a> {
         Ok(u64::try_from(millis).map_or(NEVER, |millis| Duration::from_millis(millis).min(NEVER)))
     }
 
-    pub(super) fn flag(&self, key: &str) -> anyhow::Result<bool> {
-        Ok(self.or_default(key)?.trim().eq_ignore_ascii_case("true"))
+    pub(super) fn flag(&self, key: NodeKey<bool>) -> anyhow::Result<bool> {
+        Ok(self.or_default(key.name)?.trim().eq_ignore_ascii_case("true"))
     }
 
     /// Reads a configuration key as a comma-separated list. Empty if the key is not set.
@@ -175,7 +180,7 @@ pub(super) mod tests {
         let (out, other) = (node.of_listener("OUT"), node.of_listener("OTHER"));
         let read = |reader: &ConfigReader<'_>| {
             reader
-                .number::<u64>("connections.max.reauth.ms")
+                .number(metadata::configs::node_keys::CONNECTIONS_MAX_REAUTH_MS)
                 .expect("a number")
         };
         assert_eq!((read(&node), read(&out), read(&other)), (1, 2, 1));

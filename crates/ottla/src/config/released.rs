@@ -4,6 +4,7 @@
 //! something more open to Kafka, so Kafka's meaning applies only to a file that 0.1.0 rejected, or on request.
 
 use broker::config::{ListenerConfig, SecurityProtocol};
+use metadata::configs::node_keys;
 
 use super::inter_broker::{INTERNAL, NAME_KEY, wanted_protocol, wants_kafka_behaviour};
 use super::listeners::ProtocolMap;
@@ -15,7 +16,7 @@ use super::reader::ConfigReader;
 pub(super) fn accepted_ssl_listener(reader: &ConfigReader<'_>, protocols: &ProtocolMap, name: &str) -> bool {
     let is_ssl = |name: &str| protocols.of(name, wanted_protocol(reader)) == SecurityProtocol::Ssl;
     let is_controller = reader
-        .list("process.roles")
+        .list(node_keys::PROCESS_ROLES.name)
         .iter()
         .any(|role| role == "controller");
     let own = reader.of_listener(name);
@@ -49,14 +50,17 @@ pub(super) fn accepted_stores(reader: &ConfigReader<'_>) -> bool {
             && reader.text(&format!("ssl.{store}.password")).is_none()
     };
     is_plain_pem("keystore")
-        && reader.text("ssl.key.password").is_none()
+        && reader.text(node_keys::SSL_KEY_PASSWORD.name).is_none()
         && (!has_trust_store(reader) || is_plain_pem("truststore"))
 }
 
 pub(super) fn has_trust_store(reader: &ConfigReader<'_>) -> bool {
-    ["ssl.truststore.location", "ssl.truststore.certificates"]
-        .into_iter()
-        .any(|key| reader.text(key).is_some())
+    [
+        node_keys::SSL_TRUSTSTORE_LOCATION.name,
+        node_keys::SSL_TRUSTSTORE_CERTIFICATES.name,
+    ]
+    .into_iter()
+    .any(|key| reader.text(key).is_some())
 }
 
 #[cfg(test)]

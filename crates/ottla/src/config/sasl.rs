@@ -3,6 +3,7 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use anyhow::{Context, bail, ensure};
+use metadata::configs::node_keys;
 use security::{
     Secret,
     jaas::LoginModule,
@@ -15,7 +16,7 @@ use super::{
     reader::ConfigReader,
 };
 
-pub(super) const ALLOWED_URLS_KEY: &str = "ottla.sasl.oauthbearer.allowed.urls";
+pub(super) const ALLOWED_URLS_KEY: &str = node_keys::OTTLA_SASL_OAUTHBEARER_ALLOWED_URLS.name;
 
 /// Reads the SASL settings of `reader`'s listener.
 pub(super) fn sasl(reader: &ConfigReader<'_>) -> anyhow::Result<SaslSettings> {
@@ -37,16 +38,16 @@ pub(super) fn sasl(reader: &ConfigReader<'_>) -> anyhow::Result<SaslSettings> {
         plain_users,
         oauth,
         kerberos: kerberos.transpose()?,
-        max_receive_bytes: reader.number("sasl.server.max.receive.size")?,
+        max_receive_bytes: reader.number(node_keys::SASL_SERVER_MAX_RECEIVE_SIZE)?,
         max_reauth: max_reauth(reader, &mechanisms)?,
-        failure_delay: reader.millis("connection.failed.authentication.delay.ms")?,
+        failure_delay: reader.millis(node_keys::CONNECTION_FAILED_AUTHENTICATION_DELAY_MS)?,
         mechanisms,
     })
 }
 
 /// Reads a listener's SASL settings as they apply to logins by other cluster nodes, which use only password mechanisms.
 pub(super) fn node_sasl(reader: &ConfigReader<'_>) -> anyhow::Result<SaslSettings> {
-    let enabled = reader.list("sasl.enabled.mechanisms");
+    let enabled = reader.list(node_keys::SASL_ENABLED_MECHANISMS.name);
     let mechanisms = enabled
         .iter()
         .filter_map(|name| NodeSaslMechanism::from_name(name));
@@ -54,7 +55,7 @@ pub(super) fn node_sasl(reader: &ConfigReader<'_>) -> anyhow::Result<SaslSetting
     let users = mechanisms
         .contains(&SaslMechanism::Plain)
         .then(|| plain_users(reader));
-    let failure_delay = reader.millis("connection.failed.authentication.delay.ms")?;
+    let failure_delay = reader.millis(node_keys::CONNECTION_FAILED_AUTHENTICATION_DELAY_MS)?;
     Ok(listener_settings(
         mechanisms,
         users.transpose()?.flatten(),
@@ -63,7 +64,7 @@ pub(super) fn node_sasl(reader: &ConfigReader<'_>) -> anyhow::Result<SaslSetting
 }
 
 fn mechanisms(reader: &ConfigReader<'_>) -> anyhow::Result<Vec<SaslMechanism>> {
-    let key = "sasl.enabled.mechanisms";
+    let key = node_keys::SASL_ENABLED_MECHANISMS.name;
     let mut mechanisms = Vec::new();
     for name in reader.list_or_default(key)? {
         let mechanism = SaslMechanism::from_name(&name).with_context(|| {
@@ -84,7 +85,7 @@ fn mechanisms(reader: &ConfigReader<'_>) -> anyhow::Result<Vec<SaslMechanism>> {
 /// The users configured for PLAIN. As in Kafka, only a key with the mechanism prefix is read.
 fn plain_users(reader: &ConfigReader<'_>) -> anyhow::Result<Option<BTreeMap<String, Secret>>> {
     let reader = reader.only_of_mechanism(SaslMechanism::Plain.name());
-    let key = "sasl.jaas.config";
+    let key = node_keys::SASL_JAAS_CONFIG.name;
     let Some(text) = reader.secret(key) else {
         return Ok(None);
     };
@@ -101,7 +102,7 @@ fn plain_users(reader: &ConfigReader<'_>) -> anyhow::Result<Option<BTreeMap<Stri
 /// Reads the listener's `connections.max.reauth.ms`. A listener has a single reauthentication interval, so all its SASL
 /// mechanisms must agree on it.
 fn max_reauth(reader: &ConfigReader<'_>, mechanisms: &[SaslMechanism]) -> anyhow::Result<Option<Duration>> {
-    let key = "connections.max.reauth.ms";
+    let key = node_keys::CONNECTIONS_MAX_REAUTH_MS;
     let of = |mechanism: &SaslMechanism| reader.of_mechanism(mechanism.name()).millis(key);
     let times: Vec<Duration> = mechanisms.iter().map(of).collect::<anyhow::Result<_>>()?;
     ensure!(
@@ -112,7 +113,7 @@ fn max_reauth(reader: &ConfigReader<'_>, mechanisms: &[SaslMechanism]) -> anyhow
 }
 
 fn oauth(reader: &ConfigReader<'_>) -> anyhow::Result<OAuthBearerSettings> {
-    let url = "sasl.oauthbearer.jwks.endpoint.url";
+    let url = node_keys::SASL_OAUTHBEARER_JWKS_ENDPOINT_URL.name;
     let jwks_url = reader.text(url).with_context(|| {
         format!(
             "OAUTHBEARER needs {url}: token signatures cannot be verified without the identity provider's \
@@ -133,22 +134,34 @@ fn oauth(reader: &ConfigReader<'_>) -> anyhow::Result<OAuthBearerSettings> {
         ),
         _ => bail!("{}: expected a file: or https: URL", reader.called(url)),
     }
-    let issuer = reader.text("sasl.oauthbearer.expected.issuer").cloned();
-    let audience = reader.list("sasl.oauthbearer.expected.audience");
-    for (is_set, what) in [(issuer.is_some(), "issuer"), (!audience.is_empty(), "audience")] {
+    let issuer = reader
+        .text(node_keys::SASL_OAUTHBEARER_EXPECTED_ISSUER.name)
+        .cloned();
+    let audience = reader.list(node_keys::SASL_OAUTHBEARER_EXPECTED_AUDIENCE.name);
+    for (is_set, expected, unverified) in [
+        (
+            issuer.is_some(),
+            node_keys::SASL_OAUTHBEARER_EXPECTED_ISSUER.name,
+            node_keys::SASL_OAUTHBEARER_ALLOW_UNVERIFIED_ISSUER,
+        ),
+        (
+            !audience.is_empty(),
+            node_keys::SASL_OAUTHBEARER_EXPECTED_AUDIENCE.name,
+            node_keys::SASL_OAUTHBEARER_ALLOW_UNVERIFIED_AUDIENCE,
+        ),
+    ] {
         ensure!(
-            is_set || reader.flag(&format!("sasl.oauthbearer.allow.unverified.{what}"))?,
-            "OAUTHBEARER needs sasl.oauthbearer.expected.{what}, or sasl.oauthbearer.allow.unverified.{what}=true to \
-             accept any value"
+            is_set || reader.flag(unverified)?,
+            "OAUTHBEARER needs {expected}, or {unverified}=true to accept any value"
         );
     }
     Ok(OAuthBearerSettings {
         jwks_url: jwks_url.clone(),
-        jwks_refresh: reader.millis("sasl.oauthbearer.jwks.endpoint.refresh.ms")?,
+        jwks_refresh: reader.millis(node_keys::SASL_OAUTHBEARER_JWKS_ENDPOINT_REFRESH_MS)?,
         issuer,
         audience: (!audience.is_empty()).then_some(audience),
-        subject_claim: reader.or_default("sasl.oauthbearer.sub.claim.name")?,
-        clock_skew: Duration::from_secs(reader.number("sasl.oauthbearer.clock.skew.seconds")?),
+        subject_claim: reader.or_default(node_keys::SASL_OAUTHBEARER_SUB_CLAIM_NAME.name)?,
+        clock_skew: Duration::from_secs(reader.number(node_keys::SASL_OAUTHBEARER_CLOCK_SKEW_SECONDS)?),
     })
 }
 

@@ -2,6 +2,7 @@
 
 use anyhow::{Context, ensure};
 use broker::config::{ListenerConfig, SecurityProtocol};
+use metadata::configs::node_keys;
 use security::{
     Principal,
     acl::{Authorizer, NoAclPolicy},
@@ -61,7 +62,7 @@ pub(super) fn listener_tls(
 
 /// The authorizer's settings, or `None` if authorization is disabled.
 pub(super) fn authorizer(reader: &ConfigReader<'_>) -> anyhow::Result<Option<Authorizer>> {
-    let key = "authorizer.class.name";
+    let key = node_keys::AUTHORIZER_CLASS_NAME.name;
     let Some(class) = reader.text(key).map(|class| class.trim()) else {
         return Ok(None);
     };
@@ -69,13 +70,15 @@ pub(super) fn authorizer(reader: &ConfigReader<'_>) -> anyhow::Result<Option<Aut
         class == STANDARD_AUTHORIZER || OLDER_AUTHORIZERS.contains(&class),
         "{key}={class}: only {STANDARD_AUTHORIZER} can be used"
     );
-    let names = reader.text("super.users").map_or("", String::as_str);
+    let names = reader
+        .text(node_keys::SUPER_USERS.name)
+        .map_or("", String::as_str);
     let super_users = names
         .split(';')
         .map(str::trim)
         .filter(|name| !name.is_empty())
-        .map(|name| Principal::parse(name).context("super.users"));
-    let everyone = reader.flag("allow.everyone.if.no.acl.found")?;
+        .map(|name| Principal::parse(name).context(node_keys::SUPER_USERS.name));
+    let everyone = reader.flag(node_keys::ALLOW_EVERYONE_IF_NO_ACL_FOUND)?;
     Ok(Some(Authorizer {
         super_users: super_users.collect::<anyhow::Result<_>>()?,
         without_acl: if everyone {

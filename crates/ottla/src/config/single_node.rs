@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 
 use anyhow::{Context, bail};
+use metadata::configs::node_keys;
 
 use super::{draft::UnvalidatedNodeConfig, listeners::parse_list};
 
@@ -15,11 +16,11 @@ const CONTROLLER_PORT_DISTANCE: u16 = 10_100;
 
 /// The replication factor and minimum ISR keys, which must be 1 for a single broker to work.
 const REPLICA_COUNTS: [&str; 5] = [
-    "default.replication.factor",
-    "offsets.topic.replication.factor",
-    "min.insync.replicas",
-    "transaction.state.log.replication.factor",
-    "transaction.state.log.min.isr",
+    node_keys::DEFAULT_REPLICATION_FACTOR.name,
+    node_keys::OFFSETS_TOPIC_REPLICATION_FACTOR.name,
+    node_keys::MIN_INSYNC_REPLICAS.name,
+    node_keys::TRANSACTION_STATE_LOG_REPLICATION_FACTOR.name,
+    node_keys::TRANSACTION_STATE_LOG_MIN_ISR.name,
 ];
 
 /// The first broker id that Kafka in ZooKeeper mode generates. Single-broker configurations often set it explicitly.
@@ -27,11 +28,12 @@ const FIRST_GENERATED_ID: i32 = 1001;
 
 /// Whether the configuration has neither roles nor a quorum.
 pub(super) fn has_no_cluster(draft: &UnvalidatedNodeConfig) -> bool {
-    !draft.values.contains_key("process.roles") && !has_quorum(draft)
+    !draft.values.contains_key(node_keys::PROCESS_ROLES.name) && !has_quorum(draft)
 }
 
 pub(super) fn has_quorum(draft: &UnvalidatedNodeConfig) -> bool {
-    draft.has("controller.quorum.voters") || draft.has("controller.quorum.bootstrap.servers")
+    draft.has(node_keys::CONTROLLER_QUORUM_VOTERS.name)
+        || draft.has(node_keys::CONTROLLER_QUORUM_BOOTSTRAP_SERVERS.name)
 }
 
 /// Translates the keys that Kafka 2 and older had in place of `listeners` and `advertised.listeners`.
@@ -39,11 +41,11 @@ pub(super) fn translate_host_and_port(draft: &mut UnvalidatedNodeConfig) {
     let mut take = |key: &str| draft.values.remove(key).filter(|value| !value.is_empty());
     let (host, port) = (take("host.name"), take("port"));
     let (advertised_host, advertised_port) = (take("advertised.host.name"), take("advertised.port"));
-    let is_plain = !draft.has("listeners") || draft.listener_names() == ["PLAINTEXT"];
+    let is_plain = !draft.has(node_keys::LISTENERS.name) || draft.listener_names() == ["PLAINTEXT"];
     let own_port = port.as_deref().unwrap_or("9092");
     if is_plain
         && (advertised_host.is_some() || advertised_port.is_some())
-        && !draft.has("advertised.listeners")
+        && !draft.has(node_keys::ADVERTISED_LISTENERS.name)
     {
         let name = advertised_host
             .as_ref()
@@ -54,7 +56,7 @@ pub(super) fn translate_host_and_port(draft: &mut UnvalidatedNodeConfig) {
             advertised_port.as_deref().unwrap_or(own_port)
         );
         draft.set(
-            "advertised.listeners",
+            node_keys::ADVERTISED_LISTENERS.name,
             &address,
             "advertised.host.name and advertised.port",
         );
@@ -62,7 +64,7 @@ pub(super) fn translate_host_and_port(draft: &mut UnvalidatedNodeConfig) {
         return;
     }
     let address = format!("PLAINTEXT://{}:{own_port}", host.unwrap_or_default());
-    draft.set_default("listeners", &address, "host.name and port");
+    draft.set_default(node_keys::LISTENERS.name, &address, "host.name and port");
 }
 
 /// Completes a configuration that has no roles, so that the node runs as a broker and as the cluster's only controller.
@@ -78,9 +80,9 @@ pub(super) fn complete(draft: &mut UnvalidatedNodeConfig) -> anyhow::Result<()> 
     if is_zookeeper_mode {
         reject_further_broker(draft)?;
     }
-    draft.set("process.roles", "broker,controller", SOURCE);
-    draft.set_default("node.id", "1", SOURCE);
-    draft.set_default("listeners", "PLAINTEXT://:9092", SOURCE);
+    draft.set(node_keys::PROCESS_ROLES.name, "broker,controller", SOURCE);
+    draft.set_default(node_keys::NODE_ID.name, "1", SOURCE);
+    draft.set_default(node_keys::LISTENERS.name, "PLAINTEXT://:9092", SOURCE);
     set_internal_topic_defaults(draft);
     let address = add_controller(draft, is_zookeeper_mode)?;
     draft.notices.push(if is_zookeeper_mode {
@@ -106,7 +108,7 @@ pub(crate) fn replica_count_above_one(values: &BTreeMap<String, String>) -> Opti
 /// Rejects a broker whose settings suggest that its cluster has other brokers, unless the operator sets
 /// `ottla.single.broker=true`.
 fn reject_further_broker(draft: &UnvalidatedNodeConfig) -> anyhow::Result<()> {
-    let confirmation = draft.get("ottla.single.broker").unwrap_or_default();
+    let confirmation = draft.get(node_keys::OTTLA_SINGLE_BROKER.name).unwrap_or_default();
     match sign_of_other_brokers(draft) {
         Some(sign) if !confirmation.eq_ignore_ascii_case("true") => bail!(
             "{sign} suggests a cluster of several brokers, but each ZooKeeper-mode broker would run as a separate \
@@ -119,7 +121,10 @@ fn reject_further_broker(draft: &UnvalidatedNodeConfig) -> anyhow::Result<()> {
 
 /// Describes a setting that the only broker of a cluster rarely has.
 fn sign_of_other_brokers(draft: &UnvalidatedNodeConfig) -> Option<String> {
-    let id = draft.get("node.id").and_then(|id| id.parse().ok()).unwrap_or(1);
+    let id = draft
+        .get(node_keys::NODE_ID.name)
+        .and_then(|id| id.parse().ok())
+        .unwrap_or(1);
     if id > 1 && id != FIRST_GENERATED_ID {
         return Some(format!("broker.id={id}"));
     }
@@ -127,14 +132,21 @@ fn sign_of_other_brokers(draft: &UnvalidatedNodeConfig) -> Option<String> {
     if draft.list("zookeeper.connect").len() > 1 {
         return Some("zookeeper.connect with several servers".to_owned());
     }
-    if let Some(key) = ["broker.rack", "replica.selector.class"]
-        .into_iter()
-        .find(|key| draft.has(key))
+    if let Some(key) = [
+        node_keys::BROKER_RACK.name,
+        node_keys::REPLICA_SELECTOR_CLASS.name,
+    ]
+    .into_iter()
+    .find(|key| draft.has(key))
     {
         return Some(key.to_owned());
     }
     // A malformed list is reported later.
-    let advertised = parse_list("advertised.listeners", draft.get("advertised.listeners")?).ok()?;
+    let advertised = parse_list(
+        node_keys::ADVERTISED_LISTENERS.name,
+        draft.get(node_keys::ADVERTISED_LISTENERS.name)?,
+    )
+    .ok()?;
     let mut hosts = advertised.into_iter().map(|listener| listener.address.host);
     let host = hosts.find(|host| is_later_broker_name(host))?;
     Some(format!("the advertised host {host}"))
@@ -161,9 +173,9 @@ fn is_later_broker_name(host: &str) -> bool {
 /// broker.
 pub(super) fn set_internal_topic_defaults(draft: &mut UnvalidatedNodeConfig) {
     for key in [
-        "offsets.topic.replication.factor",
-        "transaction.state.log.replication.factor",
-        "transaction.state.log.min.isr",
+        node_keys::OFFSETS_TOPIC_REPLICATION_FACTOR.name,
+        node_keys::TRANSACTION_STATE_LOG_REPLICATION_FACTOR.name,
+        node_keys::TRANSACTION_STATE_LOG_MIN_ISR.name,
     ] {
         draft.set_default(key, "1", SOURCE);
     }
@@ -174,15 +186,18 @@ pub(super) fn add_controller(
     draft: &mut UnvalidatedNodeConfig,
     is_zookeeper_mode: bool,
 ) -> anyhow::Result<String> {
-    let text = draft.get("listeners").unwrap_or_default().to_owned();
-    let listeners = parse_list("listeners", &text)?;
+    let text = draft
+        .get(node_keys::LISTENERS.name)
+        .unwrap_or_default()
+        .to_owned();
+    let listeners = parse_list(node_keys::LISTENERS.name, &text)?;
     let names = draft.controller_listener_names();
     let own = listeners.iter().find(|listener| names.contains(&listener.name));
     if own.is_some() && !is_zookeeper_mode {
         // It would otherwise serve clients, usually without the authentication of the other listeners.
-        draft.set_default("controller.listener.names", "CONTROLLER", SOURCE);
+        draft.set_default(node_keys::CONTROLLER_LISTENER_NAMES.name, "CONTROLLER", SOURCE);
     }
-    let address = match own.filter(|_| draft.has("controller.listener.names")) {
+    let address = match own.filter(|_| draft.has(node_keys::CONTROLLER_LISTENER_NAMES.name)) {
         Some(listener) if matches!(listener.address.host.as_str(), "" | "0.0.0.0" | "::") => {
             format!("localhost:{}", listener.address.port)
         }
@@ -202,7 +217,7 @@ pub(super) fn add_controller(
             } else {
                 "CONTROLLER"
             };
-            let map_key = "listener.security.protocol.map";
+            let map_key = node_keys::LISTENER_SECURITY_PROTOCOL_MAP.name;
             let mut map = draft.list(map_key);
             map.retain(|entry| !entry.to_ascii_uppercase().starts_with(&format!("{name}:")));
             let entry = format!("{name}:PLAINTEXT");
@@ -210,12 +225,14 @@ pub(super) fn add_controller(
             let map = map.join(",");
             draft.values.insert(map_key.to_owned(), map);
             let listeners = format!("{text},{name}://127.0.0.1:{port}");
-            draft.values.insert("listeners".to_owned(), listeners);
-            draft.set("controller.listener.names", name, SOURCE);
+            draft
+                .values
+                .insert(node_keys::LISTENERS.name.to_owned(), listeners);
+            draft.set(node_keys::CONTROLLER_LISTENER_NAMES.name, name, SOURCE);
             format!("127.0.0.1:{port}")
         }
     };
-    let voters = format!("{}@{address}", draft.get("node.id").unwrap_or("1"));
-    draft.set("controller.quorum.voters", &voters, SOURCE);
+    let voters = format!("{}@{address}", draft.get(node_keys::NODE_ID.name).unwrap_or("1"));
+    draft.set(node_keys::CONTROLLER_QUORUM_VOTERS.name, &voters, SOURCE);
     Ok(address)
 }

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use anyhow::{Context, bail, ensure};
-use metadata::configs::list_items;
+use metadata::configs::{list_items, node_keys};
 use security::{
     PrincipalMapping, Secret,
     tls::{
@@ -17,8 +17,8 @@ use super::{
     Properties, inter_broker::wants_kafka_behaviour, reader::ConfigReader, released::accepted_stores,
 };
 
-const PROTOCOLS: &str = "ssl.enabled.protocols";
-const CIPHER_SUITES: &str = "ssl.cipher.suites";
+const PROTOCOLS: &str = node_keys::SSL_ENABLED_PROTOCOLS.name;
+const CIPHER_SUITES: &str = node_keys::SSL_CIPHER_SUITES.name;
 /// The obsolete SSL and TLS protocol names that Java accepts and Ottla does not support.
 const OBSOLETE_PROTOCOLS: [&str; 5] = ["SSLv2Hello", "SSLv2", "SSLv3", "TLSv1", "TLSv1.1"];
 
@@ -28,8 +28,8 @@ pub(super) fn tls(reader: &ConfigReader<'_>, client_auth: ClientAuth) -> anyhow:
     ensure!(
         client_auth == ClientAuth::None || trust.is_some(),
         "{}={} needs the CAs that clients' certificates come from: set ssl.truststore.location",
-        reader.called("ssl.client.auth"),
-        reader.or_default("ssl.client.auth")?
+        reader.called(node_keys::SSL_CLIENT_AUTH.name),
+        reader.or_default(node_keys::SSL_CLIENT_AUTH.name)?
     );
     let versions = versions(reader)?;
     Ok(TlsSettings {
@@ -38,24 +38,24 @@ pub(super) fn tls(reader: &ConfigReader<'_>, client_auth: ClientAuth) -> anyhow:
         lenient_issuers: accepted_stores(reader) && !wants_kafka_behaviour(reader),
         client_auth,
         passwords: StorePasswords {
-            key_store: reader.secret("ssl.keystore.password").cloned(),
-            key: reader.secret("ssl.key.password").cloned(),
-            trust_store: reader.secret("ssl.truststore.password").cloned(),
+            key_store: reader.secret(node_keys::SSL_KEYSTORE_PASSWORD.name).cloned(),
+            key: reader.secret(node_keys::SSL_KEY_PASSWORD.name).cloned(),
+            trust_store: reader.secret(node_keys::SSL_TRUSTSTORE_PASSWORD.name).cloned(),
         },
-        verify_host_name: !reader.is_blank("ssl.endpoint.identification.algorithm"),
+        verify_host_name: !reader.is_blank(node_keys::SSL_ENDPOINT_IDENTIFICATION_ALGORITHM.name),
         cipher_suites: cipher_suites(reader, &versions)?,
         versions,
         principal_rules: principal_rules(reader)?,
         renewal: CertificateRenewalPolicy {
-            may_change_name: reader.flag("ssl.allow.dn.changes")?,
-            may_drop_names: reader.flag("ssl.allow.san.changes")?,
+            may_change_name: reader.flag(node_keys::SSL_ALLOW_DN_CHANGES)?,
+            may_drop_names: reader.flag(node_keys::SSL_ALLOW_SAN_CHANGES)?,
         },
     })
 }
 
 /// `ssl.client.auth`.
 pub(super) fn client_auth(reader: &ConfigReader<'_>) -> anyhow::Result<ClientAuth> {
-    Ok(match reader.or_default("ssl.client.auth")?.trim() {
+    Ok(match reader.or_default(node_keys::SSL_CLIENT_AUTH.name)?.trim() {
         "required" => ClientAuth::Required,
         "requested" => ClientAuth::Requested,
         _ => ClientAuth::None,
@@ -63,7 +63,7 @@ pub(super) fn client_auth(reader: &ConfigReader<'_>) -> anyhow::Result<ClientAut
 }
 
 fn principal_rules(reader: &ConfigReader<'_>) -> anyhow::Result<String> {
-    let key = "ssl.principal.mapping.rules";
+    let key = node_keys::SSL_PRINCIPAL_MAPPING_RULES.name;
     let rules = reader.or_default(key)?;
     PrincipalMapping::parse(&rules).with_context(|| reader.called(key))?;
     Ok(rules)
@@ -128,15 +128,20 @@ pub(super) fn warnings(properties: &Properties) -> Vec<String> {
 
 fn key_store(reader: &ConfigReader<'_>) -> anyhow::Result<KeyStore> {
     let inline = (
-        reader.secret("ssl.keystore.key"),
-        reader.secret("ssl.keystore.certificate.chain"),
+        reader.secret(node_keys::SSL_KEYSTORE_KEY.name),
+        reader.secret(node_keys::SSL_KEYSTORE_CERTIFICATE_CHAIN.name),
     );
-    let location = reader.text("ssl.keystore.location").map(PathBuf::from);
-    check_type(reader, "ssl.keystore.type")?;
+    let location = reader
+        .text(node_keys::SSL_KEYSTORE_LOCATION.name)
+        .map(PathBuf::from);
+    check_type(reader, node_keys::SSL_KEYSTORE_TYPE.name)?;
     match (location, inline) {
         (Some(file), (None, None)) => Ok(KeyStore::File(file)),
         (None, (Some(key), Some(chain))) => {
-            let files = ["ssl.keystore.key", "ssl.keystore.certificate.chain"];
+            let files = [
+                node_keys::SSL_KEYSTORE_KEY.name,
+                node_keys::SSL_KEYSTORE_CERTIFICATE_CHAIN.name,
+            ];
             Ok(match files.map(|name| reader.file_of_secret(name)) {
                 [Some(key), Some(chain)] => KeyStore::SeparateFiles { key, chain },
                 _ => KeyStore::Inline {
@@ -154,12 +159,14 @@ fn key_store(reader: &ConfigReader<'_>) -> anyhow::Result<KeyStore> {
 }
 
 fn trust_store(reader: &ConfigReader<'_>) -> anyhow::Result<Option<TrustStore>> {
-    let location = reader.text("ssl.truststore.location").map(PathBuf::from);
-    let inline: Option<&Secret> = reader.secret("ssl.truststore.certificates");
+    let location = reader
+        .text(node_keys::SSL_TRUSTSTORE_LOCATION.name)
+        .map(PathBuf::from);
+    let inline: Option<&Secret> = reader.secret(node_keys::SSL_TRUSTSTORE_CERTIFICATES.name);
     if location.is_none() && inline.is_none() {
         return Ok(None);
     }
-    check_type(reader, "ssl.truststore.type")?;
+    check_type(reader, node_keys::SSL_TRUSTSTORE_TYPE.name)?;
     match (location, inline) {
         (Some(_), Some(_)) => {
             bail!("set either ssl.truststore.location or ssl.truststore.certificates, not both")
@@ -172,7 +179,7 @@ fn trust_store(reader: &ConfigReader<'_>) -> anyhow::Result<Option<TrustStore>> 
                 .lines()
                 .any(|line| line == "-----END CERTIFICATE-----");
             let file = reader
-                .file_of_secret("ssl.truststore.certificates")
+                .file_of_secret(node_keys::SSL_TRUSTSTORE_CERTIFICATES.name)
                 .filter(|_| has_lines);
             file.map_or_else(|| TrustStore::Inline(text.clone()), TrustStore::File)
         })),

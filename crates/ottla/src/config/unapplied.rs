@@ -4,13 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::ensure;
 use broker::config::SecurityProtocol;
-use metadata::configs::{listener_prefix, node_default};
+use metadata::configs::{listener_prefix, node_default, node_keys};
 use security::sasl::SaslMechanism;
 
 use super::draft::UnvalidatedNodeConfig;
 
 const LISTENER_PREFIX: &str = "listener.name.";
-const PROTOCOL_MAP: &str = "listener.security.protocol.map";
+const PROTOCOL_MAP: &str = node_keys::LISTENER_SECURITY_PROTOCOL_MAP.name;
 
 /// The keys that name a Java authentication plugin class, each with the built-in Kafka classes whose behavior Ottla
 /// implements.
@@ -111,9 +111,9 @@ pub(super) fn match_listener_keys(
     overrides: &ConfigValuesByKey,
 ) -> Vec<String> {
     let lists = [
-        "listeners",
-        "controller.listener.names",
-        "inter.broker.listener.name",
+        node_keys::LISTENERS.name,
+        node_keys::CONTROLLER_LISTENER_NAMES.name,
+        node_keys::INTER_BROKER_LISTENER_NAME.name,
         PROTOCOL_MAP,
     ];
     let mut listeners: BTreeSet<String> = lists.iter().flat_map(|key| names_in(values, key)).collect();
@@ -140,9 +140,12 @@ pub(super) fn match_listener_keys(
 /// Rejects a listener that would default to PLAINTEXT because it is missing from `listener.security.protocol.map`, on a
 /// node that is meant to be secured.
 pub(super) fn reject_unmapped_listeners(values: &ConfigValuesByKey) -> anyhow::Result<()> {
-    let (mapped, listeners) = (names_in(values, PROTOCOL_MAP), names_in(values, "listeners"));
-    let mut internal = names_in(values, "controller.listener.names");
-    internal.extend(names_in(values, "inter.broker.listener.name"));
+    let (mapped, listeners) = (
+        names_in(values, PROTOCOL_MAP),
+        names_in(values, node_keys::LISTENERS.name),
+    );
+    let mut internal = names_in(values, node_keys::CONTROLLER_LISTENER_NAMES.name);
+    internal.extend(names_in(values, node_keys::INTER_BROKER_LISTENER_NAME.name));
     internal.insert("INTERNAL".to_owned());
     // A protected entry for a client listener that does not exist is probably the missing one, misspelt.
     let entries = values
@@ -162,7 +165,7 @@ pub(super) fn reject_unmapped_listeners(values: &ConfigValuesByKey) -> anyhow::R
         .keys()
         .any(|key| key.starts_with("ssl.") || key.starts_with("sasl."));
     let protects_nodes = values
-        .get("security.inter.broker.protocol")
+        .get(node_keys::SECURITY_INTER_BROKER_PROTOCOL.name)
         .is_some_and(|protocol| protocol.trim() != "PLAINTEXT");
     for name in listeners
         .difference(&mapped)

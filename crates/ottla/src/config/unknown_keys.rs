@@ -4,7 +4,7 @@
 use anyhow::{bail, ensure};
 use metadata::configs::{
     ConfigScope, ConfigType, IGNORED_CONFIGS, KNOWN_BUT_ABSENT, NODE_CONFIGS, TOPIC_CONFIGS, config_kind,
-    is_known_but_absent,
+    is_known_but_absent, node_keys,
 };
 
 use super::{IgnoredConfigEntry, draft::UnvalidatedNodeConfig};
@@ -75,11 +75,11 @@ const CRITICAL_PREFIXES: [&str; 9] = [
     "authorizer.",
     "controller.quorum.",
     "listener.",
-    "log.dir",
-    "metadata.log.dir",
-    "process.roles",
+    node_keys::LOG_DIR.name,
+    node_keys::METADATA_LOG_DIR.name,
+    node_keys::PROCESS_ROLES.name,
     "security.",
-    "super.users",
+    node_keys::SUPER_USERS.name,
 ];
 
 /// Prefixes of further keys that keep data or restrict access. A misspelt `KAFKA_` variable for one of them only warns,
@@ -88,26 +88,29 @@ const CRITICAL_IN_FILES: [&str; 17] = [
     "default.replication.",
     "delete.topic.",
     "inter.broker.listener.",
-    "listeners",
-    "log.cleanup.policy",
-    "log.retention.bytes",
-    "log.retention.hours",
+    node_keys::LISTENERS.name,
+    node_keys::LOG_CLEANUP_POLICY.name,
+    node_keys::LOG_RETENTION_BYTES.name,
+    node_keys::LOG_RETENTION_HOURS.name,
     "log.retention.m",
     "min.insync.",
-    "offsets.retention.minutes",
-    "ottla.console.access",
+    node_keys::OFFSETS_RETENTION_MINUTES.name,
+    node_keys::OTTLA_CONSOLE_ACCESS.name,
     "ottla.inter.",
     "ottla.internal.",
     "ottla.sasl.",
     "ottla.tier.delete.",
-    "ottla.tier.url",
+    node_keys::OTTLA_TIER_URL.name,
     "connections.max.reauth.",
 ];
 
 /// The similarity from which a key counts as another wording of a known one, such as `ssl.client.authentication`.
 const MIN_SIMILARITY: f64 = 0.91;
 /// The keys whose other wordings are recognised. Without them, a node starts unprotected.
-const GUARDS: [&str; 2] = ["authorizer.class.name", "ssl.client.auth"];
+const GUARDS: [&str; 2] = [
+    node_keys::AUTHORIZER_CLASS_NAME.name,
+    node_keys::SSL_CLIENT_AUTH.name,
+];
 /// The maximum edit distance at which an unknown configuration key counts as a misspelling of a known one.
 const MAX_TYPOS: usize = 2;
 /// The maximum length of an unknown configuration key that is checked for being a misspelling.
@@ -217,7 +220,8 @@ pub(super) fn judge(draft: &UnvalidatedNodeConfig, key: &str) -> anyhow::Result<
         return Ok(IgnoredConfigEntry::new(name, "it matches no configuration key"));
     };
     let meant = format!("{}{known}", &key[..key.len() - setting.len()]);
-    let is_set = draft.has(&meant) || (known == "log.dir" && draft.has("log.dirs"));
+    let is_set =
+        draft.has(&meant) || (known == node_keys::LOG_DIR.name && draft.has(node_keys::LOG_DIRS.name));
     ensure!(
         is_set || !is_critical(draft, known, variable.is_some()),
         "unknown configuration key {name:?} for a node; did you mean {meant}? Ignoring it could cost data or protection"
@@ -232,10 +236,12 @@ pub(super) fn judge(draft: &UnvalidatedNodeConfig, key: &str) -> anyhow::Result<
 fn unset_retention_key(draft: &UnvalidatedNodeConfig, key: &str) -> Option<&'static str> {
     let (subject, unit) = key.rsplit_once('.')?;
     let valid: &[&'static str] = match subject {
-        "log.retention" | "retention" => {
-            &["log.retention.hours", "log.retention.minutes", "log.retention.ms"]
-        }
-        "offsets.retention" => &["offsets.retention.minutes"],
+        "log.retention" | "retention" => &[
+            node_keys::LOG_RETENTION_HOURS.name,
+            node_keys::LOG_RETENTION_MINUTES.name,
+            node_keys::LOG_RETENTION_MS.name,
+        ],
+        "offsets.retention" => &[node_keys::OFFSETS_RETENTION_MINUTES.name],
         _ => return None,
     };
     let units = [
@@ -258,10 +264,10 @@ fn keeps_more_data(key: &str, value: &str, default: Option<&str>) -> bool {
 fn is_critical(draft: &UnvalidatedNodeConfig, known: &str, is_variable: bool) -> bool {
     let uses = |protocol: &str| {
         let keys = [
-            "listeners",
-            "advertised.listeners",
-            "listener.security.protocol.map",
-            "security.inter.broker.protocol",
+            node_keys::LISTENERS.name,
+            node_keys::ADVERTISED_LISTENERS.name,
+            node_keys::LISTENER_SECURITY_PROTOCOL_MAP.name,
+            node_keys::SECURITY_INTER_BROKER_PROTOCOL.name,
         ];
         let mut values = keys.into_iter().filter_map(|key| draft.get(key));
         values.any(|value| value.to_ascii_lowercase().contains(protocol))

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use anyhow::Context;
 use controller::{Controller, ControllerConfig, ControllerHandle, RaftSettings};
-use metadata::configs::{NodeDefaults, node_default};
+use metadata::configs::{NodeDefaults, node_default, node_keys};
 use protocol::IncarnationId;
 use server::http::{MetricsPage, Readiness};
 use server::listener::{
@@ -53,8 +53,8 @@ pub(super) async fn start(
             .parse()
             .with_context(|| format!("invalid value {text:?} for configuration {key}"))
     };
-    let rebalance =
-        value("auto.leader.rebalance.enable").is_some_and(|text| text.trim().eq_ignore_ascii_case("true"));
+    let rebalance = value(node_keys::AUTO_LEADER_REBALANCE_ENABLE.name)
+        .is_some_and(|text| text.trim().eq_ignore_ascii_case("true"));
     let config = ControllerConfig {
         node_id: node.node_id,
         cluster_id: None,
@@ -79,10 +79,10 @@ pub(super) async fn start(
         },
         bootstrap_blockers: node.properties.bootstrap_blockers.clone(),
         address: settings.advertised.to_string(),
-        session_timeout: Duration::from_millis(number("broker.session.timeout.ms")?),
+        session_timeout: Duration::from_millis(number(node_keys::BROKER_SESSION_TIMEOUT_MS.name)?),
         rebalance_interval: if rebalance {
             Some(Duration::from_secs(number(
-                "leader.imbalance.check.interval.seconds",
+                node_keys::LEADER_IMBALANCE_CHECK_INTERVAL_SECONDS.name,
             )?))
         } else {
             None
@@ -112,7 +112,7 @@ pub(super) async fn start(
             },
         }
     });
-    if value("controller.quorum.auto.join.enable")
+    if value(node_keys::CONTROLLER_QUORUM_AUTO_JOIN_ENABLE.name)
         .is_some_and(|text| text.trim().eq_ignore_ascii_case("true"))
     {
         let address = settings.advertised.to_string();

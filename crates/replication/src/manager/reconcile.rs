@@ -17,7 +17,7 @@ use metadata::{
     configs::{
         CleanerSettings, ReplicationThrottleRates, ScrubSettings, ThrottleSide, TopicSettings, disk_reserve,
         follower_cache_bytes, followers_skip_tiered_records, is_throttled, journal_bytes,
-        min_insync_replicas, move_bytes_per_second, remote_fetch_wait_ms,
+        min_insync_replicas, move_bytes_per_second, node_keys, remote_fetch_wait_ms,
     },
     delta::ImageDelta,
 };
@@ -84,8 +84,8 @@ impl ReplicaManager {
             tracing::error!(%error, "log cleaner threads could not be started");
         }
         let [after, check_interval] = [
-            "producer.id.expiration.ms",
-            "producer.id.expiration.check.interval.ms",
+            node_keys::PRODUCER_ID_EXPIRATION_MS,
+            node_keys::PRODUCER_ID_EXPIRATION_CHECK_INTERVAL_MS,
         ]
         .map(|key| metadata::configs::node_setting(&newer, &self.node_defaults, key))
         .map(std::time::Duration::from_millis);

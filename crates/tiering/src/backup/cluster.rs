@@ -2,7 +2,9 @@
 
 use std::collections::{HashMap, HashSet};
 
-use metadata::configs::{NodeDefaults, RetentionLimits, SCHEMAS_TOPIC, TopicTierSettings, UploadPolicy};
+use metadata::configs::{
+    NodeDefaults, RetentionLimits, SCHEMAS_TOPIC, TopicTierSettings, UploadPolicy, node_keys, topic_keys,
+};
 use metadata::state_kinds::{Carried, StateKind};
 use metadata::tiering::TierPointer;
 use metadata::{ClusterImage, ConfigResource, Topic, access, records};
@@ -174,16 +176,22 @@ fn topic_backup(image: &ClusterImage, node: &NodeDefaults, topic: &Topic) -> Top
             (false, _) => "delete",
         };
         let mut pinned = vec![
-            ("retention.ms", total.ms.unwrap_or(-1).to_string()),
+            (topic_keys::RETENTION_MS.name, total.ms.unwrap_or(-1).to_string()),
             (
-                "retention.bytes",
+                topic_keys::RETENTION_BYTES.name,
                 total.bytes.map_or(-1, |bytes| bytes as i64).to_string(),
             ),
-            ("cleanup.policy", policy.to_owned()),
+            (topic_keys::CLEANUP_POLICY.name, policy.to_owned()),
         ];
         if let Some(compaction) = compaction {
-            pinned.push(("min.compaction.lag.ms", compaction.min_lag_ms.to_string()));
-            pinned.push(("delete.retention.ms", compaction.delete_retention_ms.to_string()));
+            pinned.push((
+                topic_keys::MIN_COMPACTION_LAG_MS.name,
+                compaction.min_lag_ms.to_string(),
+            ));
+            pinned.push((
+                topic_keys::DELETE_RETENTION_MS.name,
+                compaction.delete_retention_ms.to_string(),
+            ));
         }
         for (key, value) in pinned {
             backup.configs.entry(key.to_owned()).or_insert(value);
@@ -200,11 +208,23 @@ fn topic_backup(image: &ClusterImage, node: &NodeDefaults, topic: &Topic) -> Top
         let lags_conflict =
             compaction.is_some_and(|lags| lags.max_lag_ms.is_some_and(|max| max < lags.min_lag_ms));
         for (key, value, conflicts) in [
-            ("local.retention.ms", "-2", ms_exceeds || is_disabled),
-            ("local.retention.bytes", "-2", bytes_exceed || is_disabled),
-            ("max.compaction.lag.ms", "9223372036854775807", lags_conflict),
             (
-                "remote.log.copy.disable",
+                topic_keys::LOCAL_RETENTION_MS.name,
+                "-2",
+                ms_exceeds || is_disabled,
+            ),
+            (
+                topic_keys::LOCAL_RETENTION_BYTES.name,
+                "-2",
+                bytes_exceed || is_disabled,
+            ),
+            (
+                topic_keys::MAX_COMPACTION_LAG_MS.name,
+                "9223372036854775807",
+                lags_conflict,
+            ),
+            (
+                topic_keys::REMOTE_LOG_COPY_DISABLE.name,
                 "false",
                 is_disabled && compaction.is_some(),
             ),
@@ -246,7 +266,7 @@ pub(crate) fn cluster_backup(image: &ClusterImage, node: &NodeDefaults) -> Clust
         })
     });
     let has_users = node
-        .value("ottla.tier.backup.users")
+        .value(node_keys::OTTLA_TIER_BACKUP_USERS.name)
         .is_some_and(|value| value.trim().eq_ignore_ascii_case("true"));
     let users = image.scram_credentials.iter().filter(|_| has_users);
     let users = users.map(|((user, mechanism), credential)| ScramCredentialRecord {

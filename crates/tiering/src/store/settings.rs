@@ -4,19 +4,19 @@ use std::fmt;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use metadata::configs::{NodeDefaults, tier_url};
+use metadata::configs::{NodeDefaults, node_keys, tier_url};
 
-const URL: &str = "ottla.tier.url";
-const ENDPOINT: &str = "ottla.tier.endpoint";
-const KEY_ID: &str = "ottla.tier.access.key.id";
-const SECRET: &str = "ottla.tier.secret.access.key";
-pub(super) const ACCOUNT_FILE: &str = "ottla.tier.service.account.file";
-pub(super) const CREDENTIALS_FILE: &str = "ottla.tier.credentials.file";
-pub(super) const CA_FILE: &str = "ottla.tier.ca.file";
-const KMS_KEY: &str = "ottla.tier.kms.key.id";
-const CHECKSUMS: &str = "ottla.tier.checksums";
-const PATH_STYLE: &str = "ottla.tier.path.style";
-const INSTANCE: &str = "ottla.tier.instance.credentials";
+const URL: &str = node_keys::OTTLA_TIER_URL.name;
+const ENDPOINT: &str = node_keys::OTTLA_TIER_ENDPOINT.name;
+const KEY_ID: &str = node_keys::OTTLA_TIER_ACCESS_KEY_ID.name;
+const SECRET: &str = node_keys::OTTLA_TIER_SECRET_ACCESS_KEY.name;
+pub(super) const ACCOUNT_FILE: &str = node_keys::OTTLA_TIER_SERVICE_ACCOUNT_FILE.name;
+pub(super) const CREDENTIALS_FILE: &str = node_keys::OTTLA_TIER_CREDENTIALS_FILE.name;
+pub(super) const CA_FILE: &str = node_keys::OTTLA_TIER_CA_FILE.name;
+const KMS_KEY: &str = node_keys::OTTLA_TIER_KMS_KEY_ID.name;
+const CHECKSUMS: &str = node_keys::OTTLA_TIER_CHECKSUMS.name;
+const PATH_STYLE: &str = node_keys::OTTLA_TIER_PATH_STYLE.name;
+const INSTANCE: &str = node_keys::OTTLA_TIER_INSTANCE_CREDENTIALS.name;
 
 /// Why the `ottla.tier` keys do not describe a usable store.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -226,7 +226,9 @@ fn cloud_bucket<'a>(
         bucket: bucket.to_owned(),
         prefix: prefix.trim_matches('/').to_owned(),
         endpoint: endpoint.map(str::to_owned),
-        region: value("ottla.tier.region").unwrap_or_default().to_owned(),
+        region: value(node_keys::OTTLA_TIER_REGION.name)
+            .unwrap_or_default()
+            .to_owned(),
         key_id: key_id.unwrap_or_default().to_owned(),
         credentials,
         ca_file: value(CA_FILE).map(str::to_owned),

@@ -2,13 +2,13 @@
 
 use std::collections::BTreeSet;
 
-use metadata::configs::{ThrottleSide, is_throttled, node_default};
+use metadata::configs::{ThrottleSide, is_throttled, node_default, node_keys, topic_keys};
 use metadata::{ClusterImage, ConfigResource, PartitionRegistration, Topic};
 use protocol::{BrokerId, PartitionIndex};
 
 use super::{LogDirsByBroker, argument};
 
-const RECOVERY_RATE: &str = "ottla.replica.recovery.max.bytes.per.second";
+const RECOVERY_RATE: &str = node_keys::OTTLA_REPLICA_RECOVERY_MAX_BYTES_PER_SECOND.name;
 
 /// Why one replica is not in sync. The variants are ordered from the most certain cause to the least certain.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -136,12 +136,12 @@ impl<'a> OutOfSyncAnalyzer<'a> {
     ) -> Option<OutOfSyncCause> {
         let (rate_key, list_key) = match end {
             ThrottleSide::Leader => (
-                "leader.replication.throttled.rate",
-                "leader.replication.throttled.replicas",
+                node_keys::LEADER_REPLICATION_THROTTLED_RATE.name,
+                topic_keys::LEADER_REPLICATION_THROTTLED_REPLICAS.name,
             ),
             ThrottleSide::Follower => (
-                "follower.replication.throttled.rate",
-                "follower.replication.throttled.replicas",
+                node_keys::FOLLOWER_REPLICATION_THROTTLED_RATE.name,
+                topic_keys::FOLLOWER_REPLICATION_THROTTLED_REPLICAS.name,
             ),
         };
         let key = match (is_listed, is_new) {

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::StreamExt;
-use metadata::configs::{TopicSettings, accepts_dead_letters};
+use metadata::configs::{TopicSettings, accepts_dead_letters, topic_keys};
 use protocol::grpc::v1::{ConfigEntry, CreateTopicsRequest, NewTopic};
 use protocol::{ErrorCode, Offset, PartitionIndex, TopicPartition};
 use replication::{Acks, ClientReadRequest, FetchIsolation, PartitionReadError};
@@ -26,7 +26,7 @@ const RETRY_DELAY: Duration = Duration::from_millis(500);
 const CONCURRENCY: usize = 4;
 /// The size of a read of the records to copy.
 const READ_BYTES: usize = 1 << 20;
-const ENABLE_KEY: &str = "errors.deadletterqueue.group.enable";
+const ENABLE_KEY: &str = topic_keys::ERRORS_DEADLETTERQUEUE_GROUP_ENABLE.name;
 
 /// Runs for as long as the group has windows.
 pub(super) async fn write_dead_letters(broker: &Arc<BrokerContext>, group: &ShareGroup) {

@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use metadata::configs::node_setting;
+use metadata::configs::{node_keys, node_setting};
 use metadata::{ConfigResource, records};
 use protocol::ApiKey;
 use protocol::ErrorCode;
@@ -145,7 +145,7 @@ impl CallerScopedBrokerService {
                     _ if image.topic(&topic.name).is_some() => 0,
                     Ok(partitions) => partitions,
                     Err(_) if topic.assignments.is_empty() => {
-                        node_setting(&image, defaults, "num.partitions")
+                        node_setting(&image, defaults, node_keys::NUM_PARTITIONS)
                     }
                     Err(_) => topic.assignments.len(),
                 }

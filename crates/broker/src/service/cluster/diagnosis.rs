@@ -1,5 +1,6 @@
 //! Broker operations for `ottla doctor`.
 
+use metadata::configs::node_keys;
 use protocol::grpc::v1::{AdvertisedBroker, DescribeListenerResponse, DiagnoseBrokerResponse};
 use tonic::Status;
 
@@ -51,7 +52,7 @@ impl CallerScopedBrokerService {
             .broker(AuthorizationGrant::FREE)
             .config
             .node_defaults
-            .value("controller.quorum.voters");
+            .value(node_keys::CONTROLLER_QUORUM_VOTERS.name);
         listed.map_or(0, |listed| metadata::configs::list_items(listed).len())
     }
 

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use metadata::configs::list_items;
+use metadata::configs::{list_items, node_keys};
 use protocol::ErrorCode;
 use protocol::grpc::v1::{
     AddVoterReply, AddVoterRequest, DescribeQuorumRequest, PrepareShutdownRequest, RemoveVoterReply,
@@ -41,7 +41,7 @@ impl CallerScopedBrokerService {
         let names = self
             .node(AuthorizationGrant::FREE)
             .defaults()
-            .value("controller.listener.names");
+            .value(node_keys::CONTROLLER_LISTENER_NAMES.name);
         names
             .and_then(|names| list_items(names).first().copied())
             .unwrap_or("CONTROLLER")
@@ -113,7 +113,7 @@ impl CallerScopedBrokerService {
         grant: AuthorizationGrant,
     ) -> Result<(), Status> {
         let broker = self.broker(grant);
-        let roles = broker.config.node_defaults.value("process.roles");
+        let roles = broker.config.node_defaults.value(node_keys::PROCESS_ROLES.name);
         if !roles.is_some_and(|roles| list_items(roles).contains(&"controller")) {
             return Ok(());
         }

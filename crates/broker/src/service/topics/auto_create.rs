@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use metadata::configs::SCHEMAS_TOPIC;
+use metadata::configs::{SCHEMAS_TOPIC, node_keys};
 use protocol::grpc::v1::{CreateTopicsRequest, NewTopic};
 use protocol::{CONSUMER_OFFSETS, ErrorCode, TRANSACTION_STATE, TopicName};
 use tokio::time::Instant;
@@ -31,8 +31,8 @@ pub(crate) async fn create_missing<'a>(
         .filter(|name| *name != SCHEMAS_TOPIC)
         .map(|name| NewTopic {
             name: name.to_owned(),
-            partitions: own_default("num.partitions"),
-            replication_factor: own_default("default.replication.factor"),
+            partitions: own_default(node_keys::NUM_PARTITIONS.name),
+            replication_factor: own_default(node_keys::DEFAULT_REPLICATION_FACTOR.name),
             ..NewTopic::default()
         })
         .collect();

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
 
-use metadata::configs::SCHEMA_REGISTRY_KEY;
+use metadata::configs::{SCHEMA_REGISTRY_KEY, topic_keys};
 use security::acl::{AclBinding, Operation, Permission, ResourceType};
 use security::scram::ScramMechanism;
 use security::{Principal, Secret};
@@ -11,7 +11,7 @@ use security::{Principal, Secret};
 use super::desired::{DesiredState, DesiredTopic, QuotaOwner};
 
 const ACLS_PER_REQUEST: usize = 1000;
-const PROTECTION_KEY: &str = "ottla.deletion.protection";
+const PROTECTION_KEY: &str = topic_keys::OTTLA_DELETION_PROTECTION.name;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, clap::ValueEnum)]
 pub(super) enum ResourceKind {

@@ -7,6 +7,7 @@ use std::io::{IsTerminal, Write};
 use std::process::ExitCode;
 
 use anyhow::{Context, ensure};
+use metadata::configs::topic_keys;
 use protocol::grpc::v1::{AdminAlterConfigsRequest, AdminConfigScope};
 use serde_json::{Value, json};
 
@@ -334,9 +335,9 @@ async fn adopt(client: &RegistryClient) -> anyhow::Result<OutputTable> {
     // This also shows that the broker can read the topic before the other registry is locked out.
     let subjects: Vec<String> = client.get("/subjects").await?;
     let settings = [
-        ("cleanup.policy", "compact"),
-        ("unclean.leader.election.enable", "false"),
-        ("ottla.schema.registry", "true"),
+        (topic_keys::CLEANUP_POLICY.name, "compact"),
+        (topic_keys::UNCLEAN_LEADER_ELECTION_ENABLE.name, "false"),
+        (topic_keys::OTTLA_SCHEMA_REGISTRY.name, "true"),
     ];
     let request = AdminAlterConfigsRequest {
         scope: AdminConfigScope::Topic.into(),

@@ -12,6 +12,7 @@ pub(super) use self::proposals::Next;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
+use metadata::configs::node_keys;
 use metadata::{ClusterImage, configs::NodeDefaults};
 use protocol::grpc::v1::{ControllerAddress, MetadataRecord};
 use protocol::{BrokerId, ClaimId, ClusterId, DirectoryId, IncarnationId, LeaderEpoch, LineageId, Offset};
@@ -200,7 +201,7 @@ impl ActiveControllerState {
         let Some(cluster_ms) = self.clocks.agreed_ms(&self.speculative, wall_ms, now) else {
             return;
         };
-        let key = "delegation.token.expiry.check.interval.ms";
+        let key = node_keys::DELEGATION_TOKEN_EXPIRY_CHECK_INTERVAL_MS;
         self.token_check_at = now.plus(metadata::configs::node_setting(
             &self.speculative,
             &self.defaults,

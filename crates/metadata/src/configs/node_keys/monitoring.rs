@@ -1,0 +1,30 @@
+//! The node keys for metrics and the console.
+
+use crate::configs::UpdateMode::ReadOnly;
+use crate::configs::ValidValues::{AtLeast, OneOf};
+use crate::configs::key::{NodeKey, config_keys};
+
+config_keys! {
+    NodeKey, ReadOnly;
+
+    /// The access level of the web console on client listeners. `full` allows each user what the ACLs allow; without
+    /// ACLs, it allows everything from the broker's own machine and read-only access from other machines. `read` allows
+    /// read-only access, including to records. `off` disables the console.
+    OTTLA_CONSOLE_ACCESS: String =
+        string("ottla.console.access").default("full").valid(OneOf(&["off", "read", "full"]));
+
+    /// Additional host names and addresses, without ports, under which browsers may reach the console, such as a
+    /// proxy's name. `localhost` and the hosts in `listeners` and `advertised.listeners` are always allowed.
+    OTTLA_CONSOLE_HOSTS: String = list("ottla.console.hosts").default("");
+
+    /// Whether `/metrics` also has the `kafka_*` series that the Prometheus JMX exporter and kafka_exporter produce for
+    /// Kafka, wherever Ottla has the same quantity.
+    OTTLA_METRICS_KAFKA_NAMES_ENABLE: bool = boolean("ottla.metrics.kafka.names.enable").default("false");
+
+    /// Whether every caller of `/metrics` gets the series that name topics and groups. If it is `false` and there is an
+    /// authorizer, those series need Describe on the cluster.
+    OTTLA_METRICS_NAMES_PUBLIC: bool = boolean("ottla.metrics.names.public").default("false");
+
+    /// The maximum size of the metrics in one PushTelemetry request, as sent.
+    TELEMETRY_MAX_BYTES: usize = int("telemetry.max.bytes").default("1048576").valid(AtLeast(1));
+}
