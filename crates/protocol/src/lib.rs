@@ -4,12 +4,14 @@
 //! codes ([`ErrorCode`]), a zero-copy view of record batches v2 ([`batch`]), record iteration and compression
 //! ([`records`]), request validation before the Kafka decoder ([`guard`]), the Kafka messages that
 //! `kafka-protocol` lacks ([`messages`]), the generated gRPC types ([`grpc`]), the
-//! handshake between nodes ([`hello`]) and the feature levels that this binary supports ([`features`]).
+//! handshake between nodes ([`hello`]), the feature levels that this binary supports ([`features`]) and the delay
+//! between retries ([`Backoff`]).
 //!
 //! **Never** opens a file or a socket, reads a clock, or contains broker or controller logic. Nothing here panics on
 //! untrusted bytes: parsers return errors, and their memory use is bounded by the size of their input.
 
 mod api_key;
+mod backoff;
 pub mod batch;
 mod error_code;
 pub mod features;
@@ -22,6 +24,7 @@ pub mod records;
 mod topic_name;
 
 pub use api_key::ApiKey;
+pub use backoff::Backoff;
 pub use error_code::ErrorCode;
 pub use ids::{
     BrokerEpoch, BrokerId, ClaimId, ClusterId, CoordinatorEpoch, DirectoryId, IncarnationId, LeaderEpoch,

@@ -12,7 +12,7 @@ use protocol::features::TIER_OWNERSHIP;
 use protocol::grpc::v1::GroupOffsetsBackup;
 use protocol::grpc::v1::tier_state_change::Kind;
 use protocol::grpc::v1::tiering_change::Change;
-use protocol::{BrokerId, ErrorCode, LeaderEpoch, Offset, PartitionIndex, TopicPartition};
+use protocol::{Backoff, BrokerId, ErrorCode, LeaderEpoch, Offset, PartitionIndex, TopicPartition};
 use replication::{FetchIsolation, Partition, PartitionReadError, RemoteLogReader, ReplicaManager};
 use storage::{LogManager, RetentionClock};
 use tokio::runtime::{Handle, Runtime};
@@ -311,7 +311,8 @@ impl TieredStorage {
     /// Checks the store periodically, and at once after a failure or when the metadata names another one.
     async fn watch_store(self: Arc<Self>) {
         let Some(store) = &self.context.store else { return };
-        let (mut check, mut backoff, mut has_logged) = (StoreCheck::default(), RECHECK.0, false);
+        let initial = Backoff::new(RECHECK.0, RECHECK.1);
+        let (mut check, mut backoff, mut has_logged) = (StoreCheck::default(), initial, false);
         loop {
             sleep(RECHECK.0).await;
             let image = self.context.controller.image();
@@ -331,23 +332,22 @@ impl TieredStorage {
                 }
                 Err(_) if image.metadata_version() < protocol::features::TIERED_STORAGE => {}
                 // The first attempts may lose the race to register the store.
-                Err(error) if backoff > 4 * RECHECK.0 && !std::mem::replace(&mut has_logged, true) => {
+                Err(error)
+                    if backoff.delay() > 4 * RECHECK.0 && !std::mem::replace(&mut has_logged, true) =>
+                {
                     tracing::error!(error, "the object store is unavailable; uploads are paused");
                 }
                 _ => {}
             }
             let interval = self.context.settings(&image).task_interval;
-            backoff = if result.is_ok() {
-                RECHECK.0
+            let delay = if result.is_ok() {
+                backoff = initial;
+                interval
             } else {
-                (backoff * 2).min(RECHECK.1)
+                backoff.advance();
+                backoff.delay().min(interval)
             };
-            let until = Instant::now()
-                + if result.is_ok() {
-                    interval
-                } else {
-                    backoff.min(interval)
-                };
+            let until = Instant::now() + delay;
             let checked = result.as_ref().ok().or(image.tiering.store.as_ref()).cloned();
             *store.verified_id.lock() = result;
             drop(image);

@@ -13,7 +13,7 @@ use openraft::ServerState;
 use openraft::async_runtime::WatchReceiver;
 use openraft::errors::{InitializeError, RaftError};
 use protocol::grpc::v1::{MetadataStatus, QuorumStanding, QuorumVoter};
-use protocol::{BrokerId, DirectoryId};
+use protocol::{Backoff, BrokerId, DirectoryId};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use tonic::Code;
@@ -36,10 +36,8 @@ use crate::quorum_recovery::activation::RecoveryActivationBlocked;
 use crate::quorum_recovery::{QuorumRecoveryActivator, QuorumReplacementWatcher};
 use crate::removal;
 
-/// The initial delay between rounds of probing the other voters, while the quorum's state is not fully known. It
-/// doubles up to [`PAUSE_MAX`].
-const PAUSE: Duration = Duration::from_millis(50);
-const PAUSE_MAX: Duration = Duration::from_millis(500);
+/// The delay between rounds of probing the other voters, while the quorum's state is not fully known.
+const PROBE_BACKOFF: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_millis(500));
 /// The delay between probe rounds once every voter's directory id is known.
 const STEADY_PROBE_INTERVAL: Duration = Duration::from_secs(2);
 /// How long a controller with an empty metadata log waits to be contacted by an existing quorum, before it bootstraps a
@@ -291,7 +289,7 @@ impl VoterDiscovery {
 
     /// Probes the other voters repeatedly until `stop` is cancelled.
     pub(crate) async fn run(self, stop: CancellationToken) {
-        let mut pause = PAUSE;
+        let mut backoff = PROBE_BACKOFF;
         let mut next_log_at = Instant::now();
         if Box::pin(stop.run_until_cancelled(self.activate_recovery()))
             .await
@@ -314,16 +312,16 @@ impl VoterDiscovery {
             tokio::select! {
                 () = stop.cancelled() => return,
                 () = self.voters.first_call_for_predecessor() => {}
-                () = tokio::time::sleep(if settled { STEADY_PROBE_INTERVAL } else { pause }) => {}
+                () = tokio::time::sleep(if settled { STEADY_PROBE_INTERVAL } else { backoff.delay() }) => {}
             }
-            pause = (pause * 2).min(PAUSE_MAX);
+            backoff.advance();
         }
     }
 
     /// Waits until the brokers have accepted the quorum that `ottla quorum recover` created. Returns immediately if no
     /// quorum recovery is pending.
     async fn activate_recovery(&self) {
-        let mut pause = PAUSE;
+        let mut backoff = PROBE_BACKOFF;
         while self.activator.is_pending() {
             let image = self.images.borrow().clone();
             let attempt = self.activator.try_activate(&image).await;
@@ -346,8 +344,7 @@ impl VoterDiscovery {
             if self.waits.send_replace(Some(reason.clone())).as_ref() != Some(&reason) {
                 tracing::warn!("{reason}");
             }
-            tokio::time::sleep(pause).await;
-            pause = (pause * 2).min(PAUSE_MAX);
+            tokio::time::sleep(backoff.advance()).await;
         }
     }
 

@@ -6,6 +6,7 @@
 
 use std::time::Duration;
 
+use protocol::Backoff;
 use replication::PartitionAppendError;
 use tokio::time::Instant;
 
@@ -13,34 +14,12 @@ use tokio::time::Instant;
 const MIN_BACKOFF: Duration = Duration::from_millis(100);
 /// The maximum backoff. Groups can commit again at most this long after the cause is fixed.
 const MAX_BACKOFF: Duration = Duration::from_secs(10);
-
-/// An exponential backoff.
-#[derive(Debug)]
-pub(super) struct Backoff(Duration);
-
-impl Default for Backoff {
-    fn default() -> Self {
-        Self(MIN_BACKOFF)
-    }
-}
-
-impl Backoff {
-    /// Returns the current delay and doubles the next one.
-    pub(super) fn wait(&mut self) -> Duration {
-        let longer = self.0.saturating_mul(2).min(MAX_BACKOFF);
-        std::mem::replace(&mut self.0, longer)
-    }
-
-    /// Resets the delay to the minimum after a success.
-    pub(super) fn reset(&mut self) {
-        *self = Self::default();
-    }
-}
+pub(super) const BACKOFF: Backoff = Backoff::new(MIN_BACKOFF, MAX_BACKOFF);
 
 /// The backoff during which a coordinator rejects writes after an append to its partition has failed.
 #[derive(Debug, Default)]
 pub(super) struct AppendFailureBackoff {
-    backoff: Backoff,
+    failures: u32,
     active_pause: Option<ActiveAppendBackoff>,
 }
 
@@ -55,7 +34,8 @@ impl AppendFailureBackoff {
     /// Starts rejecting writes after an append failed at `now`. Returns the length of this backoff, which counts from
     /// when the coordinator has reloaded its state.
     pub(super) fn begin(&mut self, why: PartitionAppendError, now: Instant) -> Duration {
-        let length = self.backoff.wait();
+        let length = BACKOFF.delay_after(self.failures);
+        self.failures = self.failures.saturating_add(1);
         let until = now + length;
         self.active_pause = Some(ActiveAppendBackoff { why, length, until });
         length
@@ -85,15 +65,6 @@ impl AppendFailureBackoff {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn backoff_grows_up_to_a_limit_and_resets() {
-        let mut backoff = Backoff::default();
-        let waits: Vec<u128> = (0..9).map(|_| backoff.wait().as_millis()).collect();
-        assert_eq!(waits, [100, 200, 400, 800, 1600, 3200, 6400, 10_000, 10_000]);
-        backoff.reset();
-        assert_eq!(backoff.wait(), MIN_BACKOFF);
-    }
 
     /// A disk stays full for an hour, commits arrive constantly, and each load takes two seconds. The log must not be
     /// reloaded for every commit.

@@ -27,7 +27,7 @@ use tokio_util::sync::CancellationToken;
 use super::clock::{PausableClock, WallClock};
 use super::journal;
 use super::loader::{self, LoadError, LoadedShard};
-use super::pauses::{AppendFailureBackoff, Backoff};
+use super::pauses::{AppendFailureBackoff, BACKOFF};
 use super::shard::CoordinatorShard;
 use super::{
     CoordinatorRecord, CoordinatorResult, DeferredCommand, DeferredResponse, RequestCorrelationToken,
@@ -147,7 +147,7 @@ impl<S: CoordinatorShard> ShardTask<S> {
     }
 
     async fn load_and_serve(&mut self, moved: &Arc<Notify>, clock: PausableClock) {
-        let mut load_again = Backoff::default();
+        let mut load_again = BACKOFF;
         loop {
             let began = Instant::now();
             let context = self.context.borrow_and_update().clone();
@@ -161,7 +161,7 @@ impl<S: CoordinatorShard> ShardTask<S> {
                         took_ms = took.as_millis() as u64, "loaded the coordinator state from this partition; this \
                             broker is now its coordinator"
                     );
-                    load_again.reset();
+                    load_again = BACKOFF;
                     self.writes.loaded(Instant::now());
                     self.serving.store(true, Ordering::Release);
                     let end = ActiveShardEventLoop::new(self, loaded, clock.clone())
@@ -190,7 +190,7 @@ impl<S: CoordinatorShard> ShardTask<S> {
                     );
                 }
             }
-            tokio::time::sleep(load_again.wait()).await;
+            tokio::time::sleep(load_again.advance()).await;
         }
     }
 

@@ -7,7 +7,7 @@ use std::{
 
 use futures::future::join_all;
 use kafka_protocol::{messages::FindCoordinatorRequest, protocol::Request};
-use protocol::{BrokerId, ErrorCode, TopicName};
+use protocol::{Backoff, BrokerId, ErrorCode, TopicName};
 use tokio::time::Instant;
 
 use super::pool::{CallOptions, ReceivedResponse};
@@ -32,24 +32,23 @@ pub(super) enum CoordinatorType {
 #[derive(Debug)]
 pub(crate) struct RetryBackoff {
     deadline: Instant,
-    delay: Duration,
+    backoff: Backoff,
 }
 
 impl RetryBackoff {
     pub(crate) fn new(client: &KafkaClient) -> Self {
         Self {
             deadline: Instant::now() + client.settings().retry_timeout,
-            delay: Duration::from_millis(50),
+            backoff: Backoff::new(Duration::from_millis(50), Duration::from_secs(1)),
         }
     }
 
     /// Waits before the next attempt. Returns false without waiting if the deadline leaves no time for one.
     pub(crate) async fn wait(&mut self) -> bool {
-        if Instant::now() + self.delay >= self.deadline {
+        if Instant::now() + self.backoff.delay() >= self.deadline {
             return false;
         }
-        tokio::time::sleep(self.delay).await;
-        self.delay = (self.delay * 2).min(Duration::from_secs(1));
+        tokio::time::sleep(self.backoff.advance()).await;
         true
     }
 }

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 use protocol::grpc::v1::{FollowerMessage, LeaderMessage, ReplicationHello};
-use protocol::{BrokerEpoch, LeaderEpoch, TopicPartition};
+use protocol::{Backoff, BrokerEpoch, LeaderEpoch, TopicPartition};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep_until, timeout};
 use tokio_stream::wrappers::ReceiverStream;
@@ -432,9 +432,7 @@ impl FollowerStreamTask {
     }
 
     fn down(&mut self, status: &Status) {
-        let wait = RECONNECT_MIN
-            .saturating_mul(1 << self.failures.min(10))
-            .min(RECONNECT_MAX);
+        let wait = Backoff::new(RECONNECT_MIN, RECONNECT_MAX).delay_after(self.failures);
         self.failures = self.failures.saturating_add(1);
         let (leader, lane) = (self.context.link.leader(), self.context.lane.name());
         let reason = status.message();

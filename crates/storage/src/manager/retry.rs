@@ -11,7 +11,7 @@ use std::{
 };
 
 use parking_lot::Mutex;
-use protocol::{DirectoryId, TopicPartition};
+use protocol::{Backoff, DirectoryId, TopicPartition};
 
 use super::{LogManager, MonotonicClock};
 use crate::error::StorageError;
@@ -19,8 +19,8 @@ use crate::format::checkpoint::PartitionName;
 use crate::log::Log;
 use crate::log_config::LogConfig;
 
-/// The initial and the maximum backoff before opening a replica is retried. The backoff doubles after each failure.
-const PAUSES: [Duration; 2] = [Duration::from_secs(1), Duration::from_secs(10)];
+/// The delay before opening a replica is retried.
+const OPEN_BACKOFF: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(10));
 
 /// A requested replica that could not be opened or created.
 #[derive(Clone, Debug)]
@@ -29,7 +29,7 @@ struct PendingLogOpenRetry {
     home: Option<DirectoryId>,
     config: LogConfig,
     due: MonotonicClock,
-    pause: Duration,
+    backoff: Backoff,
 }
 
 /// The replicas to retry, and the listener to notify when one opens.
@@ -69,13 +69,15 @@ impl LogManager {
             wanted.remove(&partition);
             return;
         }
-        let pause = wanted.get(&partition).map_or(PAUSES[0], |wanted| wanted.pause);
+        let backoff = wanted
+            .get(&partition)
+            .map_or(OPEN_BACKOFF, |wanted| wanted.backoff);
         let again = PendingLogOpenRetry {
             name: name.clone(),
             home,
             config: config.clone(),
-            due: MonotonicClock::now() + pause,
-            pause,
+            due: MonotonicClock::now() + backoff.delay(),
+            backoff,
         };
         wanted.insert(partition, again);
         drop(wanted);
@@ -154,8 +156,8 @@ impl LogManager {
         let Some(failed) = wanted.get_mut(&partition) else {
             return;
         };
-        failed.pause = (failed.pause * 2).min(PAUSES[1]);
-        failed.due = now + failed.pause;
+        failed.backoff.advance();
+        failed.due = now + failed.backoff.delay();
         let until = failed.due;
         for other in wanted.values_mut() {
             if full.is_none() || other.home.is_none_or(|home| Some(home) == full) {

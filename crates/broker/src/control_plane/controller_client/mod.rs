@@ -30,7 +30,7 @@ use protocol::grpc::v1::{
     RemoveVoterRequest, UnregisterBrokerReply, UnregisterBrokerRequest, UpdateFeaturesReply,
     UpdateFeaturesRequest,
 };
-use protocol::{ErrorCode, Offset};
+use protocol::{Backoff, ErrorCode, Offset};
 use tokio::time::{Instant, timeout_at};
 use tonic::transport::Channel;
 use tracing::debug;
@@ -44,9 +44,8 @@ use crate::control_plane::session::MetadataImageStore;
 
 /// The largest message from a controller.
 const MAX_MESSAGE_BYTES: usize = 16 << 20;
-/// The initial retry delay. It doubles up to [`RETRY_PAUSE_MAX`].
-const RETRY_PAUSE: Duration = Duration::from_millis(20);
-const RETRY_PAUSE_MAX: Duration = Duration::from_millis(200);
+/// The delay between attempts to call the active controller.
+const RETRY_BACKOFF: Backoff = Backoff::new(Duration::from_millis(20), Duration::from_millis(200));
 
 /// Whether a request may be retried even though the first attempt may have been applied.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -229,14 +228,14 @@ impl ControllerClient {
         visibility: WaitForLocalMetadataPolicy,
         send: impl AsyncFn(ControllerRpc<Channel>, Q) -> Result<R, tonic::Status>,
     ) -> Result<R, ControllerError> {
-        let mut pause = RETRY_PAUSE;
+        let mut backoff = RETRY_BACKOFF;
         let mut why = String::from("the deadline expired before the controller lookup began");
         while Instant::now() < deadline {
             let active = match timeout_at(deadline, self.locator.find()).await {
                 Ok(Ok(active)) => active,
                 Ok(Err(error)) => {
                     why = error.to_string();
-                    rest(&mut pause, deadline).await;
+                    rest(&mut backoff, deadline).await;
                     continue;
                 }
                 Err(_) => break,
@@ -246,7 +245,7 @@ impl ControllerClient {
                 Err(error) => {
                     self.locator.forget(&active);
                     why = format!("{}: {error}", active.address);
-                    rest(&mut pause, deadline).await;
+                    rest(&mut backoff, deadline).await;
                     continue;
                 }
             };
@@ -265,7 +264,7 @@ impl ControllerClient {
                         return Err(ControllerError::OutcomeUnknown(status.message().to_owned()));
                     }
                     status.message().clone_into(&mut why);
-                    rest(&mut pause, deadline).await;
+                    rest(&mut backoff, deadline).await;
                 }
                 Ok(Ok(reply)) => match self.validate(&reply, &active)? {
                     RetryDecision::Done(offset) => {
@@ -278,7 +277,7 @@ impl ControllerClient {
                     }
                     RetryDecision::Retry => {
                         why = format!("controller {} is no longer active", active.id);
-                        rest(&mut pause, deadline).await;
+                        rest(&mut backoff, deadline).await;
                     }
                 },
             }
@@ -334,7 +333,6 @@ fn nothing_was_sent(status: &tonic::Status) -> bool {
     false
 }
 
-async fn rest(pause: &mut Duration, deadline: Instant) {
-    tokio::time::sleep_until(deadline.min(Instant::now() + *pause)).await;
-    *pause = (*pause * 2).min(RETRY_PAUSE_MAX);
+async fn rest(backoff: &mut Backoff, deadline: Instant) {
+    tokio::time::sleep_until(deadline.min(Instant::now() + backoff.advance())).await;
 }

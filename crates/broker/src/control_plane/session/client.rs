@@ -9,7 +9,7 @@ use protocol::grpc::v1::controller_message::Message as FromController;
 use protocol::grpc::v1::{
     BrokerMessage, BrokerState, ControllerMessage, DamagedPartition, Heartbeat, QuorumVoter, Register,
 };
-use protocol::{BrokerEpoch, IncarnationId, Offset, TopicPartition};
+use protocol::{Backoff, BrokerEpoch, IncarnationId, Offset, TopicPartition};
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep_until, timeout};
@@ -37,9 +37,8 @@ const MAX_MESSAGE_BYTES: usize = 16 << 20;
 /// The capacity of the queue of messages to the controller. A controller that reads none of them also sends no
 /// responses, so the session times out.
 const OUTBOUND: usize = 16;
-/// The initial delay between attempts to open a session with the controller. It doubles up to [`RETRY_PAUSE_MAX`].
-const RETRY_PAUSE: Duration = Duration::from_millis(20);
-const RETRY_PAUSE_MAX: Duration = Duration::from_millis(100);
+/// The delay between attempts to open a session with the controller.
+const RETRY_BACKOFF: Backoff = Backoff::new(Duration::from_millis(20), Duration::from_millis(100));
 /// How often an unreachable quorum is logged.
 const LOG_INTERVAL: Duration = Duration::from_secs(5);
 /// The delay before reconnecting after this broker has refused to follow a controller quorum whose metadata log differs
@@ -202,7 +201,7 @@ enum SessionAttemptOutcome {
 
 impl ControllerSessionClient {
     async fn run(mut self) -> Result<(), RegistrationRejected> {
-        let mut pause = RETRY_PAUSE;
+        let mut backoff = RETRY_BACKOFF;
         let mut next_log_at = Instant::now() + LOG_INTERVAL;
         let mut taken_since = None;
         let mut log_rejection_at = Instant::now();
@@ -246,7 +245,7 @@ impl ControllerSessionClient {
                 } => {
                     if after_registration {
                         taken_since = None;
-                        pause = RETRY_PAUSE;
+                        backoff = RETRY_BACKOFF;
                         next_log_at = Instant::now() + LOG_INTERVAL;
                     }
                     match end {
@@ -284,9 +283,8 @@ impl ControllerSessionClient {
             }
             tokio::select! {
                 () = self.stop.cancelled() => return Ok(()),
-                () = tokio::time::sleep(pause) => {}
+                () = tokio::time::sleep(backoff.advance()) => {}
             }
-            pause = (pause * 2).min(RETRY_PAUSE_MAX);
         }
     }
 

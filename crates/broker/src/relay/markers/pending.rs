@@ -18,14 +18,11 @@ use coordinator::transaction::{
 };
 use metadata::ClusterImage;
 use protocol::batch::{EndMarker, TransactionVersion};
-use protocol::{BrokerId, ErrorCode, PartitionIndex, TopicName, TopicPartition};
+use protocol::{Backoff, BrokerId, ErrorCode, PartitionIndex, TopicName, TopicPartition};
 use tokio::time::Instant;
 
-/// The initial backoff for retrying a transaction marker write, which doubles with each attempt. A new leader is
-/// elected in tens of milliseconds.
-const INITIAL_BACKOFF: Duration = Duration::from_millis(10);
-/// The maximum retry backoff.
-const MAX_BACKOFF: Duration = Duration::from_secs(1);
+/// The delay before a transaction marker write is retried. A new leader is elected in tens of milliseconds.
+const RETRY_BACKOFF: Backoff = Backoff::new(Duration::from_millis(10), Duration::from_secs(1));
 /// The number of failed attempts to write a transaction marker after which a warning is logged. They take about ten
 /// seconds.
 const REPORT_AFTER: u32 = 15;
@@ -357,9 +354,8 @@ impl PendingWriteTxnMarkersCommand {
                 "the transaction marker cannot be written to this partition yet; read_committed consumers are blocked"
             );
         }
-        let pause = INITIAL_BACKOFF * (1 << (attempts - 1).min(16));
         let waits = MarkerState::BackingOff {
-            until: now + pause.min(MAX_BACKOFF),
+            until: now + RETRY_BACKOFF.delay_after(attempts - 1),
             tried: Some(to),
             attempts,
         };

@@ -8,7 +8,7 @@ use kafka_protocol::messages::list_groups_response::ListedGroup;
 use kafka_protocol::protocol::StrBytes;
 use metadata::ClusterImage;
 use protocol::grpc::v1::{GroupSummary, ListGroupsRequest, ListGroupsResponse};
-use protocol::{BrokerId, CONSUMER_OFFSETS, LeaderEpoch, PartitionIndex};
+use protocol::{Backoff, BrokerId, CONSUMER_OFFSETS, LeaderEpoch, PartitionIndex};
 use security::acl::Operation;
 use tokio::time::Instant;
 use tonic::{Response, Status};
@@ -87,7 +87,7 @@ impl CallerScopedBrokerService {
         }
         let deadline = Instant::now() + TIMEOUT;
         let mut responses = ListGroupsResponses::default();
-        let mut pause = PAUSE;
+        let mut backoff = Backoff::new(PAUSE, MAX_BACKOFF);
         loop {
             let image = self.image();
             let requested = responses.missing(led(&image)).into_iter().map(|(id, led)| {
@@ -109,8 +109,7 @@ impl CallerScopedBrokerService {
                 listed.groups.retain(visible);
                 return Ok(listed);
             }
-            tokio::time::sleep(pause).await;
-            pause = (pause * 2).min(MAX_BACKOFF);
+            tokio::time::sleep(backoff.advance()).await;
         }
     }
 

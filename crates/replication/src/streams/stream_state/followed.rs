@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use protocol::batch::{BatchError, BatchHeader};
-use protocol::{ErrorCode, LeaderEpoch, Offset, StreamGeneration};
+use protocol::{Backoff, ErrorCode, LeaderEpoch, Offset, StreamGeneration};
 use storage::{CompactionProgress, TombstoneRemovalBounds};
 
 use super::work::FollowerTruncation;
@@ -12,9 +12,8 @@ use crate::MonotonicTime;
 use crate::exchange::LogPosition;
 use crate::streams::wire::{PartitionUpdate, PartitionUpdateBody};
 
-/// The initial backoff after the leader rejects a partition's fetch. It doubles after each failure, up to a maximum.
-const BACKOFF_MIN: Duration = Duration::from_millis(20);
-const BACKOFF_MAX: Duration = Duration::from_secs(1);
+/// The delay after the leader rejects a partition's fetch.
+const FETCH_BACKOFF: Backoff = Backoff::new(Duration::from_millis(20), Duration::from_secs(1));
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum FollowerFetchSessionPhase {
@@ -74,7 +73,7 @@ pub(super) struct FollowedPartition {
     /// The log end offset at which the leader last reported that this follower's log diverges. If it diverges there
     /// again, truncation does not help.
     pub(super) diverged_at: Option<Offset>,
-    pub(super) rest: Duration,
+    pub(super) backoff: Backoff,
 }
 
 impl FollowedPartition {
@@ -101,20 +100,13 @@ impl FollowedPartition {
             held: None,
             behind: true,
             diverged_at: None,
-            rest: BACKOFF_MIN,
+            backoff: FETCH_BACKOFF,
         }
-    }
-
-    /// Returns the current backoff, and doubles it for the next failure.
-    pub(super) fn next_backoff(&mut self) -> Duration {
-        let rest = self.rest;
-        self.rest = (rest * 2).min(BACKOFF_MAX);
-        rest
     }
 
     /// Resets the backoff and forgets the last divergence from the leader's log, after a successful append.
     pub(super) fn reset_backoff(&mut self) {
-        self.rest = BACKOFF_MIN;
+        self.backoff = FETCH_BACKOFF;
         self.diverged_at = None;
     }
 

@@ -537,7 +537,7 @@ impl FollowerStream {
                 }
             }
             ActionAfterPendingAppends::Backoff => {
-                let until = now.after(followed.next_backoff());
+                let until = now.after(followed.backoff.advance());
                 followed.phase = FollowerFetchSessionPhase::BackingOff(until);
                 self.backing_off.insert((until, partition));
             }
