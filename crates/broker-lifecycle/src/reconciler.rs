@@ -8,7 +8,7 @@ use futures::FutureExt;
 use futures::future::BoxFuture;
 use metadata::ClusterImage;
 use protocol::grpc::v1::{DirectorySpace, InternalHello, SizedReplica};
-use protocol::{BrokerEpoch, BrokerId, DirectoryId, TopicPartition};
+use protocol::{BrokerEpoch, BrokerId, DirectoryId, TopicPartition, wall_ms};
 use replication::ReplicaManager;
 use replication::streams::LocalBroker;
 use storage::LogManager;
@@ -19,7 +19,6 @@ use transport::Dialer;
 
 use super::directory_state::LogDirBrokerEpochStates;
 use super::recovered::FailedReplicas;
-use broker::control_plane::clock;
 use broker::control_plane::clock::ClusterClock;
 use broker::control_plane::identity::NodeIdentity;
 use broker::control_plane::session::MetadataImageListener;
@@ -144,7 +143,7 @@ impl MetadataImageListener for ReplicaReconciler {
     }
 
     fn wall_clock_ms(&self) -> i64 {
-        clock::wall_ms()
+        wall_ms()
     }
 
     fn on_cluster_clock(&self, cluster_ms: i64) {

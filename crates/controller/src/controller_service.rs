@@ -5,7 +5,7 @@ mod majority;
 mod voters;
 
 use std::sync::Arc;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 use metadata::ClusterImage;
 use protocol::grpc::v1::controller_server::Controller;
@@ -25,7 +25,7 @@ use protocol::grpc::v1::{
     RecoverPartitionsRequest, RemoveVoterReply, RemoveVoterRequest, UnregisterBrokerReply,
     UnregisterBrokerRequest, UpdateFeaturesReply, UpdateFeaturesRequest,
 };
-use protocol::{BrokerId, DirectoryId, ErrorCode, Offset, TopicId};
+use protocol::{BrokerId, DirectoryId, ErrorCode, Offset, TopicId, wall_ms};
 use tokio::sync::{Mutex, mpsc, watch};
 use tokio::time::{Instant, timeout};
 use tonic::{Request, Response, Status};
@@ -179,12 +179,6 @@ fn kafka_error(code: ErrorCode, message: String) -> KafkaError {
         code: code.code().into(),
         message,
     }
-}
-
-fn now_ms() -> i64 {
-    SystemTime::now()
-        .duration_since(UNIX_EPOCH)
-        .map_or(-1, |since| since.as_millis() as i64)
 }
 
 #[tonic::async_trait]
@@ -505,7 +499,7 @@ impl Controller for ControllerService {
         request: Request<AlterDelegationTokenRequest>,
     ) -> Result<Response<AlterDelegationTokenReply>, Status> {
         let request = request.into_inner();
-        let (timeout_ms, now_ms) = (request.timeout_ms, now_ms());
+        let (timeout_ms, now_ms) = (request.timeout_ms, wall_ms());
         let decision =
             move |view: DecisionContext<'_>| decisions::alter_delegation_token(view, &request, now_ms);
         let (header, token) = self.decide_and_await_brokers(timeout_ms, decision).await?;
@@ -535,7 +529,7 @@ impl Controller for ControllerService {
     ) -> Result<Response<AlterMirrorReply>, Status> {
         let request = request.into_inner();
         let inputs = decisions::MirrorDecisionInputs {
-            now_ms: now_ms(),
+            now_ms: wall_ms(),
             seed: rand::random(),
             fresh_id: TopicId::random,
         };
@@ -591,7 +585,7 @@ impl Controller for ControllerService {
             }));
         }
         let quorum = self.node.quorum();
-        let now_ms = now_ms();
+        let now_ms = wall_ms();
         let (voters, others): (Vec<_>, Vec<_>) = quorum.members.into_iter().partition(|member| member.voter);
         let applied = self.applied.borrow().clone();
         let member = |member: crate::raft::ReplicaView| QuorumMember {

@@ -7,8 +7,8 @@
 //! handshake between nodes ([`hello`]), the feature levels that this binary supports ([`features`]) and the delay
 //! between retries ([`Backoff`]).
 //!
-//! **Never** opens a file or a socket, reads a clock, or contains broker or controller logic. Nothing here panics on
-//! untrusted bytes: parsers return errors, and their memory use is bounded by the size of their input.
+//! **Never** opens a file or a socket, or contains broker or controller logic. Only [`wall_time`] reads a clock. Nothing
+//! here panics on untrusted bytes: parsers return errors, and their memory use is bounded by the size of their input.
 
 mod api_key;
 mod backoff;
@@ -22,6 +22,7 @@ pub mod ids;
 pub mod messages;
 pub mod records;
 mod topic_name;
+mod wall_clock;
 
 pub use api_key::ApiKey;
 pub use backoff::Backoff;
@@ -32,6 +33,7 @@ pub use ids::{
     TopicPartition,
 };
 pub use topic_name::{CONSUMER_OFFSETS, InvalidTopicName, TRANSACTION_STATE, TopicName};
+pub use wall_clock::{wall_ms, wall_time};
 
 /// The lowest version of the internal gRPC protocol that this binary supports. Commit b4c8e7f supports only version 1,
 /// and rejects handshakes whose lowest version differs.

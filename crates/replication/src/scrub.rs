@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use metadata::configs::ScrubSettings;
 use parking_lot::Mutex;
+use protocol::wall_ms;
 use storage::format::scrub_checkpoint::ScrubCheckpoint;
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
@@ -103,7 +104,7 @@ impl Scrubber {
         self.pause(Instant::now(), |settings| settings.interval.min(STARTUP_DELAY))
             .await?;
         if let (None, Some(ended_ms)) = (position, last_pass_ms) {
-            let age = Duration::from_millis(SharedReplicaContext::wall_clock_ms().abs_diff(ended_ms));
+            let age = Duration::from_millis(wall_ms().abs_diff(ended_ms));
             self.pause(Instant::now(), |settings| settings.interval.saturating_sub(age))
                 .await?;
         }
@@ -145,7 +146,7 @@ impl Scrubber {
                 .await?;
         }
         metrics::counter!(metric_names::SCRUB_PASSES).increment(1);
-        self.checkpoint.last_pass_ms = Some(SharedReplicaContext::wall_clock_ms());
+        self.checkpoint.last_pass_ms = Some(wall_ms());
         self.shared.scrub.status.lock().last_pass_ms = self.checkpoint.last_pass_ms;
         self.store_checkpoint().await;
         Some(total)
@@ -218,10 +219,7 @@ fn scrub_step(manager: &ReplicaManager, pass: &mut ScrubPass, budget: u64) -> u6
 }
 
 fn on_replica_scrubbed(replica: Arc<Partition>) {
-    replica
-        .repair
-        .last_scrub_ms
-        .store(SharedReplicaContext::wall_clock_ms(), Ordering::Relaxed);
+    replica.repair.last_scrub_ms.store(wall_ms(), Ordering::Relaxed);
     // Skipped ranges and gaps have no repair task, but another replica may have the records.
     if !replica.needs_repair() && replica.may_lack_records() {
         let stop = replica.shared().repair.stop.clone();

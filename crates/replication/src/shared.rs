@@ -3,7 +3,7 @@
 use std::collections::HashSet;
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
-use std::time::{Instant, SystemTime, UNIX_EPOCH};
+use std::time::Instant;
 
 use arc_swap::ArcSwap;
 use metadata::ClusterImage;
@@ -119,13 +119,6 @@ impl SharedReplicaContext {
 
     pub(crate) fn now(&self) -> MonotonicTime {
         MonotonicTime(u64::try_from(self.started.elapsed().as_millis()).unwrap_or(u64::MAX))
-    }
-
-    /// Milliseconds since 1970, for timestamps and segment ages only; 0 before 1970.
-    pub(crate) fn wall_clock_ms() -> i64 {
-        SystemTime::now()
-            .duration_since(UNIX_EPOCH)
-            .map_or(0, |since| i64::try_from(since.as_millis()).unwrap_or(i64::MAX))
     }
 
     pub(crate) fn my_epoch(&self) -> BrokerEpoch {

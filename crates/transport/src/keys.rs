@@ -1,10 +1,10 @@
 //! The usable entries of a key store: each private key with its certificate and that certificate's issuers.
 
 use std::sync::Arc;
-use std::time::SystemTime;
 
 use der::asn1::{AnyRef, BitStringRef};
 use der::{Decode, Encode, Tag, TagNumber};
+use protocol::wall_ms;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::sign::{CertifiedKey, SigningKey};
 use x509_parser::oid_registry::OID_KEY_TYPE_EC_PUBLIC_KEY;
@@ -12,7 +12,7 @@ use x509_parser::oid_registry::OID_KEY_TYPE_EC_PUBLIC_KEY;
 use crate::material::{TlsError, provider};
 use crate::source::{TlsFileContents, TlsMaterialSource};
 use crate::validation::{
-    ServerOrClientUsage, check_dates, check_usage, has_signed, invalid, is_issuer, parse, unix_seconds,
+    ServerOrClientUsage, check_dates, check_usage, has_signed, invalid, is_issuer, parse,
 };
 use crate::{Certificate, CertificateProblem, StoreContents};
 
@@ -60,7 +60,7 @@ impl KeyEntry {
         if entries.is_empty() {
             return Err(first_error.unwrap_or(TlsError::NoKey(place)));
         }
-        let now = unix_seconds(SystemTime::now());
+        let now = wall_ms() / 1000;
         entries.sort_by_cached_key(|entry| entry.drawbacks(usage, now));
         Ok(entries)
     }

@@ -1,9 +1,9 @@
 //! The process details that a node reports to other nodes: version, clock and open files.
 
 use std::fs;
-use std::time::{SystemTime, UNIX_EPOCH};
 
 use protocol::grpc::v1::NodeProcess;
+use protocol::wall_ms;
 use rustix::io::Errno;
 use rustix::process::{Resource, getrlimit};
 
@@ -12,10 +12,9 @@ pub async fn own_process() -> NodeProcess {
     let max_open_files = getrlimit(Resource::Nofile).current;
     // A broker may have a hundred thousand.
     let open_files = tokio::task::spawn_blocking(move || open_files(max_open_files)).await;
-    let clock = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     NodeProcess {
         version: env!("CARGO_PKG_VERSION").to_owned(),
-        clock_ms: i64::try_from(clock.as_millis()).unwrap_or(i64::MAX),
+        clock_ms: wall_ms(),
         open_files: open_files.ok().flatten(),
         max_open_files,
     }

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::SystemTime;
 use std::{fmt, io};
 
+use protocol::wall_ms;
 use rustls::sign::SingleCertAndKey;
 use rustls::{ClientConfig, ServerConfig};
 use security::tls::{ClientAuth, TlsSettings};
@@ -128,11 +129,7 @@ impl ServerTls {
     /// Checks that peers would accept the listener's current certificate.
     pub fn validate(&self) -> Result<(), TlsError> {
         let stores = &self.material.current().stores;
-        stores.validate(
-            &self.material.source(),
-            self.node.as_ref(),
-            unix_seconds(SystemTime::now()),
-        )
+        stores.validate(&self.material.source(), self.node.as_ref(), wall_ms() / 1000)
     }
 
     /// Checks that the listener's current certificate contains this node's id.
@@ -166,7 +163,7 @@ impl ServerTls {
 
     /// Checks that an administrator's request may replace the stores in use with `new`.
     pub(crate) fn check_replacement(&self, new: &LoadedStores) -> Result<(), TlsError> {
-        let (old, now) = (self.material.current(), unix_seconds(SystemTime::now()));
+        let (old, now) = (self.material.current(), wall_ms() / 1000);
         let (stores, node) = (&new.tls.stores, self.node.as_ref());
         let renewal = stores.validate_renewal(&old.stores, &new.source, node, self.settings.renewal, now);
         match (self.outgoing, renewal) {

@@ -6,11 +6,12 @@ use std::{
         Arc,
         atomic::{AtomicBool, Ordering},
     },
-    time::{Duration, Instant, SystemTime, UNIX_EPOCH},
+    time::{Duration, Instant},
 };
 
 use anyhow::Context;
 use chaos_checker::{Key, Outcome, Process};
+use protocol::wall_ms;
 use rdkafka::{
     ClientConfig, ClientContext, Message,
     error::{KafkaError, RDKafkaErrorCode},
@@ -234,8 +235,7 @@ fn send(
 /// A timestamp 400 days ahead, in milliseconds since 1970. Brokers accept one hour ahead by default. Runs with wrong
 /// clocks allow more, but not this much.
 fn far_ahead() -> i64 {
-    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    (now + Duration::from_secs(400 * 24 * 3600)).as_millis() as i64
+    wall_ms() + 400 * 24 * 3600 * 1000
 }
 
 /// Sends `count` records with `padding` bytes to partition 0, and waits for all outcomes.

@@ -3,9 +3,10 @@
 use std::net::IpAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::time::{Duration, Instant, SystemTime};
+use std::time::{Duration, Instant};
 
 use metadata::DelegationToken;
+use protocol::{wall_ms, wall_time};
 use rand::RngExt;
 use rand::distr::Alphanumeric;
 use security::delegation::DelegationTokenKey;
@@ -118,7 +119,7 @@ impl CredentialVerifier {
             .delegation_tokens
             .get(id)
             .ok_or("the token does not exist")?;
-        let now_ms = i64::try_from(since_epoch().as_millis()).unwrap_or(i64::MAX);
+        let now_ms = wall_ms();
         if token.is_expired(now_ms) {
             return Err("the token has expired");
         }
@@ -158,7 +159,7 @@ impl CredentialVerifier {
             .acquire()
             .await
             .expect("the semaphore is never closed");
-        tokio::task::spawn_blocking(move || acceptor.accept(&token, since_epoch()))
+        tokio::task::spawn_blocking(move || acceptor.accept(&token, wall_time()))
             .await
             .expect("checking a ticket does not panic")
     }
@@ -192,11 +193,11 @@ impl CredentialVerifier {
         let (Some(keys), Some(settings)) = (&self.keys, &self.settings.oauth) else {
             return Err(TokenError::UnknownKey(None));
         };
-        match verify_token(token.expose(), &keys.current(), settings, since_epoch()) {
+        match verify_token(token.expose(), &keys.current(), settings, wall_time()) {
             // The provider may have begun to sign with another key.
             Err(TokenError::UnknownKey(_)) => {
                 let keys = keys.newest().await;
-                verify_token(token.expose(), &keys, settings, since_epoch())
+                verify_token(token.expose(), &keys, settings, wall_time())
             }
             verified => verified,
         }
@@ -206,15 +207,9 @@ impl CredentialVerifier {
     pub(super) fn is_token_still_valid(&self, token: &Secret) -> bool {
         let both = self.keys.as_ref().zip(self.settings.oauth.as_ref());
         both.is_some_and(|(keys, settings)| {
-            verify_token(token.expose(), &keys.current(), settings, since_epoch()).is_ok()
+            verify_token(token.expose(), &keys.current(), settings, wall_time()).is_ok()
         })
     }
-}
-
-fn since_epoch() -> Duration {
-    SystemTime::now()
-        .duration_since(SystemTime::UNIX_EPOCH)
-        .unwrap_or_default()
 }
 
 /// Returns a new random nonce.

@@ -12,7 +12,7 @@ use metadata::mirrors::WriteAccess;
 use mirror::client::{BrokerError, FetchLimits, FetchPosition, FetchedRecords, KafkaClient};
 use mirror::link::copy::{CopyFailure, gap_batch};
 use protocol::grpc::v1::{StoreCopyStateChange, mirror_change::Change};
-use protocol::{BrokerId, ErrorCode, LeaderEpoch, Offset};
+use protocol::{BrokerId, ErrorCode, LeaderEpoch, Offset, wall_ms};
 use replication::{MirrorAppendError, MirrorCommit, MirrorPosition, Partition, merge_hand_offs};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
@@ -20,7 +20,6 @@ use tokio::time::{Instant, sleep, timeout};
 use super::compaction::{CompactionCheck, Fetched};
 use super::link::{CopiedPartition, RunningLink, SourceSession};
 use super::{MirrorManager, deleted_keys, divergence};
-use crate::control_plane::clock::wall_ms;
 
 /// The bytes that all fetchers of a link request together, and the bounds for one of them.
 const LINK_FETCH_BYTES: usize = 64 << 20;

@@ -13,14 +13,13 @@ use protocol::grpc::v1::{
     MirrorOpenTransaction, MirrorPartitionReport, MirrorProducerReport, RelayInspectMirrorReply,
     RelayInspectMirrorRequest,
 };
-use protocol::{BrokerId, TopicId, TopicPartition};
+use protocol::{BrokerId, TopicId, TopicPartition, wall_ms};
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
 use super::MirrorManager;
 use super::leader_duties::source_transactions;
 use super::link::{RunningLink, led_partitions};
-use crate::control_plane::clock::wall_ms;
 use crate::metric_names;
 
 /// How long a broker may take to report. Its partitions then count as unknown.

@@ -12,13 +12,12 @@ use protocol::batch::{EndMarker, TransactionOutcome, TransactionVersion};
 use protocol::grpc::v1::{
     AdvanceTruncationChange, DivergedRecords, GroupPositionState, MirrorTruncation, mirror_change::Change,
 };
-use protocol::{BrokerId, CoordinatorEpoch, LeaderEpoch, Offset, ProducerEpoch, TopicPartition};
+use protocol::{BrokerId, CoordinatorEpoch, LeaderEpoch, Offset, ProducerEpoch, TopicPartition, wall_ms};
 use replication::{EndTransaction, MirrorPosition, OpenTransaction, Partition};
 use tokio::time::{Instant, sleep};
 
 use super::MirrorManager;
 use super::link::{RunningLink, led_partitions};
-use crate::control_plane::clock::wall_ms;
 
 /// The time between two rounds while there is work, and after a round that could not copy records.
 const INTERVAL: Duration = Duration::from_millis(200);

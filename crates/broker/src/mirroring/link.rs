@@ -11,14 +11,13 @@ use mirror::client::NamedPartition;
 use mirror::link::copy::CopyProgress;
 use parking_lot::Mutex;
 use protocol::grpc::v1::{MirrorCopyState, MirrorLinkSettings, MirrorSyncReport};
-use protocol::{BrokerId, ClusterId, LeaderEpoch, Offset, TopicId, TopicPartition};
+use protocol::{BrokerId, ClusterId, LeaderEpoch, Offset, TopicId, TopicPartition, wall_ms};
 use tokio::sync::Notify;
 use tokio::time::Instant;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 use super::source::SourceCluster;
 use super::{MirrorManager, inspect, leader_duties, routing, sync};
-use crate::control_plane::clock::wall_ms;
 use crate::metric_names;
 
 /// One link as it runs on this broker. It is replaced when the link is paused, resumed or given other settings.

@@ -10,12 +10,11 @@ use mirror::link::groups::{
     GroupOffsetPlanner, GroupSyncRound, UnmatchedCopies, is_active, listing_scan, position_warnings,
 };
 use mirror::link::reports::LinkReports;
-use protocol::ErrorCode;
 use protocol::grpc::v1::{GroupPositionReport, GroupPositionState, ImportedGroup};
+use protocol::{ErrorCode, wall_ms};
 
 use super::OperationResult;
 use super::sync::{CHUNK, LinkSync};
-use crate::control_plane::clock::wall_ms;
 
 /// The result of copying group offsets.
 #[derive(Debug, Default)]

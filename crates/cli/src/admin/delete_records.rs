@@ -8,7 +8,7 @@ use protocol::grpc::v1::{
     AdminListOffsetsRequest, DescribeTopicsRequest, EarliestOffset, LatestOffset, OffsetQuery,
     offset_query::At,
 };
-use protocol::{Offset, TopicName};
+use protocol::{Offset, TopicName, wall_ms};
 
 use super::output::OutputTable;
 use super::{AuthenticatedAdminClient, ConnectionArgs, check, confirm, response_of, timestamp};
@@ -59,15 +59,13 @@ impl BoundaryArgs {
             (Some(text), _) => {
                 let time = timestamp::time(text)?;
                 ensure!(
-                    time <= timestamp::now(),
+                    time <= wall_ms(),
                     "--before-time {text} is in the future ({}): use --all to delete every record",
                     timestamp::format(time)
                 );
                 Ok(Some(time))
             }
-            (_, Some(age)) => Ok(Some(
-                timestamp::now().saturating_sub(timestamp::duration(age)?).max(0),
-            )),
+            (_, Some(age)) => Ok(Some(wall_ms().saturating_sub(timestamp::duration(age)?).max(0))),
             (None, None) => Ok(None),
         }
     }

@@ -8,6 +8,7 @@ use protocol::grpc::v1::{
     AdminDeleteTopicsResponse, DeletedTopicSummary, DescribeFeaturesRequest, ListDeletedTopicsRequest,
     ListDeletedTopicsResponse, PurgeDeletedTopicRequest, UndeleteTopicRequest,
 };
+use protocol::wall_ms;
 
 use super::{
     AuthenticatedAdminClient, OutputFormat, failure, output::OutputTable, response_of, timestamp, units,
@@ -154,7 +155,7 @@ pub(super) async fn list(
     ]);
     for topic in listed.topics {
         // The period begins when the controller records the time, which it is about to do if there is none.
-        let deleted_ms = topic.deleted_ms.unwrap_or_else(timestamp::now);
+        let deleted_ms = topic.deleted_ms.unwrap_or_else(wall_ms);
         let until = deleted_ms.saturating_add(listed.undelete_period_ms);
         rows.push([
             topic.name.into(),

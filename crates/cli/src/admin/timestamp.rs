@@ -1,7 +1,6 @@
 //! Parses times and durations in human-friendly formats and in those of Kafka's tools.
 
 use std::sync::LazyLock;
-use std::time::{SystemTime, UNIX_EPOCH};
 
 use anyhow::{Context, ensure};
 use chrono::DateTime;
@@ -13,12 +12,6 @@ const HOUR: i64 = 60 * MINUTE;
 const DAY: i64 = 24 * HOUR;
 /// The maximum number of digits in a fraction of a second. Digits beyond milliseconds are ignored.
 const FRACTION: usize = 9;
-
-/// This machine's time in milliseconds since 1970.
-pub(crate) fn now() -> i64 {
-    let elapsed = SystemTime::now().duration_since(UNIX_EPOCH);
-    elapsed.map_or(0, |elapsed| elapsed.as_millis() as i64)
-}
 
 /// Parses a number of milliseconds since 1970, or a time such as `2026-11-21T08:30:00Z`, to milliseconds. A fraction of
 /// a second is optional. The zone is `Z` or an offset such as `+01:00`; without one the time is UTC, as in

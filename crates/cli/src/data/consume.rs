@@ -11,6 +11,7 @@ use std::{
 };
 
 use anyhow::{Context, bail, ensure};
+use protocol::wall_ms;
 use rdkafka::{
     ClientConfig, Offset, TopicPartitionList,
     consumer::{BaseConsumer, Consumer},
@@ -27,7 +28,6 @@ use super::printing::{
 use super::record_template::RecordTemplate;
 use super::schema_codec::SchemaCodec;
 use super::{ConsoleFormat, KafkaClientArgs, StartPosition, configured_servers, unreachable};
-use crate::admin::timestamp;
 use crate::printable::eprint_line;
 use crate::signals;
 
@@ -63,7 +63,7 @@ pub struct ConsumeArgs {
     /// 2026-11-21T08:30:00Z, or an age such as 10m. With --group, only beginning and end apply, and only to partitions
     /// without a committed offset.
     #[arg(long, short, allow_negative_numbers = true, value_name = "POSITION")]
-    #[arg(value_parser = |text: &str| StartPosition::parse(text, timestamp::now()))]
+    #[arg(value_parser = |text: &str| StartPosition::parse(text, wall_ms()))]
     pub(crate) offset: Option<StartPosition>,
     /// The isolation level. `read_committed` omits records of open and aborted transactions, and is the default unless
     /// a property overrides it.

@@ -1,11 +1,8 @@
 //! OAUTHBEARER for librdkafka. The token file is reread regularly, because an external process renews it.
 
-use std::{
-    error::Error,
-    fs,
-    time::{Duration, SystemTime, UNIX_EPOCH},
-};
+use std::{error::Error, fs, time::Duration};
 
+use protocol::wall_time;
 use rdkafka::client::OAuthToken;
 
 /// The librdkafka property that carries the path of the OAuth token file. librdkafka passes its value to [`read`].
@@ -21,7 +18,7 @@ pub(super) fn read(file: Option<&str>) -> Result<OAuthToken, Box<dyn Error>> {
         "sasl.oauthbearer.token.endpoint.url must name a file that contains an OAuth token: file:/…",
     )?;
     let token = fs::read_to_string(file).map_err(|error| format!("cannot read {file}: {error}"))?;
-    let until = SystemTime::now().duration_since(UNIX_EPOCH)? + TOKEN_LIFETIME;
+    let until = wall_time() + TOKEN_LIFETIME;
     Ok(OAuthToken {
         token: token.trim().to_owned(),
         // Only librdkafka's log uses this name. The broker takes the principal from the token.

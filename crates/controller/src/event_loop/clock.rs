@@ -1,6 +1,6 @@
 //! The clock for session timeouts, and this machine's wall clock.
 
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 use tokio::time::Instant;
 
@@ -32,12 +32,6 @@ impl EventLoopClock {
         self.millis += passed.as_secs_f64() * 1000.0;
         MonotonicTime(self.millis as u64)
     }
-}
-
-/// The wall clock time in milliseconds since the Unix epoch.
-pub(super) fn wall_ms() -> i64 {
-    let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    i64::try_from(since.as_millis()).unwrap_or(i64::MAX)
 }
 
 #[cfg(test)]

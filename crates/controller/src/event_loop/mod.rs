@@ -35,7 +35,7 @@ use std::time::Duration;
 
 use metadata::ClusterImage;
 use metadata::configs::NodeDefaults;
-use protocol::{BrokerId, Offset};
+use protocol::{BrokerId, Offset, wall_ms};
 use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -311,7 +311,7 @@ impl EventLoop {
             }
             ControllerEvent::Open(open) => active.register(open, &committed, next_offset, false),
             ControllerEvent::Session(broker, session, SessionEvent::Heartbeat(heartbeat)) => {
-                active.heartbeat(broker, session, &heartbeat, &committed, (now, clock::wall_ms()));
+                active.heartbeat(broker, session, &heartbeat, &committed, (now, wall_ms()));
             }
             ControllerEvent::Session(broker, session, SessionEvent::Disconnected) => {
                 active.disconnected(broker, session, now);
@@ -414,8 +414,8 @@ impl EventLoop {
         {
             self.balance.send_replace(active.balance(now, rand::random()));
             self.balance_at = Instant::now() + BALANCER_INTERVAL;
-            active.remove_expired_tokens(now, clock::wall_ms());
-            active.expire_deleted_topics(now, clock::wall_ms());
+            active.remove_expired_tokens(now, wall_ms());
+            active.expire_deleted_topics(now, wall_ms());
         }
         if self.gauges_at <= Instant::now() {
             self.gauges_at = Instant::now() + GAUGE_INTERVAL;
@@ -498,9 +498,8 @@ impl EventLoop {
         let now = self.now();
         if let Some(active) = self.leadership.sessions() {
             let committed = self.images.borrow().clone();
-            self.applied.send_if_modified(|published| {
-                active.update_applied(published, &committed, now, clock::wall_ms())
-            });
+            self.applied
+                .send_if_modified(|published| active.update_applied(published, &committed, now, wall_ms()));
         }
     }
 }

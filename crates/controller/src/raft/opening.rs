@@ -3,11 +3,11 @@
 
 use std::collections::BTreeSet;
 use std::path::Path;
-use std::time::{Instant, SystemTime, UNIX_EPOCH};
+use std::time::Instant;
 
 use openraft::storage::RaftLogStorage;
 use openraft::{RaftLogReader, StorageHelper};
-use protocol::{BrokerId, Offset};
+use protocol::{BrokerId, Offset, wall_ms};
 
 use super::log_store::LogStore;
 use super::recovery::finish_interrupted_exchange;
@@ -229,12 +229,6 @@ fn check_list(
     })
 }
 
-/// Milliseconds since 1970.
-pub(super) fn now_ms() -> i64 {
-    let now = SystemTime::now().duration_since(UNIX_EPOCH);
-    now.map_or(0, |since| since.as_millis() as i64)
-}
-
 /// Opens the log and snapshots, and checks that together they have no gap. Blocking.
 pub(super) fn open_files(
     directory: &Path,
@@ -242,7 +236,7 @@ pub(super) fn open_files(
     let started = Instant::now();
     let bootstrap_mode = BootstrapMode::load(directory.parent().unwrap_or(directory))
         .map_err(|error| RaftStartError::Storage(Box::new(error)))?;
-    let store = LogStore::open(directory, now_ms())?;
+    let store = LogStore::open(directory, wall_ms())?;
     let machine = StateMachine::open(SnapshotDirectory::new(directory.to_owned()))
         .map_err(|error| RaftStartError::Storage(Box::new(error)))?;
     let applied = machine.last_applied();

@@ -2,14 +2,13 @@
 
 use std::pin::Pin;
 use std::task::{Context, Poll};
-use std::time::{SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
 use openraft::errors::ClientWriteError;
 use openraft::raft::ClientWriteResult;
 use prost::Message;
-use protocol::LeaderEpoch;
 use protocol::grpc::v1::MetadataEntry;
+use protocol::{LeaderEpoch, wall_ms};
 
 use super::node::{LogPosition, RaftNode};
 use super::state_machine::position;
@@ -52,9 +51,7 @@ impl RaftNode {
     /// order of these calls.
     pub(crate) async fn propose(&self, epoch: LeaderEpoch, entry: &MetadataEntry) -> Proposal {
         let command = MetadataLogCommand {
-            timestamp_ms: SystemTime::now()
-                .duration_since(UNIX_EPOCH)
-                .map_or(-1, |since| since.as_millis() as i64),
+            timestamp_ms: wall_ms(),
             entry: Bytes::from(entry.encode_to_vec()),
         };
         let term = epoch.get() as u64;

@@ -13,13 +13,13 @@ use metadata::{
 };
 use openraft::RaftLogReader;
 use openraft::storage::{RaftLogStorage, RaftStateMachine};
-use protocol::{BrokerId, DirectoryId};
+use protocol::{BrokerId, DirectoryId, wall_ms};
 use rustix::fs::{CWD, RenameFlags, renameat_with};
 use rustix::io::Errno;
 
 use super::log_store::LogStore;
 use super::node::LOG_NAME;
-use super::opening::{now_ms, open_files};
+use super::opening::open_files;
 use super::snapshot::SnapshotDirectory;
 use super::start_error::RaftStartError;
 use super::state_machine::position;
@@ -156,7 +156,7 @@ impl RecoveredLogState {
             base: self.base.offset.unwrap_or_default(),
             base_epoch: self.base.epoch,
             start,
-            time_ms: times.fold(now_ms(), i64::max),
+            time_ms: times.fold(wall_ms(), i64::max),
         };
         let image = recovered_image(&self.base, recovery, epoch)?;
         let voter = Voter {
@@ -176,7 +176,7 @@ impl RecoveredLogState {
             // An interrupted attempt left this directory. Keep it, because it may hold either the old or the new log.
             std::fs::rename(&new, free_name(log_dir))?;
         }
-        let mut store = LogStore::open(&new, now_ms()).map_err(RaftStartError::from)?;
+        let mut store = LogStore::open(&new, wall_ms()).map_err(RaftStartError::from)?;
         SnapshotDirectory::new(new.clone())
             .write(&meta, &image)
             .map_err(io::Error::from)?;

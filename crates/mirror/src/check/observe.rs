@@ -1,10 +1,10 @@
 //! Reads the facts for the check.
 
 use std::collections::BTreeMap;
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use futures::{StreamExt, future::join_all, stream};
-use protocol::{BrokerId, ErrorCode, Offset, TopicName};
+use protocol::{BrokerId, ErrorCode, Offset, TopicName, wall_ms};
 
 use super::observation::{
     BrokerObservation, Observed, SourceObservation, TargetObservation, TopicConfigObservation, partitions_of,
@@ -65,9 +65,7 @@ pub async fn observe_source(
         |group: &&GroupListing| matches!(group.group_type, GroupType::Classic | GroupType::Consumer);
     let describable: Vec<GroupListing> = supported.iter().filter(is_describable).cloned().collect();
     Ok(SourceObservation {
-        now_ms: SystemTime::UNIX_EPOCH
-            .elapsed()
-            .map_or(0, |elapsed| elapsed.as_millis() as i64),
+        now_ms: wall_ms(),
         group_members: group_members(client, &describable).await,
         unreadable_offsets: unreadable_offsets(client, &supported).await,
         acls: client.acls().await,

@@ -5,11 +5,12 @@ use std::{
     io::Write,
     process::Stdio,
     thread,
-    time::{Duration, Instant, SystemTime, UNIX_EPOCH},
+    time::{Duration, Instant},
 };
 
 use broker::metric_names;
 use harness::{DevNode, server_node::ottla};
+use protocol::wall_time;
 use regex::Regex;
 
 const RULES: &str = include_str!("../../../../deploy/alerts.yml");
@@ -77,10 +78,7 @@ fn expect_served(node: &DevNode, mut names: BTreeSet<&str>) {
 }
 
 fn now() -> f64 {
-    SystemTime::now()
-        .duration_since(UNIX_EPOCH)
-        .unwrap()
-        .as_secs_f64()
+    wall_time().as_secs_f64()
 }
 
 #[test]

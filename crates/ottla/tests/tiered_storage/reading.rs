@@ -1,13 +1,13 @@
 //! Clients see the same log before and after its records move to the store.
 
 use std::net::SocketAddr;
-use std::time::{SystemTime, UNIX_EPOCH};
 
 use harness::{DevNode, batch, batch_with, http_get, succeed, wait_until};
 use protocol::batch::BatchBuilder;
 use protocol::grpc::v1::fetch_request::Start;
 use protocol::grpc::v1::records_client::RecordsClient;
 use protocol::grpc::v1::{EarliestOffset, FetchRequest, IsolationLevel};
+use protocol::wall_ms;
 
 use super::*;
 use harness::kafka_requests::leader;
@@ -42,7 +42,7 @@ fn remote_records_read_like_local_ones_and_new_replicas_do_not_copy_them() {
         "--config retention.ms=-1 --config segment.bytes=1048576",
     );
     // The timestamps are out of order, and the records fill several segments.
-    let base = SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_millis() as i64 - 100_000;
+    let base = wall_ms() - 100_000;
     for age in [10, 30, 20, 90, 50, 60] {
         let header = BatchBuilder {
             base_timestamp: base + age,

@@ -5,7 +5,7 @@ use std::ops::ControlFlow;
 use std::sync::LazyLock;
 
 use bytes::Bytes;
-use protocol::{LeaderEpoch, Offset};
+use protocol::{LeaderEpoch, Offset, wall_ms};
 use storage::{
     AppendError, AppendMode, AppendOrigin, AppendOutcome, LeaderAppend, TransactionError,
     TransactionVerificationStatus,
@@ -18,7 +18,6 @@ use crate::{
     PartitionAppendError, PartitionState, RoleError,
     disk::{DiskJobCompletionCallback, SerialExecutorClaim},
     metric_names,
-    shared::SharedReplicaContext,
     waiters::{AppendResult, AppendResultSender, CompletedProduceResponse},
 };
 
@@ -225,7 +224,7 @@ impl Partition {
         let append = LeaderAppend {
             batches: request.batches,
             leader_epoch: epoch,
-            now_ms: SharedReplicaContext::wall_clock_ms(),
+            now_ms: wall_ms(),
             log_append_time: request.log_append_time,
             origin,
         };

@@ -1,11 +1,10 @@
 //! Ends the transactions of a restored topic that were committed or aborted while it was deleted.
 
 use protocol::batch::{EndMarker, TransactionOutcome, TransactionVersion};
-use protocol::{CoordinatorEpoch, LeaderEpoch, ProducerEpoch};
+use protocol::{CoordinatorEpoch, LeaderEpoch, ProducerEpoch, wall_ms};
 use storage::{AppendOrigin, LeaderAppend};
 
 use super::{Partition, RoleAssignment};
-use crate::shared::SharedReplicaContext;
 
 impl Partition {
     /// Appends the missed markers if the assignment elects this replica. That must precede any produced batch, or the
@@ -44,7 +43,7 @@ impl Partition {
             let epoch = i16::try_from(missed.producer_epoch)
                 .map_or(open.epoch, ProducerEpoch)
                 .max(open.epoch);
-            let now_ms = SharedReplicaContext::wall_clock_ms();
+            let now_ms = wall_ms();
             let appended = log.append_as_leader(LeaderAppend {
                 batches: marker.batch(producer, epoch, now_ms).into(),
                 leader_epoch,

@@ -11,12 +11,11 @@ use std::time::Duration;
 use metadata::configs::SCHEMAS_TOPIC;
 use metadata::tiering::TierPointer;
 use protocol::batch::{BatchHeader, EndMarker, TransactionOutcome, TransactionVersion};
-use protocol::{CoordinatorEpoch, LeaderEpoch, Offset, ProducerId};
+use protocol::{CoordinatorEpoch, LeaderEpoch, Offset, ProducerId, wall_ms};
 use storage::{AppendOrigin, LeaderAppend, Log, ProducerState, ReadRequest, StorageError};
 use tokio::time::Instant;
 
 use super::{ActionsAfterUnlock, Partition, RoleAssignment};
-use crate::shared::SharedReplicaContext;
 use crate::{
     LogPosition, PartitionEffects, PartitionReadError, ReplicationError, Role, RoleError, TieredEnd,
 };
@@ -299,7 +298,7 @@ impl Partition {
         }
         // The active segment can be deleted only after a roll. On a full disk that may fail, and the rest must go anyway.
         let rolled = if offset == view.end {
-            view.log.roll(SharedReplicaContext::wall_clock_ms())
+            view.log.roll(wall_ms())
         } else {
             Ok(())
         };
@@ -423,7 +422,7 @@ impl Partition {
                     .max(uploaded.coordinator_epoch())
                     .unwrap_or(CoordinatorEpoch(0)),
             };
-            let now_ms = SharedReplicaContext::wall_clock_ms();
+            let now_ms = wall_ms();
             let appended = log.append_as_leader(LeaderAppend {
                 batches: marker.batch(open.producer_id, open.epoch, now_ms).into(),
                 leader_epoch: epoch,

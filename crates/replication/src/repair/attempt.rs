@@ -6,12 +6,11 @@ use std::sync::Arc;
 
 use metadata::{ClusterImage, PartitionRegistration};
 use protocol::grpc::v1::RepairCopy;
-use protocol::{BrokerId, Offset, batch::BatchHeader};
+use protocol::{BrokerId, Offset, batch::BatchHeader, wall_ms};
 
 use super::agreement::{DamagedLog, cut_at_unexplained_gap, source_order};
 use super::source::read_strays;
 use super::{PeerError, RepairState};
-use crate::shared::SharedReplicaContext;
 use crate::{Partition, metric_names};
 
 struct RepairAttempt<'a> {
@@ -252,7 +251,7 @@ impl RepairAttempt<'_> {
                 metrics::counter!(metric_names::REPAIR_BYTES).increment(bytes);
                 let mut progress = replica.repairs().progress.lock();
                 progress.count += 1;
-                progress.last_ms = Some(SharedReplicaContext::wall_clock_ms());
+                progress.last_ms = Some(wall_ms());
                 Some(end)
             }
             Ok(false) => None,

@@ -3,8 +3,9 @@
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
+use protocol::wall_ms;
 use security::Principal;
 use tokio::net::TcpStream;
 use tokio::time::sleep;
@@ -92,8 +93,7 @@ pub async fn watch_certificate(listener: Arc<str>, tls: Arc<ServerTls>, stop: Ca
             }
             Ok(ReloadOutcome::No) | Err(_) => {}
         }
-        let now = SystemTime::now().duration_since(UNIX_EPOCH);
-        let now = now.map_or(0, |since| since.as_secs() as i64);
+        let now = wall_ms() / 1000;
         let left = tls.certificate().not_after - now;
         metrics::gauge!(metric_names::CERTIFICATE_EXPIRY, "listener" => listener.to_string())
             .set(left as f64);

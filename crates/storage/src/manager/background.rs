@@ -9,9 +9,9 @@ use std::{
 };
 
 use parking_lot::{Condvar, Mutex};
-use protocol::{Offset, TopicPartition};
+use protocol::{Offset, TopicPartition, wall_ms};
 
-use super::{LogManager, MonotonicClock, deletion_clock::wall_clock_ms, directory::DataDirectory, remover};
+use super::{LogManager, MonotonicClock, directory::DataDirectory, remover};
 use crate::{compaction::TombstoneRemovalBounds, error::StorageError, flush::NoopFlushListener, log::Log};
 
 /// The interval between checks for flushes that `flush.ms` makes due. It is the precision of that setting.
@@ -285,7 +285,7 @@ impl MaintenanceTask {
             self.schedule.retention = next_round(now, manager.config.retention_interval);
         }
         if self.schedule.settling <= now {
-            manager.settle(wall_clock_ms());
+            manager.settle(wall_ms());
             self.schedule.settling = next_round(now, SETTLING_INTERVAL);
         }
         if self.schedule.sizes <= now {

@@ -2,10 +2,9 @@
 
 use std::{fs, sync::Arc};
 
-use protocol::{DirectoryId, Offset, TopicName, TopicPartition};
+use protocol::{DirectoryId, Offset, TopicName, TopicPartition, wall_ms};
 
 use super::delete::ReplicaDisposal;
-use super::deletion_clock::wall_clock_ms;
 use super::directory::PartitionOffsets;
 use super::names::{DirectorySuffix, suffixed_dir};
 use super::strays::{StrayReason, note_reason};
@@ -345,6 +344,6 @@ pub(super) fn options(recovery_point: Option<Offset>, log_start: Option<Offset>)
         log_start_offset: log_start.unwrap_or(Offset::ZERO),
         is_alone: false,
         clean_shutdown: false,
-        now_ms: wall_clock_ms(),
+        now_ms: wall_ms(),
     }
 }

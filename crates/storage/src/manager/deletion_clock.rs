@@ -4,12 +4,10 @@
 //! So deletion never reads the system clock directly. The manager's owner supplies a clock, which returns no time while
 //! the time is uncertain.
 
-use std::{
-    fmt::Debug,
-    time::{Instant, SystemTime, UNIX_EPOCH},
-};
+use std::{fmt::Debug, time::Instant};
 
 use parking_lot::Mutex;
+use protocol::wall_ms;
 
 /// The smallest wall-clock jump that is logged.
 const NOTABLE_JUMP_MS: i64 = 60_000;
@@ -43,7 +41,7 @@ impl Default for WallClock {
 impl WallClock {
     /// Creates a clock that starts at the machine's current wall-clock time.
     pub fn new() -> Self {
-        Self::starting_at(wall_clock_ms(), Instant::now())
+        Self::starting_at(wall_ms(), Instant::now())
     }
 
     fn starting_at(wall_ms: i64, now: Instant) -> Self {
@@ -72,18 +70,12 @@ impl WallClock {
 
 impl RetentionClock for WallClock {
     fn now_ms(&self) -> Option<i64> {
-        Some(self.at(wall_clock_ms(), Instant::now()))
+        Some(self.at(wall_ms(), Instant::now()))
     }
 
     fn cluster_ms(&self) -> i64 {
-        wall_clock_ms()
+        wall_ms()
     }
-}
-
-/// The system time in ms since 1970. Do not use it for deletion.
-pub(super) fn wall_clock_ms() -> i64 {
-    let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    i64::try_from(since.as_millis()).unwrap_or(i64::MAX)
 }
 
 #[cfg(test)]

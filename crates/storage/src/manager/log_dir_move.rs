@@ -11,10 +11,9 @@
 use std::{collections::HashMap, fs, path::Path, sync::Arc};
 
 use parking_lot::Mutex;
-use protocol::{DirectoryId, Offset, PartitionIndex, TopicName, TopicPartition};
+use protocol::{DirectoryId, Offset, PartitionIndex, TopicName, TopicPartition, wall_ms};
 
 use super::delete::ReplicaDisposal;
-use super::deletion_clock::wall_clock_ms;
 use super::describe::absolute;
 use super::duplicate_replicas::offsets_of;
 use super::names::{DirectorySuffix, may_have_future, suffixed_dir};
@@ -132,7 +131,7 @@ impl LogManager {
                     log_start_offset: current.log_start_offset(),
                     is_alone: false,
                     clean_shutdown: false,
-                    now_ms: wall_clock_ms(),
+                    now_ms: wall_ms(),
                 };
                 Log::open(&dir, current.config().as_ref().clone(), options)
             });
@@ -410,6 +409,6 @@ pub(super) fn reopen(clean_shutdown: bool) -> OpenOptions {
         log_start_offset: Offset::ZERO,
         is_alone: false,
         clean_shutdown,
-        now_ms: wall_clock_ms(),
+        now_ms: wall_ms(),
     }
 }

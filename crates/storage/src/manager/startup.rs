@@ -18,10 +18,9 @@ use damage::{
     has_records, log_loss, remove_segment_list, rename_to_stray, restore_identity, return_identified,
 };
 use parking_lot::RwLock;
-use protocol::{BrokerEpoch, Offset, TopicPartition};
+use protocol::{BrokerEpoch, Offset, TopicPartition, wall_ms};
 
 use super::cleaner::CleanerThreads;
-use super::deletion_clock::wall_clock_ms;
 use super::directory::{CheckpointedOffsets, DataDirectory, DirectoryStartupState, PartitionOffsets};
 use super::duplicate_replicas::ReplicaCopy;
 use super::names::DirectorySuffix;
@@ -421,7 +420,7 @@ impl LogManager {
             log_start_offset: offsets.log_start.unwrap_or(Offset::ZERO),
             is_alone: false,
             clean_shutdown,
-            now_ms: wall_clock_ms(),
+            now_ms: wall_ms(),
         };
         match Log::open(&dir, self.config.default_log.clone(), options) {
             Ok((log, report)) if restored && report.lost => {

@@ -17,11 +17,12 @@ use std::{
     sync::Arc,
 };
 
-use protocol::{DirectoryId, LeaderEpoch, Offset, PartitionIndex, TopicId, TopicName, TopicPartition};
+use protocol::{
+    DirectoryId, LeaderEpoch, Offset, PartitionIndex, TopicId, TopicName, TopicPartition, wall_ms,
+};
 
 use super::{
     LogManager, MonotonicClock, OfflineReplica,
-    deletion_clock::wall_clock_ms,
     directory::PartitionOffsets,
     names::{self, DirectorySuffix},
 };
@@ -333,7 +334,7 @@ pub(super) fn store_reason(
 ) -> Result<(), StorageError> {
     let note = StrayReplicaProperties {
         partition: Some(name.clone()),
-        since_ms: wall_clock_ms(),
+        since_ms: wall_ms(),
         reason,
         log_end,
         offsets,

@@ -6,10 +6,11 @@
 mod agreement;
 
 use std::sync::Arc;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, UNIX_EPOCH};
 
 use coordinator::runtime::WallClock;
 use parking_lot::Mutex;
+use protocol::wall_ms;
 use storage::RetentionClock;
 use tokio::time::Instant;
 use tracing::{info, warn};
@@ -164,12 +165,6 @@ fn consequence(wall_ms: i64, ahead_ms: i64) -> &'static str {
     } else {
         "retention of records and group offsets on this broker is delayed by the clock difference"
     }
-}
-
-/// This machine's clock, in milliseconds since 1970.
-pub fn wall_ms() -> i64 {
-    let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    i64::try_from(since.as_millis()).unwrap_or(i64::MAX)
 }
 
 /// Formats a timestamp as a human-readable UTC date and time.

@@ -10,6 +10,7 @@ use std::sync::Arc;
 use futures::future::join_all;
 use parking_lot::Mutex;
 use protocol::grpc::v1::{DiagnoseBrokerResponse, DiskDiagnosis, ListenerDiagnosis};
+use protocol::wall_ms;
 use replication::{LogDirectory, ReplicaManager};
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
@@ -18,7 +19,6 @@ use transport::{Certificate, ServerTls};
 
 use crate::config::BrokerConfig;
 use crate::config::advertised_host::falls_back_to_localhost;
-use crate::control_plane::clock::wall_ms;
 use crate::control_plane::controller_client::ControllerLocator;
 use crate::control_plane::identity::NodeIdentity;
 use crate::control_plane::session::MetadataImageStore;

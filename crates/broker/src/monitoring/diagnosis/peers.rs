@@ -2,15 +2,14 @@
 
 use std::time::Duration;
 
-use protocol::BrokerId;
 use protocol::grpc::v1::node_client::NodeClient;
 use protocol::grpc::v1::{PeerDiagnosis, PeerFailure, PeerStep, ProbeRequest};
+use protocol::{BrokerId, wall_ms};
 use tokio::time::{Instant, timeout_at};
 use tonic::Code;
 use transport::{ConnectFailure, Dialer};
 
 use super::seconds_left;
-use crate::control_plane::clock::wall_ms;
 use crate::control_plane::identity::NodeIdentity;
 
 /// The timeout for checking the connection to another node. It is shorter than the timeout of a broker that forwarded

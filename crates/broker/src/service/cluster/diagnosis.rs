@@ -2,10 +2,10 @@
 
 use metadata::configs::node_keys;
 use protocol::grpc::v1::{AdvertisedBroker, DescribeListenerResponse, DiagnoseBrokerResponse};
+use protocol::wall_ms;
 use tonic::Status;
 
 use crate::config::HostPort;
-use crate::control_plane::clock::wall_ms;
 use crate::service::CallerScopedBrokerService;
 use crate::service::access::AuthorizationGrant;
 

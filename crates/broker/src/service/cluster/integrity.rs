@@ -9,12 +9,11 @@ use protocol::grpc::v1::{
     BrokerIntegrity, DamageState, DamagedOffsets, RecordHashes, SkipDamagedRecordsRequest,
     SkipDamagedRecordsResponse, VerifyReplicaRequest, VerifyReplicaResponse,
 };
-use protocol::{BrokerId, ErrorCode, Offset, ProducerId, TopicPartition, batch::TransactionOutcome};
+use protocol::{BrokerId, ErrorCode, Offset, ProducerId, TopicPartition, batch::TransactionOutcome, wall_ms};
 use replication::{Partition, RepairState, ReplicaDamage};
 use security::acl::Operation;
 use tonic::Status;
 
-use crate::control_plane::clock::wall_ms;
 use crate::service::{AuthorizationGrant, CallerScopedBrokerService, ForwardingPolicy};
 
 /// The most damaged ranges in one response.

@@ -1,7 +1,6 @@
 //! Resets a group's committed offsets, or previews the reset.
 
 use std::collections::BTreeMap;
-use std::time::{SystemTime, UNIX_EPOCH};
 
 use crate::peers::admin::PeerAdminClient;
 use coordinator::group::GroupKind;
@@ -10,13 +9,13 @@ use kafka_protocol::messages::offset_commit_request::{
 };
 use kafka_protocol::messages::{GroupId as WireGroupId, OffsetCommitRequest, TopicName as WireTopicName};
 use kafka_protocol::protocol::StrBytes;
-use protocol::ErrorCode;
 use protocol::grpc::v1::offset_query::At;
 use protocol::grpc::v1::reset_group_offsets_request::To;
 use protocol::grpc::v1::{
     EarliestOffset, KafkaError, LatestOffset, OffsetAnswer, OffsetQuery, ResetGroupOffsetsRequest,
     ResetGroupOffsetsResponse, ResetOffset,
 };
+use protocol::{ErrorCode, wall_ms};
 use security::acl::Operation;
 use tonic::{Response, Status};
 
@@ -192,7 +191,7 @@ impl CallerScopedBrokerService {
     ) -> Vec<PartitionOffsetBounds> {
         let time = match to {
             To::TimestampMs(time) => Some(time),
-            To::DurationMs(duration) => Some(now_ms().saturating_sub(duration)),
+            To::DurationMs(duration) => Some(wall_ms().saturating_sub(duration)),
             _ => None,
         };
         let queries = |at: At| -> Vec<OffsetQuery> {
@@ -332,11 +331,6 @@ fn target(to: To, before: Option<i64>, bounds: &PartitionOffsetBounds) -> Result
         },
     };
     Ok(wanted.clamp(earliest, latest.max(earliest)))
-}
-
-fn now_ms() -> i64 {
-    let elapsed = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    i64::try_from(elapsed.as_millis()).unwrap_or(i64::MAX)
 }
 
 #[cfg(test)]

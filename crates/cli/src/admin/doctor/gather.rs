@@ -2,14 +2,14 @@
 //! diagnosis.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::{Instant, SystemTime, UNIX_EPOCH};
+use std::time::Instant;
 
 use futures::future::{OptionFuture, join_all};
-use protocol::BrokerId;
 use protocol::grpc::v1::{
     AdminDescribeBalanceRequest, BrokerNode, DescribeListenerRequest, DiagnoseBrokerRequest,
     ListBrokersRequest,
 };
+use protocol::{BrokerId, wall_ms};
 
 use super::observation::{
     ClockOffset, CollectedClusterDiagnostics, CollectedDiagnostics, ProbeOutcome, ProbedAddress,
@@ -67,10 +67,7 @@ async fn attempt(config: &ClientConfig, address: &str) -> ConnectionAttempt {
 }
 
 async fn describe_listener(client: &mut AuthenticatedAdminClient) -> ProbeOutcome {
-    let sent_ms = SystemTime::now()
-        .duration_since(UNIX_EPOCH)
-        .unwrap_or_default()
-        .as_millis() as i64;
+    let sent_ms = wall_ms();
     let sent = Instant::now();
     match call(client.describe_listener(DescribeListenerRequest {})).await {
         Ok(listener) => {

@@ -8,13 +8,14 @@ use protocol::grpc::v1::{
     RestoreGroupOffsetsRequest, RestoreTopicRequest, RestoredTopicEnds, TierBackup, TierBackupTopic,
     VerifyTierBackupRequest, VerifyTierBackupResponse,
 };
+use protocol::wall_ms;
 use serde_json::Value;
 
 use super::status::age;
 use super::verify::moment;
 use crate::admin::output::OutputTable;
 use crate::admin::output::size;
-use crate::admin::{AuthenticatedAdminClient, OutputFormat, or_none, response_of, timestamp};
+use crate::admin::{AuthenticatedAdminClient, OutputFormat, or_none, response_of};
 use crate::printable::eprint_line;
 
 pub(super) const SCHEMAS_TOPIC: &str = "_schemas";
@@ -73,7 +74,7 @@ pub(super) async fn list_backups(
     ]);
     let mut topics = OutputTable::new(["backup", "topic", "partitions", "tiered", "deleted", "id"]);
     for backup in backups(client).await? {
-        let age_ms = u64::try_from(timestamp::now().saturating_sub(backup.written_ms)).unwrap_or(0);
+        let age_ms = u64::try_from(wall_ms().saturating_sub(backup.written_ms)).unwrap_or(0);
         clusters.push([
             backup.source.as_str().into(),
             or_none(backup.cluster_id),

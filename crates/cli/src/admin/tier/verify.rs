@@ -4,6 +4,7 @@ use std::process::ExitCode;
 
 use anyhow::{bail, ensure};
 use protocol::grpc::v1::{TierBackup, VerifyTierBackupRequest, VerifyTierBackupResponse};
+use protocol::wall_ms;
 use serde_json::Value;
 
 use super::restore::backups;
@@ -28,7 +29,7 @@ pub(super) struct VerifyArgs {
 
 /// A time with its age.
 pub(super) fn moment(ms: i64) -> String {
-    let seconds = timestamp::now().saturating_sub(ms).max(0) as f64 / 1000.0;
+    let seconds = wall_ms().saturating_sub(ms).max(0) as f64 / 1000.0;
     format!("{} ({} ago)", timestamp::format(ms), units::duration(seconds))
 }
 
