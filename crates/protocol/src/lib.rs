@@ -3,7 +3,7 @@
 //! **Owns** the newtypes for ids, offsets and epochs ([`ids`]), validated topic names ([`TopicName`]), Kafka's error
 //! codes ([`ErrorCode`]), a zero-copy view of record batches v2 ([`batch`]), record iteration and compression
 //! ([`records`]), request validation before the Kafka decoder ([`guard`]), the Kafka messages that
-//! `kafka-protocol` lacks ([`messages`]), the generated gRPC types ([`grpc`]), the
+//! `kafka-protocol` lacks ([`messages`]), the reader of their fields ([`wire`]), the generated gRPC types ([`grpc`]), the
 //! handshake between nodes ([`hello`]), the feature levels that this binary supports ([`features`]) and the delay
 //! between retries ([`Backoff`]).
 //!
@@ -23,6 +23,7 @@ pub mod messages;
 pub mod records;
 mod topic_name;
 mod wall_clock;
+pub mod wire;
 
 pub use api_key::ApiKey;
 pub use backoff::Backoff;

@@ -4,7 +4,6 @@
 //! committed. Applying it is what Raft does when the most advanced controller becomes the leader, so the caller must
 //! check that no other log is more advanced ([`KraftLog::position`]).
 
-mod reader;
 mod record;
 mod state;
 

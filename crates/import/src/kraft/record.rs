@@ -4,11 +4,11 @@
 //! An unknown type or version is an error, because it may change the meaning of what is imported.
 
 use protocol::grpc::v1::{Acl, DelegationTokenRecord};
+use protocol::wire::{WireError, WireReader};
 use protocol::{BrokerId, DirectoryId, TopicId};
 use security::scram::ScramCredential;
 use uuid::Uuid;
 
-use super::reader::FlexibleReader;
 use super::state::{KafkaBroker, KafkaPartition, QuotaEntityParts};
 
 /// The value of a partition change's leader field that leaves the leader as it is.
@@ -33,6 +33,18 @@ pub enum KraftRecordError {
     /// The record refers to something that the earlier records did not create.
     #[error("the metadata record {0}")]
     Inconsistent(String),
+}
+
+impl From<WireError> for KraftRecordError {
+    fn from(error: WireError) -> Self {
+        Self::Malformed(match error {
+            WireError::Truncated => "is truncated",
+            WireError::Length => "has an invalid varint",
+            WireError::Null => "has a null string",
+            WireError::Utf8 => "has a string that is not UTF-8",
+            WireError::LeftOver => "has trailing bytes",
+        })
+    }
 }
 
 /// A decoded record of Kafka's metadata log.
@@ -98,12 +110,12 @@ pub(super) struct PartitionChange {
     pub(super) directories: Option<Vec<DirectoryId>>,
 }
 
-type Result<T> = std::result::Result<T, KraftRecordError>;
+type Result<T, E = WireError> = std::result::Result<T, E>;
 
 impl KraftRecord {
     /// Decodes the value of a record in a segment or snapshot. It never panics.
-    pub fn decode(value: &[u8]) -> Result<Self> {
-        let input = &mut FlexibleReader(value);
+    pub fn decode(value: &[u8]) -> Result<Self, KraftRecordError> {
+        let input = &mut WireReader::lenient(value, true);
         if input.varint()? != 1 {
             return Err(KraftRecordError::Malformed("has an unknown frame version"));
         }
@@ -111,14 +123,14 @@ impl KraftRecord {
             (0, version @ 0..=4) => register_broker(input, version)?,
             (1, 0) => MetadataChange::UnregisterBroker(broker(input)?),
             (2, 0) => {
-                let name = input.string()?;
+                let name = string(input)?;
                 MetadataChange::Topic(TopicId(input.uuid()?), name)
             }
             (3, version @ 0..=2) => partition(input, version)?,
             (4, 0) => MetadataChange::Config {
-                resource: (input.i8()?, input.string()?),
-                key: input.string()?,
-                value: input.nullable_string()?,
+                resource: (input.i8()?, string(input)?),
+                key: string(input)?,
+                value: input.nullable_string()?.map(str::to_owned),
             },
             (5, 0..=2) => partition_change(input)?,
             // Fencing, unfencing and the no-op. Every broker starts fenced in Ottla.
@@ -126,11 +138,11 @@ impl KraftRecord {
             (9, 0) => MetadataChange::RemoveTopic(TopicId(input.uuid()?)),
             (10, 0) => delegation_token(input)?,
             (kind @ (11 | 22), 0) => MetadataChange::Scram {
-                user: input.string()?,
+                user: string(input)?,
                 mechanism: input.i8()?,
                 credential: (kind == 11).then(|| scram_credential(input)).transpose()?,
             },
-            (12, 0) => MetadataChange::Feature(input.string()?, input.i16()?),
+            (12, 0) => MetadataChange::Feature(string(input)?, input.i16()?),
             (14, 0) => quota(input)?,
             (15, 0) => {
                 let _broker_and_epoch = (input.i32()?, input.i64()?);
@@ -144,11 +156,11 @@ impl KraftRecord {
             (24, 0) => MetadataChange::EndTransaction,
             (25, 0) => MetadataChange::AbortTransaction,
             (26, 0) => MetadataChange::DelegationToken {
-                id: input.string()?,
+                id: string(input)?,
                 token: None,
             },
             (27, 0) => MetadataChange::RegisterController(broker(input)?),
-            (28, 0) => MetadataChange::ClearElr(input.string()?),
+            (28, 0) => MetadataChange::ClearElr(string(input)?),
             (29, 0) => MetadataChange::UnregisterController(broker(input)?),
             (kind, version) => return Err(KraftRecordError::Unknown { kind, version }),
         };
@@ -156,15 +168,19 @@ impl KraftRecord {
     }
 }
 
-fn broker(input: &mut FlexibleReader<'_>) -> Result<BrokerId> {
+fn string(input: &mut WireReader<'_>) -> Result<String> {
+    input.string().map(str::to_owned)
+}
+
+fn broker(input: &mut WireReader<'_>) -> Result<BrokerId> {
     input.i32().map(BrokerId)
 }
 
-fn directory(input: &mut FlexibleReader<'_>) -> Result<DirectoryId> {
+fn directory(input: &mut WireReader<'_>) -> Result<DirectoryId> {
     input.uuid().map(DirectoryId)
 }
 
-fn register_broker(input: &mut FlexibleReader<'_>, version: u32) -> Result<MetadataChange> {
+fn register_broker(input: &mut WireReader<'_>, version: u32) -> Result<MetadataChange> {
     let id = broker(input)?;
     if version >= 2 {
         let _is_migrating = input.i8()?;
@@ -172,19 +188,19 @@ fn register_broker(input: &mut FlexibleReader<'_>, version: u32) -> Result<Metad
     let (incarnation, epoch) = (input.uuid()?, input.i64()?);
     input.array(|endpoint| {
         let _name_host_port_protocol = (endpoint.string()?, endpoint.string()?, endpoint.fixed::<4>()?);
-        endpoint.skip_tagged_fields()
+        endpoint.tagged_fields()
     })?;
     input.array(|feature| {
         let _name_and_range = (feature.string()?, feature.fixed::<4>()?);
-        feature.skip_tagged_fields()
+        feature.tagged_fields()
     })?;
-    let rack = input.nullable_string()?;
+    let rack = input.nullable_string()?.map(str::to_owned);
     let _fenced = input.i8()?;
     if version >= 1 {
         let _in_controlled_shutdown = input.i8()?;
     }
     let mut log_dirs = Vec::new();
-    input.tagged_fields(|tag, field| {
+    input.known_tagged_fields::<WireError>(|tag, mut field| {
         if tag == 0 {
             log_dirs = field.array(directory)?;
         }
@@ -201,10 +217,10 @@ fn register_broker(input: &mut FlexibleReader<'_>, version: u32) -> Result<Metad
     ))
 }
 
-fn broker_change(input: &mut FlexibleReader<'_>) -> Result<MetadataChange> {
+fn broker_change(input: &mut WireReader<'_>) -> Result<MetadataChange> {
     let (id, _epoch) = (broker(input)?, input.i64()?);
     let mut change = MetadataChange::Nothing;
-    input.tagged_fields(|tag, field| {
+    input.known_tagged_fields::<WireError>(|tag, mut field| {
         if tag == 2 {
             let log_dirs = field.array(directory)?;
             if !log_dirs.is_empty() {
@@ -216,7 +232,7 @@ fn broker_change(input: &mut FlexibleReader<'_>) -> Result<MetadataChange> {
     Ok(change)
 }
 
-fn partition(input: &mut FlexibleReader<'_>, version: u32) -> Result<MetadataChange> {
+fn partition(input: &mut WireReader<'_>, version: u32) -> Result<MetadataChange> {
     let (index, topic) = (input.i32()?, TopicId(input.uuid()?));
     let mut partition = KafkaPartition {
         replicas: input.array(broker)?,
@@ -231,7 +247,7 @@ fn partition(input: &mut FlexibleReader<'_>, version: u32) -> Result<MetadataCha
     if version >= 1 {
         partition.directories = input.array(directory)?;
     }
-    input.tagged_fields(|tag, field| {
+    input.known_tagged_fields::<WireError>(|tag, mut field| {
         match tag {
             1 => partition.elr = field.array(broker)?,
             2 => partition.last_known_elr = field.array(broker)?,
@@ -242,10 +258,10 @@ fn partition(input: &mut FlexibleReader<'_>, version: u32) -> Result<MetadataCha
     Ok(MetadataChange::Partition(topic, index, partition))
 }
 
-fn partition_change(input: &mut FlexibleReader<'_>) -> Result<MetadataChange> {
+fn partition_change(input: &mut WireReader<'_>) -> Result<MetadataChange> {
     let (index, topic) = (input.i32()?, TopicId(input.uuid()?));
     let mut change = PartitionChange::default();
-    input.tagged_fields(|tag, field| {
+    input.known_tagged_fields::<WireError>(|tag, mut field| {
         match tag {
             0 => change.isr = field.nullable_array(broker)?,
             1 => change.elects = field.i32()? != NO_LEADER_CHANGE,
@@ -262,15 +278,15 @@ fn partition_change(input: &mut FlexibleReader<'_>) -> Result<MetadataChange> {
     Ok(MetadataChange::PartitionChange(topic, index, change))
 }
 
-fn delegation_token(input: &mut FlexibleReader<'_>) -> Result<MetadataChange> {
+fn delegation_token(input: &mut WireReader<'_>) -> Result<MetadataChange> {
     let token = DelegationTokenRecord {
-        owner: input.string()?,
-        requester: input.string()?,
-        renewers: input.array(FlexibleReader::string)?,
+        owner: string(input)?,
+        requester: string(input)?,
+        renewers: input.array(string)?,
         issue_ms: input.i64()?,
         max_ms: input.i64()?,
         expiry_ms: input.i64()?,
-        token_id: input.string()?,
+        token_id: string(input)?,
     };
     Ok(MetadataChange::DelegationToken {
         id: token.token_id.clone(),
@@ -278,23 +294,23 @@ fn delegation_token(input: &mut FlexibleReader<'_>) -> Result<MetadataChange> {
     })
 }
 
-fn scram_credential(input: &mut FlexibleReader<'_>) -> Result<ScramCredential> {
+fn scram_credential(input: &mut WireReader<'_>) -> Result<ScramCredential, KraftRecordError> {
     Ok(ScramCredential {
-        salt: input.bytes()?,
-        stored_key: input.bytes()?,
-        server_key: input.bytes()?,
+        salt: input.nullable_bytes()?.unwrap_or_default().to_vec(),
+        stored_key: input.nullable_bytes()?.unwrap_or_default().to_vec(),
+        server_key: input.nullable_bytes()?.unwrap_or_default().to_vec(),
         iterations: u32::try_from(input.i32()?)
             .map_err(|_| KraftRecordError::Malformed("has a negative iteration count"))?,
     })
 }
 
-fn quota(input: &mut FlexibleReader<'_>) -> Result<MetadataChange> {
+fn quota(input: &mut WireReader<'_>) -> Result<MetadataChange> {
     let parts = input.array(|part| {
-        let kind_and_name = (part.string()?, part.nullable_string()?);
-        part.skip_tagged_fields()?;
+        let kind_and_name = (string(part)?, part.nullable_string()?.map(str::to_owned));
+        part.tagged_fields()?;
         Ok(kind_and_name)
     })?;
-    let (key, value) = (input.string()?, f64::from_be_bytes(input.fixed()?));
+    let (key, value) = (string(input)?, f64::from_be_bytes(input.fixed()?));
     Ok(MetadataChange::Quota {
         entity: parts.into_iter().collect(),
         key,
@@ -302,13 +318,13 @@ fn quota(input: &mut FlexibleReader<'_>) -> Result<MetadataChange> {
     })
 }
 
-fn acl(input: &mut FlexibleReader<'_>) -> Result<Acl> {
+fn acl(input: &mut WireReader<'_>) -> Result<Acl> {
     Ok(Acl {
         resource_type: input.i8()?.into(),
-        resource_name: input.string()?,
+        resource_name: string(input)?,
         pattern_type: input.i8()?.into(),
-        principal: input.string()?,
-        host: input.string()?,
+        principal: string(input)?,
+        host: string(input)?,
         operation: input.i8()?.into(),
         permission: input.i8()?.into(),
     })

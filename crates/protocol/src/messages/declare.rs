@@ -205,7 +205,7 @@ macro_rules! message {
                         message!(@default $type $(, $default)?)
                     },)+
                 };
-                reader.skip_tagged_fields()?;
+                reader.wire.tagged_fields()?;
                 Ok(value)
             }
         }

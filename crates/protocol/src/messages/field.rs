@@ -1,11 +1,12 @@
 //! The wire encoding of each field type.
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result};
 use bytes::Bytes;
 use kafka_protocol::protocol::StrBytes;
 use uuid::Uuid;
 
 use crate::guard::schema::{self, FieldType, Nullable};
+use crate::wire::WireReader;
 
 /// A message's version, and whether that version has compact lengths and tagged fields.
 #[derive(Clone, Copy)]
@@ -33,10 +34,10 @@ pub(super) trait Field: Sized {
 }
 
 /// A position in a message. Strings and bytes are read as slices of the message, without copying.
-#[derive(Clone, Copy)]
+#[derive(Clone)]
 pub(super) struct Reader<'a> {
     message: &'a Bytes,
-    rest: &'a [u8],
+    pub(super) wire: WireReader<'a>,
     pub(super) format: Format,
 }
 
@@ -44,37 +45,16 @@ impl<'a> Reader<'a> {
     pub(super) fn new(message: &'a Bytes, format: Format) -> Self {
         Self {
             message,
-            rest: message,
+            wire: WireReader::lenient(message, format.flexible),
             format,
         }
-    }
-
-    fn take(&mut self, size: usize) -> Result<&'a [u8]> {
-        self.rest.split_off(..size).context("the message is truncated")
-    }
-
-    fn array<const N: usize>(&mut self) -> Result<[u8; N]> {
-        Ok(self.take(N)?.try_into()?)
-    }
-
-    fn varint(&mut self) -> Result<usize> {
-        let mut value = 0;
-        for shift in (0..35).step_by(7) {
-            let [byte] = self.array()?;
-            value |= usize::from(byte & 0x7f) << shift;
-            if byte < 0x80 {
-                return Ok(value);
-            }
-        }
-        bail!("a varint is longer than five bytes")
     }
 
     /// The length of a string, bytes or array; `None` for null.
     fn nullable_length(&mut self, kind: &FieldType) -> Result<Option<usize>> {
         Ok(match kind {
-            _ if self.format.flexible => self.varint()?.checked_sub(1),
-            FieldType::Str(_) => usize::try_from(i16::read(self)?).ok(),
-            _ => usize::try_from(i32::read(self)?).ok(),
+            FieldType::Str(_) => self.wire.string_length()?,
+            _ => self.wire.nullable_count()?,
         })
     }
 
@@ -84,17 +64,7 @@ impl<'a> Reader<'a> {
 
     fn bytes(&mut self, kind: &FieldType) -> Result<Bytes> {
         let length = self.length(kind)?;
-        Ok(self.message.slice_ref(self.take(length)?))
-    }
-
-    pub(super) fn skip_tagged_fields(&mut self) -> Result<()> {
-        if self.format.flexible {
-            for _ in 0..self.varint()? {
-                let (_tag, size) = (self.varint()?, self.varint()?);
-                self.take(size)?;
-            }
-        }
-        Ok(())
+        Ok(self.message.slice_ref(self.wire.take(length)?))
     }
 }
 
@@ -134,7 +104,7 @@ macro_rules! integers {
             }
 
             fn read(reader: &mut Reader<'_>) -> Result<Self> {
-                reader.array().map(Self::from_be_bytes)
+                Ok(Self::from_be_bytes(reader.wire.fixed()?))
             }
         }
     )*};
@@ -163,7 +133,7 @@ impl Field for Uuid {
     }
 
     fn read(reader: &mut Reader<'_>) -> Result<Self> {
-        reader.array().map(Self::from_bytes)
+        Ok(Self::from_bytes(reader.wire.fixed()?))
     }
 }
 
@@ -239,7 +209,7 @@ impl<T: Field> Field for Option<T> {
         if let FieldType::Struct(_) = T::TYPE {
             return (i8::read(reader)? == 1).then(|| T::read(reader)).transpose();
         }
-        let mut ahead = *reader;
+        let mut ahead = reader.clone();
         if ahead.nullable_length(&T::TYPE)?.is_some() {
             return T::read(reader).map(Some);
         }

@@ -15,6 +15,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use bytes::Buf;
 use protocol::{CoordinatorEpoch, Offset, ProducerEpoch, ProducerId};
 
 use crate::error::StorageError;
@@ -79,33 +80,18 @@ pub struct SnapshotEntry {
     pub transaction_start: Option<Offset>,
 }
 
-/// A cursor that reads big-endian fields. The caller has checked the length.
-struct FieldReader<'a>(&'a [u8]);
-
-impl FieldReader<'_> {
-    fn take<const N: usize>(&mut self) -> [u8; N] {
-        let (head, rest) = self.0.split_at(N);
-        self.0 = rest;
-        let mut out = [0; N];
-        out.copy_from_slice(head);
-        out
-    }
-}
-
 impl SnapshotEntry {
-    fn read(bytes: &[u8]) -> Self {
-        let mut fields = FieldReader(bytes);
+    /// The caller has checked the length.
+    fn read(mut fields: &[u8]) -> Self {
         Self {
-            producer_id: ProducerId(i64::from_be_bytes(fields.take())),
-            epoch: ProducerEpoch(i16::from_be_bytes(fields.take())),
-            last_sequence: i32::from_be_bytes(fields.take()),
-            last_offset: i64::from_be_bytes(fields.take()),
-            offset_delta: i32::from_be_bytes(fields.take()),
-            timestamp: i64::from_be_bytes(fields.take()),
-            coordinator_epoch: i32::from_be_bytes(fields.take()),
-            transaction_start: Some(i64::from_be_bytes(fields.take()))
-                .filter(|&offset| offset >= 0)
-                .map(Offset),
+            producer_id: ProducerId(fields.get_i64()),
+            epoch: ProducerEpoch(fields.get_i16()),
+            last_sequence: fields.get_i32(),
+            last_offset: fields.get_i64(),
+            offset_delta: fields.get_i32(),
+            timestamp: fields.get_i64(),
+            coordinator_epoch: fields.get_i32(),
+            transaction_start: Some(fields.get_i64()).filter(|&offset| offset >= 0).map(Offset),
         }
     }
 
@@ -148,17 +134,17 @@ pub fn decode(bytes: &[u8]) -> Result<Vec<SnapshotEntry>, SnapshotError> {
             actual: bytes.len(),
         });
     }
-    let mut fields = FieldReader(bytes);
-    let version = i16::from_be_bytes(fields.take());
+    let mut fields = bytes;
+    let version = fields.get_i16();
     if version != VERSION {
         return Err(SnapshotError::Version(version));
     }
-    let stored = u32::from_be_bytes(fields.take());
+    let stored = fields.get_u32();
     let actual = crc32c::crc32c(&bytes[COUNT_AT..]);
     if stored != actual {
         return Err(SnapshotError::Crc { stored, actual });
     }
-    let count = i32::from_be_bytes(fields.take());
+    let count = fields.get_i32();
     let expected = usize::try_from(count)
         .ok()
         .and_then(|count| count.checked_mul(ENTRY_LEN)?.checked_add(ENTRIES_AT));
@@ -176,7 +162,7 @@ pub fn decode(bytes: &[u8]) -> Result<Vec<SnapshotEntry>, SnapshotError> {
             Err(SnapshotError::Entry(index))
         }
     };
-    fields.0.chunks_exact(ENTRY_LEN).enumerate().map(read).collect()
+    fields.chunks_exact(ENTRY_LEN).enumerate().map(read).collect()
 }
 
 impl ProducerState {
