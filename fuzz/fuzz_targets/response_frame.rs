@@ -2,8 +2,8 @@
 #![no_main]
 
 use bytes::Bytes;
+use kafka_client::{MalformedResponse, decode_response};
 use kafka_protocol::{messages, protocol::Request};
-use mirror::client::{MalformedResponse, decode_response};
 
 fn decode<R: Request>(version: i16, frame: &[u8]) {
     let result = decode_response::<R>(Bytes::copy_from_slice(frame), version, 0);

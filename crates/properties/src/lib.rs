@@ -1,4 +1,4 @@
-//! Kafka's configuration file formats, which nodes, commands and the client in `mirror` all read.
+//! Kafka's configuration file formats, which nodes, commands and `kafka-client` all read.
 //!
 //! **Owns** client properties files ([`client_file`]), the lookup of JAAS files ([`jaas_file`]), config providers
 //! ([`providers`]) and `host:port` values ([`address`]).

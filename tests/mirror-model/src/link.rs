@@ -3,11 +3,11 @@
 use std::sync::Arc;
 
 use coordinator::group::GroupRequest;
-use metadata::mirrors::WriteAccess;
-use mirror::client::{
+use kafka_client::{
     AclListing, ClusterMetadata, CommittedOffset, ConfigEntry, ConfigSource, GroupListing, GroupType,
     NamedPartition,
 };
+use metadata::mirrors::WriteAccess;
 use mirror::link::LinkSelection;
 use mirror::link::access::plan_acls;
 use mirror::link::copy::{CopyFailure, CopyProgress};

@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 
 use controller::decisions::{self, DecisionContext, DiskUsage, MirrorDecisionInputs, ReplicaLimits};
+use kafka_client::{ClusterMetadata, PartitionMetadata, TopicMetadata};
 use metadata::configs::NodeDefaults;
 use metadata::mirrors::WriteAccess;
 use metadata::{BrokerRegistration, ClusterImage, ConfigResource, PartitionRegistration, records};
-use mirror::client::{ClusterMetadata, PartitionMetadata, TopicMetadata};
 use mirror::link::copy::CopyProgress;
 use protocol::features::{METADATA_VERSION, NEWEST_METADATA_VERSION};
 use protocol::grpc::v1::{

@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use futures::future::join_all;
+use kafka_client::{ClientError, KafkaClient};
 use metadata::ClusterImage;
 use metadata::state_kinds::StateKind;
-use mirror::client::{ClientError, KafkaClient};
 use mirror::link::reversal::note_uncopied_topics;
 use mirror::link::status::describe_link;
 use mirror::link::topics::skipped_topics;

@@ -5,8 +5,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use kafka_client::{ConfigEntry, FetchedRecords, KafkaClient};
 use metadata::configs::{TopicSettings, topic_keys};
-use mirror::client::{ConfigEntry, FetchedRecords, KafkaClient};
 use mirror::link::copy::{CopyFailure, has_compaction_gap};
 use protocol::TopicName;
 use protocol::batch::BatchHeader;

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use mirror::client::{FetchedRecords, OffsetSpec};
+use kafka_client::{FetchedRecords, OffsetSpec};
 use mirror::link::copy::CopyFailure;
 use mirror::verify::DeletedKeySearch;
 use protocol::Offset;

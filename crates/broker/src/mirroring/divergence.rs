@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::StreamExt as _;
-use mirror::client::{FetchLimits, FetchPosition, FetchedRecords, OffsetSpec};
+use kafka_client::{FetchLimits, FetchPosition, FetchedRecords, OffsetSpec};
 use mirror::link::copy::CopyFailure;
 use mirror::verify::{ClusterSide, TailComparison, TailOutcome};
 use protocol::batch::BatchHeader;

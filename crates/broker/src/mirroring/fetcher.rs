@@ -8,8 +8,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
+use kafka_client::{BrokerError, FetchLimits, FetchPosition, FetchedRecords, KafkaClient};
 use metadata::mirrors::WriteAccess;
-use mirror::client::{BrokerError, FetchLimits, FetchPosition, FetchedRecords, KafkaClient};
 use mirror::link::copy::{CopyFailure, gap_batch};
 use protocol::grpc::v1::{StoreCopyStateChange, mirror_change::Change};
 use protocol::{BrokerId, ErrorCode, LeaderEpoch, Offset, wall_ms};

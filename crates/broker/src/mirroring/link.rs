@@ -5,9 +5,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use kafka_client::NamedPartition;
 use metadata::ClusterImage;
 use metadata::mirrors::{MirrorLink, MirrorTopic};
-use mirror::client::NamedPartition;
 use mirror::link::copy::CopyProgress;
 use parking_lot::Mutex;
 use protocol::grpc::v1::{MirrorCopyState, MirrorLinkSettings, MirrorSyncReport};

@@ -27,8 +27,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use kafka_client::ClientError;
 use metadata::ClusterImage;
-use mirror::client::ClientError;
 use mirror::link::InvalidPattern;
 use parking_lot::Mutex;
 use protocol::BrokerId;

@@ -10,7 +10,7 @@ use std::time::Duration;
 use anyhow::{Context as _, bail, ensure};
 use bytes::Bytes;
 use futures::StreamExt as _;
-use mirror::client::{ClusterMetadata, FetchLimits, FetchPosition, NamedPartition};
+use kafka_client::{ClusterMetadata, FetchLimits, FetchPosition, NamedPartition};
 use mirror::link::groups::GroupOffsetPlanner;
 use mirror::verify::{ClusterSide, TailComparison, TailOutcome};
 use protocol::grpc::v1::{

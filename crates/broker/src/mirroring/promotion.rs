@@ -7,9 +7,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use kafka_client::OffsetSpec;
 use metadata::configs::SCHEMAS_TOPIC;
 use metadata::{ClusterImage, Topic};
-use mirror::client::OffsetSpec;
 use mirror::link::access::denial_warnings;
 use mirror::link::groups::{GroupOffsetPlanner, failover_scan, position_warnings};
 use mirror::link::promotion::{
@@ -125,7 +125,7 @@ impl PromotionAttempt<'_> {
 
     /// Reads the source's topics, including hidden ones, and warns about what the link has left out. A source without the
     /// APIs that a promotion needs fails here, before any topic changes its state.
-    async fn survey(&mut self, sync: &LinkSync<'_>) -> OperationResult<mirror::client::ClusterMetadata> {
+    async fn survey(&mut self, sync: &LinkSync<'_>) -> OperationResult<kafka_client::ClusterMetadata> {
         let (image, name) = (self.manager.image(), &self.request.name);
         let mut source = sync.client.metadata(None).await?;
         if image

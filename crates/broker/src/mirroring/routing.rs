@@ -4,9 +4,9 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
+use kafka_client::{ClusterMetadata, KafkaClient, NamedPartition};
 use metadata::ClusterImage;
 use metadata::mirrors::{MirrorTopic, WriteAccess};
-use mirror::client::{ClusterMetadata, KafkaClient, NamedPartition};
 use mirror::link::copy::CopyProgress;
 use mirror::link::topics::{MISSING, RECREATED};
 use parking_lot::Mutex;

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, SystemTime};
 
-use mirror::client::{ClientError, ClientSettings, KafkaClient};
+use kafka_client::{ClientError, ClientSettings, KafkaClient};
 use protocol::ClusterId;
 use protocol::grpc::v1::MirrorLinkSettings;
 use tokio::time::Instant;

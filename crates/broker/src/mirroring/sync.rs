@@ -6,8 +6,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use kafka_client::{ClusterMetadata, KafkaClient, NamedPartition, OffsetSpec};
 use metadata::ClusterImage;
-use mirror::client::{ClusterMetadata, KafkaClient, NamedPartition, OffsetSpec};
 use mirror::link::groups::GroupOffsetPlanner;
 use mirror::link::promotion::promotion_points;
 use mirror::link::topics::{TopicPlanner, skipped_topics, topics_to_sync, uncopied_topics, unwatched_topics};

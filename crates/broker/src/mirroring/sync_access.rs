@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
+use kafka_client::ClusterMetadata;
 use metadata::configs::{node_keys, node_setting};
-use mirror::client::ClusterMetadata;
 use mirror::link::{LinkNotes, abridged, access};
 use protocol::grpc::v1::AccessAdoption;
 use security::acl::NoAclPolicy;

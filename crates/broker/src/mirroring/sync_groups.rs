@@ -3,8 +3,8 @@
 use std::borrow::Cow;
 use std::collections::BTreeSet;
 
+use kafka_client::{ClusterMetadata, GroupType};
 use metadata::ClusterImage;
-use mirror::client::{ClusterMetadata, GroupType};
 use mirror::link::LinkNotes;
 use mirror::link::groups::{
     GroupOffsetPlanner, GroupSyncRound, UnmatchedCopies, is_active, listing_scan, position_warnings,

@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, process::ExitCode};
 
 use anyhow::{Context, ensure};
-use mirror::client::NamedPartition;
+use kafka_client::NamedPartition;
 use protocol::grpc::v1::{
     AdminListOffsetsRequest, DescribeTopicsRequest, EarliestOffset, LatestOffset, OffsetQuery,
     offset_query::At,

@@ -42,8 +42,8 @@ use std::{
     time::{Duration, Instant},
 };
 
-use ::mirror::client::{ClientSettings, KafkaClient};
 use anyhow::{Context, bail};
+use kafka_client::{ClientSettings, KafkaClient};
 use properties::address::parse_address;
 use properties::client_file::{bootstrap_servers, read_client_properties};
 use protocol::grpc::v1::{AssignedTopic, KafkaError, admin_client::AdminClient};

@@ -2,12 +2,12 @@
 
 use std::collections::BTreeSet;
 
+use kafka_client::{AclListing, ClientError};
 use security::acl::{ANY_HOST, ResourceType};
 use security::quota::QuotaKey;
 
 use super::FindingLevel::{Blocker, Note, Warning};
 use super::{FindingCollector, SourceObservation, TargetObservation};
-use crate::client::{AclListing, ClientError};
 
 pub(super) fn check(
     source: &SourceObservation,

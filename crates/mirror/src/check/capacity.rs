@@ -2,11 +2,11 @@
 
 use std::{collections::BTreeMap, num::NonZeroU64, time::Duration};
 
+use kafka_client::{ConfigEntry, NamedPartition};
 use metadata::configs::topic_keys;
 
 use super::FindingLevel::{Blocker, Unchecked, Warning};
 use super::{FindingCollector, SourceObservation, TargetObservation};
-use crate::client::{ConfigEntry, NamedPartition};
 
 /// The share of the target's free space above which a copy leaves little room for new records.
 const CROWDED_PERCENT: u64 = 80;

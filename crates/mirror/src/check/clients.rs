@@ -2,13 +2,13 @@
 
 use std::collections::BTreeSet;
 
+use kafka_client::{ClientError, ConfigEntry, GroupType};
 use metadata::configs::node_keys;
 use protocol::ErrorCode;
 
 use super::FindingLevel::{Blocker, Note, Warning};
 use super::observation::broker_configs;
 use super::{FindingCollector, SourceObservation, TargetObservation, topics::report_failure};
-use crate::client::{ClientError, ConfigEntry, GroupType};
 
 /// Kafka's default for `transaction.max.timeout.ms`.
 const DEFAULT_MAX_TRANSACTION_TIMEOUT_MS: i64 = 900_000;

@@ -1,12 +1,12 @@
 //! Checks the configuration of the source's topics and brokers against what Ottla supports.
 
+use kafka_client::{ConfigEntry, ConfigSource};
 use metadata::configs::{ConfigDef, ConfigScope, TOPIC_CONFIGS, list_items, node_keys, validate};
 use protocol::TopicName;
 
 use super::FindingLevel::{self, Blocker, Note, Warning};
 use super::observation::broker_configs;
 use super::{FindingCollector, SourceObservation, TargetObservation, topics::report_failure};
-use crate::client::{ConfigEntry, ConfigSource};
 
 /// The authorizers whose ACLs Ottla enforces in the same way.
 const STANDARD_AUTHORIZERS: [&str; 3] = [

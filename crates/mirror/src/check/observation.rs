@@ -2,12 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use protocol::{BrokerId, TopicName};
-
-use crate::client::{
+use kafka_client::{
     AclListing, ActiveProducer, BrokerError, ClientError, ClusterMetadata, ConfigEntry, GroupListing,
     LogDirUsage, NamedPartition, PartitionMetadata, QuotaEntry, ResultsByKey, ScramUser, TransactionListing,
 };
+use protocol::{BrokerId, TopicName};
 
 /// The result of one read.
 pub(super) type Observed<T> = Result<T, ClientError>;

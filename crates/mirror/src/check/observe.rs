@@ -4,14 +4,14 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures::{StreamExt, future::join_all, stream};
+use kafka_client::{
+    ActiveProducer, BrokerError, ClientError, ClusterMetadata, FetchLimits, FetchPosition, GroupListing,
+    GroupType, KafkaClient, NamedPartition, OffsetSpec, ResultsByKey, RetryBackoff,
+};
 use protocol::{BrokerId, ErrorCode, Offset, TopicName, wall_ms};
 
 use super::observation::{
     BrokerObservation, Observed, SourceObservation, TargetObservation, TopicConfigObservation, partitions_of,
-};
-use crate::client::{
-    ActiveProducer, BrokerError, ClientError, ClusterMetadata, FetchLimits, FetchPosition, GroupListing,
-    GroupType, KafkaClient, NamedPartition, OffsetSpec, ResultsByKey, RetryBackoff,
 };
 
 /// The number of partitions whose oldest batch is read, in addition to one partition of every topic.

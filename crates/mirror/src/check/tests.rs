@@ -1,5 +1,9 @@
 use std::time::Duration;
 
+use kafka_client::{
+    ActiveProducer, ConfigEntry, ConfigSource, GroupListing, GroupType, NamedPartition, ScramUser,
+    TransactionListing, wire,
+};
 use kafka_protocol::messages::{self as kafka, ApiKey};
 use protocol::{BrokerId, ErrorCode, Offset, ProducerEpoch, ProducerId, TopicName};
 use security::Principal;
@@ -7,10 +11,6 @@ use security::acl::{AclBinding, Operation, PatternType, Permission, ResourceType
 
 use super::observation::BrokerObservation;
 use super::*;
-use crate::client::{
-    ActiveProducer, ConfigEntry, ConfigSource, GroupListing, GroupType, NamedPartition, ScramUser,
-    TransactionListing, wire,
-};
 use crate::mock::{MockBroker, batch, framed};
 
 const RATE: NonZeroU64 = NonZeroU64::new(1000).unwrap();
@@ -199,7 +199,7 @@ async fn old_formats_hidden_topics_and_unreachable_brokers_are_blockers() {
             .with_brokers(brokers.collect());
         (request.api == ApiKey::Metadata).then(|| request.respond(&metadata))
     });
-    let client = crate::client::KafkaClient::new(broker.settings(&[("default.api.timeout.ms", "1")]));
+    let client = kafka_client::KafkaClient::new(broker.settings(&[("default.api.timeout.ms", "1")]));
     let found = findings(&observe_source(&client, |_| true).await.unwrap(), None);
     assert_eq!(
         found[..2],

@@ -2,11 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use kafka_client::BrokerError;
 use protocol::{TopicName, batch::MAGIC};
 
 use super::FindingLevel::{Blocker, Note, Unchecked, Warning};
 use super::{FindingCollector, SourceObservation, TargetObservation};
-use crate::client::BrokerError;
 
 /// The number of partitions up to which Ottla is tested.
 const SUPPORTED_PARTITIONS: usize = 100_000;

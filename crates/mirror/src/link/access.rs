@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use kafka_client::QuotaEntry;
 use metadata::{ClusterImage, access};
 use protocol::grpc::v1::{ClientQuotaRecord, mirror_change::Change};
 use security::quota::{QuotaEntity, QuotaKey};
@@ -9,7 +10,6 @@ use security::quota::{QuotaEntity, QuotaKey};
 pub use metadata::access::{acl_from_wire, to_admin_acl};
 
 pub use super::acls::{denial_warnings, link_user_warning, plan_acls, revoked_acls};
-use crate::client::QuotaEntry;
 
 /// Planned changes, and warnings about what they leave out.
 #[derive(Debug, Default, PartialEq)]

@@ -5,6 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use kafka_client::{AclListing, ClusterMetadata};
 use metadata::mirrors::MirrorLink;
 use metadata::{ClusterImage, access};
 use protocol::grpc::v1::{Acl, AclRecord, mirror_change::Change};
@@ -13,7 +14,6 @@ use security::acl::{AclBinding, NoAclPolicy, Operation, PatternType, Permission,
 
 use super::access::AccessPlan;
 use super::{GroupedMessages, LinkSelection};
-use crate::client::{AclListing, ClusterMetadata};
 
 /// The user whose DENY stands for a narrowed one. It keeps an ACL on the resources, which
 /// `allow.everyone.if.no.acl.found` would open to everybody once their other ACLs are removed.

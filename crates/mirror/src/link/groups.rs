@@ -4,6 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
+use kafka_client::{ClusterMetadata, CommittedOffset, GroupListing, GroupType, NamedPartition};
 use metadata::ClusterImage;
 use metadata::mirrors::MirrorTopic;
 use protocol::features::OFFSET_ORIGINS;
@@ -15,7 +16,6 @@ use protocol::{LeaderEpoch, Offset, PartitionIndex, TopicId, TopicPartition};
 
 use super::GroupedMessages;
 use super::reports::LinkReports;
-use crate::client::{ClusterMetadata, CommittedOffset, GroupListing, GroupType, NamedPartition};
 
 /// Whether a group has members at the source.
 pub fn is_active(group: &GroupListing) -> bool {

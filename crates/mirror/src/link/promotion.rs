@@ -3,6 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use kafka_client::{
+    BrokerError, ClusterMetadata, NamedPartition, TransactionDescription, TransactionListing,
+};
 use metadata::{ClusterImage, Topic};
 use protocol::grpc::v1::{ImportedTransactionalId, MirrorOpenTransaction, TopicPromotion};
 use protocol::{Offset, TopicName, TopicPartition};
@@ -11,9 +14,6 @@ use super::GroupedMessages;
 use super::copy::{CopyFailure, KEYS_UNCHECKED};
 use super::reports::LinkReports;
 use super::topics::{MISSING, RECREATED, highest_leader_epoch};
-use crate::client::{
-    BrokerError, ClusterMetadata, NamedPartition, TransactionDescription, TransactionListing,
-};
 
 /// One offset of each source partition.
 pub type SourceOffsets = BTreeMap<NamedPartition, Result<Offset, BrokerError>>;

@@ -1,11 +1,11 @@
 //! What changes when two clusters swap roles: the link's settings, and the range of schema ids.
 
+use kafka_client::ClusterMetadata;
 use metadata::ClusterImage;
 use metadata::mirrors::MirrorLink;
 use protocol::grpc::v1::{MirrorLinkDescription, MirrorLinkSettings, MirrorReversal};
 
 use super::LinkSelection;
-use crate::client::ClusterMetadata;
 
 /// The step in which failovers raise the leader epoch of `_schemas`, and with it the schema ids.
 const SCHEMA_ID_STEP: i32 = 1_000_000;

@@ -3,6 +3,10 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use kafka_client::{
+    AclListing, ClusterMetadata, CommittedOffset, ConfigEntry, ConfigSource, GroupListing, GroupType,
+    NamedPartition, PartitionMetadata, TopicMetadata, TransactionDescription,
+};
 use metadata::mirrors::{self, MirrorTopic};
 use metadata::{ClusterImage, ConfigResource, PartitionRegistration, Topic, access, records};
 use protocol::batch::BatchBuilder;
@@ -25,10 +29,6 @@ use super::reports::LinkReports;
 use super::status::describe_link;
 use super::topics::{TopicPlanner, topics_to_sync, uncopied_topics};
 use super::{LinkSelection, NamePattern};
-use crate::client::{
-    AclListing, ClusterMetadata, CommittedOffset, ConfigEntry, ConfigSource, GroupListing, GroupType,
-    NamedPartition, PartitionMetadata, TopicMetadata, TransactionDescription,
-};
 
 const EPOCH: i32 = 105;
 const SINCE_MS: i64 = 1_000;

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use kafka_client::{BrokerError, ClusterMetadata, ConfigEntry, ConfigSource, TopicMetadata};
 use metadata::configs::{
     ConfigScope, NodeDefaults, SCHEMA_REGISTRY_KEY, SCHEMA_VALIDATION_KEYS, TIERING_KEY, TopicSettings,
     is_tiering_key, topic_keys, validate,
@@ -11,7 +12,6 @@ use protocol::TopicName;
 use protocol::grpc::v1::{ConfigEntry as ConfigChange, SyncTopicChange};
 
 use super::{GroupedMessages, LinkSelection, NamePattern};
-use crate::client::{BrokerError, ClusterMetadata, ConfigEntry, ConfigSource, TopicMetadata};
 
 /// The keys that decide which records a topic accepts and keeps. They are set here even if the source has them only as defaults,
 /// because this cluster's defaults may differ.

@@ -17,13 +17,13 @@ mod tests;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 use futures::{StreamExt, stream};
+use kafka_client::{ClientError, KafkaClient, NamedPartition};
 use protocol::TopicName;
 
 pub use deleted_keys::DeletedKeySearch;
 pub use report::{ClusterSide, Difference, OffsetRanges, PartitionReport, VerifyOutcome};
 pub use tail::{TailComparison, TailOutcome};
 
-use crate::client::{ClientError, KafkaClient, NamedPartition};
 use comparison::PartitionComparison;
 use plan::PartitionPlan;
 use reader::LogReader;

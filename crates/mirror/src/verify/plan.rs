@@ -2,15 +2,15 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use kafka_client::{
+    BrokerError, ClientError, ClusterMetadata, ConfigEntry, KafkaClient, NamedPartition, OffsetSpec,
+    ResultsByKey,
+};
 use metadata::configs::topic_keys;
 use protocol::{BrokerId, ErrorCode, Offset, TopicId, TopicName};
 
 use super::ClusterSide::{Source, Target};
 use super::{PartitionReport, VerifyError, comparison::LogBounds};
-use crate::client::{
-    BrokerError, ClientError, ClusterMetadata, ConfigEntry, KafkaClient, NamedPartition, OffsetSpec,
-    ResultsByKey,
-};
 
 /// The most topics whose configuration is held in memory at a time.
 const TOPICS_PER_STEP: usize = 500;

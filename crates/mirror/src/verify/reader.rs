@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
-use protocol::{BrokerId, ErrorCode, Offset, TopicId};
-
-use super::{comparison::LogRead, plan::LogSnapshot};
-use crate::client::{
+use kafka_client::{
     BrokerError, ClientError, FetchLimits, FetchPosition, KafkaClient, NamedPartition, OffsetSpec,
     RetryBackoff,
 };
+use protocol::{BrokerId, ErrorCode, Offset, TopicId};
+
+use super::{comparison::LogRead, plan::LogSnapshot};
 
 const FETCH_BYTES: i32 = 4 << 20;
 const LIMITS: FetchLimits = FetchLimits {

@@ -336,7 +336,7 @@ async fn retention_during_the_comparison_is_not_equal() {
         brokers[side].override_responses(move |request| {
             (request.api == ApiKey::ListOffsets && std::mem::take(&mut is_first)).then(|| {
                 let topic = ListOffsetsTopicResponse::default()
-                    .with_name(crate::client::wire("orders"))
+                    .with_name(kafka_client::wire("orders"))
                     .with_partitions(vec![ListOffsetsPartitionResponse::default().with_offset(0)]);
                 request.respond(
                     &kafka_protocol::messages::ListOffsetsResponse::default().with_topics(vec![topic]),

@@ -6,7 +6,7 @@ mod verify;
 
 use std::{path::PathBuf, process::ExitCode};
 
-use mirror::client::{ClientSettings, KafkaClient};
+use kafka_client::{ClientSettings, KafkaClient};
 use mirror::link::LinkSelection;
 use protocol::grpc::v1::MirrorLinkSettings;
 use regex::Regex;

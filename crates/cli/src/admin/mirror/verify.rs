@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use std::{collections::BTreeMap, convert::Infallible, process::ExitCode};
 
 use indicatif::ProgressBar;
-use mirror::client::{KafkaClient, NamedPartition};
+use kafka_client::{KafkaClient, NamedPartition};
 use mirror::link::{LinkSelection, topics::skipped_topics};
 use mirror::verify::{OffsetRanges, PartitionReport, VerifyOutcome, VerifyProgress, verify};
 use serde_json::{Value, json};

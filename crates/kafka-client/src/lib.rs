@@ -11,6 +11,10 @@
 //! A read of many keys returns a result for each key, so that one denied topic does not hide the others. All calls are
 //! cancel-safe: a call that is dropped closes its connection.
 
+// The tests of `mirror` include `mock.rs` too, so it refers to this crate by name.
+#[cfg(test)]
+extern crate self as kafka_client;
+
 mod access;
 mod cluster;
 mod configs;
@@ -19,6 +23,8 @@ mod delete_records;
 mod error;
 mod fetch;
 mod groups;
+#[cfg(test)]
+mod mock;
 mod offsets;
 mod pool;
 mod response;
@@ -39,14 +45,13 @@ pub use groups::{CommittedOffset, GroupDescription, GroupListing, GroupMember, G
 pub use offsets::OffsetSpec;
 pub use pool::KafkaClient;
 pub use response::{MAX_RESPONSE_ELEMENTS, MalformedResponse, decode_response};
-pub use routing::ResultsByKey;
-pub(crate) use routing::RetryBackoff;
+pub use routing::{ResultsByKey, RetryBackoff};
 pub use settings::{ClientSettings, SettingsError};
 pub use transactions::{ActiveProducer, TransactionDescription, TransactionListing};
 
 use kafka_protocol::protocol::StrBytes;
 
 /// Converts text to the string type of `kafka-protocol`, or to one of its newtypes.
-pub(crate) fn wire<T: From<StrBytes>>(text: &str) -> T {
+pub fn wire<T: From<StrBytes>>(text: &str) -> T {
     StrBytes::from_string(text.to_owned()).into()
 }

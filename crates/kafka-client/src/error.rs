@@ -45,7 +45,8 @@ impl BrokerError {
         })
     }
 
-    pub(crate) fn new(code: ErrorCode, message: impl fmt::Display) -> Self {
+    /// An error with a code and a message.
+    pub fn new(code: ErrorCode, message: impl fmt::Display) -> Self {
         Self {
             code: code.code(),
             message: Some(message.to_string()),
@@ -53,7 +54,7 @@ impl BrokerError {
     }
 
     /// The error for a key that was in a request but is not in the response.
-    pub(crate) fn omitted() -> Self {
+    pub fn omitted() -> Self {
         Self::new(ErrorCode::UnknownServerError, "the response omits it")
     }
 

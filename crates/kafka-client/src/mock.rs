@@ -7,6 +7,7 @@ use std::{
 };
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
+use kafka_client::{ClientSettings, KafkaClient, wire};
 use kafka_protocol::messages::{self as kafka, ApiKey};
 use kafka_protocol::protocol::{Decodable, Encodable, HeaderVersion};
 use parking_lot::{Mutex, MutexGuard};
@@ -14,8 +15,6 @@ use protocol::batch::{BatchBuilder, BatchHeader};
 use protocol::{ErrorCode, Offset, TopicId};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
-
-use crate::client::{ClientSettings, KafkaClient, wire};
 
 /// A request that the mock has received.
 pub(crate) struct MockRequest {

@@ -30,13 +30,14 @@ pub(super) enum CoordinatorType {
 
 /// Exponential backoff up to a deadline.
 #[derive(Debug)]
-pub(crate) struct RetryBackoff {
+pub struct RetryBackoff {
     deadline: Instant,
     backoff: Backoff,
 }
 
 impl RetryBackoff {
-    pub(crate) fn new(client: &KafkaClient) -> Self {
+    /// Sets the deadline to the client's retry timeout from now.
+    pub fn new(client: &KafkaClient) -> Self {
         Self {
             deadline: Instant::now() + client.settings().retry_timeout,
             backoff: Backoff::new(Duration::from_millis(50), Duration::from_secs(1)),
@@ -44,7 +45,7 @@ impl RetryBackoff {
     }
 
     /// Waits before the next attempt. Returns false without waiting if the deadline leaves no time for one.
-    pub(crate) async fn wait(&mut self) -> bool {
+    pub async fn wait(&mut self) -> bool {
         if Instant::now() + self.backoff.delay() >= self.deadline {
             return false;
         }
