@@ -14,6 +14,7 @@ use std::{
 
 use anyhow::{Context, bail};
 use chaos_checker::Outcome;
+use harness::text;
 use kafka_protocol::{
     messages::{
         AddPartitionsToTxnRequest, BrokerId, EndTxnRequest, InitProducerIdRequest, ProduceRequest,
@@ -32,7 +33,7 @@ use crate::{
     reader,
     recorder::Recorder,
     transactions::{self, Account, OfTransactions, Sent},
-    wire::{Brokers, error, text},
+    wire::{Brokers, error},
 };
 
 /// The last API versions of transaction protocol V1.

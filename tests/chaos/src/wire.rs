@@ -1,39 +1,27 @@
-//! A minimal Kafka client that sends single requests, for protocol features that librdkafka lacks.
+//! Routes single requests to a cluster's brokers, for protocol features that librdkafka lacks.
 
-use std::{
-    collections::BTreeMap,
-    io::{Read, Write},
-    net::{SocketAddr, TcpStream},
-    time::Duration,
-};
+use std::{collections::BTreeMap, net::SocketAddr, time::Duration};
 
-use anyhow::{Context, bail, ensure};
-use bytes::{BufMut, Bytes, BytesMut};
+use anyhow::{Context, bail};
+use harness::{Client, text};
 use kafka_protocol::{
     messages::{
-        BrokerId, FindCoordinatorRequest, MetadataRequest, RequestHeader, ResponseHeader, TopicName,
-        metadata_request::MetadataRequestTopic,
+        BrokerId, FindCoordinatorRequest, MetadataRequest, TopicName, metadata_request::MetadataRequestTopic,
     },
-    protocol::{Decodable, Encodable, HeaderVersion, Request, StrBytes},
+    protocol::Request,
 };
 use protocol::ErrorCode;
 
 /// The timeout for connecting and for a response. A broker may still execute a request that has timed out.
 const TIMEOUT: Duration = Duration::from_secs(5);
-const LARGEST_RESPONSE: usize = 64 << 20;
 const TRANSACTIONS: i8 = 1;
-
-/// Converts a string to the codec crate's type.
-pub(crate) fn text(text: &str) -> StrBytes {
-    StrBytes::from_string(text.to_owned())
-}
 
 /// A cluster's brokers, with one connection to each.
 #[derive(Debug)]
 pub(crate) struct Brokers {
     bootstrap: Vec<SocketAddr>,
     addresses: BTreeMap<BrokerId, SocketAddr>,
-    connections: BTreeMap<SocketAddr, Connection>,
+    connections: BTreeMap<SocketAddr, Client>,
 }
 
 impl Brokers {
@@ -67,9 +55,10 @@ impl Brokers {
         // A failed connection is not reused, because a late response would be mistaken for the next one.
         let mut connection = match self.connections.remove(&address) {
             Some(connection) => connection,
-            None => Connection::open(address)?,
+            None => Client::try_connect(address, TIMEOUT)
+                .with_context(|| format!("cannot connect to {address}"))?,
         };
-        let response = connection.call(version, request)?;
+        let response = connection.try_call(version, request)?;
         self.connections.insert(address, connection);
         Ok(response)
     }
@@ -122,52 +111,4 @@ impl Brokers {
 pub(crate) fn error(code: i16) -> Option<ErrorCode> {
     let error = ErrorCode::from_code(code).unwrap_or(ErrorCode::UnknownServerError);
     (!error.is_none()).then_some(error)
-}
-
-#[derive(Debug)]
-struct Connection {
-    stream: TcpStream,
-    sent: i32,
-}
-
-impl Connection {
-    fn open(address: SocketAddr) -> anyhow::Result<Self> {
-        let stream = TcpStream::connect_timeout(&address, TIMEOUT)
-            .with_context(|| format!("cannot connect to {address}"))?;
-        stream.set_read_timeout(Some(TIMEOUT))?;
-        stream.set_write_timeout(Some(TIMEOUT))?;
-        stream.set_nodelay(true)?;
-        Ok(Self { stream, sent: 0 })
-    }
-
-    fn call<R: Request>(&mut self, version: i16, request: &R) -> anyhow::Result<R::Response> {
-        self.sent += 1;
-        self.stream.write_all(&frame(version, self.sent, request)?)?;
-        let mut length = [0; 4];
-        self.stream.read_exact(&mut length)?;
-        let length = u32::from_be_bytes(length) as usize;
-        ensure!(length <= LARGEST_RESPONSE, "an answer of {length} bytes");
-        let mut response = vec![0; length];
-        self.stream.read_exact(&mut response)?;
-        let mut response = Bytes::from(response);
-        let header = ResponseHeader::decode(&mut response, R::Response::header_version(version))?;
-        ensure!(header.correlation_id == self.sent, "an answer to another request");
-        R::Response::decode(&mut response, version)
-    }
-}
-
-/// Encodes a request with its length prefix.
-fn frame<R: Request>(version: i16, correlation_id: i32, request: &R) -> anyhow::Result<Bytes> {
-    let mut bytes = BytesMut::new();
-    bytes.put_i32(0);
-    RequestHeader::default()
-        .with_request_api_key(R::KEY)
-        .with_request_api_version(version)
-        .with_correlation_id(correlation_id)
-        .with_client_id(Some(text("chaos")))
-        .encode(&mut bytes, R::header_version(version))?;
-    request.encode(&mut bytes, version)?;
-    let length = u32::try_from(bytes.len() - 4)?;
-    bytes[..4].copy_from_slice(&length.to_be_bytes());
-    Ok(bytes.freeze())
 }

@@ -36,7 +36,12 @@ pub struct Client {
 impl Client {
     /// Connects to a broker.
     pub fn connect(address: SocketAddr) -> Self {
-        Self::over(TcpStream::connect(address).expect("the node listens"))
+        Self::try_connect(address, TIMEOUT).expect("the node listens")
+    }
+
+    /// Connects to a broker that may be down. `timeout` also applies to each read and write.
+    pub fn try_connect(address: SocketAddr, timeout: Duration) -> io::Result<Self> {
+        Self::over(TcpStream::connect_timeout(&address, timeout)?, timeout)
     }
 
     /// Connects from the given local address. Any 127.x.y.z address works.
@@ -44,20 +49,27 @@ impl Client {
         let socket = Socket::new(Domain::IPV4, Type::STREAM, None).unwrap();
         socket.bind(&SocketAddr::from((source, 0)).into()).unwrap();
         socket.connect(&address.into()).expect("the node listens");
-        Self::over(socket.into())
+        Self::over(socket.into(), TIMEOUT).unwrap()
     }
 
-    fn over(stream: TcpStream) -> Self {
-        stream.set_read_timeout(Some(TIMEOUT)).unwrap();
-        stream.set_write_timeout(Some(TIMEOUT)).unwrap();
-        stream.set_nodelay(true).unwrap();
-        Self { stream, sent: 0 }
+    fn over(stream: TcpStream, timeout: Duration) -> io::Result<Self> {
+        stream.set_read_timeout(Some(timeout))?;
+        stream.set_write_timeout(Some(timeout))?;
+        stream.set_nodelay(true)?;
+        Ok(Self { stream, sent: 0 })
     }
 
     /// Sends a request and returns its response, which must decode without trailing bytes.
     pub fn call<R: Request>(&mut self, version: i16, request: &R) -> R::Response {
         let correlation_id = self.send(version, request);
         self.receive::<R>(version, correlation_id)
+    }
+
+    /// Like [`Client::call`], for a broker that may fail. The connection must not be used after an error.
+    pub fn try_call<R: Request>(&mut self, version: i16, request: &R) -> io::Result<R::Response> {
+        self.sent += 1;
+        self.stream.write_all(&frame(version, self.sent, request))?;
+        self.try_receive::<R>(version, self.sent)
     }
 
     /// Sends a request without waiting; returns its correlation id.
@@ -70,12 +82,19 @@ impl Client {
 
     /// Receives the next response, which must have `correlation_id`.
     pub fn receive<R: Request>(&mut self, version: i16, correlation_id: i32) -> R::Response {
-        let mut bytes = self.receive_frame().expect("an answer");
-        let header = ResponseHeader::decode(&mut bytes, R::Response::header_version(version)).unwrap();
-        assert_eq!(header.correlation_id, correlation_id, "answers come in order");
-        let response = R::Response::decode(&mut bytes, version).expect("an answer of the asked version");
+        self.try_receive::<R>(version, correlation_id)
+            .expect("a response")
+    }
+
+    fn try_receive<R: Request>(&mut self, version: i16, correlation_id: i32) -> io::Result<R::Response> {
+        let mut bytes = self.receive_frame()?;
+        let header = ResponseHeader::decode(&mut bytes, R::Response::header_version(version));
+        if header.map_err(io::Error::other)?.correlation_id != correlation_id {
+            return Err(io::Error::other("the response belongs to another request"));
+        }
+        let response = R::Response::decode(&mut bytes, version).map_err(io::Error::other)?;
         assert!(bytes.is_empty(), "{} bytes follow the answer", bytes.len());
-        response
+        Ok(response)
     }
 
     /// Receives the next frame, without its length prefix.

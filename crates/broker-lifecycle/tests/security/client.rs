@@ -1,43 +1,46 @@
-//! A Kafka client that sends any requests in any order.
+//! Logs in with the harness's Kafka client. Its calls block, so they run outside the runtime that the broker uses.
 
-use std::net::SocketAddr;
+use std::io::ErrorKind::{BrokenPipe, ConnectionReset, UnexpectedEof};
+use std::{io, net::SocketAddr, sync::Arc};
 
-use bytes::{Buf, BufMut, Bytes, BytesMut};
+use bytes::Bytes;
 use kafka_protocol::messages::{
-    ApiKey, MetadataRequest, MetadataResponse, RequestHeader, SaslAuthenticateRequest,
-    SaslAuthenticateResponse, SaslHandshakeRequest, SaslHandshakeResponse,
+    MetadataRequest, SaslAuthenticateRequest, SaslAuthenticateResponse, SaslHandshakeRequest,
+    SaslHandshakeResponse,
 };
-use kafka_protocol::protocol::{Decodable, Encodable, HeaderVersion, StrBytes};
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpStream;
-use tokio::time::timeout;
+use kafka_protocol::protocol::{Request, StrBytes};
+use parking_lot::Mutex;
+use tokio::task::spawn_blocking;
 
-use crate::fake_controller::SOON;
-
-pub(crate) struct Client(TcpStream);
+pub(crate) struct Client(Arc<Mutex<harness::Client>>);
 
 impl Client {
     pub(crate) async fn connect(address: SocketAddr) -> Self {
-        Self(TcpStream::connect(address).await.expect("the port is open"))
+        let client = spawn_blocking(move || harness::Client::connect(address)).await;
+        Self(Arc::new(Mutex::new(client.expect("the port is open"))))
     }
 
-    /// Sends bytes with a length prefix. It is not an error if the broker has closed the connection.
-    pub(crate) async fn send(&mut self, bytes: &[u8]) {
-        let mut frame = BytesMut::with_capacity(4 + bytes.len());
-        frame.put_i32(bytes.len() as i32);
-        frame.put_slice(bytes);
-        let _ = self.0.write_all(&frame).await;
+    /// Returns `None` if the broker closes the connection. Any other error, such as a timeout, fails the test.
+    async fn run<T: Send + 'static>(
+        &mut self,
+        call: impl FnOnce(&mut harness::Client) -> io::Result<T> + Send + 'static,
+    ) -> Option<T> {
+        let client = Arc::clone(&self.0);
+        let result = spawn_blocking(move || call(&mut client.lock())).await;
+        match result.expect("the call does not panic") {
+            Err(error) if matches!(error.kind(), BrokenPipe | ConnectionReset | UnexpectedEof) => None,
+            result => Some(result.expect("a response or a close")),
+        }
+    }
+
+    /// Sends a frame that fits the socket's buffer. It is not an error if the broker has closed the connection.
+    pub(crate) fn send(&mut self, bytes: &[u8]) {
+        self.0.lock().send_frame(bytes);
     }
 
     /// The next frame, or `None` if the broker closes the connection.
     pub(crate) async fn receive(&mut self) -> Option<Bytes> {
-        let read = async {
-            let length = self.0.read_i32().await.ok()?;
-            let mut bytes = vec![0; usize::try_from(length).expect("a length")];
-            self.0.read_exact(&mut bytes).await.ok()?;
-            Some(Bytes::from(bytes))
-        };
-        timeout(SOON, read).await.expect("an answer or an end in time")
+        self.run(harness::Client::receive_frame).await
     }
 
     /// Whether the broker has ended the connection.
@@ -46,41 +49,22 @@ impl Client {
     }
 
     /// Sends a request and returns the response, or `None` if the broker closes the connection.
-    pub(crate) async fn ask<M, R>(&mut self, key: ApiKey, version: i16, message: &M) -> Option<R>
+    pub(crate) async fn ask<R>(&mut self, version: i16, request: R) -> Option<R::Response>
     where
-        M: Encodable + HeaderVersion,
-        R: Decodable + HeaderVersion,
+        R: Request<Response: Send> + Send + 'static,
     {
-        let header = RequestHeader::default()
-            .with_request_api_key(key as i16)
-            .with_request_api_version(version)
-            .with_correlation_id(7)
-            .with_client_id(Some(StrBytes::from_static_str("test")));
-        let mut request = BytesMut::new();
-        header
-            .encode(&mut request, M::header_version(version))
-            .expect("encodes");
-        message.encode(&mut request, version).expect("encodes");
-        self.send(&request).await;
-        let mut answer = self.receive().await?;
-        assert_eq!(answer.get_i32(), 7);
-        if R::header_version(version) > 0 {
-            assert_eq!(answer.get_u8(), 0, "no tagged fields");
-        }
-        let response = R::decode(&mut answer, version).expect("decodes");
-        assert!(answer.is_empty(), "{answer:?}");
-        Some(response)
+        self.run(move |client| client.try_call(version, &request)).await
     }
 
     pub(crate) async fn handshake(&mut self, version: i16, mechanism: &'static str) -> SaslHandshakeResponse {
         let request = SaslHandshakeRequest::default().with_mechanism(StrBytes::from_static_str(mechanism));
-        let response = self.ask(ApiKey::SaslHandshake, version, &request).await;
+        let response = self.ask(version, request).await;
         response.expect("a handshake is always answered")
     }
 
     pub(crate) async fn authenticate(&mut self, token: &[u8]) -> SaslAuthenticateResponse {
         let request = SaslAuthenticateRequest::default().with_auth_bytes(Bytes::copy_from_slice(token));
-        let response = self.ask(ApiKey::SaslAuthenticate, 2, &request).await;
+        let response = self.ask(2, request).await;
         response.expect("a token is always answered")
     }
 
@@ -94,7 +78,6 @@ impl Client {
     /// Whether the broker serves this client's requests.
     pub(crate) async fn is_served(&mut self) -> bool {
         let request = MetadataRequest::default().with_topics(Some(Vec::new()));
-        let response: Option<MetadataResponse> = self.ask(ApiKey::Metadata, 12, &request).await;
-        response.is_some()
+        self.ask(12, request).await.is_some()
     }
 }

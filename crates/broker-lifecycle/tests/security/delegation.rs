@@ -6,8 +6,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use kafka_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
 use kafka_protocol::messages::{
-    ApiKey, CreateDelegationTokenRequest, CreateDelegationTokenResponse, DescribeDelegationTokenRequest,
-    DescribeDelegationTokenResponse, IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse,
+    CreateDelegationTokenRequest, DescribeDelegationTokenRequest, IncrementalAlterConfigsRequest,
 };
 use metadata::configs::{DEAD_LETTER_COPY_KEY, DEAD_LETTER_TOPIC_KEY};
 use metadata::{ConfigResource, DelegationToken, access, records};
@@ -85,10 +84,7 @@ async fn with_token(cluster: &Cluster, id: &str, hmac_of: &str) -> Option<Client
 
 async fn described(client: &mut Client) -> Result<Vec<String>, i16> {
     let request = DescribeDelegationTokenRequest::default().with_owners(None);
-    let response: DescribeDelegationTokenResponse = client
-        .ask(ApiKey::DescribeDelegationToken, 3, &request)
-        .await
-        .expect("a response");
+    let response = client.ask(3, request).await.expect("a response");
     assert!(
         response
             .tokens
@@ -147,10 +143,7 @@ async fn tokens_log_in_and_are_shown_only_to_those_with_a_right_to_them() {
         let request = CreateDelegationTokenRequest::default()
             .with_owner_principal_type(Some("User".into()))
             .with_owner_principal_name(Some(owner.into()));
-        let response: CreateDelegationTokenResponse = bob
-            .ask(ApiKey::CreateDelegationToken, 3, &request)
-            .await
-            .expect("a response");
+        let response = bob.ask(3, request).await.expect("a response");
         assert_eq!(
             response.error_code,
             ErrorCode::DelegationTokenAuthorizationFailed.code()
@@ -227,10 +220,7 @@ async fn dead_letter_keys_need_write_permission_on_the_topic() {
             .with_resource_name("g".into())
             .with_configs(vec![change]);
         let request = IncrementalAlterConfigsRequest::default().with_resources(vec![group]);
-        let response: IncrementalAlterConfigsResponse = bob
-            .ask(ApiKey::IncrementalAlterConfigs, 1, &request)
-            .await
-            .expect("a response");
+        let response = bob.ask(1, request).await.expect("a response");
         let code = response.responses[0].error_code;
         assert_eq!(
             code == ErrorCode::TopicAuthorizationFailed.code(),

@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
 use bytes::BufMut;
-use kafka_protocol::messages::{ApiKey, ApiVersionsRequest, ApiVersionsResponse};
+use kafka_protocol::messages::ApiVersionsRequest;
 use kafka_protocol::protocol::StrBytes;
 use protocol::ErrorCode;
 use protocol::grpc::v1::ListTopicsRequest;
@@ -39,10 +39,7 @@ async fn every_mechanism_authenticates_a_client() {
         let versions = ApiVersionsRequest::default()
             .with_client_software_name(StrBytes::from_static_str("test"))
             .with_client_software_version(StrBytes::from_static_str("1"));
-        let known: ApiVersionsResponse = client
-            .ask(ApiKey::ApiVersions, 3, &versions)
-            .await
-            .expect("answered");
+        let known = client.ask(3, versions).await.expect("answered");
         let known: Vec<_> = known.api_keys.iter().map(|api| api.api_key).collect();
         assert!(known.contains(&17) && known.contains(&36), "{known:?}");
         assert_eq!(client.handshake(1, mechanism.name()).await.error_code, 0);
@@ -60,7 +57,7 @@ async fn every_mechanism_authenticates_a_client() {
     // Like librdkafka and kafka-python before 2.0: after a version 0 handshake, SASL tokens have no request header.
     let mut old = cluster.client().await;
     assert_eq!(old.handshake(0, "PLAIN").await.error_code, 0);
-    old.send(b"\0alice\0secret of alice").await;
+    old.send(b"\0alice\0secret of alice");
     assert_eq!(old.receive().await.as_deref(), Some(&b""[..]));
     assert!(old.is_served().await);
 }
@@ -119,21 +116,19 @@ async fn unauthenticated_clients_are_not_served() {
     assert!(!half_way.is_served().await);
     let mut late = cluster.client().await;
     late.handshake(1, "PLAIN").await;
-    let versions: Option<ApiVersionsResponse> = late
-        .ask(ApiKey::ApiVersions, 0, &ApiVersionsRequest::default())
-        .await;
+    let versions = late.ask(0, ApiVersionsRequest::default()).await;
     assert_eq!(versions.expect("answered").error_code, OUT_OF_TURN);
     assert!(late.is_closed().await);
 
     let mut large = cluster.client().await;
-    large.send(&vec![0; 10_001]).await;
+    large.send(&vec![0; 10_001]);
     assert!(large.is_closed().await);
     // A version 2 request header that declares a million tagged fields.
     let mut tags = vec![0, 18, 0, 3, 0, 0, 0, 7, 0xff, 0xff];
     tags.put_slice(&[0xc0, 0x84, 0x3d]);
     tags.resize(9_000, 0);
     let mut many = cluster.client().await;
-    many.send(&tags).await;
+    many.send(&tags);
     assert!(many.is_closed().await);
 }
 
@@ -183,7 +178,7 @@ async fn an_expired_session_must_reauthenticate_or_is_disconnected() {
         idle.handshake(version, "PLAIN").await;
         let token = b"\0alice\0secret of alice";
         if version == 0 {
-            idle.send(token).await;
+            idle.send(token);
             idle.receive().await.expect("logged in");
         } else {
             idle.authenticate(token).await;

@@ -4,9 +4,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
-use kafka_protocol::messages::{
-    ApiKey, MetadataRequest, MetadataResponse, ProduceRequest, ProduceResponse, TopicName,
-};
+use kafka_protocol::messages::{MetadataRequest, ProduceRequest, TopicName};
 use kafka_protocol::protocol::StrBytes;
 use metadata::access;
 use security::quota::{QuotaEntity, QuotaEntityName, QuotaKey};
@@ -33,7 +31,7 @@ async fn produce(client: &mut Client, bytes: usize) -> Duration {
         .with_acks(1)
         .with_timeout_ms(1000)
         .with_topic_data(vec![topic]);
-    let response: ProduceResponse = client.ask(ApiKey::Produce, 9, &request).await.expect("answered");
+    let response = client.ask(9, request).await.expect("answered");
     assert_eq!(response.responses.len(), 1);
     Duration::from_millis(response.throttle_time_ms as u64)
 }
@@ -68,7 +66,7 @@ async fn the_request_time_quota_throttles_clients() {
     let mut alice = cluster.client().await;
     assert_eq!(alice.log_in("alice", "secret of alice").await, 0);
     let request = MetadataRequest::default().with_topics(Some(Vec::new()));
-    let response: Option<MetadataResponse> = alice.ask(ApiKey::Metadata, 12, &request).await;
+    let response = alice.ask(12, request).await;
     // The throttle time for request time is capped at one quota window.
     assert_eq!(response.expect("answered").throttle_time_ms, 1000);
 }

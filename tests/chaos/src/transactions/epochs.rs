@@ -10,6 +10,7 @@ use std::{
 };
 
 use chaos_checker::Outcome;
+use harness::text;
 use kafka_protocol::messages::{
     BrokerId, EndTxnRequest, InitProducerIdRequest, ProduceRequest, ProducerId, TopicName, TransactionalId,
     produce_request::{PartitionProduceData, TopicProduceData},
@@ -22,7 +23,7 @@ use crate::{
     producer::Target,
     random::Random,
     recorder::Recorder,
-    wire::{Brokers, error, text},
+    wire::{Brokers, error},
 };
 
 /// The API versions of transaction protocol V2.
