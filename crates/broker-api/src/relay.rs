@@ -51,7 +51,7 @@ impl InterBrokerForwardingService {
     }
 
     /// Validates the handshake in a forwarded request and returns the calling broker's id.
-    fn send_hello(&self, hello: Option<&InternalHello>) -> Result<BrokerId, Status> {
+    fn check_hello(&self, hello: Option<&InternalHello>) -> Result<BrokerId, Status> {
         let hello = hello.ok_or_else(|| {
             Status::invalid_argument(
                 "the inter-node request has no node handshake (hello) that identifies its sender",
@@ -68,7 +68,7 @@ impl InterBrokerForwardingService {
         request: &Request<T>,
         hello: Option<&InternalHello>,
     ) -> Result<CallerScopedBrokerService, Status> {
-        let caller = Caller::broker(self.send_hello(hello)?, request);
+        let caller = Caller::broker(self.check_hello(hello)?, request);
         Ok(CallerScopedBrokerService::new(Arc::clone(&self.broker), caller))
     }
 }
@@ -84,7 +84,7 @@ impl Relay for InterBrokerForwardingService {
         request: Request<RelayAppendRequest>,
     ) -> Result<Response<RelayAppendReply>, Status> {
         let request = request.into_inner();
-        self.send_hello(request.hello.as_ref())?;
+        self.check_hello(request.hello.as_ref())?;
         let acks = wire::acks(request.acks());
         let tp = topic_partition(&request.topic_id, request.partition)?;
         let deadline = after(request.timeout_ms);
@@ -101,7 +101,7 @@ impl Relay for InterBrokerForwardingService {
 
     async fn read(&self, request: Request<RelayReadRequest>) -> Result<Response<RelayReadReply>, Status> {
         let request = request.into_inner();
-        self.send_hello(request.hello.as_ref())?;
+        self.check_hello(request.hello.as_ref())?;
         let limits = FetchLimits {
             isolation: wire::isolation(request.isolation()),
             min_bytes: 1,
@@ -147,7 +147,7 @@ impl Relay for InterBrokerForwardingService {
         request: Request<RelaySyncShareWindowsRequest>,
     ) -> Result<Response<RelaySyncShareWindowsReply>, Status> {
         let request = request.into_inner();
-        self.send_hello(request.hello.as_ref())?;
+        self.check_hello(request.hello.as_ref())?;
         let results = share::sync_locally(&self.broker, request.group_id, request.operations).await;
         Ok(Response::new(RelaySyncShareWindowsReply { results }))
     }
@@ -157,7 +157,7 @@ impl Relay for InterBrokerForwardingService {
         request: Request<RelayInspectShareWindowsRequest>,
     ) -> Result<Response<RelayInspectShareWindowsReply>, Status> {
         let request = request.into_inner();
-        self.send_hello(request.hello.as_ref())?;
+        self.check_hello(request.hello.as_ref())?;
         let windows = self.broker.share.inspect(&request.group_id);
         Ok(Response::new(RelayInspectShareWindowsReply { windows }))
     }
@@ -221,7 +221,7 @@ impl Relay for InterBrokerForwardingService {
         request: Request<RelayJoinTransactionRequest>,
     ) -> Result<Response<RelayJoinTransactionReply>, Status> {
         let request = request.into_inner();
-        self.send_hello(request.hello.as_ref())?;
+        self.check_hello(request.hello.as_ref())?;
         Ok(Response::new(transactions::join(&self.broker, &request).await?))
     }
 
@@ -230,7 +230,7 @@ impl Relay for InterBrokerForwardingService {
         request: Request<RelayInspectMirrorRequest>,
     ) -> Result<Response<RelayInspectMirrorReply>, Status> {
         let request = request.into_inner();
-        self.send_hello(request.hello.as_ref())?;
+        self.check_hello(request.hello.as_ref())?;
         let topics = request
             .producer_topic_ids
             .iter()
@@ -245,12 +245,12 @@ impl Relay for InterBrokerForwardingService {
         request: Request<RelayImportRequest>,
     ) -> Result<Response<RelayImportReply>, Status> {
         let request = request.into_inner();
-        self.send_hello(request.hello.as_ref())?;
+        self.check_hello(request.hello.as_ref())?;
         Ok(Response::new(self.broker.mirrors.import_here(request).await))
     }
 
     async fn take_cut(&self, request: Request<RelayCutRequest>) -> Result<Response<RelayCutReply>, Status> {
-        self.send_hello(request.get_ref().hello.as_ref())?;
+        self.check_hello(request.get_ref().hello.as_ref())?;
         let reply = broker::service::backup::run_phase(&self.broker, request.get_ref()).await;
         reply
             .map(Response::new)
@@ -262,7 +262,7 @@ impl Relay for InterBrokerForwardingService {
         request: Request<RelayTieredEndRequest>,
     ) -> Result<Response<RelayTieredEndReply>, Status> {
         let request = request.into_inner();
-        self.send_hello(request.hello.as_ref())?;
+        self.check_hello(request.hello.as_ref())?;
         let replica = self
             .broker
             .replicas
@@ -281,7 +281,7 @@ impl Relay for InterBrokerForwardingService {
         request: Request<RelayTieredFollowerRequest>,
     ) -> Result<Response<RelayTieredFollowerReply>, Status> {
         let request = request.into_inner();
-        self.send_hello(request.hello.as_ref())?;
+        self.check_hello(request.hello.as_ref())?;
         let replica = self
             .broker
             .replicas
@@ -298,7 +298,7 @@ impl Relay for InterBrokerForwardingService {
         request: Request<RelayWriteMarkersRequest>,
     ) -> Result<Response<Self::WriteMarkersStream>, Status> {
         let request = request.into_inner();
-        self.send_hello(request.hello.as_ref())?;
+        self.check_hello(request.hello.as_ref())?;
         let deadline = after(request.timeout_ms);
         let markers = transactions::write_markers(&self.broker, &request.markers, deadline)?;
         Ok(Response::new(markers))

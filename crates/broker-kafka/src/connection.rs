@@ -226,14 +226,14 @@ async fn run(
             Some((bytes, served)) = OptionFuture::from(in_flight.front_mut()) => {
                 in_flight.pop_front();
                 bytes_in_flight -= bytes;
-                let RequestOutcome { response, wait } = served?;
+                let RequestOutcome { response, throttle_time } = served?;
                 if !only_produce {
                     // A long poll may have begun before the metadata became stale.
                     node.confirm_metadata().await;
                     stale.check(&principal)?;
                 }
-                if !wait.is_zero() {
-                    muted_until = muted_until.max(Some(Instant::now() + wait));
+                if !throttle_time.is_zero() {
+                    muted_until = muted_until.max(Some(Instant::now() + throttle_time));
                 }
                 if let Some(response) = response {
                     let close = response.close;
@@ -293,13 +293,16 @@ type InFlightRequest = BoxFuture<'static, (usize, Result<RequestOutcome, FatalRe
 struct RequestOutcome {
     response: Option<EncodedResponse>,
     /// The throttle time for exceeding a quota.
-    wait: Duration,
+    throttle_time: Duration,
 }
 
 impl From<Option<EncodedResponse>> for RequestOutcome {
     fn from(response: Option<EncodedResponse>) -> Self {
-        let wait = Duration::ZERO;
-        Self { response, wait }
+        let throttle_time = Duration::ZERO;
+        Self {
+            response,
+            throttle_time,
+        }
     }
 }
 
@@ -404,7 +407,7 @@ async fn within_quotas(
     let response = response.map(|response| throttle::notify(responded, response, given));
     Ok(RequestOutcome {
         response: response.transpose()?,
-        wait: given.wait(),
+        throttle_time: given.wait(),
     })
 }
 

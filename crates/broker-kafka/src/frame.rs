@@ -90,7 +90,7 @@ pub(crate) enum DecodedFrame {
 pub(crate) struct FrameDecoder {
     bounds: FrameSizeLimits,
     /// Whether the decoder has already announced the current large frame, so that memory is reserved for it only once.
-    told: bool,
+    is_announced: bool,
     /// The number of buffer bytes that may be allocated before the data arrives.
     read_ahead: usize,
 }
@@ -100,7 +100,7 @@ impl FrameDecoder {
     pub(crate) fn new(limit: usize) -> Self {
         Self {
             bounds: FrameSizeLimits::requests(limit),
-            told: false,
+            is_announced: false,
             read_ahead: READ_AHEAD,
         }
     }
@@ -124,8 +124,8 @@ impl Decoder for FrameDecoder {
         let size = usize::try_from(length).ok();
         let size = size.filter(|size| (bounds.smallest..=bounds.largest).contains(size));
         let size = size.ok_or(FrameError::Length { length, bounds })?;
-        if size >= PAGE && !self.told {
-            self.told = true;
+        if size >= PAGE && !self.is_announced {
+            self.is_announced = true;
             return Ok(Some(DecodedFrame::PartialFrame(size)));
         }
         let missing = (size + 4).saturating_sub(buffer.len());
@@ -134,7 +134,7 @@ impl Decoder for FrameDecoder {
             buffer.reserve(missing.min(buffer.len().max(self.read_ahead)));
             return Ok(None);
         }
-        self.told = false;
+        self.is_announced = false;
         buffer.advance(4);
         let frame = buffer.split_to(size).freeze();
         self.read_ahead = size.clamp(READ_AHEAD, READ_AHEAD_PROVED);
@@ -245,7 +245,7 @@ mod tests {
                 "{size}: {}",
                 next.capacity()
             );
-            decoder.told = false;
+            decoder.is_announced = false;
         }
     }
 }

@@ -6,7 +6,7 @@ use std::task::{Context, Poll, ready};
 use bytes::Bytes;
 use futures::future::{BoxFuture, FutureExt};
 use futures::{Stream, StreamExt};
-use replication::ReplicaCopyConcurrencyLimiter;
+use replication::LargeCopyQueue;
 use tokio::io::AsyncRead;
 use tokio_util::codec::FramedRead;
 
@@ -24,7 +24,7 @@ const BULK_FRAME: usize = 2 << 20;
 pub(crate) struct FrameReader<R> {
     cut: FramedRead<R, FrameDecoder>,
     memory: ClientMemoryPool,
-    bulk: ReplicaCopyConcurrencyLimiter,
+    bulk: LargeCopyQueue,
     /// The size of the incoming frame, if it is large.
     size: usize,
     /// The wait for this connection's turn to read the next piece of a large frame. Large transfers take turns so that
@@ -53,12 +53,7 @@ struct PartialFrame {
 
 impl<R: AsyncRead> FrameReader<R> {
     /// Creates a stream that rejects frames above `largest` bytes.
-    pub(crate) fn new(
-        read: R,
-        largest: usize,
-        memory: ClientMemoryPool,
-        bulk: ReplicaCopyConcurrencyLimiter,
-    ) -> Self {
+    pub(crate) fn new(read: R, largest: usize, memory: ClientMemoryPool, bulk: LargeCopyQueue) -> Self {
         Self {
             cut: FramedRead::with_capacity(read, FrameDecoder::new(largest), CAPACITY),
             memory,
@@ -164,18 +159,8 @@ mod tests {
         let memory = ClientMemoryPool::new(4 * MIB);
         let (theirs, ours) = duplex(MIB);
         let (mut client, mut other) = (theirs, duplex(MIB));
-        let mut first = FrameReader::new(
-            ours,
-            100 * MIB,
-            memory.clone(),
-            ReplicaCopyConcurrencyLimiter::default(),
-        );
-        let mut second = FrameReader::new(
-            other.1,
-            100 * MIB,
-            memory.clone(),
-            ReplicaCopyConcurrencyLimiter::default(),
-        );
+        let mut first = FrameReader::new(ours, 100 * MIB, memory.clone(), LargeCopyQueue::default());
+        let mut second = FrameReader::new(other.1, 100 * MIB, memory.clone(), LargeCopyQueue::default());
         tokio::spawn(async move { client.write_all(&frame(3 * MIB)).await.map(|()| client) });
         let writing = tokio::spawn(async move {
             other.0.write_all(&frame(100)).await?;
@@ -199,12 +184,7 @@ mod tests {
     async fn a_stalled_partial_request_times_out() {
         let memory = ClientMemoryPool::new(64 * MIB);
         let (mut client, ours) = duplex(MIB);
-        let mut frames = FrameReader::new(
-            ours,
-            100 * MIB,
-            memory.clone(),
-            ReplicaCopyConcurrencyLimiter::default(),
-        );
+        let mut frames = FrameReader::new(ours, 100 * MIB, memory.clone(), LargeCopyQueue::default());
         client
             .write_all(&frame(30 * MIB)[..MIB])
             .await

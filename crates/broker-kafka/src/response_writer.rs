@@ -10,7 +10,7 @@ use std::{
 };
 
 use bytes::{Buf, Bytes};
-use replication::ReplicaCopyConcurrencyLimiter;
+use replication::LargeCopyQueue;
 use socket2::SockRef;
 use storage::FileRange;
 use tokio::io::{AsyncWrite, AsyncWriteExt, Interest};
@@ -33,11 +33,11 @@ static BYTES_OUT: LazyLock<metrics::Counter> = LazyLock::new(|| metrics::counter
 /// Writes responses. Fails with [`io::ErrorKind::TimedOut`] if the client stops reading.
 pub(super) struct ResponseWriter<'a> {
     memory: &'a ClientMemoryPool,
-    bulk: &'a ReplicaCopyConcurrencyLimiter,
+    bulk: &'a LargeCopyQueue,
 }
 
 impl<'a> ResponseWriter<'a> {
-    pub(super) fn new(memory: &'a ClientMemoryPool, bulk: &'a ReplicaCopyConcurrencyLimiter) -> Self {
+    pub(super) fn new(memory: &'a ClientMemoryPool, bulk: &'a LargeCopyQueue) -> Self {
         Self { memory, bulk }
     }
 
@@ -150,10 +150,7 @@ mod tests {
     use super::*;
 
     async fn write(mut stream: impl AsyncWrite + Unpin, chunks: &[Bytes]) -> io::Result<()> {
-        let (memory, bulk) = (
-            ClientMemoryPool::new(1 << 30),
-            ReplicaCopyConcurrencyLimiter::default(),
-        );
+        let (memory, bulk) = (ClientMemoryPool::new(1 << 30), LargeCopyQueue::default());
         let writer = ResponseWriter::new(&memory, &bulk);
         writer.write_chunks(&mut stream, chunks.to_vec().into()).await
     }

@@ -30,7 +30,7 @@ impl SharedConsoleState {
         Self {
             rights: ConsoleRights {
                 access: config.console.access,
-                validated: if config.authorizer.is_some() {
+                authorization: if config.authorizer.is_some() {
                     AuthorizationMode::Acls
                 } else {
                     AuthorizationMode::Disabled

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use metadata::configs::NodeDefaults;
 use protocol::BrokerId;
-use replication::ReplicaCopyConcurrencyLimiter;
+use replication::LargeCopyQueue;
 use security::acl::Authorizer;
 use security::delegation::DelegationTokenKey;
 use security::tls::ClientAuth;
@@ -170,10 +170,10 @@ impl ServingNode {
     }
 
     /// The queue in which a connection's large reads and writes take turns.
-    pub fn bulk_queue(&self) -> ReplicaCopyConcurrencyLimiter {
+    pub fn bulk_queue(&self) -> LargeCopyQueue {
         match self {
             Self::Broker(node) => node.replicas.bulk_queue().clone(),
-            Self::Controller(_) => ReplicaCopyConcurrencyLimiter::default(),
+            Self::Controller(_) => LargeCopyQueue::default(),
         }
     }
 

@@ -22,16 +22,16 @@ const BUSY_WAITERS: usize = 16;
 /// A queue that lets large reads and copies of record data run one at a time, so that they do not starve other tasks on
 /// the async worker threads. Clones share the same queue.
 #[derive(Clone, Debug, Default)]
-pub struct ReplicaCopyConcurrencyLimiter(Arc<Mutex<ReplicaCopyLimiterState>>);
+pub struct LargeCopyQueue(Arc<Mutex<LargeCopyQueueState>>);
 
 #[derive(Debug, Default)]
-struct ReplicaCopyLimiterState {
+struct LargeCopyQueueState {
     waiting: VecDeque<oneshot::Sender<()>>,
     /// The number of tasks that are waking queued copies in turn. It is at least one while any copy is queued.
     dispatchers: usize,
 }
 
-impl ReplicaCopyConcurrencyLimiter {
+impl LargeCopyQueue {
     /// Waits until it is the turn of a read or copy of `bytes` bytes. The caller must perform it before it awaits
     /// anything else.
     pub async fn turn(&self, bytes: usize) {
@@ -86,10 +86,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_small_copy_overtakes_large_ones_which_stay_in_order() {
-        let (queue, taken) = (
-            ReplicaCopyConcurrencyLimiter::default(),
-            Arc::new(Mutex::new(Vec::new())),
-        );
+        let (queue, taken) = (LargeCopyQueue::default(), Arc::new(Mutex::new(Vec::new())));
         let sizes: Vec<_> = (BULK_BYTES..BULK_BYTES + 500).collect();
         let steps = sizes.iter().chain(&[100]).map(|&bytes| {
             let (queue, taken) = (queue.clone(), Arc::clone(&taken));
@@ -104,7 +101,7 @@ mod tests {
 
     #[tokio::test]
     async fn an_unpolled_waiter_blocks_no_other() {
-        let queue = ReplicaCopyConcurrencyLimiter::default();
+        let queue = LargeCopyQueue::default();
         let mut forgotten = Box::pin(queue.turn(BULK_BYTES));
         assert!(poll!(&mut forgotten).is_pending());
         queue.turn(BULK_BYTES).await;

@@ -37,7 +37,7 @@ mod throttles;
 mod time;
 mod waiters;
 
-pub use bulk_queue::ReplicaCopyConcurrencyLimiter;
+pub use bulk_queue::LargeCopyQueue;
 pub use error::{
     FollowerFetchError, MirrorAppendError, PartitionAppendError, PartitionReadError, ReplicationError,
     RoleError,

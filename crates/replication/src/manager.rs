@@ -168,7 +168,7 @@ impl ReplicaManager {
 
     /// Returns the queue that lets large reads run one at a time, so that they do not starve the async worker threads.
     /// Other code on this broker that copies many bytes uses the same queue.
-    pub fn bulk_queue(&self) -> &crate::ReplicaCopyConcurrencyLimiter {
+    pub fn bulk_queue(&self) -> &crate::LargeCopyQueue {
         &self.shared.bulk
     }
 

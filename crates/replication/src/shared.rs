@@ -13,7 +13,7 @@ use storage::LogManager;
 use tokio::sync::watch;
 
 use crate::{
-    IsrChannel, LogDirAssignmentChannel, MonotonicTime, ReplicaCopyConcurrencyLimiter, ReplicaFetcher,
+    IsrChannel, LargeCopyQueue, LogDirAssignmentChannel, MonotonicTime, ReplicaFetcher,
     change_log::PartitionChangeLogLimiter,
     disk::{DiskQueueFull, DiskThreadPool},
     partition::TailCacheMemoryBudget,
@@ -38,7 +38,7 @@ pub(crate) struct SharedReplicaContext {
     pub(crate) reads: DiskThreadPool,
     /// The queue that lets large reads from the page cache run one at a time, so that they do not starve the tokio
     /// workers.
-    pub(crate) bulk: ReplicaCopyConcurrencyLimiter,
+    pub(crate) bulk: LargeCopyQueue,
     pub(crate) isr_channel: Arc<dyn IsrChannel>,
     /// The runtime handle with which disk threads spawn async tasks.
     pub(crate) runtime: tokio::runtime::Handle,
@@ -85,7 +85,7 @@ impl SharedReplicaContext {
             logs,
             writes,
             reads,
-            bulk: ReplicaCopyConcurrencyLimiter::default(),
+            bulk: LargeCopyQueue::default(),
             isr_channel,
             runtime,
             tails: Arc::default(),

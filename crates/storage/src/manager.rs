@@ -13,7 +13,7 @@ use std::{
     fmt,
     path::{Path, PathBuf},
     sync::Arc,
-    time::{Duration, Instant},
+    time::Duration,
 };
 
 use parking_lot::{Condvar, Mutex, RwLock};
@@ -68,9 +68,6 @@ use background::BackgroundThread;
 use cleaner::CleanerThreads;
 use directory::DataDirectory;
 use duplicate_replicas::{ReplicaCopy, offsets_of};
-
-/// The clock for timers that must not be affected by wall-clock jumps.
-type MonotonicClock = Instant;
 
 /// The number of logs per directory that are closed concurrently. Closing mostly waits for fsync, and file systems
 /// commit concurrent syncs together.

@@ -16,7 +16,7 @@ use crate::producer::Target;
 
 const LOOK: Duration = Duration::from_millis(200);
 /// The timeout of one metadata request. The client skips brokers that do not respond.
-const RESPONSE: Duration = Duration::from_secs(5);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A client that only fetches metadata.
 pub(crate) struct TopicView {
@@ -62,7 +62,7 @@ impl TopicView {
     }
 
     fn partitions_of(&self, topic: &str) -> anyhow::Result<Vec<PartitionState>> {
-        let metadata = self.consumer.fetch_metadata(Some(topic), RESPONSE)?;
+        let metadata = self.consumer.fetch_metadata(Some(topic), REQUEST_TIMEOUT)?;
         let described = metadata
             .topics()
             .first()

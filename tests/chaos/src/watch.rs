@@ -16,7 +16,7 @@ use crate::topic::{PartitionState, TopicView};
 
 const LOOK: Duration = Duration::from_millis(500);
 /// A short timeout, so that a broker that is down or paused does not block the watcher.
-const RESPONSE: Duration = Duration::from_millis(300);
+const REQUEST_TIMEOUT: Duration = Duration::from_millis(300);
 
 /// The watcher's observations.
 #[derive(Clone, Debug, Default)]
@@ -99,8 +99,8 @@ fn counted(page: &str) -> u64 {
 
 /// Fetches a node's metrics page. Returns `None` if the node does not respond.
 pub(crate) fn metrics(address: SocketAddr) -> Option<String> {
-    let mut connection = TcpStream::connect_timeout(&address, RESPONSE).ok()?;
-    connection.set_read_timeout(Some(RESPONSE)).ok()?;
+    let mut connection = TcpStream::connect_timeout(&address, REQUEST_TIMEOUT).ok()?;
+    connection.set_read_timeout(Some(REQUEST_TIMEOUT)).ok()?;
     let request = format!("GET /metrics HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\n\r\n");
     connection.write_all(request.as_bytes()).ok()?;
     let mut response = String::new();

@@ -254,7 +254,7 @@ mod tests {
             grpc: grpc.into(),
             rights: ConsoleRights {
                 access,
-                validated: AuthorizationMode::Disabled,
+                authorization: AuthorizationMode::Disabled,
             },
             names: AllowedHostNames::default(),
             about: ConsoleBrokerInfo {

@@ -20,7 +20,7 @@ pub enum AuthorizationMode {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ConsoleRights {
     pub access: ConsoleAccess,
-    pub validated: AuthorizationMode,
+    pub authorization: AuthorizationMode,
 }
 
 /// The access level, read-only or full, that the console grants one client.
@@ -56,7 +56,7 @@ impl ConsoleRights {
     pub(super) fn of(self, address: IpAddr, headers: &HeaderMap) -> GrantedConsoleAccess {
         let here = address.to_canonical().is_loopback();
         let for_another = PROXY_HEADERS.iter().any(|header| headers.contains_key(*header));
-        match (self.access, self.validated) {
+        match (self.access, self.authorization) {
             (ConsoleAccess::Full, AuthorizationMode::Acls) => GrantedConsoleAccess::Full,
             (ConsoleAccess::Full, AuthorizationMode::Disabled) if here && !for_another => {
                 GrantedConsoleAccess::Full
@@ -76,12 +76,15 @@ mod tests {
     fn changes_require_acls_or_a_local_client() {
         let (none, mut proxied) = (HeaderMap::new(), HeaderMap::new());
         proxied.insert("x-forwarded-for", HeaderValue::from_static("10.0.0.7"));
-        let granted = |access, validated, address: &str, headers: &HeaderMap| {
-            let rights = ConsoleRights { access, validated };
+        let granted = |access, authorization, address: &str, headers: &HeaderMap| {
+            let rights = ConsoleRights {
+                access,
+                authorization,
+            };
             rights.of(address.parse().expect("an address"), headers)
         };
         let (full, read) = (ConsoleAccess::Full, ConsoleAccess::Read);
-        for (access, validated, address, headers, expected) in [
+        for (access, authorization, address, headers, expected) in [
             (
                 full,
                 AuthorizationMode::Disabled,
@@ -133,9 +136,9 @@ mod tests {
             ),
         ] {
             assert_eq!(
-                granted(access, validated, address, headers),
+                granted(access, authorization, address, headers),
                 expected,
-                "{access:?} {validated:?} {address}"
+                "{access:?} {authorization:?} {address}"
             );
         }
     }

@@ -168,7 +168,7 @@ impl CallerScopedBrokerService {
 
     /// Whether the operation is allowed on at least one topic.
     pub(crate) fn may_with_some_topic(&self, operation: Operation) -> bool {
-        let Some((authorizer, client)) = self.caller_authorizer.validated() else {
+        let Some((authorizer, client)) = self.caller_authorizer.authorizer_and_client() else {
             return true;
         };
         let image = self.node.images().current();
@@ -216,7 +216,7 @@ impl CallerAuthorizer {
 
     /// Checks a permission without writing to the audit log.
     fn may(&self, image: &ClusterImage, operation: Operation, resource: AclResource<'_>) -> bool {
-        let Some((authorizer, client)) = self.validated() else {
+        let Some((authorizer, client)) = self.authorizer_and_client() else {
             return true;
         };
         let decision = authorizer.decide(&image.acls, client, operation, resource);
@@ -225,7 +225,7 @@ impl CallerAuthorizer {
 
     /// The authorizer and the client to check. `None` if there is no authorizer, or if another broker forwarded the
     /// request and has already authorized it.
-    fn validated(&self) -> Option<(&Authorizer, AclSubject<'_>)> {
+    fn authorizer_and_client(&self) -> Option<(&Authorizer, AclSubject<'_>)> {
         let authorizer = self.authorizer.as_deref()?;
         let connection = &self.caller.connection;
         match &connection.identity {

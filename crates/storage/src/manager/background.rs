@@ -11,7 +11,7 @@ use std::{
 use parking_lot::{Condvar, Mutex};
 use protocol::{Offset, TopicPartition, wall_ms};
 
-use super::{LogManager, MonotonicClock, directory::DataDirectory, remover};
+use super::{LogManager, directory::DataDirectory, remover};
 use crate::{compaction::TombstoneRemovalBounds, error::StorageError, flush::NoopFlushListener, log::Log};
 
 /// The interval between checks for flushes that `flush.ms` makes due. It is the precision of that setting.
@@ -100,7 +100,7 @@ impl BackgroundThreadWakeSignal {
     }
 
     /// Waits until `until` or until woken. Returns `false` if the thread must stop.
-    pub(super) fn wait(&self, until: MonotonicClock) -> bool {
+    pub(super) fn wait(&self, until: Instant) -> bool {
         let mut state = self.state.lock();
         while !state.stopped && !state.woken {
             if self.changed.wait_until(&mut state, until).timed_out() {
@@ -115,11 +115,11 @@ impl BackgroundThreadWakeSignal {
 /// The next due time of each maintenance task.
 #[derive(Debug)]
 struct MaintenanceSchedule {
-    probe: MonotonicClock,
-    settling: MonotonicClock,
-    sizes: MonotonicClock,
-    checkpoint: MonotonicClock,
-    retention: MonotonicClock,
+    probe: Instant,
+    settling: Instant,
+    sizes: Instant,
+    checkpoint: Instant,
+    retention: Instant,
 }
 
 /// How far retention and compaction may go in one log.
@@ -142,8 +142,8 @@ pub(super) type CleanupBoundsLookup = dyn Fn(TopicPartition) -> Option<CleanupBo
 struct MaintenanceTask {
     manager: Weak<LogManager>,
     bounds: Arc<CleanupBoundsLookup>,
-    started: MonotonicClock,
-    producers_checked: MonotonicClock,
+    started: Instant,
+    producers_checked: Instant,
     schedule: MaintenanceSchedule,
 }
 
@@ -163,7 +163,7 @@ impl LogManager {
         self: &Arc<Self>,
         bounds: impl Fn(TopicPartition) -> Option<CleanupBounds> + Send + Sync + 'static,
     ) -> io::Result<()> {
-        let now = MonotonicClock::now();
+        let now = Instant::now();
         let bounds: Arc<CleanupBoundsLookup> = Arc::new(bounds);
         let maintenance = MaintenanceTask {
             manager: Arc::downgrade(self),
@@ -264,7 +264,7 @@ impl MaintenanceTask {
     }
 
     /// Runs the tasks that are due at `now`, and returns the next due time.
-    fn tick(&mut self, manager: &LogManager, now: MonotonicClock) -> MonotonicClock {
+    fn tick(&mut self, manager: &LogManager, now: Instant) -> Instant {
         if self.schedule.probe <= now {
             manager.directories.iter().for_each(DataDirectory::probe);
             manager.look_for_room();
@@ -313,6 +313,6 @@ impl MaintenanceTask {
 }
 
 /// The next due time: one `interval` from now, but never immediately, because an interval of zero would spin.
-fn next_round(now: MonotonicClock, interval: Duration) -> MonotonicClock {
+fn next_round(now: Instant, interval: Duration) -> Instant {
     now + interval.max(Duration::from_millis(1))
 }

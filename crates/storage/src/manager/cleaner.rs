@@ -22,7 +22,7 @@ use parking_lot::Mutex;
 use protocol::TopicPartition;
 
 use super::{
-    LogManager, MonotonicClock,
+    LogManager,
     background::{BackgroundThreadWakeSignal, CleanupBounds, CleanupBoundsLookup},
 };
 use crate::{
@@ -113,7 +113,7 @@ struct CleanerState {
     /// Logs that cannot be cleaned, and why.
     uncleanable: HashMap<TopicPartition, (LogRefAndTruncationCount, String)>,
     /// The logs whose compaction has failed, with the time until which other logs take precedence.
-    postponed: HashMap<TopicPartition, (LogRefAndTruncationCount, MonotonicClock)>,
+    postponed: HashMap<TopicPartition, (LogRefAndTruncationCount, Instant)>,
     last_run: Instant,
 }
 
@@ -144,8 +144,8 @@ impl CleanerState {
             .uncleanable
             .get(partition)
             .is_none_or(|(subject, _)| !subject.is(log));
-        let due = |(subject, until): &(LogRefAndTruncationCount, MonotonicClock)| {
-            !subject.is(log) || *until <= MonotonicClock::now()
+        let due = |(subject, until): &(LogRefAndTruncationCount, Instant)| {
+            !subject.is(log) || *until <= Instant::now()
         };
         !self.busy.contains(partition) && cleanable && self.postponed.get(partition).is_none_or(due)
     }
@@ -331,7 +331,7 @@ impl LogManager {
             }
             CompactError::Storage(_) => {
                 tracing::warn!(log = %dir.display(), %error, "compaction failed and will be retried");
-                let until = MonotonicClock::now() + POSTPONED_FOR;
+                let until = Instant::now() + POSTPONED_FOR;
                 state.postponed.insert(partition, (subject, until));
             }
         }
@@ -377,7 +377,7 @@ impl LogManager {
         state
             .uncleanable
             .retain(|partition, (subject, _)| hosted(partition, subject));
-        let now = MonotonicClock::now();
+        let now = Instant::now();
         state
             .postponed
             .retain(|partition, (subject, until)| *until > now && hosted(partition, subject));
@@ -478,7 +478,7 @@ fn run(manager: &Weak<LogManager>, signal: &BackgroundThreadWakeSignal, index: u
         let backoff = manager.cleaners.config.load().backoff.max(BACKOFF_MIN);
         // The wait must not keep the manager alive.
         drop(manager);
-        if !worked && !signal.wait(MonotonicClock::now() + backoff) {
+        if !worked && !signal.wait(Instant::now() + backoff) {
             return;
         }
     }

@@ -1,13 +1,13 @@
 //! Deleting a partition's log or marking it stray. Both rename the directory; only deletion later removes it.
 
-use std::{fs, io};
+use std::{fs, io, time::Instant};
 
 use protocol::TopicPartition;
 
 use super::duplicate_replicas::{ReplicaCopy, offsets_of};
 use super::names::{DirectorySuffix, suffixed_dir};
 use super::strays::{StrayReason, note_reason};
-use super::{HostedLog, LogManager, MonotonicClock, OfflineReplica};
+use super::{HostedLog, LogManager, OfflineReplica};
 use crate::error::StorageError;
 use crate::format::checkpoint::PartitionName;
 use crate::log::Log;
@@ -199,7 +199,7 @@ impl LogManager {
             (ReplicaDisposal::Deleted, ReplicaCopy::Open(hosted)) => self.schedule_removal_of(&hosted.log),
             // Its settings were never read.
             (ReplicaDisposal::Deleted, ReplicaCopy::Closed(_)) => {
-                self.schedule_removal(to, MonotonicClock::now() + self.config.file_delete_delay);
+                self.schedule_removal(to, Instant::now() + self.config.file_delete_delay);
             }
         }
         // The rename is not synced here. If a power loss undoes it, the directory still has its topic id and is renamed

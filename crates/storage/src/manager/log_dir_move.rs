@@ -8,7 +8,7 @@
 //!
 //! The old log is kept as a stray until both renames are durable, in case the new directory loses the data.
 
-use std::{collections::HashMap, fs, path::Path, sync::Arc};
+use std::{collections::HashMap, fs, path::Path, sync::Arc, time::Instant};
 
 use parking_lot::Mutex;
 use protocol::{DirectoryId, Offset, PartitionIndex, TopicName, TopicPartition, wall_ms};
@@ -18,7 +18,7 @@ use super::describe::absolute;
 use super::duplicate_replicas::offsets_of;
 use super::names::{DirectorySuffix, may_have_future, suffixed_dir};
 use super::strays::{StrayReason, forget_reason, note_reason};
-use super::{HostedLog, LogManager, MonotonicClock};
+use super::{HostedLog, LogManager};
 use crate::error::StorageError;
 use crate::format::checkpoint::PartitionName;
 use crate::format::partition_metadata;
@@ -192,7 +192,7 @@ impl LogManager {
                 return Err(error);
             }
             match disposition {
-                ReplicaDisposal::Deleted => self.schedule_removal(to, MonotonicClock::now()),
+                ReplicaDisposal::Deleted => self.schedule_removal(to, Instant::now()),
                 ReplicaDisposal::Aside(_) => self.record_stray(&to, future.directory),
             }
         }

@@ -5,13 +5,13 @@ use std::{
     fs, io,
     path::PathBuf,
     sync::{Arc, Weak},
-    time::Duration,
+    time::{Duration, Instant},
 };
 
 use parking_lot::Mutex;
 
 use super::{
-    LogManager, MonotonicClock,
+    LogManager,
     background::{BackgroundThread, BackgroundThreadWakeSignal},
 };
 use crate::fs::disk;
@@ -34,7 +34,7 @@ pub(super) struct DirectoryRemover {
 #[derive(Debug)]
 struct ScheduledRemoval {
     path: PathBuf,
-    due: MonotonicClock,
+    due: Instant,
     /// The log that was stored in the directory, if known. Other threads may still be reading it.
     log: Option<Weak<Log>>,
     /// An attempt has failed, so the next one waits even if the disk is full.
@@ -55,9 +55,9 @@ impl DirectoryRemover {
         self.thread.wake();
     }
 
-    fn next_due(&self) -> MonotonicClock {
+    fn next_due(&self) -> Instant {
         let next = self.directories.lock().iter().map(|removal| removal.due).min();
-        next.unwrap_or_else(|| MonotonicClock::now() + REST)
+        next.unwrap_or_else(|| Instant::now() + REST)
     }
 }
 
@@ -72,7 +72,7 @@ pub(super) fn run(manager: &Weak<LogManager>, signal: &BackgroundThreadWakeSigna
         {
             log.remove_deleted();
         }
-        manager.remove_due(MonotonicClock::now());
+        manager.remove_due(Instant::now());
         let next = manager.remover.next_due();
         // The wait must not keep the manager alive.
         drop(manager);
@@ -83,7 +83,7 @@ pub(super) fn run(manager: &Weak<LogManager>, signal: &BackgroundThreadWakeSigna
 }
 
 impl LogManager {
-    pub(super) fn schedule_removal(&self, path: PathBuf, due: MonotonicClock) {
+    pub(super) fn schedule_removal(&self, path: PathBuf, due: Instant) {
         self.remover.schedule(ScheduledRemoval {
             path,
             due,
@@ -96,14 +96,14 @@ impl LogManager {
     pub(super) fn schedule_removal_of(&self, log: &Arc<Log>) {
         self.remover.schedule(ScheduledRemoval {
             path: log.dir(),
-            due: MonotonicClock::now() + log.config().file_delete_delay,
+            due: Instant::now() + log.config().file_delete_delay,
             log: Some(Arc::downgrade(log)),
             is_retry: false,
         });
     }
 
     /// Skips the removal delay of deleted partitions on full disks, because producers are waiting for the space.
-    pub(super) fn expedite_removals(&self, now: MonotonicClock) {
+    pub(super) fn expedite_removals(&self, now: Instant) {
         for home in self
             .directories
             .iter()
@@ -126,7 +126,7 @@ impl LogManager {
 
     /// Removes the directories that are due at `now`, and reschedules those that fail. The next startup finds any that
     /// remain at shutdown.
-    pub(super) fn remove_due(&self, now: MonotonicClock) {
+    pub(super) fn remove_due(&self, now: Instant) {
         let due: Vec<ScheduledRemoval> = {
             let mut removals = self.remover.directories.lock();
             removals.extract_if(.., |removal| removal.due <= now).collect()

@@ -7,13 +7,13 @@ use std::{
     collections::HashMap,
     fmt,
     sync::{Arc, OnceLock},
-    time::Duration,
+    time::{Duration, Instant},
 };
 
 use parking_lot::Mutex;
 use protocol::{Backoff, DirectoryId, TopicPartition};
 
-use super::{LogManager, MonotonicClock};
+use super::LogManager;
 use crate::error::StorageError;
 use crate::format::checkpoint::PartitionName;
 use crate::log::Log;
@@ -28,7 +28,7 @@ struct PendingLogOpenRetry {
     name: PartitionName,
     home: Option<DirectoryId>,
     config: LogConfig,
-    due: MonotonicClock,
+    due: Instant,
     backoff: Backoff,
 }
 
@@ -76,7 +76,7 @@ impl LogManager {
             name: name.clone(),
             home,
             config: config.clone(),
-            due: MonotonicClock::now() + backoff.delay(),
+            due: Instant::now() + backoff.delay(),
             backoff,
         };
         wanted.insert(partition, again);
@@ -96,12 +96,12 @@ impl LogManager {
     }
 
     /// When the next replica is to be tried again.
-    pub(super) fn next_retry(&self) -> Option<MonotonicClock> {
+    pub(super) fn next_retry(&self) -> Option<Instant> {
         self.retries.wanted.lock().values().map(|wanted| wanted.due).min()
     }
 
     /// Retries the next replica if it is due at `now`.
-    pub(super) fn retry_due(&self, now: MonotonicClock) {
+    pub(super) fn retry_due(&self, now: Instant) {
         let Some((partition, wanted)) = self.first_due(now) else {
             return;
         };
@@ -135,7 +135,7 @@ impl LogManager {
         }
     }
 
-    fn first_due(&self, now: MonotonicClock) -> Option<(TopicPartition, PendingLogOpenRetry)> {
+    fn first_due(&self, now: Instant) -> Option<(TopicPartition, PendingLogOpenRetry)> {
         let wanted = self.retries.wanted.lock();
         let due = wanted.iter().filter(|(_, wanted)| wanted.due <= now);
         let first = due.min_by_key(|(id, wanted)| (wanted.due, **id));
@@ -144,7 +144,7 @@ impl LogManager {
 
     /// Doubles the replica's backoff, and applies the same delay to other replicas that failed for the same reason (no
     /// disk space or no file descriptors).
-    fn postpone(&self, partition: TopicPartition, error: &StorageError, now: MonotonicClock) {
+    fn postpone(&self, partition: TopicPartition, error: &StorageError, now: Instant) {
         let full = match error {
             StorageError::NoSpace { path, .. } => {
                 let home = self.directories.iter().find(|home| path.starts_with(home.path()));

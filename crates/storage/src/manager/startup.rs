@@ -5,6 +5,7 @@
 
 mod damage;
 
+use std::time::Instant;
 use std::{
     fs,
     path::{Path, PathBuf},
@@ -27,8 +28,8 @@ use super::names::DirectorySuffix;
 use super::retry::LogOpenRetryQueue;
 use super::strays::StrayReason;
 use super::{
-    BackgroundThread, HostedLog, LogManager, LogManagerConfig, MonotonicClock, OfflineReplica, OpenError,
-    PartitionNameLocks, ReplicaRegistry, log_dir_move, names,
+    BackgroundThread, HostedLog, LogManager, LogManagerConfig, OfflineReplica, OpenError, PartitionNameLocks,
+    ReplicaRegistry, log_dir_move, names,
 };
 use crate::error::StorageError;
 use crate::flush::Flusher;
@@ -287,7 +288,7 @@ impl LogManager {
                 DirectorySuffix::New => {
                     fs::remove_dir_all(&path).map_err(StorageError::io("remove", &path))?;
                 }
-                DirectorySuffix::Delete => self.schedule_removal(path, MonotonicClock::now()),
+                DirectorySuffix::Delete => self.schedule_removal(path, Instant::now()),
                 DirectorySuffix::Stray => self.record_stray(&path, directory),
                 DirectorySuffix::Future => {
                     futures.extend(self.load_future(home, &path, found.clean.is_some()));
@@ -342,7 +343,7 @@ impl LogManager {
             .and_then(|name| name.to_str())
             .and_then(names::parse_future);
         let (Some(name), Ok(Some(topic_id))) = (name, partition_metadata::load(dir)) else {
-            self.schedule_removal(dir.to_owned(), MonotonicClock::now());
+            self.schedule_removal(dir.to_owned(), Instant::now());
             return None;
         };
         let partition = TopicPartition::new(topic_id, name.1);
@@ -522,7 +523,7 @@ impl LogManager {
                     if let Err(error) = log.close(false) {
                         tracing::debug!(%partition, %error, "failed to close a future log");
                     }
-                    self.schedule_removal(dir, MonotonicClock::now());
+                    self.schedule_removal(dir, Instant::now());
                     return;
                 }
                 replicas
@@ -531,7 +532,7 @@ impl LogManager {
             }
             Err(error) if is_copy => {
                 tracing::warn!(dir = %dir.display(), %error, "cannot open a future log; cancelling the log directory move");
-                self.schedule_removal(dir, MonotonicClock::now());
+                self.schedule_removal(dir, Instant::now());
             }
             Err(error) => {
                 let offline = OfflineReplica {

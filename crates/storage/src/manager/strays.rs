@@ -10,6 +10,7 @@ mod read;
 
 pub use read::StrayBatches;
 
+use std::time::Instant;
 use std::{
     fmt, fs,
     os::unix::fs::MetadataExt,
@@ -22,7 +23,7 @@ use protocol::{
 };
 
 use super::{
-    LogManager, MonotonicClock, OfflineReplica,
+    LogManager, OfflineReplica,
     directory::PartitionOffsets,
     names::{self, DirectorySuffix},
 };
@@ -443,7 +444,7 @@ impl LogManager {
                     remove_durably(&identity).map_err(StorageError::io("remove", &identity))?;
                 }
                 tracing::info!(dir = %log.path.display(), bytes = log.bytes, "removed a stray replica");
-                self.schedule_removal(to, MonotonicClock::now());
+                self.schedule_removal(to, Instant::now());
             }
         }
         self.aside.lock().retain(|other| other.path != log.path);

@@ -23,7 +23,7 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 /// The timeout for one coordinator request. It exceeds the coordinator's own waits: up to five seconds for offsets from
 /// leaders, and `offsets.commit.timeout.ms` (five seconds) for its write. A hung coordinator is detected much earlier,
 /// because its connection goes silent.
-const RESPONSE: Duration = Duration::from_secs(30);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A response that can carry a top-level error.
 pub(super) trait GroupAdminResponse: Default + Send {
@@ -95,10 +95,10 @@ impl CallerScopedBrokerService {
     pub(super) async fn administer<C: GroupAdminCall>(
         &self,
         call: C,
-        reach: ForwardingPolicy,
+        forwarding: ForwardingPolicy,
     ) -> C::Response {
         let search = CoordinatorCallOptions {
-            reach,
+            forwarding,
             until: Instant::now() + TIMEOUT,
             pause: PAUSE,
         };
@@ -131,7 +131,7 @@ impl<C: GroupAdminCall> RetryableCoordinatorCall for RetryableGroupAdminCall<'_,
             CoordinatorLocation::Remote(id) => id,
         };
         let unavailable = |status: &Status| kafka_error(ErrorCode::CoordinatorNotAvailable, status.message());
-        let coordinator = match self.service.peer(id, RESPONSE).await {
+        let coordinator = match self.service.peer(id, REQUEST_TIMEOUT).await {
             Ok(coordinator) => coordinator,
             Err(status) => return C::Response::failed(unavailable(&status)),
         };
@@ -150,8 +150,8 @@ impl<C: GroupAdminCall> RetryableCoordinatorCall for RetryableGroupAdminCall<'_,
         C::Response::failed(error)
     }
 
-    fn validate(&mut self, response: C::Response, last: bool) -> Option<C::Response> {
-        self.retry_state.validate(response, last)
+    fn final_response(&mut self, response: C::Response, last: bool) -> Option<C::Response> {
+        self.retry_state.final_response(response, last)
     }
 }
 
@@ -190,7 +190,7 @@ impl RetryState {
     }
 
     /// Returns the final response, or `None` to retry. Never returns `None` for the `last` attempt.
-    fn validate<A: GroupAdminResponse>(&mut self, response: A, last: bool) -> Option<A> {
+    fn final_response<A: GroupAdminResponse>(&mut self, response: A, last: bool) -> Option<A> {
         let Some(error) = response.error().filter(|error| error.code != 0) else {
             return Some(response);
         };
@@ -237,12 +237,12 @@ mod tests {
         let (end, before) = answers.split_last().expect("an answer");
         for &response in before {
             assert_eq!(
-                retry_state.validate(failed(response), false),
+                retry_state.final_response(failed(response), false),
                 None,
                 "{response:?}"
             );
         }
-        code(retry_state.validate(failed(*end), last))
+        code(retry_state.final_response(failed(*end), last))
     }
 
     const EFFECTS: [GroupAdminCallIdempotency; 3] = [
@@ -316,9 +316,9 @@ mod tests {
             Some(0)
         );
         let mut retry_state = RetryState::new(GroupAdminCallIdempotency::Repeatable, None);
-        assert_eq!(retry_state.validate(failed(RequestTimedOut), false), None);
+        assert_eq!(retry_state.final_response(failed(RequestTimedOut), false), None);
         assert_eq!(
-            code(retry_state.validate(AdminGroupResult::default(), false)),
+            code(retry_state.final_response(AdminGroupResult::default(), false)),
             Some(0)
         );
     }

@@ -20,7 +20,7 @@ pub(super) enum CoordinatorLocation {
 /// Whether a call to a group's coordinator may be forwarded to another broker, and how it is retried.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct CoordinatorCallOptions {
-    pub(super) reach: ForwardingPolicy,
+    pub(super) forwarding: ForwardingPolicy,
     /// The deadline for starting an attempt.
     pub(super) until: Instant,
     /// The delay between attempts.
@@ -42,7 +42,7 @@ pub(super) trait RetryableCoordinatorCall {
     fn not_found(error: KafkaError) -> Self::Response;
 
     /// Returns the final result, or `None` to retry. Must not return `None` for the `last` attempt.
-    fn validate(&mut self, response: Self::Response, last: bool) -> Option<Self::Response>;
+    fn final_response(&mut self, response: Self::Response, last: bool) -> Option<Self::Response>;
 }
 
 impl CallerScopedBrokerService {
@@ -54,15 +54,15 @@ impl CallerScopedBrokerService {
         mut attempts: A,
     ) -> A::Response {
         loop {
-            let response = match self.coordinator(group, search.reach).await {
+            let response = match self.coordinator(group, search.forwarding).await {
                 Ok(coordinator) => attempts.attempt_call(coordinator).await,
                 Err(error) => A::not_found(error),
             };
-            let last =
-                search.reach == ForwardingPolicy::LocalOnly || Instant::now() + search.pause >= search.until;
-            let validated = attempts.validate(response, last);
-            debug_assert!(validated.is_some() || !last, "the last attempt always returns");
-            if let Some(response) = validated {
+            let last = search.forwarding == ForwardingPolicy::LocalOnly
+                || Instant::now() + search.pause >= search.until;
+            let response = attempts.final_response(response, last);
+            debug_assert!(response.is_some() || !last, "the last attempt always returns");
+            if let Some(response) = response {
                 return response;
             }
             sleep(search.pause).await;
@@ -72,11 +72,11 @@ impl CallerScopedBrokerService {
     async fn coordinator(
         &self,
         group: &str,
-        reach: ForwardingPolicy,
+        forwarding: ForwardingPolicy,
     ) -> Result<CoordinatorLocation, KafkaError> {
         match self.broker(AuthorizationGrant::FREE).groups.locate(group).await {
             Ok(id) if id == self.broker_id() => Ok(CoordinatorLocation::Local),
-            Ok(_) if reach == ForwardingPolicy::LocalOnly => {
+            Ok(_) if forwarding == ForwardingPolicy::LocalOnly => {
                 let why = "this broker is not the group's coordinator";
                 Err(kafka_error(ErrorCode::NotCoordinator, why))
             }

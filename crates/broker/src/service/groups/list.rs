@@ -20,7 +20,7 @@ use coordinator::group::{GROUP_STATES, GroupKind};
 /// How long ListGroups retries brokers that are unreachable or still loading their groups.
 const TIMEOUT: Duration = Duration::from_secs(10);
 /// The timeout for one request to a broker.
-const RESPONSE: Duration = Duration::from_secs(5);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 /// The maximum retry delay. The delay doubles after each attempt.
 const MAX_BACKOFF: Duration = Duration::from_secs(1);
 
@@ -117,7 +117,7 @@ impl CallerScopedBrokerService {
         if id == self.broker_id() {
             return self.list_groups_here(request).await;
         }
-        let reply = match self.peer(id, RESPONSE).await {
+        let reply = match self.peer(id, REQUEST_TIMEOUT).await {
             Ok(mut peer) => peer.list_groups(request).await,
             Err(status) => Err(status),
         };

@@ -33,7 +33,7 @@ impl CallerScopedBrokerService {
         should_retry: fn(&Result<T, KafkaError>) -> bool,
     ) -> Result<T, KafkaError> {
         let search = CoordinatorCallOptions {
-            reach: ForwardingPolicy::Cluster,
+            forwarding: ForwardingPolicy::Cluster,
             until: deadline,
             pause: PAUSE,
         };
@@ -82,7 +82,7 @@ impl<T: Send> RetryableCoordinatorCall for RetryingCoordinatorCall<'_, T> {
         Err(error)
     }
 
-    fn validate(&mut self, response: Self::Response, last: bool) -> Option<Self::Response> {
+    fn final_response(&mut self, response: Self::Response, last: bool) -> Option<Self::Response> {
         let is_over = last || self.is_over || self.broken.len() >= MAX_TRANSPORT_FAILURES;
         (is_over || !(self.should_retry)(&response)).then_some(response)
     }

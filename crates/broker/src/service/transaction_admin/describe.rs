@@ -8,7 +8,7 @@ use protocol::{BrokerId, ErrorCode, TRANSACTION_STATE};
 use tokio::time::{Instant, sleep};
 use tonic::Response;
 
-use super::{PAUSE, RESPONSE, TIMEOUT, TransactionAdmin, should_retry, with_message};
+use super::{PAUSE, REQUEST_TIMEOUT, TIMEOUT, TransactionAdmin, should_retry, with_message};
 use crate::coordinators::transaction_located_in;
 use crate::relay::kafka_error;
 use crate::service::ForwardingPolicy;
@@ -60,7 +60,7 @@ impl TransactionAdmin<'_> {
         let request = DescribeTransactionRequest {
             transactional_id: transactional_id.to_owned(),
         };
-        let reply = match self.0.peers.admin(coordinator, RESPONSE).await {
+        let reply = match self.0.peers.admin(coordinator, REQUEST_TIMEOUT).await {
             Ok(mut peer) => peer.describe_transaction(request).await.map(Response::into_inner),
             Err(status) => Err(status),
         };

@@ -14,7 +14,7 @@ use protocol::grpc::v1::{
 };
 use tonic::Response;
 
-use super::{MetadataFreshnessCheckMethod, RESPONSE, TransactionAdmin};
+use super::{MetadataFreshnessCheckMethod, REQUEST_TIMEOUT, TransactionAdmin};
 use crate::service::ForwardingPolicy;
 
 /// How long a transaction may stay open beyond `transaction.max.timeout.ms` before it is checked for hanging.
@@ -160,7 +160,7 @@ impl TransactionAdmin<'_> {
         if id == self.0.config.node_id {
             return Ok(self.open_here(&request));
         }
-        let reply = match self.0.peers.admin(id, RESPONSE).await {
+        let reply = match self.0.peers.admin(id, REQUEST_TIMEOUT).await {
             Ok(mut peer) => peer
                 .find_hanging_transactions(request)
                 .await

@@ -9,7 +9,7 @@ use tokio::time::{Instant, sleep};
 use tonic::metadata::{MetadataMap, MetadataValue};
 use tonic::{Request, Response, Status};
 
-use super::{PAUSE, RESPONSE, TIMEOUT, TransactionAdmin, coordinators};
+use super::{PAUSE, REQUEST_TIMEOUT, TIMEOUT, TransactionAdmin, coordinators};
 use crate::control_plane::controller_client::MetadataReadBarrierTimeout;
 use crate::control_plane::session::MetadataImageStore;
 use crate::coordinators::transactions_served;
@@ -132,7 +132,7 @@ impl TransactionAdmin<'_> {
         let reply = if id == self.0.config.node_id {
             self.list_all_here(&request, confirmation).await
         } else {
-            match self.0.peers.admin(id, RESPONSE).await {
+            match self.0.peers.admin(id, REQUEST_TIMEOUT).await {
                 Ok(mut peer) => {
                     let reply = peer.list_transactions(confirmation.pass_on(request)).await;
                     reply.map(Response::into_inner)

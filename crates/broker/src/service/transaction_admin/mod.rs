@@ -28,7 +28,7 @@ use crate::relay::kafka_error;
 /// How long to retry brokers that are unreachable or still loading their transactions.
 const TIMEOUT: Duration = Duration::from_secs(10);
 /// The timeout for one request to a broker.
-const RESPONSE: Duration = Duration::from_secs(5);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 /// The delay between retries of a request to a transaction coordinator.
 const PAUSE: Duration = Duration::from_millis(100);
 

@@ -43,9 +43,9 @@ fn a_deleted_partition_is_closed_at_once_and_removed_later() {
         Err(AppendError::Storage(StorageError::Closed { .. }))
     ));
 
-    manager.remove_due(MonotonicClock::now());
+    manager.remove_due(Instant::now());
     assert_eq!(ending_with(dir.path(), "-delete"), 1, "its delay is not over");
-    manager.remove_due(MonotonicClock::now() + Duration::from_secs(61));
+    manager.remove_due(Instant::now() + Duration::from_secs(61));
     assert_eq!(ending_with(dir.path(), "-delete"), 0);
 }
 
@@ -62,7 +62,7 @@ fn a_deleted_partition_shrinks_only_without_readers() {
             fs::File::open(crate::format::FileKind::Log.path(&log.dir(), Offset::ZERO)).expect("the segment");
         let reader = is_read.then_some(log);
         manager.delete(partition).expect("delete");
-        manager.remove_due(MonotonicClock::now() + Duration::from_secs(61));
+        manager.remove_due(Instant::now() + Duration::from_secs(61));
         assert_eq!(ending_with(dir.path(), "-delete"), 0);
         let left = file.metadata().expect("open").len();
         assert_eq!(left, if is_read { whole } else { last_step_of(whole) });
@@ -80,7 +80,7 @@ fn a_deletion_interrupted_by_a_crash_finishes_after_startup() {
     drop(manager);
     let (manager, _) = open(dir.path());
     assert!(manager.get(partition).is_none());
-    manager.remove_due(MonotonicClock::now());
+    manager.remove_due(Instant::now());
     assert_eq!(ending_with(dir.path(), "-delete"), 0);
 }
 

@@ -65,8 +65,8 @@ fn a_full_disk_frees_deleted_data_without_the_delay() {
     };
 
     manager.look_for_room();
-    manager.expedite_removals(MonotonicClock::now());
-    manager.remove_due(MonotonicClock::now());
+    manager.expedite_removals(Instant::now());
+    manager.remove_due(Instant::now());
     trimmed.remove_deleted();
     assert!(
         matches!(waiting(), (1.., 1)),

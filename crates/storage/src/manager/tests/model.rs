@@ -149,7 +149,7 @@ impl World {
             }
             Step::RemoveDue => self
                 .manager()
-                .remove_due(MonotonicClock::now() + Duration::from_secs(3600)),
+                .remove_due(Instant::now() + Duration::from_secs(3600)),
             Step::CleanRestart => {
                 self.manager().close(Some(BrokerEpoch(1)));
                 self.noted_starts();

@@ -242,7 +242,7 @@ fn a_swap_interrupted_at_any_step_leaves_one_complete_replica() {
         let ground = ground.restart();
         assert!(ground.claims() <= 1, "step {fatal}");
         // Whatever state the future log is in, the old log is not removed until the new one has replaced it.
-        ground.manager.remove_due(MonotonicClock::now());
+        ground.manager.remove_due(Instant::now());
         let kept = ending_with(&ground.dir.path().join("a"), "-stray");
         assert!(ground.claims() == 1 || kept == 1, "step {fatal}");
         // The metadata has named the new directory before the swap.
@@ -341,7 +341,7 @@ fn the_old_log_is_kept_where_the_new_one_may_not_be_durable() {
     };
     faults::with(hook, || ground.swap()).expect("the future has taken the place");
     assert_eq!(ground.manager.offline_directories(), [ground.to]);
-    let later = MonotonicClock::now() + Duration::from_secs(1000 * 60 * 60);
+    let later = Instant::now() + Duration::from_secs(1000 * 60 * 60);
     ground.manager.remove_due(later);
     let old_home = ground.dir.path().join("a");
     let kept = || {
@@ -407,7 +407,7 @@ fn a_future_log_restarts_if_the_source_was_compacted_since() {
         let ground = ground.restart();
         assert_eq!(ground.manager.future(ground.partition).is_some(), kept);
         assert!(has_all(&ground.replica(ground.from)));
-        ground.manager.remove_due(MonotonicClock::now());
+        ground.manager.remove_due(Instant::now());
         assert_eq!(ground.futures(), usize::from(kept));
         assert!(ground.manager.begin_move(ground.partition, ground.to).is_ok());
     }
@@ -439,7 +439,7 @@ fn an_unpaired_future_log_is_kept_and_not_replaced_by_an_empty_log() {
         .manager
         .mark_damaged(ground.partition)
         .expect("nobody counts on it");
-    ground.manager.remove_due(MonotonicClock::now());
+    ground.manager.remove_due(Instant::now());
     let kept = ground.dir.path().join("b");
     assert_eq!((ground.futures(), ending_with(&kept, "-stray")), (0, 1));
     create().expect("recreated");

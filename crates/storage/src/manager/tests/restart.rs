@@ -586,7 +586,7 @@ fn a_deleted_partition_is_not_reported_missing() {
     create(&manager, old, "orders");
     manager.checkpoint();
     manager.delete(old).expect("delete");
-    manager.remove_due(MonotonicClock::now() + Duration::from_secs(61));
+    manager.remove_due(Instant::now() + Duration::from_secs(61));
     assert_eq!(ending_with(dir.path(), "-delete"), 0);
     drop(manager);
     let (manager, _) = open(dir.path());

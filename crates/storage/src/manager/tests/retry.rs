@@ -39,7 +39,7 @@ fn a_transient_failure_is_retried_and_the_listener_is_notified() {
         assert!(refused.is_err_and(|error| error.is_exhaustion()));
         assert!(manager.next_retry().is_some());
 
-        let mut now = MonotonicClock::now() + Duration::from_secs(2);
+        let mut now = Instant::now() + Duration::from_secs(2);
         for _ in 0..3 {
             faults::with(lacking(errno, dir.path()), || manager.retry_due(now));
             assert!(manager.get(partition).is_none());
@@ -67,7 +67,7 @@ fn a_log_that_failed_at_startup_is_complete_when_it_opens() {
     restart::exhaust(&manager, partition);
     let ask = || manager.create(partition, &topic("orders"), None, LogConfig::default());
     faults::with(lacking(rustix::io::Errno::MFILE, dir.path()), ask).expect_err("no descriptors");
-    manager.retry_due(MonotonicClock::now() + Duration::from_secs(60));
+    manager.retry_due(Instant::now() + Duration::from_secs(60));
     assert!(contains(&manager.get(partition).expect("there"), "a value"));
     assert!(manager.offline().is_empty());
 }
@@ -80,6 +80,6 @@ fn a_replica_deleted_meanwhile_is_not_retried() {
     let ask = || manager.create(partition, &topic("orders"), None, LogConfig::default());
     faults::with(lacking(rustix::io::Errno::NOSPC, dir.path()), ask).expect_err("full");
     manager.delete(partition).expect("delete");
-    manager.retry_due(MonotonicClock::now() + Duration::from_secs(60));
+    manager.retry_due(Instant::now() + Duration::from_secs(60));
     assert!(manager.get(partition).is_none() && !dir.path().join("orders-0").exists());
 }

@@ -30,7 +30,7 @@ fn strays_never_expire() {
     let dir = tempfile::tempdir().expect("temp dir");
     let (mut manager, partition) = one_aside(dir.path());
     for _ in 0..2 {
-        manager.remove_due(MonotonicClock::now() + YEAR);
+        manager.remove_due(Instant::now() + YEAR);
         let [aside] = &manager.aside()[..] else {
             panic!("{:?}", manager.aside());
         };
@@ -89,7 +89,7 @@ fn strays_from_an_earlier_version_are_treated_the_same() {
     drop(manager);
     fs::remove_file(path.join("aside.properties")).expect("the earlier version has none");
     let (manager, _) = open(dir.path());
-    manager.remove_due(MonotonicClock::now() + YEAR);
+    manager.remove_due(Instant::now() + YEAR);
     assert_eq!(manager.aside()[0].reason, StrayReason::UnknownToMetadata);
     assert!(contains(&create(&manager, partition, "orders"), "a value"));
 }
@@ -105,7 +105,7 @@ fn a_damaged_stray_is_kept_and_never_restored() {
         create(&manager, partition, "orders").log_end_offset(),
         Offset::ZERO
     );
-    manager.remove_due(MonotonicClock::now() + YEAR);
+    manager.remove_due(Instant::now() + YEAR);
     assert_eq!(manager.aside()[0].reason, StrayReason::Damaged);
 }
 
@@ -117,7 +117,7 @@ fn deleting_a_topic_removes_only_its_own_strays() {
     assert_eq!(manager.aside().len(), 1);
     manager.topic_deleted(partition.topic_id).expect("deleted");
     assert!(manager.aside().is_empty());
-    manager.remove_due(MonotonicClock::now());
+    manager.remove_due(Instant::now());
     assert_eq!(
         (
             ending_with(dir.path(), "-stray"),
@@ -138,7 +138,7 @@ fn a_stray_is_removed_by_name() {
     let name = manager.aside()[0].name.clone();
     assert_eq!(manager.remove_stray(&name).expect("removed").name, name);
     assert!(manager.remove_stray(&name).is_err() && manager.aside().is_empty());
-    manager.remove_due(MonotonicClock::now());
+    manager.remove_due(Instant::now());
     assert_eq!(
         names_in(dir.path())
             .iter()
