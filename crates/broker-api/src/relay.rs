@@ -71,6 +71,12 @@ impl InterBrokerForwardingService {
         let caller = Caller::broker(self.check_hello(hello)?, request);
         Ok(CallerScopedBrokerService::new(Arc::clone(&self.broker), caller))
     }
+
+    fn replica(&self, topic_id: &[u8], partition: i32) -> Result<Arc<replication::Partition>, Status> {
+        let tp = topic_partition(topic_id, partition)?;
+        let replica = self.broker.replicas.partition(tp);
+        replica.map_err(|code| Status::unavailable(code.to_string()))
+    }
 }
 
 fn after(ms: u32) -> Instant {
@@ -263,11 +269,7 @@ impl Relay for InterBrokerForwardingService {
     ) -> Result<Response<RelayTieredEndReply>, Status> {
         let request = request.into_inner();
         self.check_hello(request.hello.as_ref())?;
-        let replica = self
-            .broker
-            .replicas
-            .partition(topic_partition(&request.topic_id, request.partition)?);
-        let replica = replica.map_err(|code| Status::unavailable(code.to_string()))?;
+        let replica = self.replica(&request.topic_id, request.partition)?;
         let end = replica.tiered_end(LeaderEpoch(request.leader_epoch)).await;
         let end = end.map_err(|error| Status::unavailable(error.to_string()))?;
         Ok(Response::new(RelayTieredEndReply {
@@ -282,11 +284,7 @@ impl Relay for InterBrokerForwardingService {
     ) -> Result<Response<RelayTieredFollowerReply>, Status> {
         let request = request.into_inner();
         self.check_hello(request.hello.as_ref())?;
-        let replica = self
-            .broker
-            .replicas
-            .partition(topic_partition(&request.topic_id, request.partition)?);
-        let replica = replica.map_err(|code| Status::unavailable(code.to_string()))?;
+        let replica = self.replica(&request.topic_id, request.partition)?;
         let reply = replica.serve_tiered_leader(request).await;
         reply.map(Response::new).map_err(Status::unavailable)
     }
