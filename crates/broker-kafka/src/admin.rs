@@ -2,11 +2,10 @@
 
 use std::time::Duration;
 
+use broker::service::ServiceError;
 use kafka_protocol::protocol::StrBytes;
 use protocol::{ErrorCode, grpc::v1::KafkaError};
 use tokio::time::Instant;
-
-use broker::control_plane::controller_client::ControllerError;
 
 /// The maximum timeout of a controller call, whatever the client requests.
 const MAX_TIMEOUT: Duration = Duration::from_secs(300);
@@ -36,12 +35,9 @@ pub(crate) fn outcome(error: Option<KafkaError>) -> (i16, Option<StrBytes>) {
     )
 }
 
-/// The error code and message for a failed controller call.
-pub(crate) fn failure(error: &ControllerError) -> (i16, Option<StrBytes>) {
-    (
-        error.code().code(),
-        Some(StrBytes::from_string(error.to_string())),
-    )
+/// The error code and message for a failed operation.
+pub(crate) fn failure(error: &ServiceError) -> (i16, Option<StrBytes>) {
+    rejection(error.code(), error.to_string())
 }
 
 /// The error code and message for an error that this broker raises itself.

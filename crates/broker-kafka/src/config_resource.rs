@@ -106,7 +106,7 @@ pub(crate) async fn alter(
                 Ok(changes) if alteration.resource_type == BROKER_LOGGER => {
                     match request.service.alter_log_levels(&name, &changes, validate_only) {
                         Ok(()) => admin::outcome(None),
-                        Err((code, message)) => admin::rejection(code, message),
+                        Err(error) => admin::failure(&error),
                     }
                 }
                 Ok(configs) => {

@@ -16,9 +16,8 @@ use security::acl::{
 };
 use tonic::Status;
 
-use super::{refused, status, timeout};
-use broker::control_plane::controller_client::ControllerError;
-use broker::service::CallerScopedBrokerService;
+use super::{refused, timeout};
+use broker::service::{CallerScopedBrokerService, ServiceError};
 
 /// Lists the ACLs that match the request's filter.
 pub(super) fn list(
@@ -136,10 +135,10 @@ pub(super) fn explain(
 }
 
 /// Maps `SECURITY_DISABLED` to an error in the response body, and any other error to a gRPC status.
-fn to_response_error(error: &ControllerError) -> Result<KafkaError, Status> {
+fn to_response_error(error: &ServiceError) -> Result<KafkaError, Status> {
     match error.code() {
         code @ ErrorCode::SecurityDisabled => Ok(refused(code, error.to_string())),
-        _ => Err(status(error)),
+        _ => Err(error.clone().into()),
     }
 }
 

@@ -9,9 +9,8 @@ use protocol::grpc::v1::{
 };
 use tonic::Status;
 
-use super::{refused, status, timeout};
-use broker::control_plane::controller_client::ControllerError;
-use broker::service::CallerScopedBrokerService;
+use super::{refused, timeout};
+use broker::service::{CallerScopedBrokerService, ServiceError};
 
 /// Every feature that this broker's binary knows or the cluster has finalized.
 pub(super) fn describe(image: &ClusterImage) -> DescribeFeaturesResponse {
@@ -77,11 +76,11 @@ pub(super) async fn update(
             error: None,
             features: reply.features.into_iter().map(updated).collect(),
         }),
-        Err(ControllerError::Rejected { code, message }) => Ok(AdminUpdateFeaturesResponse {
+        Err(ServiceError::Rejected(code, message)) => Ok(AdminUpdateFeaturesResponse {
             error: Some(refused(code, message)),
             features: Vec::new(),
         }),
-        Err(error) => Err(status(&error)),
+        Err(error) => Err(error.into()),
     }
 }
 

@@ -8,14 +8,14 @@ use protocol::grpc::v1::{
     AsideReplica, AssignedTopic, BrokerLogDirectory, DescribeBrokerRequest, DescribeBrokerResponse,
     RemoveAsideReplicaRequest, RemoveAsideReplicaResponse, ReplicaSize,
 };
-use protocol::{BrokerId, ErrorCode, LeaderEpoch, PartitionIndex};
+use protocol::{BrokerId, LeaderEpoch, PartitionIndex};
 use replication::LogDirectory;
 use security::acl::Operation;
-use storage::{RemoveStrayError, StrayLog};
+use storage::StrayLog;
 use tonic::{Code, Status};
 
 use super::{QUERY_TIMEOUT, denied, describe};
-use broker::service::{CallerScopedBrokerService, ForwardingPolicy, RemoveStrayLogError};
+use broker::service::{CallerScopedBrokerService, ForwardingPolicy};
 
 /// Describes a broker and its log directories.
 pub(super) async fn describe_broker(
@@ -96,22 +96,8 @@ pub(super) async fn remove_stray(
         let removed = peer.remove_aside_replica(request).await;
         return Ok(removed.map_err(|status| of_peer(id, &status))?.into_inner());
     }
-    match service.remove_stray(request.name).await {
-        Ok(log) => Ok(RemoveAsideReplicaResponse {
-            removed: Some(stray_replica_to_wire(&log)),
-        }),
-        Err(RemoveStrayLogError::NotAllowed) => Err(denied(ErrorCode::ClusterAuthorizationFailed)),
-        Err(error @ RemoveStrayLogError::Needed { .. }) => {
-            Err(Status::failed_precondition(error.to_string()))
-        }
-        Err(error @ RemoveStrayLogError::Refused(RemoveStrayError::Unknown(_))) => Err(Status::not_found(
-            format!("{error}: `ottla brokers describe {id}` lists the names of its stray replicas"),
-        )),
-        Err(error @ RemoveStrayLogError::Refused(RemoveStrayError::Storage(_))) => {
-            Err(Status::unavailable(error.to_string()))
-        }
-        Err(error @ RemoveStrayLogError::Panicked(_)) => Err(Status::internal(error.to_string())),
-    }
+    let removed = Some(stray_replica_to_wire(&service.remove_stray(request.name).await?));
+    Ok(RemoveAsideReplicaResponse { removed })
 }
 
 /// Whether the request names this broker as its target. Fails if a forwarded request reached the wrong broker.

@@ -28,8 +28,7 @@ use broker::clients::caller::Caller;
 use broker::context::BrokerContext;
 use broker::peers::admin;
 use broker::relay::kafka_error;
-use broker::service::grpc_status::{denied, status};
-use broker::service::{CallerScopedBrokerService, ForwardingPolicy};
+use broker::service::{CallerScopedBrokerService, ForwardingPolicy, denied};
 
 /// The timeout for an admin operation that changes metadata, if the caller gives none.
 const DEFAULT_TIMEOUT_MS: u32 = 30_000;

@@ -8,9 +8,8 @@ use protocol::grpc::v1::{
 use protocol::{DirectoryId, ErrorCode};
 use tonic::Status;
 
-use super::{refused, status, timeout};
-use broker::control_plane::controller_client::ControllerError;
-use broker::service::CallerScopedBrokerService;
+use super::{refused, timeout};
+use broker::service::{CallerScopedBrokerService, ServiceError};
 
 /// The quorum as the active controller sees it.
 pub(super) fn describe(quorum: &DescribeQuorumReply) -> AdminDescribeQuorumResponse {
@@ -49,11 +48,11 @@ pub(super) async fn add(
             node_id: Some(added.node_id),
             directory_id: directory(&added.directory_id),
         }),
-        Err(ControllerError::Rejected { code, message }) => Ok(AddControllerResponse {
+        Err(ServiceError::Rejected(code, message)) => Ok(AddControllerResponse {
             error: Some(refused(code, message)),
             ..AddControllerResponse::default()
         }),
-        Err(error) => Err(status(&error)),
+        Err(error) => Err(error.into()),
     }
 }
 
@@ -80,8 +79,8 @@ pub(super) async fn remove(
     };
     let error = match service.remove_voter(None, remove, deadline).await {
         Ok(_) => None,
-        Err(ControllerError::Rejected { code, message }) => Some(refused(code, message)),
-        Err(error) => return Err(status(&error)),
+        Err(ServiceError::Rejected(code, message)) => Some(refused(code, message)),
+        Err(error) => return Err(error.into()),
     };
     Ok(RemoveControllerResponse { error })
 }

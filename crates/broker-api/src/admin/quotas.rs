@@ -8,7 +8,7 @@ use protocol::grpc::v1::{
 };
 use tonic::Status;
 
-use super::{refused, status, timeout};
+use super::{refused, timeout};
 use broker::service::{CallerScopedBrokerService, QuotaFilter, QuotaFilterComponent, QuotaFilterStrictness};
 
 /// Lists the client quotas of every entity that matches the user, client id or IP address in the request.
@@ -23,7 +23,7 @@ pub(super) fn list(
         ip: parts.ip.map(QuotaFilterComponent::Is),
         others: QuotaFilterStrictness::May,
     };
-    let quotas = service.client_quotas().map_err(|error| status(&error))?;
+    let quotas = service.client_quotas()?;
     let matching = quotas.into_iter().filter(|(entity, _)| filter.matches(entity));
     let quotas = matching.map(|(entity, values)| AdminQuotas {
         entity: Some(entity_to_wire(&entity)),
@@ -60,7 +60,7 @@ pub(super) async fn alter(
         timeout_ms,
     };
     let results = service.alter_client_quotas(alter, deadline).await;
-    let results = results.map_err(|error| status(&error))?;
+    let results = results?;
     let unanswered = || {
         refused(
             ErrorCode::UnknownServerError,

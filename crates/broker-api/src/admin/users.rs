@@ -9,12 +9,12 @@ use protocol::grpc::v1::{
 use security::scram::ScramMechanism;
 use tonic::Status;
 
-use super::{status, timeout};
+use super::timeout;
 use broker::service::CallerScopedBrokerService;
 
 /// Lists the users that have SCRAM credentials.
 pub(super) fn list(service: &CallerScopedBrokerService) -> Result<ListUsersResponse, Status> {
-    let users = service.scram_users().map_err(|error| status(&error))?;
+    let users = service.scram_users()?;
     let user = |name: &str| ScramUser {
         name: name.to_owned(),
         logins: users
@@ -56,7 +56,7 @@ pub(super) async fn set_password(
         &ScramMechanism::ALL
     };
     let set = service.replace_scram_credentials(&request.user, credentials, replaced, timeout_ms, deadline);
-    let error = set.await.map_err(|error| status(&error))?;
+    let error = set.await?;
     Ok(SetPasswordResponse { error })
 }
 
@@ -75,7 +75,7 @@ pub(super) async fn remove(
     };
     let removed =
         service.replace_scram_credentials(&request.user, BTreeMap::new(), replaced, timeout_ms, deadline);
-    let error = removed.await.map_err(|error| status(&error))?;
+    let error = removed.await?;
     Ok(RemoveUserResponse { error })
 }
 

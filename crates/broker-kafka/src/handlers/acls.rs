@@ -24,8 +24,8 @@ use security::acl::AclBinding;
 use crate::api::KafkaApi;
 use crate::dispatch::run;
 use crate::{RequestContext, admin};
-use broker::control_plane::controller_client::ControllerError;
 use broker::relay::kafka_error;
+use broker::service::ServiceError;
 
 pub(crate) const DESCRIBE: KafkaApi = KafkaApi::new(ApiKey::DescribeAcls, 1, 3, |request, body| {
     run(request, body, describe)
@@ -162,7 +162,7 @@ fn number(code: i32) -> i8 {
     i8::try_from(code).unwrap_or(0)
 }
 
-fn rejection(error: &ControllerError) -> KafkaError {
+fn rejection(error: &ServiceError) -> KafkaError {
     kafka_error(error.code(), error.to_string())
 }
 

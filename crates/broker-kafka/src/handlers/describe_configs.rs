@@ -17,12 +17,11 @@ use kafka_protocol::{
     protocol::StrBytes,
 };
 use metadata::configs::node_keys;
-use protocol::ErrorCode;
 
 use crate::api::KafkaApi;
 use crate::dispatch::run;
 use crate::{RequestContext, admin, config_resource};
-use broker::service::DescribeConfigsError;
+use broker::service::ServiceError;
 
 pub(crate) const API: KafkaApi = KafkaApi::new(ApiKey::DescribeConfigs, 1, 4, |request, body| {
     run(request, body, handle)
@@ -49,8 +48,8 @@ async fn handle(request: RequestContext, message: DescribeConfigsRequest) -> Des
             .with_resource_name(resource.resource_name.clone());
         match describe(&request, &resource, synonyms, documentation) {
             Ok(configs) => result.with_configs(configs),
-            Err((code, message)) => {
-                let (code, text) = admin::rejection(code, message);
+            Err(error) => {
+                let (code, text) = admin::failure(&error);
                 result.with_error_code(code).with_error_message(text)
             }
         }
@@ -70,7 +69,7 @@ fn describe(
     wanted: &DescribeConfigsResource,
     synonyms: bool,
     documentation: bool,
-) -> Result<Vec<DescribeConfigsResourceResult>, (ErrorCode, String)> {
+) -> Result<Vec<DescribeConfigsResourceResult>, ServiceError> {
     // A null or empty key list means all keys.
     let keys = wanted.configuration_keys.as_deref().unwrap_or_default();
     let is_wanted = |name: &str| keys.is_empty() || keys.iter().any(|key| key.as_str() == name);
@@ -87,14 +86,7 @@ fn describe(
         return Ok(levels.collect());
     }
     let resource = config_resource::parse(wanted.resource_type, &wanted.resource_name)?;
-    let mut configs = request.service.describe_configs(&resource).map_err(|error| {
-        let code = match error {
-            DescribeConfigsError::NoSuchTopic(_) => ErrorCode::UnknownTopicOrPartition,
-            DescribeConfigsError::OtherBroker { .. } => ErrorCode::InvalidRequest,
-            DescribeConfigsError::Refused(rejected) => rejected,
-        };
-        (code, error.to_string())
-    })?;
+    let mut configs = request.service.describe_configs(&resource)?;
     configs.retain(|config| !(config.is_default && THROTTLES.contains(&&*config.name)));
     if let Some(mut alias) = configs
         .iter()

@@ -18,21 +18,18 @@ use crate::api::KafkaApi;
 use crate::cluster_view::NodeAddress;
 use crate::dispatch::run;
 use crate::{RequestContext, cluster_view};
-use broker::service::{CallerScopedBrokerService, CoordinatorType};
+use broker::service::{CallerScopedBrokerService, CoordinatorType, ServiceError};
 
 pub(crate) const API: KafkaApi = KafkaApi::new(ApiKey::FindCoordinator, 0, 6, |request, body| {
     run(request, body, handle)
 });
-
-/// The error code and client message for a failed lookup.
-type FindCoordinatorError = (ErrorCode, String);
 
 async fn handle(request: RequestContext, message: FindCoordinatorRequest) -> FindCoordinatorResponse {
     // Do this once for all keys, because a failing topic creation is slow.
     let found = match message.key_type {
         0 => Ok(CoordinatorType::Group),
         1 => Ok(CoordinatorType::Transaction),
-        _ => Err((
+        _ => Err(ServiceError::Rejected(
             ErrorCode::InvalidRequest,
             String::from("The key type is neither group (0) nor transaction (1)."),
         )),
@@ -51,7 +48,7 @@ async fn handle(request: RequestContext, message: FindCoordinatorRequest) -> Fin
 fn response(
     version: i16,
     message: FindCoordinatorRequest,
-    find: impl Fn(&str) -> Result<NodeAddress, FindCoordinatorError>,
+    find: impl Fn(&str) -> Result<NodeAddress, ServiceError>,
 ) -> FindCoordinatorResponse {
     if version < 4 {
         let found = find(&message.key);
@@ -75,7 +72,7 @@ fn address(
     of: CoordinatorType,
     image: &ClusterImage,
     key: &str,
-) -> Result<NodeAddress, FindCoordinatorError> {
+) -> Result<NodeAddress, ServiceError> {
     let (id, listener) = (service.locate(of, image, key)?, service.listener());
     service
         .view()
@@ -84,22 +81,22 @@ fn address(
         .and_then(|broker| cluster_view::address(broker, listener))
         .ok_or_else(|| {
             let why = format!("broker {id} is the coordinator of {key}, but has no listener {listener}");
-            (ErrorCode::CoordinatorNotAvailable, why)
+            ServiceError::Rejected(ErrorCode::CoordinatorNotAvailable, why)
         })
 }
 
-fn coordinator(key: StrBytes, found: Result<NodeAddress, FindCoordinatorError>) -> Coordinator {
+fn coordinator(key: StrBytes, found: Result<NodeAddress, ServiceError>) -> Coordinator {
     let response = Coordinator::default().with_key(key);
     match found {
         Ok(node) => response
             .with_node_id(WireBrokerId(node.id.get()))
             .with_host(StrBytes::from_string(node.host))
             .with_port(i32::from(node.port)),
-        Err((error, why)) => response
+        Err(error) => response
             .with_node_id(WireBrokerId(-1))
             .with_port(-1)
-            .with_error_code(error.code())
-            .with_error_message(Some(StrBytes::from_string(why))),
+            .with_error_code(error.code().code())
+            .with_error_message(Some(StrBytes::from_string(error.to_string()))),
     }
 }
 
@@ -110,7 +107,10 @@ mod tests {
     #[test]
     fn each_key_gets_its_own_result() {
         let find = |key: &str| match key {
-            "a" => Err((ErrorCode::CoordinatorNotAvailable, String::from("no leader"))),
+            "a" => Err(ServiceError::Rejected(
+                ErrorCode::CoordinatorNotAvailable,
+                String::from("no leader"),
+            )),
             _ => Ok(NodeAddress {
                 id: protocol::BrokerId(2),
                 host: String::from("localhost"),

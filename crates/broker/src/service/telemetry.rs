@@ -8,10 +8,9 @@ use protocol::grpc::v1::{
     ClientMetricsSubscription, DescribeClientMetricsRequest, DescribeClientMetricsResponse,
 };
 use security::acl::Operation;
-use tonic::Status;
 use uuid::Uuid;
 
-use super::{AuthorizationGrant, CallerScopedBrokerService, ForwardingPolicy};
+use super::{AuthorizationGrant, CallerScopedBrokerService, ForwardingPolicy, ServiceError, ServiceResult};
 use crate::clients::caller::ClientSoftware;
 use crate::clients::telemetry::{ClientSubscription, TelemetryPush};
 
@@ -55,10 +54,9 @@ impl CallerScopedBrokerService {
         &self,
         request: DescribeClientMetricsRequest,
         forwarding: ForwardingPolicy,
-    ) -> Result<DescribeClientMetricsResponse, Status> {
+    ) -> ServiceResult<DescribeClientMetricsResponse> {
         let allowed = self.authorize_cluster(Operation::Describe);
-        let grant =
-            allowed.map_err(|_| Status::permission_denied("not authorized to describe the cluster"))?;
+        let grant = allowed.map_err(|_| ServiceError::NotAuthorizedTo("describe the cluster"))?;
         let (telemetry, me) = (&self.broker(grant).telemetry, self.broker_id());
         let mut response = DescribeClientMetricsResponse {
             clients: telemetry.describe(me, &request.client_instance_id),

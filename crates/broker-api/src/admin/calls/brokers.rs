@@ -11,16 +11,14 @@ use protocol::grpc::v1::{
 use security::acl::Operation;
 use tonic::{Request, Response, Status};
 
-use crate::admin::{
-    AdminService, QUERY_TIMEOUT, denied, describe, log_directories, refused, status, timeout, whole,
-};
-use broker::control_plane::controller_client::ControllerError;
+use crate::admin::{AdminService, QUERY_TIMEOUT, denied, describe, log_directories, refused, timeout, whole};
+use broker::service::ServiceError;
 
 pub(super) fn describe_listener(
     admin: &AdminService,
     request: Request<DescribeListenerRequest>,
 ) -> Result<Response<DescribeListenerResponse>, Status> {
-    admin.service(&request).describe_listener().map(Response::new)
+    Ok(Response::new(admin.service(&request).describe_listener()?))
 }
 
 pub(super) async fn diagnose_broker(
@@ -50,8 +48,8 @@ pub(super) async fn admin_drain_broker(
     let drain = DrainBrokerRequest { broker_id, resume };
     let error = match service.drain_broker(drain, deadline).await {
         Ok(_) => None,
-        Err(ControllerError::Rejected { code, message }) => Some(refused(code, message)),
-        Err(error) => return Err(status(&error)),
+        Err(ServiceError::Rejected(code, message)) => Some(refused(code, message)),
+        Err(error) => return Err(error.into()),
     };
     Ok(Response::new(AdminDrainBrokerResponse { error }))
 }
@@ -87,8 +85,8 @@ pub(super) async fn admin_unregister_broker(
     let (_, deadline) = timeout(None);
     let error = match service.unregister_broker(unregister, deadline).await {
         Ok(_) => None,
-        Err(ControllerError::Rejected { code, message }) => Some(refused(code, message)),
-        Err(error) => return Err(status(&error)),
+        Err(ServiceError::Rejected(code, message)) => Some(refused(code, message)),
+        Err(error) => return Err(error.into()),
     };
     Ok(Response::new(AdminUnregisterBrokerResponse { error }))
 }

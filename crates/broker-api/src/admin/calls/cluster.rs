@@ -10,7 +10,7 @@ use protocol::grpc::v1::{
 use tokio::time::Instant;
 use tonic::{Request, Response, Status};
 
-use crate::admin::{AdminService, QUERY_TIMEOUT, describe, features, health, quorum, status, whole};
+use crate::admin::{AdminService, QUERY_TIMEOUT, describe, features, health, quorum, whole};
 
 pub(super) async fn describe_health(
     admin: &AdminService,
@@ -38,10 +38,7 @@ pub(super) async fn describe_cluster(
     request: Request<DescribeClusterRequest>,
 ) -> Result<Response<DescribeClusterResponse>, Status> {
     let service = admin.service(&request);
-    let quorum = service
-        .describe_quorum(Instant::now() + QUERY_TIMEOUT)
-        .await
-        .map_err(|error| status(&error))?;
+    let quorum = service.describe_quorum(Instant::now() + QUERY_TIMEOUT).await?;
     let image = whole(&service)?;
     Ok(Response::new(describe::cluster(&image, quorum)))
 }
@@ -62,8 +59,7 @@ pub(super) async fn admin_describe_quorum(
     let quorum = admin
         .service(&request)
         .describe_quorum(Instant::now() + QUERY_TIMEOUT)
-        .await
-        .map_err(|error| status(&error))?;
+        .await?;
     Ok(Response::new(quorum::describe(&quorum)))
 }
 

@@ -9,8 +9,8 @@ use protocol::grpc::v1::{
 use protocol::{BrokerId, ErrorCode, TopicName};
 use tonic::{Request, Response, Status};
 
-use crate::admin::{AdminService, QUERY_TIMEOUT, convert, refused, status, timeout};
-use broker::service::DescribeConfigsError;
+use crate::admin::{AdminService, QUERY_TIMEOUT, convert, refused, timeout};
+use broker::service::ServiceError;
 
 pub(super) async fn describe_configs(
     admin: &AdminService,
@@ -37,25 +37,15 @@ pub(super) async fn describe_configs(
     }
     let described = match service.describe_configs(&resource) {
         Ok(described) => described,
-        Err(error @ DescribeConfigsError::Refused(code)) => {
+        Err(ServiceError::OtherBroker { owner, .. }) => {
+            let mut peer = service.peer(owner, QUERY_TIMEOUT).await?;
+            return peer.describe_configs(request).await;
+        }
+        Err(error) => {
             return Ok(Response::new(DescribeConfigsResponse {
-                error: Some(refused(code, error.to_string())),
+                error: Some(refused(error.code(), error.to_string())),
                 configs: Vec::new(),
             }));
-        }
-        Err(error @ DescribeConfigsError::NoSuchTopic(_)) => {
-            let error = refused(ErrorCode::UnknownTopicOrPartition, error.to_string());
-            return Ok(Response::new(DescribeConfigsResponse {
-                error: Some(error),
-                configs: Vec::new(),
-            }));
-        }
-        Err(DescribeConfigsError::OtherBroker { owner, .. }) => {
-            return service
-                .peer(owner, QUERY_TIMEOUT)
-                .await?
-                .describe_configs(request)
-                .await;
         }
     };
     let configs = described
@@ -102,10 +92,7 @@ pub(super) async fn admin_alter_configs(
         replace_all: false,
     };
     let (_, deadline) = timeout(None);
-    let reply = service
-        .alter_configs(alter, deadline)
-        .await
-        .map_err(|error| status(&error))?;
+    let reply = service.alter_configs(alter, deadline).await?;
     let error = reply
         .resources
         .into_iter()

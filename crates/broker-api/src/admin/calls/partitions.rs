@@ -12,7 +12,7 @@ use security::acl::Operation;
 use tokio::time::Instant;
 use tonic::{Request, Response, Status};
 
-use crate::admin::{AdminService, QUERY_TIMEOUT, denied, reassignments, status, timeout, topic_id, whole};
+use crate::admin::{AdminService, QUERY_TIMEOUT, denied, reassignments, timeout, topic_id, whole};
 
 pub(super) async fn verify_replica(
     admin: &AdminService,
@@ -21,10 +21,8 @@ pub(super) async fn verify_replica(
     let (service, forwarding) = (admin.service(&request), admin.forwarding(&request));
     let request = request.into_inner();
     let tp = TopicPartition::new(topic_id(&request.topic_id)?, PartitionIndex(request.partition));
-    service
-        .verify_replica(tp, request, forwarding)
-        .await
-        .map(Response::new)
+    let response = service.verify_replica(tp, request, forwarding).await?;
+    Ok(Response::new(response))
 }
 
 pub(super) async fn skip_damaged_records(
@@ -34,10 +32,8 @@ pub(super) async fn skip_damaged_records(
     let (service, forwarding) = (admin.service(&request), admin.forwarding(&request));
     let request = request.into_inner();
     let tp = TopicPartition::new(topic_id(&request.topic_id)?, PartitionIndex(request.partition));
-    service
-        .skip_damaged_records(tp, request, forwarding)
-        .await
-        .map(Response::new)
+    let response = service.skip_damaged_records(tp, request, forwarding).await?;
+    Ok(Response::new(response))
 }
 
 pub(super) async fn admin_elect_leaders(
@@ -58,7 +54,7 @@ pub(super) async fn admin_elect_leaders(
         let view = service.view();
         let topic = view.topic_named(&request.topic, Operation::Describe);
         let topic = topic.map_err(|error| match error {
-            ErrorCode::TopicAuthorizationFailed => denied(error),
+            ErrorCode::TopicAuthorizationFailed => Status::from(denied(error)),
             _ => Status::not_found(format!("topic {} does not exist", request.topic)),
         })?;
         topic.partitions.keys().map(|partition| partition.get()).collect()
@@ -78,10 +74,7 @@ pub(super) async fn admin_elect_leaders(
         unclean: request.unclean,
         partitions,
     };
-    let reply = service
-        .elect_leaders(elect, deadline)
-        .await
-        .map_err(|error| status(&error))?;
+    let reply = service.elect_leaders(elect, deadline).await?;
     let elections = reply.partitions.into_iter().map(|result| {
         let partition = result.partition.unwrap_or_default();
         AdminElection {
@@ -104,8 +97,7 @@ pub(super) async fn admin_recover_partitions(
     let (_, deadline) = timeout(None);
     let reply = service
         .recover_partitions(RecoverPartitionsRequest { partitions }, deadline)
-        .await
-        .map_err(|error| status(&error))?;
+        .await?;
     Ok(Response::new(AdminRecoverPartitionsResponse {
         results: reply.results,
     }))
@@ -121,8 +113,7 @@ pub(super) async fn admin_alter_reassignments(
     let (_, deadline) = timeout(None);
     let reply = service
         .alter_reassignments(reassignments::to_controller(request), deadline)
-        .await
-        .map_err(|error| status(&error))?;
+        .await?;
     Ok(Response::new(AdminAlterReassignmentsResponse {
         results: reply.results,
     }))
@@ -145,10 +136,7 @@ pub(super) async fn admin_describe_balance(
 ) -> Result<Response<AdminDescribeBalanceResponse>, Status> {
     let service = admin.service(&request);
     let deadline = Instant::now() + QUERY_TIMEOUT;
-    let reply = service
-        .describe_balance(deadline)
-        .await
-        .map_err(|error| status(&error))?;
+    let reply = service.describe_balance(deadline).await?;
     Ok(Response::new(AdminDescribeBalanceResponse {
         balance: reply.balance,
     }))

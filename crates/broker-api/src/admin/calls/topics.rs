@@ -16,7 +16,7 @@ use protocol::grpc::v1::{
 use security::acl::Operation;
 use tonic::{Request, Response, Status};
 
-use crate::admin::{AdminService, convert, denied, describe, mirrors, status, timeout, topic_id};
+use crate::admin::{AdminService, convert, denied, describe, mirrors, timeout, topic_id};
 use broker::service::ForwardingPolicy;
 
 pub(super) async fn admin_create_topics(
@@ -32,10 +32,7 @@ pub(super) async fn admin_create_topics(
         timeout_ms,
         auto_create: false,
     };
-    let reply = service
-        .create_topics(create, deadline)
-        .await
-        .map_err(|error| status(&error))?;
+    let reply = service.create_topics(create, deadline).await?;
     let topics = reply.topics.into_iter().map(convert::created_topic).collect();
     Ok(Response::new(AdminCreateTopicsResponse { topics }))
 }
@@ -48,7 +45,7 @@ pub(super) async fn empty_topic(
     service.known_view()?;
     let emptied = service.empty_topic(request.into_inner().topic, forwarding).await;
     emptied.map(Response::new).map_err(|code| match code {
-        ErrorCode::TopicAuthorizationFailed => denied(code),
+        ErrorCode::TopicAuthorizationFailed => Status::from(denied(code)),
         _ => Status::not_found(format!("{code}: the topic does not exist")),
     })
 }
@@ -62,7 +59,7 @@ pub(super) async fn describe_activity(
     let activity = service
         .describe_activity(request.into_inner().topic, forwarding)
         .await;
-    activity.map(Response::new).map_err(denied)
+    Ok(Response::new(activity.map_err(denied)?))
 }
 
 pub(super) async fn list_topics(
@@ -141,8 +138,7 @@ pub(super) async fn admin_delete_topics(
         .collect();
     let reply = service
         .delete_topics(DeleteTopicsRequest { topics, timeout_ms }, deadline)
-        .await
-        .map_err(|error| status(&error))?;
+        .await?;
     let topics: Vec<_> = reply.topics.into_iter().map(convert::deleted_topic).collect();
     let ids: HashSet<&String> = topics.iter().map(|topic| &topic.topic_id).collect();
     let deleted = service.deleted_topics();
@@ -169,7 +165,7 @@ pub(super) async fn undelete_topic(
 ) -> Result<Response<UndeleteTopicResponse>, Status> {
     let (service, id) = (admin.service(&request), topic_id(&request.get_ref().topic_id)?);
     let restored = service.undelete_topic(id, request.get_ref()).await;
-    let incomplete_partitions = restored.map_err(|error| status(&error))?;
+    let incomplete_partitions = restored?;
     Ok(Response::new(UndeleteTopicResponse {
         incomplete_partitions,
     }))
@@ -180,10 +176,7 @@ pub(super) async fn purge_deleted_topic(
     request: Request<PurgeDeletedTopicRequest>,
 ) -> Result<Response<PurgeDeletedTopicResponse>, Status> {
     let (service, id) = (admin.service(&request), topic_id(&request.get_ref().topic_id)?);
-    service
-        .purge_deleted_topic(id)
-        .await
-        .map_err(|error| status(&error))?;
+    service.purge_deleted_topic(id).await?;
     Ok(Response::new(PurgeDeletedTopicResponse {}))
 }
 
@@ -193,7 +186,7 @@ pub(super) async fn check_deleted_replicas(
 ) -> Result<Response<CheckDeletedReplicasResponse>, Status> {
     let (service, id) = (admin.service(&request), topic_id(&request.get_ref().topic_id)?);
     let report = service.check_deleted_replicas(id).await;
-    report.map(Response::new).map_err(|error| status(&error))
+    Ok(Response::new(report?))
 }
 
 pub(super) async fn add_partitions(
@@ -213,10 +206,7 @@ pub(super) async fn add_partitions(
         validate_only: request.validate_only,
         timeout_ms,
     };
-    let reply = service
-        .create_partitions(create, deadline)
-        .await
-        .map_err(|error| status(&error))?;
+    let reply = service.create_partitions(create, deadline).await?;
     let error = reply.topics.into_iter().next().and_then(|topic| topic.error);
     Ok(Response::new(AddPartitionsResponse { error }))
 }

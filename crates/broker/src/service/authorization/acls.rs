@@ -9,9 +9,8 @@ use security::acl::{
 };
 use tokio::time::Instant;
 
-use crate::control_plane::controller_client::ControllerError;
 use crate::service::access::AuthorizationGrant;
-use crate::service::{CallerScopedBrokerService, not_allowed};
+use crate::service::{CallerScopedBrokerService, ServiceError, ServiceResult, denied};
 
 /// An authorization decision and its reason.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -26,8 +25,8 @@ pub struct AuthorizationExplanation {
 
 impl CallerScopedBrokerService {
     /// All ACLs.
-    pub fn acls(&self) -> Result<AclSet, ControllerError> {
-        let grant = self.authorize_cluster(Operation::Describe).map_err(not_allowed)?;
+    pub fn acls(&self) -> ServiceResult<AclSet> {
+        let grant = self.authorize_cluster(Operation::Describe).map_err(denied)?;
         self.authorizer(grant)?;
         Ok(self.view().whole(grant).acls.clone())
     }
@@ -37,8 +36,8 @@ impl CallerScopedBrokerService {
         &self,
         mut request: CreateAclsRequest,
         deadline: Instant,
-    ) -> Result<Vec<KafkaError>, ControllerError> {
-        let grant = self.authorize_cluster(Operation::Alter).map_err(not_allowed)?;
+    ) -> ServiceResult<Vec<KafkaError>> {
+        let grant = self.authorize_cluster(Operation::Alter).map_err(denied)?;
         self.authorizer(grant)?;
         let names = request.acls.iter().map(|acl| acl.resource_name.as_str());
         self.audit_change("create ACLs", names);
@@ -52,8 +51,8 @@ impl CallerScopedBrokerService {
         &self,
         mut request: DeleteAclsRequest,
         deadline: Instant,
-    ) -> Result<Vec<DeletedAcls>, ControllerError> {
-        let grant = self.authorize_cluster(Operation::Alter).map_err(not_allowed)?;
+    ) -> ServiceResult<Vec<DeletedAcls>> {
+        let grant = self.authorize_cluster(Operation::Alter).map_err(denied)?;
         self.authorizer(grant)?;
         let names = request
             .filters
@@ -71,8 +70,8 @@ impl CallerScopedBrokerService {
         client: AclSubject<'_>,
         operation: Operation,
         resource: AclResource<'_>,
-    ) -> Result<AuthorizationExplanation, ControllerError> {
-        let grant = self.authorize_cluster(Operation::Describe).map_err(not_allowed)?;
+    ) -> ServiceResult<AuthorizationExplanation> {
+        let grant = self.authorize_cluster(Operation::Describe).map_err(denied)?;
         let authorizer = self.authorizer(grant)?;
         let view = self.view();
         let decision = authorizer.decide(&view.whole(grant).acls, client, operation, resource);
@@ -80,11 +79,13 @@ impl CallerScopedBrokerService {
     }
 
     /// The authorizer. Without one, ACLs are not enforced and ACL requests fail with `SECURITY_DISABLED`.
-    fn authorizer(&self, grant: AuthorizationGrant) -> Result<&Arc<Authorizer>, ControllerError> {
+    fn authorizer(&self, grant: AuthorizationGrant) -> ServiceResult<&Arc<Authorizer>> {
         let authorizer = self.node(grant).authorizer();
-        authorizer.ok_or_else(|| ControllerError::Rejected {
-            code: ErrorCode::SecurityDisabled,
-            message: "No Authorizer is configured.".to_owned(),
+        authorizer.ok_or_else(|| {
+            ServiceError::Rejected(
+                ErrorCode::SecurityDisabled,
+                "No Authorizer is configured.".to_owned(),
+            )
         })
     }
 }

@@ -14,10 +14,9 @@ use security::scram::ScramMechanism;
 use tokio::time::Instant;
 
 use crate::clients::caller::CallerIdentity;
-use crate::control_plane::controller_client::ControllerError;
 use crate::relay::kafka_error;
 use crate::service::access::AuthorizationGrant;
-use crate::service::{CallerScopedBrokerService, not_allowed};
+use crate::service::{CallerScopedBrokerService, ServiceResult, denied};
 
 /// A snapshot of the users that have SCRAM credentials.
 #[derive(Clone, Debug)]
@@ -53,8 +52,8 @@ impl ScramUsers {
 
 impl CallerScopedBrokerService {
     /// The users that have SCRAM credentials.
-    pub fn scram_users(&self) -> Result<ScramUsers, ControllerError> {
-        let grant = self.authorize_cluster(Operation::Describe).map_err(not_allowed)?;
+    pub fn scram_users(&self) -> ServiceResult<ScramUsers> {
+        let grant = self.authorize_cluster(Operation::Describe).map_err(denied)?;
         Ok(self.all_scram_users(grant))
     }
 
@@ -67,8 +66,8 @@ impl CallerScopedBrokerService {
         &self,
         mut request: AlterScramCredentialsRequest,
         deadline: Instant,
-    ) -> Result<Vec<NamedError>, ControllerError> {
-        let grant = self.authorize_cluster(Operation::Alter).map_err(not_allowed)?;
+    ) -> ServiceResult<Vec<NamedError>> {
+        let grant = self.authorize_cluster(Operation::Alter).map_err(denied)?;
         let mut rejected = BTreeMap::new();
         request.changes.retain(|change| {
             let may = self.may_alter(grant, &change.user);
@@ -101,8 +100,8 @@ impl CallerScopedBrokerService {
         replaced: &[ScramMechanism],
         timeout_ms: u32,
         deadline: Instant,
-    ) -> Result<Option<KafkaError>, ControllerError> {
-        let grant = self.authorize_cluster(Operation::Alter).map_err(not_allowed)?;
+    ) -> ServiceResult<Option<KafkaError>> {
+        let grant = self.authorize_cluster(Operation::Alter).map_err(denied)?;
         let known = self.all_scram_users(grant).logins(user);
         let deleted = known.iter().filter(|login| replaced.contains(&login.mechanism));
         let mut wanted: BTreeMap<_, _> = deleted.map(|login| (login.mechanism, None)).collect();

@@ -5,8 +5,7 @@ use security::acl::Operation;
 use security::quota::{QuotaEntity, QuotaEntityName, QuotaSet};
 use tokio::time::Instant;
 
-use crate::control_plane::controller_client::ControllerError;
-use crate::service::{CallerScopedBrokerService, not_allowed};
+use crate::service::{CallerScopedBrokerService, ServiceResult, denied};
 
 /// A filter condition on one component (user, client id or IP address) of a quota entity.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -53,10 +52,10 @@ impl QuotaFilter {
 
 impl CallerScopedBrokerService {
     /// All quotas.
-    pub fn client_quotas(&self) -> Result<QuotaSet, ControllerError> {
+    pub fn client_quotas(&self) -> ServiceResult<QuotaSet> {
         let grant = self
             .authorize_cluster(Operation::DescribeConfigs)
-            .map_err(not_allowed)?;
+            .map_err(denied)?;
         Ok(self.view().whole(grant).client_quotas.clone())
     }
 
@@ -65,10 +64,8 @@ impl CallerScopedBrokerService {
         &self,
         request: AlterClientQuotasRequest,
         deadline: Instant,
-    ) -> Result<Vec<KafkaError>, ControllerError> {
-        let grant = self
-            .authorize_cluster(Operation::AlterConfigs)
-            .map_err(not_allowed)?;
+    ) -> ServiceResult<Vec<KafkaError>> {
+        let grant = self.authorize_cluster(Operation::AlterConfigs).map_err(denied)?;
         let entities = request.entries.iter().filter_map(|entry| entry.entity.as_ref());
         let names = entities.flat_map(|entity| {
             let parts = [&entity.user, &entity.client_id, &entity.ip];

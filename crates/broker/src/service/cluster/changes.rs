@@ -22,21 +22,10 @@ use security::acl::Operation;
 use tokio::time::Instant;
 
 use crate::clients::caller::QuotaViolationPolicy;
-use crate::control_plane::controller_client::ControllerError;
 use crate::relay::kafka_error;
 use crate::service::access::{AuthorizationGrant, AuthorizedMetadataView};
-use crate::service::{CallerScopedBrokerService, TopicRef};
+use crate::service::{CallerScopedBrokerService, ServiceError, ServiceResult, TopicRef, denied};
 use crate::serving_node::ServingNode;
-
-type MetadataChangeResult<T> = Result<T, ControllerError>;
-
-/// The top-level error for an unauthorized request.
-pub(in crate::service) fn not_allowed(code: ErrorCode) -> ControllerError {
-    ControllerError::Rejected {
-        code,
-        message: "not authorized".to_owned(),
-    }
-}
 
 /// Removes the items that the predicate rejects, and returns their error results.
 fn remove_rejected_items<T, A>(items: &mut Vec<T>, rejected: impl Fn(&T) -> Option<A>) -> Vec<A> {
@@ -94,7 +83,7 @@ impl CallerScopedBrokerService {
     }
 
     /// Rejects the change if the caller exceeds its controller mutation quota (KIP-599).
-    pub(in crate::service) fn enforce_mutation_quota(&self, change: ApiKey) -> MetadataChangeResult<()> {
+    pub(in crate::service) fn enforce_mutation_quota(&self, change: ApiKey) -> ServiceResult<()> {
         if self.caller().quota_policy == QuotaViolationPolicy::Delay {
             return Ok(());
         }
@@ -105,10 +94,10 @@ impl CallerScopedBrokerService {
         if debt.is_zero() {
             return Ok(());
         }
-        Err(ControllerError::Rejected {
-            code: ErrorCode::ThrottlingQuotaExceeded,
-            message: format!("the controller_mutation_rate quota is exceeded; retry in {debt:.1?}"),
-        })
+        Err(ServiceError::Rejected(
+            ErrorCode::ThrottlingQuotaExceeded,
+            format!("the controller_mutation_rate quota is exceeded; retry in {debt:.1?}"),
+        ))
     }
 
     /// Charges created or deleted partitions to the caller's mutation quota.
@@ -121,7 +110,7 @@ impl CallerScopedBrokerService {
         &self,
         mut request: CreateTopicsRequest,
         deadline: Instant,
-    ) -> MetadataChangeResult<CreateTopicsReply> {
+    ) -> ServiceResult<CreateTopicsReply> {
         let is_validate_only = request.validate_only;
         if !is_validate_only {
             self.enforce_mutation_quota(ApiKey::CreateTopics)?;
@@ -187,7 +176,7 @@ impl CallerScopedBrokerService {
         &self,
         mut request: DeleteTopicsRequest,
         deadline: Instant,
-    ) -> MetadataChangeResult<DeleteTopicsReply> {
+    ) -> ServiceResult<DeleteTopicsReply> {
         self.enforce_mutation_quota(ApiKey::DeleteTopics)?;
         let view = self.view();
         let mut rejected =
@@ -223,7 +212,7 @@ impl CallerScopedBrokerService {
         &self,
         mut request: CreatePartitionsRequest,
         deadline: Instant,
-    ) -> MetadataChangeResult<CreatePartitionsReply> {
+    ) -> ServiceResult<CreatePartitionsReply> {
         let is_validate_only = request.validate_only;
         if !is_validate_only {
             self.enforce_mutation_quota(ApiKey::CreatePartitions)?;
@@ -276,7 +265,7 @@ impl CallerScopedBrokerService {
         &self,
         mut request: AlterConfigsRequest,
         deadline: Instant,
-    ) -> MetadataChangeResult<AlterConfigsReply> {
+    ) -> ServiceResult<AlterConfigsReply> {
         let mut rejected = remove_rejected_items(&mut request.resources, |resource| {
             let denied = self.authorize_alteration(resource).err().map(of_item);
             denied
@@ -389,12 +378,12 @@ impl CallerScopedBrokerService {
         &self,
         request: ElectLeadersRequest,
         deadline: Instant,
-    ) -> MetadataChangeResult<ElectLeadersReply> {
-        let grant = self.authorize_cluster(Operation::Alter).map_err(not_allowed)?;
+    ) -> ServiceResult<ElectLeadersReply> {
+        let grant = self.authorize_cluster(Operation::Alter).map_err(denied)?;
         let names = request.partitions.iter().map(|partition| partition.name.as_str());
         self.audit_change("elect leaders", names);
         let controller = self.node(grant).controller();
-        controller.elect_leaders(request, deadline).await
+        Ok(controller.elect_leaders(request, deadline).await?)
     }
 
     /// Restores leaderless partitions that have no complete replica available, by electing the replicas that an
@@ -403,8 +392,8 @@ impl CallerScopedBrokerService {
         &self,
         request: RecoverPartitionsRequest,
         deadline: Instant,
-    ) -> MetadataChangeResult<RecoverPartitionsReply> {
-        let grant = self.authorize_cluster(Operation::Alter).map_err(not_allowed)?;
+    ) -> ServiceResult<RecoverPartitionsReply> {
+        let grant = self.authorize_cluster(Operation::Alter).map_err(denied)?;
         let named: Vec<String> = request
             .partitions
             .iter()
@@ -417,7 +406,7 @@ impl CallerScopedBrokerService {
             .collect();
         self.audit_change("recover partitions", named.iter().map(String::as_str));
         let controller = self.node(grant).controller();
-        controller.recover_partitions(request, deadline).await
+        Ok(controller.recover_partitions(request, deadline).await?)
     }
 
     /// Starts or cancels partition reassignments.
@@ -425,8 +414,8 @@ impl CallerScopedBrokerService {
         &self,
         request: AlterPartitionReassignmentsRequest,
         deadline: Instant,
-    ) -> MetadataChangeResult<AlterPartitionReassignmentsReply> {
-        let grant = self.authorize_cluster(Operation::Alter).map_err(not_allowed)?;
+    ) -> ServiceResult<AlterPartitionReassignmentsReply> {
+        let grant = self.authorize_cluster(Operation::Alter).map_err(denied)?;
         let named = request
             .partitions
             .iter()
@@ -436,7 +425,9 @@ impl CallerScopedBrokerService {
             named.map(|partition| partition.name.as_str()),
         );
         let controller = self.node(grant).controller();
-        controller.alter_partition_reassignments(request, deadline).await
+        Ok(controller
+            .alter_partition_reassignments(request, deadline)
+            .await?)
     }
 
     /// Starts or stops draining a broker, which moves all its replicas to other brokers.
@@ -444,35 +435,35 @@ impl CallerScopedBrokerService {
         &self,
         request: DrainBrokerRequest,
         deadline: Instant,
-    ) -> MetadataChangeResult<DrainBrokerReply> {
-        let grant = self.authorize_cluster(Operation::Alter).map_err(not_allowed)?;
+    ) -> ServiceResult<DrainBrokerReply> {
+        let grant = self.authorize_cluster(Operation::Alter).map_err(denied)?;
         self.audit_change("drain broker", [request.broker_id.to_string().as_str()]);
         let controller = self.node(grant).controller();
-        controller.drain_broker(request, deadline).await
+        Ok(controller.drain_broker(request, deadline).await?)
     }
 
     pub async fn unregister_broker(
         &self,
         request: UnregisterBrokerRequest,
         deadline: Instant,
-    ) -> MetadataChangeResult<UnregisterBrokerReply> {
-        let grant = self.authorize_cluster(Operation::Alter).map_err(not_allowed)?;
+    ) -> ServiceResult<UnregisterBrokerReply> {
+        let grant = self.authorize_cluster(Operation::Alter).map_err(denied)?;
         self.audit_change("unregister broker", [request.broker_id.to_string().as_str()]);
         let controller = self.node(grant).controller();
-        controller.unregister_broker(request, deadline).await
+        Ok(controller.unregister_broker(request, deadline).await?)
     }
 
     pub async fn update_features(
         &self,
         request: UpdateFeaturesRequest,
         deadline: Instant,
-    ) -> MetadataChangeResult<UpdateFeaturesReply> {
-        let grant = self.authorize_cluster(Operation::Alter).map_err(not_allowed)?;
+    ) -> ServiceResult<UpdateFeaturesReply> {
+        let grant = self.authorize_cluster(Operation::Alter).map_err(denied)?;
         let names = request.updates.iter().map(|update| update.name.as_str());
         self.audit_change("update features", names);
         let node = self.node(grant);
         super::upgrade_check::check_node_acls(node, &request.updates).await?;
-        node.controller().update_features(request, deadline).await
+        Ok(node.controller().update_features(request, deadline).await?)
     }
 }
 

@@ -4,12 +4,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use metadata::ClusterImage;
-use protocol::{CONSUMER_OFFSETS, ErrorCode, TRANSACTION_STATE};
+use protocol::{BrokerId, CONSUMER_OFFSETS, ErrorCode, TRANSACTION_STATE};
 use security::acl::Operation;
 
-use crate::coordinators::{CoordinatorLookupResult, located_in, transaction_located_in, transactions_served};
+use crate::coordinators::{located_in, transaction_located_in, transactions_served};
 use crate::service::access::AuthorizationGrant;
-use crate::service::{CallerScopedBrokerService, TopicRef};
+use crate::service::{CallerScopedBrokerService, ServiceError, ServiceResult, TopicRef, denied};
 
 /// The error message for a client if the cluster does not support transactions. The broker's log has the reason.
 const TRANSACTIONS_UNAVAILABLE_MESSAGE: &str =
@@ -30,7 +30,7 @@ impl CallerScopedBrokerService {
     /// Returns a metadata image in which all coordinators of a type can be [located](Self::locate). The first request
     /// creates their internal topic, which may take seconds. Clients ask after losing a coordinator, so if this broker
     /// has lost its connection to that coordinator too, this waits briefly for its successor.
-    pub async fn coordinators(&self, of: CoordinatorType) -> Result<Arc<ClusterImage>, (ErrorCode, String)> {
+    pub async fn coordinators(&self, of: CoordinatorType) -> ServiceResult<Arc<ClusterImage>> {
         let topic = match of {
             CoordinatorType::Group => {
                 self.broker(AuthorizationGrant::FREE)
@@ -55,12 +55,12 @@ impl CallerScopedBrokerService {
 
     /// The coordinator of `key`. A broker that appears to be down is not returned, because librdkafka (2.16) waits for
     /// it for up to the transaction timeout, even after learning of its successor.
-    pub fn locate(&self, of: CoordinatorType, image: &ClusterImage, key: &str) -> CoordinatorLookupResult {
+    pub fn locate(&self, of: CoordinatorType, image: &ClusterImage, key: &str) -> ServiceResult<BrokerId> {
         let requested = match of {
             CoordinatorType::Group => self.authorize_group(Operation::Describe, key),
             CoordinatorType::Transaction => self.authorize_transactional_id(Operation::Describe, key),
         };
-        let grant = requested.map_err(|rejected| (rejected, "not authorized".to_owned()))?;
+        let grant = requested.map_err(denied)?;
         let id = match of {
             CoordinatorType::Group => located_in(image, key),
             CoordinatorType::Transaction => transaction_located_in(image, key),
@@ -68,7 +68,7 @@ impl CallerScopedBrokerService {
         let lost = self.broker(grant).lost_leaders.lost_since(id);
         if lost.is_some_and(|since| since.elapsed() < DISCONNECTED_BROKER_BACKOFF) {
             let why = format!("broker {id} is the coordinator of {key}, but is unreachable");
-            return Err((ErrorCode::CoordinatorNotAvailable, why));
+            return Err(ServiceError::Rejected(ErrorCode::CoordinatorNotAvailable, why));
         }
         Ok(id)
     }

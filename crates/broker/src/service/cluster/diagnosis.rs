@@ -3,22 +3,22 @@
 use metadata::configs::node_keys;
 use protocol::grpc::v1::{AdvertisedBroker, DescribeListenerResponse, DiagnoseBrokerResponse};
 use protocol::wall_ms;
-use tonic::Status;
 
 use crate::config::HostPort;
-use crate::service::CallerScopedBrokerService;
 use crate::service::access::AuthorizationGrant;
+use crate::service::{CallerScopedBrokerService, ServiceError, ServiceResult};
 
 impl CallerScopedBrokerService {
     /// Describes the caller's listener. No permission is needed, because Metadata and SaslHandshake give every Kafka
     /// client this information.
-    pub fn describe_listener(&self) -> Result<DescribeListenerResponse, Status> {
+    pub fn describe_listener(&self) -> ServiceResult<DescribeListenerResponse> {
         let mut listeners = self.broker(AuthorizationGrant::FREE).config.listeners.iter();
         let listener = listeners.find(|listener| listener.name == self.listener());
         let listener = listener.ok_or_else(|| {
-            Status::invalid_argument(
+            ServiceError::InvalidArgument(
                 "this is not a client port: the request did not arrive on one \
-         of this broker's client listeners",
+         of this broker's client listeners"
+                    .to_owned(),
             )
         })?;
         let image = self.image();
@@ -58,7 +58,7 @@ impl CallerScopedBrokerService {
 
     /// Returns the facts about this broker that `ottla doctor` checks. The result is identical for all callers that may
     /// describe the cluster, so pass it through [`Self::hide_share_windows`].
-    pub async fn diagnose(&self, grant: AuthorizationGrant) -> Result<DiagnoseBrokerResponse, Status> {
+    pub async fn diagnose(&self, grant: AuthorizationGrant) -> ServiceResult<DiagnoseBrokerResponse> {
         Ok(DiagnoseBrokerResponse {
             stalled_share_windows: self.stalled_share_windows(grant),
             ..self.broker(grant).diagnostics.diagnose().await?

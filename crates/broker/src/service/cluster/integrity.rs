@@ -12,9 +12,10 @@ use protocol::grpc::v1::{
 use protocol::{BrokerId, ErrorCode, Offset, ProducerId, TopicPartition, batch::TransactionOutcome, wall_ms};
 use replication::{Partition, RepairState, ReplicaDamage};
 use security::acl::Operation;
-use tonic::Status;
 
-use crate::service::{AuthorizationGrant, CallerScopedBrokerService, ForwardingPolicy};
+use crate::service::{
+    AuthorizationGrant, CallerScopedBrokerService, ForwardingPolicy, ServiceError, ServiceResult, denied,
+};
 
 /// The most damaged ranges in one response.
 const MAX_RANGES: usize = 100;
@@ -50,14 +51,14 @@ fn most_severe(mut ranges: Vec<DamagedOffsets>) -> Vec<DamagedOffsets> {
 }
 
 /// The outcomes that the operator has chosen.
-fn outcomes(request: &SkipDamagedRecordsRequest) -> Result<HashMap<ProducerId, TransactionOutcome>, Status> {
+fn outcomes(request: &SkipDamagedRecordsRequest) -> ServiceResult<HashMap<ProducerId, TransactionOutcome>> {
     let commits = request.commit_producer_ids.iter();
     let mut chosen: HashMap<_, _> = commits
         .map(|&id| (ProducerId(id), TransactionOutcome::Commit))
         .collect();
     for &id in &request.abort_producer_ids {
         if chosen.insert(ProducerId(id), TransactionOutcome::Abort) == Some(TransactionOutcome::Commit) {
-            return Err(Status::invalid_argument(format!(
+            return Err(ServiceError::InvalidArgument(format!(
                 "producer {id} cannot both commit and abort; choose one"
             )));
         }
@@ -82,10 +83,6 @@ async fn list_records(
         anyhow::Ok((RecordHashes { offsets, hashes }, next))
     })
     .await?
-}
-
-fn denied(code: ErrorCode) -> Status {
-    Status::permission_denied(format!("{code}: not authorized"))
 }
 
 impl CallerScopedBrokerService {
@@ -135,13 +132,9 @@ impl CallerScopedBrokerService {
         })
     }
 
-    fn online_replica(
-        &self,
-        grant: AuthorizationGrant,
-        tp: TopicPartition,
-    ) -> Result<Arc<Partition>, Status> {
+    fn online_replica(&self, grant: AuthorizationGrant, tp: TopicPartition) -> ServiceResult<Arc<Partition>> {
         self.broker(grant).replicas.partition(tp).map_err(|code| {
-            Status::failed_precondition(format!(
+            ServiceError::FailedPrecondition(format!(
                 "{code}: broker {} has no online replica of the partition",
                 self.broker_id()
             ))
@@ -154,16 +147,12 @@ impl CallerScopedBrokerService {
         tp: TopicPartition,
         request: VerifyReplicaRequest,
         forwarding: ForwardingPolicy,
-    ) -> Result<VerifyReplicaResponse, Status> {
+    ) -> ServiceResult<VerifyReplicaResponse> {
         let grant = self.authorize_cluster(Operation::Alter).map_err(denied)?;
         let broker = BrokerId(request.broker_id);
         if broker != self.broker_id() && forwarding == ForwardingPolicy::Cluster {
-            return Ok(self
-                .peer(broker, FORWARD_TIMEOUT)
-                .await?
-                .verify_replica(request)
-                .await?
-                .into_inner());
+            let mut peer = self.peer(broker, FORWARD_TIMEOUT).await?;
+            return Ok(peer.verify_replica(request).await?.into_inner());
         }
         let replica = self.online_replica(grant, tp)?;
         let end = Offset(request.end_offset).min(replica.offsets().log_end);
@@ -171,11 +160,11 @@ impl CallerScopedBrokerService {
         let mut read = VerifyReplicaResponse::default();
         if request.list_records {
             let listed = list_records(&replica, start, end).await;
-            let (records, next) = listed.map_err(|error| Status::unavailable(error.to_string()))?;
+            let (records, next) = listed.map_err(|error| ServiceError::Unavailable(error.to_string()))?;
             (read.records, read.next_offset) = (Some(records), (next < end).then_some(next.get()));
         } else {
             let verified = replica.verify(start, end, VERIFY_BYTES).await;
-            let verified = verified.map_err(|error| Status::unavailable(error.to_string()))?;
+            let verified = verified.map_err(|error| ServiceError::Unavailable(error.to_string()))?;
             read.next_offset = verified.next.map(Offset::get);
             (read.bytes, read.digest) = (verified.bytes, verified.digest);
         }
@@ -203,12 +192,12 @@ impl CallerScopedBrokerService {
         tp: TopicPartition,
         request: SkipDamagedRecordsRequest,
         forwarding: ForwardingPolicy,
-    ) -> Result<SkipDamagedRecordsResponse, Status> {
+    ) -> ServiceResult<SkipDamagedRecordsResponse> {
         let grant = self.authorize_cluster(Operation::Alter).map_err(denied)?;
         let image = self.image();
         let found = image.topics.get(&tp.topic_id).zip(image.partition(tp));
         let (topic, partition) =
-            found.ok_or_else(|| Status::not_found(format!("partition {tp} does not exist")))?;
+            found.ok_or_else(|| ServiceError::NotFound(format!("partition {tp} does not exist")))?;
         self.view()
             .authorize_topic(topic.name.as_str(), Operation::Delete)
             .map_err(denied)?;
@@ -221,19 +210,15 @@ impl CallerScopedBrokerService {
             .leader
             .filter(|&leader| leader != self.broker_id() && forwarding == ForwardingPolicy::Cluster)
         {
-            return Ok(self
-                .peer(leader, FORWARD_TIMEOUT)
-                .await?
-                .skip_damaged_records(request)
-                .await?
-                .into_inner());
+            let mut peer = self.peer(leader, FORWARD_TIMEOUT).await?;
+            return Ok(peer.skip_damaged_records(request).await?.into_inner());
         }
         let replica = self.online_replica(grant, tp)?;
         let skipped = replica
             .skip_damaged(start, end, request.force, outcomes(&request)?)
             .await;
-        let skipped =
-            skipped.map_err(|error| Status::failed_precondition(format!("{}: {error}", error.code())))?;
+        let skipped = skipped
+            .map_err(|error| ServiceError::FailedPrecondition(format!("{}: {error}", error.code())))?;
         let describe = |range| {
             to_wire(
                 &replica,

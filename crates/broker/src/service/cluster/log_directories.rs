@@ -10,20 +10,7 @@ use security::acl::Operation;
 use storage::{RemoveStrayError, StrayLog, StrayReason};
 use tokio::time::Instant;
 
-use crate::service::CallerScopedBrokerService;
-
-/// Why a stray log (a partition directory that the metadata no longer assigns here) was not deleted.
-#[derive(Debug, thiserror::Error)]
-pub enum RemoveStrayLogError {
-    #[error("not authorized")]
-    NotAllowed,
-    #[error("{name} stays: {why}")]
-    Needed { name: String, why: String },
-    #[error(transparent)]
-    Refused(#[from] RemoveStrayError),
-    #[error("failed to remove the stray replica: {0}")]
-    Panicked(#[from] tokio::task::JoinError),
-}
+use crate::service::{CallerScopedBrokerService, ServiceError, ServiceResult, denied};
 
 impl CallerScopedBrokerService {
     /// This broker's log directories, with the logs in each.
@@ -62,17 +49,24 @@ impl CallerScopedBrokerService {
     }
 
     /// Removes the named stray log, unless it may still be needed.
-    pub async fn remove_stray(&self, name: String) -> Result<StrayLog, RemoveStrayLogError> {
-        let grant = self.authorize_cluster(Operation::Alter);
-        let grant = grant.map_err(|_| RemoveStrayLogError::NotAllowed)?;
+    pub async fn remove_stray(&self, name: String) -> ServiceResult<StrayLog> {
+        let grant = self.authorize_cluster(Operation::Alter).map_err(denied)?;
         self.audit_change("remove stray replica", [name.as_str()]);
         let logs = Arc::clone(&self.broker(grant).logs);
         if let Some(log) = logs.aside().into_iter().find(|log| log.name == name)
             && let Some(why) = is_needed(log.topic_id.zip(log.partition), log.reason, &self.image())
         {
-            return Err(RemoveStrayLogError::Needed { name, why });
+            return Err(ServiceError::FailedPrecondition(format!("{name} stays: {why}")));
         }
-        Ok(tokio::task::spawn_blocking(move || logs.remove_stray(&name)).await??)
+        let removed = tokio::task::spawn_blocking(move || logs.remove_stray(&name)).await;
+        let panicked = |error| ServiceError::Internal(format!("failed to remove the stray replica: {error}"));
+        removed.map_err(panicked)?.map_err(|error| match error {
+            RemoveStrayError::Unknown(_) => ServiceError::NotFound(format!(
+                "{error}: `ottla brokers describe {}` lists the names of its stray replicas",
+                self.broker_id()
+            )),
+            RemoveStrayError::Storage(_) => ServiceError::Unavailable(error.to_string()),
+        })
     }
 }
 

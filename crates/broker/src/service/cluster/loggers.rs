@@ -7,11 +7,11 @@ use protocol::grpc::v1::{AlterConfig, ConfigOp};
 use security::acl::Operation;
 
 use crate::log_levels;
-use crate::service::CallerScopedBrokerService;
+use crate::service::{CallerScopedBrokerService, ServiceError, ServiceResult, denied};
 
 impl CallerScopedBrokerService {
     /// The level of each logger. `node` must be this node's id.
-    pub fn log_levels(&self, node: &str) -> Result<BTreeMap<String, &'static str>, (ErrorCode, String)> {
+    pub fn log_levels(&self, node: &str) -> ServiceResult<BTreeMap<String, &'static str>> {
         self.authorize_loggers(Operation::DescribeConfigs, node)?;
         Ok(log_levels::describe())
     }
@@ -22,7 +22,7 @@ impl CallerScopedBrokerService {
         node: &str,
         changes: &[AlterConfig],
         validate_only: bool,
-    ) -> Result<(), (ErrorCode, String)> {
+    ) -> ServiceResult<()> {
         // Kafka's controllers and brokers differ in the same way.
         let operation = if self.is_on_controller() {
             Operation::ClusterAction
@@ -33,7 +33,7 @@ impl CallerScopedBrokerService {
         let levels = changes.iter().map(|change| match change.op() {
             ConfigOp::Set => Ok((change.key.as_str(), change.value.as_deref())),
             ConfigOp::Delete => Ok((change.key.as_str(), None)),
-            _ => Err((
+            _ => Err(ServiceError::Rejected(
                 ErrorCode::InvalidRequest,
                 "a log level is not a list; set it or delete it".to_owned(),
             )),
@@ -42,17 +42,16 @@ impl CallerScopedBrokerService {
         if !validate_only {
             self.audit_change("alter log levels", levels.iter().map(|&(logger, _)| logger));
         }
-        log_levels::alter(&levels, validate_only)
+        Ok(log_levels::alter(&levels, validate_only)?)
     }
 
-    fn authorize_loggers(&self, operation: Operation, node: &str) -> Result<(), (ErrorCode, String)> {
-        self.authorize_cluster(operation)
-            .map_err(|code| (code, "not authorized".to_owned()))?;
+    fn authorize_loggers(&self, operation: Operation, node: &str) -> ServiceResult<()> {
+        self.authorize_cluster(operation).map_err(denied)?;
         let me = self.broker_id();
         if node.parse() == Ok(me.get()) {
             return Ok(());
         }
-        Err((
+        Err(ServiceError::Rejected(
             ErrorCode::InvalidRequest,
             format!(
                 "this is node {me}, not \"{node:.20}\"; send the request to the node whose loggers it names"

@@ -27,27 +27,9 @@ use security::acl::Operation;
 use tokio::time::Instant;
 
 use super::access::AuthorizationGrant;
-use super::{AuthorizedMetadataView, CallerScopedBrokerService, TopicRef, not_allowed};
-use crate::control_plane::controller_client::ControllerError;
-use crate::control_plane::session::MetadataImageStore;
-
-/// The broker has not reached a controller since it started. Its empty metadata image must not be reported as a cluster
-/// without topics.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error(
-    "this broker has no metadata yet, because it has not reached an active controller since it started. Check \
-     that a majority of controller.quorum.voters is running, or use another broker"
-)]
-pub struct NoMetadataYet;
-
-/// The current metadata image, or an error if no metadata has arrived yet.
-fn known_image(images: &MetadataImageStore) -> Result<Arc<ClusterImage>, NoMetadataYet> {
-    let image = images.current();
-    if image.offset.is_none() {
-        return Err(NoMetadataYet);
-    }
-    Ok(image)
-}
+use super::{
+    AuthorizedMetadataView, CallerScopedBrokerService, ServiceError, ServiceResult, TopicRef, denied,
+};
 
 impl CallerScopedBrokerService {
     /// This broker's id.
@@ -66,8 +48,15 @@ impl CallerScopedBrokerService {
     }
 
     /// The current metadata image, filtered by the caller's permissions, or an error if no metadata has arrived yet.
-    pub fn known_view(&self) -> Result<AuthorizedMetadataView, NoMetadataYet> {
-        known_image(self.node(AuthorizationGrant::FREE).images()).map(|image| self.view_of(image))
+    pub fn known_view(&self) -> ServiceResult<AuthorizedMetadataView> {
+        let image = self.image();
+        // The empty image must not be reported as a cluster without topics.
+        if image.offset.is_none() {
+            let why = "this broker has no metadata yet, because it has not reached an active controller since it started. Check \
+                       that a majority of controller.quorum.voters is running, or use another broker";
+            return Err(ServiceError::Unavailable(why.to_owned()));
+        }
+        Ok(self.view_of(image))
     }
 
     /// The caller's view of the cluster metadata, for a Metadata response about the `requested` topics or about all
@@ -121,20 +110,18 @@ impl CallerScopedBrokerService {
     }
 
     /// Describes the controllers and their positions in the metadata log.
-    pub async fn describe_quorum(&self, deadline: Instant) -> Result<DescribeQuorumReply, ControllerError> {
-        let grant = self.authorize_cluster(Operation::Describe).map_err(not_allowed)?;
+    pub async fn describe_quorum(&self, deadline: Instant) -> ServiceResult<DescribeQuorumReply> {
+        let grant = self.authorize_cluster(Operation::Describe).map_err(denied)?;
         let controller = self.node(grant).controller();
-        controller
-            .describe_quorum(DescribeQuorumRequest {}, deadline)
-            .await
+        let request = DescribeQuorumRequest {};
+        Ok(controller.describe_quorum(request, deadline).await?)
     }
     /// Describes the reassignments that the controller makes automatically to replace lost replicas, drain brokers and
     /// balance load.
-    pub async fn describe_balance(&self, deadline: Instant) -> Result<DescribeBalanceReply, ControllerError> {
-        let grant = self.authorize_cluster(Operation::Describe).map_err(not_allowed)?;
+    pub async fn describe_balance(&self, deadline: Instant) -> ServiceResult<DescribeBalanceReply> {
+        let grant = self.authorize_cluster(Operation::Describe).map_err(denied)?;
         let controller = self.node(grant).controller();
-        controller
-            .describe_balance(DescribeBalanceRequest {}, deadline)
-            .await
+        let request = DescribeBalanceRequest {};
+        Ok(controller.describe_balance(request, deadline).await?)
     }
 }

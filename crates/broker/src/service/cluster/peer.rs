@@ -7,8 +7,8 @@ use security::acl::Operation;
 use tonic::Status;
 
 use crate::peers::admin::PeerAdminClient;
-use crate::service::CallerScopedBrokerService;
 use crate::service::access::AuthorizationGrant;
+use crate::service::{CallerScopedBrokerService, ServiceError, ServiceResult};
 
 impl CallerScopedBrokerService {
     /// An admin client for broker `id`, with `timeout` as its request timeout. An error means that nothing was sent.
@@ -21,13 +21,13 @@ impl CallerScopedBrokerService {
     }
 
     /// Starts the controlled shutdown of this or another broker.
-    pub async fn shut_down_broker(&self, id: BrokerId) -> Result<(), Status> {
+    pub async fn shut_down_broker(&self, id: BrokerId) -> ServiceResult<()> {
         let allowed = self.authorize_cluster(Operation::Alter);
-        let grant = allowed.map_err(|_| Status::permission_denied("not authorized to shut down brokers"))?;
+        let grant = allowed.map_err(|_| ServiceError::NotAuthorizedTo("shut down brokers"))?;
         if id == self.broker_id() {
             self.check_quorum_survives_shutdown(grant).await?;
         }
         self.audit_change("shut down broker", [id.to_string().as_str()]);
-        self.broker(grant).shutdown.end(id).await
+        Ok(self.broker(grant).shutdown.end(id).await?)
     }
 }

@@ -10,12 +10,10 @@ use protocol::grpc::v1::{
 };
 use security::acl::Operation;
 use tokio::time::Instant;
-use tonic::Status;
 
-use super::changes::not_allowed;
 use crate::control_plane::controller_client::ControllerError;
-use crate::service::CallerScopedBrokerService;
 use crate::service::access::AuthorizationGrant;
+use crate::service::{CallerScopedBrokerService, ServiceError, ServiceResult, denied};
 use crate::serving_node::{KnownQuorum, ServingNode};
 
 /// How long a shutdown request waits for the active controller to confirm that the quorum keeps its majority without
@@ -53,11 +51,11 @@ impl CallerScopedBrokerService {
         cluster_id: Option<&str>,
         request: AddVoterRequest,
         deadline: Instant,
-    ) -> Result<AddVoterReply, ControllerError> {
+    ) -> ServiceResult<AddVoterReply> {
         let grant = self.may_change_quorum(cluster_id)?;
         self.audit_change("add controller", [request.address.as_str()]);
         let controller = self.node(grant).controller();
-        controller.add_voter(request, deadline).await
+        Ok(controller.add_voter(request, deadline).await?)
     }
 
     /// Removes a controller from the quorum. If `cluster_id` is given, it must match this cluster.
@@ -66,42 +64,32 @@ impl CallerScopedBrokerService {
         cluster_id: Option<&str>,
         request: RemoveVoterRequest,
         deadline: Instant,
-    ) -> Result<RemoveVoterReply, ControllerError> {
+    ) -> ServiceResult<RemoveVoterReply> {
         let grant = self.may_change_quorum(cluster_id)?;
         self.audit_change("remove controller", [request.node_id.to_string().as_str()]);
         let controller = self.node(grant).controller();
-        controller.remove_voter(request, deadline).await
+        Ok(controller.remove_voter(request, deadline).await?)
     }
 
     /// Removes a controller from the quorum by its node id alone. As in Kafka, the active controller is refused.
-    pub async fn unregister_controller(
-        &self,
-        node_id: i32,
-        deadline: Instant,
-    ) -> Result<(), ControllerError> {
+    pub async fn unregister_controller(&self, node_id: i32, deadline: Instant) -> ServiceResult<()> {
         let controller = self.node(self.may_change_quorum(None)?).controller();
         let quorum = controller
             .describe_quorum(DescribeQuorumRequest {}, deadline)
             .await?;
         if quorum.leader_id == node_id {
-            return Err(ControllerError::Rejected {
-                code: ErrorCode::InvalidRequest,
-                message: format!(
-                    "controller {node_id} is the active controller; stop it before unregistering it"
-                ),
-            });
+            return Err(ServiceError::Rejected(
+                ErrorCode::InvalidRequest,
+                format!("controller {node_id} is the active controller; stop it before unregistering it"),
+            ));
         }
         let remove = RemoveVoterRequest {
             node_id,
             ..RemoveVoterRequest::default()
         };
         match self.remove_voter(None, remove, deadline).await {
-            Err(ControllerError::Rejected {
-                code: ErrorCode::VoterNotFound,
-                message,
-            }) => {
-                let code = ErrorCode::ControllerIdNotRegistered;
-                Err(ControllerError::Rejected { code, message })
+            Err(ServiceError::Rejected(ErrorCode::VoterNotFound, why)) => {
+                Err(ServiceError::Rejected(ErrorCode::ControllerIdNotRegistered, why))
             }
             removed => removed.map(drop),
         }
@@ -111,7 +99,7 @@ impl CallerScopedBrokerService {
     pub(in crate::service) async fn check_quorum_survives_shutdown(
         &self,
         grant: AuthorizationGrant,
-    ) -> Result<(), Status> {
+    ) -> ServiceResult<()> {
         let broker = self.broker(grant);
         let roles = broker.config.node_defaults.value(node_keys::PROCESS_ROLES.name);
         if !roles.is_some_and(|roles| list_items(roles).contains(&"controller")) {
@@ -125,16 +113,16 @@ impl CallerScopedBrokerService {
             .await
         {
             Ok(_) => Ok(()),
-            Err(ControllerError::Rejected { message, .. }) => Err(Status::failed_precondition(message)),
-            Err(error) => Err(Status::failed_precondition(format!(
+            Err(ControllerError::Rejected { message, .. }) => Err(ServiceError::FailedPrecondition(message)),
+            Err(error) => Err(ServiceError::FailedPrecondition(format!(
                 "node {node_id} is also a controller, and the check whether the quorum survives its shutdown \
                  failed: {error}. To stop the node anyway, send it SIGTERM"
             ))),
         }
     }
 
-    fn may_change_quorum(&self, cluster_id: Option<&str>) -> Result<AuthorizationGrant, ControllerError> {
-        let grant = self.authorize_cluster(Operation::Alter).map_err(not_allowed)?;
+    fn may_change_quorum(&self, cluster_id: Option<&str>) -> ServiceResult<AuthorizationGrant> {
+        let grant = self.authorize_cluster(Operation::Alter).map_err(denied)?;
         let own = self
             .node(AuthorizationGrant::FREE)
             .images()
@@ -142,10 +130,10 @@ impl CallerScopedBrokerService {
             .cluster_id
             .clone();
         match (cluster_id, own) {
-            (Some(wanted), Some(own)) if wanted != own.as_str() => Err(ControllerError::Rejected {
-                code: ErrorCode::InconsistentClusterId,
-                message: format!("this is cluster {own}, not {}", wanted.escape_default()),
-            }),
+            (Some(wanted), Some(own)) if wanted != own.as_str() => Err(ServiceError::Rejected(
+                ErrorCode::InconsistentClusterId,
+                format!("this is cluster {own}, not {}", wanted.escape_default()),
+            )),
             _ => Ok(grant),
         }
     }

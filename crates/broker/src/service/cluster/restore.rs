@@ -1,4 +1,4 @@
-//! Restores topics, ACLs, quotas and group offsets from the backups in the object store.
+//! Restores topics, ACLs, quotas and group offsets from the backups in the object store. Repeating a failed restore is safe.
 //!
 //! The store may hold other clusters' records, so even listing the backups needs Alter on the cluster.
 
@@ -17,13 +17,11 @@ use protocol::grpc::v1::{
     TierBackup, TierClaimMode, VerifyTierBackupRequest, VerifyTierBackupResponse,
 };
 use security::acl::Operation;
-use tiering::CommitError;
-use tiering::backup::{Backups, RestoreError, TopicRestore};
+use tiering::backup::{Backups, TopicRestore};
 use tokio::time::Instant;
 
-use crate::control_plane::controller_client::ControllerError;
 use crate::service::backup::back_up_now;
-use crate::service::{AuthorizationGrant, CallerScopedBrokerService, not_allowed};
+use crate::service::{AuthorizationGrant, CallerScopedBrokerService, ServiceError, ServiceResult, denied};
 
 /// The timeout for one request to the controller.
 pub(super) const TIMEOUT: Duration = Duration::from_secs(30);
@@ -36,41 +34,26 @@ const FIRST_CUT_TIMEOUT: Duration = Duration::from_secs(10);
 /// The maximum number of groups whose failure is listed.
 const MAX_FAILURES: usize = 100;
 
-/// Why a restore failed. Repeating it is safe.
-#[derive(Debug, thiserror::Error)]
-pub enum RestoreOperationError {
-    #[error(transparent)]
-    Backup(#[from] RestoreError),
-    #[error(transparent)]
-    Commit(#[from] CommitError),
-    #[error(transparent)]
-    Controller(#[from] ControllerError),
-    #[error("{0}")]
-    Rejected(String),
-}
-
-pub(super) type RestoreResult<T> = Result<T, RestoreOperationError>;
-
-pub(super) fn check_all(results: impl IntoIterator<Item = KafkaError>) -> RestoreResult<()> {
+pub(super) fn check_all(results: impl IntoIterator<Item = KafkaError>) -> ServiceResult<()> {
     let failed = results.into_iter().find(|result| result.code != 0);
     failed.map_or(Ok(()), |failed| {
-        Err(RestoreOperationError::Rejected(failed.message))
+        Err(ServiceError::FailedPrecondition(failed.message))
     })
 }
 
 impl CallerScopedBrokerService {
-    pub(super) fn backups(&self) -> RestoreResult<(Backups<'_>, AuthorizationGrant)> {
-        let grant = self.authorize_cluster(Operation::Alter).map_err(not_allowed)?;
+    pub(super) fn backups(&self) -> ServiceResult<(Backups<'_>, AuthorizationGrant)> {
+        let grant = self.authorize_cluster(Operation::Alter).map_err(denied)?;
         Ok((self.broker(grant).tiering.backups(), grant))
     }
 
     /// Lists the clusters that have a backup in this broker's store.
-    pub async fn list_tier_backups(&self) -> RestoreResult<Vec<TierBackup>> {
+    pub async fn list_tier_backups(&self) -> ServiceResult<Vec<TierBackup>> {
         Ok(self.backups()?.0.list_backups().await?)
     }
 
     /// Creates a topic from a backup. A topic that was not tiered is created empty, unless it exists.
-    pub async fn restore_topic(&self, request: &RestoreTopicRequest) -> RestoreResult<RestoreTopicResponse> {
+    pub async fn restore_topic(&self, request: &RestoreTopicRequest) -> ServiceResult<RestoreTopicResponse> {
         let (backups, grant) = self.backups()?;
         let TopicRestore { change, mut response } = backups.prepare_restore(request).await?;
         let (topic, image) = (change.topic.clone().unwrap_or_default(), self.image());
@@ -81,7 +64,7 @@ impl CallerScopedBrokerService {
             response.existed =
                 change.directories.is_empty() || image.tiering.topics.get(id).is_some_and(is_restored);
             if !response.existed {
-                return Err(RestoreOperationError::Rejected(format!(
+                return Err(ServiceError::FailedPrecondition(format!(
                     "topic {} already exists: restore the backup under another name with --topic and --as, or delete it",
                     topic.name
                 )));
@@ -89,7 +72,7 @@ impl CallerScopedBrokerService {
         }
         let step = format!("{}/topic/{}", request.source, topic.name);
         if request.only_once && !response.existed && backups.is_finished(&step) {
-            return Err(RestoreOperationError::Rejected(
+            return Err(ServiceError::FailedPrecondition(
                 "it was deleted after an earlier restore; pass --again, or restore it alone with --topic"
                     .to_owned(),
             ));
@@ -128,7 +111,7 @@ impl CallerScopedBrokerService {
     pub async fn restore_access_rules(
         &self,
         request: &RestoreAccessRulesRequest,
-    ) -> RestoreResult<RestoreAccessRulesResponse> {
+    ) -> ServiceResult<RestoreAccessRulesResponse> {
         let backups = self.backups()?.0;
         let backup = backups.cluster_backup(&request.source).await?;
         let [acls_step, quotas_step] = ["acls", "quotas"].map(|step| format!("{}/{step}", request.source));
@@ -183,7 +166,7 @@ impl CallerScopedBrokerService {
     pub async fn restore_group_offsets(
         &self,
         request: &RestoreGroupOffsetsRequest,
-    ) -> RestoreResult<RestoreGroupOffsetsResponse> {
+    ) -> ServiceResult<RestoreGroupOffsetsResponse> {
         let (backups, grant) = self.backups()?;
         let (image, mut ends, mut steps) = (self.image(), HashMap::new(), HashMap::new());
         for topic in &request.topics {
@@ -293,7 +276,7 @@ impl CallerScopedBrokerService {
         &self,
         topic: &str,
         abandons_others: bool,
-    ) -> RestoreResult<Vec<String>> {
+    ) -> ServiceResult<Vec<String>> {
         let (backups, _) = self.backups()?;
         self.audit_change("adopt tiered objects", [topic]);
         Ok(backups.adopt(topic, abandons_others).await?)
@@ -303,12 +286,12 @@ impl CallerScopedBrokerService {
     pub async fn verify_tier_backup(
         &self,
         request: &VerifyTierBackupRequest,
-    ) -> RestoreResult<VerifyTierBackupResponse> {
+    ) -> ServiceResult<VerifyTierBackupResponse> {
         Ok(self.backups()?.0.verify(request).await?)
     }
 
     /// Makes this cluster the owner of its directory in the store, or replaces a lost store.
-    pub async fn claim_tier_store(&self, mode: TierClaimMode) -> RestoreResult<()> {
+    pub async fn claim_tier_store(&self, mode: TierClaimMode) -> ServiceResult<()> {
         let (backups, _) = self.backups()?;
         self.audit_change("claim object store", [mode.as_str_name()]);
         Ok(backups.claim(mode).await?)

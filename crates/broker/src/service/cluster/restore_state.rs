@@ -9,10 +9,8 @@ use protocol::grpc::v1::{
 };
 use tokio::time::Instant;
 
-use super::restore::{
-    CHANGES_PER_REQUEST, RestoreOperationError, RestoreResult, TIMEOUT, VISIBLE_MS, check_all,
-};
-use crate::service::{CallerScopedBrokerService, backup};
+use super::restore::{CHANGES_PER_REQUEST, TIMEOUT, VISIBLE_MS, check_all};
+use crate::service::{CallerScopedBrokerService, ServiceError, ServiceResult, backup};
 
 /// The maximum number of groups or subscriptions in one request to the controller.
 const RESOURCES_PER_REQUEST: usize = 200;
@@ -22,7 +20,7 @@ impl CallerScopedBrokerService {
     pub async fn restore_cluster_state(
         &self,
         request: &RestoreClusterStateRequest,
-    ) -> RestoreResult<RestoreClusterStateResponse> {
+    ) -> ServiceResult<RestoreClusterStateResponse> {
         let ((backups, grant), source) = (self.backups()?, request.source.as_str());
         let cluster = backups.cluster_backup(source).await?;
         let step = format!("{source}/{}", request.part().as_str_name());
@@ -34,7 +32,7 @@ impl CallerScopedBrokerService {
         }
         let restored = match request.part() {
             ClusterStatePart::Unspecified => {
-                return Err(RestoreOperationError::Rejected(
+                return Err(ServiceError::FailedPrecondition(
                     "the request names no known part".to_owned(),
                 ));
             }
@@ -47,7 +45,7 @@ impl CallerScopedBrokerService {
                 };
                 self.audit_change("restore schemas", [source]);
                 let written = backup::schemas::restore(self.broker(grant), &schemas).await;
-                written.map_err(|error| RestoreOperationError::Rejected(format!("{error:#}")))?;
+                written.map_err(|error| ServiceError::FailedPrecondition(format!("{error:#}")))?;
                 schemas.records.len()
             }
         };
@@ -58,7 +56,7 @@ impl CallerScopedBrokerService {
         })
     }
 
-    async fn restore_settings(&self, backup: &ClusterBackup) -> RestoreResult<usize> {
+    async fn restore_settings(&self, backup: &ClusterBackup) -> ServiceResult<usize> {
         let mut by_resource = BTreeMap::<_, Vec<_>>::new();
         for setting in &backup.settings {
             by_resource
@@ -98,13 +96,13 @@ impl CallerScopedBrokerService {
     }
 
     /// A user that exists here keeps its password, because the operator may be using it.
-    async fn restore_users(&self, backup: &ClusterBackup) -> RestoreResult<usize> {
+    async fn restore_users(&self, backup: &ClusterBackup) -> ServiceResult<usize> {
         if backup
             .omitted
             .iter()
             .any(|kind| kind == StateKind::Users.treatment().name)
         {
-            return Err(RestoreOperationError::Rejected(
+            return Err(ServiceError::FailedPrecondition(
                 "the backup has no SCRAM users, because its brokers lacked ottla.tier.backup.users=true; create them again".to_owned(),
             ));
         }

@@ -11,7 +11,7 @@ use security::Principal;
 use security::acl::{AclResource, AclSubject, CLUSTER, Operation, ResourceType};
 use server::listener::has_node_address_acls;
 
-use crate::control_plane::controller_client::ControllerError;
+use crate::service::{ServiceError, ServiceResult};
 use crate::serving_node::ServingNode;
 
 /// The addresses of a sole controller that applies the ACLs to its own machine.
@@ -25,10 +25,7 @@ async fn guarded_machine(node: &ServingNode, image: &ClusterImage) -> Option<Vec
 }
 
 /// Checks the addresses that the brokers advertise to nodes. A broker behind NAT may connect from another.
-pub(super) async fn check_node_acls(
-    node: &ServingNode,
-    updates: &[FeatureUpdate],
-) -> Result<(), ControllerError> {
+pub(super) async fn check_node_acls(node: &ServingNode, updates: &[FeatureUpdate]) -> ServiceResult<()> {
     let (image, principal) = (node.images().current(), Principal::anonymous());
     let enables_acls = image.metadata_version() < ANONYMOUS_NODE_ACLS
         && updates
@@ -82,13 +79,13 @@ pub(super) async fn check_node_acls(
     if denied.is_empty() {
         return Ok(());
     }
-    Err(ControllerError::Rejected {
-        code: ErrorCode::InvalidUpdateVersion,
-        message: format!(
+    Err(ServiceError::Rejected(
+        ErrorCode::InvalidUpdateVersion,
+        format!(
             "from {METADATA_VERSION} {ANONYMOUS_NODE_ACLS}, the ACLs apply to the controller listener, and would lock out {}; \
              run `ottla acls add --principal {principal} --cluster --operation cluster-action --host ADDRESS` for every node, \
              and upgrade again",
             denied.join(", ")
         ),
-    })
+    ))
 }

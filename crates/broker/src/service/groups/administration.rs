@@ -163,8 +163,8 @@ pub(super) fn unknown_outcome(group: &str, why: &str) -> KafkaError {
 
 /// Returns the reason if this coordinator error leaves the outcome of a write unknown. The record may then be in the
 /// log, where the next coordinator will find it.
-pub(super) fn unknown_outcome_reason(code: i16) -> Option<&'static str> {
-    match ErrorCode::from_code(code)? {
+pub(super) fn unknown_outcome_reason(code: ErrorCode) -> Option<&'static str> {
+    match code {
         ErrorCode::NotCoordinator => Some("the group's coordinator changed during the request"),
         ErrorCode::CoordinatorNotAvailable => Some("the coordinator's write failed or timed out"),
         _ => None,
@@ -269,14 +269,14 @@ mod tests {
     #[test]
     fn an_unconfirmed_write_has_an_unknown_outcome() {
         for unknown in [ErrorCode::NotCoordinator, ErrorCode::CoordinatorNotAvailable] {
-            assert!(unknown_outcome_reason(unknown.code()).is_some());
+            assert!(unknown_outcome_reason(unknown).is_some());
         }
         for known in [
             ErrorCode::None,
             ErrorCode::CoordinatorLoadInProgress,
             ErrorCode::NonEmptyGroup,
         ] {
-            assert!(unknown_outcome_reason(known.code()).is_none());
+            assert!(unknown_outcome_reason(known).is_none());
         }
     }
 

@@ -11,7 +11,7 @@ use tonic::Status;
 use super::administration::{
     GroupAdminCall, GroupAdminCallIdempotency, unknown_outcome, unknown_outcome_reason,
 };
-use super::group_error;
+use super::{error_code, group_error};
 use crate::service::CallerScopedBrokerService;
 use coordinator::group::{GroupReply, GroupRequest};
 
@@ -38,14 +38,14 @@ impl GroupAdminCall for DeleteGroupCall {
         let group = self.group();
         let id = WireGroupId(StrBytes::from_string(group.to_owned()));
         let code = match service.call_group_coordinator(2, GroupRequest::Delete(id)).await {
-            GroupReply::Delete(result) => result.error_code,
-            _ => ErrorCode::UnknownServerError.code(),
+            GroupReply::Delete(result) => error_code(result.error_code),
+            _ => ErrorCode::UnknownServerError,
         };
         AdminGroupResult {
             group_id: group.to_owned(),
             error: match unknown_outcome_reason(code) {
                 Some(why) => Some(unknown_outcome(group, why)),
-                None => group_error(code, group),
+                None => (code != ErrorCode::None).then(|| group_error(code, group)),
             },
         }
     }

@@ -17,7 +17,7 @@ use security::acl::Operation;
 use tonic::{Response, Status};
 
 use super::administration::{GroupAdminCall, GroupAdminCallIdempotency, GroupAdminResponse as _};
-use super::{assignment, consumer, group_error, share_admin, task_assignment};
+use super::{assignment, consumer, error_code, group_error, share_admin, task_assignment};
 use crate::service::{CallerScopedBrokerService, ForwardingPolicy};
 use coordinator::group::{GroupKind, GroupReply, GroupRequest};
 
@@ -40,7 +40,8 @@ impl GroupAdminCall for DescribeGroupCall {
     }
 
     async fn call_local(&self, service: &CallerScopedBrokerService) -> DescribeGroupResponse {
-        service.describe_group_here(self.group()).await
+        let described = service.describe_group_here(self.group()).await;
+        described.unwrap_or_else(|code| DescribeGroupResponse::failed(group_error(code, self.group())))
     }
 
     async fn call_remote(&self, mut coordinator: PeerAdminClient) -> Result<DescribeGroupResponse, Status> {
@@ -60,35 +61,22 @@ pub(super) struct CommittedPartitionOffset {
 pub(super) type CommittedOffsets = BTreeMap<(String, i32), CommittedPartitionOffset>;
 
 impl CallerScopedBrokerService {
-    async fn describe_group_here(&self, group: &str) -> DescribeGroupResponse {
-        let failed = |code: i16| {
-            let error = group_error(code, group).unwrap_or_default();
-            DescribeGroupResponse::failed(error)
-        };
-        let mut described = match self.describe_by_protocol(group).await {
-            Ok(described) => described,
-            Err(code) => return failed(code),
-        };
-        let offsets = if described.group_type == GroupKind::Share.name() {
-            self.share_progress(group).await.map_err(ErrorCode::code)
+    async fn describe_group_here(&self, group: &str) -> Result<DescribeGroupResponse, ErrorCode> {
+        let mut described = self.describe_by_protocol(group).await?;
+        described.offsets = if described.group_type == GroupKind::Share.name() {
+            self.share_progress(group).await?
         } else {
-            match self.committed_offsets(group).await {
-                Ok(committed) => Ok(self.with_ends(committed, &described.members).await),
-                Err(code) => Err(code),
-            }
+            let committed = self.committed_offsets(group).await?;
+            self.with_ends(committed, &described.members).await
         };
-        match offsets {
-            Ok(offsets) => described.offsets = offsets,
-            Err(code) => return failed(code),
-        }
         group.clone_into(&mut described.group_id);
         described.coordinator = self.broker_id().get();
-        described
+        Ok(described)
     }
 
     /// Describes the group and its members, or returns a Kafka error code. Each describe API finds only groups of its
     /// own type, so each is tried.
-    pub(super) async fn describe_by_protocol(&self, group: &str) -> Result<DescribeGroupResponse, i16> {
+    pub(super) async fn describe_by_protocol(&self, group: &str) -> Result<DescribeGroupResponse, ErrorCode> {
         let id = WireGroupId(StrBytes::from_string(group.to_owned()));
         match self
             .call_group_coordinator(1, GroupRequest::DescribeConsumer(id.clone()))
@@ -99,8 +87,8 @@ impl CallerScopedBrokerService {
             }
             GroupReply::DescribeConsumer(described)
                 if described.error_code == ErrorCode::GroupIdNotFound.code() => {}
-            GroupReply::DescribeConsumer(described) => return Err(described.error_code),
-            _ => return Err(ErrorCode::UnknownServerError.code()),
+            GroupReply::DescribeConsumer(described) => return Err(error_code(described.error_code)),
+            _ => return Err(ErrorCode::UnknownServerError),
         }
         let described = match self
             .call_group_coordinator(6, GroupRequest::Describe(id.clone()))
@@ -110,8 +98,8 @@ impl CallerScopedBrokerService {
             GroupReply::Describe(described) if described.error_code == ErrorCode::GroupIdNotFound.code() => {
                 return self.describe_share_or_streams(id).await;
             }
-            GroupReply::Describe(described) => return Err(described.error_code),
-            _ => return Err(ErrorCode::UnknownServerError.code()),
+            GroupReply::Describe(described) => return Err(error_code(described.error_code)),
+            _ => return Err(ErrorCode::UnknownServerError),
         };
         let consumers = &*described.protocol_type == assignment::CONSUMER;
         let members = described.members.iter().map(|found| member(found, consumers));
@@ -125,10 +113,10 @@ impl CallerScopedBrokerService {
         })
     }
 
-    async fn describe_share_or_streams(&self, id: WireGroupId) -> Result<DescribeGroupResponse, i16> {
-        let not_found = ErrorCode::GroupIdNotFound.code();
+    async fn describe_share_or_streams(&self, id: WireGroupId) -> Result<DescribeGroupResponse, ErrorCode> {
+        let not_found = ErrorCode::GroupIdNotFound;
         // A group type whose feature is disabled has no groups.
-        let is_absent = |code| code == not_found || code == ErrorCode::UnsupportedVersion.code();
+        let is_absent = |code| code == not_found.code() || code == ErrorCode::UnsupportedVersion.code();
         match self
             .call_group_coordinator(1, GroupRequest::DescribeShare(id.clone()))
             .await
@@ -137,8 +125,8 @@ impl CallerScopedBrokerService {
                 return Ok(share_admin::described(group));
             }
             GroupReply::DescribeShare(group) if is_absent(group.error_code) => {}
-            GroupReply::DescribeShare(group) => return Err(group.error_code),
-            _ => return Err(ErrorCode::UnknownServerError.code()),
+            GroupReply::DescribeShare(group) => return Err(error_code(group.error_code)),
+            _ => return Err(ErrorCode::UnknownServerError),
         }
         let image = self.image();
         let partition_count = |name: &str| image.topic(name).map_or(0, |topic| topic.partitions.len());
@@ -150,13 +138,13 @@ impl CallerScopedBrokerService {
                 Ok(task_assignment::described(group, partition_count))
             }
             GroupReply::DescribeStreams(group) if is_absent(group.error_code) => Err(not_found),
-            GroupReply::DescribeStreams(group) => Err(group.error_code),
-            _ => Err(ErrorCode::UnknownServerError.code()),
+            GroupReply::DescribeStreams(group) => Err(error_code(group.error_code)),
+            _ => Err(ErrorCode::UnknownServerError),
         }
     }
 
     /// All of the group's committed offsets, or a Kafka error code.
-    pub(super) async fn committed_offsets(&self, group: &str) -> Result<CommittedOffsets, i16> {
+    pub(super) async fn committed_offsets(&self, group: &str) -> Result<CommittedOffsets, ErrorCode> {
         let fetch = OffsetFetchRequestGroup::default()
             .with_group_id(WireGroupId(StrBytes::from_string(group.to_owned())))
             .with_member_epoch(-1)
@@ -167,8 +155,8 @@ impl CallerScopedBrokerService {
         };
         let fetched = match self.call_group_coordinator(9, request).await {
             GroupReply::FetchOffsets(fetched) if fetched.error_code == 0 => fetched,
-            GroupReply::FetchOffsets(fetched) => return Err(fetched.error_code),
-            _ => return Err(ErrorCode::UnknownServerError.code()),
+            GroupReply::FetchOffsets(fetched) => return Err(error_code(fetched.error_code)),
+            _ => return Err(ErrorCode::UnknownServerError),
         };
         let mut committed = CommittedOffsets::new();
         for topic in fetched.topics {

@@ -41,7 +41,7 @@ impl GroupAdminCall for DescribeLagCall {
                 group_id: group.to_owned(),
                 ..DescribeGroupLagResponse::default()
             },
-            Err(code) => DescribeGroupLagResponse::failed(group_error(code, group).unwrap_or_default()),
+            Err(code) => DescribeGroupLagResponse::failed(group_error(code, group)),
         }
     }
 

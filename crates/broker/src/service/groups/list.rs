@@ -11,10 +11,10 @@ use protocol::grpc::v1::{GroupSummary, ListGroupsRequest, ListGroupsResponse};
 use protocol::{Backoff, BrokerId, CONSUMER_OFFSETS, LeaderEpoch, PartitionIndex};
 use security::acl::Operation;
 use tokio::time::Instant;
-use tonic::{Response, Status};
+use tonic::Response;
 
 use super::PAUSE;
-use crate::service::{CallerScopedBrokerService, ForwardingPolicy};
+use crate::service::{CallerScopedBrokerService, ForwardingPolicy, ServiceError, ServiceResult};
 use coordinator::group::{GROUP_STATES, GroupKind};
 
 /// How long ListGroups retries brokers that are unreachable or still loading their groups.
@@ -80,7 +80,7 @@ impl CallerScopedBrokerService {
         &self,
         request: ListGroupsRequest,
         forwarding: ForwardingPolicy,
-    ) -> Result<ListGroupsResponse, Status> {
+    ) -> ServiceResult<ListGroupsResponse> {
         check(&request)?;
         if forwarding == ForwardingPolicy::LocalOnly {
             return Ok(self.list_groups_here(request).await);
@@ -191,21 +191,21 @@ fn without_coordinator(image: &ClusterImage) -> Option<String> {
 }
 
 /// Rejects unknown states and types, because a typo would otherwise return an empty list.
-fn check(request: &ListGroupsRequest) -> Result<(), Status> {
+fn check(request: &ListGroupsRequest) -> ServiceResult<()> {
     check_names("state", &request.states, &GROUP_STATES)?;
     let types = GroupKind::ALL.map(GroupKind::name);
     check_names("type", &request.types, &types)
 }
 
 /// Checks that all names are `known`, ignoring case as the filters do.
-fn check_names(what: &str, names: &[String], known: &[&str]) -> Result<(), Status> {
+fn check_names(what: &str, names: &[String], known: &[&str]) -> ServiceResult<()> {
     let is_known = |name: &str| known.iter().any(|known| known.eq_ignore_ascii_case(name.trim()));
     let Some(name) = names.iter().find(|name| !is_known(name)) else {
         return Ok(());
     };
     let known = known.join(", ");
     let text = format!("{name:?} is not a valid group {what}; expected one of {known}");
-    Err(Status::invalid_argument(text))
+    Err(ServiceError::InvalidArgument(text))
 }
 
 #[cfg(test)]
@@ -301,7 +301,7 @@ mod tests {
                 states: names(states),
                 types: names(types),
             };
-            check(&request).map_err(|status| status.message().to_owned())
+            check(&request).map_err(|error| error.to_string())
         };
         assert_eq!(listed(&[], &[]), Ok(()));
         assert_eq!(

@@ -303,13 +303,14 @@ pub fn mismatch(reply: &GroupReply) -> ErrorCode {
     ErrorCode::UnknownServerError
 }
 
-/// Adds a readable message to a Kafka error code. Returns `None` for success.
-fn group_error(code: i16, group: &str) -> Option<KafkaError> {
-    if code == 0 {
-        return None;
-    }
-    let known = ErrorCode::from_code(code).unwrap_or(ErrorCode::UnknownServerError);
-    let message = match known {
+/// Decodes the error code in a coordinator's response.
+fn error_code(code: i16) -> ErrorCode {
+    ErrorCode::from_code(code).unwrap_or(ErrorCode::UnknownServerError)
+}
+
+/// Adds a readable message to a Kafka error code.
+fn group_error(code: ErrorCode, group: &str) -> KafkaError {
+    let message = match code {
         ErrorCode::GroupIdNotFound => format!("group {group} does not exist"),
         ErrorCode::NonEmptyGroup => {
             format!(
@@ -325,5 +326,5 @@ fn group_error(code: i16, group: &str) -> Option<KafkaError> {
         }
         _ => String::new(),
     };
-    Some(kafka_error(known, message))
+    kafka_error(code, message)
 }

@@ -20,14 +20,13 @@ use protocol::grpc::v1::{
     RelayPartitionOffset, RelayTopicOffsets, RelayWantedOffsets,
 };
 use tokio::time::Instant;
-use tonic::Status;
 
 use super::coordinator_lookup::CoordinatorLocation;
 use super::grpc_offsets::{OFFSETS_API, error_of, wire_group};
 use super::retry::{is_coordinator_unavailable, unavailable};
 use crate::relay::{code_of, is_permanent, kafka_error};
-use crate::service::CallerScopedBrokerService;
 use crate::service::access::AuthorizationGrant;
+use crate::service::{CallerScopedBrokerService, ServiceError, ServiceResult};
 use coordinator::group::{GroupReply, GroupRequest};
 
 /// The maximum response size for one group, in bytes. Up to 32 groups of a request are fetched concurrently.
@@ -126,7 +125,7 @@ impl CallerScopedBrokerService {
     pub async fn fetch_offsets_for_peer(
         &self,
         request: RelayFetchOffsetsRequest,
-    ) -> Result<RelayFetchOffsetsReply, Status> {
+    ) -> ServiceResult<RelayFetchOffsetsReply> {
         let require_stable = request.require_stable;
         match self.fetch_here(from_wire(request), require_stable).await {
             Ok(topics) => to_reply(topics),
@@ -155,7 +154,7 @@ impl CallerScopedBrokerService {
 
 /// Builds the reply to a proxied offset fetch, after checking its size. The check is needed because the reply copies
 /// strings that the coordinator's result only shares.
-fn to_reply(topics: Vec<OffsetFetchResponseTopics>) -> Result<RelayFetchOffsetsReply, Status> {
+fn to_reply(topics: Vec<OffsetFetchResponseTopics>) -> ServiceResult<RelayFetchOffsetsReply> {
     let bytes_of = |topic: &OffsetFetchResponseTopics| {
         let metadata = topic.partitions.iter().map(|partition| {
             let metadata = partition.metadata.as_ref().map_or(0, |text| text.len());
@@ -169,7 +168,7 @@ fn to_reply(topics: Vec<OffsetFetchResponseTopics>) -> Result<RelayFetchOffsetsR
             "the group's committed offsets may take {bytes} bytes, which exceeds the response limit \
          of {RESPONSE_BYTES}"
         );
-        return Err(Status::resource_exhausted(why));
+        return Err(ServiceError::TooLarge(why));
     }
     Ok(RelayFetchOffsetsReply {
         error: None,
@@ -355,7 +354,7 @@ mod tests {
         let limit = (RESPONSE_BYTES - 1 - OVERHEAD_BYTES) / (4096 + OVERHEAD_BYTES);
         let reply = to_reply(topics(limit)).expect("it fits");
         assert!(prost::Message::encoded_len(&reply) <= RESPONSE_BYTES);
-        let status = to_reply(topics(limit + 1)).expect_err("too large");
+        let status = tonic::Status::from(to_reply(topics(limit + 1)).expect_err("too large"));
         assert!(is_permanent(&status), "{status}");
     }
 

@@ -24,7 +24,7 @@ use super::administration::{
     unknown_outcome_reason,
 };
 use super::describe::CommittedOffsets;
-use super::group_error;
+use super::{error_code, group_error};
 use crate::relay::kafka_error;
 use crate::service::{AuthorizationGrant, CallerScopedBrokerService, ForwardingPolicy};
 
@@ -52,7 +52,8 @@ impl GroupAdminCall for ResetOffsetsCall {
     }
 
     async fn call_local(&self, service: &CallerScopedBrokerService) -> ResetGroupOffsetsResponse {
-        service.reset_offsets_here(&self.0).await
+        let reset = service.reset_offsets_here(&self.0).await;
+        reset.unwrap_or_else(ResetGroupOffsetsResponse::failed)
     }
 
     async fn call_remote(
@@ -66,7 +67,7 @@ impl GroupAdminCall for ResetOffsetsCall {
 }
 
 /// A commit's error codes, by topic and partition.
-pub(super) type CommitErrorCodes = BTreeMap<(String, i32), i16>;
+pub(super) type CommitErrorCodes = BTreeMap<(String, i32), ErrorCode>;
 
 /// A partition's start and end offsets, and the offset at the requested time.
 struct PartitionOffsetBounds {
@@ -76,28 +77,26 @@ struct PartitionOffsetBounds {
 }
 
 impl CallerScopedBrokerService {
-    async fn reset_offsets_here(&self, request: &ResetGroupOffsetsRequest) -> ResetGroupOffsetsResponse {
-        let failed = |error| ResetGroupOffsetsResponse::failed(error);
+    async fn reset_offsets_here(
+        &self,
+        request: &ResetGroupOffsetsRequest,
+    ) -> Result<ResetGroupOffsetsResponse, KafkaError> {
         let group = request.group_id.as_str();
+        let failed = |code| group_error(code, group);
         let Some(to) = request.to else {
-            return failed(kafka_error(
+            return Err(kafka_error(
                 ErrorCode::InvalidRequest,
                 "give a reset target: earliest, latest, an offset, a time, a duration or a shift",
             ));
         };
-        let is_share_group = match self.check_resettable(group, request.topics.is_empty()).await {
-            Ok(group_type) => group_type == GroupKind::Share.name(),
-            Err(code) => return failed(group_error(code, group).unwrap_or_default()),
-        };
+        let group_type = self.check_resettable(group, request.topics.is_empty()).await;
+        let is_share_group = group_type.map_err(failed)? == GroupKind::Share.name();
         let committed = if is_share_group {
             self.share_start_offsets(group).await
         } else {
             self.committed_offsets(group).await
         };
-        let committed = match committed {
-            Ok(committed) => committed,
-            Err(code) => return failed(group_error(code, group).unwrap_or_default()),
-        };
+        let committed = committed.map_err(failed)?;
         // A lagging image would leave out partitions that were just added.
         if !request.topics.is_empty()
             && self
@@ -107,8 +106,7 @@ impl CallerScopedBrokerService {
                 .await
                 .is_err()
         {
-            let code = ErrorCode::CoordinatorLoadInProgress.code();
-            return failed(group_error(code, group).unwrap_or_default());
+            return Err(failed(ErrorCode::CoordinatorLoadInProgress));
         }
         let partitions = self.selected(request, &committed);
         let bounds = self.bounds(&partitions, to, request.read_committed).await;
@@ -136,24 +134,20 @@ impl CallerScopedBrokerService {
                 Ok(codes) => committed_as(group, &mut offsets, &codes),
                 Err(code) => Err(match unknown_outcome_reason(code) {
                     Some(why) => unknown_outcome(group, why),
-                    None => group_error(code, group).unwrap_or_default(),
+                    None => group_error(code, group),
                 }),
             },
         };
-        if let Err(error) = stored {
-            return failed(error);
-        }
-        ResetGroupOffsetsResponse { error: None, offsets }
+        stored.map(|()| ResetGroupOffsetsResponse { error: None, offsets })
     }
 
     /// Checks that the group has no members, because they would overwrite the reset offsets with their next commit.
     /// Unless `must_exist` is set, the group need not exist. Returns the group's type.
-    async fn check_resettable(&self, group: &str, must_exist: bool) -> Result<String, i16> {
-        let unknown = ErrorCode::GroupIdNotFound.code();
+    async fn check_resettable(&self, group: &str, must_exist: bool) -> Result<String, ErrorCode> {
         match self.describe_by_protocol(group).await {
             Ok(described) if described.members.is_empty() => Ok(described.group_type),
-            Ok(_) => Err(ErrorCode::NonEmptyGroup.code()),
-            Err(code) if code == unknown && !must_exist => Ok(GroupKind::Classic.name().to_owned()),
+            Ok(_) => Err(ErrorCode::NonEmptyGroup),
+            Err(ErrorCode::GroupIdNotFound) if !must_exist => Ok(GroupKind::Classic.name().to_owned()),
             Err(code) => Err(code),
         }
     }
@@ -264,7 +258,7 @@ impl CallerScopedBrokerService {
         for topic in self.commit_offsets(9, commit).await.topics {
             for partition in topic.partitions {
                 let place = (topic.name.to_string(), partition.partition_index);
-                codes.insert(place, partition.error_code);
+                codes.insert(place, error_code(partition.error_code));
             }
         }
         committed_as(group, offsets, &codes)
@@ -280,20 +274,18 @@ fn committed_as(
     if let Some(why) = codes.values().copied().find_map(unknown_outcome_reason) {
         return Err(unknown_outcome(group, why));
     }
-    let unknown_member = ErrorCode::UnknownMemberId.code();
-    if codes.values().any(|&code| code == unknown_member) {
+    if codes.values().any(|&code| code == ErrorCode::UnknownMemberId) {
         // A member joined after the group was found to be empty.
-        let error = group_error(ErrorCode::NonEmptyGroup.code(), group);
-        return Err(error.unwrap_or_default());
+        return Err(group_error(ErrorCode::NonEmptyGroup, group));
     }
     for offset in offsets.iter_mut().filter(|offset| offset.after.is_some()) {
         let code = codes
             .get(&(offset.topic.clone(), offset.partition))
             .copied()
-            .unwrap_or(ErrorCode::UnknownServerError.code());
-        if let Some(error) = group_error(code, group) {
+            .unwrap_or(ErrorCode::UnknownServerError);
+        if code != ErrorCode::None {
             offset.after = None;
-            offset.error = Some(error);
+            offset.error = Some(group_error(code, group));
         }
     }
     Ok(())
@@ -393,7 +385,7 @@ mod tests {
     fn codes(codes: &[(i32, ErrorCode)]) -> CommitErrorCodes {
         let codes = codes.iter();
         codes
-            .map(|&(partition, code)| (("t".to_owned(), partition), code.code()))
+            .map(|&(partition, code)| (("t".to_owned(), partition), code))
             .collect()
     }
 

@@ -19,6 +19,7 @@ use security::acl::Operation;
 use uuid::Uuid;
 
 use super::describe::{CommittedOffsets, CommittedPartitionOffset};
+use super::error_code;
 use super::reset::CommitErrorCodes;
 use crate::relay::LeaderAndCoordinatorRouter;
 use crate::service::{AuthorizationGrant, CallerScopedBrokerService};
@@ -168,8 +169,8 @@ impl CallerScopedBrokerService {
     }
 
     /// Returns a share group's start offsets in the form of committed offsets.
-    pub(super) async fn share_start_offsets(&self, group: &str) -> Result<CommittedOffsets, i16> {
-        let offsets = self.share_offsets(group).await.map_err(ErrorCode::code)?;
+    pub(super) async fn share_start_offsets(&self, group: &str) -> Result<CommittedOffsets, ErrorCode> {
+        let offsets = self.share_offsets(group).await?;
         let offsets = offsets.into_iter().map(|offset| {
             let start = CommittedPartitionOffset {
                 offset: offset.start_offset.get(),
@@ -188,7 +189,7 @@ impl CallerScopedBrokerService {
         &self,
         group: &str,
         offsets: &[ResetOffset],
-    ) -> Result<CommitErrorCodes, i16> {
+    ) -> Result<CommitErrorCodes, ErrorCode> {
         let mut topics: BTreeMap<&str, Vec<_>> = BTreeMap::new();
         for offset in offsets {
             topics
@@ -210,14 +211,14 @@ impl CallerScopedBrokerService {
             .with_topics(topics.collect());
         let response = self.alter_share_offsets(request).await;
         if response.error_code != 0 {
-            return Err(response.error_code);
+            return Err(error_code(response.error_code));
         }
         let codes = response.responses.iter().flat_map(|topic| {
             let partitions = topic.partitions.iter();
             partitions.map(|result| {
                 (
                     (topic.topic_name.to_string(), result.partition_index),
-                    result.error_code,
+                    error_code(result.error_code),
                 )
             })
         });

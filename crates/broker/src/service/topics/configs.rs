@@ -2,39 +2,23 @@
 
 use metadata::ConfigResource;
 use metadata::configs::{self, DescribedConfig};
-use protocol::{BrokerId, ErrorCode, TopicName};
+use protocol::ErrorCode;
 use security::acl::Operation;
 
-use crate::service::CallerScopedBrokerService;
-
-/// Why this broker cannot describe a resource's configuration.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum DescribeConfigsError {
-    #[error("topic {0} does not exist")]
-    NoSuchTopic(TopicName),
-    #[error("not authorized")]
-    Refused(ErrorCode),
-    /// The resource is another broker, and only that broker knows its static configuration.
-    #[error("this is broker {me}; send the request to broker {owner}, whose configuration it asks for")]
-    OtherBroker { me: BrokerId, owner: BrokerId },
-}
+use crate::service::{CallerScopedBrokerService, ServiceError, ServiceResult, denied};
 
 impl CallerScopedBrokerService {
     /// A resource's effective configuration, from this broker's metadata image and static configuration.
-    pub fn describe_configs(
-        &self,
-        resource: &ConfigResource,
-    ) -> Result<Vec<DescribedConfig>, DescribeConfigsError> {
+    pub fn describe_configs(&self, resource: &ConfigResource) -> ServiceResult<Vec<DescribedConfig>> {
         let grant = self.authorize_configs(Operation::DescribeConfigs, resource);
-        let grant = grant.map_err(DescribeConfigsError::Refused)?;
+        let grant = grant.map_err(denied)?;
         let (image, me) = (self.image(), self.broker_id());
         match resource {
             ConfigResource::Topic(name) if image.topic(name.as_str()).is_none() => {
-                Err(DescribeConfigsError::NoSuchTopic(name.clone()))
+                let why = format!("topic {name} does not exist");
+                Err(ServiceError::Rejected(ErrorCode::UnknownTopicOrPartition, why))
             }
-            &ConfigResource::Broker(owner) if owner != me => {
-                Err(DescribeConfigsError::OtherBroker { me, owner })
-            }
+            &ConfigResource::Broker(owner) if owner != me => Err(ServiceError::OtherBroker { me, owner }),
             ConfigResource::Broker(_) => {
                 let node = self.node(grant);
                 let mut described = configs::describe(&image, resource, node.defaults());

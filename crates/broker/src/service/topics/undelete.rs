@@ -20,8 +20,7 @@ use security::acl::Operation;
 use storage::StrayReason;
 use tokio::time::Instant;
 
-use crate::control_plane::controller_client::ControllerError;
-use crate::service::{AuthorizationGrant, CallerScopedBrokerService, not_allowed};
+use crate::service::{AuthorizationGrant, CallerScopedBrokerService, ServiceError, ServiceResult, denied};
 
 /// How long a broker may take to open its replicas of one topic.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(50);
@@ -31,29 +30,24 @@ const CONCURRENT_CHECKS: usize = 16;
 const APPLY_TIMEOUT_MS: u32 = 20_000;
 const CONTROLLER_TIMEOUT: Duration = Duration::from_secs(30);
 
-fn find(image: &ClusterImage, id: TopicId) -> Result<&Arc<RestorableTopic>, ControllerError> {
-    image
-        .undelete
-        .topics
-        .get(&id)
-        .ok_or_else(|| ControllerError::Rejected {
-            code: ErrorCode::UnknownTopicId,
-            message: format!("no deleted topic has the id {id}; it may have been restored or purged"),
-        })
+fn find(image: &ClusterImage, id: TopicId) -> ServiceResult<&Arc<RestorableTopic>> {
+    image.undelete.topics.get(&id).ok_or_else(|| {
+        ServiceError::Rejected(
+            ErrorCode::UnknownTopicId,
+            format!("no deleted topic has the id {id}; it may have been restored or purged"),
+        )
+    })
 }
 
 impl CallerScopedBrokerService {
     /// The image with everything that the controller has committed, so that a deletion at another broker is visible.
-    async fn committed_image(&self) -> Result<Arc<ClusterImage>, ControllerError> {
+    async fn committed_image(&self) -> ServiceResult<Arc<ClusterImage>> {
         let image = self
             .broker(AuthorizationGrant::FREE)
             .controller
             .current_image()
             .await;
-        image.map_err(|error| ControllerError::Rejected {
-            code: ErrorCode::RequestTimedOut,
-            message: error.to_string(),
-        })
+        image.map_err(|error| ServiceError::Rejected(ErrorCode::RequestTimedOut, error.to_string()))
     }
 
     /// Authorizes an operation as CreateTopics and DeleteTopics do: on the cluster, or else on the name.
@@ -61,14 +55,14 @@ impl CallerScopedBrokerService {
         &self,
         deleted: &RestorableTopic,
         operation: Operation,
-    ) -> Result<AuthorizationGrant, ControllerError> {
+    ) -> ServiceResult<AuthorizationGrant> {
         let view = self.view();
         let grant = if view.may_with_cluster(operation) {
             self.authorize_cluster(operation)
         } else {
             view.authorize_topic(deleted.topic.name.as_str(), operation)
         };
-        grant.map_err(not_allowed)
+        grant.map_err(denied)
     }
 
     /// The restorable topics that the caller may describe or delete.
@@ -101,7 +95,7 @@ impl CallerScopedBrokerService {
         &self,
         id: TopicId,
         request: &UndeleteTopicRequest,
-    ) -> Result<Vec<i32>, ControllerError> {
+    ) -> ServiceResult<Vec<i32>> {
         self.enforce_mutation_quota(ApiKey::CreateTopics)?;
         let image = self.committed_image().await?;
         let deleted = find(&image, id)?;
@@ -142,7 +136,7 @@ impl CallerScopedBrokerService {
     }
 
     /// Makes a topic's deletion permanent. It succeeds if the topic is purged already.
-    pub async fn purge_deleted_topic(&self, id: TopicId) -> Result<(), ControllerError> {
+    pub async fn purge_deleted_topic(&self, id: TopicId) -> ServiceResult<()> {
         let image = self.committed_image().await?;
         if image.is_topic_deleted(id) {
             return Ok(());
@@ -160,7 +154,7 @@ impl CallerScopedBrokerService {
         grant: AuthorizationGrant,
         id: TopicId,
         change: Change,
-    ) -> Result<Vec<i32>, ControllerError> {
+    ) -> ServiceResult<Vec<i32>> {
         let request = AlterDeletedTopicRequest {
             topic_id: id.to_vec().into(),
             change: Some(change),
@@ -174,13 +168,8 @@ impl CallerScopedBrokerService {
     }
 
     /// Opens this broker's replicas of a deleted topic, and reports what they contain.
-    pub async fn check_deleted_replicas(
-        &self,
-        id: TopicId,
-    ) -> Result<CheckDeletedReplicasResponse, ControllerError> {
-        let grant = self
-            .authorize_cluster(Operation::ClusterAction)
-            .map_err(not_allowed)?;
+    pub async fn check_deleted_replicas(&self, id: TopicId) -> ServiceResult<CheckDeletedReplicasResponse> {
+        let grant = self.authorize_cluster(Operation::ClusterAction).map_err(denied)?;
         let (image, logs) = (self.committed_image().await?, &self.broker(grant).logs);
         let mut report = CheckDeletedReplicasResponse {
             broker_id: self.broker_id().get(),

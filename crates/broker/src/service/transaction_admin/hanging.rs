@@ -192,7 +192,7 @@ impl TransactionAdmin<'_> {
                 MetadataFreshnessCheckMethod::Controller,
             )
             .await;
-        let listed = listed.map_err(|status| vec![status.message().to_owned()])?;
+        let listed = listed.map_err(|error| vec![error.to_string()])?;
         if !listed.unavailable.is_empty() {
             return Err(listed.unavailable);
         }

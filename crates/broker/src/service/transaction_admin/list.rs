@@ -7,13 +7,13 @@ use protocol::grpc::v1::{ListTransactionsRequest, ListTransactionsResponse, Tran
 use protocol::{BrokerId, ProducerId, TRANSACTION_STATE};
 use tokio::time::{Instant, sleep};
 use tonic::metadata::{MetadataMap, MetadataValue};
-use tonic::{Request, Response, Status};
+use tonic::{Request, Response};
 
 use super::{PAUSE, REQUEST_TIMEOUT, TIMEOUT, TransactionAdmin, coordinators};
 use crate::control_plane::controller_client::MetadataReadBarrierTimeout;
 use crate::control_plane::session::MetadataImageStore;
 use crate::coordinators::transactions_served;
-use crate::service::ForwardingPolicy;
+use crate::service::{ForwardingPolicy, ServiceError, ServiceResult};
 
 /// The gRPC header with which a broker that forwards ListTransactions tells the receiver not to ask the controller
 /// whether its metadata is current, as long as its heartbeats are recent
@@ -66,14 +66,14 @@ impl TransactionAdmin<'_> {
         request: ListTransactionsRequest,
         forwarding: ForwardingPolicy,
         confirmation: MetadataFreshnessCheckMethod,
-    ) -> Result<ListTransactionsResponse, Status> {
+    ) -> ServiceResult<ListTransactionsResponse> {
         let filter = filter(&request)?;
         if forwarding == ForwardingPolicy::LocalOnly {
             return Ok(self.list_transactions_here(filter, confirmation).await);
         }
         if transactions_served(&self.0.images.current()).is_err() {
             let why = "transactions are not available until you run `ottla features upgrade`";
-            return Err(Status::failed_precondition(why));
+            return Err(ServiceError::FailedPrecondition(why.to_owned()));
         }
         let deadline = Instant::now() + TIMEOUT;
         loop {
@@ -130,7 +130,9 @@ impl TransactionAdmin<'_> {
         confirmation: MetadataFreshnessCheckMethod,
     ) -> ListTransactionsResponse {
         let reply = if id == self.0.config.node_id {
-            self.list_all_here(&request, confirmation).await
+            self.list_all_here(&request, confirmation)
+                .await
+                .map_err(Into::into)
         } else {
             match self.0.peers.admin(id, REQUEST_TIMEOUT).await {
                 Ok(mut peer) => {
@@ -150,7 +152,7 @@ impl TransactionAdmin<'_> {
         self,
         request: &ListTransactionsRequest,
         confirmation: MetadataFreshnessCheckMethod,
-    ) -> Result<ListTransactionsResponse, Status> {
+    ) -> ServiceResult<ListTransactionsResponse> {
         Ok(self.list_transactions_here(filter(request)?, confirmation).await)
     }
 
@@ -200,13 +202,13 @@ fn merged(responses: Vec<ListTransactionsResponse>) -> ListTransactionsResponse 
 }
 
 /// Builds the filter. Unknown states are rejected, because a typo would otherwise return an empty list.
-fn filter(request: &ListTransactionsRequest) -> Result<ListFilter, Status> {
+fn filter(request: &ListTransactionsRequest) -> ServiceResult<ListFilter> {
     let status = |name: &String| {
         let known = TransactionStatus::ALL.into_iter();
         let mut fits = known.filter(|status| status.name().eq_ignore_ascii_case(name.trim()));
         fits.next().ok_or_else(|| {
             let known = TransactionStatus::ALL.map(TransactionStatus::name).join(", ");
-            Status::invalid_argument(format!(
+            ServiceError::InvalidArgument(format!(
                 "{name:?} is not a transaction state; expected one of {known}"
             ))
         })
@@ -271,7 +273,7 @@ mod tests {
         let ongoing = named(&[" ongoing"]).expect("a state").statuses;
         assert_eq!(ongoing, Some(BTreeSet::from([TransactionStatus::Ongoing])));
         let rejected = named(&["going"]).expect_err("a slip");
-        assert!(rejected.message().contains("PrepareCommit"), "{rejected}");
+        assert!(rejected.to_string().contains("PrepareCommit"), "{rejected}");
     }
 
     #[test]

@@ -18,10 +18,8 @@ use protocol::grpc::v1::{
 use protocol::{BrokerId, ErrorCode, LeaderEpoch, PartitionIndex, TRANSACTION_STATE};
 use security::acl::Operation;
 
-use tonic::Status;
-
 pub use self::list::MetadataFreshnessCheckMethod;
-use super::{CallerScopedBrokerService, ForwardingPolicy};
+use super::{CallerScopedBrokerService, ForwardingPolicy, ServiceResult, denied};
 use crate::context::BrokerContext;
 use crate::relay::kafka_error;
 
@@ -43,8 +41,8 @@ impl CallerScopedBrokerService {
         request: ListTransactionsRequest,
         forwarding: ForwardingPolicy,
         confirmation: MetadataFreshnessCheckMethod,
-    ) -> Result<ListTransactionsResponse, Status> {
-        let grant = self.authorize_cluster(Operation::Describe).map_err(not_allowed)?;
+    ) -> ServiceResult<ListTransactionsResponse> {
+        let grant = self.authorize_cluster(Operation::Describe).map_err(denied)?;
         TransactionAdmin(self.broker(grant))
             .list(request, forwarding, confirmation)
             .await
@@ -80,8 +78,8 @@ impl CallerScopedBrokerService {
         &self,
         request: FindHangingTransactionsRequest,
         forwarding: ForwardingPolicy,
-    ) -> Result<FindHangingTransactionsResponse, Status> {
-        let grant = self.authorize_cluster(Operation::Describe).map_err(not_allowed)?;
+    ) -> ServiceResult<FindHangingTransactionsResponse> {
+        let grant = self.authorize_cluster(Operation::Describe).map_err(denied)?;
         let found = TransactionAdmin(self.broker(grant)).find_hanging(request, forwarding);
         Ok(found.await)
     }
@@ -109,10 +107,6 @@ impl CallerScopedBrokerService {
             .abort(request, forwarding)
             .await
     }
-}
-
-fn not_allowed(rejected: ErrorCode) -> Status {
-    Status::permission_denied(format!("{rejected}: not authorized"))
 }
 
 /// The transaction coordinators: the leader and leader epoch of each `__transaction_state` partition.
