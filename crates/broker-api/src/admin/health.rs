@@ -16,7 +16,6 @@ use std::collections::BTreeSet;
 use std::fmt::Write;
 use std::time::Duration;
 
-use futures::future::join_all;
 use metadata::ClusterImage;
 use protocol::BrokerId;
 use protocol::grpc::v1::{
@@ -25,11 +24,11 @@ use protocol::grpc::v1::{
     HealthProblem, MirrorLinkDescription, TopicFigures,
 };
 use security::acl::Operation;
-use tokio::time::{Instant, timeout};
+use tokio::time::Instant;
 use tonic::Status;
 
 use super::{denied, log_directories};
-use broker::service::{AuthorizationGrant, CallerScopedBrokerService, ForwardingPolicy};
+use broker::service::{AuthorizationGrant, CallerScopedBrokerService, ForwardingPolicy, fan_out};
 use causes::OutOfSyncAnalyzer;
 use partitions::{PartitionProblemKind, PartitionProblems};
 
@@ -58,21 +57,12 @@ async fn build_health_report(
 ) -> Result<DescribeHealthResponse, Status> {
     let image = super::whole(service)?;
     let brokers = image.live_brokers().map(|broker| broker.id);
-    let disks = brokers.map(|id| async move {
+    let disks = fan_out(brokers, Some(Instant::now() + TIMEOUT), |id| async move {
         let request = DescribeBrokerRequest {
             broker_id: id.get(),
             ..DescribeBrokerRequest::default()
         };
-        let described = timeout(
-            TIMEOUT,
-            log_directories::describe_broker(service, request, ForwardingPolicy::Cluster),
-        );
-        let described = described
-            .await
-            .map_err(|_| "the broker does not respond".to_owned());
-        let described = described.and_then(|known| known.map_err(|status| status.message().to_owned()));
-        let integrity = described.as_ref().ok().and_then(|known| known.integrity.clone());
-        ((id, described.map(|known| known.log_directories)), integrity)
+        Ok(log_directories::describe_broker(service, request, ForwardingPolicy::Cluster).await?)
     });
     let tiering = async {
         if !service.uses_tiering(grant) {
@@ -89,11 +79,15 @@ async fn build_health_report(
     let (tiering, quorum, disks, figures, links) = tokio::join!(
         tiering,
         service.describe_quorum(Instant::now() + TIMEOUT),
-        join_all(disks),
+        disks,
         service.figures(ForwardingPolicy::Cluster),
         super::mirrors::describe(service, DescribeMirrorLinksRequest::default()),
     );
-    let (disks, integrity): (_, Vec<_>) = disks.into_iter().unzip();
+    let disks = disks.into_iter().map(|(id, described)| match described {
+        Ok(known) => ((id, Ok(known.log_directories)), known.integrity),
+        Err(error) => ((id, Err(error.to_string())), None),
+    });
+    let (disks, integrity): (_, Vec<_>) = disks.unzip();
     let quorum = quorum.ok();
     let leader = quorum.as_ref().map(|quorum| BrokerId(quorum.leader_id));
     let voters = quorum.iter().flat_map(|quorum| &quorum.voters);

@@ -10,10 +10,11 @@ use protocol::grpc::v1::{
     PartitionTarget, Reassignment, ReplicaSize,
 };
 use protocol::{BrokerId, TopicPartition};
+use tokio::time::Instant;
 use tonic::Status;
 
 use super::log_directories::describe_broker;
-use broker::service::{CallerScopedBrokerService, ForwardingPolicy};
+use broker::service::{CallerScopedBrokerService, ForwardingPolicy, fan_out};
 
 /// The timeout for fetching replica sizes from a broker.
 const REPLICA_SIZES_TIMEOUT: Duration = Duration::from_secs(3);
@@ -108,28 +109,25 @@ async fn sizes(
             topics.entry(name).or_default().insert(tp.partition.get());
         }
     }
-    let requests = requested.into_iter().map(|(id, topics)| async move {
-        let topic = |(topic, partitions): (&str, BTreeSet<i32>)| AssignedTopic {
+    let deadline = Some(Instant::now() + REPLICA_SIZES_TIMEOUT);
+    let responses = fan_out(requested.keys().copied(), deadline, |id| {
+        let topics = requested[&id].iter().map(|(&topic, partitions)| AssignedTopic {
             topic: topic.to_owned(),
-            partitions: partitions.into_iter().collect(),
-        };
+            partitions: partitions.iter().copied().collect(),
+        });
         let request = DescribeBrokerRequest {
             broker_id: id.get(),
-            sizes_of: topics.into_iter().map(topic).collect(),
+            sizes_of: topics.collect(),
         };
-        let response = tokio::time::timeout(
-            REPLICA_SIZES_TIMEOUT,
-            describe_broker(service, request, ForwardingPolicy::Cluster),
-        )
-        .await;
-        match response {
-            Ok(Ok(described)) => described.sizes.into_iter().map(|size| (id, size)).collect(),
-            Ok(Err(_)) | Err(_) => Vec::new(),
-        }
+        async move { Ok(describe_broker(service, request, ForwardingPolicy::Cluster).await?) }
     });
-    let reported: Vec<Vec<(BrokerId, ReplicaSize)>> = futures::future::join_all(requests).await;
-    let entry = |(id, size): (BrokerId, ReplicaSize)| ((id, size.topic.clone(), size.partition), size);
-    reported.into_iter().flatten().map(entry).collect()
+    let mut sizes = ReplicaSizes::new();
+    for (id, described) in responses.await {
+        for size in described.unwrap_or_default().sizes {
+            sizes.insert((id, size.topic.clone(), size.partition), size);
+        }
+    }
+    sizes
 }
 
 /// Rejects the whole reassignment request if a partition has an explicit replica list and also a replication factor or

@@ -37,6 +37,9 @@ pub enum ServiceError {
     /// Only `owner` knows its static configuration.
     #[error("this is broker {me}; send the request to broker {owner}, whose configuration it asks for")]
     OtherBroker { me: BrokerId, owner: BrokerId },
+    /// A broker missed the deadline of a fan-out.
+    #[error("the broker does not respond")]
+    NoResponse,
     /// A gRPC call failed. Its status reaches the client unchanged.
     #[error("{}", .0.message())]
     Grpc(#[from] Status),
@@ -56,7 +59,7 @@ impl ServiceError {
             Self::InvalidArgument(_) | Self::FailedPrecondition(_) => ErrorCode::InvalidRequest,
             Self::OtherBroker { .. } => ErrorCode::InvalidRequest,
             Self::NotFound(_) => ErrorCode::ResourceNotFound,
-            Self::Unavailable(_) | Self::OutcomeUnknown(_) => ErrorCode::RequestTimedOut,
+            Self::Unavailable(_) | Self::OutcomeUnknown(_) | Self::NoResponse => ErrorCode::RequestTimedOut,
             Self::TooLarge(_) | Self::Internal(_) | Self::Grpc(_) => ErrorCode::UnknownServerError,
         }
     }
@@ -80,7 +83,7 @@ impl From<ServiceError> for Status {
             ServiceError::FailedPrecondition(_) => Self::failed_precondition(text),
             ServiceError::TooLarge(_) => Self::resource_exhausted(text),
             ServiceError::Unavailable(_) => Self::unavailable(text),
-            ServiceError::OutcomeUnknown(_) => Self::deadline_exceeded(text),
+            ServiceError::OutcomeUnknown(_) | ServiceError::NoResponse => Self::deadline_exceeded(text),
             ServiceError::Internal(_) => Self::internal(text),
             ServiceError::Grpc(status) => status,
         }

@@ -8,6 +8,7 @@ mod authorization;
 pub mod backup;
 mod cluster;
 mod error;
+mod fan_out;
 mod forwarding;
 mod groups;
 mod records;
@@ -28,6 +29,7 @@ pub use authorization::quotas::{QuotaFilter, QuotaFilterComponent, QuotaFilterSt
 pub use cluster::coordinators::CoordinatorType;
 use error::ServiceResult;
 pub use error::{ServiceError, denied};
+pub use fan_out::fan_out;
 pub use forwarding::ForwardingPolicy;
 pub use groups::mismatch;
 pub use records::fetch::FetchOptions;

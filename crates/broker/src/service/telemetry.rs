@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use futures::future::join_all;
 use protocol::ErrorCode;
 use protocol::grpc::v1::{
     ClientMetricsSubscription, DescribeClientMetricsRequest, DescribeClientMetricsResponse,
@@ -10,7 +9,9 @@ use protocol::grpc::v1::{
 use security::acl::Operation;
 use uuid::Uuid;
 
-use super::{AuthorizationGrant, CallerScopedBrokerService, ForwardingPolicy, ServiceError, ServiceResult};
+use super::{
+    AuthorizationGrant, CallerScopedBrokerService, ForwardingPolicy, ServiceError, ServiceResult, fan_out,
+};
 use crate::clients::caller::ClientSoftware;
 use crate::clients::telemetry::{ClientSubscription, TelemetryPush};
 
@@ -70,21 +71,14 @@ impl CallerScopedBrokerService {
             .live_brokers()
             .map(|broker| broker.id)
             .filter(|&id| id != me);
-        let replies = others.map(|id| {
-            let request = request.clone();
-            async move {
-                let reply = async {
-                    self.peer(id, PEER_TIMEOUT)
-                        .await?
-                        .describe_client_metrics(request)
-                        .await
-                };
-                (id, reply.await)
-            }
+        let request = &request;
+        let replies = fan_out(others, None, |id| async move {
+            let mut peer = self.peer(id, PEER_TIMEOUT).await?;
+            Ok(peer.describe_client_metrics(request.clone()).await?.into_inner())
         });
-        for (id, reply) in join_all(replies).await {
+        for (id, reply) in replies.await {
             match reply {
-                Ok(reply) => response.clients.extend(reply.into_inner().clients),
+                Ok(reply) => response.clients.extend(reply.clients),
                 Err(_) => response.unavailable_brokers.push(id.get()),
             }
         }

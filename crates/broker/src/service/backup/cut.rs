@@ -4,7 +4,6 @@
 use std::time::Duration;
 
 use anyhow::{Context, anyhow, bail, ensure};
-use futures::future::join_all;
 use metadata::ClusterImage;
 use protocol::grpc::v1::{
     CutPhase, RelayCutReply, RelayCutRequest, TierCut, TierCutPartition, TierCutTopic, TierOpenTransaction,
@@ -12,9 +11,10 @@ use protocol::grpc::v1::{
 use protocol::{BrokerId, CONSUMER_OFFSETS, LeaderEpoch, Offset, TRANSACTION_STATE, TopicId, TopicPartition};
 use replication::FetchIsolation;
 use tiering::backup::{assemble_cut, covered_topics};
-use tokio::time::{Instant, timeout};
+use tokio::time::Instant;
 
 use crate::context::BrokerContext;
+use crate::service::{ServiceError, fan_out};
 use crate::tiered_storage::{snapshot_groups, writes_to_tiered_topic};
 
 /// How long a broker waits for the commits that have begun.
@@ -89,36 +89,25 @@ async fn call_all(
     request: &RelayCutRequest,
     phase: CutPhase,
 ) -> anyhow::Result<Vec<RelayCutReply>> {
-    let mut calls = Vec::new();
-    for &id in brokers {
+    let deadline = Some(Instant::now() + HOLD_TIMEOUT);
+    let replies = fan_out(brokers.iter().copied(), deadline, |id| async move {
         let request = RelayCutRequest {
             hello: Some(broker.peers.hello(id)),
             phase: phase.into(),
             ..request.clone()
         };
-        calls.push(call(broker, id, request));
-    }
-    join_all(calls).await.into_iter().collect()
-}
-
-async fn call(
-    broker: &BrokerContext,
-    id: BrokerId,
-    request: RelayCutRequest,
-) -> anyhow::Result<RelayCutReply> {
-    let reply = async {
+        let failed = |error: anyhow::Error| ServiceError::Unavailable(format!("{error:#}"));
         if id == broker.config.node_id {
-            return run_phase(broker, &request).await;
+            return run_phase(broker, &request).await.map_err(failed);
         }
-        let reply = broker.peers.client(id)?.take_cut(request).await;
-        reply
-            .map(tonic::Response::into_inner)
-            .map_err(|status| anyhow!("{}", status.message()))
-    };
-    let reply = timeout(HOLD_TIMEOUT, reply)
-        .await
-        .unwrap_or_else(|_| Err(anyhow!("the request timed out")));
-    reply.with_context(|| format!("broker {id}"))
+        let mut peer = broker.peers.client(id).map_err(|error| failed(error.into()))?;
+        Ok(peer.take_cut(request).await?.into_inner())
+    });
+    let replies = replies.await.into_iter().map(|(id, reply)| match reply {
+        Err(ServiceError::NoResponse) => bail!("broker {id}: the request timed out"),
+        reply => reply.map_err(|error| anyhow!("broker {id}: {error}")),
+    });
+    replies.collect()
 }
 
 /// The partitions of a topic that this broker leads.

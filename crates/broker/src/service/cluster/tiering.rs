@@ -3,12 +3,11 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use futures::future::join_all;
 use protocol::features::TIERED_STORAGE;
 use protocol::grpc::v1::{DescribeTieringRequest, DescribeTieringResponse};
-use tonic::Status;
+use tokio::time::Instant;
 
-use crate::service::{AuthorizationGrant, CallerScopedBrokerService, ForwardingPolicy};
+use crate::service::{AuthorizationGrant, CallerScopedBrokerService, ForwardingPolicy, fan_out};
 
 /// The timeout for another broker's part.
 const TIMEOUT: Duration = Duration::from_secs(3);
@@ -39,38 +38,21 @@ impl CallerScopedBrokerService {
             .live_brokers()
             .map(|other| other.id)
             .filter(|&id| id != self.broker_id());
-        let queries = others.map(|id| {
-            let request = request.clone();
-            let query = async move {
-                broker
-                    .peers
-                    .admin(id, TIMEOUT)
-                    .await?
-                    .describe_tiering(request)
-                    .await
-            };
-            async move {
-                let response = tokio::time::timeout(TIMEOUT, query).await;
-                (
-                    id,
-                    response
-                        .unwrap_or_else(|_| Err(Status::deadline_exceeded("the broker does not respond"))),
-                )
-            }
+        let request = &request;
+        let responses = fan_out(others, Some(Instant::now() + TIMEOUT), |id| async move {
+            let mut peer = broker.peers.admin(id, TIMEOUT).await?;
+            Ok(peer.describe_tiering(request.clone()).await?.into_inner())
         });
-        let responses = join_all(queries).await;
         let mut topics: BTreeMap<_, _> = described
             .topics
             .drain(..)
             .map(|topic| (topic.name.clone(), topic))
             .collect();
-        for (id, response) in responses {
+        for (id, response) in responses.await {
             let part = match response {
-                Ok(part) => part.into_inner(),
-                Err(status) => {
-                    described
-                        .unavailable
-                        .push(format!("broker {id}: {}", status.message()));
+                Ok(part) => part,
+                Err(error) => {
+                    described.unavailable.push(format!("broker {id}: {error}"));
                     continue;
                 }
             };

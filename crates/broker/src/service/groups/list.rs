@@ -11,10 +11,9 @@ use protocol::grpc::v1::{GroupSummary, ListGroupsRequest, ListGroupsResponse};
 use protocol::{Backoff, BrokerId, CONSUMER_OFFSETS, LeaderEpoch, PartitionIndex};
 use security::acl::Operation;
 use tokio::time::Instant;
-use tonic::Response;
 
 use super::PAUSE;
-use crate::service::{CallerScopedBrokerService, ForwardingPolicy, ServiceError, ServiceResult};
+use crate::service::{CallerScopedBrokerService, ForwardingPolicy, ServiceError, ServiceResult, fan_out};
 use coordinator::group::{GROUP_STATES, GroupKind};
 
 /// How long ListGroups retries brokers that are unreachable or still loading their groups.
@@ -90,11 +89,14 @@ impl CallerScopedBrokerService {
         let mut backoff = Backoff::new(PAUSE, MAX_BACKOFF);
         loop {
             let image = self.image();
-            let requested = responses.missing(led(&image)).into_iter().map(|(id, led)| {
-                let response = self.list_groups_of(id, request.clone());
-                async move { (id, led, response.await) }
-            });
-            for (id, led, response) in futures::future::join_all(requested).await {
+            let missing = responses.missing(led(&image));
+            let brokers = missing.iter().map(|&(id, _)| id);
+            let replies = fan_out(brokers, None, |id| self.list_groups_of(id, request.clone())).await;
+            for ((id, reply), (_, led)) in replies.into_iter().zip(missing) {
+                let response = reply.unwrap_or_else(|error| ListGroupsResponse {
+                    unavailable: vec![format!("broker {id}: {error}")],
+                    ..ListGroupsResponse::default()
+                });
                 responses.insert(id, led, response);
             }
             let without = without_coordinator(&image);
@@ -113,21 +115,16 @@ impl CallerScopedBrokerService {
         }
     }
 
-    async fn list_groups_of(&self, id: BrokerId, request: ListGroupsRequest) -> ListGroupsResponse {
+    async fn list_groups_of(
+        &self,
+        id: BrokerId,
+        request: ListGroupsRequest,
+    ) -> ServiceResult<ListGroupsResponse> {
         if id == self.broker_id() {
-            return self.list_groups_here(request).await;
+            return Ok(self.list_groups_here(request).await);
         }
-        let reply = match self.peer(id, REQUEST_TIMEOUT).await {
-            Ok(mut peer) => peer.list_groups(request).await,
-            Err(status) => Err(status),
-        };
-        reply.map_or_else(
-            |status| ListGroupsResponse {
-                unavailable: vec![format!("broker {id}: {}", status.message())],
-                ..ListGroupsResponse::default()
-            },
-            Response::into_inner,
-        )
+        let mut peer = self.peer(id, REQUEST_TIMEOUT).await?;
+        Ok(peer.list_groups(request).await?.into_inner())
     }
 
     async fn list_groups_here(&self, request: ListGroupsRequest) -> ListGroupsResponse {

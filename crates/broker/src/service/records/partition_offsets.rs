@@ -11,13 +11,12 @@ use protocol::grpc::v1::{AdminListOffsetsRequest, OffsetAnswer, OffsetQuery};
 use protocol::{BrokerId, ErrorCode, Offset, PartitionIndex, TopicPartition};
 use replication::{FetchIsolation, PartitionReadError};
 use security::acl::Operation;
-use tokio::time::{Instant, timeout_at};
-use tonic::Status;
+use tokio::time::Instant;
 
 use crate::context::BrokerContext;
 use crate::relay::{code_of, kafka_error};
 use crate::service::access::AuthorizationGrant;
-use crate::service::{CallerScopedBrokerService, ForwardingPolicy};
+use crate::service::{CallerScopedBrokerService, ForwardingPolicy, ServiceError, fan_out};
 use first_record::first_record;
 
 /// The overall timeout for an offset lookup at the partition leaders, including retries.
@@ -125,45 +124,31 @@ impl LeaderOffsetLookup<'_> {
                 Err((code, why)) => failed(query, code, why),
             });
         }
-        let requested = elsewhere.into_iter().map(|(leader, positions)| async move {
-            let queries: Vec<OffsetQuery> = positions.iter().map(|&at| queries[at].clone()).collect();
-            let replies = self.query_peer(leader, queries, until).await;
-            positions.into_iter().zip(replies)
-        });
-        for replies in futures::future::join_all(requested).await {
-            for (at, reply) in replies {
-                answers[at] = Some(reply);
-            }
-        }
-    }
-
-    async fn query_peer(
-        &self,
-        leader: BrokerId,
-        queries: Vec<OffsetQuery>,
-        until: Instant,
-    ) -> Vec<OffsetAnswer> {
-        let request = AdminListOffsetsRequest {
-            queries: queries.clone(),
-        };
-        let call = async {
+        let elsewhere = &elsewhere;
+        let replies = fan_out(elsewhere.keys().copied(), Some(until), |leader| async move {
+            let queries = elsewhere[&leader].iter().map(|&at| queries[at].clone()).collect();
+            let request = AdminListOffsetsRequest { queries };
             let mut peer = self.0.peers.admin(leader, ATTEMPT_TIMEOUT).await?;
-            peer.admin_list_offsets(request).await
-        };
-        let reply = timeout_at(until, call).await;
-        let silent = |_| {
-            let why = format!("the partition's leader, broker {leader}, does not respond");
-            Err(Status::deadline_exceeded(why))
-        };
-        match reply.unwrap_or_else(silent) {
-            Ok(reply) if reply.get_ref().answers.len() == queries.len() => {
-                let answers = reply.into_inner().answers.into_iter().zip(&queries);
-                answers
-                    .map(|(response, query)| retriable_if_unknown(response, query))
-                    .collect()
+            Ok(peer.admin_list_offsets(request).await?.into_inner().answers)
+        });
+        for (leader, reply) in replies.await {
+            let positions = &elsewhere[&leader];
+            let why = match reply {
+                Ok(found) if found.len() == positions.len() => {
+                    for (&at, answer) in positions.iter().zip(found) {
+                        answers[at] = Some(retriable_if_unknown(answer, &queries[at]));
+                    }
+                    continue;
+                }
+                Ok(_) => "the leader returned an unexpected response".to_owned(),
+                Err(ServiceError::NoResponse) => {
+                    format!("the partition's leader, broker {leader}, does not respond")
+                }
+                Err(error) => error.to_string(),
+            };
+            for &at in positions {
+                answers[at] = Some(failed(&queries[at], ErrorCode::LeaderNotAvailable, &why));
             }
-            Ok(_) => all_failed(&queries, "the leader returned an unexpected response"),
-            Err(status) => all_failed(&queries, status.message()),
         }
     }
 
@@ -256,11 +241,4 @@ fn failed(query: &OffsetQuery, code: ErrorCode, why: &str) -> OffsetAnswer {
         offset: None,
         error: Some(kafka_error(code, why)),
     }
-}
-
-fn all_failed(queries: &[OffsetQuery], why: &str) -> Vec<OffsetAnswer> {
-    queries
-        .iter()
-        .map(|query| failed(query, ErrorCode::LeaderNotAvailable, why))
-        .collect()
 }

@@ -3,14 +3,14 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use futures::future::join_all;
 use protocol::ErrorCode;
 use protocol::grpc::v1::{DescribeActivityRequest, DescribeActivityResponse};
 use security::acl::Operation;
-use tonic::{Code, Status};
+use tokio::time::Instant;
+use tonic::Code;
 
 use crate::monitoring::activity::add_sample;
-use crate::service::{CallerScopedBrokerService, ForwardingPolicy};
+use crate::service::{CallerScopedBrokerService, ForwardingPolicy, ServiceError, fan_out};
 
 /// The timeout for another broker's share.
 const TIMEOUT: Duration = Duration::from_secs(3);
@@ -33,30 +33,21 @@ impl CallerScopedBrokerService {
         let others = view.nodes().all().map(|other| other.id);
         let others =
             others.filter(|id| forwarding == ForwardingPolicy::Cluster && *id != broker.config.node_id);
-        let shares = others.map(|id| async move {
-            let share = async {
-                self.peer(id, TIMEOUT)
-                    .await?
-                    .describe_activity(request.clone())
-                    .await
-            };
-            let share = tokio::time::timeout(TIMEOUT, share).await;
-            (
-                id,
-                share.unwrap_or_else(|_| Err(Status::deadline_exceeded("the broker does not respond"))),
-            )
+        let shares = fan_out(others, Some(Instant::now() + TIMEOUT), |id| async move {
+            let mut peer = self.peer(id, TIMEOUT).await?;
+            Ok(peer.describe_activity(request.clone()).await?.into_inner())
         });
         let mut unavailable = Vec::new();
-        for (id, share) in join_all(shares.collect::<Vec<_>>()).await {
-            match share.map(tonic::Response::into_inner) {
+        for (id, share) in shares.await {
+            match share {
                 Ok(share) => {
                     samples.extend(share.samples);
                     groups.extend(share.groups);
                 }
-                Err(status) if status.code() == Code::Unimplemented => {
+                Err(ServiceError::Grpc(status)) if status.code() == Code::Unimplemented => {
                     unavailable.push(format!("broker {id}: it runs an older release"));
                 }
-                Err(status) => unavailable.push(format!("broker {id}: {}", status.message())),
+                Err(error) => unavailable.push(format!("broker {id}: {error}")),
             }
         }
         let mut sums = BTreeMap::new();

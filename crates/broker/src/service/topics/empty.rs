@@ -3,7 +3,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use futures::future::join_all;
 use futures::{StreamExt, stream};
 use protocol::grpc::v1::{EmptiedPartition, EmptyTopicRequest, EmptyTopicResponse};
 use protocol::{BrokerId, ErrorCode, PartitionIndex};
@@ -11,7 +10,7 @@ use security::acl::Operation;
 use tokio::time::Instant;
 
 use crate::relay::kafka_error;
-use crate::service::{CallerScopedBrokerService, ForwardingPolicy, TopicRef};
+use crate::service::{CallerScopedBrokerService, ForwardingPolicy, TopicRef, fan_out};
 
 /// How long a leader waits for its followers to delete the records.
 const TIMEOUT: Duration = Duration::from_secs(30);
@@ -54,22 +53,15 @@ impl CallerScopedBrokerService {
             .filter_map(|partition| partition.leader)
             .collect();
         let request = &EmptyTopicRequest { topic: name };
-        let calls = leaders
-            .into_iter()
-            .filter(|leader| *leader != me)
-            .map(|leader| async move {
-                let call = async {
-                    self.peer(leader, 2 * TIMEOUT)
-                        .await?
-                        .empty_topic(request.clone())
-                        .await
-                };
-                (leader, call.await.map(tonic::Response::into_inner))
-            });
-        let (mut results, elsewhere) = tokio::join!(here, join_all(calls.collect::<Vec<_>>()));
+        let others = leaders.into_iter().filter(|leader| *leader != me);
+        let calls = fan_out(others, None, |id| async move {
+            let mut peer = self.peer(id, 2 * TIMEOUT).await?;
+            Ok(peer.empty_topic(request.clone()).await?.into_inner())
+        });
+        let (mut results, elsewhere) = tokio::join!(here, calls);
         let mut failures = BTreeMap::new();
         for (leader, response) in elsewhere {
-            match response {
+            match response.map_err(tonic::Status::from) {
                 Ok(response) => results.extend(response.partitions),
                 Err(status) => drop(failures.insert(
                     leader,

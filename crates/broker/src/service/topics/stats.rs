@@ -3,16 +3,15 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::future::join_all;
 use protocol::BrokerId;
 use protocol::grpc::v1::{DescribeHealthResponse, ListTopicsRequest, ListTopicsResponse};
-use tokio::time::timeout;
+use tokio::time::Instant;
 use tonic::Status;
 
 use crate::context::BrokerContext;
 use crate::monitoring::stats::TopicStatsByName;
 use crate::service::access::AuthorizationGrant;
-use crate::service::{CallerScopedBrokerService, ForwardingPolicy};
+use crate::service::{CallerScopedBrokerService, ForwardingPolicy, ServiceError, ServiceResult, fan_out};
 
 /// The timeout for another broker's statistics.
 const TIMEOUT: Duration = Duration::from_secs(3);
@@ -61,8 +60,8 @@ async fn gather(broker: &BrokerContext) -> TopicStatsByName {
     let image = broker.images.current();
     let others = image.live_brokers().map(|other| other.id);
     let others = others.filter(|id| *id != broker.config.node_id);
-    let requested = others.map(|id| async move { (id, query_broker(broker, id).await) });
-    let responses = join_all(requested).await;
+    let deadline = Some(Instant::now() + TIMEOUT);
+    let responses = fan_out(others, deadline, |id| query_broker(broker, id)).await;
     let mut known = measure_here(broker);
     for (id, response) in responses {
         match response {
@@ -73,31 +72,23 @@ async fn gather(broker: &BrokerContext) -> TopicStatsByName {
                     }
                 }
             }
-            Err(status) => known
-                .unavailable
-                .push(format!("broker {id}: {}", status.message())),
+            Err(error) => known.unavailable.push(format!("broker {id}: {error}")),
         }
     }
     known
 }
 
-async fn query_broker(broker: &BrokerContext, id: BrokerId) -> Result<ListTopicsResponse, Status> {
+async fn query_broker(broker: &BrokerContext, id: BrokerId) -> ServiceResult<ListTopicsResponse> {
     let request = ListTopicsRequest {
         include_internal: true,
         include_figures: true,
     };
-    let query = async {
-        let mut peer = broker.peers.admin(id, TIMEOUT).await?;
-        peer.list_topics(request).await
-    };
-    let response = timeout(TIMEOUT, query).await;
-    let response =
-        response.unwrap_or_else(|_| Err(Status::deadline_exceeded("the broker does not respond")))?;
-    let response = response.into_inner();
+    let mut peer = broker.peers.admin(id, TIMEOUT).await?;
+    let response = peer.list_topics(request).await?.into_inner();
     // A broker that supports statistics returns only the topics that it leads, each with statistics.
     if response.topics.iter().any(|topic| topic.figures.is_none()) {
-        return Err(Status::unimplemented(
-            "the broker runs an older release without topic statistics",
+        return Err(ServiceError::FailedPrecondition(
+            "the broker runs an older release without topic statistics".to_owned(),
         ));
     }
     Ok(response)

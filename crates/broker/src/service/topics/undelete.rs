@@ -5,7 +5,6 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::future::join_all;
 use futures::{StreamExt, stream};
 use metadata::ClusterImage;
 use metadata::configs::undelete_period_ms;
@@ -15,12 +14,14 @@ use protocol::grpc::v1::{
     AlterDeletedTopicRequest, CheckDeletedReplicasRequest, CheckDeletedReplicasResponse, DeletedReplica,
     DeletedTopicSummary, ListDeletedTopicsResponse, PurgeChange, UndeleteChange, UndeleteTopicRequest,
 };
-use protocol::{ApiKey, BrokerId, ErrorCode, LeaderEpoch, TopicId};
+use protocol::{ApiKey, ErrorCode, LeaderEpoch, TopicId};
 use security::acl::Operation;
 use storage::StrayReason;
 use tokio::time::Instant;
 
-use crate::service::{AuthorizationGrant, CallerScopedBrokerService, ServiceError, ServiceResult, denied};
+use crate::service::{
+    AuthorizationGrant, CallerScopedBrokerService, ServiceError, ServiceResult, denied, fan_out,
+};
 
 /// How long a broker may take to open its replicas of one topic.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(50);
@@ -103,8 +104,23 @@ impl CallerScopedBrokerService {
         let grant = self.authorize_deleted(deleted, Operation::Delete)?;
         let name = &deleted.topic.name;
         self.audit_change("undelete topic", [name.as_str()]);
-        let brokers: Vec<BrokerId> = image.live_brokers().map(|broker| broker.id).collect();
-        let reports = join_all(brokers.into_iter().map(|broker| self.report_of(broker, id))).await;
+        let brokers = image.live_brokers().map(|broker| broker.id);
+        let checks = fan_out(brokers, None, |broker| async move {
+            let request = CheckDeletedReplicasRequest {
+                topic_id: id.to_string(),
+            };
+            let mut peer = self.peer(broker, CHECK_TIMEOUT).await?;
+            Ok(peer.check_deleted_replicas(request).await?.into_inner())
+        });
+        let mut reports = Vec::new();
+        for (broker, report) in checks.await {
+            match report {
+                Ok(report) => reports.push(report),
+                Err(error) => {
+                    tracing::warn!(%broker, topic = %id, %error, "cannot check the replicas of a deleted topic");
+                }
+            }
+        }
         let replaced = self
             .image()
             .topic_ids
@@ -112,27 +128,13 @@ impl CallerScopedBrokerService {
             .copied()
             .filter(|_| request.replace);
         let change = UndeleteChange {
-            reports: reports.into_iter().flatten().collect(),
+            reports,
             replaced_topic_id: replaced.map(TopicId::to_vec).unwrap_or_default().into(),
             accept_data_loss: request.accept_data_loss,
         };
         let incomplete = self.alter_deleted(grant, id, Change::Undelete(change)).await?;
         self.charge_changes(deleted.topic.partitions.len());
         Ok(incomplete)
-    }
-
-    async fn report_of(&self, broker: BrokerId, id: TopicId) -> Option<CheckDeletedReplicasResponse> {
-        let call = async {
-            let request = CheckDeletedReplicasRequest {
-                topic_id: id.to_string(),
-            };
-            self.peer(broker, CHECK_TIMEOUT)
-                .await?
-                .check_deleted_replicas(request)
-                .await
-        };
-        let report = call.await.inspect_err(|error| tracing::warn!(%broker, topic = %id, %error, "cannot check the replicas of a deleted topic"));
-        report.ok().map(tonic::Response::into_inner)
     }
 
     /// Makes a topic's deletion permanent. It succeeds if the topic is purged already.

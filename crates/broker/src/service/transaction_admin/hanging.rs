@@ -7,15 +7,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use protocol::BrokerId;
 use protocol::grpc::v1::{
     FindHangingTransactionsRequest, FindHangingTransactionsResponse, HangingTransaction,
     ListTransactionsRequest,
 };
-use tonic::Response;
 
 use super::{MetadataFreshnessCheckMethod, REQUEST_TIMEOUT, TransactionAdmin};
-use crate::service::ForwardingPolicy;
+use crate::service::{ForwardingPolicy, fan_out};
 
 /// How long a transaction may stay open beyond `transaction.max.timeout.ms` before it is checked for hanging.
 /// Coordinators check timeouts only periodically, and writing markers takes time.
@@ -135,14 +133,20 @@ impl TransactionAdmin<'_> {
         request: &FindHangingTransactionsRequest,
     ) -> ReportedOpenTransactions {
         let image = self.0.images.current();
-        let requested = image
-            .live_brokers()
-            .map(|broker| self.open_at(broker.id, request.clone()));
+        let brokers = image.live_brokers().map(|broker| broker.id);
+        let responses = fan_out(brokers, None, |id| async move {
+            if id == self.0.config.node_id {
+                return Ok(self.open_here(request));
+            }
+            let mut peer = self.0.peers.admin(id, REQUEST_TIMEOUT).await?;
+            let found = peer.find_hanging_transactions(request.clone()).await?;
+            Ok(found.into_inner().transactions)
+        });
         let mut open = ReportedOpenTransactions::default();
-        for response in futures::future::join_all(requested).await {
+        for (id, response) in responses.await {
             match response {
                 Ok(transactions) => open.transactions.extend(transactions),
-                Err(why) => open.unavailable.push(why),
+                Err(error) => open.unavailable.push(format!("broker {id}: {error}")),
             }
         }
         open.transactions.sort_by(|a, b| {
@@ -150,26 +154,6 @@ impl TransactionAdmin<'_> {
             a.topic.cmp(&b.topic).then_with(|| key(a).cmp(&key(b)))
         });
         open
-    }
-
-    async fn open_at(
-        self,
-        id: BrokerId,
-        request: FindHangingTransactionsRequest,
-    ) -> Result<Vec<HangingTransaction>, String> {
-        if id == self.0.config.node_id {
-            return Ok(self.open_here(&request));
-        }
-        let reply = match self.0.peers.admin(id, REQUEST_TIMEOUT).await {
-            Ok(mut peer) => peer
-                .find_hanging_transactions(request)
-                .await
-                .map(Response::into_inner),
-            Err(status) => Err(status),
-        };
-        reply
-            .map(|found| found.transactions)
-            .map_err(|status| format!("broker {id}: {}", status.message()))
     }
 
     /// Finds which of these transactions a coordinator knows. Fails if any coordinator is unavailable, because it might

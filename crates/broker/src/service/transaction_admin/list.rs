@@ -6,14 +6,14 @@ use coordinator::transaction::{ListFilter, TransactionStatus};
 use protocol::grpc::v1::{ListTransactionsRequest, ListTransactionsResponse, TransactionSummary};
 use protocol::{BrokerId, ProducerId, TRANSACTION_STATE};
 use tokio::time::{Instant, sleep};
+use tonic::Request;
 use tonic::metadata::{MetadataMap, MetadataValue};
-use tonic::{Request, Response};
 
 use super::{PAUSE, REQUEST_TIMEOUT, TIMEOUT, TransactionAdmin, coordinators};
 use crate::control_plane::controller_client::MetadataReadBarrierTimeout;
 use crate::control_plane::session::MetadataImageStore;
 use crate::coordinators::transactions_served;
-use crate::service::{ForwardingPolicy, ServiceError, ServiceResult};
+use crate::service::{ForwardingPolicy, ServiceError, ServiceResult, fan_out};
 
 /// The gRPC header with which a broker that forwards ListTransactions tells the receiver not to ask the controller
 /// whether its metadata is current, as long as its heartbeats are recent
@@ -78,12 +78,17 @@ impl TransactionAdmin<'_> {
         let deadline = Instant::now() + TIMEOUT;
         loop {
             let image = self.0.images.current();
-            let requested = image
-                .live_brokers()
-                .map(|broker| self.list_transactions_of(broker.id, request.clone(), confirmation));
-            let responses = futures::future::join_all(requested).await;
+            let brokers = image.live_brokers().map(|broker| broker.id);
+            let call = |id| self.list_transactions_of(id, request.clone(), confirmation);
+            let replies = fan_out(brokers, None, call).await.into_iter();
+            let responses = replies.map(|(id, reply)| {
+                reply.unwrap_or_else(|error| ListTransactionsResponse {
+                    unavailable: vec![format!("broker {id}: {error}")],
+                    ..ListTransactionsResponse::default()
+                })
+            });
             let queried_coordinators = coordinators(&image);
-            let mut all = merged(responses);
+            let mut all = merged(responses.collect());
             let without = queried_coordinators
                 .iter()
                 .filter(|(_, leader, _)| leader.is_none())
@@ -128,32 +133,13 @@ impl TransactionAdmin<'_> {
         id: BrokerId,
         request: ListTransactionsRequest,
         confirmation: MetadataFreshnessCheckMethod,
-    ) -> ListTransactionsResponse {
-        let reply = if id == self.0.config.node_id {
-            self.list_all_here(&request, confirmation)
-                .await
-                .map_err(Into::into)
-        } else {
-            match self.0.peers.admin(id, REQUEST_TIMEOUT).await {
-                Ok(mut peer) => {
-                    let reply = peer.list_transactions(confirmation.pass_on(request)).await;
-                    reply.map(Response::into_inner)
-                }
-                Err(status) => Err(status),
-            }
-        };
-        reply.unwrap_or_else(|status| ListTransactionsResponse {
-            unavailable: vec![format!("broker {id}: {}", status.message())],
-            ..ListTransactionsResponse::default()
-        })
-    }
-
-    async fn list_all_here(
-        self,
-        request: &ListTransactionsRequest,
-        confirmation: MetadataFreshnessCheckMethod,
     ) -> ServiceResult<ListTransactionsResponse> {
-        Ok(self.list_transactions_here(filter(request)?, confirmation).await)
+        if id == self.0.config.node_id {
+            return Ok(self.list_transactions_here(filter(&request)?, confirmation).await);
+        }
+        let mut peer = self.0.peers.admin(id, REQUEST_TIMEOUT).await?;
+        let reply = peer.list_transactions(confirmation.pass_on(request)).await?;
+        Ok(reply.into_inner())
     }
 
     async fn list_transactions_here(
