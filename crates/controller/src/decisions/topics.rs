@@ -6,7 +6,7 @@ use metadata::{
     AssignmentOrigin, ClusterImage, ConfigResource, PartitionRegistration,
     configs::{
         ConfigScope, TopicSettings, describe, is_protected_from_deletion, min_insync_replicas, node_keys,
-        topic_keys, undelete_period_ms, validate,
+        node_setting, topic_keys, undelete_period_ms, validate,
     },
     records,
 };
@@ -361,11 +361,7 @@ pub(super) fn deletion_record(
 }
 
 pub(super) fn find(view: DecisionContext<'_>, named: &TopicRef) -> Result<(TopicId, TopicName), TopicError> {
-    if view
-        .defaults
-        .value_or_default(node_keys::DELETE_TOPIC_ENABLE.name)
-        == Some("false")
-    {
+    if !node_setting(view.image, view.defaults, node_keys::DELETE_TOPIC_ENABLE) {
         return Err(TopicError::DeletionDisabled);
     }
     let topic = if named.name.is_empty() {

@@ -358,12 +358,14 @@ fn topics_are_deleted_by_name_and_by_id() {
         ],
         timeout_ms: 0,
     };
-    cluster.defaults(&[("delete.topic.enable", "false")]);
-    let refused = decisions::delete_topics(cluster.view(), &request);
-    assert_eq!(
-        code(refused.reply[0].error.as_ref()),
-        ErrorCode::TopicDeletionDisabled
-    );
+    for value in ["false", "False"] {
+        cluster.defaults(&[("delete.topic.enable", value)]);
+        let refused = decisions::delete_topics(cluster.view(), &request);
+        assert_eq!(
+            code(refused.reply[0].error.as_ref()),
+            ErrorCode::TopicDeletionDisabled
+        );
+    }
     cluster.defaults(&[]);
     let mut delete = |request: &DeleteTopicsRequest| {
         let outcome = decisions::delete_topics(cluster.view(), request);
