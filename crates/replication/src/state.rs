@@ -404,11 +404,25 @@ impl PartitionState {
             Role::Unassigned | Role::Resigned(_) | Role::Failed => None,
         };
         if let Some(to) = reachable.filter(|&to| to > self.high_watermark) {
+            debug_assert!(
+                self.is_acknowledged(to),
+                "high watermark {to} is not durable on the maximal ISR: {:?}",
+                self.role
+            );
             self.high_watermark = to;
             effects.high_watermark = Some(to);
         }
         effects.removal_bounds_changed |= self.update_removal_bounds();
         self.assert_invariants(facts.log);
+    }
+
+    /// On a leader, whether every follower in the maximal ISR has acknowledged `offset` in this leader epoch.
+    fn is_acknowledged(&self, offset: Offset) -> bool {
+        let Role::Leader(leader) = &self.role else {
+            return true;
+        };
+        let has_it = |id| leader.follower(id).and_then(FollowerProgress::durable) >= Some(offset);
+        cfg!(feature = "unsafe-no-isr-check") || leader.isr().maximal().all(|id| id == self.me || has_it(id))
     }
 
     /// Checks that a client may append in the requested epoch, and returns the current leader epoch.
@@ -567,7 +581,7 @@ impl PartitionState {
         }
     }
 
-    /// Checks the invariants in tests and debug builds: `log start ≤ high watermark ≤ log end`, a leader is a replica
+    /// Checks the invariants in tests and debug builds: no offset exceeds the log end offset, a leader is a replica
     /// and a member of its own ISR, and its epoch starts within its log.
     pub fn assert_invariants(&self, log: LogView) {
         debug_assert!(log.start <= log.end && log.durable <= log.end, "{log:?}");

@@ -234,6 +234,19 @@ impl Log {
         self.generation() + self.files.damage.changes()
     }
 
+    /// Checks the order of the log's offsets in debug builds. The caller holds the writer lock. The journal may still
+    /// raise the durable offset and then the recovery point, so they are read in the opposite order.
+    fn assert_invariants(&self) {
+        if cfg!(debug_assertions) {
+            let (recovery_point, durable) = (self.recovery_point(), self.durable_offset());
+            let (start, end) = (self.log_start_offset(), self.log_end_offset());
+            debug_assert!(
+                start <= end && recovery_point <= durable && durable <= end,
+                "log start {start}, recovery point {recovery_point}, durable {durable}, log end {end}"
+            );
+        }
+    }
+
     /// How many segments the log has. Not blocking.
     pub fn segment_count(&self) -> usize {
         self.segments.load().len()

@@ -205,6 +205,14 @@ impl<'a> PartitionChange<'a> {
             unclean |= self.elect_leader_and_update_isr(&eligible);
         }
         self.new.elr = self.eligible_leader_replicas();
+        if let Some(leader) = self.new.leader {
+            debug_assert!(eligible(leader), "an ineligible leader: {:?}", self.new);
+            debug_assert!(
+                !unclean || (self.new.isr == [leader] && self.new.elr.is_empty()),
+                "only the leader is electable after an unclean election: {:?}",
+                self.new
+            );
+        }
         self.difference(unclean)
     }
 

@@ -381,7 +381,9 @@ impl<'a, S: CoordinatorShard> ActiveShardEventLoop<'a, S> {
     ) -> Result<(), PartitionAppendError> {
         if !outcome.records.is_empty() {
             let (task, now) = (&*self.task, self.clock.now());
-            self.end = journal::append(&task.partition, task.epoch, now.wall_ms, outcome).await?;
+            let end = journal::append(&task.partition, task.epoch, now.wall_ms, outcome).await?;
+            debug_assert!(end > self.end, "the log was truncated within a leader epoch");
+            self.end = end;
             self.task.writes.end();
             S::report_appended(&outcome.records);
         }

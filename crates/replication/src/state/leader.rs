@@ -68,6 +68,8 @@ impl LeaderState {
         self.my_epoch = assignment.my_epoch;
         self.min_isr = assignment.min_isr;
         let registration = assignment.registration;
+        debug_assert_eq!(registration.leader_epoch, self.epoch);
+        debug_assert!(registration.partition_epoch >= self.partition_epoch);
         if registration.partition_epoch > self.partition_epoch {
             self.partition_epoch = registration.partition_epoch;
             self.isr = IsrState::committed_set(&registration.isr);
@@ -305,6 +307,8 @@ impl LeaderState {
     }
 
     fn change(&self, mut members: Vec<BrokerId>, facts: &PartitionEventInputs<'_>) -> AlterIsr {
+        debug_assert!(!self.isr.is_pending(), "a second ISR proposal: {self:?}");
+        debug_assert!(members.contains(&self.me), "an ISR without its leader: {self:?}");
         members.sort_unstable();
         let epoch_of = |id: BrokerId| {
             if id == self.me {

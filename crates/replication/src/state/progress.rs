@@ -57,6 +57,7 @@ impl FollowerProgress {
         leader_end: Offset,
         now: MonotonicTime,
     ) {
+        debug_assert!(position.log_end <= leader_end, "{position:?} above {leader_end}");
         let durable = position.durable.min(position.log_end);
         if self.broker_epoch != Some(broker_epoch) {
             let in_sync = self.broker_epoch.is_none() && self.caught_up_at.is_some();

@@ -56,6 +56,7 @@ impl EpochCache {
         }
         self.entries.retain(|&(e, s)| e < epoch && s < start);
         self.entries.push((epoch, start));
+        self.assert_invariants();
         true
     }
 
@@ -73,6 +74,7 @@ impl EpochCache {
         self.entries.retain(|&(e, s)| s < start || e > epoch);
         let at = self.entries.partition_point(|&(_, s)| s < start);
         self.entries.insert(at, (epoch, start));
+        self.assert_invariants();
         true
     }
 
@@ -108,6 +110,7 @@ impl EpochCache {
         }
         self.entries.drain(..at);
         self.entries[0].1 = log_start;
+        self.assert_invariants();
         true
     }
 
@@ -115,6 +118,13 @@ impl EpochCache {
     /// epoch of its last record, because nothing else shows whether it is more recent than another replica's log.
     pub fn follow_log_start(&mut self, log_start: Offset, log_end: Offset) -> bool {
         self.truncate_from_start(log_start.min(Offset(log_end.0 - 1)))
+    }
+
+    fn assert_invariants(&self) {
+        debug_assert!(
+            self.entries.is_sorted_by(|a, b| a.0 < b.0 && a.1 < b.1),
+            "leader epochs and their start offsets must increase: {self:?}"
+        );
     }
 
     /// Forgets everything.

@@ -285,6 +285,7 @@ impl Log {
             .take_while(|pair| pair[1].base() <= offset)
             .count();
         self.start.store(offset.0, Ordering::Release);
+        self.assert_invariants();
         writer.epochs_dirty |= self
             .epochs
             .write()

@@ -175,12 +175,9 @@ impl Log {
     /// Records that everything below `end` is synced, and so is `layout`. The caller holds
     /// the flush lock and the writer lock.
     fn publish_synced(&self, end: Offset, layout: LogLayout) -> Offset {
-        debug_assert!(
-            end <= self.log_end_offset(),
-            "the durable offset cannot exceed the log end offset"
-        );
         self.durable.fetch_max(end.0, Ordering::AcqRel);
         self.recovery_point.fetch_max(end.0, Ordering::AcqRel);
+        self.assert_invariants();
         self.after_direct_flush(layout);
         self.durable_offset()
     }

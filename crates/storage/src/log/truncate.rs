@@ -190,6 +190,7 @@ impl Log {
         self.start
             .store(self.log_start_offset().min(end).0, Ordering::Release);
         self.end.store(end.0, Ordering::Release);
+        self.assert_invariants();
         self.first_dirty.lower(end);
         writer.epochs_dirty |= self.epochs.write().truncate_from_end(end);
     }

@@ -123,6 +123,7 @@ impl Log {
         self.note_verified(active, self.generation(), position..position + len);
         active.set_size(position + len);
         self.end.store(next_offset.0, Ordering::Release);
+        self.assert_invariants();
         self.note_appended(active, len);
         let flush_messages = config.flush_messages;
         if flush_messages > 1 {

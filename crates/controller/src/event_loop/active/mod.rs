@@ -112,6 +112,7 @@ impl ActiveControllerState {
         image: &ClusterImage,
         now: MonotonicTime,
     ) -> Self {
+        debug_assert_eq!(image.claim, claim.id, "the claim must be in the image");
         let mut active = Self {
             epoch: claim.epoch,
             claim: claim.id,

@@ -24,6 +24,7 @@ impl ActiveControllerState {
         committed: &ClusterImage,
         now: MonotonicTime,
     ) {
+        debug_assert_eq!(committed.claim, claim, "the claim must be in the image");
         self.drop_speculation(committed);
         self.claim = claim;
         self.sequence = 0;
