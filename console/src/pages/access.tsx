@@ -10,7 +10,7 @@ import { type Query, refine } from "../lib/route.ts";
 import { plain } from "../lib/text.ts";
 import { Title } from "../parts/frame.tsx";
 import { ChangeButton } from "../parts/inputs.tsx";
-import { Command, DecodedRecord, Empty } from "../parts/notice.tsx";
+import { Command, Empty, QueryResult } from "../parts/notice.tsx";
 import { State } from "../parts/state.tsx";
 import { type Column, Table } from "../parts/table.tsx";
 import { Tabs } from "../parts/tabs.tsx";
@@ -79,7 +79,7 @@ function Acls({ query }: { query: Query }) {
     ),
   };
   return (
-    <DecodedRecord of={known} what="ACLs">
+    <QueryResult of={known} what="ACLs">
       {(data) => {
         const error = rejection(data.error);
         if (error?.kafka?.code === SECURITY_DISABLED) return <Unjudged />;
@@ -114,7 +114,7 @@ function Acls({ query }: { query: Query }) {
           </>
         );
       }}
-    </DecodedRecord>
+    </QueryResult>
   );
 }
 
@@ -153,7 +153,7 @@ function Users() {
       </div>
       {changed?.isRemoval && <RemoveUser user={changed.user} close={close} />}
       {changed && !changed.isRemoval && <SetPassword user={changed.user} known={names} close={close} />}
-      <DecodedRecord of={known} what="Users">
+      <QueryResult of={known} what="Users">
         {({ users }) =>
           users.length > 0 ? (
             <Table
@@ -168,7 +168,7 @@ function Users() {
             </Empty>
           )
         }
-      </DecodedRecord>
+      </QueryResult>
     </>
   );
 }
@@ -221,7 +221,7 @@ function Quotas() {
       {typeof changed === "object" && (
         <EditQuotas title={`Quotas of ${plain(entity(changed.entity ?? {}))}`} quotas={changed} close={close} />
       )}
-      <DecodedRecord of={known} what="Quotas">
+      <QueryResult of={known} what="Quotas">
         {({ quotas }) =>
           quotas.length > 0 ? (
             <Table
@@ -236,7 +236,7 @@ function Quotas() {
             </Empty>
           )
         }
-      </DecodedRecord>
+      </QueryResult>
     </>
   );
 }

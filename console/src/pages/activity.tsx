@@ -6,7 +6,7 @@ import { type PollState, usePoll } from "../api/poll.ts";
 import type { ActivitySample, DescribeActivityResponse, TopicConsumerGroup } from "../api/proto.ts";
 import { count, counted, duration } from "../lib/format.ts";
 import { type Query, to } from "../lib/route.ts";
-import { DecodedRecord, Empty, Missing } from "../parts/notice.tsx";
+import { Empty, Missing, QueryResult } from "../parts/notice.tsx";
 import { type Column, Table } from "../parts/table.tsx";
 import { Text } from "../parts/text.tsx";
 
@@ -31,7 +31,7 @@ export function Activity({ topic }: { topic: string }) {
   return (
     <section class="activity">
       <h2>Last hour</h2>
-      <DecodedRecord of={useActivity(topic)} what="Throughput and lag">
+      <QueryResult of={useActivity(topic)} what="Throughput and lag">
         {({ samples, unavailable }) => (
           <>
             <Missing of={unavailable} what="The charts" />
@@ -42,7 +42,7 @@ export function Activity({ topic }: { topic: string }) {
             )}
           </>
         )}
-      </DecodedRecord>
+      </QueryResult>
     </section>
   );
 }
@@ -78,7 +78,7 @@ const GROUPS: Column<TopicConsumerGroup>[] = [
 
 export function TopicGroups({ topic, query }: { topic: string; query: Query }) {
   return (
-    <DecodedRecord of={useActivity(topic)} what="Groups">
+    <QueryResult of={useActivity(topic)} what="Groups">
       {({ groups, unavailable }) => (
         <>
           <Missing of={unavailable} what="The groups" />
@@ -97,6 +97,6 @@ export function TopicGroups({ topic, query }: { topic: string; query: Query }) {
           )}
         </>
       )}
-    </DecodedRecord>
+    </QueryResult>
   );
 }

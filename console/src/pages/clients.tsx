@@ -5,7 +5,7 @@ import type { ClientMetricsInstance, ClientMetricsSubscription, ClientMetricValu
 import { count, counted, duration } from "../lib/format.ts";
 import { type Query, refine, to } from "../lib/route.ts";
 import { Title } from "../parts/frame.tsx";
-import { Command, DecodedRecord, Empty, Missing } from "../parts/notice.tsx";
+import { Command, Empty, Missing, QueryResult } from "../parts/notice.tsx";
 import { type Column, Table } from "../parts/table.tsx";
 import { Text } from "../parts/text.tsx";
 
@@ -72,7 +72,7 @@ export function Clients({ query }: { query: Query }) {
   return (
     <>
       <Title of="Clients" />
-      <DecodedRecord of={useClients("")} what="Clients">
+      <QueryResult of={useClients("")} what="Clients">
         {({ clients, subscriptions, unavailableBrokers }) => {
           const rows = clients.filter((client) => isWanted(nameOf(client), query));
           return (
@@ -109,7 +109,7 @@ export function Clients({ query }: { query: Query }) {
             </>
           );
         }}
-      </DecodedRecord>
+      </QueryResult>
     </>
   );
 }
@@ -122,7 +122,7 @@ export function Client({ id, query }: { id: string; query: Query }) {
   return (
     <>
       <Title of={client ? nameOf(client) : id} up={{ name: "Clients", path: ["clients"] }} />
-      <DecodedRecord of={known} what="Metrics">
+      <QueryResult of={known} what="Metrics">
         {({ unavailableBrokers }) => (
           <>
             <Missing of={silent(unavailableBrokers)} what="Metrics" />
@@ -147,7 +147,7 @@ export function Client({ id, query }: { id: string; query: Query }) {
             )}
           </>
         )}
-      </DecodedRecord>
+      </QueryResult>
     </>
   );
 }

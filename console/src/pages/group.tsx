@@ -17,7 +17,7 @@ import { go, type Query, to } from "../lib/route.ts";
 import { Configs } from "../parts/configs.tsx";
 import { Dialog, Form } from "../parts/dialog.tsx";
 import { Title } from "../parts/frame.tsx";
-import { DecodedRecord, Empty } from "../parts/notice.tsx";
+import { Empty, QueryResult } from "../parts/notice.tsx";
 import { say } from "../parts/said.tsx";
 import { Trend } from "../parts/state.tsx";
 import { type Column, Table } from "../parts/table.tsx";
@@ -60,12 +60,12 @@ export function Group({ path, query }: { path: string[]; query: Query }) {
         </button>
       </Title>
       <Tabs names={tabs} open={part in tabs ? part : "lag"} path={["groups", id]} />
-      <DecodedRecord of={known} what="The group">
+      <QueryResult of={known} what="The group">
         {(group) => {
           const error = rejection(group.error);
           return error ? <Empty title={error.message} /> : page(group);
         }}
-      </DecodedRecord>
+      </QueryResult>
       {isDeleting && <Delete group={id} members={known.data?.members.length ?? 0} close={() => startDeleting(false)} />}
     </>
   );
@@ -173,9 +173,9 @@ function Lag({ group, query }: { group: DescribeGroupResponse; query: Query }) {
   }));
   return (
     <>
-      <DecodedRecord of={lag} what="The lag history">
+      <QueryResult of={lag} what="The lag history">
         {(data) => <Hour of={data} />}
-      </DecodedRecord>
+      </QueryResult>
       {rows.length === 0 ? (
         <Empty title={isShare ? "The group has not fetched yet" : "The group has no committed offsets"} />
       ) : (

@@ -6,7 +6,7 @@ import { count, counted, duration } from "../lib/format.ts";
 import { type Query, refine, to } from "../lib/route.ts";
 import { plain } from "../lib/text.ts";
 import { Title } from "../parts/frame.tsx";
-import { Command, DecodedRecord, Empty, Missing } from "../parts/notice.tsx";
+import { Command, Empty, Missing, QueryResult } from "../parts/notice.tsx";
 import { State, type Tone, Trend } from "../parts/state.tsx";
 import { type Column, Table } from "../parts/table.tsx";
 import { Text } from "../parts/text.tsx";
@@ -87,7 +87,7 @@ export function Groups({ query }: { query: Query }) {
           onInput={(event) => refine({ q: event.currentTarget.value })}
         />
       </div>
-      <DecodedRecord of={known} what="Groups">
+      <QueryResult of={known} what="Groups">
         {(data) => {
           const rows = data.groups.filter(({ groupId }) => groupId.toLowerCase().includes(wanted));
           return (
@@ -107,7 +107,7 @@ export function Groups({ query }: { query: Query }) {
             </>
           );
         }}
-      </DecodedRecord>
+      </QueryResult>
     </>
   );
 }

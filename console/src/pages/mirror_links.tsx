@@ -4,7 +4,7 @@ import { call } from "../api/client.ts";
 import { usePoll } from "../api/poll.ts";
 import type { MirrorLinkDescription } from "../api/proto.ts";
 import { count, counted } from "../lib/format.ts";
-import { DecodedRecord } from "../parts/notice.tsx";
+import { QueryResult } from "../parts/notice.tsx";
 import { State, type Tone } from "../parts/state.tsx";
 import { type Column, Table } from "../parts/table.tsx";
 import { Prose, Text } from "../parts/text.tsx";
@@ -29,7 +29,7 @@ export function MirrorLinks() {
   return (
     <section class="moves">
       <h2>Mirror links</h2>
-      <DecodedRecord of={known} what="Mirror links">
+      <QueryResult of={known} what="Mirror links">
         {({ links }) =>
           links.length === 0 ? (
             <p class="soft">No link copies topics from another cluster.</p>
@@ -51,7 +51,7 @@ export function MirrorLinks() {
             </>
           )
         }
-      </DecodedRecord>
+      </QueryResult>
     </section>
   );
 }

@@ -3,7 +3,7 @@ import { bytes, count, counted, time } from "../lib/format.ts";
 import type { Query } from "../lib/route.ts";
 import { Configs } from "../parts/configs.tsx";
 import { Title } from "../parts/frame.tsx";
-import { DecodedRecord } from "../parts/notice.tsx";
+import { QueryResult } from "../parts/notice.tsx";
 import { type Column, Table } from "../parts/table.tsx";
 import { Tabs } from "../parts/tabs.tsx";
 import { Text } from "../parts/text.tsx";
@@ -37,7 +37,7 @@ const ASIDE: Column<AsideReplica>[] = [
 
 function Directories({ id }: { id: number }) {
   return (
-    <DecodedRecord of={useBroker(id)} what={`The log directories of broker ${id}`}>
+    <QueryResult of={useBroker(id)} what={`The log directories of broker ${id}`}>
       {(data) => (
         <>
           <Table
@@ -56,7 +56,7 @@ function Directories({ id }: { id: number }) {
           )}
         </>
       )}
-    </DecodedRecord>
+    </QueryResult>
   );
 }
 

@@ -7,7 +7,7 @@ import { bytes, count, counted, ranges } from "../lib/format.ts";
 import { type AvailabilityLoss, afterStopOf } from "../lib/restart.ts";
 import { to } from "../lib/route.ts";
 import { clientAddress, Title } from "../parts/frame.tsx";
-import { DecodedRecord, Trouble } from "../parts/notice.tsx";
+import { QueryResult, Trouble } from "../parts/notice.tsx";
 import { State } from "../parts/state.tsx";
 import { type Column, Table } from "../parts/table.tsx";
 import { Text } from "../parts/text.tsx";
@@ -94,7 +94,7 @@ export function Nodes() {
   return (
     <>
       <Title of="Nodes" />
-      <DecodedRecord of={known} what="Nodes">
+      <QueryResult of={known} what="Nodes">
         {(data) => (
           <>
             <Table
@@ -114,7 +114,7 @@ export function Nodes() {
             <Integrity />
           </>
         )}
-      </DecodedRecord>
+      </QueryResult>
     </>
   );
 }

@@ -5,7 +5,7 @@ import { headline, inOrder } from "../lib/health.ts";
 import { to } from "../lib/route.ts";
 import { sizeOf } from "../lib/topic_summary.ts";
 import { Title } from "../parts/frame.tsx";
-import { Command, DecodedRecord, Empty, Missing } from "../parts/notice.tsx";
+import { Command, Empty, Missing, QueryResult } from "../parts/notice.tsx";
 import { PartitionMap } from "../parts/partition_map.tsx";
 import { Icon, toneOf } from "../parts/state.tsx";
 import { Prose } from "../parts/text.tsx";
@@ -21,7 +21,7 @@ export function Overview() {
         <Icon tone={tone} />
         <Title of={health.data ? headline(health.data) : "Overview"} />
       </div>
-      <DecodedRecord of={health} what="The cluster's health">
+      <QueryResult of={health} what="The cluster's health">
         {(data) => (
           <>
             <Problems of={[...data.problemsByCause, ...data.notes]} />
@@ -29,13 +29,13 @@ export function Overview() {
             <Missing of={data.unavailable} what="Statistics" />
           </>
         )}
-      </DecodedRecord>
-      <DecodedRecord of={topics} what="Topics">
+      </QueryResult>
+      <QueryResult of={topics} what="Topics">
         {({ topics: all }) => {
           const own = all.filter(({ name }) => !name.startsWith("__"));
           return own.length === 0 ? <FirstTopic /> : <TopicsAtWork all={all} own={own} />;
         }}
-      </DecodedRecord>
+      </QueryResult>
     </>
   );
 }

@@ -9,7 +9,7 @@ import { coordinatorRecord } from "../lib/internal_topics.ts";
 import { bytesOf } from "../lib/record.ts";
 import { go, type Query, to } from "../lib/route.ts";
 import { Dialog, Field, Form } from "../parts/dialog.tsx";
-import { copy, DecodedRecord } from "../parts/notice.tsx";
+import { copy, QueryResult } from "../parts/notice.tsx";
 import { say } from "../parts/said.tsx";
 import { Text } from "../parts/text.tsx";
 import { Brief, Value } from "../parts/value.tsx";
@@ -79,9 +79,9 @@ export function OneRecord({ topic, partition, offset, query }: PartitionRef & { 
           ✕
         </a>
       </header>
-      <DecodedRecord of={known} what="The record">
+      <QueryResult of={known} what="The record">
         {({ record }) => (record ? <Opened place={place} record={record} /> : <Absent move={move} />)}
-      </DecodedRecord>
+      </QueryResult>
     </aside>
   );
 }

@@ -15,7 +15,7 @@ import { go, type Query, refine, to } from "../lib/route.ts";
 import { Dialog, Field, Form } from "../parts/dialog.tsx";
 import { Title } from "../parts/frame.tsx";
 import { ChangeButton, SelectField, TextField } from "../parts/inputs.tsx";
-import { Command, DecodedRecord, Empty } from "../parts/notice.tsx";
+import { Command, Empty, QueryResult } from "../parts/notice.tsx";
 import { say } from "../parts/said.tsx";
 import { type Column, Table } from "../parts/table.tsx";
 import { Text } from "../parts/text.tsx";
@@ -153,7 +153,7 @@ export function Schemas({ query }: { query: Query }) {
       <Title of="Schemas">
         <ChangeButton run={() => register(true)}>Register a schema…</ChangeButton>
       </Title>
-      <DecodedRecord of={known} what="Subjects">
+      <QueryResult of={known} what="Subjects">
         {(all) =>
           all.length > 0 ? (
             list(all)
@@ -164,7 +164,7 @@ export function Schemas({ query }: { query: Query }) {
             </Empty>
           )
         }
-      </DecodedRecord>
+      </QueryResult>
       {isRegistering && <Register close={() => register(false)} />}
     </>
   );

@@ -8,7 +8,7 @@ import { go, type Query, refine, to } from "../lib/route.ts";
 import { Dialog, Form } from "../parts/dialog.tsx";
 import { Title } from "../parts/frame.tsx";
 import { ChangeButton, Confirm, SelectField } from "../parts/inputs.tsx";
-import { DecodedRecord } from "../parts/notice.tsx";
+import { QueryResult } from "../parts/notice.tsx";
 import { say } from "../parts/said.tsx";
 import { Text } from "../parts/text.tsx";
 import { Register, readable } from "./schemas.tsx";
@@ -59,19 +59,19 @@ function Differences({ before, after }: { before: SchemaVersion; after: SchemaVe
 
 function Compared({ base, after }: { base: number; after: SchemaVersion }) {
   return (
-    <DecodedRecord of={useVersion(after.subject, base)} what={`Version ${base}`}>
+    <QueryResult of={useVersion(after.subject, base)} what={`Version ${base}`}>
       {(before) => (
         <pre>
           <Differences before={before} after={after} />
         </pre>
       )}
-    </DecodedRecord>
+    </QueryResult>
   );
 }
 
 function Version({ subject, number, base }: { subject: string; number: number; base: number | undefined }) {
   return (
-    <DecodedRecord of={useVersion(subject, number)} what={`Version ${number}`}>
+    <QueryResult of={useVersion(subject, number)} what={`Version ${number}`}>
       {(version) => (
         <>
           <p class="soft">
@@ -97,7 +97,7 @@ function Version({ subject, number, base }: { subject: string; number: number; b
           </section>
         </>
       )}
-    </DecodedRecord>
+    </QueryResult>
   );
 }
 
@@ -173,9 +173,9 @@ export function Subject({ subject, query }: { subject: string; query: Query }) {
           </>
         )}
       </Title>
-      <DecodedRecord of={versions} what="The subject">
+      <QueryResult of={versions} what="The subject">
         {page}
-      </DecodedRecord>
+      </QueryResult>
       {dialog === "register" && latest && <Register latest={latest} close={close} />}
       {dialog === "level" && level && <Level subject={subject} current={level} close={close} />}
       {dialog === "delete" && (

@@ -5,7 +5,7 @@ import { usePoll } from "../api/poll.ts";
 import type { TieredPartitionStatus, TieredTopicStatus, TierUsage } from "../api/proto.ts";
 import { bytes, count, counted, duration } from "../lib/format.ts";
 import { to } from "../lib/route.ts";
-import { DecodedRecord } from "../parts/notice.tsx";
+import { QueryResult } from "../parts/notice.tsx";
 import { type Column, Table } from "../parts/table.tsx";
 import { Text } from "../parts/text.tsx";
 
@@ -53,7 +53,7 @@ export function TieredTopics() {
   return (
     <section class="moves">
       <h2>Tiered storage</h2>
-      <DecodedRecord of={known} what="Tiered topics">
+      <QueryResult of={known} what="Tiered topics">
         {({ topics }) =>
           topics.length === 0 ? (
             <p class="soft">No topic is tiered.</p>
@@ -66,7 +66,7 @@ export function TieredTopics() {
             />
           )
         }
-      </DecodedRecord>
+      </QueryResult>
     </section>
   );
 }

@@ -12,7 +12,7 @@ import { Configs } from "../parts/configs.tsx";
 import { Dialog, Field, Form } from "../parts/dialog.tsx";
 import { Title } from "../parts/frame.tsx";
 import { ChangeButton, Confirm } from "../parts/inputs.tsx";
-import { DecodedRecord, Empty } from "../parts/notice.tsx";
+import { Empty, QueryResult } from "../parts/notice.tsx";
 import { say } from "../parts/said.tsx";
 import { State } from "../parts/state.tsx";
 import { Tabs } from "../parts/tabs.tsx";
@@ -79,13 +79,13 @@ export function Topic({ path, query }: { path: string[]; query: Query }) {
       </Title>
       {mirror && <MirrorNotice of={mirror} />}
       <Tabs names={tabs} open={tab in tabs ? tab : "records"} path={["topics", name]} />
-      <DecodedRecord of={known} what={`Topic ${name}`}>
+      <QueryResult of={known} what={`Topic ${name}`}>
         {(topic) => {
           const error = rejection(topic?.error);
           if (!topic || error?.kafka?.code === 3) return <Gone name={name} />;
           return error ? <Empty title={error.message} /> : page(topic);
         }}
-      </DecodedRecord>
+      </QueryResult>
       {isEmptying && (
         <Confirm
           title={`Empty ${name}`}

@@ -6,7 +6,7 @@ import type { OffsetAnswer, PartitionDescription, TopicDescription } from "../ap
 import { count, counted } from "../lib/format.ts";
 import { type Query, to } from "../lib/route.ts";
 import { Dialog, Field, Form } from "../parts/dialog.tsx";
-import { DecodedRecord } from "../parts/notice.tsx";
+import { QueryResult } from "../parts/notice.tsx";
 import { say } from "../parts/said.tsx";
 import { State } from "../parts/state.tsx";
 import { type Column, Table } from "../parts/table.tsx";
@@ -108,9 +108,9 @@ export function Partitions({ topic, query }: { topic: TopicDescription; query: Q
         </button>
       </div>
       {offsets.error && (
-        <DecodedRecord of={offsets} what="Offsets">
+        <QueryResult of={offsets} what="Offsets">
           {() => null}
-        </DecodedRecord>
+        </QueryResult>
       )}
       <Table
         caption={counted(rows.length, "partition")}

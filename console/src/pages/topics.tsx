@@ -9,7 +9,7 @@ import { plain } from "../lib/text.ts";
 import { conditionOf, sizeOf } from "../lib/topic_summary.ts";
 import { Dialog, Field, Form } from "../parts/dialog.tsx";
 import { Title } from "../parts/frame.tsx";
-import { Command, DecodedRecord, Empty, Missing } from "../parts/notice.tsx";
+import { Command, Empty, Missing, QueryResult } from "../parts/notice.tsx";
 import { say } from "../parts/said.tsx";
 import { State } from "../parts/state.tsx";
 import { type Column, Table } from "../parts/table.tsx";
@@ -118,7 +118,7 @@ export function Topics({ query }: { query: Query }) {
           Internal topics
         </label>
       </div>
-      <DecodedRecord of={known} what="Topics">
+      <QueryResult of={known} what="Topics">
         {(data) => {
           const rows = data.topics.filter(fits);
           if (rows.length === 0) return <None typed={query.q} />;
@@ -135,7 +135,7 @@ export function Topics({ query }: { query: Query }) {
             </>
           );
         }}
-      </DecodedRecord>
+      </QueryResult>
       <DeletedTopics filter={wanted} />
       {query.new && !isReadOnly && <Create close={() => refine({ new: "" })} />}
     </>

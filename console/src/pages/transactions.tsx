@@ -12,7 +12,7 @@ import { count, counted, duration, ranges, time } from "../lib/format.ts";
 import { type Query, refine, to } from "../lib/route.ts";
 import { Title } from "../parts/frame.tsx";
 import { ChangeButton, Confirm } from "../parts/inputs.tsx";
-import { DecodedRecord, Empty, Missing } from "../parts/notice.tsx";
+import { Empty, Missing, QueryResult } from "../parts/notice.tsx";
 import { say } from "../parts/said.tsx";
 import { type Column, Table } from "../parts/table.tsx";
 import { Text } from "../parts/text.tsx";
@@ -50,7 +50,7 @@ export function Transactions({ query }: { query: Query }) {
           onInput={(event) => refine({ q: event.currentTarget.value })}
         />
       </div>
-      <DecodedRecord of={known} what="Transactions">
+      <QueryResult of={known} what="Transactions">
         {({ transactions, unavailable }) => {
           const rows = transactions.filter((row) =>
             `${row.transactionalId} ${row.state}`.toLowerCase().includes(wanted),
@@ -72,7 +72,7 @@ export function Transactions({ query }: { query: Query }) {
             </>
           );
         }}
-      </DecodedRecord>
+      </QueryResult>
     </>
   );
 }
@@ -94,7 +94,7 @@ function Hanging() {
     { name: "Actions", cell: (row) => <ChangeButton run={() => choose(row)}>Abort…</ChangeButton> },
   ];
   return (
-    <DecodedRecord of={known} what="Hanging transactions">
+    <QueryResult of={known} what="Hanging transactions">
       {({ transactions, unavailable }) => (
         <>
           <Missing of={unavailable} what="Hanging transactions" />
@@ -123,7 +123,7 @@ function Hanging() {
           )}
         </>
       )}
-    </DecodedRecord>
+    </QueryResult>
   );
 }
 
@@ -137,9 +137,9 @@ export function Transaction({ id }: { id: string }) {
       <Title of={id} up={{ name: "Transactions", path: ["transactions"] }}>
         {known.data?.state === "Ongoing" && <ChangeButton run={() => setAborting(true)}>Abort…</ChangeButton>}
       </Title>
-      <DecodedRecord of={known} what="The transaction">
+      <QueryResult of={known} what="The transaction">
         {(data) => <Details of={data} />}
-      </DecodedRecord>
+      </QueryResult>
       {isAborting && (
         <Confirm
           title="Abort the open transaction"

@@ -9,7 +9,7 @@ import { counted } from "../lib/format.ts";
 import { type Query, refine } from "../lib/route.ts";
 import { appliesTo, bySubject } from "../lib/setting_groups.ts";
 import { Dialog, Field, Form } from "./dialog.tsx";
-import { DecodedRecord, Empty } from "./notice.tsx";
+import { Empty, QueryResult } from "./notice.tsx";
 import { say } from "./said.tsx";
 import { Prose, Text } from "./text.tsx";
 
@@ -73,7 +73,7 @@ export function Configs({ scope, name, query, groupType, changes = { scope, name
           Hide defaults
         </label>
       </div>
-      <DecodedRecord of={known} what="Settings">
+      <QueryResult of={known} what="Settings">
         {(data) => {
           const error = rejection(data.error);
           if (error) return <Empty title={error.message} />;
@@ -97,7 +97,7 @@ export function Configs({ scope, name, query, groupType, changes = { scope, name
             );
           });
         }}
-      </DecodedRecord>
+      </QueryResult>
       {edited && <Edit {...changes} config={edited} close={() => edit(undefined)} />}
     </>
   );

@@ -46,7 +46,7 @@ function Stale({ since, error }: { since: number; error: Failure }) {
 }
 
 /** Shows a query's result. After a failure it shows the last result with its age, or else only the error. */
-export function DecodedRecord<T>({
+export function QueryResult<T>({
   of,
   what,
   children,

@@ -4,7 +4,7 @@ import { usePoll } from "../api/poll.ts";
 import type { PartitionDescription, TopicSummary } from "../api/proto.ts";
 import { count, counted, list, ranges } from "../lib/format.ts";
 import { to } from "../lib/route.ts";
-import { DecodedRecord } from "./notice.tsx";
+import { QueryResult } from "./notice.tsx";
 
 const MAX_PARTITIONS = 800;
 const MAX_TOPICS = 80;
@@ -76,7 +76,7 @@ export function PartitionMap({ topics }: { topics: TopicSummary[] }) {
   return (
     <section class="map">
       <h2>Partition leaders</h2>
-      <DecodedRecord of={known} what="Partitions">
+      <QueryResult of={known} what="Partitions">
         {(data) => (
           <ul>
             {data.topics
@@ -86,7 +86,7 @@ export function PartitionMap({ topics }: { topics: TopicSummary[] }) {
               ))}
           </ul>
         )}
-      </DecodedRecord>
+      </QueryResult>
       <p class="legend">
         Each cell is a partition and shows its leader's broker id. <span class="cell behind">1</span> under-replicated{" "}
         <span class="cell offline">×</span> offline
