@@ -12,6 +12,7 @@ use tracing::warn;
 use super::reconciler::LocalBrokerIdentity;
 use super::start::CoreBrokerComponents;
 use super::{StartError, recovered};
+use broker::config::ReplicaSelector;
 use broker::control_plane::directory_channel::AssignReplicasToDirsSender;
 use broker::control_plane::isr_channel::ControllerIsrChannel;
 use broker::peers::PeerConnections;
@@ -49,7 +50,10 @@ impl ReplicationComponents {
         let followers: Arc<dyn ReplicaFetcher> = fetchers.clone();
         manager.set_fetcher(&followers);
         let repairs = manager.start_repairs(Arc::clone(&local));
-        let leaders = LeaderService::new(local, manager.clone(), base.stop.child_token());
+        let mut leaders = LeaderService::new(local, manager.clone(), base.stop.child_token());
+        if base.config.replica_selector == ReplicaSelector::RackAware {
+            leaders = leaders.with_follower_fetching();
+        }
         Ok(Self {
             tiering: start_tiering(base, logs, &manager).await?,
             manager,

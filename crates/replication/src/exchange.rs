@@ -126,6 +126,11 @@ pub struct BatchesForFollower {
 pub trait ProgressListener: Send + Sync {
     /// The partition's log end, durable offset, high watermark or role has changed.
     fn progressed(&self, partition: TopicPartition);
+
+    /// The leader's high watermark has advanced, and its log end and role are unchanged.
+    fn committed(&self, partition: TopicPartition) {
+        self.progressed(partition);
+    }
 }
 
 /// The component that fetches from leaders on behalf of this broker's follower replicas.

@@ -9,8 +9,8 @@ use protocol::TopicPartition;
 
 use crate::ProgressListener;
 
-/// The kind of partition change that a listener subscribes to. The kinds are ordered from most to least frequent, and a
-/// listener is also notified of every kind that is declared after its own.
+/// The kind of partition change that a listener subscribes to. A listener is also notified of every kind that is
+/// declared after its own.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum ProgressChangeKind {
     /// The durable (flushed) offset has advanced. Only a follower needs this event, to report the offset to its leader.
@@ -19,6 +19,8 @@ pub(crate) enum ProgressChangeKind {
     Log,
     /// The high watermark, the log start offset or the role has changed.
     HighWatermark,
+    /// The usual case of `HighWatermark`, for [`ProgressListener::committed`]. No listener subscribes to it alone.
+    Commit,
 }
 
 type ListenerEntry = (ProgressChangeKind, Arc<dyn ProgressListener>);
@@ -74,7 +76,10 @@ impl ProgressListeners {
     ) {
         for (interest, listener) in self.by_id.lock().values() {
             if (least..=moved).contains(interest) {
-                listener.progressed(partition);
+                match moved {
+                    ProgressChangeKind::Commit => listener.committed(partition),
+                    _ => listener.progressed(partition),
+                }
             }
         }
     }

@@ -157,6 +157,8 @@ struct ActionsAfterUnlock {
     flush: bool,
     /// Whether nothing changed that a follower reports to its leader, so that its replication stream is not woken.
     nothing_to_acknowledge: bool,
+    /// Whether the event only told the leader that records are durable on some replica.
+    is_acknowledgement: bool,
 }
 
 impl std::fmt::Debug for Partition {
@@ -371,7 +373,9 @@ impl Partition {
         if after.flush {
             self.flush(BlockingMode::Forbidden);
         }
-        let change = if after.high_watermark_moved {
+        let change = if after.high_watermark_moved && after.is_acknowledgement && !after.moved {
+            Some(ProgressChangeKind::Commit)
+        } else if after.high_watermark_moved {
             Some(ProgressChangeKind::HighWatermark)
         } else if after.moved {
             Some(ProgressChangeKind::Log)
@@ -499,6 +503,7 @@ impl FlushListener for Partition {
             // A follower's high watermark does not depend on its durable offset.
             let follows = core.state.following().is_some();
             if !follows {
+                after.is_acknowledgement = true;
                 core.event(self, &mut after, PartitionState::on_log_progress);
             }
             follows && std::mem::replace(&mut core.evicted_at, log.recovery_point()) != core.evicted_at

@@ -40,7 +40,10 @@ impl Partition {
         broker_epoch: BrokerEpoch,
         fetch: &FollowerFetch,
     ) -> Result<FollowerFetchDecision, FollowerFetchError> {
-        let mut after = ActionsAfterUnlock::default();
+        let mut after = ActionsAfterUnlock {
+            is_acknowledgement: true,
+            ..ActionsAfterUnlock::default()
+        };
         let mut verdict = None;
         let mut core = self.core.lock();
         if self.follower_skips_to_tiered_end(fetch.position.log_end)

@@ -16,8 +16,8 @@ use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
 use tonic::{Request, Response, Status, Streaming};
 
-use super::changed_partitions::ChangedPartitions;
 use super::in_flight::InFlightFutures;
+use super::leader_changes::LeaderChanges;
 use super::outbox::FollowerOutbox;
 use super::ports::{LeaderPartitions, LocalBroker, SubscriptionGuard};
 use super::stream_state::{FollowerReadRequest, LeaderAction, LeaderPartitionLookup, LeaderStream};
@@ -37,6 +37,8 @@ const OUTBOX_BYTES: usize = 2 << 20;
 const OUTBOX_UPDATES: usize = 1 << 17;
 /// The maximum number of concurrent log reads for one follower's stream, each for a different partition.
 const READS_MAX: usize = 8;
+/// The least time between two rounds of updates that carry only new high watermarks, unless followers serve consumers.
+const COMMIT_INTERVAL: Duration = Duration::from_millis(50);
 /// The capacity of the message channel between the task and the connection.
 const CHANNEL_MESSAGES: usize = 2;
 /// How long the leader waits for a message from a follower before it closes the stream. The follower's own timeout is
@@ -48,6 +50,7 @@ const FOLLOWER_IDLE_TIMEOUT: Duration = IDLE_TIMEOUT.saturating_mul(2);
 pub struct LeaderService {
     local: Arc<dyn LocalBroker>,
     partitions: Arc<dyn LeaderPartitions>,
+    commit_interval: Duration,
     stop: CancellationToken,
 }
 
@@ -67,7 +70,17 @@ impl LeaderService {
         Self {
             local,
             partitions,
+            commit_interval: COMMIT_INTERVAL,
             stop,
+        }
+    }
+
+    /// Sends every new high watermark to the followers, because consumers wait for it there.
+    #[must_use]
+    pub fn with_follower_fetching(self) -> Self {
+        Self {
+            commit_interval: Duration::ZERO,
+            ..self
         }
     }
 
@@ -151,7 +164,7 @@ impl Replication for LeaderService {
         let task = LeaderStreamTask {
             view,
             state: LeaderStream::new(),
-            moved: Arc::default(),
+            moved: Arc::new(LeaderChanges::new(self.commit_interval, Instant::now())),
             subscriptions: HashMap::default(),
             reads: InFlightFutures::new(),
             outbox: FollowerOutbox::default(),
@@ -237,7 +250,7 @@ type ReadOutcome = (FollowerReadRequest, Result<BatchesForFollower, ErrorCode>);
 struct LeaderStreamTask {
     view: FollowerPartitionView,
     state: LeaderStream,
-    moved: Arc<ChangedPartitions>,
+    moved: Arc<LeaderChanges>,
     subscriptions: HashMap<TopicPartition, SubscriptionGuard, foldhash::fast::RandomState>,
     reads: InFlightFutures<ReadOutcome>,
     outbox: FollowerOutbox,
@@ -262,7 +275,9 @@ impl LeaderStreamTask {
         self.on_message(first)?;
         let mut timer = DeadlineTimer::default();
         loop {
-            self.moved.drain(|partition| self.state.on_progress(partition));
+            let commits_due = self
+                .moved
+                .drain(Instant::now(), |partition| self.state.on_progress(partition));
             self.serve();
             while self.outbox.is_due()
                 && let Ok(permit) = outbound.try_reserve()
@@ -273,7 +288,7 @@ impl LeaderStreamTask {
                 }
                 self.serve();
             }
-            let deadline = self.next_deadline();
+            let deadline = self.next_deadline(commits_due);
             tokio::select! {
                 message = inbound.message(), if self.outbox.update_count() < OUTBOX_UPDATES => match message? {
                     Some(message) => merge_hand_offs(|| self.on_message(message))?,
@@ -292,10 +307,16 @@ impl LeaderStreamTask {
     }
 
     /// Returns the time of the next timer event.
-    fn next_deadline(&self) -> Option<Instant> {
+    fn next_deadline(&self, commits_due: Option<Instant>) -> Option<Instant> {
         let heartbeat = self.outbox.is_empty().then(|| self.sent + HEARTBEAT);
         let silence = Some(self.last_received + FOLLOWER_IDLE_TIMEOUT);
-        let deadlines = [heartbeat, silence, self.resume_at, self.outbox.lingers_until()];
+        let deadlines = [
+            heartbeat,
+            silence,
+            commits_due,
+            self.resume_at,
+            self.outbox.lingers_until(),
+        ];
         deadlines.into_iter().flatten().min()
     }
 

@@ -12,6 +12,7 @@ mod fetcher;
 mod follower_stream;
 mod grpc;
 mod in_flight;
+mod leader_changes;
 mod leader_stream;
 mod link;
 mod lost_leaders;
