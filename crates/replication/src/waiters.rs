@@ -1,7 +1,7 @@
 //! Produce requests that wait for the durable offset (`acks=1`) or the high watermark (`acks=all`) to reach an offset.
 //! They are ordered by offset, so that progress touches only the requests that it completes.
 
-use std::collections::BTreeMap;
+use std::collections::VecDeque;
 
 use protocol::Offset;
 use smallvec::SmallVec;
@@ -50,8 +50,7 @@ impl CompletedProduceResponse {
 /// The waiting produce requests of one partition.
 #[derive(Debug, Default)]
 pub(crate) struct ProduceWaiters {
-    waiting: BTreeMap<(Offset, u64), (AppendResult, AppendResultSender)>,
-    next: u64,
+    waiting: VecDeque<(Offset, AppendResult, AppendResultSender)>,
     prune_at: usize,
 }
 
@@ -64,27 +63,29 @@ impl ProduceWaiters {
         // Requests that timed out are removed when their offset is reached. Until then, pruning keeps the total within
         // twice the number of live requests, at constant amortized cost.
         if self.waiting.len() >= self.prune_at.max(PRUNE_MIN) {
-            self.waiting.retain(|_, (_, reply)| !reply.is_closed());
+            self.waiting.retain(|(.., reply)| !reply.is_closed());
             self.prune_at = self.waiting.len() * 2;
         }
-        self.waiting.insert((until, self.next), (result, reply));
-        self.next += 1;
+        // Only the retry of an earlier batch does not go to the end.
+        let at = self.waiting.partition_point(|(offset, ..)| *offset <= until);
+        self.waiting.insert(at, (until, result, reply));
     }
 
     /// Completes every request whose offset is at most `reached`.
     pub(crate) fn release(&mut self, reached: Offset, due: &mut DueResponses) {
-        while let Some(entry) = self.waiting.first_entry() {
-            if entry.key().0 > reached {
-                break;
-            }
-            let (result, reply) = entry.remove();
+        let count = self.waiting.partition_point(|(offset, ..)| *offset <= reached);
+        for (_, result, reply) in self.waiting.drain(..count) {
             due.push(CompletedProduceResponse::new(reply, Ok(result)));
+        }
+        if self.waiting.is_empty() {
+            // Idle partitions must not keep the memory of a burst.
+            self.waiting.shrink_to(8);
         }
     }
 
     /// Fails every waiting request with `why`.
     pub(crate) fn fail_all(&mut self, why: PartitionAppendError, due: &mut DueResponses) {
-        for (_, (_, reply)) in std::mem::take(&mut self.waiting) {
+        for (.., reply) in std::mem::take(&mut self.waiting) {
             due.push(CompletedProduceResponse::new(reply, Err(why)));
         }
     }
