@@ -21,6 +21,8 @@ use crate::fs::disk;
 const BUDGET_BYTES: usize = 32 << 20;
 /// The number of bytes from which a buffer is written while memory is plentiful. It then rarely grows beyond 64 KiB.
 const WRITE_BYTES: usize = 56 << 10;
+/// A buffer that outgrows this capacity is expected to reach [`WRITE_BYTES`].
+const BUSY_BYTES: usize = 4 << 10;
 
 /// Tracks the memory of one log directory's write buffers.
 #[derive(Debug, Default)]
@@ -164,7 +166,11 @@ impl Segment {
         }
         let (used, capacity) = (state.bytes.len(), state.bytes.capacity());
         if used + len > capacity {
-            let grown = (used + len).next_power_of_two();
+            // While memory is plentiful, a busy buffer skips the steps to its final size, each of which would copy it.
+            let is_busy = capacity >= BUSY_BYTES && budget.write_threshold() == WRITE_BYTES;
+            let grown = (used + len)
+                .max(if is_busy { WRITE_BYTES } else { 0 })
+                .next_power_of_two();
             if !state
                 .budget
                 .get_or_insert_with(|| Arc::clone(budget))
