@@ -15,7 +15,7 @@ use crate::format::TEMP_SUFFIX;
 use crate::fs::{disk, durable_file::read_if_present};
 
 /// The size of the writes that fill a new file. A group commit may have to wait for one of them.
-const FILL_STEP: usize = 256 << 10;
+const FILL_STEP: usize = 128 << 10;
 
 /// An open journal file.
 #[derive(Debug)]
@@ -27,10 +27,12 @@ pub(super) struct JournalFile {
 
 impl JournalFile {
     /// Durably creates a file of `size` zero bytes. Overwriting blocks that were written before changes no metadata, so
-    /// a later fdatasync needs no commit of the file system's own journal, and no free space.
+    /// a later fdatasync needs no commit of the file system's own journal, and no free space. `pause` is called before
+    /// each write, with the number of bytes that remain.
     pub(super) fn allocate(
         dir: &Path,
         JournalFileWithSize { id, size }: JournalFileWithSize,
+        pause: impl Fn(u64),
     ) -> Result<(), StorageError> {
         let path = dir.join(id.file_name());
         let new = Self::with_direct_io(disk::create(&path)?, path, id);
@@ -40,6 +42,7 @@ impl JournalFile {
         let filled = (0..size)
             .step_by(FILL_STEP)
             .try_for_each(|at| {
+                pause(size - at);
                 let len = FILL_STEP.min((size - at) as usize);
                 new.write(IoSlice::new(&buffer.zeroes()[..len]), at)
             })

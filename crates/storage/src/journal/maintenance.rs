@@ -19,6 +19,8 @@ use crate::fs::disk;
 
 /// The time over which a checkpoint is spread.
 const CHECKPOINT_SPREAD: Duration = Duration::from_secs(CHECKPOINT_AGE.as_secs() * 2 / 3);
+/// The pause between the writes that fill a new file. Without it, they take the whole disk and delay the group commits.
+const FILL_PAUSE: Duration = Duration::from_millis(15);
 /// The wait before a step is retried that failed for lack of disk space or file descriptors.
 const RETRY_BACKOFF: Duration = Duration::from_secs(1);
 
@@ -116,7 +118,7 @@ impl Journal {
                 self.space_changed.wait_until(&mut space, not_before);
             } else if let Some(change) = space.resize(now) {
                 drop(space);
-                if !self.apply(change) {
+                if !self.apply(change, FILL_PAUSE) {
                     not_before = Instant::now() + RETRY_BACKOFF;
                 }
                 space = self.space.lock();
@@ -132,15 +134,15 @@ impl Journal {
     #[cfg(test)]
     pub(crate) fn resize_now(&self) {
         let next = || self.space.lock().resize(Instant::now());
-        while self.is_maintained() && next().is_some_and(|change| self.apply(change)) {}
+        while self.is_maintained() && next().is_some_and(|change| self.apply(change, Duration::ZERO)) {}
     }
 
     /// Allocates or removes a file, and returns whether that succeeded.
-    fn apply(&self, change: Resize) -> bool {
+    fn apply(&self, change: Resize, fill_pause: Duration) -> bool {
         let applied = match change {
             // The disk reserve is for deletions and checkpoints.
             Resize::Allocate(_) if self.health.full().is_some() => return false,
-            Resize::Allocate(size) => self.add_file(size),
+            Resize::Allocate(size) => self.add_file(size, fill_pause),
             Resize::Remove(id) => self.remove_file(id),
         };
         applied
@@ -165,14 +167,19 @@ impl Journal {
         disk::remove(&self.dir.join(id.file_name()))
     }
 
-    fn add_file(&self, size: u64) -> Result<(), StorageError> {
+    fn add_file(&self, size: u64, pause: Duration) -> Result<(), StorageError> {
         let unlisted = self.unlisted_file.lock().take();
         let new = unlisted.unwrap_or_else(|| JournalFileWithSize {
             id: self.id.new_file(),
             size,
         });
         if unlisted.is_none() {
-            JournalFile::allocate(&self.dir, new)?;
+            JournalFile::allocate(&self.dir, new, |unfilled| {
+                let mut space = self.space.lock();
+                if space.may_pause_filling(size, unfilled) && self.is_maintained() {
+                    self.space_changed.wait_for(&mut space, pause);
+                }
+            })?;
         }
         let mut files = self.space.lock().files();
         files.push(new);

@@ -245,6 +245,14 @@ impl<L: Clone> JournalSpaceAllocator<L> {
         (!is_idle && self.spare_bytes() < size).then_some(Resize::Allocate(size))
     }
 
+    /// Whether a new file of `size` bytes can wait for its last `unfilled` bytes, because groups still have enough room.
+    /// Filling thereby keeps pace with a heavy load, and ends while a quarter of `size` is still free.
+    pub(super) fn may_pause_filling(&self, size: u64, unfilled: u64) -> bool {
+        let active = self.live.back().filter(|_| self.is_last_active);
+        let room = self.spare_bytes() + active.map_or(0, |active| active.file.size - active.position);
+        room > (MIN_FILE_BYTES + size + unfilled) / 4
+    }
+
     /// A spare file, if there is one, and the marker of the last checkpoint.
     pub(super) fn spare_for_marker(&self) -> Option<(JournalFileId, u64)> {
         Some((self.spare.front()?.id, self.replay_from))
@@ -343,5 +351,21 @@ mod tests {
         let slot = space.slot(1, now).expect("room");
         space.on_written(slot, 4096, std::iter::empty());
         assert!(matches!(space.resize(now), Some(Resize::Remove(_))));
+    }
+
+    #[test]
+    fn filling_a_new_file_pauses_only_while_groups_have_room() {
+        let (mut space, size) = (JournalSpaceAllocator::<()>::new(), MAX_FILE_BYTES);
+        assert!(!space.may_pause_filling(size, size));
+        let id = JournalId::random().new_file();
+        space.on_allocated(JournalFileWithSize { id, size });
+        assert!(space.may_pause_filling(size, size));
+
+        let slot = space.slot(1, Instant::now()).unwrap();
+        space.on_written(slot, size / 2, std::iter::empty());
+        assert!(!space.may_pause_filling(size, size));
+        assert!(space.may_pause_filling(size, size / 2));
+        space.on_written(slot, size / 4, std::iter::empty());
+        assert!(!space.may_pause_filling(size, 0));
     }
 }
