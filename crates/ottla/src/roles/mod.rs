@@ -43,7 +43,13 @@ pub(crate) fn run(node: NodeConfig) -> anyhow::Result<ExitCode> {
         tracing::warn!("{warning}");
     }
     descriptor_table::reserve(descriptors);
-    tokio::runtime::Builder::new_multi_thread()
+    let mut runtime = tokio::runtime::Builder::new_multi_thread();
+    // A broker leaves one core to its disk threads. tokio reads the variable itself.
+    if node.broker.is_some() && std::env::var_os("TOKIO_WORKER_THREADS").is_none() {
+        let cores = std::thread::available_parallelism().map_or(1, usize::from);
+        runtime.worker_threads((cores - 1).max(1));
+    }
+    runtime
         .enable_all()
         .thread_name("ottla-worker")
         .build()
