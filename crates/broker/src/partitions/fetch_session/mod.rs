@@ -9,6 +9,8 @@
 //! - it had records, an error, a diverging epoch or a preferred read replica when it was last read, or
 //! - the `FetchSessionRereadTriggers` have changed in a way that affects it.
 //!
+//! The exception is a partition whose fetch offset has only moved to the end that the previous response reported.
+//!
 //! A response counts as delivered only when the next request arrives, because a quota may still withhold it.
 
 mod cache;
@@ -135,6 +137,8 @@ struct SessionPartition {
     reported: Option<ReportedOffsets>,
     /// The partition's index in the session's `last_read`.
     read_index: Option<usize>,
+    /// The last [`ReadOutcome::caught_up_at`], while the next request is being applied.
+    caught_up_at: Option<Offset>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -154,6 +158,8 @@ struct ReadOutcome {
     must_report: bool,
     /// Whether the same read would return nothing until the replica notifies its listeners.
     is_idle: bool,
+    /// If the read returned records, the fetch offset at which the next read would be idle.
+    caught_up_at: Option<Offset>,
 }
 
 impl ReadOutcome {
@@ -169,6 +175,7 @@ impl ReadOutcome {
             has_records,
             must_report,
             is_idle: !must_report && end.is_some_and(|end| from >= end),
+            caught_up_at: end.filter(|_| has_records),
         }
     }
 }
@@ -231,18 +238,36 @@ impl FetchSession {
         for topic in forgotten {
             self.forget(topic);
         }
+        for slot in self.last_read.drain(..) {
+            // The request does not list this partition, so the client wants the same records again.
+            if self.slots[slot]
+                .as_mut()
+                .and_then(|partition| partition.caught_up_at.take())
+                .is_some()
+            {
+                self.changes.push(slot);
+            }
+        }
     }
 
     /// Records what the previous response told the client, and queues the partitions that must be read again.
     fn confirm_last_response(&mut self) {
         let mut outcomes = std::mem::take(&mut self.last_outcomes).into_iter();
-        for slot in std::mem::take(&mut self.last_read) {
+        // The preferred read replica depends on the fetch offset.
+        let selects_replicas = self
+            .conditions
+            .as_ref()
+            .is_some_and(|conditions| conditions.selection.is_some());
+        for &slot in &self.last_read {
             let outcome = outcomes.next();
             let Some(partition) = &mut self.slots[slot] else {
                 continue;
             };
             partition.read_index = None;
-            if !outcome.is_some_and(|outcome| outcome.is_idle) {
+            partition.caught_up_at = outcome
+                .and_then(|outcome| outcome.caught_up_at)
+                .filter(|_| !selects_replicas);
+            if partition.caught_up_at.is_none() && !outcome.is_some_and(|outcome| outcome.is_idle) {
                 self.changes.push(slot);
             }
             let Some(outcome) = outcome else { continue };
@@ -287,10 +312,15 @@ impl FetchSession {
                     replica: None,
                     reported: None,
                     read_index: None,
+                    caught_up_at: None,
                 }
             });
-            partition.fetch = fetch;
-            self.changes.push(slot);
+            let epoch = std::mem::replace(&mut partition.fetch, fetch).current_leader_epoch;
+            let has_checked_epochs =
+                fetch.current_leader_epoch == epoch && fetch.last_fetched_epoch.is_none();
+            if !(partition.caught_up_at.take() == Some(fetch.from) && has_checked_epochs) {
+                self.changes.push(slot);
+            }
         }
     }
 

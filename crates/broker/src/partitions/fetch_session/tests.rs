@@ -201,6 +201,7 @@ fn only_partitions_that_are_not_idle_are_read_again() {
         has_records: slot == 7,
         must_report: slot == 7,
         is_idle: slot != 7,
+        caught_up_at: None,
     };
     session.last_read = session.changes.take();
     session.last_outcomes = (0..1000).map(outcome).collect();
@@ -210,4 +211,31 @@ fn only_partitions_that_are_not_idle_are_read_again() {
     // That request was abandoned before it had a response.
     session.update(&[], &[]);
     assert_eq!(session.changes.take(), [7, 500]);
+}
+
+#[test]
+fn a_partition_is_not_read_again_only_to_find_that_its_consumer_has_caught_up() {
+    let mut session = FetchSession::default();
+    session.update(&listed(0..6), &[]);
+    let outcome = ReadOutcome {
+        offsets: None,
+        has_records: true,
+        must_report: true,
+        is_idle: false,
+        caught_up_at: Some(Offset(9)),
+    };
+    session.last_read = session.changes.take();
+    session.last_outcomes = vec![outcome; 6];
+    // Partition 1 has new records, and partition 5 is not listed.
+    session.changes.push(1);
+    let mut topics = listed(0..5);
+    let partitions = &mut topics[0].partitions;
+    for fetch in &mut *partitions {
+        fetch.from = Offset(9);
+    }
+    partitions[2].from = Offset(8);
+    partitions[3].current_leader_epoch = Some(protocol::LeaderEpoch(7));
+    partitions[4].last_fetched_epoch = Some(protocol::LeaderEpoch(7));
+    session.update(&topics, &[]);
+    assert_eq!(session.changes.take(), [1, 2, 3, 4, 5]);
 }
