@@ -49,11 +49,22 @@ fn resource(resource_type: i8, name: &str) -> DescribeConfigsResource {
         .with_configuration_keys(None)
 }
 
+/// A value as Kafka reports it: trimmed, and in lower case if it is a boolean. Ottla reports a value as it was written.
+fn normalized(value: &str) -> String {
+    let value = value.trim();
+    let lower = value.to_ascii_lowercase();
+    if matches!(lower.as_str(), "true" | "false") {
+        lower
+    } else {
+        value.to_owned()
+    }
+}
+
 fn entries(result: &DescribeConfigsResult) -> Result<Vec<ConfigEntry>, BrokerError> {
     BrokerError::check(result.error_code, result.error_message.as_ref())?;
     let entries = result.configs.iter().map(|config| ConfigEntry {
         name: config.name.to_string(),
-        value: config.value.as_ref().map(ToString::to_string),
+        value: config.value.as_deref().map(normalized),
         source: match config.config_source {
             1 => ConfigSource::Topic,
             2..=4 => ConfigSource::Broker,
@@ -105,5 +116,22 @@ impl KafkaClient {
             api: ApiKey::DescribeConfigs,
             error,
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use kafka_protocol::messages::describe_configs_response::DescribeConfigsResourceResult;
+
+    use super::*;
+
+    #[test]
+    fn values_are_trimmed_and_booleans_are_in_lower_case() {
+        for (reported, expected) in [("True ", "true"), (" 1000", "1000"), ("CreateTime", "CreateTime")] {
+            let config = DescribeConfigsResourceResult::default().with_value(Some(wire(reported)));
+            let result = DescribeConfigsResult::default().with_configs(vec![config]);
+            let found = entries(&result).expect("the result has no error");
+            assert_eq!(found[0].value.as_deref(), Some(expected));
+        }
     }
 }

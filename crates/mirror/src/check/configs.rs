@@ -222,7 +222,7 @@ fn has_sasl_listener(configs: &[ConfigEntry]) -> bool {
             let protocol = mapped
                 .find(|(mapped, _)| mapped.eq_ignore_ascii_case(name))
                 .map_or(name, |(_, protocol)| protocol);
-            protocol.starts_with("SASL")
+            protocol.trim().to_ascii_uppercase().starts_with("SASL")
         })
 }
 

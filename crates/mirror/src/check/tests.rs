@@ -313,7 +313,7 @@ async fn broker_features_that_ottla_lacks_are_reported() {
             vec![
                 kerberos,
                 listeners,
-                ("listener.security.protocol.map", "CLIENT:SASL_SSL"),
+                ("listener.security.protocol.map", "CLIENT: sasl_ssl"),
             ],
             Some("warning"),
         ),
