@@ -69,7 +69,7 @@ impl ConsoleProducer {
         if client
             .settings
             .get("acks")
-            .is_some_and(|acks| acks != "all" && acks != "-1")
+            .is_some_and(|acks| !acks.eq_ignore_ascii_case("all") && acks != "-1")
         {
             client.set_default("enable.idempotence", "false");
         }

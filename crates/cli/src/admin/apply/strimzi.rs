@@ -213,7 +213,11 @@ impl StrimziReader {
         );
         let name = spec.topic_name.unwrap_or(name);
         let annotations = metadata.annotations.unwrap_or_default();
-        let has = |key: &str, value: &str| annotations.get(key).is_some_and(|found| found == value);
+        let has = |key: &str, value: &str| {
+            annotations
+                .get(key)
+                .is_some_and(|found| found.eq_ignore_ascii_case(value))
+        };
         if has("strimzi.io/managed", "false") || has("strimzi.io/pause-reconciliation", "true") {
             state.unmanaged_topics.insert(name);
             return Ok(());

@@ -152,7 +152,7 @@ fn strimzi_resources_keep_their_meaning() {
 kind: List
 items:
 - {kind: KafkaTopic, metadata: {name: x}, spec: {topicName: orders, replicas: 2}, status: {}}
-- {kind: KafkaTopic, metadata: {name: old, annotations: {strimzi.io/managed: 'false'}}, spec: {partitions: 9}}
+- {kind: KafkaTopic, metadata: {name: old, annotations: {strimzi.io/managed: 'False'}}, spec: {partitions: 9}}
 - {kind: KafkaUser, metadata: {name: app}, spec: {authentication: {type: scram-sha-512}}}
 - {kind: Secret, metadata: {name: app}, data: {password: cHc=}}
 - kind: KafkaUser
