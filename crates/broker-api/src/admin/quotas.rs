@@ -59,8 +59,7 @@ pub(super) async fn alter(
         validate_only: request.validate_only,
         timeout_ms,
     };
-    let results = service.alter_client_quotas(alter, deadline).await;
-    let results = results?;
+    let results = service.alter_client_quotas(alter, deadline).await?;
     let unanswered = || {
         refused(
             ErrorCode::UnknownServerError,

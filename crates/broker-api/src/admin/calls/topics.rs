@@ -164,8 +164,7 @@ pub(super) async fn undelete_topic(
     request: Request<UndeleteTopicRequest>,
 ) -> Result<Response<UndeleteTopicResponse>, Status> {
     let (service, id) = (admin.service(&request), topic_id(&request.get_ref().topic_id)?);
-    let restored = service.undelete_topic(id, request.get_ref()).await;
-    let incomplete_partitions = restored?;
+    let incomplete_partitions = service.undelete_topic(id, request.get_ref()).await?;
     Ok(Response::new(UndeleteTopicResponse {
         incomplete_partitions,
     }))
