@@ -136,7 +136,7 @@ struct SessionPartition {
     /// The offsets that the client has received.
     reported: Option<ReportedOffsets>,
     /// The partition's index in the session's `last_read`.
-    read_index: Option<usize>,
+    read_index: Option<u32>,
     /// The last [`ReadOutcome::caught_up_at`], while the next request is being applied.
     caught_up_at: Option<Offset>,
 }
@@ -445,8 +445,8 @@ impl<R: FetchTopicAndReplicaLookup> WatchedPartitions for FetchSessionPartitionR
     fn index_of(&mut self, slot: usize) -> Option<usize> {
         let (session, resolver) = (&mut *self.session, self.resolver);
         let partition = session.slots[slot].as_mut()?;
-        if partition.read_index.is_some() {
-            return partition.read_index;
+        if let Some(index) = partition.read_index {
+            return Some(index as usize);
         }
         let fetch = partition.fetch;
         let cached = partition
@@ -472,7 +472,8 @@ impl<R: FetchTopicAndReplicaLookup> WatchedPartitions for FetchSessionPartitionR
             .as_ref()
             .map(|replica| resolver.read_from(replica, fetch.from));
         let replicas = replicas.unwrap_or_default();
-        partition.read_index = Some(self.wanted.len());
+        let index = self.wanted.len();
+        partition.read_index = Some(index as u32);
         session.last_read.push(slot);
         self.wanted.push(PartitionFetchParams::new(
             &fetch,
@@ -480,6 +481,6 @@ impl<R: FetchTopicAndReplicaLookup> WatchedPartitions for FetchSessionPartitionR
             replicas,
             self.transfer,
         ));
-        partition.read_index
+        Some(index)
     }
 }
