@@ -123,23 +123,26 @@ class OwnClusters(unittest.TestCase):
                 "Broker 2 is down, which leaves topics a, b under-replicated.",
             ]
 
-            def problems() -> list[str]:
-                return [found["problem"] for found in rows(cluster, "doctor --interval=1")["findings"] if found["check"] != "disk"]
+            def is_merged() -> bool:
+                report = " ".join(cluster.ottla("doctor", "--interval=1", check=False).stdout.split())
+                return all(problem in report for problem in expected) and "partition 0 of" not in report.lower()
 
-            wait_for("two problems", lambda: problems() == expected)
+            wait_for("two problems", is_merged)
+            subjects = {found["subject"] for found in rows(cluster, "doctor --interval=1")["findings"]}
+            self.assertLessEqual({f"topic {name}" for name in "abcd"}, subjects)
             self.assertEqual({found["topic"] for found in call(cluster, "DescribeHealth")["problems"]}, {"", *"abcd"})
 
     def test_the_advice_for_a_controller_with_a_lost_disk_works(self) -> None:
         with Deployment(brokers=1, controllers=3) as cluster:
 
-            def states() -> dict[str, int]:
-                return {row["state"]: row["node"] for row in rows(cluster, "cluster describe")}
+            def states() -> dict[tuple[str, bool], int]:
+                return {(row["state"], row["reachable"]): row["node"] for row in rows(cluster, "cluster describe")}
 
             wait_for("three known disks", lambda: sum(bool(row["directory"]) for row in rows(cluster, "quorum status")[:3]) == 3)
             cluster_id = wait_for("the cluster", lambda: rows(cluster, "cluster describe"))[0]["cluster"]
-            lost = wait_for("a standby", lambda: states().get("standby"))
+            lost = wait_for("a standby", lambda: states().get(("standby", True)))
             cluster.kill(lost)
-            wait_for("an unreachable controller", lambda: states().get("unreachable") == lost)
+            wait_for("an unreachable controller", lambda: states().get(("standby", False)) == lost)
             shutil.rmtree(cluster.home(lost))
             cluster.start(lost)
             cluster.expect_refusal(lost, "--no-initial-controllers")

@@ -29,9 +29,14 @@ impl ClusterArgs {
         let format = self.target.output;
         self.target.run(async |mut client| {
             let cluster = response_of(client.describe_cluster(DescribeClusterRequest {}).await)?;
-            let mut rows = OutputTable::new(["node", "role", "address", "state", "lag", "cluster"]);
+            let mut rows =
+                OutputTable::new(["node", "role", "address", "state", "lag", "cluster", "reachable"]);
             for controller in cluster.controllers {
-                let state = match (controller.active, controller.unreachable) {
+                // Scripts know only two states of a controller.
+                let state = match (
+                    controller.active,
+                    controller.unreachable && format == super::OutputFormat::Table,
+                ) {
                     (true, _) => "active",
                     (false, true) => "unreachable",
                     (false, false) => "standby",
@@ -43,6 +48,7 @@ impl ClusterArgs {
                     state.into(),
                     controller.lag.into(),
                     cluster.cluster_id.clone().into(),
+                    (!controller.unreachable).into(),
                 ]);
             }
             for broker in cluster.brokers {
@@ -58,6 +64,7 @@ impl ClusterArgs {
                     state.into(),
                     serde_json::Value::Null,
                     cluster.cluster_id.clone().into(),
+                    serde_json::Value::Null,
                 ]);
             }
             rows.print(format);

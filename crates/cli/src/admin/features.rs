@@ -7,6 +7,7 @@ use protocol::features::SUPPORTED;
 use protocol::grpc::v1::{AdminUpdateFeaturesRequest, DescribeFeaturesRequest, FeatureLevel, WantedLevel};
 
 use super::{ConnectionArgs, check, failure, output::OutputTable, pairs, response_of};
+use crate::printable::eprint_line;
 
 /// Show and change the feature levels that the cluster has agreed on.
 #[derive(Debug, clap::Args)]
@@ -22,7 +23,7 @@ enum FeaturesCommand {
     /// Show the finalized feature levels and the levels that this broker supports.
     #[command(after_help = "Example:\n  ottla features describe")]
     Describe,
-    /// Finalize feature levels, by default the highest, which every node must support. Only transaction.version can be
+    /// Finalize feature levels, by default the highest that the broker supports. Only transaction.version can be
     /// downgraded afterwards.
     #[command(after_help = "Example:\n  ottla features upgrade --dry-run")]
     Upgrade {
@@ -104,7 +105,9 @@ fn finalize(target: &ConnectionArgs, request: AdminUpdateFeaturesRequest) -> any
     target.run(async |mut client| {
         if request.levels.is_empty() {
             let described = response_of(client.describe_features(DescribeFeaturesRequest {}).await)?;
-            check_broker_is_upgraded(&described.features)?;
+            if let Some(warning) = older_broker_warning(&described.features) {
+                eprint_line!("ottla: warning: {warning}");
+            }
         }
         let updated = response_of(client.admin_update_features(request).await)?;
         check(updated.error.as_ref())?;
@@ -120,21 +123,21 @@ fn finalize(target: &ConnectionArgs, request: AdminUpdateFeaturesRequest) -> any
     })
 }
 
-/// A request without levels means those of the broker that receives it. An old broker would report success although the
-/// upgrade has not happened.
-fn check_broker_is_upgraded(of_broker: &[FeatureLevel]) -> anyhow::Result<()> {
+/// A request without levels means those of the broker that receives it. That is no error, because a newer tool may
+/// manage an older cluster, but it can also mean that a rolling upgrade is unfinished.
+fn older_broker_warning(of_broker: &[FeatureLevel]) -> Option<String> {
     for own in SUPPORTED {
         let (name, level) = (own.name, own.max);
         let known = of_broker.iter().find(|known| known.name == name);
         let highest = known.map_or(0, |known| known.max_supported_level);
         if highest < i32::from(level) {
-            bail!(
-                "nothing was changed: the broker runs an older release, which supports {name} up to {highest}, not {level}. \
-                 Upgrade every node first, or choose lower levels, such as --feature {name}={highest}"
-            );
+            return Some(format!(
+                "the broker runs an older release, which supports {name} up to {highest}, not {level}. \
+                 For the newer levels, upgrade every node and run this command again"
+            ));
         }
     }
-    Ok(())
+    None
 }
 
 fn wanted((name, level): (String, String)) -> anyhow::Result<WantedLevel> {
@@ -150,17 +153,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_an_older_broker_blocks_the_default_upgrade() {
+    fn only_an_older_broker_draws_a_warning() {
         let outcome = |difference: i32| {
             let levels = SUPPORTED.iter().map(|own| FeatureLevel {
                 name: own.name.to_owned(),
                 max_supported_level: i32::from(own.max) + difference,
                 ..FeatureLevel::default()
             });
-            check_broker_is_upgraded(&levels.collect::<Vec<_>>())
+            older_broker_warning(&levels.collect::<Vec<_>>())
         };
-        assert!(outcome(0).is_ok() && outcome(1).is_ok());
-        let error = outcome(-1).expect_err("an old broker").to_string();
-        assert!(error.contains("Upgrade every node first"), "{error}");
+        assert!(outcome(0).is_none() && outcome(1).is_none());
+        let warning = outcome(-1).expect("an old broker");
+        assert!(warning.contains("upgrade every node"), "{warning}");
     }
 }

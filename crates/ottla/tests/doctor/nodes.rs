@@ -88,10 +88,7 @@ fn the_recommended_command_removes_a_throttle_that_holds_a_replica_back() {
     let behind = "partition: Not all replicas of partition 0 of orders are in sync.";
     expect(
         &mut doctor(loopback(port)),
-        &[
-            "broker: Broker 2 is down, which leaves topic orders under-replicated.",
-            "unchecked: broker 2: …",
-        ],
+        &["broker: Broker 2 is down.", behind, "unchecked: broker 2: …"],
     );
     // More than the follower fetches before the throttle applies.
     let (mut producer, request) = (client(port), produce_request("orders", &vec![0; 900_000]));

@@ -6,8 +6,8 @@ use std::time::Instant;
 
 use futures::future::{OptionFuture, join_all};
 use protocol::grpc::v1::{
-    AdminDescribeBalanceRequest, BrokerNode, DescribeListenerRequest, DiagnoseBrokerRequest,
-    ListBrokersRequest,
+    AdminDescribeBalanceRequest, BrokerNode, DescribeHealthRequest, DescribeListenerRequest,
+    DiagnoseBrokerRequest, ListBrokersRequest,
 };
 use protocol::{BrokerId, wall_ms};
 
@@ -23,7 +23,12 @@ struct ConnectionAttempt {
     client: Option<AuthenticatedAdminClient>,
 }
 
-pub(super) async fn gather(config: &ClientConfig, addresses: &[String]) -> CollectedDiagnostics {
+/// With `by_cause`, the topics that suffer from one cause share one health problem.
+pub(super) async fn gather(
+    config: &ClientConfig,
+    addresses: &[String],
+    by_cause: bool,
+) -> CollectedDiagnostics {
     let attempts = join_all(addresses.iter().map(|address| attempt(config, address))).await;
     let usable = attempts
         .iter()
@@ -31,7 +36,7 @@ pub(super) async fn gather(config: &ClientConfig, addresses: &[String]) -> Colle
             Some((rank(contact)?, contact, client.as_ref()?))
         });
     let cluster = match usable.min_by_key(|(rank, ..)| *rank) {
-        Some((_, entry, client)) => Some(cluster(config, entry, client, &attempts).await),
+        Some((_, entry, client)) => Some(cluster(config, entry, client, &attempts, by_cause).await),
         None => None,
     };
     CollectedDiagnostics {
@@ -84,6 +89,7 @@ async fn cluster(
     entry: &ProbedAddress,
     client: &AuthenticatedAdminClient,
     bootstrap: &[ConnectionAttempt],
+    by_cause: bool,
 ) -> CollectedClusterDiagnostics {
     let brokers = call(client.clone().list_brokers(ListBrokersRequest {}))
         .await
@@ -113,7 +119,13 @@ async fn cluster(
         let request = DiagnoseBrokerRequest { broker_id: id.get() };
         (id, call(client.diagnose_broker(request)).await)
     });
-    let health = health_by_cause(client.clone());
+    let health = async {
+        if by_cause {
+            health_by_cause(client.clone()).await
+        } else {
+            call(client.clone().describe_health(DescribeHealthRequest {})).await
+        }
+    };
     let balance = async {
         call(
             client

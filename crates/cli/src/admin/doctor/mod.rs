@@ -41,7 +41,7 @@ impl DoctorArgs {
     pub fn run(self) -> ExitCode {
         match self.examine() {
             Ok(report) => {
-                let text = if self.json || self.output == OutputFormat::Json {
+                let text = if self.is_json() {
                     crate::printable::printable_json(&report.json())
                 } else {
                     report.to_string()
@@ -58,6 +58,10 @@ impl DoctorArgs {
         }
     }
 
+    fn is_json(&self) -> bool {
+        self.json || self.output == OutputFormat::Json
+    }
+
     fn examine(&self) -> anyhow::Result<DoctorReport> {
         let config = self.bootstrap.client_config()?;
         let addresses = self.bootstrap.addresses(&config)?;
@@ -66,13 +70,15 @@ impl DoctorArgs {
         } else {
             checks::validate
         };
+        // Scripts select findings by their subject, so JSON has one for each topic.
+        let by_cause = !self.is_json();
         block_on(async {
-            let first = validate(&gather(&config, &addresses).await);
+            let first = validate(&gather(&config, &addresses, by_cause).await);
             if first.verdict() == HealthVerdict::Healthy {
                 return first;
             }
             tokio::time::sleep(Duration::from_secs(self.interval)).await;
-            validate(&gather(&config, &addresses).await).confirmed_by(&first)
+            validate(&gather(&config, &addresses, by_cause).await).confirmed_by(&first)
         })
     }
 }
