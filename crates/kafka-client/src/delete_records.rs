@@ -1,4 +1,4 @@
-//! Advances the log start offsets of partitions. This is the client's only write, and mirror links never use it.
+//! Advances the log start offsets of partitions.
 
 use std::collections::BTreeMap;
 

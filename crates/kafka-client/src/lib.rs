@@ -1,4 +1,4 @@
-//! A Kafka client for Kafka 3.0 or later, and for Ottla. It only reads, except for [`KafkaClient::delete_records`].
+//! A Kafka client for Kafka 3.0 or later, and for Ottla. Mirror links use only its reads. Its writes serve the command line.
 //!
 //! librdkafka does not expose record batches, so this client is built directly on `kafka-protocol`. It has three layers:
 //!
@@ -16,6 +16,7 @@
 extern crate self as kafka_client;
 
 mod access;
+mod client_metrics;
 mod cluster;
 mod configs;
 mod connection;
@@ -32,8 +33,10 @@ mod routing;
 mod sasl;
 mod schemas;
 mod settings;
+mod share;
 #[cfg(test)]
 mod tests;
+mod tokens;
 mod transactions;
 
 pub use access::{AclListing, QuotaEntry, ScramUser};
@@ -47,6 +50,7 @@ pub use pool::KafkaClient;
 pub use response::{MAX_RESPONSE_ELEMENTS, MalformedResponse, decode_response};
 pub use routing::{ResultsByKey, RetryBackoff};
 pub use settings::{ClientSettings, SettingsError};
+pub use share::{AcquiredBatches, LedPartitions, ShareConsumer};
 pub use transactions::{ActiveProducer, TransactionDescription, TransactionListing};
 
 use kafka_protocol::protocol::StrBytes;

@@ -21,7 +21,7 @@ use super::{ClientError, ClientSettings, MalformedResponse};
 /// The most idle connections that are kept to one address.
 const MAX_IDLE_CONNECTIONS: usize = 16;
 
-/// A read-only client of one Kafka cluster. Clones share their connections.
+/// A client of one Kafka cluster. Clones share their connections.
 ///
 /// Each call uses a connection of its own, so no call waits behind another's long poll. The number of connections is
 /// therefore the number of concurrent calls.
@@ -201,7 +201,7 @@ impl KafkaClient {
             .and_then(Vec::pop);
         if let Some(connection) = idle {
             match self.call_on(connection, request, options).await {
-                // The broker may have closed the idle connection. Every request only reads, so it is safe to repeat.
+                // The broker may have closed the idle connection. Every request is safe to repeat.
                 Err(ClientError::Disconnected { .. }) => {}
                 result => return result,
             }

@@ -1,6 +1,7 @@
 //! The schemas of the responses that the client reads.
 //!
-//! This table also decides which versions the client sends. Each range begins with a version that Kafka 3.0 supports.
+//! This table also decides which versions the client sends. The ranges that mirror links need begin with a version that
+//! Kafka 3.0 supports.
 
 use std::ops::RangeInclusive;
 
@@ -46,6 +47,10 @@ const BROKER: FieldType = Struct(&[all(I32), all(STR), all(I32), all(NULL_STR)])
 const FEATURE: FieldType = Struct(&[all(STR), all(I16), all(I16)]);
 /// Topic id, topic name and partitions, for each topic.
 const ASSIGNMENT: FieldType = Struct(&[all(array(&Struct(&[all(UUID), all(STR), all(I32S)])))]);
+/// A leader's id and epoch.
+const CURRENT_LEADER: SchemaField = all(Struct(&[all(I32), all(I32)]));
+/// The response to a change of a delegation token's expiry time.
+const TOKEN_EXPIRY: &[SchemaField] = &[ERROR_CODE, all(I64), THROTTLE_TIME];
 
 pub(super) const SCHEMAS: &[ResponseSchema] = &[
     ResponseSchema::new(
@@ -412,6 +417,113 @@ pub(super) const SCHEMAS: &[ResponseSchema] = &[
                 since(4, I64), // total bytes
                 since(4, I64), // usable bytes
             ]))),
+        ],
+    ),
+    ResponseSchema::new(
+        ApiKey::IncrementalAlterConfigs,
+        1..=1,
+        &[
+            THROTTLE_TIME,
+            all(array(&Struct(&[ERROR_CODE, ERROR_MESSAGE, all(I8), all(STR)]))), // resource type and name
+        ],
+    ),
+    ResponseSchema::new(
+        ApiKey::CreateDelegationToken,
+        3..=3,
+        &[
+            ERROR_CODE,
+            all(STR),   // owner's type
+            all(STR),   // owner's name
+            all(STR),   // requester's type
+            all(STR),   // requester's name
+            all(I64),   // issue time
+            all(I64),   // expiry time
+            all(I64),   // end of the lifetime
+            all(STR),   // token id
+            all(BYTES), // HMAC
+            THROTTLE_TIME,
+        ],
+    ),
+    ResponseSchema::new(
+        ApiKey::DescribeDelegationToken,
+        3..=3,
+        &[
+            ERROR_CODE,
+            all(array(&Struct(&[
+                all(STR),                                   // owner's type
+                all(STR),                                   // owner's name
+                all(STR),                                   // requester's type
+                all(STR),                                   // requester's name
+                all(I64),                                   // issue time
+                all(I64),                                   // expiry time
+                all(I64),                                   // end of the lifetime
+                all(STR),                                   // token id
+                all(BYTES),                                 // HMAC
+                all(array(&Struct(&[all(STR), all(STR)]))), // renewers
+            ]))),
+            THROTTLE_TIME,
+        ],
+    ),
+    ResponseSchema::new(ApiKey::RenewDelegationToken, 2..=2, TOKEN_EXPIRY),
+    ResponseSchema::new(ApiKey::ExpireDelegationToken, 2..=2, TOKEN_EXPIRY),
+    ResponseSchema::new(
+        ApiKey::ShareGroupHeartbeat,
+        1..=1,
+        &[
+            THROTTLE_TIME,
+            ERROR_CODE,
+            ERROR_MESSAGE,
+            all(NULL_STR), // member id
+            all(I32),      // member epoch
+            all(I32),      // heartbeat interval
+            all(FieldType::OptionalStruct(&[all(array(&Struct(&[
+                all(UUID), // topic id
+                all(I32S), // assigned partitions
+            ])))])),
+        ],
+    ),
+    ResponseSchema::new(
+        ApiKey::ShareFetch,
+        2..=2,
+        &[
+            THROTTLE_TIME,
+            ERROR_CODE,
+            ERROR_MESSAGE,
+            all(I32), // lock duration
+            all(array(&Struct(&[
+                all(UUID), // topic id
+                all(array(&Struct(&[
+                    all(I32), // partition
+                    ERROR_CODE,
+                    ERROR_MESSAGE,
+                    ERROR_CODE, // of the acknowledgement
+                    ERROR_MESSAGE,
+                    CURRENT_LEADER,
+                    all(BYTES),                                           // records
+                    all(array(&Struct(&[all(I64), all(I64), all(I16)]))), // acquired offsets, delivery count
+                ]))),
+            ]))),
+            all(array(&BROKER)),
+        ],
+    ),
+    ResponseSchema::new(
+        ApiKey::ShareAcknowledge,
+        2..=2,
+        &[
+            THROTTLE_TIME,
+            ERROR_CODE,
+            ERROR_MESSAGE,
+            all(I32), // lock duration
+            all(array(&Struct(&[
+                all(UUID), // topic id
+                all(array(&Struct(&[
+                    all(I32), // partition
+                    ERROR_CODE,
+                    ERROR_MESSAGE,
+                    CURRENT_LEADER,
+                ]))),
+            ]))),
+            all(array(&BROKER)),
         ],
     ),
 ];

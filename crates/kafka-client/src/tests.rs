@@ -69,7 +69,10 @@ fn write_value(out: &mut Vec<u8>, kind: &FieldType, version: i16, flexible: bool
             write_value(out, element, version, flexible);
         }
         FieldType::Struct(fields) => write_fields(out, fields, version, flexible),
-        FieldType::OptionalStruct(_) => panic!("no response has a nullable struct"),
+        FieldType::OptionalStruct(fields) => {
+            out.push(1);
+            write_fields(out, fields, version, flexible);
+        }
     }
 }
 
@@ -102,7 +105,7 @@ fn check_schema<R: Request>() {
 
 #[test]
 fn every_schema_agrees_with_the_decoder_and_rejects_damage() {
-    let checks: [fn(); 21] = [
+    let checks: [fn(); _] = [
         check_schema::<kafka::ApiVersionsRequest>,
         check_schema::<kafka::SaslHandshakeRequest>,
         check_schema::<kafka::SaslAuthenticateRequest>,
@@ -124,6 +127,14 @@ fn every_schema_agrees_with_the_decoder_and_rejects_damage() {
         check_schema::<kafka::DescribeUserScramCredentialsRequest>,
         check_schema::<kafka::DescribeLogDirsRequest>,
         check_schema::<kafka::DeleteRecordsRequest>,
+        check_schema::<kafka::IncrementalAlterConfigsRequest>,
+        check_schema::<kafka::ShareGroupHeartbeatRequest>,
+        check_schema::<kafka::CreateDelegationTokenRequest>,
+        check_schema::<kafka::DescribeDelegationTokenRequest>,
+        check_schema::<kafka::RenewDelegationTokenRequest>,
+        check_schema::<kafka::ExpireDelegationTokenRequest>,
+        check_schema::<protocol::messages::ShareFetchRequest>,
+        check_schema::<protocol::messages::ShareAcknowledgeRequest>,
     ];
     assert_eq!(checks.len(), SCHEMAS.len());
     for check in checks {

@@ -11,12 +11,15 @@ const GROUPS: [(&str, &str); 7] = [
         "Topics and records",
         "topics produce consume groups transactions schemas configs apply",
     ),
-    ("Monitor and diagnose", "doctor top cluster healthcheck dump-log"),
+    (
+        "Monitor and diagnose",
+        "doctor top cluster client-metrics healthcheck dump-log",
+    ),
     (
         "Operate a cluster",
         "brokers quorum partitions leaders balance features",
     ),
-    ("Control access", "users acls quotas certificates"),
+    ("Control access", "users tokens acls quotas certificates"),
     ("Copy and restore data", "mirror tier import export"),
     ("Set up this tool", "profiles completions man-pages"),
 ];

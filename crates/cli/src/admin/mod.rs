@@ -7,6 +7,7 @@ mod balance;
 mod bootstrap;
 mod brokers;
 mod client_config;
+mod client_metrics;
 mod cluster;
 mod configs;
 mod delete_records;
@@ -28,6 +29,7 @@ mod quotas;
 mod schemas;
 mod tier;
 pub mod timestamp;
+mod tokens;
 mod top;
 mod topics;
 mod transactions;
@@ -57,6 +59,7 @@ pub use balance::BalanceArgs;
 pub(crate) use bootstrap::block_on;
 pub use brokers::BrokersArgs;
 pub(crate) use client_config::ClientConfig;
+pub use client_metrics::ClientMetricsArgs;
 pub use cluster::ClusterArgs;
 pub use configs::ConfigsArgs;
 pub use doctor::DoctorArgs;
@@ -81,6 +84,7 @@ pub(crate) use partitions::plan::read as read_reassignment_plan;
 pub use quorum::QuorumCommand;
 pub use quotas::QuotasArgs;
 pub use tier::TierArgs;
+pub use tokens::TokensArgs;
 pub use top::TopArgs;
 pub use topics::TopicsArgs;
 pub use transactions::TransactionsArgs;
@@ -177,7 +181,7 @@ impl ConnectionArgs {
     }
 
     /// Creates a client for the requests that brokers serve only over the Kafka protocol.
-    fn kafka_client(&self) -> anyhow::Result<KafkaClient> {
+    pub(crate) fn kafka_client(&self) -> anyhow::Result<KafkaClient> {
         let properties = self.command_config.as_deref().map(read_client_properties);
         let properties = properties.transpose()?.unwrap_or_default();
         let configured = properties.get("bootstrap.servers").map(String::as_str);

@@ -52,6 +52,10 @@ pub struct ConsumeArgs {
     /// Join this consumer group, resume from its committed offsets, and commit the offsets of printed records.
     #[arg(long, short, value_name = "ID")]
     pub(crate) group: Option<String>,
+    /// Join this share group, and accept each record once it is printed. --exit then ends after two seconds without a
+    /// record.
+    #[arg(long, value_name = "ID", conflicts_with_all = ["group", "partition", "isolation", "properties"])]
+    pub(crate) share_group: Option<String>,
     /// Only this partition.
     #[arg(long, short, conflicts_with = "group")]
     pub(crate) partition: Option<i32>,
@@ -114,6 +118,9 @@ impl ConsumeArgs {
 
     /// Returns the number of printed records, or `None` if the reader closed the pipe.
     pub(crate) fn consume(self) -> anyhow::Result<Option<u64>> {
+        if let Some(group) = &self.share_group {
+            return super::share::consume(&self, group, self.record_format()?);
+        }
         ensure!(
             self.topics.len() == 1 || self.partition.is_none(),
             "--partition needs a single topic"
@@ -376,7 +383,7 @@ impl ConsumeArgs {
                 {
                     bail!(
                         "group {} is of another type, such as a share group, or its members use another assignor: choose \
-                         another --group, or see `ottla groups describe`",
+                         another --group, use --share-group, or see `ottla groups describe`",
                         self.group.as_deref().unwrap_or_default()
                     );
                 }

@@ -1,7 +1,7 @@
 //! `ottla consume --decode`: replaces keys and values that name a schema with their JSON.
 
 use rdkafka::Message;
-use rdkafka::message::{BorrowedHeaders, BorrowedMessage, OwnedMessage};
+use rdkafka::message::{OwnedHeaders, OwnedMessage};
 use schemas::payload::RecordPart;
 
 use super::record_headers::readable_headers;
@@ -20,7 +20,7 @@ pub(super) struct DecodedRecord {
 
 impl DecodedRecord {
     /// The record with JSON in place of the decoded parts.
-    pub(super) fn applied_to(&self, record: &BorrowedMessage<'_>) -> OwnedMessage {
+    pub(super) fn applied_to(&self, record: &impl Message) -> OwnedMessage {
         let bytes = |decoded: Option<&DecodedPart>, raw: Option<&[u8]>| {
             decoded
                 .map(|decoded| decoded.json.as_bytes())
@@ -34,7 +34,9 @@ impl DecodedRecord {
             record.timestamp(),
             record.partition(),
             record.offset(),
-            record.headers().map(BorrowedHeaders::detach),
+            record.headers().map(|headers| {
+                readable_headers(Some(headers)).fold(OwnedHeaders::new(), OwnedHeaders::insert)
+            }),
         )
     }
 }
@@ -58,7 +60,7 @@ impl ConsumedRecordDecoder {
     }
 
     /// Decodes a record. Fails only if the registry cannot be used.
-    pub(super) fn decode(&mut self, record: &BorrowedMessage<'_>) -> anyhow::Result<DecodedRecord> {
+    pub(super) fn decode(&mut self, record: &impl Message) -> anyhow::Result<DecodedRecord> {
         let headers = readable_headers(record.headers());
         let headers: Vec<_> = headers
             .map(|header| (header.key.as_bytes(), header.value))

@@ -14,6 +14,7 @@ mod record_headers;
 mod record_template;
 mod schema_codec;
 mod secured;
+mod share;
 mod stall;
 mod start_position;
 mod token;

@@ -21,7 +21,6 @@ use rdkafka::{
     client::OAuthToken,
     consumer::{BaseConsumer, CommitMode, Consumer, ConsumerContext, Rebalance},
     error::{KafkaError, RDKafkaErrorCode},
-    message::BorrowedMessage,
 };
 
 use super::decoding::DecodedRecord;
@@ -115,7 +114,7 @@ impl PrintingConsumerContext {
         self.joined.load(Ordering::Relaxed)
     }
 
-    pub(super) fn print(&self, message: &BorrowedMessage<'_>, decoded: &DecodedRecord) -> anyhow::Result<()> {
+    pub(super) fn print(&self, message: &impl Message, decoded: &DecodedRecord) -> anyhow::Result<()> {
         let mut printed = self.printed();
         let mut line = mem::take(&mut printed.line);
         line.clear();

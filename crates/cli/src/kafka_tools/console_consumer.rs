@@ -104,6 +104,7 @@ impl ConsoleConsumer {
             });
         let consume = ConsumeArgs {
             decode: false,
+            share_group: None,
             topics: self
                 .topic
                 .into_iter()

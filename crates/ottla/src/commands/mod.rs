@@ -91,6 +91,12 @@ pub(crate) enum Command {
     /// List SCRAM users, and set or remove their passwords.
     #[command(after_help = "Example:\n  ottla users set-password alice")]
     Users(users::UsersArgs),
+    /// Create, list, renew and expire delegation tokens.
+    #[command(after_help = "Example:\n  ottla tokens create --command-config alice.properties")]
+    Tokens(admin::TokensArgs),
+    /// List, set and delete the subscriptions to clients' own metrics.
+    #[command(after_help = "Example:\n  ottla client-metrics list")]
+    ClientMetrics(admin::ClientMetricsArgs),
     /// List, set and remove quotas for users, clients and IP addresses.
     #[command(after_help = "Example:\n  ottla quotas set --user alice producer_byte_rate=1048576")]
     Quotas(admin::QuotasArgs),
@@ -184,6 +190,8 @@ impl Command {
             Self::Configs(command) => command.run(),
             Self::Acls(command) => command.run(),
             Self::Users(command) => command.run(),
+            Self::Tokens(command) => command.run(),
+            Self::ClientMetrics(command) => command.run(),
             Self::Quotas(command) => command.run(),
             Self::Apply(command) => command.run(),
             Self::Cluster(command) => command.run(),

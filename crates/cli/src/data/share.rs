@@ -1,0 +1,204 @@
+//! `ottla consume --share-group`: prints records as a member of a share group, and accepts them once they are flushed.
+
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, ensure};
+use kafka_client::{AcquiredBatches, ClientError, LedPartitions, ShareConsumer};
+use protocol::batch::{BatchIterator, HEADER_LEN, TimestampType, verify_crc};
+use protocol::records::{DecompressionLimits, RecordIterator, RequiredOffsetDeltaOrder, open};
+use protocol::{BrokerId, TopicName};
+use rdkafka::Timestamp;
+use rdkafka::message::{Header, OwnedHeaders, OwnedMessage};
+use tokio::runtime::Runtime;
+use tokio_util::sync::CancellationToken;
+
+use super::client_errors::ErrorRateLimiter;
+use super::decoding::ConsumedRecordDecoder;
+use super::printing::{OffsetCommitPolicy, PrintingConsumerContext, RecordFormat, is_broken_pipe};
+use super::{ConsumeArgs, RecordEncoding, schema_codec::SchemaCodec};
+use crate::printable::eprint_line;
+use crate::signals;
+
+const MAX_FETCH_RECORDS: u64 = 500;
+/// The pause after a round of fetches without records.
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
+/// Leaders are fetched from in turn, so an idle one must not hold a fetch for long.
+const FETCH_WAIT: Duration = Duration::from_millis(50);
+/// A share fetch does not report the end of a partition, so `--exit` waits this long for a record.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(2);
+const LEAVE_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Returns the number of printed records, or `None` if the reader closed the pipe.
+pub(super) fn consume(args: &ConsumeArgs, group: &str, format: RecordFormat) -> anyhow::Result<Option<u64>> {
+    ensure!(
+        !args.from_beginning && args.offset.is_none(),
+        "a share group keeps its own position. To start a new group at the beginning, first run \
+         `ottla configs alter --group {group} --set share.auto.offset.reset=earliest`"
+    );
+    let topics = args.topics.iter().map(|name| TopicName::new(name.as_str()));
+    let topics = topics.collect::<Result<Vec<_>, _>>()?;
+    let client = args.client.target().kafka_client()?;
+    // Printing and decoding block, so they run outside the runtime, whose worker handles signals.
+    let runtime = tokio::runtime::Builder::new_multi_thread()
+        .worker_threads(1)
+        .enable_all()
+        .build()
+        .context("cannot start the tokio runtime")?;
+    for (name, topic) in runtime.block_on(client.metadata(Some(&topics)))?.topics {
+        topic.with_context(|| format!("topic {name}"))?;
+    }
+    let stop = runtime.block_on(async { signals::watch() })?;
+    let is_lossless = matches!(args.output, RecordEncoding::Json);
+    let mut member = PrintingMember {
+        runtime,
+        consumer: ShareConsumer::new(client, group, topics),
+        printing: PrintingConsumerContext::new(format, OffsetCommitPolicy::None),
+        decoder: args
+            .decode
+            .then(|| ConsumedRecordDecoder::new(SchemaCodec::new(args.client.target()), is_lossless)),
+        log_limiter: ErrorRateLimiter::default(),
+        limit: args.count.unwrap_or(u64::MAX),
+        printed: 0,
+    };
+    let outcome = member.run(args.exit, &stop);
+    let PrintingMember {
+        runtime,
+        consumer,
+        printed,
+        ..
+    } = member;
+    // A member that cannot leave is removed after its session timeout.
+    let _ = runtime.block_on(async { tokio::time::timeout(LEAVE_TIMEOUT, consumer.leave()).await });
+    runtime.shutdown_background();
+    match outcome {
+        Ok(()) => Ok(Some(printed)),
+        Err(error) if is_broken_pipe(&error) => Ok(None),
+        Err(error) => Err(error.context(format!("share group {group}"))),
+    }
+}
+
+struct PrintingMember {
+    runtime: Runtime,
+    consumer: ShareConsumer,
+    printing: PrintingConsumerContext,
+    decoder: Option<ConsumedRecordDecoder>,
+    log_limiter: ErrorRateLimiter,
+    limit: u64,
+    printed: u64,
+}
+
+impl PrintingMember {
+    fn run(&mut self, exit_when_idle: bool, stop: &CancellationToken) -> anyhow::Result<()> {
+        let mut idle_since = Instant::now();
+        while self.printed < self.limit && !stop.is_cancelled() {
+            let printed_before = self.printed;
+            let assignment = self.runtime.block_on(self.consumer.assignment());
+            let assignment = self.unless_retriable(assignment)?.unwrap_or_default();
+            let mut is_idle = !assignment.is_empty();
+            for (leader, partitions) in assignment {
+                is_idle &= match leader {
+                    Some(leader) if self.printed < self.limit => self.poll(leader, &partitions)?,
+                    _ => false,
+                };
+            }
+            if !is_idle {
+                idle_since = Instant::now();
+            } else if exit_when_idle && idle_since.elapsed() >= IDLE_TIMEOUT {
+                break;
+            }
+            if self.printed == printed_before {
+                std::thread::sleep(POLL_INTERVAL);
+            }
+        }
+        Ok(())
+    }
+
+    /// Fetches, prints and accepts. Returns whether the leader responded that it has no records.
+    fn poll(&mut self, leader: BrokerId, partitions: &LedPartitions) -> anyhow::Result<bool> {
+        let max_records = (self.limit - self.printed).min(MAX_FETCH_RECORDS) as i32;
+        let fetched = self
+            .runtime
+            .block_on(self.consumer.fetch(leader, partitions, max_records, FETCH_WAIT));
+        let Some(acquired) = self.unless_retriable(fetched)? else {
+            return Ok(false);
+        };
+        if acquired.is_empty() {
+            return Ok(true);
+        }
+        for batches in &acquired {
+            self.print(batches)
+                .with_context(|| batches.partition.to_string())?;
+        }
+        self.printing.flush()?;
+        if let Err(error) = self.runtime.block_on(self.consumer.accept(leader, &acquired)) {
+            eprint_line!("ottla: printed records may be delivered again: {error}");
+        }
+        Ok(false)
+    }
+
+    /// Reports a retriable error, and turns it into `None`.
+    fn unless_retriable<T>(&mut self, result: Result<T, ClientError>) -> Result<Option<T>, ClientError> {
+        match result {
+            Err(error) if error.is_retriable() => {
+                let text = error.to_string();
+                if self.log_limiter.is_due(&text, Instant::now()) {
+                    eprint_line!("ottla: {text}; retrying");
+                }
+                Ok(None)
+            }
+            other => other.map(Some),
+        }
+    }
+
+    fn print(&mut self, acquired: &AcquiredBatches) -> anyhow::Result<()> {
+        for batch in BatchIterator::new(acquired.batches.clone()) {
+            let (header, batch) = batch?;
+            verify_crc(&batch)?;
+            if header.is_control() {
+                continue;
+            }
+            let input = open(
+                header.compression()?,
+                batch.slice(HEADER_LEN..),
+                DecompressionLimits::STORED,
+            )?;
+            let mut records = RecordIterator::keeping(input, &header, RequiredOffsetDeltaOrder::Ascending);
+            while let Some(record) = records.next_record()? {
+                let offset = header
+                    .base_offset
+                    .0
+                    .saturating_add(i64::from(record.offset_delta));
+                if !acquired.offsets.iter().any(|range| range.contains(&offset)) {
+                    continue;
+                }
+                let bytes = records.record();
+                let mut headers = OwnedHeaders::new();
+                for (key, value) in record.headers(bytes) {
+                    let key = String::from_utf8_lossy(key);
+                    headers = headers.insert(Header { key: &key, value });
+                }
+                let timestamp = match header.timestamp_type() {
+                    TimestampType::CreateTime => Timestamp::CreateTime(record.timestamp),
+                    TimestampType::LogAppendTime => Timestamp::LogAppendTime(header.max_timestamp),
+                };
+                let message = OwnedMessage::new(
+                    record.value.map(|range| range.of(bytes).to_vec()),
+                    record.key.map(|range| range.of(bytes).to_vec()),
+                    acquired.partition.topic.to_string(),
+                    timestamp,
+                    acquired.partition.partition.0,
+                    offset,
+                    (record.header_count() > 0).then_some(headers),
+                );
+                let decoded = self
+                    .decoder
+                    .as_mut()
+                    .map(|decoder| decoder.decode(&message))
+                    .transpose()?;
+                self.printing.print(&message, &decoded.unwrap_or_default())?;
+                self.printed += 1;
+            }
+        }
+        Ok(())
+    }
+}
