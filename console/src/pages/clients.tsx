@@ -92,7 +92,7 @@ export function Clients({ query }: { query: Query }) {
               ) : (
                 <Empty title="No client has pushed metrics">
                   <p>Clients push the metrics that a subscription requests. Running ones notice it within 5 minutes:</p>
-                  <Command>{`kafka-client-metrics.sh --bootstrap-server ${location.host} --alter --name all --metrics '*' --interval 30000`}</Command>
+                  <Command>{`ottla client-metrics set all --metrics '*' --interval 30s --bootstrap-server ${location.host}`}</Command>
                 </Empty>
               )}
               {subscriptions.length > 0 && (
