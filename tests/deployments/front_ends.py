@@ -132,6 +132,19 @@ class OwnClusters(unittest.TestCase):
             self.assertLessEqual({f"topic {name}" for name in "abcd"}, subjects)
             self.assertEqual({found["topic"] for found in call(cluster, "DescribeHealth")["problems"]}, {"", *"abcd"})
 
+    def test_the_advice_for_an_internal_topic_with_one_replica_works(self) -> None:
+        with Deployment(settings={"offsets.topic.replication.factor": 1, "group.initial.rebalance.delay.ms": 0}) as cluster:
+
+            def advice() -> list[str]:
+                notes = rows(cluster, "doctor --interval=1")["notes"]
+                return [note["next_step"].split("`")[1] for note in notes if note["subject"] == "topic __consumer_offsets"]
+
+            cluster.create("jobs", [1])
+            cluster.ottla("consume", "jobs", "--group=workers", "--exit")
+            cluster.ottla(*wait_for("a note", advice)[0].split()[1:])
+            wait_for("three replicas", lambda: len(rows(cluster, "topics describe __consumer_offsets")[0]["isr"]) == 3)
+            self.assertEqual(advice(), [])
+
     def test_the_advice_for_a_controller_with_a_lost_disk_works(self) -> None:
         with Deployment(brokers=1, controllers=3) as cluster:
 

@@ -222,6 +222,7 @@ impl HealthReportInputs<'_> {
         let placement = placement::voters(image, &self.voters, self.configured_voters).into_iter();
         let placement = placement.chain(placement::shared_racks(image));
         let (mut notes, warnings): (Vec<_>, Vec<_>) = placement
+            .chain(placement::internal_topics(image))
             .chain(partitions::throttled_moves(image, &causes))
             .chain(self.links.iter().filter_map(mirrors::of_link))
             .chain(damage::problems(&self.integrity))

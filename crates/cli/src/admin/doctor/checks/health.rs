@@ -48,6 +48,7 @@ pub(super) fn validate(cluster: &CollectedClusterDiagnostics, report: &mut Docto
             "shared-rack" => CheckKind::Rack,
             "mirror-link" => CheckKind::Mirror,
             "tiered-storage" => CheckKind::Tier,
+            "internal-topic-replicas" => CheckKind::Partition,
             _ => CheckKind::Balance,
         };
         Finding {
