@@ -44,10 +44,11 @@ pub(crate) fn run(node: NodeConfig) -> anyhow::Result<ExitCode> {
     }
     descriptor_table::reserve(descriptors);
     let mut runtime = tokio::runtime::Builder::new_multi_thread();
-    // A broker leaves one core to its disk threads. tokio reads the variable itself.
+    // tokio reads the variable itself.
     if node.broker.is_some() && std::env::var_os("TOKIO_WORKER_THREADS").is_none() {
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
-        runtime.worker_threads((cores - 1).max(1));
+        let has_raft_peers = node.controller.is_some() && node.known_controllers.len() > 1;
+        runtime.worker_threads(broker_workers(cores, has_raft_peers));
     }
     runtime
         .enable_all()
@@ -55,6 +56,13 @@ pub(crate) fn run(node: NodeConfig) -> anyhow::Result<ExitCode> {
         .build()
         .context("cannot start the tokio runtime")?
         .block_on(serve(node))
+}
+
+/// A broker leaves one core to its disk threads. Raft needs a second worker, because a large metadata change can occupy
+/// one for as long as the election timeout.
+fn broker_workers(cores: usize, has_raft_peers: bool) -> usize {
+    let least = if has_raft_peers { cores.min(2) } else { 1 };
+    (cores - 1).max(least)
 }
 
 /// The number of partitions that a node's open file limit should allow. A lower limit causes a warning.
@@ -129,4 +137,16 @@ async fn serve(node: NodeConfig) -> anyhow::Result<ExitCode> {
         tracing::info!("controller stopped");
     }
     result.map(|()| ExitCode::SUCCESS)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::broker_workers;
+
+    #[test]
+    fn a_broker_leaves_one_core_free_unless_raft_would_share_the_only_worker() {
+        let workers = |has_raft_peers| [1, 2, 3, 16].map(|cores| broker_workers(cores, has_raft_peers));
+        assert_eq!(workers(false), [1, 1, 2, 15]);
+        assert_eq!(workers(true), [1, 2, 2, 15]);
+    }
 }
