@@ -21,7 +21,8 @@ enum { CRC_AT = 17, ATTRIBUTES_AT = 21, LAST_OFFSET_DELTA_AT = 23 };
 Partition *partitions;
 static int64_t next_tail_due;
 
-static uint32_t crc32c(const uint8_t *bytes, size_t length) {
+// Not inlined, so that a profile shows it.
+__attribute__((noinline)) static uint32_t crc32c(const uint8_t *bytes, size_t length) {
     uint64_t crc = 0xffffffff, word;
     for (; length >= sizeof word; bytes += sizeof word, length -= sizeof word) {
         memcpy(&word, bytes, sizeof word);

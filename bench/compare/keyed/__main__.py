@@ -43,8 +43,6 @@ class Comparison:
         self.results = Results(options.out / "results.json", head)
 
     def run(self) -> None:
-        if self.options.count and not counters.can_count_system_calls():
-            self.say(f"perf cannot read {counters.SYSTEM_CALL_EVENT}; install linux-perf and run as root to count system calls")
         for side in self.options.sides:
             self.say(f"{side.name} is {self.runner.servers[side.name]}")
             if side.name == KAFKA:
@@ -54,6 +52,8 @@ class Comparison:
             self.run_round("timed", number)
         if self.options.count:
             self.run_round("counted", 1)
+        if self.options.profile:
+            self.run_round("profiled", 1)
 
     def touch_memory(self) -> None:
         """A virtual machine's host backs a page on its first use. The first side to fill the page cache must not pay for that."""
@@ -78,13 +78,15 @@ class Comparison:
         first = (number - 1) % len(self.options.sides)
         for row in self.options.rows:
             for side in self.options.sides[first:] + self.options.sides[:first]:
-                self.measure(what, number, side, row)
+                # perf has no symbols for the code that a JVM compiles.
+                if (what, side.name) != ("profiled", KAFKA):
+                    self.measure(what, number, side, row)
 
     def measure(self, what: str, number: int, side: Side, row: Row) -> Figures | None:
         """Returns None after a failure, which is saved and does not end the run."""
         try:
-            figures = self.runner.measure(side, row, counting=what == "counted")
-            outcome = " ".join(f"{key}={figures[key]:.3f}" for key in LOGGED if figures.get(key))
+            figures = self.runner.measure(side, row, what)
+            outcome = " ".join(f"{key}={figures[key]:.3f}" for key in LOGGED if figures.get(key)) or "done"
         except Exception as failure:  # noqa: BLE001
             figures = {"failure": str(failure) or repr(failure)}
             outcome = f"FAILED: {figures['failure']}"
@@ -94,6 +96,10 @@ class Comparison:
 
 
 def compare(options: argparse.Namespace, work: Path) -> int:
+    if (options.count or options.profile) and not counters.can_trace():
+        raise Failed(f"perf cannot read {counters.SYSTEM_CALL_EVENT}; for --count and --profile, install linux-perf and run as root")
+    if options.count:
+        programs.shell("require readelf")
     runner = Runner(options, work)
     options.out = options.out or programs.BUILT / time.strftime("keyed-%Y%m%d-%H%M%S")
     options.out.mkdir(parents=True, exist_ok=True)

@@ -94,6 +94,7 @@ def build_parser() -> argparse.ArgumentParser:
     ):
         add(flag, type=positive_seconds, default=default, metavar="S", help=f"{meaning} ({default})")
     add("--count", action="store_true", help="add an untimed round that counts allocations and system calls")
+    add("--profile", action="store_true", help="add an untimed round that splits the CPU time into items of work")
     add("--librdkafka", type=executable, metavar="LOAD_BINARY", help="produce with this build of bench/load instead of franz-go")
     add("--base-port", type=positive, default=15092, metavar="PORT", help="the first of 200 ports (15092)")
     add("--out", type=Path, metavar="DIR", help="where to write results.json, tables.md and run.log")

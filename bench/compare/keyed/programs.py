@@ -28,10 +28,6 @@ def compile_c(name: str, sources: list[Path], *flags: str) -> Path:
     return output
 
 
-def allocation_counter() -> Path:
-    return compile_c("count-allocations.so", [ROOT / "bench/count-allocations.c"], "-shared", "-fPIC")
-
-
 def keyed_load() -> Path:
     shell('require go; go -C bench/keyed-load build -trimpath -buildvcs=false -o "$1" .', BUILT / "keyed-load")
     return BUILT / "keyed-load"

@@ -17,7 +17,7 @@ from ..client import Failed
 from ..clusters import Cluster, Floor, Kafka, Ottla, run
 from ..headline import Figures
 from ..headline.keyed_load import KeyedLoad
-from . import counters, programs, window
+from . import programs, window
 from .librdkafka_load import LibrdkafkaLoad
 from .options import KAFKA, WRITE_THROUGH_FLOOR, Row, Side
 
@@ -72,11 +72,10 @@ class Runner:
         self.options, self.work = options, work
         self.keyed_load = programs.keyed_load()
         self.servers = {side.name: programs.server(side) for side in options.sides}
-        self.allocation_counter = programs.allocation_counter() if options.count else None
         self.kafka: Cluster | None = None
 
-    def measure(self, side: Side, row: Row, counting: bool = False) -> Figures:
-        with self._running_cluster(side, row, counting) as cluster:
+    def measure(self, side: Side, row: Row, what: str) -> Figures:
+        with self._running_cluster(side, row) as cluster:
             load = self._new_load(cluster, side, row)
             try:
                 load.await_ready()
@@ -84,7 +83,7 @@ class Runner:
                 os.sync()
                 load.start_schedule()
                 time.sleep(self.options.warm_up_seconds)
-                return (window.counted if counting else window.timed)(cluster, load, self.options.seconds)
+                return window.KINDS[what](cluster, load, self.options.seconds)
             finally:
                 load.kill()
                 cluster.check()
@@ -94,8 +93,8 @@ class Runner:
             self.kafka.kill()
 
     @contextmanager
-    def _running_cluster(self, side: Side, row: Row, counting: bool) -> Iterator[Cluster]:
-        cluster = self.kafka if side.name == KAFKA and self.kafka else self._new_cluster(side, row, counting)
+    def _running_cluster(self, side: Side, row: Row) -> Iterator[Cluster]:
+        cluster = self.kafka if side.name == KAFKA and self.kafka else self._new_cluster(side, row)
         try:
             if cluster is self.kafka:
                 signal_nodes(cluster, signal.SIGCONT)
@@ -128,23 +127,18 @@ class Runner:
         finally:
             signal_nodes(kafka, signal.SIGSTOP)
 
-    def _new_cluster(self, side: Side, row: Row, counting: bool) -> Cluster:
+    def _new_cluster(self, side: Side, row: Row) -> Cluster:
         folder = Path(tempfile.mkdtemp(prefix=f"{side.name}-", dir=self.work))
         server, port, nodes = self.servers[side.name], self.options.base_port, self.options.nodes
         layout = {"brokers": nodes, "controllers": 0 if nodes == 1 else 1}
-        cluster: Cluster
         if side.name == KAFKA:
             cluster = Kafka(folder, port + 100, KAFKA_SETTINGS | side.broker_settings, server, folder / "formatted", **layout)
             # A compiler thread that exits would take its CPU time out of the JIT's share.
             cluster.environment = {"JDK_JAVA_OPTIONS": "-XX:-UseDynamicNumberOfCompilerThreads"}
             return cluster
         if side.is_floor:
-            cluster = Floor(folder, port, server, nodes, row.partitions, side.name == WRITE_THROUGH_FLOOR)
-        else:
-            cluster = Ottla(folder, port, side.broker_settings, server, **layout)
-        if counting and not counters.has_own_allocator(server):
-            cluster.environment = {"LD_PRELOAD": str(self.allocation_counter), "ALLOCATION_COUNTS": str(folder)}
-        return cluster
+            return Floor(folder, port, server, nodes, row.partitions, side.name == WRITE_THROUGH_FLOOR)
+        return Ottla(folder, port, side.broker_settings, server, **layout)
 
     def _new_load(self, cluster: Cluster, side: Side, row: Row) -> KeyedLoad:
         flags = []

@@ -2,7 +2,8 @@
 
 from ..headline import Figures
 from ..headline.tables import MISSING, number, paragraph, table
-from .options import FLOOR, KAFKA
+from .options import FLOOR, KAFKA, Row
+from .profile_items import cores_by_item
 from .summary import Rounds, by_row_and_side, failures, fell_behind
 
 TIMES = {"brokers_cores": "Brokers' cores", "p50_ms": "p50, ms", "p99_ms": "p99, ms"}
@@ -38,6 +39,19 @@ def remarks(rounds: Rounds, cores: int) -> str:
     return ", ".join(parts)
 
 
+def profile_table(row: Row, sides: dict[str, Rounds], reference: str) -> str:
+    """Returns an empty string if the row was not profiled."""
+    cores = {name: cores_by_item(one) for name, rounds in sides.items() for one in rounds.measurements if one["what"] == "profiled"}
+    if not cores:
+        return ""
+    compared = [name for name in cores if name != reference and reference in cores]
+    lines = []
+    for item in next(iter(cores.values())):
+        differences = (f"{cores[name][item] - cores[reference][item]:+.3f}" for name in compared)
+        lines.append([item, *(f"{side[item]:.3f}" for side in cores.values()), *differences])
+    return table([f"Sampled cores, {row}", *cores, *(f"{name} minus {reference}" for name in compared)], lines)
+
+
 def report(results: Figures) -> str:
     reference = FLOOR if FLOOR in results["sides"] else next(iter(results["sides"]))
     machine, has_kafka = results["machine"], KAFKA in results["sides"]
@@ -62,6 +76,7 @@ def report(results: Figures) -> str:
         ),
         table([*header(TIMES), *(["Kafka's CPU ÷ this"] if has_kafka else []), "Rounds"], times),
         table([*header(COUNTS), *NOISE.values()], counts),
+        *(profile_table(row, sides, reference) for row, sides in by_row_and_side(results).items()),
         *("Failed: {side}, {rate}x{partitions}, {what} round {round}: {failure}".format(**one) for one in failures(results)),
     ]
-    return "\n\n".join(parts)
+    return "\n\n".join(filter(None, parts))

@@ -2,8 +2,11 @@
 
 import unittest
 
+from .options import Row
+from .profile_items import item_of
+from .sampling import location
 from .summary import Rounds, is_warm
-from .tables import MISSING, ratio, report, with_range
+from .tables import MISSING, profile_table, ratio, report, with_range
 
 
 def timed(cores, **overrides):
@@ -27,6 +30,20 @@ class Report(unittest.TestCase):
         self.assertFalse(is_warm([quiet]))
         self.assertFalse(is_warm([busy, quiet, quiet]))
         self.assertTrue(is_warm([busy, quiet, quiet, quiet]))
+
+    def test_a_write_counts_towards_what_it_writes_to(self):
+        for leaf, item in (("sock_write_iter", "sockets"), ("ext4_file_write_iter", "file writes"), ("eventfd_write", "scheduling")):
+            stack = (leaf, "vfs_write", "ksys_write", "__x64_sys_write", "do_syscall_64")
+            self.assertIn(item, item_of(location([("0", symbol, "[kernel.kallsyms]") for symbol in stack])))
+
+    def test_the_items_of_a_profile_add_up_to_the_difference(self):
+        samples = {"floor": {"crc32c": 10}, "ottla": {"crc_fast::update": 5, "malloc": 20, "unheard_of": 1}}
+        sides = {name: Rounds([{"what": "profiled", "samples_per_core": 100, "samples": one}]) for name, one in samples.items()}
+        text = profile_table(Row(5000, 12), sides, "floor")
+        self.assertIn("| Checksums | 0.100 | 0.050 | -0.050 |", text)
+        self.assertIn("| Allocator | 0.000 | 0.200 | +0.200 |", text)
+        self.assertIn("| User space: other | 0.000 | 0.010 | +0.010 |", text)
+        self.assertIn("| Total | 0.100 | 0.260 | +0.160 |", text)
 
     def test_warm_ups_are_left_out_and_gaps_are_named(self):
         machine = {"cpu": "x86", "cores": 2, "congestion_control": "cubic"}

@@ -1,4 +1,4 @@
-"""Measures one window of a running load. A window is either timed or counted, because counting slows the brokers down."""
+"""Measures one window of a running load. A window is timed, counted or profiled, because perf slows the brokers down."""
 
 import time
 from contextlib import ExitStack
@@ -7,7 +7,8 @@ from ..clusters import Cluster
 from ..headline import Figures
 from ..headline.keyed_load import KeyedLoad
 from ..headline.usage import CpuSample
-from . import counters
+from . import counters, sampling
+from .options import KAFKA
 
 
 def timed(cluster: Cluster, load: KeyedLoad, seconds: float) -> Figures:
@@ -38,22 +39,36 @@ def timed(cluster: Cluster, load: KeyedLoad, seconds: float) -> Figures:
 def counted(cluster: Cluster, load: KeyedLoad, seconds: float) -> Figures:
     brokers = [node.pid for node in cluster.nodes["brokers"]]
     with ExitStack() as cleanup:
-        perf = counters.SystemCalls(brokers) if counters.can_count_system_calls() else None
-        if perf:
-            cleanup.callback(perf.kill)
-            perf.send("enable")
-        before = counters.allocations(cluster.folder, brokers)
+        probes = [] if cluster.name == KAFKA else cleanup.enter_context(counters.allocator_probes(brokers[0]))
+        perf = counters.EventCounter(brokers, [counters.SYSTEM_CALL_EVENT, *probes])
+        cleanup.callback(perf.kill)
+        perf.send("enable")
         load.open_window()
         time.sleep(seconds)
-        if perf:
-            perf.send("disable")
-        allocations = counters.allocations(cluster.folder, brokers) - before
+        perf.send("disable")
         results = load.close_window()
-        records = results["acknowledged"]["records"]
-        uses_libc = allocations / records >= counters.MIN_ALLOCATIONS_PER_RECORD
-        return {
-            "seconds": results["seconds"],
-            "records": records,
-            "allocations_per_record": allocations / records if uses_libc else None,
-            "system_calls_per_record": perf.total() / records if perf else None,
-        }
+        totals = perf.totals()
+    records = results["acknowledged"]["records"]
+    allocations = sum(totals[probe] for probe in probes) / records
+    return {
+        "seconds": results["seconds"],
+        "records": records,
+        "allocations_per_record": allocations if allocations >= counters.MIN_ALLOCATIONS_PER_RECORD else None,
+        "system_calls_per_record": totals[counters.SYSTEM_CALL_EVENT] / records,
+    }
+
+
+def profiled(cluster: Cluster, load: KeyedLoad, seconds: float) -> Figures:
+    file = cluster.folder / "perf.data"
+    load.open_window()
+    sampling.record(file, seconds)
+    results = load.close_window()
+    return {
+        "seconds": results["seconds"],
+        "records": results["acknowledged"]["records"],
+        "samples_per_core": seconds * sampling.SAMPLES_PER_SECOND,
+        "samples": sampling.read(file, [node.pid for node in cluster.nodes["brokers"]]),
+    }
+
+
+KINDS = {"warm-up": timed, "timed": timed, "counted": counted, "profiled": profiled}
