@@ -5,25 +5,31 @@ import sys
 from collections import defaultdict
 from statistics import median
 
+from .client import Failed
 from .ottla_alone import add_options, say, started
 from .report import spread
 from .workloads import WORKLOADS
 
-MAIN_ROWS = ("produce", "produce-page-cache", "one-record", "consume", "consume-12-partitions")
+MAIN_ROWS = (
+    "produce", "produce-page-cache", "one-record", "consume", "consume-12-partitions", "100-partitions", "transactions", "offset-commits",
+)  # fmt: skip
 TOLERANCE = 0.05
 
 
 def measure(options: argparse.Namespace) -> dict[tuple[str, str], list[float]]:
-    """The cost in each round, by workload and build."""
+    """The cost in each round, by workload and build. A failed measurement is left out."""
     costs = defaultdict(list)
     builds = [("before", options.before), ("after", options.ottla)]
     for _ in range(options.rounds):
         for build, program in builds:
             with started(program, options) as turn:
                 for name in options.rows:
-                    with turn.topic_for(name):
-                        costs[name, build].append(turn.measure(name)["cost"])
-                    say(f"{build}, {name}: {costs[name, build][-1]:.3f}")
+                    try:
+                        with turn.topic_for(name):
+                            costs[name, build].append(turn.measure(name)["cost"])
+                        say(f"{build}, {name}: {costs[name, build][-1]:.3f}")
+                    except (Failed, ZeroDivisionError) as failure:
+                        say(f"{build}, {name} FAILED: {failure}")
         # Neither always finds what the other has left of memory and disk.
         builds.reverse()
     return costs
@@ -38,15 +44,25 @@ def main() -> int:
     options = parser.parse_args()
     costs = measure(options)
     print("| Workload | Brokers | Before | After | Change |\n|---|---|---|---|---|")
-    dearer = []
+    dearer, incomplete = [], []
     for name in options.rows:
         before, after = costs[name, "before"], costs[name, "after"]
+        if min(len(before), len(after)) < options.rounds:
+            incomplete.append(name)
+        if not before or not after:
+            continue
         change = median(after) / median(before) - 1
         print(f"| {name} | {WORKLOADS[name].kind.value} | {spread(before)} | {spread(after)} | {change:+.0%} |")
         if change > TOLERANCE:
             dearer.append(name)
-    print(f"gate: more than {TOLERANCE:.0%} dearer: {', '.join(dearer)}" if dearer else "gate: passed")
-    return 1 if dearer else 0
+    if incomplete:
+        print(f"gate: not measured in every round: {', '.join(incomplete)}")
+    if dearer:
+        print(f"gate: more than {TOLERANCE:.0%} dearer: {', '.join(dearer)}")
+    if incomplete or dearer:
+        return 1
+    print("gate: passed")
+    return 0
 
 
 if __name__ == "__main__":

@@ -21,8 +21,9 @@ def main() -> None:
         for name in options.workloads:
             with turn.topic_for(name):
                 figures = turn.measure(name)
-            told = [f"{figures['cost']:.2f} {WORKLOADS[name].kind.value}", f"{figures['records_per_second']:.0f} records/s"]
-            latencies = figures.get("acknowledgement_ms") or {}
+            unit = "commits" if "commits" in figures else "records"
+            told = [f"{figures['cost']:.2f} {WORKLOADS[name].kind.value}", f"{figures[unit + '_per_second']:.0f} {unit}/s"]
+            latencies = figures.get("acknowledgement_ms") or figures.get("commit_ms") or {}
             told += [f"{rank} {latencies[rank]:.1f} ms" for rank in ("p50", "p99", "p999", "max") if rank in latencies]
             print(f"{name}: {', '.join(told)}", flush=True)
 

@@ -21,6 +21,8 @@ class Kind(Enum):
     COMPRESSED = "CPU s/GB on the wire"
     PACED = "CPU ms/record"
     CONSUME = "CPU s/GB consumed"
+    TRANSACTIONS = "CPU ms/transaction"
+    OFFSET_COMMITS = "CPU ms/commit"
 
 
 @dataclass(frozen=True)
@@ -30,13 +32,14 @@ class Workload:
     kind: Kind
     partitions: int = 1
     flush: str = "fsync"
-    # Of `load produce`.
+    # Of the load generator's command.
     options: tuple[object, ...] = ()
 
 
 # A broker wants 2.3 file descriptors for each replica.
 MANY = 10_000 if resource.getrlimit(resource.RLIMIT_NOFILE)[1] >= 24_000 else 8_000
-ONE_BY_ONE = ("--rate", PACED_PER_SECOND, "--linger-ms", 0, "--property", "sticky.partitioning.linger.ms=0")
+RANDOM_PARTITIONS = ("--property", "sticky.partitioning.linger.ms=0")
+ONE_BY_ONE = ("--rate", PACED_PER_SECOND, "--linger-ms", 0, *RANDOM_PARTITIONS)
 WORKLOADS = {
     "produce": Workload(Kind.PRODUCE),
     "produce-page-cache": Workload(Kind.PRODUCE, flush="page cache"),
@@ -46,9 +49,16 @@ WORKLOADS = {
     "one-record": Workload(Kind.PACED, options=ONE_BY_ONE),
     "consume": Workload(Kind.CONSUME),
     "consume-12-partitions": Workload(Kind.CONSUME, partitions=12),
+    # librdkafka sends one request for each partition.
+    "100-partitions": Workload(Kind.PACED, partitions=100, options=("--rate", 2000, *RANDOM_PARTITIONS)),
+    "transactions": Workload(Kind.TRANSACTIONS, partitions=12, options=("--id", "workload", "--producers", 16)),
+    "offset-commits": Workload(Kind.OFFSET_COMMITS, options=("--group", "workload", "--groups", 16)),
     # Last: its deletion keeps brokers busy for long.
     f"{MANY}-partitions": Workload(Kind.PACED, partitions=MANY, flush="page cache", options=ONE_BY_ONE),
 }
+COMMIT_COMMANDS = {Kind.TRANSACTIONS: "transactions", Kind.OFFSET_COMMITS: "commits"}
+# Commits have their own comparisons with Kafka, which give both systems' internal topics the same durability.
+COMPARED_WITH_KAFKA = {name: workload for name, workload in WORKLOADS.items() if workload.kind not in COMMIT_COMMANDS}
 # As many as a consumer reads over and over.
 CONSUMED_RECORDS = 524_288
 # For the logs of many partitions to be made.
@@ -58,9 +68,15 @@ PATIENCE_SECONDS = 240
 class WorkloadsTurn(Turn):
     """Every workload once."""
 
+    # The load before each window.
+    warm_up_seconds = 2.0
+
+    def window(self, seconds: float) -> tuple[object, ...]:
+        return (*super().window(seconds), "--warm-up-seconds", self.warm_up_seconds)
+
     def run(self) -> None:
         self.start()
-        for name in WORKLOADS:
+        for name in COMPARED_WITH_KAFKA:
             self.attempt("workload", {"name": name}, self.row)
 
     def row(self, row: dict[str, str]) -> None:
@@ -93,6 +109,10 @@ class WorkloadsTurn(Turn):
         workload, seconds = WORKLOADS[name], self.lengths.saturated
         if workload.kind is Kind.CONSUME:
             figures = self.consume(name, seconds)
+        elif command := COMMIT_COMMANDS.get(workload.kind):
+            figures = self.client.call(command, *self.at(name), *self.window(seconds), *workload.options, timeout=seconds + 150)
+            if figures.get("failed") or not figures["commits"]:
+                raise Failed(figures.get("first_failure") or "nothing was committed in the window")
         else:
             niceness = 0 if workload.kind is Kind.PACED else SATURATING_NICENESS
             arguments = (*self.at(name), *self.window(seconds), *workload.options)
@@ -104,6 +124,8 @@ class WorkloadsTurn(Turn):
         match WORKLOADS[name].kind:
             case Kind.PACED:
                 return figures["records"] / 1000
+            case Kind.TRANSACTIONS | Kind.OFFSET_COMMITS:
+                return figures["commits"] / 1000
             case Kind.COMPRESSED:
                 # Batches lie in a log as they came over the wire.
                 stored = sum(file.stat().st_size for file in self.cluster.folder.glob(f"data/broker-1/{name}-*/*.log"))

@@ -4,7 +4,7 @@ from collections.abc import Iterator
 from typing import Any
 
 from .report import P50, P99, SIDES, Figures, conditions, ratio, spread
-from .workloads import WORKLOADS, Kind
+from .workloads import COMPARED_WITH_KAFKA, Kind
 
 TITLE = """# Ottla beside Apache Kafka: the cost of each workload
 
@@ -15,7 +15,7 @@ Written by `bench/compare.sh --workloads --publish`; what each row is: [docs/ben
 def rows(figures: Figures) -> Iterator[str]:
     yield "| Workload | Figure | Ottla | Apache Kafka | Ottla is better by |"
     yield "|---|---|---|---|---|"
-    for name, workload in WORKLOADS.items():
+    for name, workload in COMPARED_WITH_KAFKA.items():
         cost = (f"brokers, {workload.kind.value}", lambda one: one["cost"], False)
         has_latency = workload.kind is Kind.PACED or name == "produce"
         for label, take, more in (cost, P50, P99) if has_latency else (cost,):
