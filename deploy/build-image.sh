@@ -3,12 +3,12 @@
 #
 #   deploy/build-image.sh [IMAGE]
 #   deploy/build-image.sh --kafka [IMAGE]   the replacement for Kafka's images: IMAGE (user 1000) and IMAGE-bitnami (user 1001)
-#   deploy/build-image.sh --binary          only the binary; prints its path
+#   deploy/build-image.sh --binary [ARG…]   only the binary; prints its path. The arguments go to the final rustc.
 #
 # IMAGE defaults to localhost/ottla, the name that docker-compose.yml looks for, or to localhost/ottla-kafka. DEPLOY_BINARY names a
 # binary to use instead of building one. If it is dynamically linked, as a debug build is, the image also gets its libraries.
 # DEPLOY_ARCH=arm64 cross-builds. DEPLOY_PROFILE is cargo's profile (release). DEPLOY_CONTEXT names a new folder that gets the
-# image's build context, for another builder; Docker is then not called.
+# image's build context, for another builder; Docker is then not called. RUSTFLAGS follow the script's own flags.
 set -euo pipefail
 root=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)
 . "$root/scripts/requirements.sh"
@@ -41,10 +41,13 @@ else
   flags="-C target-feature=+crt-static"
   # On arm64, position-independent code overflows the small global offset table that the static glibc can address.
   [[ $triple != aarch64-* ]] || flags+=" -C relocation-model=static"
+  flags+=${RUSTFLAGS:+ $RUSTFLAGS}
+  final=()
+  [ "$image" != --binary ] || final=("${@:2}")
   # With --target, the flags stay away from build scripts and procedural macros, which they break.
   RUSTFLAGS=$flags OPENSSL_STATIC=1 \
     cargo rustc --quiet --locked --profile "$profile" --package ottla --bin ottla --target "$triple" \
-    --manifest-path "$root/Cargo.toml" -- "${smaller[@]}" >&2
+    --manifest-path "$root/Cargo.toml" -- "${smaller[@]}" "${final[@]}" >&2
   [ "$profile" != dev ] || profile=debug
   binary="${CARGO_TARGET_DIR:-$root/target}/$triple/$profile/ottla"
 fi

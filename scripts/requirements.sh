@@ -60,6 +60,9 @@ version_at_least() {
 # has_arm64_std RUSTC: whether this compiler has the standard library for arm64.
 has_arm64_std() { [ -d "$("$1" --print target-libdir --target aarch64-unknown-linux-gnu 2>/dev/null)" ]; }
 
+# Prints the path of rustup's llvm-profdata. That of another LLVM release may not read the compiler's profiles.
+llvm_profdata() { echo "$(rustc --print target-libdir 2>/dev/null)/../bin/llvm-profdata"; }
+
 # Whether a program is there, in a version that will do. A builtin of this shell is none that others can start.
 has() {
   case $1 in
@@ -71,6 +74,7 @@ has() {
       ;;
     cargo) version_at_least "$rust_needed" cargo --version ;;
     rust-arm64) has_arm64_std rustc || has_arm64_std "$conda_tools/rust-arm64/bin/rustc" ;;
+    llvm-tools) [ -x "$(llvm_profdata)" ] ;;
     clippy) cargo clippy --version >/dev/null 2>&1 ;;
     rustfmt) cargo fmt --version >/dev/null 2>&1 ;;
     java | javac) version_at_least $java_needed "$1" --version ;;
@@ -94,7 +98,7 @@ debian_supplies() {
   case $1 in
     rust-arm64 | x86-64) false ;;
     go | node) version_at_least 13 cat /etc/debian_version ;;
-    cgroup-v1 | micromamba | mdbook) false ;;
+    cgroup-v1 | micromamba | mdbook | llvm-tools) false ;;
     cargo | clippy | rustfmt | rustup | cargo-fuzz | weed | helm | root | user-namespaces | history) false ;;
   esac
 }
@@ -106,7 +110,7 @@ advice_for() {
     rust-arm64) echo "Rust for arm64 (rustup target add aarch64-unknown-linux-gnu), or micromamba to install it" ;;
     x86-64) echo "an x86-64 machine" ;;
     rustup) echo "rustup (https://rustup.rs)" ;;
-    clippy | rustfmt) echo "$1 (rustup component add $1)" ;;
+    clippy | rustfmt | llvm-tools) echo "$1 (rustup component add $1)" ;;
     cargo-fuzz) echo "cargo-fuzz (cargo install cargo-fuzz; rustup toolchain install nightly)" ;;
     java | javac) echo "$1 $java_needed or newer, first on the PATH" ;;
     python3) echo "Python $python_needed or newer, first on the PATH" ;;
