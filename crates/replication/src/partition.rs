@@ -157,8 +157,8 @@ struct ActionsAfterUnlock {
     flush: bool,
     /// Whether nothing changed that a follower reports to its leader, so that its replication stream is not woken.
     nothing_to_acknowledge: bool,
-    /// Whether the event only told the leader that records are durable on some replica.
-    is_acknowledgement: bool,
+    /// Whether followers may learn of a new high watermark late. Only a report of durable records allows that.
+    may_delay_high_watermark: bool,
 }
 
 impl std::fmt::Debug for Partition {
@@ -227,6 +227,11 @@ impl PartitionMutableState {
         }
         after.moved |= effects.removal_bounds_changed;
         if after.high_watermark_moved {
+            // A successor below the minimum ISR could not advance its high watermark, and would hide committed records.
+            after.may_delay_high_watermark &= self
+                .state
+                .leader()
+                .is_ok_and(|leader| leader.isr().committed().len() > leader.effective_min_isr());
             self.committed
                 .release(self.state.high_watermark(), &mut after.due);
             self.tail.forget_below(self.state.high_watermark());
@@ -373,7 +378,7 @@ impl Partition {
         if after.flush {
             self.flush(BlockingMode::Forbidden);
         }
-        let change = if after.high_watermark_moved && after.is_acknowledgement && !after.moved {
+        let change = if after.high_watermark_moved && after.may_delay_high_watermark && !after.moved {
             Some(ProgressChangeKind::Commit)
         } else if after.high_watermark_moved {
             Some(ProgressChangeKind::HighWatermark)
@@ -503,7 +508,7 @@ impl FlushListener for Partition {
             // A follower's high watermark does not depend on its durable offset.
             let follows = core.state.following().is_some();
             if !follows {
-                after.is_acknowledgement = true;
+                after.may_delay_high_watermark = true;
                 core.event(self, &mut after, PartitionState::on_log_progress);
             }
             follows && std::mem::replace(&mut core.evicted_at, log.recovery_point()) != core.evicted_at

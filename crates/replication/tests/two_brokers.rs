@@ -86,6 +86,37 @@ impl ProgressListener for CountingListener {
     }
 }
 
+/// A listener that counts the notifications that a replication stream may delay.
+struct DelayableCommits(AtomicUsize);
+
+impl ProgressListener for DelayableCommits {
+    fn progressed(&self, _: TopicPartition) {}
+
+    fn committed(&self, _: TopicPartition) {
+        self.0.fetch_add(1, Ordering::Relaxed);
+    }
+}
+
+#[tokio::test]
+async fn a_high_watermark_may_be_delayed_only_above_the_minimum_isr() {
+    for (min_isr, may_delay) in [("1", true), ("2", false)] {
+        let (one, two, tp) = pair(&[ONE, TWO]).await;
+        one.cluster.set_config("events", "min.insync.replicas", min_isr);
+        one.catch_up().await;
+        let leader = one.partition(tp);
+        let commits = Arc::new(DelayableCommits(AtomicUsize::new(0)));
+        let _subscription = leader.subscribe_high_watermark(commits.clone());
+        for value in ["a", "b"] {
+            append(&leader, &[value], Acks::Leader).await.unwrap();
+            replicate(&one, &two, tp).await;
+        }
+        assert_eq!(leader.offsets().high_watermark, Offset(2));
+        assert_eq!(commits.0.load(Ordering::Relaxed) > 0, may_delay);
+        one.stop().await;
+        two.stop().await;
+    }
+}
+
 /// A metadata change arrives between a flush and its callback. The follower must still report its durable offset,
 /// because the leader has nothing more to send and its producers wait for that acknowledgement.
 #[tokio::test]

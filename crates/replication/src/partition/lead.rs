@@ -41,7 +41,7 @@ impl Partition {
         fetch: &FollowerFetch,
     ) -> Result<FollowerFetchDecision, FollowerFetchError> {
         let mut after = ActionsAfterUnlock {
-            is_acknowledgement: true,
+            may_delay_high_watermark: true,
             ..ActionsAfterUnlock::default()
         };
         let mut verdict = None;
