@@ -1,6 +1,7 @@
 """The commands for share groups, client metrics subscriptions and delegation tokens."""
 
 import json
+import os
 import subprocess
 import unittest
 from typing import Any
@@ -51,6 +52,14 @@ class Commands(unittest.TestCase):
         advice = self.error("consume jobs --share-group=workers --from-beginning").split("`")[1]
         # A consumer that acquired more than it printed would use up the other records' two deliveries.
         self.cluster.ottla(*advice.split()[1:], "--set=share.delivery.count.limit=2")
+        reader, writer = os.pipe()
+        os.close(reader)
+        self.addCleanup(os.close, writer)
+        unread = [self.cluster.binary, "consume", "jobs", "-b", self.cluster.bootstrap, "--share-group=workers"]
+        for _ in range(2):
+            done = subprocess.run(unread, stdout=writer, stderr=subprocess.PIPE, text=True, timeout=TIMEOUT, check=False)
+            self.assertEqual(done.returncode, 1, done)
+            self.assertIn("closed after 0 records", done.stderr)
         printed = [consume("--share-group=workers", limit) for limit in ("--count=1", "--count=2", "--exit")]
         records = consume("--from-beginning", "--count=20")
         self.assertEqual(printed, [records[:1], records[1:3], records[3:]])

@@ -119,7 +119,7 @@ impl ConsumeArgs {
     /// Returns the number of printed records, or `None` if the reader closed the pipe.
     pub(crate) fn consume(self) -> anyhow::Result<Option<u64>> {
         if let Some(group) = &self.share_group {
-            return super::share::consume(&self, group, self.record_format()?);
+            return super::share::consume(&self, group, self.record_format()?).map(Some);
         }
         ensure!(
             self.topics.len() == 1 || self.partition.is_none(),

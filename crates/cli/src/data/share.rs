@@ -1,5 +1,6 @@
 //! `ottla consume --share-group`: prints records as a member of a share group, and accepts them once they are flushed.
 
+use std::os::fd::AsFd;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, ensure};
@@ -9,12 +10,14 @@ use protocol::records::{DecompressionLimits, RecordIterator, RequiredOffsetDelta
 use protocol::{BrokerId, TopicName};
 use rdkafka::Timestamp;
 use rdkafka::message::{Header, OwnedHeaders, OwnedMessage};
+use tokio::io::{Interest, Ready};
+use tokio::net::unix::pipe;
 use tokio::runtime::Runtime;
 use tokio_util::sync::CancellationToken;
 
 use super::client_errors::ErrorRateLimiter;
 use super::decoding::ConsumedRecordDecoder;
-use super::printing::{OffsetCommitPolicy, PrintingConsumerContext, RecordFormat, is_broken_pipe};
+use super::printing::{OffsetCommitPolicy, PrintingConsumerContext, RecordFormat};
 use super::{ConsumeArgs, RecordEncoding, schema_codec::SchemaCodec};
 use crate::printable::eprint_line;
 use crate::signals;
@@ -28,8 +31,8 @@ const FETCH_WAIT: Duration = Duration::from_millis(50);
 const IDLE_TIMEOUT: Duration = Duration::from_secs(2);
 const LEAVE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Returns the number of printed records, or `None` if the reader closed the pipe.
-pub(super) fn consume(args: &ConsumeArgs, group: &str, format: RecordFormat) -> anyhow::Result<Option<u64>> {
+/// Returns the number of printed records. A closed pipe is an error, because its unread records have been accepted.
+pub(super) fn consume(args: &ConsumeArgs, group: &str, format: RecordFormat) -> anyhow::Result<u64> {
     ensure!(
         !args.from_beginning && args.offset.is_none(),
         "a share group keeps its own position. To start a new group at the beginning, first run \
@@ -70,11 +73,19 @@ pub(super) fn consume(args: &ConsumeArgs, group: &str, format: RecordFormat) -> 
     // A member that cannot leave is removed after its session timeout.
     let _ = runtime.block_on(async { tokio::time::timeout(LEAVE_TIMEOUT, consumer.leave()).await });
     runtime.shutdown_background();
-    match outcome {
-        Ok(()) => Ok(Some(printed)),
-        Err(error) if is_broken_pipe(&error) => Ok(None),
-        Err(error) => Err(error.context(format!("share group {group}"))),
-    }
+    outcome.with_context(|| format!("share group {group}"))?;
+    Ok(printed)
+}
+
+/// Whether the reader of standard output has gone. Files cannot be polled, and count as open, as does a full pipe.
+async fn is_output_closed() -> bool {
+    let output = std::io::stdout().as_fd().try_clone_to_owned();
+    // The checked constructor would make standard output non-blocking.
+    let Ok(output) = output.and_then(pipe::Sender::from_owned_fd_unchecked) else {
+        return false;
+    };
+    let writable = tokio::time::timeout(FETCH_WAIT, output.ready(Interest::WRITABLE)).await;
+    writable.is_ok_and(|ready| ready.is_ok_and(Ready::is_write_closed))
 }
 
 struct PrintingMember {
@@ -115,6 +126,13 @@ impl PrintingMember {
 
     /// Fetches, prints and accepts. Returns whether the leader responded that it has no records.
     fn poll(&mut self, leader: BrokerId, partitions: &LedPartitions) -> anyhow::Result<bool> {
+        // A fetch uses up a delivery of each record, and the group drops a record after its last delivery.
+        ensure!(
+            !self.runtime.block_on(is_output_closed()),
+            "standard output was closed after {} records, which count as accepted even if they were not read: \
+             use --count to take only a few",
+            self.printed
+        );
         let max_records = (self.limit - self.printed).min(MAX_FETCH_RECORDS) as i32;
         let fetched = self
             .runtime
@@ -125,11 +143,13 @@ impl PrintingMember {
         if acquired.is_empty() {
             return Ok(true);
         }
-        for batches in &acquired {
-            self.print(batches)
-                .with_context(|| batches.partition.to_string())?;
-        }
-        self.printing.flush()?;
+        acquired
+            .iter()
+            .try_for_each(|batches| self.print(batches).with_context(|| batches.partition.to_string()))
+            .and_then(|()| self.printing.flush())
+            .context(
+                "a delivery failed, and the group drops a record after share.delivery.count.limit deliveries",
+            )?;
         if let Err(error) = self.runtime.block_on(self.consumer.accept(leader, &acquired)) {
             eprint_line!("ottla: printed records may be delivered again: {error}");
         }
