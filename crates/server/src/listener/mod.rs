@@ -163,6 +163,8 @@ pub async fn serve_with_admin(
                     _ => Duration::ZERO,
                 };
                 connections.spawn(cut.run_until_cancelled_owned(port.connection(stream, peer)));
+                // The new task checks the limits. A burst that was accepted ahead of it would take the logs' file descriptors.
+                tokio::task::yield_now().await;
                 if !pace.is_zero() {
                     // New connections wait in the kernel's backlog until the rate limit allows them.
                     tokio::select! {
