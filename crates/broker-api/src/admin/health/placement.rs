@@ -81,7 +81,7 @@ pub(super) fn internal_topics(image: &ClusterImage) -> Vec<HealthProblem> {
                 HealthLevel::Ok,
                 "internal-topic-replicas",
                 format!(
-                    "Topic {name} has replication factor {factor}, so one failed disk can lose {contents}."
+                    "Topic {name} has replication factor {factor}, which leaves {contents} with fewer than {REPLICAS} copies."
                 ),
                 format!("Run `ottla topics set-replication-factor {name} {REPLICAS}`."),
             )
