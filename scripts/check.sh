@@ -29,11 +29,24 @@ changed=$( (git diff --name-only HEAD; git diff --name-only 'HEAD~1' 2>/dev/null
   sed -n 's#^crates/\([^/]*\)/.*#\1#p; s#^proto/.*#protocol#p' | sort -u)
 # Each crate's tests run for a change in what it is built on too.
 packages=()
-for crate in protocol security metadata transport storage replication coordinator controller server cli broker broker-{api,kafka,lifecycle} ottla; do
+in_dependency_order=(
+  protocol security schemas schema-worker metadata transport properties kafka-client mirror storage replication tiering
+  coordinator controller server import cli broker broker-{api,kafka,lifecycle} ottla
+)
+for manifest in crates/*/Cargo.toml; do
+  crate=$(basename "$(dirname "$manifest")")
+  if [[ " ${in_dependency_order[*]} " != *" $crate "* ]]; then
+    echo "check: add $crate to in_dependency_order in scripts/check.sh" >&2
+    exit 1
+  fi
+done
+for crate in "${in_dependency_order[@]}"; do
   case " $changed " in *protocol*) affected=all ;; esac
   if [ "${1:-}" = --all ] || [ "${affected:-}" = all ] || grep -qx "$crate" <<<"$changed"; then
     packages+=(--package "$crate")
-    case $crate in security | metadata | transport | storage | server | cli | broker*) affected=all ;; esac
+    case $crate in
+      security | schemas | metadata | transport | properties | kafka-client | storage | server | cli | broker*) affected=all ;;
+    esac
   fi
 done
 if [ ${#packages[@]} -gt 0 ]; then
