@@ -81,6 +81,28 @@ fi
 mkdir -p "$data"/{config,logs,pids}
 data=$(cd "$data" && pwd)
 
+is_running() {
+  local pid_file="$data/pids/$1.pid" pid
+  [ -f "$pid_file" ] || return 1
+  pid=$(cat "$pid_file")
+  # A pid may have been given to another program since.
+  [ -r "/proc/$pid/cmdline" ] && tr '\0' ' ' <"/proc/$pid/cmdline" | grep -q -- "$data/config/$1.properties"
+}
+
+# require_free NAME PORT…: the readiness check could not tell a node from another cluster's node on the same port.
+require_free() {
+  local name=$1 port deadline=$((SECONDS + 5))
+  is_running "$name" && return
+  for port in "${@:2}"; do
+    # A node that was just killed may not have closed its ports yet.
+    while (: <>"/dev/tcp/127.0.0.1/$port") 2>/dev/null; do
+      [ $SECONDS -lt $deadline ] ||
+        fail "port $port, which $name needs, is in use. Stop the program that uses it, or give a new cluster another --base-port"
+      sleep 0.05
+    done
+  done
+}
+
 # The cluster's shape is fixed at its birth.
 shape="brokers=$brokers controllers=$controllers base_port=$base_port"
 [ "$disks" -eq 1 ] || shape+=" disks=$disks"
@@ -88,9 +110,10 @@ shape="brokers=$brokers controllers=$controllers base_port=$base_port"
 if [ -f "$data/cluster-shape" ]; then
   known=$(cat "$data/cluster-shape")
   [ "$known" = "$shape" ] || fail "$data holds a cluster with $known; asked for was $shape"
-else
-  echo "$shape" >"$data/cluster-shape"
 fi
+for ((i = 1; i <= brokers; i++)); do require_free "broker-$i" $((base_port + i - 1)) $((base_port + 10000 + i - 1)); done
+for ((i = 1; i <= controllers; i++)); do require_free "controller-$((100 + i))" $((base_port + 10100 + i - 1)); done
+[ -f "$data/cluster-shape" ] || echo "$shape" >"$data/cluster-shape"
 [ -f "$data/cluster-id" ] || "$ottla" random-cluster-id >"$data/cluster-id"
 cluster_id=$(cat "$data/cluster-id")
 
@@ -150,6 +173,7 @@ secure_config() {
 write_config() {
   local name=$1 node_id=$2 role=$3 internal=$4 client=${5:-}
   {
+    echo "# scripts/start-cluster.sh rewrites this file at every start. To change a setting, pass it --set KEY=VALUE."
     echo "process.roles=$role"
     echo "node.id=$node_id"
     echo "controller.quorum.voters=$voters"
@@ -166,14 +190,6 @@ write_config() {
     fi
     [ "$secure" = false ] || secure_config "$node_id"
   } >"$data/config/$name.properties"
-}
-
-is_running() {
-  local pid_file="$data/pids/$1.pid" pid
-  [ -f "$pid_file" ] || return 1
-  pid=$(cat "$pid_file")
-  # A pid may have been given to another program since.
-  [ -r "/proc/$pid/cmdline" ] && tr '\0' ' ' <"/proc/$pid/cmdline" | grep -q -- "$data/config/$1.properties"
 }
 
 started=()

@@ -116,4 +116,6 @@ done
 
 # The table comes last, because one of its commands stops the cluster.
 run_lines docs/quickstart.md "$table_cells"
+# Its clusters must also run beside the first one.
+run "scripts/start-cluster.sh --debug"
 echo "examples: ok"
