@@ -36,10 +36,10 @@ class _Mounts:
     def __init__(self):
         self._mounted = []
 
-    def mount(self, image, place):
+    def mount(self, image, place, options="loop"):
         """Mounts an image file. The loop device detaches itself when it is unmounted."""
         place.mkdir(parents=True, exist_ok=True)
-        run("mount", "-o", "loop", image, place)
+        run("mount", "-o", options, image, place)
         self._mounted.append(place)
 
     def unmount_all(self):
@@ -77,8 +77,10 @@ class Disks:
 
     def mount(self):
         """Mounts every disk; a copy's journal is replayed by that."""
+        # A copy has its original's UUID, which xfs rejects until the killed nodes' mount namespace is gone.
+        options = "loop,nouuid" if self._file_system == "xfs" else "loop"
         for name in self._names:
-            self._inner.mount(self._images / f"{name}.img", self._places / name)
+            self._inner.mount(self._images / f"{name}.img", self._places / name, options)
 
     def copy(self):
         """Copies every image as it is at this moment, while it is mounted."""

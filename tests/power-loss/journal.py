@@ -231,6 +231,7 @@ def run_scenario(cluster, scenario, name, is_control=False):
         cluster.write("thousand", "warm-up", rounds=3)
         writer = power_loss.Writer(cluster.nodes.bootstrap, "thousand", stamp)
         wait_until("every partition is written", lambda acknowledged=writer.acknowledged: len(acknowledged) > 2000)
+        cluster.nodes.wait_for_deferred_writes(TIMEOUT)
         marker = scenario(cluster, stamp)
         cluster.cut_power(writer)
         dump = cluster.dump_journals()

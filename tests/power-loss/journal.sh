@@ -15,8 +15,11 @@ cd "$root"
 . scripts/requirements.sh
 
 program=journal.py
+# Otherwise any program that creates a mount namespace meanwhile would keep the disks mounted.
+isolate=(unshare --mount)
 if [ "${1:-}" = --restart-time ]; then
   program=restart_time.py
+  isolate=(env)
   shift
 else
   require losetup mkfs.ext4 mkfs.xfs
@@ -32,4 +35,4 @@ fi
 
 # shellcheck source=/dev/null
 . tests/clients/venv.sh
-PYTHONDONTWRITEBYTECODE=1 exec "${venv:?}/bin/python" "tests/power-loss/$program" "$@"
+PYTHONDONTWRITEBYTECODE=1 exec "${isolate[@]}" "${venv:?}/bin/python" "tests/power-loss/$program" "$@"

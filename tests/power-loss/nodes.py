@@ -41,6 +41,25 @@ class Nodes:
             raise RuntimeError(f"the cluster does not start: {done.stderr}")
         self.bootstrap = done.stdout.strip().removeprefix("bootstrap: ")
 
+    def wait_for_deferred_writes(self, timeout):
+        """Waits until every broker acknowledges records that its segment files lack. Only a sustained load causes that."""
+        deadline = time.monotonic() + timeout
+        while True:
+            before = self._journal_sequences()
+            time.sleep(0.1)
+            if all(old != new for old, new in zip(before, self._journal_sequences())):
+                return
+            if time.monotonic() > deadline:
+                raise RuntimeError("the load does not make every broker defer its writes")
+
+    def _journal_sequences(self):
+        """Each broker's sequence files, which change with every group commit whose writes are deferred."""
+        patterns = ["*.journal-sequence", "disk-*/*.journal-sequence"]
+        return [
+            {file: file.read_bytes() for pattern in patterns for file in (self._data / broker).glob(pattern)}
+            for broker in BROKERS
+        ]
+
     def freeze(self):
         """Stops every process where it is. No message is sent by one after another one has stopped
         that the other could still act on: the disks are of one consistent moment."""

@@ -13,7 +13,7 @@ from confluent_kafka import OFFSET_BEGINNING, Consumer, KafkaError, Producer, To
 from confluent_kafka.admin import AdminClient, NewTopic
 
 from disks import Disks
-from nodes import NAMES, Nodes
+from nodes import BROKERS, NAMES, Nodes
 
 # So many of "wide" that a broker creates them together, with syncs for all.
 PARTITIONS = {"synced": 3, "wide": 128, "control": 3}
@@ -119,6 +119,16 @@ def wait_for_first(writers):
         time.sleep(0.01)
 
 
+def count_buffering(data, topic, acknowledged):
+    """The number of replicas whose segment files lack their last acknowledged record, even in the page cache."""
+    last = {partition: value for (partition, _), value in sorted(acknowledged.items())}
+    return sum(
+        not any(value in segment.read_bytes() for segment in (data / broker).glob(f"{topic}-{partition}/*.log"))
+        for broker in BROKERS
+        for partition, value in last.items()
+    )
+
+
 def rounds(file_system, count, seconds, debug, folder):
     """Runs the rounds on one kind of file system. Returns what was lost of each topic."""
     data = folder / "data"
@@ -136,6 +146,7 @@ def rounds(file_system, count, seconds, debug, folder):
             }
             wait_for_first(writers)
             time.sleep(seconds)
+            nodes.wait_for_deferred_writes(PATIENCE)
             nodes.freeze()
             cut = time.monotonic()
             disks.copy()
@@ -143,6 +154,7 @@ def rounds(file_system, count, seconds, debug, folder):
             for writer in writers.values():
                 writer.stop()
             nodes.kill()
+            buffering = sum(count_buffering(data, topic, writers[topic].acknowledged) for topic in ("synced", "wide"))
             disks.replace_by_copies()
             replayed = disks.needs_replay()
             disks.mount()
@@ -164,6 +176,7 @@ def rounds(file_system, count, seconds, debug, folder):
                     del expected[topic][place]
             print(
                 f"{file_system} round {number}: copied in {(copied - cut) * 1000:.0f} ms, "
+                f"{buffering} replicas had acknowledged records in write buffers, "
                 f"{replayed} of {len(NAMES)} journals replayed, ready after {ready - started:.1f} s; "
                 + "; ".join(line),
                 flush=True,

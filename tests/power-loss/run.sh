@@ -35,5 +35,6 @@ losetup --find >/dev/null 2>&1 || cannot "there are no loop devices here"
 grep -qw xfs /proc/filesystems || modprobe xfs 2>/dev/null || cannot "this kernel has no xfs"
 
 . tests/clients/venv.sh
-PYTHONDONTWRITEBYTECODE=1 exec "$venv/bin/python" tests/power-loss/power_loss.py \
+# Otherwise any program that creates a mount namespace meanwhile would keep the disks mounted.
+PYTHONDONTWRITEBYTECODE=1 exec unshare --mount "$venv/bin/python" tests/power-loss/power_loss.py \
   ${debug[@]+"${debug[@]}"} ${arguments[@]+"${arguments[@]}"}
