@@ -1,10 +1,10 @@
 // Written by console/build.mjs: the pages' files, each with its path below the broker's address.
 &[
     ConsoleFile {
-        path: "console/app-4GJ7ONNS.js",
+        path: "console/app-EFD4YQ73.js",
         media_type: "text/javascript; charset=utf-8",
         caching: CachePolicy::Forever,
-        content: include_bytes!("app-4GJ7ONNS.js"),
+        content: include_bytes!("app-EFD4YQ73.js"),
     },
     ConsoleFile {
         path: "console/chunk-INX62LK3.js",

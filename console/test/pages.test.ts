@@ -3,7 +3,7 @@ import { test } from "node:test";
 import { lines } from "../src/api/client.ts";
 import type { PartitionDescription, SearchProgress, TopicSummary } from "../src/api/proto.ts";
 import * as format from "../src/lib/format.ts";
-import { headline, inOrder } from "../src/lib/health.ts";
+import { headline, inOrder, withControllers } from "../src/lib/health.ts";
 import { afterStopOf } from "../src/lib/restart.ts";
 import { parse, to } from "../src/lib/route.ts";
 import { appliesTo, bySubject } from "../src/lib/setting_groups.ts";
@@ -167,6 +167,24 @@ test("a broker that is down is blamed only for what it causes", () => {
   });
   const ordered = inOrder([problem("under-replicated"), problem("fenced-broker")]);
   assert.equal(ordered[0]?.kind, "fenced-broker");
+
+  const voter = (nodeId: number, active: boolean, unreachable: boolean) => ({
+    nodeId,
+    active,
+    unreachable,
+    address: `n${nodeId}:19192`,
+    lag: "0",
+    logEndOffset: "0",
+  });
+  const voters = [voter(101, true, false), voter(102, false, false), voter(103, false, true)];
+  const calm = { ...health, level: "OK" as const, blamedBrokers: [], problemsByCause: [] };
+  const warned = withControllers(calm, voters);
+  assert.equal(warned.level, "WARNING");
+  assert.match(headline(warned), /^Controller 103 does not follow/);
+  assert.match(warned.problemsByCause[0]?.advice ?? "", /`ottla quorum replace 103 n103:19192`/);
+  assert.equal(withControllers({ ...calm, level: "CRITICAL" }, voters).level, "CRITICAL");
+  assert.equal(withControllers(calm, voters.slice(0, 2)), calm);
+  assert.equal(withControllers(calm, voters.slice(1)), calm, "without an active controller, the others are unknown");
 });
 
 test("topics with faults are on the map before all others", () => {

@@ -1,4 +1,5 @@
 // Queries that several pages share, each under one cache key.
+import { withControllers } from "../lib/health.ts";
 import { call, get } from "./client.ts";
 import { type PollState, usePoll } from "./poll.ts";
 import type {
@@ -24,8 +25,12 @@ export interface Session {
 export const useSession = (): PollState<Session> => usePoll("session", (signal) => get("api/session", signal), 60_000);
 
 /** Polled most often, so that a failed leader is shown within seconds. */
-export const useHealth = (): PollState<DescribeHealthResponse> =>
-  usePoll("health", (signal) => call("DescribeHealth", {}, { signal }), 2_000);
+export function useHealth(): PollState<DescribeHealthResponse> {
+  const health = usePoll("health", (signal) => call("DescribeHealth", {}, { signal }), 2_000);
+  const cluster = useCluster();
+  if (!health.data || !cluster.data || cluster.error) return health;
+  return { ...health, data: withControllers(health.data, cluster.data.controllers) };
+}
 
 export const useCluster = (): PollState<DescribeClusterResponse> =>
   usePoll("cluster", (signal) => call("DescribeCluster", {}, { signal }));

@@ -1,4 +1,4 @@
-import type { DescribeHealthResponse, HealthProblem } from "../api/proto.ts";
+import type { ControllerNode, DescribeHealthResponse, HealthProblem } from "../api/proto.ts";
 import { counted, list } from "./format.ts";
 
 /** The most severe partition problem. */
@@ -17,7 +17,31 @@ export function headline(health: DescribeHealthResponse): string {
   return `${who} down: ${harm(health)}.`;
 }
 
-const CAUSES = ["no-controller", "fenced-broker", "silent-broker", "offline-disk", "full-disk"];
+/** Adds a warning for each controller that does not follow the active one. The broker's report does not cover them. */
+export function withControllers(health: DescribeHealthResponse, controllers: ControllerNode[]): DescribeHealthResponse {
+  if (health.activeController < 0 || !controllers.some(({ active }) => active)) return health;
+  const silent = controllers
+    .filter(({ unreachable }) => unreachable)
+    .map(
+      ({ nodeId, address }): HealthProblem => ({
+        level: "WARNING",
+        kind: "silent-controller",
+        sentence: `Controller ${nodeId} does not follow the active controller, so it does not count towards the majority.`,
+        advice: `Start or reconnect it. If it runs with a new disk, run \`ottla quorum replace ${nodeId} ${address}\`.`,
+        topic: "",
+        partitions: [],
+      }),
+    );
+  const [first] = silent;
+  if (!first) return health;
+  return {
+    ...health,
+    ...(health.level === "OK" && { level: first.level, summary: first.sentence }),
+    problemsByCause: [...health.problemsByCause, ...silent],
+  };
+}
+
+const CAUSES = ["no-controller", "fenced-broker", "silent-broker", "silent-controller", "offline-disk", "full-disk"];
 
 /** Sorts problems so that causes come before their effects. */
 export function inOrder(problems: HealthProblem[]): HealthProblem[] {
