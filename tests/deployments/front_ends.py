@@ -143,7 +143,8 @@ class OwnClusters(unittest.TestCase):
             cluster.ottla("consume", "jobs", "--group=workers", "--exit")
             cluster.ottla(*wait_for("a note", advice)[0].split()[1:])
             wait_for("three replicas", lambda: len(rows(cluster, "topics describe __consumer_offsets")[0]["isr"]) == 3)
-            self.assertEqual(advice(), [])
+            # A broker reuses its health report for a moment.
+            wait_for("no note", lambda: not advice())
 
     def test_the_advice_for_a_controller_with_a_lost_disk_works(self) -> None:
         with Deployment(brokers=1, controllers=3) as cluster:
@@ -163,6 +164,9 @@ class OwnClusters(unittest.TestCase):
             cluster.ottla("format", f"--cluster-id={cluster_id}", "--no-initial-controllers", "--config", config)
             cluster.start(lost)
             wait_for("the new controller", lambda: cluster.log(lost).count("controller listening") == 2)
+            advice = f"`ottla quorum replace {lost} {cluster.internal_address(lost)}`"
+            wait_for("the advice", lambda: advice in cluster.ottla("doctor", "--before-restart", "--json", check=False).stdout)
+            self.assertEqual(cluster.ottla("doctor", "--before-restart", check=False).returncode, 1)
             output = cluster.ottla("quorum", "replace", lost, cluster.internal_address(lost)).stdout
             self.assertIn("is now a voter", output)
             self.assertNotIn("stop it", output)
@@ -183,3 +187,20 @@ class OwnClusters(unittest.TestCase):
         values = {row["key"]: row["value"] for row in json.loads(run(ottla, "configs", "describe", "--broker=1", *admin))}
         self.assertEqual([values[key] for key in ("log.retention.ms", "num.partitions", "broker.rack")], ["-1", "3", "a\\nb c"])
         self.assertNotIn("PLAINTEXT client", (data / "logs/broker-1.log").read_text())
+
+    def test_the_start_script_refuses_the_ports_of_another_cluster(self) -> None:
+        def script(name: str, data: str, *options: object) -> subprocess.CompletedProcess[str]:
+            command = [f"scripts/{name}-cluster.sh", "--data", root / data, *options]
+            return subprocess.run(list(map(str, command)), capture_output=True, text=True, check=False)
+
+        def start(data: str, port: int) -> subprocess.CompletedProcess[str]:
+            self.addCleanup(script, "stop", data)
+            return script("start", data, "--base-port", port, "--brokers", 1, "--controllers", 1)
+
+        root, port = Path(self.enterContext(tempfile.TemporaryDirectory())), free_base_port()
+        self.assertEqual(start("first", port).returncode, 0)
+        refused = start("second", port)
+        self.assertEqual((refused.returncode, refused.stdout), (1, ""))
+        self.assertIn(f"port {port}, which broker-1 needs, is in use", refused.stderr)
+        self.assertEqual(start("second", free_base_port()).returncode, 0)
+        self.assertEqual(start("first", port).returncode, 0)

@@ -6,8 +6,8 @@ use std::time::Instant;
 
 use futures::future::{OptionFuture, join_all};
 use protocol::grpc::v1::{
-    AdminDescribeBalanceRequest, BrokerNode, DescribeHealthRequest, DescribeListenerRequest,
-    DiagnoseBrokerRequest, ListBrokersRequest,
+    AdminDescribeBalanceRequest, BrokerNode, DescribeClusterRequest, DescribeHealthRequest,
+    DescribeListenerRequest, DiagnoseBrokerRequest, ListBrokersRequest,
 };
 use protocol::{BrokerId, wall_ms};
 
@@ -134,7 +134,8 @@ async fn cluster(
         )
         .await
     };
-    let (diagnoses, health, balance) = tokio::join!(join_all(diagnoses), health, balance);
+    let nodes = async { call(client.clone().describe_cluster(DescribeClusterRequest {})).await };
+    let (diagnoses, health, balance, nodes) = tokio::join!(join_all(diagnoses), health, balance, nodes);
     let contacts = advertised
         .into_iter()
         .map(|(id, attempt)| (id, attempt.map(|attempt| attempt.contact)));
@@ -142,6 +143,7 @@ async fn cluster(
         entry: entry.clone(),
         advertised: contacts.collect(),
         brokers,
+        controllers: nodes.map(|nodes| nodes.controllers).unwrap_or_default(),
         health,
         stuck: balance.map(|response| response.balance.unwrap_or_default().stuck),
         diagnoses: diagnoses.into_iter().collect(),

@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 
 use protocol::BrokerId;
 use protocol::grpc::v1::{
-    BrokerNode, DescribeHealthResponse, DescribeListenerResponse, DiagnoseBrokerResponse, StuckReplica,
+    BrokerNode, ControllerNode, DescribeHealthResponse, DescribeListenerResponse, DiagnoseBrokerResponse,
+    StuckReplica,
 };
 use transport::ConnectFailure;
 
@@ -49,6 +50,8 @@ pub(super) struct CollectedClusterDiagnostics {
     /// that the bootstrap server was reached on.
     pub(super) advertised: BTreeMap<BrokerId, Option<ProbedAddress>>,
     pub(super) brokers: Result<Vec<BrokerNode>, CallError>,
+    /// The voters as the active controller sees them. Empty if it did not respond, which `health` reports.
+    pub(super) controllers: Vec<ControllerNode>,
     pub(super) health: Result<DescribeHealthResponse, CallError>,
     /// The replica reassignments that cannot start or finish.
     pub(super) stuck: Result<Vec<StuckReplica>, CallError>,

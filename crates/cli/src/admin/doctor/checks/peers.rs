@@ -14,6 +14,7 @@ pub(super) const QUORUM: &str = "the quorum";
 
 pub(super) fn validate(cluster: &CollectedClusterDiagnostics, report: &mut DoctorReport) {
     let absent = quorum(cluster, report);
+    silent_voters(cluster, report);
     let mut failures = BTreeMap::<_, Vec<BrokerId>>::new();
     for (from, diagnosis) in cluster.diagnosed() {
         let of_brokers = diagnosis
@@ -106,6 +107,33 @@ fn quorum(cluster: &CollectedClusterDiagnostics, report: &mut DoctorReport) -> B
         });
     }
     absent.into_keys().collect()
+}
+
+/// Reports the controllers that brokers reach, but that take no part in the quorum, such as one with a new disk.
+fn silent_voters(cluster: &CollectedClusterDiagnostics, report: &mut DoctorReport) {
+    if !cluster.controllers.iter().any(|controller| controller.active) {
+        return;
+    }
+    let voters = voters(cluster);
+    for controller in &cluster.controllers {
+        let (id, address) = (BrokerId(controller.node_id), &controller.address);
+        let is_running = voters.get(&id).is_some_and(|voter| voter.failure.is_none());
+        if controller.unreachable && is_running {
+            report.add(Finding {
+                level: FindingSeverity::Warning,
+                check: CheckKind::Quorum,
+                subject: NodeRole::Controller(id).to_string(),
+                problem: format!(
+                    "Controller {id} is running, but does not follow the active controller, so it does not count \
+                     towards the majority."
+                ),
+                next_step: format!(
+                    "If it has a new disk, run `ottla quorum replace {id} {address}`. Otherwise read its log, and \
+                     check the connections between the controllers."
+                ),
+            });
+        }
+    }
 }
 
 /// Each controller's status, preferably from a broker that reached it.

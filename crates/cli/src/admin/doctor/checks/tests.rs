@@ -2,9 +2,9 @@
 
 use protocol::BrokerId;
 use protocol::grpc::v1::{
-    BrokerNode, DescribeHealthResponse, DescribeListenerResponse, DiagnoseBrokerResponse, DiskDiagnosis,
-    HealthProblem, IsrShortfall, ListenerDiagnosis, NodeProcess, PeerDiagnosis, PeerFailure, PeerStep,
-    StuckReplica,
+    BrokerNode, ControllerNode, DescribeHealthResponse, DescribeListenerResponse, DiagnoseBrokerResponse,
+    DiskDiagnosis, HealthProblem, IsrShortfall, ListenerDiagnosis, NodeProcess, PeerDiagnosis, PeerFailure,
+    PeerStep, StuckReplica,
 };
 use transport::ConnectFailure;
 
@@ -64,10 +64,17 @@ fn healthy() -> CollectedClusterDiagnostics {
         version: "0.2+dir-epochs".to_owned(),
         ..Default::default()
     };
+    let voter = |node_id| ControllerNode {
+        node_id,
+        address: format!("n{node_id}:19092"),
+        active: node_id == 101,
+        ..Default::default()
+    };
     CollectedClusterDiagnostics {
         entry: contact(1),
         advertised: BROKERS.map(|id| (BrokerId(id), Some(contact(id)))).into(),
         brokers: Ok(BROKERS.map(registered).into()),
+        controllers: [101, 102, 103].map(voter).into(),
         health: Ok(DescribeHealthResponse::default()),
         stuck: Ok(Vec::new()),
         diagnoses: BROKERS.map(|id| (BrokerId(id), Ok(diagnosis(id)))).into(),
@@ -305,6 +312,30 @@ fn no_active_controller_is_reported_unless_a_lost_majority_explains_it() {
         ["2 of 3 controllers answer, 2 needed.", "no-controller"]
     );
     assert_eq!(without(&[102, 103]), ["1 of 3 controllers answers, 2 needed."]);
+}
+
+#[test]
+fn a_running_controller_that_does_not_follow_the_active_one_is_a_problem() {
+    let found = report(|cluster| cluster.controllers[2].unreachable = true).findings;
+    assert_eq!(found.len(), 1);
+    assert_eq!(found[0].check, CheckKind::Quorum);
+    let advice = &found[0].next_step;
+    assert!(advice.contains("`ottla quorum replace 103 n103:19092`"));
+
+    let stopped = problems(|cluster| {
+        cluster.controllers[2].unreachable = true;
+        seen(cluster, &BROKERS, 103, fails_at(PeerStep::Connect));
+    });
+    assert_eq!(stopped, ["2 of 3 controllers answer, 2 needed."]);
+
+    let without_a_leader = problems(|cluster| {
+        health_problem(cluster, "no-controller");
+        for controller in &mut cluster.controllers {
+            controller.active = false;
+            controller.unreachable = true;
+        }
+    });
+    assert_eq!(without_a_leader, ["no-controller"]);
 }
 
 #[test]
