@@ -5,7 +5,7 @@ use std::{
     collections::BTreeSet,
     fs,
     io::{Read, Write},
-    net::{Ipv4Addr, Shutdown, SocketAddr, TcpListener, TcpStream},
+    net::{Ipv4Addr, Shutdown, TcpListener, TcpStream},
     sync::{
         Arc, Condvar, Mutex, PoisonError,
         atomic::{AtomicU32, Ordering},
@@ -14,6 +14,9 @@ use std::{
 };
 
 use anyhow::Context;
+
+/// How often the socket table is searched for a caller before it counts as unknown.
+const SOCKET_TABLE_READS: usize = 5;
 
 /// A direction of traffic: the `node.id` of the sender and of the receiver.
 type Way = (u32, u32);
@@ -90,7 +93,7 @@ fn connect(
     silence: &Arc<Silence>,
 ) -> std::io::Result<()> {
     // A caller that is not a node gets id 0, which is never silenced.
-    let calling = caller_of(caller.peer_addr()?, parties).unwrap_or(0);
+    let calling = caller_of(&caller, parties).unwrap_or(0);
     let called = TcpStream::connect((Ipv4Addr::LOCALHOST, port))?;
     caller.set_nodelay(true)?;
     called.set_nodelay(true)?;
@@ -123,9 +126,15 @@ fn hand_on(mut from: TcpStream, mut to: TcpStream, way: Way, silence: &Silence) 
     }
 }
 
-/// The node whose process owns this end of a connection.
-fn caller_of(address: SocketAddr, parties: &[Party]) -> Option<u32> {
-    let socket = format!("socket:[{}]", inode_of(address.port())?);
+/// The node whose process owns the other end of an accepted connection.
+fn caller_of(accepted: &TcpStream, parties: &[Party]) -> Option<u32> {
+    let (from, to) = (accepted.peer_addr().ok()?, accepted.local_addr().ok()?);
+    // The kernel's table can skip a socket if others are closed while it is read.
+    let inode = (0..SOCKET_TABLE_READS).find_map(|_| {
+        let sockets = fs::read_to_string("/proc/net/tcp").ok()?;
+        inode_of(&sockets, from.port(), to.port())
+    })?;
+    let socket = format!("socket:[{inode}]");
     let has_it = |party: &&Party| {
         let pid = party.process.load(Ordering::Relaxed);
         let files = fs::read_dir(format!("/proc/{pid}/fd"));
@@ -139,13 +148,14 @@ fn caller_of(address: SocketAddr, parties: &[Party]) -> Option<u32> {
     parties.iter().find(has_it).map(|party| party.id)
 }
 
-/// The inode of the socket on this machine with this local port.
-fn inode_of(port: u16) -> Option<String> {
-    let local = format!("0100007F:{port:04X}");
-    let sockets = fs::read_to_string("/proc/net/tcp").ok()?;
+/// The inode of the open loopback socket between these ports, in the text of `/proc/net/tcp`. Both ports are needed, because
+/// connections to different targets can share a local port.
+fn inode_of(sockets: &str, local_port: u16, remote_port: u16) -> Option<u64> {
+    let ends = [local_port, remote_port].map(|port| format!("0100007F:{port:04X}"));
     sockets.lines().find_map(|line| {
         let columns: Vec<_> = line.split_whitespace().collect();
-        (columns.get(1) == Some(&local.as_str())).then(|| columns.get(9).map(ToString::to_string))?
+        let inode = columns.get(9)?.parse().ok()?;
+        (columns[1..3] == ends && inode != 0).then_some(inode)
     })
 }
 
@@ -160,22 +170,23 @@ mod tests {
         let bind = || TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).expect("a port");
         let node = bind();
         let port = |listener: &TcpListener| listener.local_addr().expect("bound").port();
-        let free = port(&bind());
         let party = |id, pid| Party {
             id,
             process: Arc::new(AtomicU32::new(pid)),
         };
         let parties = [party(1, std::process::id()), party(2, 0)];
-        let forwarder = Forwarder::start(&parties, &[(free, 2, port(&node))]).expect("a free port");
+        // Another test may take the port before the forwarder listens on it.
+        let (free, forwarder) = std::iter::repeat_with(|| port(&bind()))
+            .take(100)
+            .find_map(|free| Some((free, Forwarder::start(&parties, &[(free, 2, port(&node))]).ok()?)))
+            .expect("a free port");
         let caller = TcpStream::connect((Ipv4Addr::LOCALHOST, free)).expect("listens");
         let (called, _) = node.accept().expect("is called");
         (forwarder, caller, called)
     }
 
-    fn hears(stream: &mut TcpStream) -> bool {
-        stream
-            .set_read_timeout(Some(Duration::from_millis(200)))
-            .expect("not zero");
+    fn receives_within(stream: &mut TcpStream, timeout: Duration) -> bool {
+        stream.set_read_timeout(Some(timeout)).expect("not zero");
         stream.read_exact(&mut [0]).is_ok()
     }
 
@@ -185,9 +196,21 @@ mod tests {
         forwarder.silence(1, 2);
         caller.write_all(b"a").expect("connected");
         called.write_all(b"b").expect("connected");
-        assert!(!hears(&mut called) && hears(&mut caller));
+        assert!(receives_within(&mut caller, Duration::from_secs(60)));
+        assert!(!receives_within(&mut called, Duration::from_millis(200)));
         forwarder.open(1, 2);
-        assert!(hears(&mut called));
+        assert!(receives_within(&mut called, Duration::from_secs(60)));
+    }
+
+    #[test]
+    fn a_caller_is_not_confused_with_other_sockets_on_its_port() {
+        let sockets =
+            "sl local_address rem_address st tx_queue rx_queue tr tm->when retrnsmt uid timeout inode
+            0: 0100007F:9C40 0100007F:2384 06 00000000:00000000 03:00000F9D 00000000 0 0 0
+            1: 0100007F:9C40 0100007F:2385 01 00000000:00000000 00:00000000 00000000 0 0 41
+            2: 0100007F:9C40 0100007F:2384 01 00000000:00000000 00:00000000 00000000 0 0 42";
+        assert_eq!(inode_of(sockets, 40000, 9092), Some(42));
+        assert_eq!(inode_of(sockets, 40000, 9094), None);
     }
 
     #[test]
