@@ -1,7 +1,7 @@
 //! The `journal-owner` file, which repeats a log's token and names the topic for which it was issued.
 //!
 //! It reveals a token that was lost, or was copied into another topic's directory. It also outlives the token of a
-//! missing journal, so that the journal can be put back. It is not synced, because a power loss needs only the token.
+//! kept journal, so that missing files can be put back. It is not synced, because a power loss needs only the token.
 
 use std::path::Path;
 

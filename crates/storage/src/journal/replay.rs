@@ -6,7 +6,8 @@
 //!
 //! A torn last group was never acknowledged, and is ignored. A missing file, or a missing group before the last one, is
 //! damage. It is not known whose entries it held, so every log with a token of that journal is marked as having lost records.
-//! Tokens are removed before their journal is, so the same applies to a token whose journal is not in the directory.
+//! Tokens are removed before their journal is, so the same applies to a token whose journal is not in the directory, also if
+//! only a `journal-owner` file names it.
 //!
 //! A journal that could not be replayed completely is kept, and every startup tries it again.
 
@@ -96,7 +97,7 @@ pub(crate) fn replay(
         return Ok(report);
     }
     // A clean shutdown removes every token, except those of logs that were missing when their journal was kept.
-    let is_kept = |journal: JournalId| dir.join(journal.kept_file_name()).exists();
+    let is_kept = |journal| is_kept(dir, journal);
     let mut journals: BTreeMap<JournalId, Vec<Member>> =
         files.iter().map(|file| (file.journal(), Vec::new())).collect();
     for log in logs {
@@ -122,12 +123,40 @@ pub(crate) fn replay(
             .copied()
             .filter(|file| file.journal() == journal)
             .collect();
-        if !own.is_empty() || members.iter().any(|member| member.has_file) {
+        let is_needed = |member: &Member| member.has_file || !member.is_stale && !is_kept(journal);
+        if !own.is_empty() || members.iter().any(is_needed) {
             let is_last_run = !inputs.is_clean && new == [journal];
             replay_one(dir, (journal, &own), members, (is_last_run, inputs), &mut report)?;
         }
     }
     Ok(report)
+}
+
+/// Whether an earlier startup could not replay the journal completely.
+fn is_kept(dir: &Path, journal: JournalId) -> bool {
+    dir.join(journal.kept_file_name()).exists()
+}
+
+/// Removes the `journal-owner` files that outlived their token and their journal, so that no later startup reports them
+/// as a loss. Call it only after a clean shutdown, or after a run of a version that replays without removing them.
+pub(crate) fn remove_obsolete_owners(
+    dir: &Path,
+    logs: impl Iterator<Item = PathBuf>,
+) -> Result<(), StorageError> {
+    let journals: BTreeSet<_> = file::list(dir)?.iter().map(|file| file.journal()).collect();
+    let is_obsolete = |log: &PathBuf| {
+        owner::load(log).is_some_and(|owner::JournalOwner { token, .. }| {
+            !journals.contains(&token.journal())
+                && !is_kept(dir, token.journal())
+                && !log.join(token.file_name()).exists()
+        })
+    };
+    let obsolete: Vec<_> = logs.filter(is_obsolete).collect();
+    for_all_then_sync(dir, &obsolete, |log, sync| {
+        owner::remove(log)?;
+        if sync { disk::sync_dir(log) } else { Ok(()) }
+    })
+    .map(drop)
 }
 
 fn memberships(log: &Path, is_closed: impl Fn(JournalId) -> bool) -> Result<Vec<Member>, StorageError> {
@@ -169,7 +198,8 @@ fn replay_one(
     let is_damaged = lacks_files || contents.missing_groups > 0;
     let current = || members.iter().filter(|member| !member.is_stale);
     // An earlier startup has reported the loss of a log that only waits for its journal to be put back.
-    let is_unreported = |member: &Member| member.has_file || is_last_run;
+    let has_vanished = files.is_empty() && !is_kept(dir, journal);
+    let is_unreported = |member: &Member| member.has_file || is_last_run || has_vanished;
     if is_damaged && current().any(is_unreported) {
         tracing::error!(
             dir = %dir.display(), lacks_files, missing_groups = contents.missing_groups, logs = members.len(),
@@ -201,7 +231,12 @@ fn replay_one(
         tracing::warn!(dir = %dir.display(), %error, "cannot replay the journal; retrying");
         write_and_sync(dir, &paths, &work, rules)
     })?;
+    // The logs whose entries may still fit, once a missing segment is put back.
+    let mut waiting = BTreeSet::new();
     for (&(member, entries), &fits) in work.iter().zip(&fitted) {
+        if !fits && (is_last_run || !member.has_file) {
+            waiting.insert((&member.log, member.token));
+        }
         if fits {
             report.bytes += entries.iter().map(|entry| u64::from(entry.len)).sum::<u64>();
             if let Some(last) = entries.last().filter(|_| has_all_files) {
@@ -223,9 +258,10 @@ fn replay_one(
         disk::sync_dir(dir)?;
     }
     for_all_then_sync(dir, members, |member, sync| {
-        if member.is_owner && (member.is_stale || !lacks_files) {
+        let needs_owner = lacks_files && !member.is_stale || waiting.contains(&(&member.log, member.token));
+        if member.is_owner && !needs_owner {
             owner::remove(&member.log)?;
-        } else if lacks_files && !member.is_stale && !member.is_owner {
+        } else if needs_owner && !member.is_owner {
             owner::store(&member.log, member.token)?;
         }
         disk::remove(&member.log.join(member.token.file_name()))?;

@@ -180,6 +180,8 @@ pub(super) struct DirectoryStartupState {
     pub(super) epoch: Option<BrokerEpoch>,
     /// Whether its files were copied while it was in use, or after a crash.
     pub(super) is_unclean_copy: bool,
+    /// Whether it was last used by a version that keeps neither checksummed copies nor `journal-owner` files up to date.
+    pub(super) is_after_older_version: bool,
 }
 
 /// The partition directories and other relevant entries that were found in a log directory at startup.
@@ -283,7 +285,9 @@ impl DataDirectory {
             .filter(|clean| clean.broker_epoch.is_none() || clean.broker_epoch >= noted);
         // Earlier versions recorded the epoch only on a clean shutdown.
         let epoch = noted.max(clean.as_ref().and_then(|clean| clean.broker_epoch));
-        if noted.is_some() && (epoch > noted || !keeps_checked_copies(path).map_err(io)?) {
+        let is_after_older_version =
+            noted.is_some() && (epoch > noted || !keeps_checked_copies(path).map_err(io)?);
+        if is_after_older_version {
             self.discard_outdated_copies()?;
         }
         *self.epoch.lock() = noted;
@@ -294,6 +298,7 @@ impl DataDirectory {
             new: self.new,
             is_unclean_copy: clean.as_ref().is_none_or(|clean| clean.broker_epoch.is_none())
                 && is_copy(path).map_err(io)?,
+            is_after_older_version,
             clean,
             same_boot: self.new || last_boot.is_some_and(|last| same_boot(&last, boot_id)),
             epoch,

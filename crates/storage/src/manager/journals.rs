@@ -54,6 +54,21 @@ impl DataDirectory {
         log.use_journal(Arc::clone(self.journal()));
     }
 
+    /// The directories of all logs that are not deleted.
+    fn live_log_dirs<'a>(&'a self, listing: &'a DirectoryListing) -> impl Iterator<Item = PathBuf> + 'a {
+        let current = listing.partitions.iter().map(|name| self.partition_dir(name));
+        current
+            .chain(with_suffix(listing, DirectorySuffix::Stray))
+            .chain(with_suffix(listing, DirectorySuffix::Future))
+    }
+
+    /// See [`replay::remove_obsolete_owners`]. A file that stays can cause a false report of a loss, but loses nothing.
+    pub(super) fn remove_obsolete_journal_owners(&self, listing: &DirectoryListing) {
+        if let Err(error) = replay::remove_obsolete_owners(self.path(), self.live_log_dirs(listing)) {
+            tracing::warn!(%error, "cannot remove obsolete journal-owner files");
+        }
+    }
+
     /// Replays the journal that an earlier process left, and returns the number of bytes. It raises the recovery points
     /// in `checkpoints` over the replayed records, so that log recovery does not rewrite and sync them again.
     pub(super) fn replay_journal(
@@ -63,22 +78,14 @@ impl DataDirectory {
         is_clean: bool,
     ) -> Result<u64, StorageError> {
         let current = || listing.partitions.iter().map(|name| self.partition_dir(name));
-        let suffixed = |wanted| {
-            let found = listing
-                .suffixed
-                .iter()
-                .filter(move |(suffix, _)| *suffix == wanted);
-            found.map(|(_, path)| path.clone())
-        };
         let lacks_logs = checkpoints.recovery_points.keys().any(|name| {
             listing.partitions.binary_search(name).is_err()
                 && !listing.was_released(name, checkpoints.of(name))
         });
         let run = || {
-            let others = suffixed(DirectorySuffix::Stray).chain(suffixed(DirectorySuffix::Future));
             replay::replay(
                 self.path(),
-                current().chain(others),
+                self.live_log_dirs(listing),
                 replay::ReplayInputs { is_clean, lacks_logs },
             )
         };
@@ -86,7 +93,8 @@ impl DataDirectory {
             Err(StorageError::NoSpace { .. }) => {
                 // Free the space of deleted records now. A deleted directory itself remains as evidence of the deletion.
                 self.sync()?;
-                suffixed(DirectorySuffix::Delete).try_for_each(|dir| remove_files_ending(&dir, ".log"))?;
+                with_suffix(listing, DirectorySuffix::Delete)
+                    .try_for_each(|dir| remove_files_ending(&dir, ".log"))?;
                 current().try_for_each(|dir| remove_files_ending(&dir, DELETED_SUFFIX))?;
                 run()?
             }
@@ -102,6 +110,14 @@ impl DataDirectory {
         *self.kept_journal_files.lock() = report.kept;
         Ok(report.bytes)
     }
+}
+
+fn with_suffix(listing: &DirectoryListing, wanted: DirectorySuffix) -> impl Iterator<Item = PathBuf> {
+    let found = listing
+        .suffixed
+        .iter()
+        .filter(move |(suffix, _)| *suffix == wanted);
+    found.map(|(_, path)| path.clone())
 }
 
 fn remove_files_ending(dir: &Path, suffix: &str) -> Result<(), StorageError> {

@@ -98,6 +98,62 @@ fn either_the_token_or_the_owner_file_is_enough() {
     }
 }
 
+/// Two logs whose journal and tokens are gone, so that only their `journal-owner` files remain.
+fn with_only_owner_files() -> Fixture {
+    let fixture = Fixture::new(2);
+    assert_eq!(fixture.write("second"), 0);
+    for dir in [fixture.dir.path(), &fixture.logs[0].dir(), &fixture.logs[1].dir()] {
+        remove(&save(dir, JOURNAL));
+    }
+    fixture
+}
+
+#[test]
+fn a_journal_that_was_removed_with_its_tokens_is_reported_once() {
+    let (dir, manager, report) = with_only_owner_files().crash();
+    assert_eq!(report.damaged.len(), 2);
+    manager.losses_are_known().expect("notes");
+    drop(manager);
+    assert_eq!(open(dir.path()).1.damaged, []);
+}
+
+#[test]
+fn owner_files_that_an_older_version_left_are_no_loss() {
+    let fixture = with_only_owner_files();
+    let epoch = crate::format::properties::render_checked(&[("broker.epoch", "7".to_owned())]);
+    fs::write(fixture.dir.path().join("last-broker-epoch"), epoch).expect("write");
+    let log = fixture.logs[0].dir();
+    let (_dir, _manager, report) = fixture.crash();
+    assert_eq!(report.damaged, []);
+    assert_eq!(save(&log, "journal"), []);
+}
+
+#[test]
+fn owner_files_are_obsolete_after_a_clean_shutdown() {
+    let fixture = Fixture::new(2);
+    let owner = save(&fixture.logs[0].dir(), "journal-owner");
+    assert_eq!(owner.len(), 1);
+    fixture.manager.close(None);
+    put_back(&owner);
+    let (dir, manager, _) = fixture.crash();
+    drop(manager);
+    assert_eq!(open(dir.path()).1.damaged, []);
+}
+
+#[test]
+fn the_journal_waits_for_a_missing_segment() {
+    let fixture = after_power_loss();
+    let (id, segment) = (fixture.ids[0], save(&fixture.logs[0].dir(), ".log"));
+    remove(&segment);
+    let (dir, manager, report) = fixture.crash();
+    assert_eq!(report.damaged, [id]);
+    manager.close(None);
+    drop(manager);
+    open(dir.path()).0.close(None);
+    put_back(&segment);
+    assert!(contains(&open(dir.path()).0.get(id).expect("opens"), "second"));
+}
+
 #[test]
 fn the_journal_waits_for_a_missing_partition_directory() {
     let fixture = after_power_loss();
