@@ -25,7 +25,7 @@ thread_local! {
 struct DeferredAppendsAndWakeUps {
     wake_ups: SmallVec<[Arc<Notify>; 4]>,
     appends: Vec<AppendGroup>,
-    flushes: SmallVec<[(Arc<Partition>, BlockingMode); 8]>,
+    flushes: SmallVec<[(Arc<Partition>, BlockingMode); 16]>,
 }
 
 /// Ends the outermost scope when it is dropped. A panic must not leave a partition's appends unscheduled.
@@ -121,9 +121,9 @@ fn request_flushes(flushes: &[(Arc<Partition>, BlockingMode)]) {
         });
         let flusher = of_broker[0].0.flusher();
         if of_broker.iter().all(|(_, mode)| *mode == BlockingMode::Allowed) {
-            flusher.run_or_request_many(requests.collect());
+            flusher.run_or_request_many(requests);
         } else {
-            flusher.request_many(requests.collect());
+            flusher.request_many(requests);
         }
     }
 }

@@ -18,9 +18,11 @@ use std::{
 
 use parking_lot::{Condvar, Mutex};
 use protocol::Offset;
+use smallvec::smallvec;
 
 use self::group_commit::GroupCommitQueue;
-use crate::{error::StorageError, journal::Journal, log::Log, metric_names};
+use crate::journal::{Journal, PerLog};
+use crate::{error::StorageError, log::Log, metric_names};
 
 /// A listener that is notified when a flush that began after its request has finished.
 pub trait FlushListener: Send + Sync {
@@ -161,18 +163,19 @@ impl Flusher {
     /// Requests that everything appended to `log` becomes durable, and notifies `listener` afterwards. A listener that is
     /// already waiting for the log's next flush may be notified only once. Not blocking.
     pub fn request(&self, log: Arc<Log>, listener: Arc<dyn FlushListener>) {
-        self.request_many(vec![FlushRequest { log, listener }]);
+        self.request_many([FlushRequest { log, listener }]);
     }
 
     /// Like [`Flusher::request`], but if the flush can start immediately, the calling thread runs it itself, so that no
     /// other thread has to wake up. Use it on a thread that has nothing else to do.
     pub fn run_or_request(&self, log: Arc<Log>, listener: Arc<dyn FlushListener>) {
-        self.run_or_request_many(vec![FlushRequest { log, listener }]);
+        self.run_or_request_many([FlushRequest { log, listener }]);
     }
 
     /// [`Flusher::request`] for several logs at once. Pass all logs of one client request in one call, because the
     /// number of calls is the measure of load by which group commits are delayed. Not blocking.
-    pub fn request_many(&self, mut requests: Vec<FlushRequest>) {
+    pub fn request_many(&self, requests: impl IntoIterator<Item = FlushRequest>) {
+        let mut requests = requests.into_iter().collect();
         for group in &self.shared.groups {
             group.submit(&mut requests, false);
         }
@@ -180,7 +183,8 @@ impl Flusher {
     }
 
     /// Like [`Flusher::request_many`], but the calling thread runs one group commit or flush itself if it can start now.
-    pub fn run_or_request_many(&self, mut requests: Vec<FlushRequest>) {
+    pub fn run_or_request_many(&self, requests: impl IntoIterator<Item = FlushRequest>) {
+        let mut requests = requests.into_iter().collect();
         let mut claimed = None;
         for group in &self.shared.groups {
             if group.submit(&mut requests, claimed.is_none()) {
@@ -242,7 +246,7 @@ impl FlusherState {
 
 impl FlusherInner {
     /// Queues direct flushes.
-    fn enqueue(&self, requests: Vec<FlushRequest>) {
+    fn enqueue(&self, requests: PerLog<FlushRequest>) {
         if requests.is_empty() {
             return;
         }
@@ -284,7 +288,7 @@ impl FlusherInner {
         let mut state = self.state.lock();
         if state.shut_down || state.free <= state.queue.len() || state.logs.contains_key(&key) {
             drop(state);
-            return self.enqueue(vec![request]);
+            return self.enqueue(smallvec![request]);
         }
         let requests = FlushRequests {
             log: request.log,

@@ -24,6 +24,7 @@ pub mod producer_snapshot;
 pub(crate) mod properties;
 pub mod scrub_checkpoint;
 
+use std::fmt::Write;
 use std::path::{Path, PathBuf};
 
 use protocol::{Offset, ProducerId};
@@ -106,7 +107,11 @@ impl FileKind {
 
     /// The path of this kind of file in `dir` for the segment at `base`.
     pub fn path(self, dir: &Path, base: Offset) -> PathBuf {
-        dir.join(format!("{:020}.{}", base.0, self.extension()))
+        // Every write to a segment names its file, so the path is built in one allocation.
+        let mut path = PathBuf::with_capacity(dir.as_os_str().len() + 32);
+        path.extend([dir, Path::new("")]);
+        write!(path.as_mut_os_string(), "{:020}.{}", base.0, self.extension()).expect("the path grows");
+        path
     }
 
     /// Parses a file name into its base offset and kind. Returns `None` if it is not a segment file.

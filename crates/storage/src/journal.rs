@@ -33,6 +33,7 @@ use std::{
 };
 
 use parking_lot::{Condvar, Mutex};
+use smallvec::SmallVec;
 
 use self::file::JournalFile;
 use self::format::{
@@ -61,6 +62,9 @@ static COMMITS: LazyLock<metrics::Counter> =
     LazyLock::new(|| metrics::counter!(metric_names::JOURNAL_COMMITS_TOTAL));
 static WRITTEN_BYTES: LazyLock<metrics::Counter> =
     LazyLock::new(|| metrics::counter!(metric_names::JOURNAL_WRITTEN_BYTES_TOTAL));
+
+/// A list with an element for each log of a group commit. A usual group needs no allocation.
+pub(crate) type PerLog<T> = SmallVec<[T; 32]>;
 
 /// The result of a group commit for one log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -185,8 +189,8 @@ impl Journal {
     /// Makes the appends of `logs` durable through the journal where possible, and returns the outcome for each. That
     /// takes one write and one fdatasync, unless the entries exceed the size of a group. `write` says whether the bytes must
     /// also be in their segments' files before they count as durable.
-    pub(crate) fn commit(&self, logs: &[&Arc<Log>], write: FileWrite) -> Vec<CommitOutcome> {
-        let mut outcomes = Vec::with_capacity(logs.len());
+    pub(crate) fn commit(&self, logs: &[&Arc<Log>], write: FileWrite) -> PerLog<CommitOutcome> {
+        let mut outcomes = PerLog::with_capacity(logs.len());
         let mut writer = self.writer.lock();
         while outcomes.len() < logs.len() && self.is_enabled() {
             let Some(slot) = self.open_slot(&mut writer) else {
@@ -237,11 +241,11 @@ impl Journal {
         slot: NextGroupCommitPosition,
         logs: &[&Arc<Log>],
         write: FileWrite,
-        outcomes: &mut Vec<CommitOutcome>,
+        outcomes: &mut PerLog<CommitOutcome>,
     ) {
         let room = slot.room.min(MAX_GROUP_BYTES as u64) as usize;
         let first = outcomes.len();
-        let mut taken = Vec::with_capacity(logs.len());
+        let mut taken = PerLog::with_capacity(logs.len());
         group.clear();
         for log in logs {
             if group.len() + ROOM_FOR_ENTRY > room {

@@ -245,13 +245,13 @@ impl FollowerStreamTask {
         self.state.on_tick(now);
     }
 
-    fn on_message(&mut self, message: LeaderMessage, now: MonotonicTime) {
+    fn on_message(&mut self, mut message: LeaderMessage, now: MonotonicTime) {
         self.failures = 0;
         self.state.on_leader_activity(now);
         if message.heartbeat {
             self.state.on_leader_idle(now);
         }
-        for data in message.data {
+        for data in message.data.drain(..) {
             match PartitionUpdate::from_wire(data) {
                 Ok(update) => self.state.on_update(update, now),
                 Err(error) => {
@@ -259,6 +259,9 @@ impl FollowerStreamTask {
                     return;
                 }
             }
+        }
+        if let StreamState::Up(connection) = &mut self.stream {
+            connection.inbound.reuse(message.data);
         }
     }
 

@@ -7,7 +7,7 @@ use parking_lot::{Condvar, Mutex, MutexGuard};
 
 use super::pacing::{GroupCommitPacer, SingleActiveLogDetector, SustainedLoadDetector};
 use super::{FlushRequest, FlusherInner, NoopFlushListener};
-use crate::journal::{CommitOutcome, Journal};
+use crate::journal::{CommitOutcome, Journal, PerLog};
 use crate::metric_names;
 use crate::segment::FileWrite;
 
@@ -23,7 +23,7 @@ pub(super) struct GroupCommitQueue {
 
 #[derive(Default)]
 struct QueueState {
-    requests: Vec<FlushRequest>,
+    requests: PerLog<FlushRequest>,
     /// The number of calls that added to `requests`.
     submissions: usize,
     pacer: GroupCommitPacer,
@@ -46,7 +46,7 @@ impl GroupCommitQueue {
 
     /// Moves the requests that should go through this journal from `requests` to the queue. If `may_run` is set and a
     /// group commit can start now, it returns `true`, and the caller must call [`Self::run_claimed`].
-    pub(super) fn submit(&self, requests: &mut Vec<FlushRequest>, may_run: bool) -> bool {
+    pub(super) fn submit(&self, requests: &mut PerLog<FlushRequest>, may_run: bool) -> bool {
         if !self.journal.is_enabled() {
             return false;
         }
@@ -56,14 +56,19 @@ impl GroupCommitQueue {
             return false;
         }
         let queued = state.requests.len();
-        state
-            .requests
-            .extend(requests.extract_if(.., |FlushRequest { log, .. }| {
-                log.enabled_journal()
-                    .is_some_and(|journal| Arc::ptr_eq(journal, &self.journal))
-                    && !log.bypasses_journal()
-                    && !state.lone.on_request(Arc::as_ptr(log).addr())
-            }));
+        for request in std::mem::take(requests) {
+            let log = &request.log;
+            let is_journaled = log
+                .enabled_journal()
+                .is_some_and(|journal| Arc::ptr_eq(journal, &self.journal))
+                && !log.bypasses_journal()
+                && !state.lone.on_request(Arc::as_ptr(log).addr());
+            if is_journaled {
+                state.requests.push(request);
+            } else {
+                requests.push(request);
+            }
+        }
         if state.requests.len() == queued {
             return false;
         }
@@ -120,16 +125,11 @@ impl GroupCommitQueue {
 
     /// Commits the queued requests. The caller has set `is_committing`.
     fn commit(&self, state: &mut MutexGuard<'_, QueueState>, flusher: &FlusherInner) {
-        let capacity = state.requests.len().min(256);
-        let mut requests = std::mem::replace(&mut state.requests, Vec::with_capacity(capacity));
+        let mut requests = std::mem::take(&mut state.requests);
         let submissions = std::mem::take(&mut state.submissions);
         let now = Instant::now();
         state.pacer.on_group(submissions, now);
-        let write = if state.sustained.on_group(now) {
-            FileWrite::Deferred
-        } else {
-            FileWrite::Done
-        };
+        let is_sustained = state.sustained.on_group(now);
         MutexGuard::unlocked(state, move || {
             let identity = |request: &FlushRequest| {
                 (
@@ -140,25 +140,35 @@ impl GroupCommitQueue {
             let submitted = requests.len();
             requests.sort_unstable_by_key(identity);
             requests.dedup_by_key(|request| identity(request));
-            let logs: Vec<_> = requests.iter().map(|request| &request.log).collect();
-            let mut outcomes = self.journal.commit(&logs, write).into_iter();
-            let mut direct: Vec<_> = requests
-                .extract_if(.., |_| outcomes.next() != Some(CommitOutcome::Durable))
-                .collect();
+            let logs: PerLog<_> = requests.iter().map(|request| &request.log).collect();
+            let write = if is_sustained && logs.iter().all(|log| log.may_defer_writes()) {
+                FileWrite::Deferred
+            } else {
+                FileWrite::Done
+            };
+            let outcomes = self.journal.commit(&logs, write);
+            drop(logs);
+            let (mut durable, mut direct) = (PerLog::with_capacity(requests.len()), PerLog::new());
+            for (request, outcome) in requests.into_iter().zip(outcomes) {
+                match outcome {
+                    CommitOutcome::Durable => durable.push(request),
+                    CommitOutcome::NeedsFlush => direct.push(request),
+                }
+            }
             FLUSH_REQUESTS_TOTAL.increment((submitted - direct.len()) as u64);
-            let large = requests.iter().filter(|request| request.log.claim_write_behind());
+            let large = durable.iter().filter(|request| request.log.claim_write_behind());
             direct.extend(large.map(|request| FlushRequest {
                 log: Arc::clone(&request.log),
                 listener: Arc::new(NoopFlushListener),
             }));
             flusher.enqueue(direct);
             flusher.in_group_scope(&mut || {
-                for FlushRequest { log, listener } in &requests {
+                for FlushRequest { log, listener } in &durable {
                     listener.flushed(Ok(log.durable_offset()));
                 }
             });
             let threshold = self.journal.write_buffers().write_threshold();
-            for FlushRequest { log, .. } in &requests {
+            for FlushRequest { log, .. } in &durable {
                 if log.unwritten_bytes() > threshold {
                     log.write_buffered();
                 }

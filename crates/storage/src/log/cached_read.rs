@@ -5,7 +5,7 @@
 
 use std::{fs::File, ops::Range, sync::Arc, time::Instant};
 
-use bytes::Bytes;
+use bytes::{Buf, Bytes};
 use parking_lot::Mutex;
 use protocol::{
     Offset,
@@ -16,7 +16,7 @@ use super::{
     AbortedTransaction, FileRange, Log, ReadRequest, Records, SegmentList,
     page_cache::read_if_cached,
     read::{CachedReadPosition, INDEX_SLACK},
-    transactions::{aborted_in_memory, has_no_transactions},
+    transactions::aborted_in_memory,
     verified::SegmentIdAndGeneration,
     window::{BatchSelection, BatchSelectionLimits, FirstBatch},
 };
@@ -57,15 +57,8 @@ pub struct PreparedLogRead {
     segment: Arc<Segment>,
     /// The byte range from a batch at or before the requested offset to the segment's end.
     bytes: Range<u64>,
-    /// A summary of the batches that [`Self::records`] last returned, and the offset after them.
-    returned: Mutex<Option<(TransactionalBatchesInRead, Offset)>>,
-}
-
-/// The information kept about a read's batches, to determine later whether any of them is transactional.
-#[derive(Debug)]
-enum TransactionalBatchesInRead {
-    Located { has_transactions: bool },
-    Copied(Bytes),
+    /// The offset after the batches that [`Self::records`] last returned, if none of them is transactional.
+    no_transactions_until: Mutex<Option<Offset>>,
 }
 
 impl Log {
@@ -104,7 +97,7 @@ impl Log {
             segments: Arc::clone(&segments),
             segment,
             bytes,
-            returned: Mutex::default(),
+            no_transactions_until: Mutex::default(),
         })
     }
 }
@@ -132,20 +125,8 @@ impl PreparedLogRead {
                     && self.log.files.damage.changes() == changes
             })
             // Segments without a summary are not scanned for such a read, so their indexes never come into memory.
-            .or_else(|| self.returned_no_transactions(next).then(Vec::new))
+            .or_else(|| (*self.no_transactions_until.lock() == Some(next)).then(Vec::new))
             .filter(|_| self.is_current())
-    }
-
-    fn returned_no_transactions(&self, next: Offset) -> bool {
-        match &*self.returned.lock() {
-            Some((TransactionalBatchesInRead::Located { has_transactions }, end)) => {
-                *end == next && !has_transactions
-            }
-            Some((TransactionalBatchesInRead::Copied(batches), end)) => {
-                *end == next && has_no_transactions(batches)
-            }
-            None => false,
-        }
     }
 
     /// Finds the byte range of the requested batches for a zero-copy send, if their checksums were verified recently.
@@ -201,7 +182,7 @@ impl PreparedLogRead {
             return None;
         }
         self.note_end(next, bytes.end);
-        *self.returned.lock() = Some((TransactionalBatchesInRead::Located { has_transactions }, next));
+        *self.no_transactions_until.lock() = (!has_transactions).then_some(next);
         let range = FileRange {
             log: Arc::clone(&self.log),
             generation: self.generation,
@@ -259,6 +240,7 @@ impl PreparedLogRead {
                 range,
                 next,
                 ends_after_gap,
+                has_transactions,
                 ..
             } => {
                 let bytes = start + range.start as u64..start + range.end as u64;
@@ -271,8 +253,11 @@ impl PreparedLogRead {
                 }
                 self.note_end(next, bytes.end);
                 self.log.note_verified(&self.segment, self.generation, bytes);
-                let batches = Bytes::from(buffer).slice(range);
-                *self.returned.lock() = Some((TransactionalBatchesInRead::Copied(batches.clone()), next));
+                *self.no_transactions_until.lock() = (!has_transactions).then_some(next);
+                // Unlike `slice`, this allocates no reference count if the batches reach the buffer's end.
+                let mut batches = Bytes::from(buffer);
+                batches.truncate(range.end);
+                batches.advance(range.start);
                 Some((Records::Memory(batches), next))
             }
             BatchSelection::Nothing => Some(self.nothing()),

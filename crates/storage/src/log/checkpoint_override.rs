@@ -237,6 +237,11 @@ impl LogOffsetsCheckpoint {
         })
     }
 
+    /// Whether the log directory's checkpoint file lists the log.
+    pub(super) fn is_listed(&self) -> bool {
+        self.checkpointed.lock().is_some()
+    }
+
     /// Whether the log has no recorded recovery point, either in the log directory's shared checkpoint file or in its
     /// own `log-checkpoint` file.
     pub(super) fn is_unknown(&self) -> bool {

@@ -148,6 +148,12 @@ impl Log {
         is_due
     }
 
+    /// Whether acknowledged records may be in the journal alone. That needs the log's entry in the directory's checkpoint,
+    /// without which a startup would take a missing log for a deleted one, and discard its entries. Not blocking.
+    pub(crate) fn may_defer_writes(&self) -> bool {
+        self.own_checkpoint.is_listed()
+    }
+
     /// Whether the log has a token. Not blocking.
     pub(super) fn is_journaled(&self) -> bool {
         self.journal.has_token.load(Ordering::Relaxed)

@@ -244,6 +244,7 @@ impl Log {
                     first,
                     next,
                     ends_after_gap,
+                    ..
                 } => {
                     if ends_after_gap {
                         self.check_following(segment, &file, position + range.end as u64..size, next)?;

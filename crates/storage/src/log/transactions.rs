@@ -132,7 +132,7 @@ fn is_decided_before(segment: &Segment, read: &ReadOutcome) -> bool {
 }
 
 /// Whether `batches` are whole and none of them belongs to a transaction.
-pub(super) fn has_no_transactions(mut batches: &[u8]) -> bool {
+fn has_no_transactions(mut batches: &[u8]) -> bool {
     while let Ok(header) = BatchHeader::parse_header(batches)
         && !header.is_transactional()
         && let Some(rest) = batches.get(header.size..)

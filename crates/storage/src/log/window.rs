@@ -50,6 +50,8 @@ pub(super) enum BatchSelection {
         next: Offset,
         /// Whether the last batch follows a gap. Its base offset is then wrong if the next batch begins below `next`.
         ends_after_gap: bool,
+        /// Whether one of the batches belongs to a transaction.
+        has_transactions: bool,
     },
     /// The read has no batch to return.
     Nothing,
@@ -72,6 +74,7 @@ struct SelectedBatches {
     first: Offset,
     next: Offset,
     ends_after_gap: bool,
+    has_transactions: bool,
 }
 
 impl BatchSelectionLimits<'_> {
@@ -87,6 +90,7 @@ impl BatchSelectionLimits<'_> {
                     first,
                     next,
                     ends_after_gap,
+                    has_transactions,
                 }),
                 _,
             ) => BatchSelection::Batches {
@@ -94,6 +98,7 @@ impl BatchSelectionLimits<'_> {
                 first,
                 next,
                 ends_after_gap,
+                has_transactions,
             },
             (None, BatchSelection::Damaged { at: 0, .. }) if matches!(self.first, FirstBatch::EndsAt(_)) => {
                 BatchSelection::Lost
@@ -143,6 +148,8 @@ impl BatchSelectionLimits<'_> {
                 first: taken.map_or(header.base_offset, |taken| taken.first),
                 next: header.next_offset(),
                 ends_after_gap: follows_gap,
+                has_transactions: header.is_transactional()
+                    || taken.is_some_and(|taken| taken.has_transactions),
             });
             *at = range.end;
         }
@@ -259,6 +266,7 @@ mod tests {
             first: Offset(first),
             next: Offset(next),
             ends_after_gap: false,
+            has_transactions: false,
         };
         assert_eq!(select(&buffer, 0, 6, 9999), batches(0..3 * one, 0, 6));
         assert_eq!(select(&buffer, 3, 6, 9999), batches(one..3 * one, 2, 6));

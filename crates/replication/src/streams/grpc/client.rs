@@ -4,7 +4,7 @@ use futures::{Stream, StreamExt};
 use http::header::{CONTENT_TYPE, TE};
 use http::{HeaderMap, Request};
 use http_body_util::BodyExt;
-use protocol::grpc::v1::{FollowerMessage, LeaderMessage};
+use protocol::grpc::v1::{FollowerMessage, LeaderMessage, PartitionData};
 use tonic::body::Body;
 use tonic::codec::EncodeBody;
 use tonic::metadata::GRPC_CONTENT_TYPE;
@@ -50,6 +50,11 @@ pub(crate) async fn replicate(
 }
 
 impl LeaderMessages {
+    /// Takes back the list of a message's updates, for the next message.
+    pub(crate) fn reuse(&mut self, updates: Vec<PartitionData>) {
+        self.decoder.reuse(updates);
+    }
+
     /// Returns the next message, or `None` at the end of the stream. It is cancel-safe.
     pub(crate) async fn message(&mut self) -> Result<Option<LeaderMessage>, Status> {
         loop {

@@ -4,7 +4,7 @@
 use bytes::{Buf, BufMut, Bytes};
 use prost::Message;
 use prost::encoding::{WireType, encode_key, encode_varint};
-use protocol::grpc::v1::LeaderMessage;
+use protocol::grpc::v1::{LeaderMessage, PartitionData};
 use tonic::Status;
 
 use super::chunks::EncodedChunks;
@@ -12,6 +12,8 @@ use super::chunks::EncodedChunks;
 /// The maximum size of a leader's message. Messages are packed up to 1 MiB, but a batch is never split. The leader's
 /// batch size limits may have changed, so only a batch's 32-bit length bounds it.
 const MESSAGE_BYTES: usize = i32::MAX as usize + (1 << 20);
+/// The largest list of updates that a stream keeps between messages.
+const SPARE_UPDATES_MAX: usize = 32;
 const PREFIX_BYTES: usize = 5;
 const UNCOMPRESSED: u8 = 0;
 /// The protobuf field number of `LeaderMessage.data`.
@@ -49,11 +51,21 @@ pub(super) struct GrpcMessageDecoder {
     received: EncodedChunks,
     /// The length of the message whose prefix has been consumed.
     awaited: Option<usize>,
+    /// An empty list for the next message's updates.
+    spare: Vec<PartitionData>,
 }
 
 impl GrpcMessageDecoder {
     pub(super) fn push(&mut self, frame: Bytes) {
         self.received.push_received(frame);
+    }
+
+    /// Takes back the list of a message's updates, so that the next message needs no new one.
+    pub(super) fn reuse(&mut self, mut updates: Vec<PartitionData>) {
+        if updates.capacity() <= SPARE_UPDATES_MAX {
+            updates.clear();
+            self.spare = updates;
+        }
     }
 
     /// Whether an incomplete message is buffered.
@@ -69,14 +81,18 @@ impl GrpcMessageDecoder {
         let Some(len) = self.awaited.take_if(|len| *len <= self.received.remaining()) else {
             return Ok(None);
         };
+        let mut message = LeaderMessage {
+            data: std::mem::take(&mut self.spare),
+            ..LeaderMessage::default()
+        };
         // Decoding is faster from a single buffer.
         let decoded = if len <= self.received.chunk().len() {
-            LeaderMessage::decode(self.received.copy_to_bytes(len))
+            message.merge(self.received.copy_to_bytes(len))
         } else {
-            LeaderMessage::decode((&mut self.received).take(len))
+            message.merge((&mut self.received).take(len))
         };
         decoded
-            .map(Some)
+            .map(|()| Some(message))
             .map_err(|error| Status::internal(error.to_string()))
     }
 

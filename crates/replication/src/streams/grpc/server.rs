@@ -4,25 +4,28 @@ use std::convert::Infallible;
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 
-use bytes::Bytes;
+use bytes::{Buf, Bytes};
 use futures::future::BoxFuture;
 use futures::{StreamExt, stream::BoxStream};
 use http::header::CONTENT_TYPE;
 use http::{HeaderMap, Request, Response};
 use hyper::body::Frame;
-use protocol::grpc::v1::LeaderMessage;
+use prost::Message;
 use protocol::grpc::v1::replication_server::{Replication, SERVICE_NAME};
+use protocol::grpc::v1::{FollowerMessage, LeaderMessage};
 use tonic::body::Body;
+use tonic::codec::{DecodeBuf, Decoder};
 use tonic::metadata::GRPC_CONTENT_TYPE;
 use tonic::server::NamedService;
 use tonic::{Status, Streaming};
-use tonic_prost::ProstDecoder;
 
 use super::chunks::EncodedChunks;
 use super::{PATH, framing};
 
 /// The maximum size of a follower's message, which carries no records.
 const FOLLOWER_MESSAGE_BYTES: usize = 16 << 20;
+/// The encoded size of a fetch with small offsets.
+const SMALL_FETCH_BYTES: usize = 26;
 
 /// A replacement for tonic's generated server of `ottla.v1.Replication` that does not copy batches.
 #[derive(Clone, Debug)]
@@ -58,7 +61,7 @@ async fn response(service: impl Replication, request: Request<Body>) -> Result<R
         return Err(Status::unimplemented("no such method"));
     }
     let limit = Some(FOLLOWER_MESSAGE_BYTES);
-    let request = request.map(|body| Streaming::new_request(ProstDecoder::default(), body, None, limit));
+    let request = request.map(|body| Streaming::new_request(FollowerMessageDecoder, body, None, limit));
     let messages = service.replicate(tonic::Request::from_http(request)).await?;
     let mut response = Response::new(Body::new(ReplicationResponseBody {
         messages: Some(messages.into_inner().boxed()),
@@ -66,6 +69,25 @@ async fn response(service: impl Replication, request: Request<Body>) -> Result<R
     }));
     response.headers_mut().insert(CONTENT_TYPE, GRPC_CONTENT_TYPE);
     Ok(response)
+}
+
+/// Decodes like tonic's own decoder, but allocates the list of fetches only once.
+struct FollowerMessageDecoder;
+
+impl Decoder for FollowerMessageDecoder {
+    type Item = FollowerMessage;
+    type Error = Status;
+
+    fn decode(&mut self, bytes: &mut DecodeBuf<'_>) -> Result<Option<FollowerMessage>, Status> {
+        let mut message = FollowerMessage {
+            fetches: Vec::with_capacity((bytes.remaining() / SMALL_FETCH_BYTES).min(64)),
+            ..FollowerMessage::default()
+        };
+        message
+            .merge(bytes)
+            .map_err(|error| Status::internal(error.to_string()))?;
+        Ok(Some(message))
+    }
 }
 
 /// The response's body: one message at a time, and then the trailers.

@@ -408,7 +408,14 @@ impl FollowerStream {
             let Some(partition) = self.to_report.pop_front() else {
                 break;
             };
-            message.fetches.extend(self.fetch(partition, now, view));
+            if let Some(fetch) = self.fetch(partition, now, view) {
+                if message.fetches.is_empty() {
+                    message
+                        .fetches
+                        .reserve_exact(FETCHES_MAX.min(self.to_report.len() + 1));
+                }
+                message.fetches.push(fetch);
+            }
         }
         // Grant credit a few times per window: often enough not to starve the leader, and rarely enough to add little
         // traffic.

@@ -110,6 +110,15 @@ fn whatever_needs_the_file_writes_the_buffer_first_and_frees_it() {
 }
 
 #[test]
+fn a_new_log_defers_no_write_until_a_checkpoint_lists_it() {
+    let fixture = Fixture::new(2);
+    let new = create(&fixture.manager, partition(2), "t");
+    assert!(!new.may_defer_writes());
+    fixture.manager.checkpoint();
+    assert!(new.may_defer_writes());
+}
+
+#[test]
 fn a_crash_loses_no_buffered_record() {
     let fixture = with_buffered_record();
     let id = fixture.ids[0];
