@@ -4,35 +4,26 @@
 //! appends in order and wait for their acknowledgements concurrently.
 
 use std::sync::LazyLock;
-use std::{collections::VecDeque, future::poll_fn, net::SocketAddr, pin::pin, sync::Arc, time::Duration};
+use std::{collections::VecDeque, net::SocketAddr, pin::pin, sync::Arc};
 
-use futures::{
-    StreamExt,
-    future::{BoxFuture, OptionFuture},
-};
-use kafka_protocol::protocol::StrBytes;
+use futures::{StreamExt, future::OptionFuture};
 use protocol::ApiKey;
 use security::Principal;
 use storage::TransferMode;
 use tokio::time::{Instant, sleep_until, timeout_at};
 use tokio_util::sync::CancellationToken;
 
-use super::dispatch::{
-    FatalRequestError, RequestOrUnsupportedApiVersions, ResponseFuture, ValidatedRequestFrame,
-};
+use super::dispatch::{FatalRequestError, RequestOrUnsupportedApiVersions, ValidatedRequestFrame};
 use super::frame::FrameError;
 use super::frames::{FrameReader, RequestFrame};
 use super::handlers::api_versions;
+use super::in_flight::{InFlightRequest, RequestOutcome, RequestStarter};
 use super::login::{SaslAuthenticator, SaslLoginError};
-use super::request::ConnectionState;
 use super::response_writer::ResponseWriter;
-use super::throttle::ThrottledRequest;
-use super::{EncodedResponse, RequestContext, dispatch, throttle};
-use broker::clients::caller::{Caller, CallerIdentity, ClientConnection, QuotaViolationPolicy};
+use super::{EncodedResponse, dispatch};
+use broker::clients::caller::{CallerIdentity, ClientConnection};
 use broker::clients::memory::MemoryReservation;
-use broker::clients::quotas::{ClientQuotas, RequestQuotaUsage};
 use broker::metric_names;
-use broker::service::CallerScopedBrokerService;
 use broker::serving_node::ServingNode;
 use broker_api::auth::{CredentialVerifier, StaleMetadataError, StaleMetadataGuard};
 use server::listener::SniffedStream;
@@ -160,14 +151,14 @@ async fn run(
         Arc::make_mut(&mut client).identity = CallerIdentity::Client(principal.clone());
         Arc::make_mut(&mut client).is_token_login = authenticator.is_token_login();
     }
-    let connection = Arc::default();
+    let mut starter = RequestStarter::new(transfer);
     // Only the oldest request is polled. Later appends proceed independently, and responses stay in order.
     let mut in_flight: VecDeque<InFlightRequest> = VecDeque::new();
     let mut bytes_in_flight = 0;
     let mut only_produce = true;
     // At most one request is starting at a time, so appends follow arrival order. Nothing is read meanwhile, so a
     // received batch is appended even if the client has disconnected.
-    let mut starting: Option<InOrderRequestDispatchFuture> = None;
+    let mut starting = pin!(None);
     let mut held: Option<RequestOrUnsupportedApiVersions> = None;
     let mut memory = MemoryReservation::default();
     let mut deadline = Instant::now() + idle;
@@ -209,23 +200,22 @@ async fn run(
                 (RequestOrUnsupportedApiVersions::Request(checked), None) => {
                     only_produce = checked.api.key == ApiKey::Produce;
                     let memory = std::mem::take(&mut memory);
-                    let connection = Arc::clone(&connection);
-                    starting = Some(start(&node, &client, checked, memory, transfer, connection)?);
+                    starting.set(Some(starter.start(&node, &client, checked, memory)?));
                 }
                 (RequestOrUnsupportedApiVersions::UnknownApiVersions { correlation_id }, _) => {
                     let response =
                         api_versions::unsupported(correlation_id).map_err(FatalRequestError::from)?;
-                    in_flight.push_back(Box::pin(std::future::ready((0, Ok(Some(response).into())))));
+                    in_flight.push_back(InFlightRequest::ready(response));
                 }
             }
         }
         let responded = in_flight.is_empty();
-        let may_read = held.is_none() && starting.is_none() && muted_until.is_none();
+        let is_between_requests = held.is_none() && starting.is_none();
+        let may_read = is_between_requests && muted_until.is_none();
         tokio::select! {
             biased;
-            Some((bytes, served)) = OptionFuture::from(in_flight.front_mut()) => {
-                in_flight.pop_front();
-                bytes_in_flight -= bytes;
+            Some(served) = OptionFuture::from(in_flight.front_mut().map(InFlightRequest::outcome)) => {
+                bytes_in_flight -= in_flight.pop_front().map_or(0, |request| request.bytes);
                 let RequestOutcome { response, throttle_time } = served?;
                 if !only_produce {
                     // A long poll may have begun before the metadata became stale.
@@ -245,13 +235,13 @@ async fn run(
                 }
                 deadline = Instant::now() + idle;
             }
-            Some(started) = OptionFuture::from(starting.as_mut()) => {
-                starting = None;
-                let (bytes, pending) = started?;
-                bytes_in_flight += bytes;
-                in_flight.push_back(pending);
+            Some(started) = OptionFuture::from(starting.as_mut().as_pin_mut()) => {
+                starting.set(None);
+                let request = started?;
+                bytes_in_flight += request.bytes;
+                in_flight.push_back(request);
             }
-            () = &mut stopped, if held.is_none() && starting.is_none() && responded => {
+            () = &mut stopped, if is_between_requests && responded => {
                 return Ok(());
             }
             Some(()) = OptionFuture::from(muted_until.map(sleep_until)) => {
@@ -286,138 +276,13 @@ async fn run(
     }
 }
 
-/// A future for a request that is being handled. It resolves to the request's size in bytes and its outcome.
-type InFlightRequest = BoxFuture<'static, (usize, Result<RequestOutcome, FatalRequestError>)>;
-
-/// The result of handling a request: the response to send, if any, and the throttle time.
-struct RequestOutcome {
-    response: Option<EncodedResponse>,
-    /// The throttle time for exceeding a quota.
-    throttle_time: Duration,
-}
-
-impl From<Option<EncodedResponse>> for RequestOutcome {
-    fn from(response: Option<EncodedResponse>) -> Self {
-        let throttle_time = Duration::ZERO;
-        Self {
-            response,
-            throttle_time,
-        }
-    }
-}
-
-/// The part of handling a request that must finish before the connection's next request starts, such as queueing a
-/// Produce request's appends. It resolves to the request's size and the future of its response.
-type InOrderRequestDispatchFuture = BoxFuture<'static, Result<(usize, InFlightRequest), FatalRequestError>>;
-
-/// Starts a request, which holds `memory` until its response is ready. The returned future records request metrics.
-fn start(
-    node: &ServingNode,
-    client: &Arc<ClientConnection>,
-    checked: ValidatedRequestFrame,
-    memory: MemoryReservation,
-    transfer: TransferMode,
-    connection: Arc<ConnectionState>,
-) -> Result<InOrderRequestDispatchFuture, FatalRequestError> {
-    let ValidatedRequestFrame {
-        api,
-        version,
-        correlation_id,
-        client_id,
-        body,
-    } = checked;
-    if matches!(node, ServingNode::Controller(_)) && !api.is_on_controllers() {
-        return Err(FatalRequestError::BrokersOnly(api.key));
-    }
-    let caller = Caller {
-        connection: Arc::clone(client),
-        client_id: StrBytes::from_string(client_id.unwrap_or_default()),
-        quota_policy: quota_policy(api.key, version),
-    };
-    let request = RequestContext {
-        service: CallerScopedBrokerService::on(node.clone(), caller.clone()),
-        key: api.key,
-        transfer,
-        connection,
-        version,
-        correlation_id,
-    };
-    let responded = ThrottledRequest {
-        api: api.key,
-        version,
-        correlation_id,
-    };
-    let node = node.clone();
-    let (bytes, began) = (body.len(), std::time::Instant::now());
-    let starting = dispatch::begin(api, request, body)?;
-    Ok(Box::pin(async move {
-        let pending = starting.await?;
-        let measured: InFlightRequest = Box::pin(async move {
-            let served = if node.quotas().are_set() {
-                within_quotas(node.quotas(), &caller, responded, bytes, pending).await
-            } else {
-                pending.await.map(RequestOutcome::from)
-            };
-            api.record_request(began.elapsed());
-            drop(memory);
-            (bytes, served)
-        });
-        Ok((bytes, measured))
-    }))
-}
-
-/// Chooses how a request that exceeds the controller mutation quota is handled. Only request versions that support
-/// `THROTTLING_QUOTA_EXCEEDED` are rejected with it (KIP-599); older ones are throttled.
-fn quota_policy(api: ApiKey, version: i16) -> QuotaViolationPolicy {
-    match (api, version) {
-        (ApiKey::CreateTopics, ..6) | (ApiKey::DeleteTopics, ..5) | (ApiKey::CreatePartitions, ..3) => {
-            QuotaViolationPolicy::Delay
-        }
-        _ => QuotaViolationPolicy::Reject,
-    }
-}
-
-/// Awaits the response and charges the request to the client's quotas.
-async fn within_quotas(
-    quotas: &ClientQuotas,
-    caller: &Caller,
-    responded: ThrottledRequest,
-    request_bytes: usize,
-    mut pending: ResponseFuture,
-) -> Result<RequestOutcome, FatalRequestError> {
-    let mut busy = Duration::ZERO;
-    let mutation_throttle_time = quotas.mutation_throttle_time(caller, responded.api);
-    let response = poll_fn(|context| {
-        let began = std::time::Instant::now();
-        let polled = pending.as_mut().poll(context);
-        busy += began.elapsed();
-        polled
-    })
-    .await?;
-    let given = quotas.settle(
-        caller,
-        RequestQuotaUsage {
-            api: responded.api,
-            request_bytes,
-            response_bytes: response.as_ref().map(EncodedResponse::size),
-            busy,
-            mutation_throttle_time,
-        },
-    );
-    let response = response.map(|response| throttle::notify(responded, response, given));
-    Ok(RequestOutcome {
-        response: response.transpose()?,
-        throttle_time: given.wait(),
-    })
-}
-
 /// Handles one request to completion, for use when no other request is in flight on the connection.
 async fn response(
     node: &ServingNode,
     client: &Arc<ClientConnection>,
     checked: ValidatedRequestFrame,
 ) -> Result<Option<EncodedResponse>, FatalRequestError> {
-    let (memory, connection) = (MemoryReservation::default(), Arc::default());
-    let (_, pending) = start(node, client, checked, memory, TransferMode::Copy, connection)?.await?;
-    Ok(pending.await.1?.response)
+    let mut starter = RequestStarter::new(TransferMode::Copy);
+    let starting = starter.start(node, client, checked, MemoryReservation::default())?;
+    Ok(starting.await?.outcome().await?.response)
 }

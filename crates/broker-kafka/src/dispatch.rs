@@ -1,8 +1,10 @@
 //! Routes a frame to its handler, without interpreting the request.
 
+use std::future::{Ready, ready};
 use std::pin::Pin;
 
 use bytes::Bytes;
+use futures::future::{BoxFuture, Either};
 use kafka_protocol::protocol::{Decodable, Encodable, HeaderVersion};
 use protocol::{ApiKey, guard};
 
@@ -52,8 +54,9 @@ pub(crate) enum FatalRequestError {
 
 /// The part of handling a request that must finish before the connection's next request starts, such as queueing a
 /// Produce request's appends. It resolves to the future that produces the response.
-pub(crate) type RequestDispatchFuture =
-    Pin<Box<dyn Future<Output = Result<ResponseFuture, FatalRequestError>> + Send>>;
+pub(crate) type RequestDispatchFuture = Either<Ready<Dispatched>, BoxFuture<'static, Dispatched>>;
+
+type Dispatched = Result<ResponseFuture, FatalRequestError>;
 
 /// A pending response. It resolves to `None` if the request has no response (acks=0).
 pub(crate) type ResponseFuture =
@@ -135,7 +138,7 @@ pub(crate) fn started(
     response: impl Future<Output = Result<Option<EncodedResponse>, FatalRequestError>> + Send + 'static,
 ) -> RequestDispatchFuture {
     let pending: ResponseFuture = Box::pin(response);
-    Box::pin(std::future::ready(Ok(pending)))
+    Either::Left(ready(Ok(pending)))
 }
 
 pub(crate) fn decode<M: Decodable>(request: &RequestContext, body: Bytes) -> Result<M, FatalRequestError> {

@@ -6,6 +6,7 @@
 use bytes::{BufMut, Bytes, BytesMut};
 use protocol::{BrokerId, ErrorCode, LeaderEpoch, Offset, PartitionIndex, TopicId};
 use replication::AbortedTransaction;
+use smallvec::SmallVec;
 use storage::Records;
 
 use super::{EncodedResponse, cluster_view::NodeAddress};
@@ -75,6 +76,8 @@ pub(crate) struct FetchResponseData {
 /// Builds a Fetch response from encoded protocol fields and record chunks, in order.
 struct FetchResponseWriter {
     response: EncodedResponse,
+    /// The first chunk, once it is complete. It stays mutable, because it begins with the response's length.
+    head: Option<BytesMut>,
     tail: BytesMut,
     flexible: bool,
 }
@@ -88,13 +91,33 @@ impl FetchResponseWriter {
             self.tail.put_i32(records.len() as i32);
         }
         if !records.is_empty() {
+            self.end_chunk();
             let EncodedResponse { chunks, files, .. } = &mut self.response;
-            chunks.push(self.tail.split().freeze());
             match records {
                 Records::Memory(bytes) => chunks.push(bytes),
                 Records::File(range) => files.push((chunks.len(), range)),
             }
         }
+    }
+
+    /// Makes a chunk of the fields that were written since the previous one.
+    fn end_chunk(&mut self) {
+        let fields = self.tail.split();
+        self.response.chunks.push(if self.head.is_some() {
+            fields.freeze()
+        } else {
+            self.head = Some(fields);
+            Bytes::new()
+        });
+    }
+
+    fn finish(mut self) -> EncodedResponse {
+        self.end_chunk();
+        let mut head = self.head.expect("a chunk has ended");
+        let length = head.len() + self.response.size() - 4;
+        head[..4].copy_from_slice(&(length as i32).to_be_bytes());
+        self.response.chunks[0] = head.freeze();
+        self.response
     }
 
     fn array_len(&mut self, len: usize) {
@@ -156,10 +179,11 @@ pub(crate) fn encode(correlation_id: i32, version: i16, fetched: FetchResponseDa
     let session_id = fetched.session.as_ref().map_or(0, FetchSessionReceipt::id);
     let mut out = FetchResponseWriter {
         response: EncodedResponse {
-            chunks: Vec::with_capacity((2 * entries).min(64)),
+            chunks: SmallVec::with_capacity((2 * entries).min(64)),
             fetch_session: fetched.session,
             ..EncodedResponse::default()
         },
+        head: None,
         tail: BytesMut::with_capacity((1 + entries) * FIELD_BYTES),
         flexible,
     };
@@ -205,15 +229,7 @@ pub(crate) fn encode(correlation_id: i32, version: i16, fetched: FetchResponseDa
     } else {
         out.tags(&[]);
     }
-    let FetchResponseWriter {
-        mut response, tail, ..
-    } = out;
-    response.chunks.push(tail.freeze());
-    let length = response.size() - 4;
-    let mut first = BytesMut::from(&response.chunks[0][..]);
-    first[..4].copy_from_slice(&(length as i32).to_be_bytes());
-    response.chunks[0] = first.freeze();
-    response
+    out.finish()
 }
 
 fn encode_partition(out: &mut FetchResponseWriter, version: i16, partition: FetchedPartition) {

@@ -16,6 +16,7 @@ mod frame;
 mod frames;
 mod group_call;
 mod handlers;
+mod in_flight;
 mod known_codes;
 pub mod listener;
 mod login;

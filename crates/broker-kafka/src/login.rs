@@ -372,7 +372,7 @@ impl LoginMessage {
                 bytes.put_i32(token.len() as i32);
                 bytes.put_slice(token);
                 Ok(Some(EncodedResponse {
-                    chunks: vec![bytes.freeze()],
+                    chunks: smallvec::smallvec![bytes.freeze()],
                     ..EncodedResponse::default()
                 }))
             }

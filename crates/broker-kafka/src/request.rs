@@ -6,6 +6,7 @@ use bytes::{BufMut, Bytes, BytesMut};
 use kafka_protocol::protocol::{Encodable, HeaderVersion};
 use parking_lot::Mutex;
 use protocol::ApiKey;
+use smallvec::{SmallVec, smallvec};
 use storage::{FileRange, TransferMode};
 
 use super::rejected_batches::RejectedProduceBatches;
@@ -42,7 +43,7 @@ pub(crate) struct ConnectionState {
 #[derive(Debug, Default)]
 pub(crate) struct EncodedResponse {
     /// The in-memory chunks, in order.
-    pub(crate) chunks: Vec<Bytes>,
+    pub(crate) chunks: SmallVec<[Bytes; 1]>,
     /// The record ranges that are sent directly from segment files, in order. Each has the index of the in-memory chunk
     /// that it precedes.
     pub(crate) files: Vec<(usize, FileRange)>,
@@ -92,23 +93,24 @@ pub(crate) fn encode<M: Encodable>(
     header_version: i16,
     message: &M,
 ) -> Result<EncodedResponse, EncodeError> {
-    let mut bytes = BytesMut::with_capacity(256);
+    let failed = |reason| EncodeError { version, reason };
+    let has_tags = header_version >= 1;
+    let body = message.compute_size(version).unwrap_or_default();
+    // A buffer of the exact size is allocated once, and becomes `Bytes` without another allocation.
+    let mut bytes = BytesMut::with_capacity(8 + usize::from(has_tags) + body);
     bytes.put_i32(0);
     bytes.put_i32(correlation_id);
-    if header_version >= 1 {
+    if has_tags {
         bytes.put_u8(0);
     }
-    message.encode(&mut bytes, version).map_err(|error| EncodeError {
-        version,
-        reason: error.to_string(),
-    })?;
-    let length = i32::try_from(bytes.len() - 4).map_err(|_| EncodeError {
-        version,
-        reason: format!("a response of {} bytes is too large", bytes.len()),
-    })?;
+    message
+        .encode(&mut bytes, version)
+        .map_err(|error| failed(error.to_string()))?;
+    let length = i32::try_from(bytes.len() - 4)
+        .map_err(|_| failed(format!("a response of {} bytes is too large", bytes.len())))?;
     bytes[..4].copy_from_slice(&length.to_be_bytes());
     Ok(EncodedResponse {
-        chunks: vec![bytes.freeze()],
+        chunks: smallvec![bytes.freeze()],
         ..EncodedResponse::default()
     })
 }

@@ -3,7 +3,6 @@
 
 use std::sync::LazyLock;
 use std::{
-    collections::VecDeque,
     future::poll_fn,
     io::{self, IoSlice},
     os::fd::AsFd,
@@ -11,6 +10,7 @@ use std::{
 
 use bytes::{Buf, Bytes};
 use replication::LargeCopyQueue;
+use smallvec::SmallVec;
 use socket2::SockRef;
 use storage::FileRange;
 use tokio::io::{AsyncWrite, AsyncWriteExt, Interest};
@@ -53,14 +53,13 @@ impl<'a> ResponseWriter<'a> {
         if let Some(socket) = stream.plain_socket().filter(|_| corked) {
             SockRef::from(socket).set_tcp_cork(true)?;
         }
-        let (mut chunks, mut written) = (response.chunks.into_iter(), 0);
+        let (mut chunks, mut written) = (response.chunks, 0);
         for (before, range) in response.files {
-            self.write_chunks(stream, chunks.by_ref().take(before - written).collect())
-                .await?;
+            self.write_chunks(stream, &mut chunks[written..before]).await?;
             written = before;
             self.send_file(stream, range).await?;
         }
-        self.write_chunks(stream, chunks.collect()).await?;
+        self.write_chunks(stream, &mut chunks[written..]).await?;
         if let Some(socket) = stream.plain_socket().filter(|_| corked) {
             SockRef::from(socket).set_tcp_cork(false)?;
         }
@@ -73,18 +72,18 @@ impl<'a> ResponseWriter<'a> {
     async fn write_chunks(
         &self,
         stream: &mut (impl AsyncWrite + Unpin),
-        mut chunks: VecDeque<Bytes>,
+        mut chunks: &mut [Bytes],
     ) -> io::Result<()> {
         let mut left: usize = chunks.iter().map(Bytes::len).sum();
         while left > 0 {
             self.bulk.turn(left).await;
             let written = self
-                .unless_stalled(stream.write_vectored(&next_step(&chunks)))
+                .unless_stalled(stream.write_vectored(&next_step(chunks)))
                 .await?;
             if written == 0 {
                 return Err(io::ErrorKind::WriteZero.into());
             }
-            advance(&mut chunks, written);
+            chunks = advance(chunks, written);
             left -= written;
         }
         Ok(())
@@ -102,7 +101,7 @@ impl<'a> ResponseWriter<'a> {
                 // pages into the cache.
                 let read;
                 (read, range) = tokio::task::spawn_blocking(move || (range.read(PAGE), range)).await?;
-                self.write_chunks(stream, [read?].into()).await?;
+                self.write_chunks(stream, &mut [read?]).await?;
             }
         }
         Ok(())
@@ -118,7 +117,7 @@ impl<'a> ResponseWriter<'a> {
     }
 }
 
-fn next_step(chunks: &VecDeque<Bytes>) -> Vec<IoSlice<'_>> {
+fn next_step(chunks: &[Bytes]) -> SmallVec<[IoSlice<'_>; 16]> {
     let mut room = COPY_STEP;
     let slices = chunks
         .iter()
@@ -128,19 +127,23 @@ fn next_step(chunks: &VecDeque<Bytes>) -> Vec<IoSlice<'_>> {
             room -= len;
             (len > 0).then(|| IoSlice::new(&chunk[..len]))
         });
-    let mut step = Vec::with_capacity(chunks.len().min(SLICES_MAX));
+    let mut step = SmallVec::with_capacity(chunks.len().min(SLICES_MAX));
     step.extend(slices.take(SLICES_MAX));
     step
 }
 
-fn advance(chunks: &mut VecDeque<Bytes>, mut bytes: usize) {
-    while let Some(chunk) = chunks.front_mut() {
+/// Frees the chunks that are within the first `bytes`, and returns the rest.
+fn advance(chunks: &mut [Bytes], mut bytes: usize) -> &mut [Bytes] {
+    let mut sent = 0;
+    for chunk in &mut *chunks {
         if bytes < chunk.len() {
-            return chunk.advance(bytes);
+            chunk.advance(bytes);
+            break;
         }
-        bytes -= chunk.len();
-        chunks.pop_front();
+        bytes -= std::mem::take(chunk).len();
+        sent += 1;
     }
+    &mut chunks[sent..]
 }
 
 #[cfg(test)]
@@ -152,7 +155,7 @@ mod tests {
     async fn write(mut stream: impl AsyncWrite + Unpin, chunks: &[Bytes]) -> io::Result<()> {
         let (memory, bulk) = (ClientMemoryPool::new(1 << 30), LargeCopyQueue::default());
         let writer = ResponseWriter::new(&memory, &bulk);
-        writer.write_chunks(&mut stream, chunks.to_vec().into()).await
+        writer.write_chunks(&mut stream, &mut chunks.to_vec()).await
     }
 
     #[tokio::test]

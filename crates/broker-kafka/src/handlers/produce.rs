@@ -9,6 +9,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures::future::Either;
 use kafka_protocol::{
     messages::{
         BrokerId as WireBrokerId, ProduceRequest, ProduceResponse, TopicName as WireTopicName,
@@ -23,6 +24,7 @@ use kafka_protocol::{
 use protocol::{BrokerId, ErrorCode, LeaderEpoch, PartitionIndex, batch::TransactionVersion};
 use replication::{Acks, AppendResult, PendingAppendHandle, merge_hand_offs_of};
 use security::acl::Operation;
+use smallvec::SmallVec;
 use tokio::time::Instant;
 
 use crate::api::KafkaApi;
@@ -42,10 +44,10 @@ pub(crate) const API: KafkaApi = KafkaApi {
     to: 13,
     begin: |request, body| {
         let message = decode(&request, body)?;
-        Ok(Box::pin(async move {
+        Ok(Either::Right(Box::pin(async move {
             let finish: ResponseFuture = Box::pin(begin(request, message).await);
             Ok(finish)
-        }))
+        })))
     },
 };
 
@@ -89,6 +91,9 @@ impl PartitionProduceResult {
         }
     }
 }
+
+/// The topics of a request, of which there is usually one.
+type ProduceTopics = SmallVec<[ProduceTopicEntry; 1]>;
 
 struct ProduceTopicEntry {
     name: WireTopicName,
@@ -227,7 +232,7 @@ async fn begin(
     finish(request, topics, acks, deadline)
 }
 
-fn arrive(request: &RequestContext, topics: Vec<TopicProduceData>) -> Vec<ProduceTopicEntry> {
+fn arrive(request: &RequestContext, topics: Vec<TopicProduceData>) -> ProduceTopics {
     let topics = topics.into_iter().map(|topic| {
         let reference = topic_ref::by_version(request.version >= 13, &topic.name, topic.topic_id);
         let partitions = topic.partition_data.into_iter();
@@ -291,7 +296,7 @@ fn reject_acks(topics: &mut [ProduceTopicEntry], acks: i16) {
 
 async fn finish(
     request: RequestContext,
-    topics: Vec<ProduceTopicEntry>,
+    topics: ProduceTopics,
     acks: Option<Acks>,
     deadline: Instant,
 ) -> Result<Option<EncodedResponse>, FatalRequestError> {

@@ -5,7 +5,11 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use protocol::TopicPartition;
 use replication::{ListenerSubscription, Partition, ProgressListener};
+use smallvec::SmallVec;
 use tokio::sync::Notify;
+
+/// The slots of changed partitions. A wake-up usually finds few.
+pub(crate) type ChangedSlots = SmallVec<[usize; 16]>;
 
 /// The changed partitions of one fetch or fetch session. The owner identifies each partition by a small number, its
 /// slot. A slot is queued at most once.
@@ -36,11 +40,11 @@ impl ChangedPartitionIndexes {
         is_new
     }
 
-    fn take(&mut self) -> Vec<usize> {
+    fn take(&mut self) -> ChangedSlots {
         for &slot in &self.slots {
             self.is_queued[slot] = false;
         }
-        std::mem::take(&mut self.slots)
+        self.slots.drain(..).collect()
     }
 }
 
@@ -57,12 +61,12 @@ impl PartitionChangeQueue {
     }
 
     /// Removes and returns the queued slots. A change after this call queues its slot again.
-    pub(crate) fn take(&self) -> Vec<usize> {
+    pub(crate) fn take(&self) -> ChangedSlots {
         self.state.lock().take()
     }
 
     /// Like [`Self::take`], but waits for a change. Returns `None` once the queue is closed. Cancel safe.
-    pub(crate) async fn next(&self) -> Option<Vec<usize>> {
+    pub(crate) async fn next(&self) -> Option<ChangedSlots> {
         loop {
             self.changed.notified().await;
             let mut state = self.state.lock();
@@ -117,7 +121,7 @@ mod tests {
             change(3);
             assert_eq!(queue.next().now_or_never(), None);
             std::thread::scope(|scope| drop(scope.spawn(|| change(1))));
-            assert_eq!(queue.next().now_or_never(), Some(Some(vec![3, 1])));
+            assert_eq!(queue.next().now_or_never(), Some(Some(smallvec::smallvec![3, 1])));
         });
     }
 }

@@ -13,7 +13,7 @@ use replication::{
 use storage::{Records, TransferMode};
 use tokio::time::Instant;
 
-use super::change_queue::PartitionChangeQueue;
+use super::change_queue::{ChangedSlots, PartitionChangeQueue};
 use super::fetch_request::FetchPartition;
 use crate::clients::memory::{ClientMemoryPool, MemoryReservation, PAGE, SMALLEST_RESPONSE};
 use crate::metric_names;
@@ -138,9 +138,9 @@ pub(super) trait WatchedPartitions {
     /// The partitions to read, in order. The list may only grow.
     fn wanted(&self) -> &[PartitionFetchParams];
 
-    /// The index in [`Self::wanted`] of the partition in `slot`, which is appended if it is not listed yet. `None` if the
-    /// slot is not in use.
-    fn index_of(&mut self, slot: usize) -> Option<usize>;
+    /// The indexes in [`Self::wanted`] of the partitions in `slots`, which are appended if they are not listed yet. Slots
+    /// that are not in use are left out.
+    fn indexes_of(&mut self, slots: ChangedSlots) -> ChangedSlots;
 }
 
 impl WatchedPartitions for &[PartitionFetchParams] {
@@ -148,8 +148,8 @@ impl WatchedPartitions for &[PartitionFetchParams] {
         self
     }
 
-    fn index_of(&mut self, slot: usize) -> Option<usize> {
-        Some(slot)
+    fn indexes_of(&mut self, slots: ChangedSlots) -> ChangedSlots {
+        slots
     }
 }
 
@@ -183,11 +183,8 @@ pub(super) async fn read_watched(
                 gathering.stale |= gathering.total > 0;
                 break;
             };
-            let mut moved: Vec<usize> = slots
-                .into_iter()
-                .filter_map(|slot| partitions.index_of(slot))
-                .collect();
-            moved.retain(|&index| index < gathering.parts.len());
+            let mut moved = partitions.indexes_of(slots);
+            moved.retain(|&mut index| index < gathering.parts.len());
             moved.sort_unstable();
             gathering.read_moved(partitions.wanted(), &moved).await;
             gathering.read_new(partitions.wanted()).await;

@@ -30,7 +30,7 @@ pub use cache::{
     FetchSessionCache, FetchSessionLease, FetchSessionReceipt, FetchSessionRequest, FetchSessionUse,
 };
 
-use super::change_queue::PartitionChangeQueue;
+use super::change_queue::{ChangedSlots, PartitionChangeQueue};
 use super::fetch_request::{FetchPartition, FetchTopic, TopicRef};
 use super::read::{
     self, ConsumerReadReplicaPolicy, FetchLimits, PartitionFetchParams, PartitionReadResult,
@@ -252,7 +252,7 @@ impl FetchSession {
 
     /// Records what the previous response told the client, and queues the partitions that must be read again.
     fn confirm_last_response(&mut self) {
-        let mut outcomes = std::mem::take(&mut self.last_outcomes).into_iter();
+        let mut outcomes = self.last_outcomes.drain(..);
         // The preferred read replica depends on the fetch offset.
         let selects_replicas = self
             .conditions
@@ -402,11 +402,9 @@ impl FetchSession {
             session: self,
             resolver,
             transfer,
-            wanted: Vec::with_capacity(slots.len()),
+            wanted: Vec::new(),
         };
-        for slot in slots {
-            reading.index_of(slot);
-        }
+        reading.indexes_of(slots);
         let found = read::read_watched(&mut reading, &changes, limits, memory).await;
         let wanted = reading.wanted;
         self.last_outcomes.reserve_exact(found.len());
@@ -442,6 +440,13 @@ impl<R: FetchTopicAndReplicaLookup> WatchedPartitions for FetchSessionPartitionR
         &self.wanted
     }
 
+    fn indexes_of(&mut self, slots: ChangedSlots) -> ChangedSlots {
+        self.wanted.reserve(slots.len());
+        slots.into_iter().filter_map(|slot| self.index_of(slot)).collect()
+    }
+}
+
+impl<R: FetchTopicAndReplicaLookup> FetchSessionPartitionRead<'_, R> {
     fn index_of(&mut self, slot: usize) -> Option<usize> {
         let (session, resolver) = (&mut *self.session, self.resolver);
         let partition = session.slots[slot].as_mut()?;

@@ -203,14 +203,14 @@ fn only_partitions_that_are_not_idle_are_read_again() {
         is_idle: slot != 7,
         caught_up_at: None,
     };
-    session.last_read = session.changes.take();
+    session.last_read = session.changes.take().to_vec();
     session.last_outcomes = (0..1000).map(outcome).collect();
     session.update(&listed(500..501), &[]);
-    session.last_read = session.changes.take();
+    session.last_read = session.changes.take().to_vec();
     assert_eq!(session.last_read, [7, 500]);
     // That request was abandoned before it had a response.
     session.update(&[], &[]);
-    assert_eq!(session.changes.take(), [7, 500]);
+    assert_eq!(session.changes.take()[..], [7, 500]);
 }
 
 #[test]
@@ -224,7 +224,7 @@ fn a_partition_is_not_read_again_only_to_find_that_its_consumer_has_caught_up() 
         is_idle: false,
         caught_up_at: Some(Offset(9)),
     };
-    session.last_read = session.changes.take();
+    session.last_read = session.changes.take().to_vec();
     session.last_outcomes = vec![outcome; 6];
     // Partition 1 has new records, and partition 5 is not listed.
     session.changes.push(1);
@@ -237,5 +237,5 @@ fn a_partition_is_not_read_again_only_to_find_that_its_consumer_has_caught_up() 
     partitions[3].current_leader_epoch = Some(protocol::LeaderEpoch(7));
     partitions[4].last_fetched_epoch = Some(protocol::LeaderEpoch(7));
     session.update(&topics, &[]);
-    assert_eq!(session.changes.take(), [1, 2, 3, 4, 5]);
+    assert_eq!(session.changes.take()[..], [1, 2, 3, 4, 5]);
 }

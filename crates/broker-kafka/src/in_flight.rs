@@ -1,0 +1,195 @@
+//! Starts a connection's requests, and accounts for each one's memory, metrics and quotas until its response is ready.
+
+use std::future::{poll_fn, ready};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use futures::future::BoxFuture;
+use kafka_protocol::protocol::StrBytes;
+use protocol::ApiKey;
+use storage::TransferMode;
+
+use super::api::KafkaApi;
+use super::dispatch::{FatalRequestError, ResponseFuture, ValidatedRequestFrame};
+use super::request::ConnectionState;
+use super::throttle::ThrottledRequest;
+use super::{EncodedResponse, RequestContext, dispatch, throttle};
+use broker::clients::caller::{Caller, ClientConnection, QuotaViolationPolicy};
+use broker::clients::memory::MemoryReservation;
+use broker::clients::quotas::{ClientQuotas, RequestQuotaUsage};
+use broker::service::CallerScopedBrokerService;
+use broker::serving_node::ServingNode;
+
+/// The result of handling a request: the response to send, if any, and the throttle time.
+pub(super) struct RequestOutcome {
+    pub(super) response: Option<EncodedResponse>,
+    /// The throttle time for exceeding a quota.
+    pub(super) throttle_time: Duration,
+}
+
+/// A request whose response is pending. Dropping it releases the request's memory.
+pub(super) struct InFlightRequest {
+    /// The size of the request's body.
+    pub(super) bytes: usize,
+    pending: PendingOutcome,
+    /// The API and the start time, if the request counts in the metrics.
+    started: Option<(&'static KafkaApi, Instant)>,
+    _memory: MemoryReservation,
+}
+
+enum PendingOutcome {
+    WithoutQuotas(ResponseFuture),
+    WithQuotas(BoxFuture<'static, Result<RequestOutcome, FatalRequestError>>),
+}
+
+impl InFlightRequest {
+    /// A request that has no handler, and whose response is already known.
+    pub(super) fn ready(response: EncodedResponse) -> Self {
+        Self {
+            bytes: 0,
+            pending: PendingOutcome::WithoutQuotas(Box::pin(ready(Ok(Some(response))))),
+            started: None,
+            _memory: MemoryReservation::default(),
+        }
+    }
+
+    /// Waits for the response, and records the request's metrics. It is cancel-safe, and may complete only once.
+    pub(super) async fn outcome(&mut self) -> Result<RequestOutcome, FatalRequestError> {
+        let outcome = match &mut self.pending {
+            PendingOutcome::WithoutQuotas(response) => response.await.map(|response| RequestOutcome {
+                response,
+                throttle_time: Duration::ZERO,
+            }),
+            PendingOutcome::WithQuotas(outcome) => outcome.await,
+        };
+        if let Some((api, began)) = self.started {
+            api.record_request(began.elapsed());
+        }
+        outcome
+    }
+}
+
+/// Starts the requests of one connection.
+pub(super) struct RequestStarter {
+    transfer: TransferMode,
+    connection: Arc<ConnectionState>,
+    /// The previous request's client id. Clients rarely change it, so their requests share one copy.
+    client_id: StrBytes,
+}
+
+impl RequestStarter {
+    pub(super) fn new(transfer: TransferMode) -> Self {
+        Self {
+            transfer,
+            connection: Arc::default(),
+            client_id: StrBytes::default(),
+        }
+    }
+
+    /// Starts a request, which holds `memory` until its response is ready. The returned future does the work that must
+    /// finish before the connection's next request starts, such as a Produce request's appends.
+    pub(super) fn start(
+        &mut self,
+        node: &ServingNode,
+        client: &Arc<ClientConnection>,
+        checked: ValidatedRequestFrame,
+        memory: MemoryReservation,
+    ) -> Result<impl Future<Output = Result<InFlightRequest, FatalRequestError>> + use<>, FatalRequestError>
+    {
+        let ValidatedRequestFrame {
+            api,
+            version,
+            correlation_id,
+            client_id,
+            body,
+        } = checked;
+        if matches!(node, ServingNode::Controller(_)) && !api.is_on_controllers() {
+            return Err(FatalRequestError::BrokersOnly(api.key));
+        }
+        let client_id = client_id.unwrap_or_default();
+        if self.client_id.as_str() != client_id {
+            self.client_id = StrBytes::from_string(client_id);
+        }
+        let caller = Caller {
+            connection: Arc::clone(client),
+            client_id: self.client_id.clone(),
+            quota_policy: quota_policy(api.key, version),
+        };
+        let charged = node.quotas().are_set().then(|| (node.clone(), caller.clone()));
+        let request = RequestContext {
+            service: CallerScopedBrokerService::on(node.clone(), caller),
+            key: api.key,
+            transfer: self.transfer,
+            connection: Arc::clone(&self.connection),
+            version,
+            correlation_id,
+        };
+        let responded = ThrottledRequest {
+            api: api.key,
+            version,
+            correlation_id,
+        };
+        let (bytes, began) = (body.len(), Instant::now());
+        let starting = dispatch::begin(api, request, body)?;
+        Ok(async move {
+            let response = starting.await?;
+            let pending = match charged {
+                Some((node, caller)) => PendingOutcome::WithQuotas(Box::pin(async move {
+                    within_quotas(node.quotas(), &caller, responded, bytes, response).await
+                })),
+                None => PendingOutcome::WithoutQuotas(response),
+            };
+            Ok(InFlightRequest {
+                bytes,
+                pending,
+                started: Some((api, began)),
+                _memory: memory,
+            })
+        })
+    }
+}
+
+/// Chooses how a request that exceeds the controller mutation quota is handled. Only request versions that support
+/// `THROTTLING_QUOTA_EXCEEDED` are rejected with it (KIP-599); older ones are throttled.
+fn quota_policy(api: ApiKey, version: i16) -> QuotaViolationPolicy {
+    match (api, version) {
+        (ApiKey::CreateTopics, ..6) | (ApiKey::DeleteTopics, ..5) | (ApiKey::CreatePartitions, ..3) => {
+            QuotaViolationPolicy::Delay
+        }
+        _ => QuotaViolationPolicy::Reject,
+    }
+}
+
+/// Awaits the response and charges the request to the client's quotas.
+async fn within_quotas(
+    quotas: &ClientQuotas,
+    caller: &Caller,
+    responded: ThrottledRequest,
+    request_bytes: usize,
+    mut pending: ResponseFuture,
+) -> Result<RequestOutcome, FatalRequestError> {
+    let mut busy = Duration::ZERO;
+    let mutation_throttle_time = quotas.mutation_throttle_time(caller, responded.api);
+    let response = poll_fn(|context| {
+        let began = Instant::now();
+        let polled = pending.as_mut().poll(context);
+        busy += began.elapsed();
+        polled
+    })
+    .await?;
+    let given = quotas.settle(
+        caller,
+        RequestQuotaUsage {
+            api: responded.api,
+            request_bytes,
+            response_bytes: response.as_ref().map(EncodedResponse::size),
+            busy,
+            mutation_throttle_time,
+        },
+    );
+    let response = response.map(|response| throttle::notify(responded, response, given));
+    Ok(RequestOutcome {
+        response: response.transpose()?,
+        throttle_time: given.wait(),
+    })
+}
