@@ -34,7 +34,7 @@ enum ClientMetricsCommand {
         /// How often clients push, such as 30s. Default: 5m.
         #[arg(long, value_name = "DURATION", value_parser = timestamp::duration)]
         interval: Option<i64>,
-        /// Only the clients that match, such as client_id=billing-.*. Can be repeated.
+        /// Only the clients that match, such as client_id=billing-.*. Can be repeated for different keys.
         #[arg(long = "match", value_name = "KEY=PATTERN")]
         patterns: Vec<String>,
     },

@@ -10,7 +10,7 @@ use protocol::records::{DecompressionLimits, RecordIterator, RequiredOffsetDelta
 use protocol::{BrokerId, TopicName};
 use rdkafka::Timestamp;
 use rdkafka::message::{Header, OwnedHeaders, OwnedMessage};
-use tokio::io::{Interest, Ready};
+use tokio::io::Interest;
 use tokio::net::unix::pipe;
 use tokio::runtime::Runtime;
 use tokio_util::sync::CancellationToken;
@@ -23,6 +23,8 @@ use crate::printable::eprint_line;
 use crate::signals;
 
 const MAX_FETCH_RECORDS: u64 = 500;
+/// A quarter of the shortest lock duration.
+const SLOW_PRINTING: Duration = Duration::from_millis(250);
 /// The pause after a round of fetches without records.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// Leaders are fetched from in turn, so an idle one must not hold a fetch for long.
@@ -62,6 +64,7 @@ pub(super) fn consume(args: &ConsumeArgs, group: &str, format: RecordFormat) -> 
         log_limiter: ErrorRateLimiter::default(),
         limit: args.count.unwrap_or(u64::MAX),
         printed: 0,
+        fetch_records: 1,
     };
     let outcome = member.run(args.exit, &stop);
     let PrintingMember {
@@ -77,15 +80,37 @@ pub(super) fn consume(args: &ConsumeArgs, group: &str, format: RecordFormat) -> 
     Ok(printed)
 }
 
-/// Whether the reader of standard output has gone. Files cannot be polled, and count as open, as does a full pipe.
-async fn is_output_closed() -> bool {
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum OutputState {
+    /// Files cannot be polled, and are always writable.
+    Writable,
+    /// The pipe's reader is behind.
+    Full,
+    /// The pipe's reader has gone.
+    Closed,
+}
+
+async fn output_state() -> OutputState {
     let output = std::io::stdout().as_fd().try_clone_to_owned();
     // The checked constructor would make standard output non-blocking.
     let Ok(output) = output.and_then(pipe::Sender::from_owned_fd_unchecked) else {
-        return false;
+        return OutputState::Writable;
     };
-    let writable = tokio::time::timeout(FETCH_WAIT, output.ready(Interest::WRITABLE)).await;
-    writable.is_ok_and(|ready| ready.is_ok_and(Ready::is_write_closed))
+    match tokio::time::timeout(FETCH_WAIT, output.ready(Interest::WRITABLE)).await {
+        Ok(Ok(ready)) if ready.is_write_closed() => OutputState::Closed,
+        Ok(_) => OutputState::Writable,
+        Err(_) => OutputState::Full,
+    }
+}
+
+/// The size of the next fetch, after printing the last one took `printing`. Records that are not printed within their
+/// lock duration are delivered again, so a slow reader gets few at a time.
+fn next_fetch_records(records: u64, printing: Duration) -> u64 {
+    if printing > SLOW_PRINTING {
+        1
+    } else {
+        (2 * records).min(MAX_FETCH_RECORDS)
+    }
 }
 
 struct PrintingMember {
@@ -96,6 +121,7 @@ struct PrintingMember {
     log_limiter: ErrorRateLimiter,
     limit: u64,
     printed: u64,
+    fetch_records: u64,
 }
 
 impl PrintingMember {
@@ -127,13 +153,18 @@ impl PrintingMember {
     /// Fetches, prints and accepts. Returns whether the leader responded that it has no records.
     fn poll(&mut self, leader: BrokerId, partitions: &LedPartitions) -> anyhow::Result<bool> {
         // A fetch uses up a delivery of each record, and the group drops a record after its last delivery.
+        let output = self.runtime.block_on(output_state());
         ensure!(
-            !self.runtime.block_on(is_output_closed()),
+            output != OutputState::Closed,
             "standard output was closed after {} records, which count as accepted even if they were not read: \
              use --count to take only a few",
             self.printed
         );
-        let max_records = (self.limit - self.printed).min(MAX_FETCH_RECORDS) as i32;
+        if output == OutputState::Full {
+            self.fetch_records = 1;
+            return Ok(false);
+        }
+        let max_records = (self.limit - self.printed).min(self.fetch_records) as i32;
         let fetched = self
             .runtime
             .block_on(self.consumer.fetch(leader, partitions, max_records, FETCH_WAIT));
@@ -143,6 +174,7 @@ impl PrintingMember {
         if acquired.is_empty() {
             return Ok(true);
         }
+        let began = Instant::now();
         acquired
             .iter()
             .try_for_each(|batches| self.print(batches).with_context(|| batches.partition.to_string()))
@@ -150,6 +182,7 @@ impl PrintingMember {
             .context(
                 "a delivery failed, and the group drops a record after share.delivery.count.limit deliveries",
             )?;
+        self.fetch_records = next_fetch_records(self.fetch_records, began.elapsed());
         if let Err(error) = self.runtime.block_on(self.consumer.accept(leader, &acquired)) {
             eprint_line!("ottla: printed records may be delivered again: {error}");
         }
@@ -220,5 +253,17 @@ impl PrintingMember {
             }
         }
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn fetches_grow_for_a_fast_reader_and_shrink_for_a_slow_one() {
+        let after = |records, millis| next_fetch_records(records, Duration::from_millis(millis));
+        assert_eq!([after(1, 0), after(256, 10), after(500, 10)], [2, 500, 500]);
+        assert_eq!([after(500, 30_000), after(1, 300)], [1, 1]);
     }
 }
