@@ -7,7 +7,7 @@
 //! A torn last group was never acknowledged, and is ignored. A missing file, or a missing group before the last one, is
 //! damage. It is not known whose entries it held, so every log with a token of that journal is marked as having lost records.
 //! Tokens are removed before their journal is, so the same applies to a token whose journal is not in the directory, also if
-//! only a `journal-owner` file names it.
+//! only a `journal-owner` file names it. If nothing but the marker of deferred writes is left, every log is marked.
 //!
 //! A journal that could not be replayed completely is kept, and every startup tries it again.
 
@@ -100,8 +100,9 @@ pub(crate) fn replay(
     let is_kept = |journal| is_kept(dir, journal);
     let mut journals: BTreeMap<JournalId, Vec<Member>> =
         files.iter().map(|file| (file.journal(), Vec::new())).collect();
-    for log in logs {
-        let members = match memberships(&log, |journal| inputs.is_clean && !is_kept(journal)) {
+    let logs: Vec<_> = logs.collect();
+    for log in &logs {
+        let members = match memberships(log, |journal| inputs.is_clean && !is_kept(journal)) {
             // Nothing can be replayed, and only this log will fail to open.
             Err(_) if files.is_empty() => continue,
             listed => listed?,
@@ -109,6 +110,18 @@ pub(crate) fn replay(
         for member in members {
             journals.entry(member.token.journal()).or_default().push(member);
         }
+    }
+    let mut vanished = file::list_deferred(dir)?;
+    vanished.retain(|&journal| !inputs.is_clean && !journals.contains_key(&journal));
+    if !vanished.is_empty() {
+        tracing::error!(
+            dir = %dir.display(), logs = logs.len(),
+            "the journal and its tokens are missing; every log is reported as having lost records"
+        );
+        logs.iter().try_for_each(|log| loss::note(log))?;
+        vanished
+            .into_iter()
+            .try_for_each(|journal| file::remove_all(dir, journal))?;
     }
     // If copies have brought several journals together, it is unknown which is the newest.
     let is_new = |journal: JournalId| dir.join(journal.list_file_name()).exists() && !is_kept(journal);
@@ -137,13 +150,15 @@ fn is_kept(dir: &Path, journal: JournalId) -> bool {
     dir.join(journal.kept_file_name()).exists()
 }
 
-/// Removes the `journal-owner` files that outlived their token and their journal, so that no later startup reports them
-/// as a loss. Call it only after a clean shutdown, or after a run of a version that replays without removing them.
-pub(crate) fn remove_obsolete_owners(
-    dir: &Path,
-    logs: impl Iterator<Item = PathBuf>,
-) -> Result<(), StorageError> {
+/// Removes the `journal-owner` files and markers that outlived their tokens and their journal, so that no later startup
+/// reports them as a loss. Call it only after a clean shutdown, or after a run of a version that replays without removing them.
+pub(crate) fn remove_leftovers(dir: &Path, logs: impl Iterator<Item = PathBuf>) -> Result<(), StorageError> {
     let journals: BTreeSet<_> = file::list(dir)?.iter().map(|file| file.journal()).collect();
+    for journal in file::list_deferred(dir)? {
+        if !journals.contains(&journal) && !is_kept(dir, journal) {
+            file::remove_all(dir, journal)?;
+        }
+    }
     let is_obsolete = |log: &PathBuf| {
         owner::load(log).is_some_and(|owner::JournalOwner { token, .. }| {
             !journals.contains(&token.journal())
@@ -255,6 +270,7 @@ fn replay_one(
     let is_kept = is_damaged && !members.is_empty() || has_unclaimed || fitted.contains(&false);
     if is_kept {
         disk::create(&dir.join(journal.kept_file_name()))?;
+        disk::remove(&dir.join(journal.deferred_file_name()))?;
         disk::sync_dir(dir)?;
     }
     for_all_then_sync(dir, members, |member, sync| {

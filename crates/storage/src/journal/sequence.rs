@@ -13,10 +13,12 @@ use super::format::JournalId;
 use crate::error::StorageError;
 use crate::fs::disk;
 
-/// A journal's sequence file, which is created by the first write.
+/// A journal's sequence file, which the first write creates together with the marker of deferred writes.
 #[derive(Debug)]
 pub(super) struct SequenceFile {
     path: PathBuf,
+    /// See [`JournalId::deferred_file_name`].
+    deferred_marker: PathBuf,
     file: Option<File>,
 }
 
@@ -24,13 +26,15 @@ impl SequenceFile {
     pub(super) fn new(dir: &Path, journal: JournalId) -> Self {
         Self {
             path: dir.join(journal.sequence_file_name()),
+            deferred_marker: dir.join(journal.deferred_file_name()),
             file: None,
         }
     }
 
     /// Records that the group with this sequence is synced.
     pub(super) fn write(&mut self, sequence: u64) -> Result<(), StorageError> {
-        let file = self.file.take().map_or_else(|| disk::create(&self.path), Ok)?;
+        let create = || disk::create(&self.deferred_marker).and_then(|_| disk::create(&self.path));
+        let file = self.file.take().map_or_else(create, Ok)?;
         let bytes = (u128::from(sequence) << 64 | u128::from(!sequence)).to_be_bytes();
         disk::write_at(self.file.insert(file), &self.path, &mut [IoSlice::new(&bytes)], 0)
     }

@@ -44,6 +44,8 @@ pub(super) struct LogJournalState {
     membership: Mutex<Option<JournaledLogProgress>>,
     /// Whether `membership` is set. Appends read this without the lock, because they are correct with either answer.
     has_token: AtomicBool,
+    /// Whether the log was opened with the owner file of a kept journal, and has not changed since.
+    awaits_kept_journal: AtomicBool,
     /// Whether the next direct flush joins the journal.
     wants_to_join: AtomicBool,
     /// The bytes that were appended since a flush or a group commit last began.
@@ -115,6 +117,29 @@ impl Log {
     pub(crate) fn use_journal(&self, journal: Arc<Journal>) {
         let first = self.journal.journal.set(journal).is_ok();
         debug_assert!(first, "a log's parent directory never changes");
+        let has_owner = owner::may_exist(&self.files.dir());
+        self.journal
+            .awaits_kept_journal
+            .store(has_owner, Ordering::Relaxed);
+    }
+
+    /// Whether the log must call [`Log::leave_kept_journal`] before it changes. Not blocking.
+    pub(super) fn awaits_kept_journal(&self) -> bool {
+        self.journal.awaits_kept_journal.load(Ordering::Relaxed)
+    }
+
+    /// Durably gives up the entries of a kept journal. They could fit the changed log by chance, and a later startup would
+    /// then bring back records that an election has discarded.
+    pub(super) fn leave_kept_journal(&self, _writer: &LogWriterState) -> Result<(), StorageError> {
+        // A new token has replaced the owner file.
+        if self.awaits_kept_journal() && self.token().is_none() {
+            let dir = self.files.dir();
+            owner::remove(&dir)
+                .and_then(|()| disk::sync_dir(&dir))
+                .inspect_err(|error| self.note_error(error))?;
+        }
+        self.journal.awaits_kept_journal.store(false, Ordering::Relaxed);
+        Ok(())
     }
 
     /// The journal, if it is enabled and the log syncs before it acknowledges. Not blocking.
@@ -380,6 +405,7 @@ impl Log {
     pub(super) fn lock_writer_outside_journal(&self) -> Result<MutexGuard<'_, LogWriterState>, StorageError> {
         let writer = self.writer.lock();
         if self.token().is_none() {
+            self.leave_kept_journal(&writer)?;
             return Ok(writer);
         }
         drop(writer);

@@ -64,6 +64,10 @@ impl Log {
         batches: &[PendingBatch],
         mode: AppendMode,
     ) -> Result<AppendInfo, AppendError> {
+        if self.awaits_kept_journal() {
+            mode.check_may_block()?;
+            self.leave_kept_journal(writer)?;
+        }
         let (first, last) = (&batches[0], &batches[batches.len() - 1]);
         let len = (last.range.end - first.range.start) as u64;
         let (mut active, config) = (self.active(), self.config.load());

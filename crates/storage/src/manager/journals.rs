@@ -62,10 +62,10 @@ impl DataDirectory {
             .chain(with_suffix(listing, DirectorySuffix::Future))
     }
 
-    /// See [`replay::remove_obsolete_owners`]. A file that stays can cause a false report of a loss, but loses nothing.
-    pub(super) fn remove_obsolete_journal_owners(&self, listing: &DirectoryListing) {
-        if let Err(error) = replay::remove_obsolete_owners(self.path(), self.live_log_dirs(listing)) {
-            tracing::warn!(%error, "cannot remove obsolete journal-owner files");
+    /// See [`replay::remove_leftovers`]. A file that stays can cause a false report of a loss, but loses nothing.
+    pub(super) fn remove_journal_leftovers(&self, listing: &DirectoryListing) {
+        if let Err(error) = replay::remove_leftovers(self.path(), self.live_log_dirs(listing)) {
+            tracing::warn!(%error, "cannot remove the files that an earlier journal left");
         }
     }
 

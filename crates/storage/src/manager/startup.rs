@@ -271,7 +271,7 @@ impl LogManager {
         return_identified(home, &mut listing);
         let mut checkpoints = home.read_checkpoints();
         if found.clean.is_some() || found.is_after_older_version {
-            home.remove_obsolete_journal_owners(&listing);
+            home.remove_journal_leftovers(&listing);
         }
         let replayed_bytes = match home.replay_journal(&listing, &mut checkpoints, found.clean.is_some()) {
             Ok(bytes) => bytes,

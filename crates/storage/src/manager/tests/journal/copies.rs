@@ -118,6 +118,34 @@ fn a_journal_that_was_removed_with_its_tokens_is_reported_once() {
 }
 
 #[test]
+fn a_journal_of_which_only_the_marker_of_deferred_writes_is_left_is_reported_once() {
+    let fixture = with_only_owner_files();
+    for log in &fixture.logs {
+        remove(&save(&log.dir(), "journal"));
+    }
+    let (dir, manager, report) = fixture.crash();
+    assert_eq!(report.damaged.len(), 2);
+    manager.losses_are_known().expect("notes");
+    drop(manager);
+    assert_eq!(open(dir.path()).1.damaged, []);
+}
+
+#[test]
+fn a_kept_journal_does_not_extend_a_log_that_was_replicated_again() {
+    let fixture = after_power_loss();
+    let (id, first) = (fixture.ids[0], fs::read(fixture.segment(0)).expect("read"));
+    remove(&save(&fixture.logs[0].dir(), ".log"));
+    let (dir, manager, _) = fixture.crash();
+    let log = manager.get(id).expect("opens");
+    log.truncate_fully_and_start_at(Offset::ZERO).expect("resets");
+    log.append_as_follower(first.into()).expect("appends");
+    manager.close(None);
+    drop((log, manager));
+    let (manager, _) = open(dir.path());
+    assert_eq!(manager.get(id).expect("opens").log_end_offset(), Offset(1));
+}
+
+#[test]
 fn owner_files_that_an_older_version_left_are_no_loss() {
     let fixture = with_only_owner_files();
     let epoch = crate::format::properties::render_checked(&[("broker.epoch", "7".to_owned())]);
