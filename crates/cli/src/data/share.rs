@@ -103,11 +103,11 @@ async fn output_state() -> OutputState {
     }
 }
 
-/// The size of the next fetch, after printing the last one took `printing`. Records that are not printed within their
-/// lock duration are delivered again, so a slow reader gets few at a time.
-fn next_fetch_records(records: u64, printing: Duration) -> u64 {
-    if printing > SLOW_PRINTING {
-        1
+/// The size of the next fetch from `records`, the size of the last one. Records that are not printed within their lock
+/// duration are delivered again, so fetches grow only while the reader of `output` has taken everything.
+fn next_fetch_records(records: u64, output: impl AsFd) -> u64 {
+    if rustix::io::ioctl_fionread(output).is_ok_and(|unread| unread > 0) {
+        records.div_ceil(2)
     } else {
         (2 * records).min(MAX_FETCH_RECORDS)
     }
@@ -182,10 +182,15 @@ impl PrintingMember {
             .context(
                 "a delivery failed, and the group drops a record after share.delivery.count.limit deliveries",
             )?;
-        self.fetch_records = next_fetch_records(self.fetch_records, began.elapsed());
+        let was_slow = began.elapsed() > SLOW_PRINTING;
         if let Err(error) = self.runtime.block_on(self.consumer.accept(leader, &acquired)) {
             eprint_line!("ottla: printed records may be delivered again: {error}");
         }
+        self.fetch_records = if was_slow {
+            1
+        } else {
+            next_fetch_records(self.fetch_records, std::io::stdout())
+        };
         Ok(false)
     }
 
@@ -258,12 +263,21 @@ impl PrintingMember {
 
 #[cfg(test)]
 mod tests {
+    use std::io::Write;
+
     use super::*;
 
     #[test]
-    fn fetches_grow_for_a_fast_reader_and_shrink_for_a_slow_one() {
-        let after = |records, millis| next_fetch_records(records, Duration::from_millis(millis));
-        assert_eq!([after(1, 0), after(256, 10), after(500, 10)], [2, 500, 500]);
-        assert_eq!([after(500, 30_000), after(1, 300)], [1, 1]);
+    fn fetches_grow_only_while_the_pipe_is_drained() {
+        let (_reader, mut pipe) = std::io::pipe().expect("a pipe");
+        assert_eq!(
+            [1, 256, 500].map(|records| next_fetch_records(records, &pipe)),
+            [2, 500, 500]
+        );
+        pipe.write_all(b"unread").expect("the pipe has room");
+        assert_eq!(
+            [1, 500].map(|records| next_fetch_records(records, &pipe)),
+            [1, 250]
+        );
     }
 }
