@@ -65,7 +65,7 @@ def parse() -> argparse.Namespace:
     parser.add_argument("--base-port", type=int, default=15092, metavar="PORT")
     parser.add_argument("--out", type=Path, metavar="DIR", help="where to write results.json, tables.md and run.log")
     parser.add_argument("--from", dest="earlier", type=Path, metavar="DIR", help="measure nothing, and use this run's results")
-    parser.add_argument("--publish", action="store_true", help="update docs/benchmarks.md and bench/results/")
+    parser.add_argument("--publish", action="store_true", help="update bench/results/")
     # bench/compare.sh passes these.
     for name in ("--ottla", "--load", "--keyed-load", "--kafka"):
         parser.add_argument(name, type=Path, help=argparse.SUPPRESS)

@@ -1,11 +1,9 @@
 """Tests of the rules that decide what a run may claim. Run `python3 -m unittest bench.compare.headline.test_report`."""
 
-import shutil
 import tempfile
 import unittest
 from pathlib import Path
 
-from ..__main__ import ROOT
 from . import tables
 from .measurements import Run, keyed_row
 from .publish import publish
@@ -81,14 +79,10 @@ class Publishing(unittest.TestCase):
     def test_a_partial_run_replaces_all_earlier_figures(self):
         root = Path(self.enterContext(tempfile.TemporaryDirectory()))
         (root / "bench/results").mkdir(parents=True)
-        (root / "docs").mkdir()
-        page = "docs/benchmarks.md"
-        shutil.copy(ROOT / page, root / page)
         publish(run_of(keyed("ottla", 0.5), keyed("kafka", 1.0)), root)
         publish(run_of(keyed("ottla", 0.6)), root)
-        manual = (root / page).read_text()
+        page = (root / "bench/results/headline.md").read_text()
         self.assertEqual(
-            [line for line in manual.splitlines() if line.startswith("| Keyed, 12 ")],
+            [line for line in page.splitlines() if line.startswith("| Keyed, 12 ") and "cores" in line],
             ["| Keyed, 12 partitions | 1,000 / – | 2.5 / – | 0.60 / – cores | 5.0 / – | 20 / – | Kafka not measured |"],
         )
-        self.assertTrue(manual.endswith((ROOT / page).read_text()[-200:]))
