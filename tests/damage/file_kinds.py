@@ -16,7 +16,7 @@ BROKER_FILES = {
     "topic-id-checkpoint", "*.journal", "*.journal-files", "clean-shutdown", "closed-segments", "last-boot", "last-broker-epoch",
     "*.journal-sequence", "registering", "applied-metadata", "last-metadata", "accepted-recovery", "quorum-voters",
     "hints/conf", "hints/db", "hints/snap.*", "scrub-progress", "listener-stores", "recovery-point-offset-checkpoint.checked",
-    "log-start-offset-checkpoint.checked", "cleaner-offset-checkpoint.checked", "topic-id-checkpoint.checked", "*.deferred-writes",
+    "log-start-offset-checkpoint.checked", "cleaner-offset-checkpoint.checked", "topic-id-checkpoint.checked", "*.unsynced-writes",
 }  # fmt: skip
 METADATA_LOG_FILES = {
     ".lock", "quorum-state", "backup-quorum-state", "*.log", "*.index", "*.timeindex", "*.summary", "*.snapshot", "*.checkpoint",

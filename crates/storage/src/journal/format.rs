@@ -29,7 +29,7 @@ const GROUP_HEADER_LEN: usize = 36;
 /// The position in a group from which the checksum is computed.
 const CHECKED_FROM: usize = 8;
 const FILE_SUFFIX: &str = ".journal";
-const DEFERRED_SUFFIX: &str = ".deferred-writes";
+const UNSYNCED_SUFFIX: &str = ".unsynced-writes";
 const LIST_SUFFIX: &str = ".journal-files";
 const TOKEN_SUFFIX: &str = ".journal-token";
 
@@ -70,13 +70,13 @@ impl JournalId {
 
     /// The name of the empty file which records that segments may lack this journal's records. It does not contain
     /// "journal", so that it outlasts a removal of the other files by a pattern.
-    pub(crate) fn deferred_file_name(self) -> String {
-        format!("{:08x}{DEFERRED_SUFFIX}", self.0)
+    pub(crate) fn unsynced_marker_name(self) -> String {
+        format!("{:08x}{UNSYNCED_SUFFIX}", self.0)
     }
 
-    pub(crate) fn from_deferred_file_name(name: &str) -> Option<Self> {
-        let id = Self(u32::from_str_radix(name.strip_suffix(DEFERRED_SUFFIX)?, 16).ok()?);
-        (id.deferred_file_name() == name).then_some(id)
+    pub(crate) fn from_unsynced_marker_name(name: &str) -> Option<Self> {
+        let id = Self(u32::from_str_radix(name.strip_suffix(UNSYNCED_SUFFIX)?, 16).ok()?);
+        (id.unsynced_marker_name() == name).then_some(id)
     }
 
     /// The name of the file that lists the journal's files, each on a line with its size.

@@ -184,7 +184,9 @@ impl Journal {
         let mut files = self.space.lock().files();
         files.push(new);
         // A failed write may still have taken effect, so the file is kept for the next attempt.
-        file::write_list(&self.dir, self.id, &files)
+        // The list's sync also makes the marker durable, before the journal can take an entry.
+        disk::create(&self.dir.join(self.id.unsynced_marker_name()))
+            .and_then(|_| file::write_list(&self.dir, self.id, &files))
             .inspect_err(|_| *self.unlisted_file.lock() = Some(new))?;
         self.space.lock().on_allocated(new);
         Ok(())

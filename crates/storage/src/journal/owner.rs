@@ -1,7 +1,7 @@
 //! The `journal-owner` file, which repeats a log's token and names the topic for which it was issued.
 //!
 //! It reveals a token that was lost, or was copied into another topic's directory. It also outlives the token of a
-//! kept journal, so that missing files can be put back until the log changes. It is not synced, because a power loss needs only the token.
+//! kept journal, so that missing files can be put back. It is not synced, because a power loss needs only the token.
 
 use std::path::Path;
 
@@ -40,11 +40,6 @@ pub(super) fn load(log: &Path) -> Option<JournalOwner> {
         token: JournalToken::from_file_name(pairs.get("token")?)?,
         is_other_topic: topics.is_some_and(|(then, now)| !partition_metadata::is_same_topic(then, now)),
     })
-}
-
-/// Whether the log has the file, or may have it.
-pub(crate) fn may_exist(log: &Path) -> bool {
-    log.join(FILE).try_exists().unwrap_or(true)
 }
 
 /// Removes the file without syncing the directory.

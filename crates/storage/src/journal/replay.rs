@@ -7,7 +7,7 @@
 //! A torn last group was never acknowledged, and is ignored. A missing file, or a missing group before the last one, is
 //! damage. It is not known whose entries it held, so every log with a token of that journal is marked as having lost records.
 //! Tokens are removed before their journal is, so the same applies to a token whose journal is not in the directory, also if
-//! only a `journal-owner` file names it. If nothing but the marker of deferred writes is left, every log is marked.
+//! only a `journal-owner` file names it. If the directory has only the marker of unsynced writes left, every log is marked.
 //!
 //! A journal that could not be replayed completely is kept, and every startup tries it again.
 
@@ -41,6 +41,8 @@ pub(crate) struct ReplayReport {
     pub(crate) synced_below: HashMap<PathBuf, Offset>,
     /// The files of the journals that could not be replayed completely.
     pub(crate) kept: Vec<PathBuf>,
+    /// The directories of the logs whose entries did not fit, and which the next startup tries again.
+    pub(crate) waiting: BTreeSet<PathBuf>,
 }
 
 /// An entry and the place of its batches in the journal.
@@ -111,17 +113,20 @@ pub(crate) fn replay(
             journals.entry(member.token.journal()).or_default().push(member);
         }
     }
-    let mut vanished = file::list_deferred(dir)?;
-    vanished.retain(|&journal| !inputs.is_clean && !journals.contains_key(&journal));
+    let mut vanished = file::list_marked_unsynced(dir)?;
+    // Whatever removed a journal's files together with their list may have removed tokens too.
+    vanished.retain(|&journal| {
+        !inputs.is_clean
+            && !is_kept(journal)
+            && !files.iter().any(|file| file.journal() == journal)
+            && !dir.join(journal.list_file_name()).exists()
+    });
     if !vanished.is_empty() {
         tracing::error!(
             dir = %dir.display(), logs = logs.len(),
-            "the journal and its tokens are missing; every log is reported as having lost records"
+            "the journal is missing, and its tokens may be too; every log is reported as having lost records"
         );
         logs.iter().try_for_each(|log| loss::note(log))?;
-        vanished
-            .into_iter()
-            .try_for_each(|journal| file::remove_all(dir, journal))?;
     }
     // If copies have brought several journals together, it is unknown which is the newest.
     let is_new = |journal: JournalId| dir.join(journal.list_file_name()).exists() && !is_kept(journal);
@@ -142,7 +147,15 @@ pub(crate) fn replay(
             replay_one(dir, (journal, &own), members, (is_last_run, inputs), &mut report)?;
         }
     }
+    vanished.into_iter().try_for_each(|journal| keep(dir, journal))?;
     Ok(report)
+}
+
+/// Durably records that the journal's losses are reported, and that its files are needed if they are put back.
+fn keep(dir: &Path, journal: JournalId) -> Result<(), StorageError> {
+    disk::create(&dir.join(journal.kept_file_name()))?;
+    disk::remove(&dir.join(journal.unsynced_marker_name()))?;
+    disk::sync_dir(dir)
 }
 
 /// Whether an earlier startup could not replay the journal completely.
@@ -154,7 +167,7 @@ fn is_kept(dir: &Path, journal: JournalId) -> bool {
 /// reports them as a loss. Call it only after a clean shutdown, or after a run of a version that replays without removing them.
 pub(crate) fn remove_leftovers(dir: &Path, logs: impl Iterator<Item = PathBuf>) -> Result<(), StorageError> {
     let journals: BTreeSet<_> = file::list(dir)?.iter().map(|file| file.journal()).collect();
-    for journal in file::list_deferred(dir)? {
+    for journal in file::list_marked_unsynced(dir)? {
         if !journals.contains(&journal) && !is_kept(dir, journal) {
             file::remove_all(dir, journal)?;
         }
@@ -251,6 +264,7 @@ fn replay_one(
     for (&(member, entries), &fits) in work.iter().zip(&fitted) {
         if !fits && (is_last_run || !member.has_file) {
             waiting.insert((&member.log, member.token));
+            report.waiting.insert(member.log.clone());
         }
         if fits {
             report.bytes += entries.iter().map(|entry| u64::from(entry.len)).sum::<u64>();
@@ -269,9 +283,7 @@ fn replay_one(
     let has_unclaimed = work.len() < contents.entries.len() && (!is_last_run || inputs.lacks_logs);
     let is_kept = is_damaged && !members.is_empty() || has_unclaimed || fitted.contains(&false);
     if is_kept {
-        disk::create(&dir.join(journal.kept_file_name()))?;
-        disk::remove(&dir.join(journal.deferred_file_name()))?;
-        disk::sync_dir(dir)?;
+        keep(dir, journal)?;
     }
     for_all_then_sync(dir, members, |member, sync| {
         let needs_owner = lacks_files && !member.is_stale || waiting.contains(&(&member.log, member.token));

@@ -13,12 +13,10 @@ use super::format::JournalId;
 use crate::error::StorageError;
 use crate::fs::disk;
 
-/// A journal's sequence file, which the first write creates together with the marker of deferred writes.
+/// A journal's sequence file, which is created by the first write.
 #[derive(Debug)]
 pub(super) struct SequenceFile {
     path: PathBuf,
-    /// See [`JournalId::deferred_file_name`].
-    deferred_marker: PathBuf,
     file: Option<File>,
 }
 
@@ -26,15 +24,13 @@ impl SequenceFile {
     pub(super) fn new(dir: &Path, journal: JournalId) -> Self {
         Self {
             path: dir.join(journal.sequence_file_name()),
-            deferred_marker: dir.join(journal.deferred_file_name()),
             file: None,
         }
     }
 
     /// Records that the group with this sequence is synced.
     pub(super) fn write(&mut self, sequence: u64) -> Result<(), StorageError> {
-        let create = || disk::create(&self.deferred_marker).and_then(|_| disk::create(&self.path));
-        let file = self.file.take().map_or_else(create, Ok)?;
+        let file = self.file.take().map_or_else(|| disk::create(&self.path), Ok)?;
         let bytes = (u128::from(sequence) << 64 | u128::from(!sequence)).to_be_bytes();
         disk::write_at(self.file.insert(file), &self.path, &mut [IoSlice::new(&bytes)], 0)
     }

@@ -44,7 +44,7 @@ pub(super) struct LogJournalState {
     membership: Mutex<Option<JournaledLogProgress>>,
     /// Whether `membership` is set. Appends read this without the lock, because they are correct with either answer.
     has_token: AtomicBool,
-    /// Whether the log was opened with the owner file of a kept journal, and has not changed since.
+    /// Whether a kept journal has entries that did not fit the log, and the log has not changed since.
     awaits_kept_journal: AtomicBool,
     /// Whether the next direct flush joins the journal.
     wants_to_join: AtomicBool,
@@ -117,10 +117,11 @@ impl Log {
     pub(crate) fn use_journal(&self, journal: Arc<Journal>) {
         let first = self.journal.journal.set(journal).is_ok();
         debug_assert!(first, "a log's parent directory never changes");
-        let has_owner = owner::may_exist(&self.files.dir());
-        self.journal
-            .awaits_kept_journal
-            .store(has_owner, Ordering::Relaxed);
+    }
+
+    /// Records that a kept journal has entries of this log that did not fit it. Call it before the log changes.
+    pub(crate) fn await_kept_journal(&self) {
+        self.journal.awaits_kept_journal.store(true, Ordering::Relaxed);
     }
 
     /// Whether the log must call [`Log::leave_kept_journal`] before it changes. Not blocking.

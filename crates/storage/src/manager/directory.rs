@@ -60,6 +60,8 @@ pub(super) struct DataDirectory {
     journal: JournalThreads,
     /// The journal files that the startup could not replay completely.
     pub(super) kept_journal_files: Mutex<Vec<PathBuf>>,
+    /// The directories of the logs whose entries in those files did not fit.
+    pub(super) awaiting_kept_journal: Mutex<BTreeSet<PathBuf>>,
     /// The lock file, held while the directory is in use. The kernel releases the lock when the process ends.
     _lock: File,
     /// An open handle of the directory, used to detect by inode that it was replaced.
@@ -248,6 +250,7 @@ impl DataDirectory {
         Ok(Self {
             path: path.to_owned(),
             kept_journal_files: Mutex::default(),
+            awaiting_kept_journal: Mutex::default(),
             journal: JournalThreads::new(Journal::new(path, Arc::clone(&health))?),
             identity: Mutex::new(identity),
             new,

@@ -52,6 +52,9 @@ impl DataDirectory {
     pub(super) fn adopt(&self, log: &Log) {
         log.live_in(Arc::clone(self.health()));
         log.use_journal(Arc::clone(self.journal()));
+        if self.awaiting_kept_journal.lock().contains(&log.dir()) {
+            log.await_kept_journal();
+        }
     }
 
     /// The directories of all logs that are not deleted.
@@ -108,6 +111,7 @@ impl DataDirectory {
             }
         }
         *self.kept_journal_files.lock() = report.kept;
+        *self.awaiting_kept_journal.lock() = report.waiting;
         Ok(report.bytes)
     }
 }

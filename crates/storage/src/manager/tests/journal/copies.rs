@@ -118,7 +118,7 @@ fn a_journal_that_was_removed_with_its_tokens_is_reported_once() {
 }
 
 #[test]
-fn a_journal_of_which_only_the_marker_of_deferred_writes_is_left_is_reported_once() {
+fn a_journal_of_which_only_the_marker_is_left_is_reported_once() {
     let fixture = with_only_owner_files();
     for log in &fixture.logs {
         remove(&save(&log.dir(), "journal"));
@@ -128,6 +128,52 @@ fn a_journal_of_which_only_the_marker_of_deferred_writes_is_left_is_reported_onc
     manager.losses_are_known().expect("notes");
     drop(manager);
     assert_eq!(open(dir.path()).1.damaged, []);
+}
+
+#[test]
+fn a_log_that_lost_its_token_with_the_journal_is_reported_although_another_kept_its_own() {
+    let fixture = Fixture::new(2);
+    assert_eq!(fixture.write("second"), 0);
+    remove(&save(fixture.dir.path(), "journal"));
+    remove(&save(&fixture.logs[0].dir(), "journal"));
+    assert_eq!(fixture.crash().2.damaged.len(), 2);
+}
+
+#[test]
+fn a_journal_that_vanished_with_all_tokens_can_be_put_back() {
+    let fixture = after_power_loss();
+    let id = fixture.ids[0];
+    let saved = [fixture.dir.path(), &fixture.logs[0].dir(), &fixture.logs[1].dir()]
+        .map(|dir| save(dir, "journal"))
+        .concat();
+    remove(&saved);
+    let (dir, manager, _) = fixture.crash();
+    manager.close(None);
+    drop(manager);
+    put_back(&saved);
+    assert!(contains(&open(dir.path()).0.get(id).expect("opens"), "second"));
+}
+
+#[test]
+fn a_log_that_copied_part_of_its_missing_journal_gets_the_rest_when_that_is_put_back() {
+    let fixture = Fixture::new(2);
+    let synced = fs::metadata(fixture.segment(0)).expect("stat").len();
+    assert_eq!(fixture.write("second"), 0);
+    assert!(fixture.logs[0].write_buffered());
+    let second = fs::read(fixture.segment(0))
+        .expect("read")
+        .split_off(synced as usize);
+    assert_eq!(fixture.write("third"), 0);
+    set_len(&fixture.segment(0), synced);
+    let (id, journal) = (fixture.ids[0], save(fixture.dir.path(), JOURNAL));
+    remove(&journal);
+    let (dir, manager, _) = fixture.crash();
+    let log = manager.get(id).expect("opens");
+    log.append_as_follower(second.into()).expect("appends");
+    manager.close(None);
+    drop((log, manager));
+    put_back(&journal);
+    assert!(contains(&open(dir.path()).0.get(id).expect("opens"), "third"));
 }
 
 #[test]
