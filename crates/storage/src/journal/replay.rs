@@ -114,12 +114,11 @@ pub(crate) fn replay(
         }
     }
     let mut vanished = file::list_marked_unsynced(dir)?;
-    // Whatever removed a journal's files together with their list may have removed tokens too.
+    // The tokens tell which logs used a missing journal, unless all of them or its list are gone too.
     vanished.retain(|&journal| {
-        !inputs.is_clean
-            && !is_kept(journal)
-            && !files.iter().any(|file| file.journal() == journal)
-            && !dir.join(journal.list_file_name()).exists()
+        let has_files = files.iter().any(|file| file.journal() == journal);
+        let has_known_logs = journals.contains_key(&journal) && dir.join(journal.list_file_name()).exists();
+        !(inputs.is_clean || is_kept(journal) || has_files || has_known_logs)
     });
     if !vanished.is_empty() {
         tracing::error!(

@@ -140,6 +140,19 @@ fn a_log_that_lost_its_token_with_the_journal_is_reported_although_another_kept_
 }
 
 #[test]
+fn a_journal_of_which_only_the_list_and_the_marker_are_left_is_reported() {
+    let fixture = Fixture::new(2);
+    assert_eq!(fixture.write("second"), 0);
+    let list = save(fixture.dir.path(), ".journal-files");
+    remove(&save(fixture.dir.path(), "journal"));
+    put_back(&list);
+    for log in &fixture.logs {
+        remove(&save(&log.dir(), "journal"));
+    }
+    assert_eq!(fixture.crash().2.damaged.len(), 2);
+}
+
+#[test]
 fn a_journal_that_vanished_with_all_tokens_can_be_put_back() {
     let fixture = after_power_loss();
     let id = fixture.ids[0];
