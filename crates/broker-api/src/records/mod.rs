@@ -324,7 +324,7 @@ impl Records for RecordsService {
 #[cfg(test)]
 mod tests {
     use protocol::grpc::codec::RECORDS_MEMORY;
-    use protocol::grpc::footprint::{DecodedSizeEstimate, footprint};
+    use protocol::grpc::footprint::{DecodedSizeEstimate, exceeds};
     use protocol::grpc::v1::{NewRecord, RecordHeader};
 
     use super::*;
@@ -359,7 +359,7 @@ mod tests {
     fn the_largest_valid_request_passes_the_decoder_limit() {
         let fits = |request: &ProduceRequest| {
             check(request).expect("it is allowed");
-            footprint(&request.encode_to_vec(), ProduceRequest::PARTS) <= RECORDS_MEMORY
+            !exceeds(&request.encode_to_vec(), ProduceRequest::PARTS, RECORDS_MEMORY)
         };
         for headers in 0..=8 {
             let records = (REQUEST_HEADERS / headers.max(1)).min(REQUEST_RECORDS);

@@ -9,7 +9,7 @@ use tonic::Status;
 use tonic::codec::{BufferSettings, Codec, DecodeBuf, Decoder};
 use tonic_prost::{ProstDecoder, ProstEncoder};
 
-use super::footprint::{DecodedSizeEstimate, footprint};
+use super::footprint::{DecodedSizeEstimate, exceeds};
 
 /// The memory limit for the decoded elements of a request to the `Records` gRPC service, in addition to the request's
 /// own bytes. It is twelve times the maximum message size of 4 MiB, and more than a produce request with the maximum
@@ -67,13 +67,11 @@ impl<U: Message + Default + DecodedSizeEstimate> Decoder for BoundedDecoder<U> {
             // tonic buffers the whole message contiguously.
             let bytes = message.chunk();
             debug_assert_eq!(bytes.len(), message.remaining());
-            let taken = footprint(bytes, U::PARTS);
-            if taken > bound {
+            if exceeds(bytes, U::PARTS, bound) {
                 return Err(Status::resource_exhausted(format!(
-                    "the gRPC request has too many elements: its {} bytes would need {} MiB of memory, and the limit \
-                     is {}",
+                    "the gRPC request has too many elements: its {} bytes would need more than {} MiB of memory; \
+                     split it into smaller requests",
                     bytes.len(),
-                    taken >> 20,
                     bound >> 20,
                 )));
             }

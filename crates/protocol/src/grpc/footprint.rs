@@ -29,29 +29,40 @@ pub struct DecodedFieldMemoryCost {
 /// The maximum number of [`DecodedFieldMemoryCost`]s in one message.
 const MAX_PARTS: usize = 16;
 
+/// Whether the elements of `message` would use more than `limit` bytes once it is decoded.
+pub fn exceeds(message: &[u8], parts: &[DecodedFieldMemoryCost], limit: usize) -> bool {
+    footprint(message, parts, limit) > limit
+}
+
 /// The memory that the elements of `message` use once it is decoded, including spare vector capacity. For malformed
 /// input it counts the fields before the error, which the decoder also allocates.
-pub fn footprint(mut message: &[u8], parts: &[DecodedFieldMemoryCost]) -> usize {
+///
+/// Counting stops above `limit`, so that a rejected message takes no longer than the largest one that is accepted.
+fn footprint(mut message: &[u8], parts: &[DecodedFieldMemoryCost], limit: usize) -> usize {
     // The parts are generated at build time, so input cannot trigger this.
     assert!(
         parts.len() <= MAX_PARTS,
         "a message has more than {MAX_PARTS} parts"
     );
     let mut elements = [0_usize; MAX_PARTS];
-    let mut inside = 0_usize;
-    while let Some((number, value)) = next_field(&mut message) {
+    let mut total = 0_usize;
+    while total <= limit
+        && let Some((number, value)) = next_field(&mut message)
+    {
         let Some(at) = parts.iter().position(|part| part.number == number) else {
             continue;
         };
         let part = &parts[at];
-        inside = inside.saturating_add(footprint(value, part.parts));
+        if !value.is_empty() {
+            total = total.saturating_add(footprint(value, part.parts, limit - total));
+        }
+        let before = capacity(elements[at]);
         // A number takes at least one byte. Double the count, because a list that is split over repeated occurrences of
         // a message is merged into one vector, whose capacity can exceed the sum of theirs.
         elements[at] += if part.packed { 2 * value.len().max(1) } else { 1 };
+        total = total.saturating_add((capacity(elements[at]) - before).saturating_mul(part.element));
     }
-    let own = parts.iter().zip(elements);
-    own.map(|(part, count)| capacity(count).saturating_mul(part.element))
-        .fold(inside, usize::saturating_add)
+    total
 }
 
 /// The capacity of a vector after `count` pushes.
@@ -164,7 +175,7 @@ mod tests {
     }
 
     fn told<M: DecodedSizeEstimate>(bytes: &[u8]) -> usize {
-        footprint(bytes, M::PARTS)
+        footprint(bytes, M::PARTS, usize::MAX)
     }
 
     /// Asserts that, if the bytes decode, the message uses no more memory than was estimated.
@@ -260,8 +271,23 @@ mod tests {
         );
         let names = [0x12, 0].repeat(1000);
         let request = ResetGroupOffsetsRequest::PARTS;
-        assert!(footprint(&names, request) >= 1000 * size_of::<AssignedTopic>());
+        assert!(exceeds(&names, request, 1000 * size_of::<AssignedTopic>()));
         assert_eq!(told::<ProduceRequest>(&[0x0a; 100]), 0, "one long name");
+    }
+
+    #[test]
+    fn counting_stops_above_the_limit() {
+        let (empty_records, record) = ([0x12, 0].repeat(1 << 20), size_of::<NewRecord>());
+        assert_eq!(
+            footprint(&empty_records, ProduceRequest::PARTS, 64 * record),
+            128 * record
+        );
+        assert!(!exceeds(
+            &empty_records[..128],
+            ProduceRequest::PARTS,
+            64 * record
+        ));
+        assert!(exceeds(&empty_records[..130], ProduceRequest::PARTS, 64 * record));
     }
 
     #[test]

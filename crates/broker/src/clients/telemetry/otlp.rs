@@ -8,7 +8,7 @@ use std::io::Read;
 use prost::Message;
 use protocol::ErrorCode;
 use protocol::batch::Compression;
-use protocol::grpc::footprint::{DecodedFieldMemoryCost, footprint};
+use protocol::grpc::footprint::{DecodedFieldMemoryCost, exceeds};
 use protocol::records::{self, DecompressionLimits};
 
 use crate::clients::caller::printable;
@@ -85,7 +85,7 @@ pub fn decompress(code: i8, payload: &[u8], limit: usize) -> Result<Vec<u8>, Err
 
 /// Decodes a decompressed payload, and keeps the metrics whose names start with one of `prefixes`. `*` keeps all.
 pub fn decode(plain: &[u8], prefixes: &[String]) -> Result<PushedMetrics, ErrorCode> {
-    if footprint(plain, METRICS_DATA) > MAX_DECODED_BYTES {
+    if exceeds(plain, METRICS_DATA, MAX_DECODED_BYTES) {
         return Err(ErrorCode::TelemetryTooLarge);
     }
     let data = MetricsData::decode(plain).map_err(|_| ErrorCode::InvalidRecord)?;
