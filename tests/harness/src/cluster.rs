@@ -42,6 +42,8 @@ impl Cluster {
             dir: tempfile::tempdir().unwrap(),
         };
         cluster.voters = cluster.voter_list(&cluster.controllers());
+        // Kafka's default. With Ottla's, a busy machine can fence a debug build that no test has disturbed.
+        cluster.set("broker.session.timeout.ms", "9000");
         cluster
     }
 

@@ -18,6 +18,8 @@ use super::Client;
 /// The timeout for a node to become ready, allowing for a busy machine.
 const READY_WITHIN: Duration = Duration::from_secs(60);
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
+/// Keeps a busy machine from fencing the broker. A test that needs a session to expire sets a shorter timeout.
+const LONG_SESSION: &str = "broker.session.timeout.ms=60000";
 
 /// The unit of CPU times in /proc, which is the same on every machine.
 const TICK: Duration = Duration::from_millis(10);
@@ -208,6 +210,7 @@ fn spawn(dir: &Path, port: u16, settings: &[String]) -> Child {
         .arg("--data")
         .arg(dir.join("data"))
         .args(["--port", &port.to_string()])
+        .args(["--set", LONG_SESSION])
         .stdin(Stdio::null())
         .stdout(log.try_clone().expect("a second handle to the log"))
         .stderr(log);

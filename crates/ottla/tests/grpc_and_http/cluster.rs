@@ -44,7 +44,8 @@ impl Cluster {
     }
 
     pub(crate) fn start() -> Self {
-        let first = DevNode::start(&[]);
+        // Some tests wait until a paused broker is fenced.
+        let first = DevNode::start(&["broker.session.timeout.ms=9000"]);
         let voters = format!("1@127.0.0.1:{}", first.address().port() + 10_100);
         let others = harness::Cluster::new(&[2, 3])
             .with(&[("controller.quorum.voters", &voters)])
