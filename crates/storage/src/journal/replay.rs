@@ -7,7 +7,7 @@
 //! A torn last group was never acknowledged, and is ignored. A missing file, or a missing group before the last one, is
 //! damage. It is not known whose entries it held, so every log with a token of that journal is marked as having lost records.
 //! Tokens are removed before their journal is, so the same applies to a token whose journal is not in the directory, also if
-//! only a `journal-owner` file names it. If the directory has only the marker of unsynced writes left, every log is marked.
+//! only a `journal-owner` file names it. If the marker of unsynced writes has outlived all of its files, every log is marked.
 //!
 //! A journal that could not be replayed completely is kept, and every startup tries it again.
 
@@ -114,11 +114,10 @@ pub(crate) fn replay(
         }
     }
     let mut vanished = file::list_marked_unsynced(dir)?;
-    // The tokens tell which logs used a missing journal, unless all of them or its list are gone too.
+    // Whatever removed the journal may have removed tokens too, so those that remain do not tell which logs used it.
     vanished.retain(|&journal| {
         let has_files = files.iter().any(|file| file.journal() == journal);
-        let has_known_logs = journals.contains_key(&journal) && dir.join(journal.list_file_name()).exists();
-        !(inputs.is_clean || is_kept(journal) || has_files || has_known_logs)
+        !(inputs.is_clean || is_kept(journal) || has_files)
     });
     if !vanished.is_empty() {
         tracing::error!(

@@ -124,7 +124,7 @@ impl Log {
         self.journal.awaits_kept_journal.store(true, Ordering::Relaxed);
     }
 
-    /// Whether the log must call [`Log::leave_kept_journal`] before it changes. Not blocking.
+    /// Whether the log must call [`Log::leave_kept_journal`] before an append, and not only before a truncation. Not blocking.
     pub(super) fn awaits_kept_journal(&self) -> bool {
         self.journal.awaits_kept_journal.load(Ordering::Relaxed)
     }
@@ -133,8 +133,8 @@ impl Log {
     /// then bring back records that an election has discarded.
     pub(super) fn leave_kept_journal(&self, _writer: &LogWriterState) -> Result<(), StorageError> {
         // A new token has replaced the owner file.
-        if self.awaits_kept_journal() && self.token().is_none() {
-            let dir = self.files.dir();
+        let dir = self.files.dir();
+        if self.token().is_none() && owner::exists(&dir) {
             owner::remove(&dir)
                 .and_then(|()| disk::sync_dir(&dir))
                 .inspect_err(|error| self.note_error(error))?;

@@ -171,7 +171,7 @@ impl LogManager {
     /// Drops deleted partitions from the checkpoint files before their directories are removed. Otherwise the next
     /// startup would report them as missing. On a full disk the files cannot be written, and the removal proceeds
     /// anyway.
-    fn forget_given_up(&self) {
+    pub(super) fn forget_given_up(&self) {
         for (directory, home) in self.directories.iter().enumerate() {
             if home.has_given_up()
                 && let Err(error) = self.checkpoint_directory(directory)

@@ -402,6 +402,8 @@ impl LogManager {
         let Some(log) = self.strays_where(|log| log.name == name).pop() else {
             return Err(RemoveStrayError::Unknown(name.to_owned()));
         };
+        // Only the stray explains why the checkpoint files list a partition that has no directory.
+        self.forget_given_up();
         self.discard_strays(&log, false)?;
         Ok(log)
     }

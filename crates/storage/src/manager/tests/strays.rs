@@ -128,6 +128,23 @@ fn deleting_a_topic_removes_only_its_own_strays() {
 }
 
 #[test]
+fn a_removed_stray_is_not_missing_after_a_crash() {
+    let dir = tempfile::tempdir().expect("temp dir");
+    let (manager, _) = open(dir.path());
+    let partition = partition(3);
+    append(&create(&manager, partition, "orders"), "a value");
+    manager.checkpoint();
+    manager.mark_stray(partition).expect("put aside");
+    manager.remove_stray(&manager.aside()[0].name).expect("removed");
+    drop(manager);
+    let (manager, _) = open(dir.path());
+    assert_eq!(
+        create(&manager, partition, "orders").log_end_offset(),
+        Offset::ZERO
+    );
+}
+
+#[test]
 fn a_stray_is_removed_by_name() {
     let dir = tempfile::tempdir().expect("temp dir");
     let (manager, partition) = one_aside(dir.path());

@@ -132,11 +132,17 @@ fn a_journal_of_which_only_the_marker_is_left_is_reported_once() {
 
 #[test]
 fn a_log_that_lost_its_token_with_the_journal_is_reported_although_another_kept_its_own() {
-    let fixture = Fixture::new(2);
-    assert_eq!(fixture.write("second"), 0);
-    remove(&save(fixture.dir.path(), "journal"));
-    remove(&save(&fixture.logs[0].dir(), "journal"));
-    assert_eq!(fixture.crash().2.damaged.len(), 2);
+    for has_list in [false, true] {
+        let fixture = Fixture::new(2);
+        assert_eq!(fixture.write("second"), 0);
+        let list = save(fixture.dir.path(), ".journal-files");
+        remove(&save(fixture.dir.path(), "journal"));
+        if has_list {
+            put_back(&list);
+        }
+        remove(&save(&fixture.logs[0].dir(), "journal"));
+        assert_eq!(fixture.crash().2.damaged.len(), 2);
+    }
 }
 
 #[test]
@@ -200,6 +206,27 @@ fn a_kept_journal_does_not_extend_a_log_that_was_replicated_again() {
     log.append_as_follower(first.into()).expect("appends");
     manager.close(None);
     drop((log, manager));
+    let (manager, _) = open(dir.path());
+    assert_eq!(manager.get(id).expect("opens").log_end_offset(), Offset(1));
+}
+
+#[test]
+fn a_journal_that_is_put_back_does_not_undo_a_truncation() {
+    let fixture = Fixture::new(2);
+    assert_eq!(fixture.write("second"), 0);
+    assert!(fixture.logs[0].write_buffered());
+    let (id, journal) = (fixture.ids[0], save(fixture.dir.path(), JOURNAL));
+    remove(&journal);
+    let (dir, manager, _) = fixture.crash();
+    manager.close(None);
+    drop(manager);
+    let (manager, _) = open(dir.path());
+    let log = manager.get(id).expect("opens");
+    assert_eq!(log.log_end_offset(), Offset(2));
+    log.truncate_to(Offset(1)).expect("truncates");
+    manager.close(None);
+    drop((log, manager));
+    put_back(&journal);
     let (manager, _) = open(dir.path());
     assert_eq!(manager.get(id).expect("opens").log_end_offset(), Offset(1));
 }
