@@ -5,21 +5,41 @@
 //! truncated. Committed batches are evicted, because every in-sync follower has them. A follower that lags further
 //! reads from the log.
 
+use std::cell::RefCell;
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 use protocol::batch::{BatchHeader, placed_prefix};
 use protocol::{LeaderEpoch, Offset};
 use smallvec::SmallVec;
 
 /// The maximum total size of a broker's tail caches, which hold each led partition's newest batches.
-const BROKER_BYTES_MAX: usize = 16 << 20;
+const BROKER_BYTES_MAX: usize = 32 << 20;
 /// The maximum size of one partition's tail cache. Followers that keep up lag by less than this.
 const PARTITION_BYTES_MAX: usize = 4 << 20;
 /// The memory that one cached append uses in addition to its batches, in bytes.
 const PIECE_OVERHEAD: usize = 128;
+/// The size of a buffer that consecutive small appends share. Any one of them can keep the whole buffer allocated.
+const SHARED_BUFFER_BYTES: usize = 8 << 10;
+
+/// Copies an append. Small ones share a buffer, which saves two allocations each.
+fn copy_of(bytes: &[u8]) -> BytesMut {
+    thread_local! {
+        static UNUSED: RefCell<BytesMut> = RefCell::default();
+    }
+    if bytes.len() > SHARED_BUFFER_BYTES {
+        return BytesMut::from(bytes);
+    }
+    UNUSED.with_borrow_mut(|unused| {
+        if !unused.try_reclaim(bytes.len()) {
+            *unused = BytesMut::with_capacity(SHARED_BUFFER_BYTES);
+        }
+        unused.extend_from_slice(bytes);
+        unused.split()
+    })
+}
 
 /// Tracks the total size of a broker's tail caches, which hold each led partition's newest batches.
 #[derive(Debug, Default)]
@@ -54,7 +74,7 @@ impl TailCacheEntry {
     /// Copies the batches that were appended at `base..next` in `epoch`, and sets the offsets and the epoch that the
     /// log assigned. Returns `None` if the batches do not fill that range exactly.
     pub(super) fn placed(bytes: &[u8], base: Offset, next: Offset, epoch: LeaderEpoch) -> Option<Self> {
-        let mut copy = bytes.to_vec();
+        let mut copy = copy_of(bytes);
         let (mut at, mut offset, mut batches) = (0, base, 0);
         while at < copy.len() {
             let header = BatchHeader::parse(&copy[at..]).ok()?;
@@ -68,12 +88,12 @@ impl TailCacheEntry {
             base,
             next,
             batches,
-            bytes: copy.into(),
+            bytes: copy.freeze(),
         })
     }
 
     fn cost(&self) -> usize {
-        self.bytes.len() + PIECE_OVERHEAD
+        self.bytes.len().max(SHARED_BUFFER_BYTES) + PIECE_OVERHEAD
     }
 }
 
@@ -274,10 +294,22 @@ mod tests {
     }
 
     #[test]
+    fn small_appends_share_a_buffer_and_each_is_charged_for_all_of_it() {
+        let pieces: Vec<_> = (0..200).map(|i| piece(3 * i, &[i as u8; 100])).collect();
+        let is_adjacent =
+            |pair: &&[TailCacheEntry]| pair[0].bytes.as_ptr_range().end == pair[1].bytes.as_ptr();
+        assert!(pieces.windows(2).filter(is_adjacent).count() > 180);
+        for (i, piece) in pieces.iter().enumerate() {
+            assert!(piece.bytes.windows(100).any(|value| value == [i as u8; 100]));
+            assert_eq!(piece.cost(), SHARED_BUFFER_BYTES + PIECE_OVERHEAD);
+        }
+    }
+
+    #[test]
     fn memory_is_bounded_and_released() {
         let budget = Arc::new(TailCacheMemoryBudget::default());
         let large = vec![0; 700 << 10];
-        let mut tails: Vec<_> = (0..5).map(|_| TailCache::new(&budget)).collect();
+        let mut tails: Vec<_> = (0..10).map(|_| TailCache::new(&budget)).collect();
         for tail in &mut tails {
             for i in 0..10 {
                 tail.push(piece(3 * i, &large));
