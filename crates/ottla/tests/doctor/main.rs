@@ -8,5 +8,6 @@ mod cluster;
 mod command_line;
 mod earlier_release;
 mod nodes;
+mod restart;
 mod run;
 mod secured;

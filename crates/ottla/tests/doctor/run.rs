@@ -39,7 +39,8 @@ pub(crate) fn expect(doctor: &mut Command, expected: &[&str]) -> String {
     }
 }
 
-fn run(doctor: &mut Command) -> (String, String) {
+/// Runs the doctor once. Returns the lines that `expect` compares, and the next steps.
+pub(crate) fn run(doctor: &mut Command) -> (String, String) {
     let output = doctor.output().unwrap();
     let report: Value = serde_json::from_slice(&output.stdout).unwrap_or_else(|_| panic!("{output:?}"));
     let [findings, unchecked] = ["findings", "unchecked"].map(|key| report[key].as_array().unwrap());

@@ -6,7 +6,7 @@ use std::time::Instant;
 
 use futures::future::{OptionFuture, join_all};
 use protocol::grpc::v1::{
-    AdminDescribeBalanceRequest, BrokerNode, DescribeClusterRequest, DescribeHealthRequest,
+    AdminDescribeBalanceRequest, AdminDescribeQuorumRequest, BrokerNode, DescribeHealthRequest,
     DescribeListenerRequest, DiagnoseBrokerRequest, ListBrokersRequest,
 };
 use protocol::{BrokerId, wall_ms};
@@ -94,6 +94,7 @@ async fn cluster(
     let brokers = call(client.clone().list_brokers(ListBrokersRequest {}))
         .await
         .map(|listed| listed.brokers);
+    // The version check reports a failure of this call.
     let registered = brokers.as_deref().unwrap_or_default();
     let advertised = advertised_addresses(entry, registered)
         .into_iter()
@@ -134,8 +135,15 @@ async fn cluster(
         )
         .await
     };
-    let nodes = async { call(client.clone().describe_cluster(DescribeClusterRequest {})).await };
-    let (diagnoses, health, balance, nodes) = tokio::join!(join_all(diagnoses), health, balance, nodes);
+    let quorum = async {
+        call(
+            client
+                .clone()
+                .admin_describe_quorum(AdminDescribeQuorumRequest {}),
+        )
+        .await
+    };
+    let (diagnoses, health, balance, quorum) = tokio::join!(join_all(diagnoses), health, balance, quorum);
     let contacts = advertised
         .into_iter()
         .map(|(id, attempt)| (id, attempt.map(|attempt| attempt.contact)));
@@ -143,7 +151,8 @@ async fn cluster(
         entry: entry.clone(),
         advertised: contacts.collect(),
         brokers,
-        controllers: nodes.map(|nodes| nodes.controllers).unwrap_or_default(),
+        quorum,
+        earlier_log_end: None,
         health,
         stuck: balance.map(|response| response.balance.unwrap_or_default().stuck),
         diagnoses: diagnoses.into_iter().collect(),

@@ -31,7 +31,8 @@ pub struct DoctorArgs {
     // Brokers cache a diagnosis for one second, so an earlier second check would get the same result.
     #[arg(long, value_name = "SECONDS", default_value_t = 2, value_parser = clap::value_parser!(u64).range(1..=3600))]
     interval: u64,
-    /// Fail only on problems that make a rolling restart unsafe, and list the others as notes.
+    /// Fail only on problems that make a rolling restart unsafe, and list the others as notes. Always checks twice, at
+    /// least 3 seconds apart.
     #[arg(long, env = "OTTLA_DOCTOR_BEFORE_RESTART")]
     before_restart: bool,
 }
@@ -62,6 +63,18 @@ impl DoctorArgs {
         self.json || self.output == OutputFormat::Json
     }
 
+    /// How long to wait for the second check, or `None` if the `first` one is enough.
+    fn pause_after(&self, first: HealthVerdict) -> Option<Duration> {
+        let interval = Duration::from_secs(self.interval);
+        if self.before_restart {
+            // A node that has just failed still looks healthy. After this pause, only responses that a node has sent
+            // since the first check count.
+            Some(interval.max(checks::SILENT_AFTER))
+        } else {
+            (first != HealthVerdict::Healthy).then_some(interval)
+        }
+    }
+
     fn examine(&self) -> anyhow::Result<DoctorReport> {
         let config = self.bootstrap.client_config()?;
         let addresses = self.bootstrap.addresses(&config)?;
@@ -73,12 +86,53 @@ impl DoctorArgs {
         // Scripts select findings by their subject, so JSON has one for each topic.
         let by_cause = !self.is_json();
         block_on(async {
-            let first = validate(&gather(&config, &addresses, by_cause).await);
-            if first.verdict() == HealthVerdict::Healthy {
-                return first;
-            }
-            tokio::time::sleep(Duration::from_secs(self.interval)).await;
-            validate(&gather(&config, &addresses, by_cause).await).confirmed_by(&first)
+            let first = gather(&config, &addresses, by_cause).await;
+            let report = validate(&first);
+            let Some(pause) = self.pause_after(report.verdict()) else {
+                return report;
+            };
+            tokio::time::sleep(pause).await;
+            let second = gather(&config, &addresses, by_cause).await.after(&first);
+            validate(&second).confirmed_by(&report)
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::Parser;
+
+    use super::*;
+
+    #[derive(Parser)]
+    struct Command {
+        #[command(flatten)]
+        doctor: DoctorArgs,
+    }
+
+    #[test]
+    fn a_healthy_first_check_is_not_enough_before_a_restart() {
+        for (line, first, seconds) in [
+            ("doctor", HealthVerdict::Healthy, None),
+            ("doctor", HealthVerdict::Unknown, Some(2)),
+            ("doctor --before-restart", HealthVerdict::Healthy, Some(3)),
+            (
+                "doctor --before-restart --interval=1",
+                HealthVerdict::Unhealthy,
+                Some(3),
+            ),
+            (
+                "doctor --before-restart --interval=9",
+                HealthVerdict::Healthy,
+                Some(9),
+            ),
+        ] {
+            let doctor = Command::parse_from(line.split(' ')).doctor;
+            assert_eq!(
+                doctor.pause_after(first),
+                seconds.map(Duration::from_secs),
+                "{line}"
+            );
+        }
     }
 }

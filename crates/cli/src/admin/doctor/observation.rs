@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use protocol::BrokerId;
 use protocol::grpc::v1::{
-    BrokerNode, ControllerNode, DescribeHealthResponse, DescribeListenerResponse, DiagnoseBrokerResponse,
-    StuckReplica,
+    AdminDescribeQuorumResponse, BrokerNode, DescribeHealthResponse, DescribeListenerResponse,
+    DiagnoseBrokerResponse, StuckReplica,
 };
 use transport::ConnectFailure;
 
@@ -50,12 +50,29 @@ pub(super) struct CollectedClusterDiagnostics {
     /// that the bootstrap server was reached on.
     pub(super) advertised: BTreeMap<BrokerId, Option<ProbedAddress>>,
     pub(super) brokers: Result<Vec<BrokerNode>, CallError>,
-    /// The voters as the active controller sees them. Empty if it did not respond, which `health` reports.
-    pub(super) controllers: Vec<ControllerNode>,
+    /// The quorum as the active controller sees it.
+    pub(super) quorum: Result<AdminDescribeQuorumResponse, CallError>,
+    /// The active controller's log end offset in the previous pass, if that pass learned it.
+    pub(super) earlier_log_end: Option<i64>,
     pub(super) health: Result<DescribeHealthResponse, CallError>,
     /// The replica reassignments that cannot start or finish.
     pub(super) stuck: Result<Vec<StuckReplica>, CallError>,
     pub(super) diagnoses: BTreeMap<BrokerId, Result<DiagnoseBrokerResponse, CallError>>,
+}
+
+impl CollectedDiagnostics {
+    /// Marks this pass as the one that follows `earlier`.
+    pub(super) fn after(mut self, earlier: &Self) -> Self {
+        if let (Some(cluster), Some(earlier)) = (&mut self.cluster, &earlier.cluster) {
+            // Not `high_watermark`: brokers put the last committed offset there, which would hide a lag of one entry.
+            let voters = earlier
+                .active_quorum()
+                .into_iter()
+                .flat_map(|quorum| &quorum.voters);
+            cluster.earlier_log_end = voters.map(|voter| voter.log_end_offset).max();
+        }
+        self
+    }
 }
 
 impl ProbedAddress {
@@ -84,6 +101,12 @@ impl ProbedAddress {
 }
 
 impl CollectedClusterDiagnostics {
+    /// The quorum's description, if it comes from an active controller. No other node knows the voters' progress.
+    pub(super) fn active_quorum(&self) -> Option<&AdminDescribeQuorumResponse> {
+        let quorum = self.quorum.as_ref().ok();
+        quorum.filter(|quorum| quorum.leader_id >= 0 && !quorum.voters.is_empty())
+    }
+
     /// The self-reported diagnosis of each broker that responded.
     pub(super) fn diagnosed(&self) -> impl Iterator<Item = (BrokerId, &DiagnoseBrokerResponse)> {
         self.diagnoses

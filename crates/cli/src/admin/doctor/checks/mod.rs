@@ -17,6 +17,7 @@ mod versions;
 
 use super::{observation::CollectedDiagnostics, report::DoctorReport};
 use names::NodeRole;
+pub(super) use peers::SILENT_AFTER;
 pub(super) use restart::validate_restart;
 
 pub(super) fn validate(seen: &CollectedDiagnostics) -> DoctorReport {
@@ -31,6 +32,7 @@ pub(super) fn validate(seen: &CollectedDiagnostics) -> DoctorReport {
             security::check(cluster, &mut report);
             // Runs after the other checks, because it omits problems that they report more precisely.
             health::validate(cluster, &mut report);
+            peers::undescribed_quorum(cluster, &mut report);
             balance::check(cluster, &mut report);
             scrubber::check(cluster, &mut report);
             share_groups::check(cluster, &mut report);

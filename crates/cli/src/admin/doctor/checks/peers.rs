@@ -1,6 +1,7 @@
 //! Checks the connections between nodes: inter-broker listeners and the controller quorum.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use protocol::BrokerId;
 use protocol::grpc::v1::{PeerDiagnosis, PeerStep};
@@ -12,9 +13,12 @@ use crate::admin::doctor::report::{CheckKind, DoctorReport, Finding, FindingSeve
 /// The name under which `ottla doctor` reports findings about the controller quorum as a whole.
 pub(super) const QUORUM: &str = "the quorum";
 
+/// The time without a response after which a voter counts as silent. It gets several heartbeats per second.
+pub(in crate::admin::doctor) const SILENT_AFTER: Duration = Duration::from_secs(3);
+
 pub(super) fn validate(cluster: &CollectedClusterDiagnostics, report: &mut DoctorReport) {
     let absent = quorum(cluster, report);
-    silent_voters(cluster, report);
+    voters_out_of_sync(cluster, &absent, report);
     let mut failures = BTreeMap::<_, Vec<BrokerId>>::new();
     for (from, diagnosis) in cluster.diagnosed() {
         let of_brokers = diagnosis
@@ -109,29 +113,75 @@ fn quorum(cluster: &CollectedClusterDiagnostics, report: &mut DoctorReport) -> B
     absent.into_keys().collect()
 }
 
-/// Reports the controllers that brokers reach, but that take no part in the quorum, such as one with a new disk.
-fn silent_voters(cluster: &CollectedClusterDiagnostics, report: &mut DoctorReport) {
-    if !cluster.controllers.iter().any(|controller| controller.active) {
+/// Reports the voters that are silent or lag, except the `absent` ones, which are reported already.
+fn voters_out_of_sync(
+    cluster: &CollectedClusterDiagnostics,
+    absent: &BTreeSet<BrokerId>,
+    report: &mut DoctorReport,
+) {
+    let Some(quorum) = cluster.active_quorum() else {
         return;
-    }
-    let voters = voters(cluster);
-    for controller in &cluster.controllers {
-        let (id, address) = (BrokerId(controller.node_id), &controller.address);
-        let is_running = voters.get(&id).is_some_and(|voter| voter.failure.is_none());
-        if controller.unreachable && is_running {
-            report.add(Finding {
-                level: FindingSeverity::Warning,
-                check: CheckKind::Quorum,
-                subject: NodeRole::Controller(id).to_string(),
-                problem: format!(
-                    "Controller {id} is running, but does not follow the active controller, so it does not count \
-                     towards the majority."
+    };
+    let probed = voters(cluster);
+    for voter in &quorum.voters {
+        let (id, address) = (BrokerId(voter.node_id), &voter.address);
+        if voter.node_id == quorum.leader_id || absent.contains(&id) {
+            continue;
+        }
+        // While metadata changes, a healthy voter is often behind the current log end, but not an earlier one.
+        let lags = voter.lag > 0
+            && cluster
+                .earlier_log_end
+                .is_none_or(|end| voter.log_end_offset < end);
+        let silence = voter.last_seen_ago_ms.and_then(|ms| u64::try_from(ms).ok());
+        let (problem, next_step) = if silence.is_none_or(|ms| Duration::from_millis(ms) >= SILENT_AFTER) {
+            let running = if probed.contains_key(&id) {
+                "is running, but "
+            } else {
+                ""
+            };
+            (
+                format!(
+                    "Controller {id} {running}does not follow the active controller, so it does not count towards \
+                     the majority."
                 ),
-                next_step: format!(
+                format!(
                     "If it has a new disk, run `ottla quorum replace {id} {address}`. Otherwise read its log, and \
                      check the connections between the controllers."
                 ),
-            });
+            )
+        } else if lags {
+            (
+                format!(
+                    "Controller {id} lags behind the active controller: its metadata log ends at offset {}, with a lag \
+                     of {}.",
+                    voter.log_end_offset, voter.lag
+                ),
+                "Wait until `ottla quorum status` shows no lag. If the lag stays, check the controller's disk and \
+                 its log."
+                    .to_owned(),
+            )
+        } else {
+            continue;
+        };
+        report.add(Finding {
+            level: FindingSeverity::Warning,
+            check: CheckKind::Quorum,
+            subject: NodeRole::Controller(id).to_string(),
+            problem,
+            next_step,
+        });
+    }
+}
+
+/// Lists the voters as unchecked if no active controller described them.
+pub(super) fn undescribed_quorum(cluster: &CollectedClusterDiagnostics, report: &mut DoctorReport) {
+    // The likely cause is then in the report already, and rules out a "healthy" verdict.
+    let is_explained = cluster.health.is_err() || report.findings.iter().any(|found| found.subject == QUORUM);
+    if cluster.active_quorum().is_none() && !is_explained {
+        match &cluster.quorum {
+            Ok(_) => report.skip(QUORUM, "no controller is active"),
+            Err(error) => report.skip(QUORUM, error),
         }
     }
 }

@@ -1,11 +1,17 @@
 //! Separates the risks to a rolling restart from the problems that a restart cannot make worse.
+//!
+//! Missing information never counts as safe: a skipped check rules out the "healthy" verdict.
 
 use super::validate;
-use crate::admin::doctor::observation::CollectedDiagnostics;
+use crate::admin::doctor::observation::{CollectedClusterDiagnostics, CollectedDiagnostics};
 use crate::admin::doctor::report::{CheckKind, DoctorReport, Finding, FindingSeverity};
 
-/// The kinds of health problems that describe the past or the cluster's layout. An unknown kind counts as a risk.
-const HARMLESS: [&str; 4] = ["truncated-records", "kept-journal", "records-lost", "voters"];
+/// The kinds of health problems that describe the past. An unknown kind counts as a risk.
+const HARMLESS: [&str; 3] = ["truncated-records", "kept-journal", "records-lost"];
+/// The smallest quorum that keeps its majority while one voter restarts.
+const MIN_VOTERS: usize = 3;
+/// The number of problems at which a broker truncates its health report.
+const MAX_HEALTH_PROBLEMS: usize = 100;
 
 /// Runs all checks, and turns the findings that do not endanger a restart into notes.
 pub(in crate::admin::doctor) fn validate_restart(seen: &CollectedDiagnostics) -> DoctorReport {
@@ -19,7 +25,55 @@ pub(in crate::admin::doctor) fn validate_restart(seen: &CollectedDiagnostics) ->
             });
         }
     }
+    if let Some(cluster) = &seen.cluster {
+        stopping_brokers(cluster, &mut report);
+        incomplete_health(cluster, &mut report);
+    }
     report
+}
+
+/// Reports the brokers in controlled shutdown. They respond and may still be in sync, but are about to stop.
+fn stopping_brokers(cluster: &CollectedClusterDiagnostics, report: &mut DoctorReport) {
+    let brokers = cluster.brokers.iter().flatten();
+    for broker in
+        brokers.filter(|broker| broker.in_controlled_shutdown && !broker.fenced && broker.replicas > 0)
+    {
+        let id = broker.broker_id;
+        report.add(Finding {
+            level: FindingSeverity::Warning,
+            check: CheckKind::Broker,
+            subject: format!("broker {id}"),
+            problem: format!("Broker {id} is shutting down."),
+            next_step: "Wait until it has restarted and is ready.".to_owned(),
+        });
+    }
+}
+
+/// Lists the health report as unchecked if it may omit a risk.
+fn incomplete_health(cluster: &CollectedClusterDiagnostics, report: &mut DoctorReport) {
+    if let Some(listener) = cluster
+        .entry
+        .listener()
+        .filter(|listener| listener.stale_metadata)
+    {
+        report.skip(
+            "partitions and brokers",
+            format!(
+                "broker {} has stale metadata, so use another bootstrap server",
+                listener.broker_id
+            ),
+        );
+    }
+    if cluster
+        .health
+        .as_ref()
+        .is_ok_and(|health| health.problems.len() >= MAX_HEALTH_PROBLEMS)
+    {
+        report.skip(
+            "further problems",
+            format!("a broker lists only the worst {MAX_HEALTH_PROBLEMS}, so resolve some of them first"),
+        );
+    }
 }
 
 fn without_harmless_problems(seen: &CollectedDiagnostics) -> CollectedDiagnostics {
@@ -33,10 +87,15 @@ fn without_harmless_problems(seen: &CollectedDiagnostics) -> CollectedDiagnostic
         for diagnosis in cluster.diagnoses.values_mut().flatten() {
             diagnosis.brokers.retain(|peer| !retired.contains(&peer.node_id));
         }
+        // Brokers report two voters, or one that is left of several, as a problem. A quorum that has always had one
+        // voter, or that cannot change yet, is only a note, so it stays restartable.
+        let has_spare_voter = cluster
+            .active_quorum()
+            .is_some_and(|quorum| quorum.voters.len() >= MIN_VOTERS);
+        let is_harmless = |kind: &str| HARMLESS.contains(&kind) || (kind == "voters" && has_spare_voter);
         if let Ok(health) = &mut cluster.health {
             health.problems.retain(|problem| {
-                !HARMLESS.contains(&problem.kind.as_str())
-                    && problem.broker_id.is_none_or(|id| !retired.contains(&id))
+                !is_harmless(&problem.kind) && problem.broker_id.is_none_or(|id| !retired.contains(&id))
             });
         }
     }

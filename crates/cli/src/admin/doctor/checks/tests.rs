@@ -2,13 +2,13 @@
 
 use protocol::BrokerId;
 use protocol::grpc::v1::{
-    BrokerNode, ControllerNode, DescribeHealthResponse, DescribeListenerResponse, DiagnoseBrokerResponse,
-    DiskDiagnosis, HealthProblem, IsrShortfall, ListenerDiagnosis, NodeProcess, PeerDiagnosis, PeerFailure,
-    PeerStep, StuckReplica,
+    AdminDescribeQuorumResponse, BrokerNode, DescribeHealthResponse, DescribeListenerResponse,
+    DiagnoseBrokerResponse, DiskDiagnosis, HealthProblem, IsrShortfall, ListenerDiagnosis, NodeProcess,
+    PeerDiagnosis, PeerFailure, PeerStep, QuorumReplica, StuckReplica,
 };
 use transport::ConnectFailure;
 
-use super::validate;
+use super::{validate, validate_restart};
 use crate::admin::bootstrap::CallError;
 use crate::admin::client_config::ClientSecurity;
 use crate::admin::doctor::observation::{
@@ -64,31 +64,50 @@ fn healthy() -> CollectedClusterDiagnostics {
         version: "0.2+dir-epochs".to_owned(),
         ..Default::default()
     };
-    let voter = |node_id| ControllerNode {
+    let voter = |node_id| QuorumReplica {
         node_id,
         address: format!("n{node_id}:19092"),
-        active: node_id == 101,
+        log_end_offset: 50,
+        last_seen_ago_ms: Some(100),
         ..Default::default()
     };
     CollectedClusterDiagnostics {
         entry: contact(1),
         advertised: BROKERS.map(|id| (BrokerId(id), Some(contact(id)))).into(),
         brokers: Ok(BROKERS.map(registered).into()),
-        controllers: [101, 102, 103].map(voter).into(),
+        quorum: Ok(AdminDescribeQuorumResponse {
+            leader_id: 101,
+            high_watermark: 49,
+            voters: [101, 102, 103].map(voter).into(),
+            ..Default::default()
+        }),
+        earlier_log_end: None,
         health: Ok(DescribeHealthResponse::default()),
         stuck: Ok(Vec::new()),
         diagnoses: BROKERS.map(|id| (BrokerId(id), Ok(diagnosis(id)))).into(),
     }
 }
 
-fn report(change: impl FnOnce(&mut CollectedClusterDiagnostics)) -> DoctorReport {
+fn collected(change: impl FnOnce(&mut CollectedClusterDiagnostics)) -> CollectedDiagnostics {
     let mut cluster = healthy();
     change(&mut cluster);
-    validate(&CollectedDiagnostics {
+    CollectedDiagnostics {
         security: ClientSecurity::default(),
         bootstrap: vec![contact(1)],
         cluster: Some(cluster),
-    })
+    }
+}
+
+fn report(change: impl FnOnce(&mut CollectedClusterDiagnostics)) -> DoctorReport {
+    validate(&collected(change))
+}
+
+fn restart_verdict(change: impl FnOnce(&mut CollectedClusterDiagnostics)) -> HealthVerdict {
+    validate_restart(&collected(change)).verdict()
+}
+
+fn quorum(cluster: &mut CollectedClusterDiagnostics) -> &mut AdminDescribeQuorumResponse {
+    cluster.quorum.as_mut().unwrap()
 }
 
 fn problems(change: impl FnOnce(&mut CollectedClusterDiagnostics)) -> Vec<String> {
@@ -146,13 +165,134 @@ fn only_risks_block_a_restart() {
             (broker.fenced, broker.replicas) = (true, replicas);
             cluster.diagnoses.insert(BrokerId(3), Err(CallError::TimedOut));
         }
-        let report = super::validate_restart(&CollectedDiagnostics {
+        let report = validate_restart(&CollectedDiagnostics {
             security: ClientSecurity::default(),
             bootstrap: vec![contact(1)],
             cluster: Some(cluster),
         });
         assert_eq!(report.verdict(), expected, "{kind}: {report}");
         assert_eq!(report.findings.len() + report.notes.len(), 2, "{kind}: {report}");
+    }
+}
+
+#[test]
+fn a_quorum_without_a_spare_voter_blocks_a_restart() {
+    for (count, expected) in [
+        (1, HealthVerdict::Unhealthy),
+        (2, HealthVerdict::Unhealthy),
+        (4, HealthVerdict::Healthy),
+    ] {
+        let verdict = restart_verdict(|cluster| {
+            let voters = &mut quorum(cluster).voters;
+            voters.push(QuorumReplica {
+                node_id: 104,
+                ..voters[2].clone()
+            });
+            voters.truncate(count);
+            health_problem(cluster, "voters");
+        });
+        assert_eq!(verdict, expected, "{count} voters");
+    }
+}
+
+#[test]
+fn a_quorum_that_has_always_had_one_voter_can_restart() {
+    let verdict = restart_verdict(|cluster| {
+        quorum(cluster).voters.truncate(1);
+        health_problem(cluster, "voters");
+        let health = cluster.health.as_mut().unwrap();
+        health.notes = std::mem::take(&mut health.problems);
+    });
+    assert_eq!(verdict, HealthVerdict::Healthy);
+}
+
+#[test]
+fn a_voter_lags_if_it_lacks_entries_that_existed_at_the_first_check() {
+    let pass = |leader_end: i64, log_end_offset| {
+        collected(|cluster| {
+            let quorum = quorum(cluster);
+            quorum.high_watermark = leader_end - 1;
+            for (voter, end) in quorum
+                .voters
+                .iter_mut()
+                .zip([leader_end, leader_end, log_end_offset])
+            {
+                (voter.log_end_offset, voter.lag) = (end, leader_end - end);
+            }
+        })
+    };
+    let first = pass(50, 40);
+    for (log_end_offset, expected) in [
+        (40, HealthVerdict::Unhealthy),
+        (49, HealthVerdict::Unhealthy),
+        (50, HealthVerdict::Healthy),
+    ] {
+        let second = pass(60, log_end_offset).after(&first);
+        let report = validate_restart(&second).confirmed_by(&validate_restart(&first));
+        assert_eq!(report.verdict(), expected, "{report}");
+    }
+    let truncated = pass(48, 48).after(&first);
+    assert_eq!(validate_restart(&truncated).verdict(), HealthVerdict::Healthy);
+    let election = collected(|cluster| cluster.quorum = Err(CallError::TimedOut));
+    assert_eq!(
+        validate_restart(&pass(60, 59).after(&election)).findings[0].problem,
+        "Controller 103 lags behind the active controller: its metadata log ends at offset 59, with a lag of 1."
+    );
+}
+
+#[test]
+fn a_silent_voter_blocks_a_restart_even_if_no_broker_probes_it() {
+    for (last_seen_ago_ms, expected) in [
+        (Some(2_999), HealthVerdict::Healthy),
+        (Some(3_000), HealthVerdict::Unhealthy),
+        (Some(-1), HealthVerdict::Unhealthy),
+        (None, HealthVerdict::Unhealthy),
+    ] {
+        for node_id in [103, 104] {
+            let verdict = restart_verdict(|cluster| {
+                let voter = &mut quorum(cluster).voters[2];
+                (voter.node_id, voter.last_seen_ago_ms) = (node_id, last_seen_ago_ms);
+            });
+            assert_eq!(verdict, expected, "{node_id}: {last_seen_ago_ms:?}");
+        }
+    }
+}
+
+#[test]
+fn a_broker_that_is_shutting_down_blocks_a_restart() {
+    let verdict = restart_verdict(|cluster| {
+        let broker = &mut cluster.brokers.as_mut().unwrap()[2];
+        (broker.in_controlled_shutdown, broker.replicas) = (true, 1);
+    });
+    assert_eq!(verdict, HealthVerdict::Unhealthy);
+}
+
+#[test]
+fn missing_information_blocks_a_restart() {
+    let gaps: [fn(&mut CollectedClusterDiagnostics); 9] = [
+        |cluster| cluster.quorum = Err(CallError::TimedOut),
+        |cluster| quorum(cluster).leader_id = -1,
+        |cluster| quorum(cluster).voters.clear(),
+        |cluster| cluster.brokers = Err(CallError::TimedOut),
+        |cluster| cluster.health = Err(CallError::TimedOut),
+        |cluster| cluster.stuck = Err(CallError::TimedOut),
+        |cluster| {
+            cluster.diagnoses.insert(BrokerId(3), Err(CallError::TimedOut));
+        },
+        |cluster| {
+            if let ProbeOutcome::Responded(listener, _) = &mut cluster.entry.outcome {
+                listener.stale_metadata = true;
+            }
+        },
+        |cluster| {
+            for _ in 0..100 {
+                health_problem(cluster, "records-lost");
+            }
+        },
+    ];
+    assert_eq!(restart_verdict(|_| {}), HealthVerdict::Healthy);
+    for (index, gap) in gaps.into_iter().enumerate() {
+        assert_eq!(restart_verdict(gap), HealthVerdict::Unknown, "gap {index}");
     }
 }
 
@@ -316,24 +456,21 @@ fn no_active_controller_is_reported_unless_a_lost_majority_explains_it() {
 
 #[test]
 fn a_running_controller_that_does_not_follow_the_active_one_is_a_problem() {
-    let found = report(|cluster| cluster.controllers[2].unreachable = true).findings;
+    let found = report(|cluster| quorum(cluster).voters[2].last_seen_ago_ms = None).findings;
     assert_eq!(found.len(), 1);
     assert_eq!(found[0].check, CheckKind::Quorum);
     let advice = &found[0].next_step;
     assert!(advice.contains("`ottla quorum replace 103 n103:19092`"));
 
     let stopped = problems(|cluster| {
-        cluster.controllers[2].unreachable = true;
+        quorum(cluster).voters[2].last_seen_ago_ms = None;
         seen(cluster, &BROKERS, 103, fails_at(PeerStep::Connect));
     });
     assert_eq!(stopped, ["2 of 3 controllers answer, 2 needed."]);
 
     let without_a_leader = problems(|cluster| {
         health_problem(cluster, "no-controller");
-        for controller in &mut cluster.controllers {
-            controller.active = false;
-            controller.unreachable = true;
-        }
+        cluster.quorum = Err(CallError::TimedOut);
     });
     assert_eq!(without_a_leader, ["no-controller"]);
 }
