@@ -185,6 +185,11 @@ test("a broker that is down is blamed only for what it causes", () => {
   assert.equal(withControllers({ ...calm, level: "CRITICAL" }, voters).level, "CRITICAL");
   assert.equal(withControllers(calm, voters.slice(0, 2)), calm);
   assert.equal(withControllers(calm, voters.slice(1)), calm, "without an active controller, the others are unknown");
+
+  const behind = [voter(101, true, false), { ...voter(102, false, false), logEndOffset: "9", lag: "5" }];
+  assert.match(headline(withControllers(calm, behind, "10")), /^Controller 102 lags/);
+  assert.equal(withControllers(calm, behind, "9"), calm, "it has all that existed at the previous poll");
+  assert.equal(withControllers(calm, behind), calm, "one poll does not show a lasting lag");
 });
 
 test("topics with faults are on the map before all others", () => {

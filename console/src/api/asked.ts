@@ -29,11 +29,19 @@ export function useHealth(): PollState<DescribeHealthResponse> {
   const health = usePoll("health", (signal) => call("DescribeHealth", {}, { signal }), 2_000);
   const cluster = useCluster();
   if (!health.data || !cluster.data || cluster.error) return health;
-  return { ...health, data: withControllers(health.data, cluster.data.controllers) };
+  return { ...health, data: withControllers(health.data, cluster.data.controllers, cluster.data.earlierLogEnd) };
 }
 
-export const useCluster = (): PollState<DescribeClusterResponse> =>
-  usePoll("cluster", (signal) => call("DescribeCluster", {}, { signal }));
+/** The active controller's log end offset at the last poll. */
+let lastLogEnd: string | undefined;
+
+export const useCluster = (): PollState<DescribeClusterResponse & { earlierLogEnd: string | undefined }> =>
+  usePoll("cluster", async (signal) => {
+    const cluster = await call("DescribeCluster", {}, { signal });
+    const earlierLogEnd = lastLogEnd;
+    lastLogEnd = cluster.controllers.find(({ active }) => active)?.logEndOffset;
+    return { ...cluster, earlierLogEnd };
+  });
 
 export const useTopics = (): PollState<ListTopicsResponse> =>
   usePoll("topics", (signal) => call("ListTopics", { includeInternal: true, includeFigures: true }, { signal }));

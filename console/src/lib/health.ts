@@ -17,27 +17,43 @@ export function headline(health: DescribeHealthResponse): string {
   return `${who} down: ${harm(health)}.`;
 }
 
-/** Adds a warning for each controller that does not follow the active one. The broker's report does not cover them. */
-export function withControllers(health: DescribeHealthResponse, controllers: ControllerNode[]): DescribeHealthResponse {
-  if (health.activeController < 0 || !controllers.some(({ active }) => active)) return health;
-  const silent = controllers
-    .filter(({ unreachable }) => unreachable)
-    .map(
-      ({ nodeId, address }): HealthProblem => ({
-        level: "WARNING",
-        kind: "silent-controller",
-        sentence: `Controller ${nodeId} does not follow the active controller, so it does not count towards the majority.`,
-        advice: `Start or reconnect it. If it runs with a new disk, run \`ottla quorum replace ${nodeId} ${address}\`.`,
-        topic: "",
-        partitions: [],
-      }),
+function controllerProblem(controller: ControllerNode, earlierLogEnd?: string): HealthProblem[] {
+  const { nodeId, address, unreachable, logEndOffset, lag } = controller;
+  const warning = (kind: string, sentence: string, advice: string): HealthProblem[] => [
+    { level: "WARNING", kind, sentence, advice, topic: "", partitions: [] },
+  ];
+  if (unreachable) {
+    return warning(
+      "silent-controller",
+      `Controller ${nodeId} does not follow the active controller, so it does not count towards the majority.`,
+      `Start or reconnect it. If it runs with a new disk, run \`ottla quorum replace ${nodeId} ${address}\`.`,
     );
-  const [first] = silent;
+  }
+  if (BigInt(lag) === 0n || earlierLogEnd === undefined || BigInt(logEndOffset) >= BigInt(earlierLogEnd)) return [];
+  return warning(
+    "lagging-controller",
+    `Controller ${nodeId} lags behind the active controller.`,
+    "Restart no other controller until it has caught up. If the lag stays, check its disk and its log.",
+  );
+}
+
+/**
+ * Adds a warning for each controller that is silent or lags. The broker's report does not cover them.
+ * `earlierLogEnd` is the log end at the previous poll, since a healthy controller is often behind the current one.
+ */
+export function withControllers(
+  health: DescribeHealthResponse,
+  controllers: ControllerNode[],
+  earlierLogEnd?: string,
+): DescribeHealthResponse {
+  if (health.activeController < 0 || !controllers.some(({ active }) => active)) return health;
+  const problems = controllers.flatMap((controller) => controllerProblem(controller, earlierLogEnd));
+  const [first] = problems;
   if (!first) return health;
   return {
     ...health,
     ...(health.level === "OK" && { level: first.level, summary: first.sentence }),
-    problemsByCause: [...health.problemsByCause, ...silent],
+    problemsByCause: [...health.problemsByCause, ...problems],
   };
 }
 
