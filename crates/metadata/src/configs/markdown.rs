@@ -56,11 +56,13 @@ pub fn to_markdown() -> String {
     page.push_str(
         "\nShare groups keep their state in `__consumer_offsets`, so the `share.coordinator.…` keys have no effect. Share \
          and streams groups have one assignor each, and are enabled by the features `share.version` and \
-         `streams.version` instead of `group.coordinator.rebalance.protocols`.\n\n",
+         `streams.version` instead of `group.coordinator.rebalance.protocols`.\n\n\
+         Ottla cannot enforce `alter.config.policy.class.name` or `create.topic.policy.class.name`. A controller with \
+         either key does not start a new cluster. Any other node warns.\n\n",
     );
     for key in KNOWN_BUT_ABSENT {
-        // These two are read outside the tables.
-        if !["broker.id", "principal.builder.class"].contains(key) {
+        // These are read outside the tables.
+        if !["broker.id", "principal.builder.class"].contains(key) && !key.ends_with(".policy.class.name") {
             let _ = writeln!(page, "- `{key}`");
         }
     }
