@@ -1,8 +1,8 @@
 //! Selects a broker's inter-broker listener, and decides whether it also serves clients.
 //!
-//! In Kafka the inter-broker listener is a client listener like any other. Release 0.1.0 served only nodes there, or on
-//! a loopback port if none was named. By default, a configuration that 0.1.0 accepted keeps its port for nodes, and that
-//! port gains only clients that had as much access before.
+//! In Kafka the inter-broker listener is a client listener like any other. The PEM-only builds served only nodes there,
+//! or on a loopback port if none was named. By default, a configuration that they accepted keeps its port for nodes, and
+//! that port gains only clients that had as much access before.
 
 use std::net::IpAddr;
 
@@ -52,7 +52,7 @@ fn serves_clients(reader: &ConfigReader<'_>) -> Option<bool> {
     (!value.eq_ignore_ascii_case("auto")).then(|| value.eq_ignore_ascii_case("true"))
 }
 
-/// Whether Kafka's meaning applies even to a configuration that 0.1.0 accepted.
+/// Whether Kafka's meaning applies even to a configuration that the PEM-only builds accepted.
 pub(super) fn wants_kafka_behaviour(reader: &ConfigReader<'_>) -> bool {
     serves_clients(reader) == Some(true)
 }
@@ -218,7 +218,7 @@ fn replaces_loopback(
         }
         SecurityProtocol::Plaintext => {}
     }
-    // The one exception is an open cluster without room for the loopback port, where 0.1.0 did not start.
+    // The one exception is an open cluster without room for the loopback port, where the PEM-only builds did not start.
     let is_open =
         reader.text(node_keys::AUTHORIZER_CLASS_NAME.name).is_none() && !listeners.iter().any(authenticates);
     is_open && loopback_port(reader, &listeners[0].bind).is_err()

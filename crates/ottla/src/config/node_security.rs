@@ -32,7 +32,7 @@ pub(super) struct NodeListeners<'a> {
     pub(super) hosts: Vec<String>,
     /// The name of the inter-broker listener, if the node is a broker.
     pub(super) inter_broker: Option<&'a str>,
-    /// Whether the node is a broker whose listeners keep the meaning that they had in 0.1.0.
+    /// Whether the node is a broker whose listeners keep the meaning that they had in the PEM-only builds.
     pub(super) is_released_broker: bool,
     /// The name of the controller listener.
     pub(super) controller: &'a str,
@@ -136,7 +136,7 @@ fn listeners_of_broker(
         let controllers = ignore_sasl_entry(&brokers, node.controller, protocol, notices);
         return Ok((brokers, controllers));
     }
-    // 0.1.0 ignored the map's entry for a listener that the node does not have.
+    // The PEM-only builds ignored the map's entry for a listener that the node does not have.
     let is_leftover = if protocol.has_sasl() {
         reader.text(CONTROLLER_MECHANISM_KEY).is_none()
     } else {
@@ -163,7 +163,7 @@ fn listeners_of_broker(
         }
         controllers => controllers?,
     };
-    // In 0.1.0, the two listeners of a combined node had the same stores.
+    // In the PEM-only builds, the two listeners of a combined node had the same stores.
     let stores = |listener: &NodeListenerSettings| listener.tls.clone().map(|tls| (tls.keys, tls.trust));
     if has_node_certificate && (!node.is_controller || stores(&brokers) == stores(&controllers)) {
         require_node_certificates(&mut brokers, notices);
@@ -174,8 +174,8 @@ fn listeners_of_broker(
     Ok((brokers, controllers))
 }
 
-/// Applies the rules of 0.1.0 to an SSL listener. It served only the holders of node certificates, whatever its own
-/// certificate and `ssl.client.auth` were, and always checked the host names of other nodes.
+/// Applies the rules of the PEM-only builds to an SSL listener. It served only the holders of node certificates,
+/// whatever its own certificate and `ssl.client.auth` were, and always checked the host names of other nodes.
 fn require_node_certificates(listener: &mut NodeListenerSettings, notices: &mut Vec<String>) {
     listener.requires_node_certificates = true;
     if let Some(tls) = listener.tls.as_mut().filter(|tls| !tls.verify_host_name) {
@@ -188,9 +188,9 @@ fn require_node_certificates(listener: &mut NodeListenerSettings, notices: &mut 
     }
 }
 
-/// The settings with which a node that keeps the rules of 0.1.0 connects to the other role's listener `name`. That
-/// release used the stores of the node's listener `own` whatever the protocol map said, so a SASL entry may be a
-/// leftover. Applying it could replace TLS with an unencrypted login.
+/// The settings with which a node that keeps the rules of the PEM-only builds connects to the other role's listener
+/// `name`. Those builds used the stores of the node's listener `own` whatever the protocol map said, so a SASL entry may
+/// be a leftover. Applying it could replace TLS with an unencrypted login.
 fn ignore_sasl_entry(
     own: &NodeListenerSettings,
     name: &str,

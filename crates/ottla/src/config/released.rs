@@ -1,7 +1,7 @@
-//! Recognises configurations that release 0.1.0 accepted.
+//! Recognises configurations that the PEM-only builds accepted. `docs/releases.md` defines those builds.
 //!
-//! That release served only nodes on their listeners, and always required node certificates with SSL. The same file means
-//! something more open to Kafka, so Kafka's meaning applies only to a file that 0.1.0 rejected, or on request.
+//! They served only nodes on the nodes' listeners, and always required node certificates with SSL. The same file means
+//! something more open to Kafka, so Kafka's meaning applies only to a file that they rejected, or on request.
 
 use broker::config::{ListenerConfig, SecurityProtocol};
 use metadata::configs::node_keys;
@@ -11,8 +11,8 @@ use super::listeners::ProtocolMap;
 use super::node::controller_listener_names;
 use super::reader::ConfigReader;
 
-/// Whether 0.1.0 accepted `name` as an SSL listener for nodes. It needed a trust store, and gave both listeners of a
-/// combined node the same protocol.
+/// Whether the PEM-only builds accepted `name` as an SSL listener for nodes. They needed a trust store, and gave both
+/// listeners of a combined node the same protocol.
 pub(super) fn accepted_ssl_listener(reader: &ConfigReader<'_>, protocols: &ProtocolMap, name: &str) -> bool {
     let is_ssl = |name: &str| protocols.of(name, wanted_protocol(reader)) == SecurityProtocol::Ssl;
     let is_controller = reader
@@ -26,8 +26,8 @@ pub(super) fn accepted_ssl_listener(reader: &ConfigReader<'_>, protocols: &Proto
         && accepted_stores(&own)
 }
 
-/// Whether the broker's listeners keep the meaning that they had in 0.1.0. That release needed a client listener besides
-/// `inter_broker`, and never chose the latter by its protocol.
+/// Whether the broker's listeners keep the meaning that they had in the PEM-only builds. Those needed a client
+/// listener besides `inter_broker`, and never chose the latter by its protocol.
 pub(super) fn keeps_broker_listeners(
     reader: &ConfigReader<'_>,
     inter_broker: &str,
@@ -42,7 +42,7 @@ pub(super) fn keeps_broker_listeners(
         && listeners.iter().all(accepted)
 }
 
-/// Whether 0.1.0 could read the stores of `reader`'s listener. It read only unencrypted PEM.
+/// Whether the PEM-only builds could read the stores of `reader`'s listener. They read only unencrypted PEM.
 pub(super) fn accepted_stores(reader: &ConfigReader<'_>) -> bool {
     let is_plain_pem = |store: &str| {
         let kind = reader.text(&format!("ssl.{store}.type"));
@@ -119,7 +119,7 @@ mod tests {
     }
 
     #[test]
-    fn pem_listeners_that_the_first_release_rejected_follow_kafka() {
+    fn pem_listeners_that_the_pem_only_builds_rejected_follow_kafka() {
         assert_eq!(
             requirements(&format!("{BROKER} listeners=INTERNAL://:2")),
             [false]
