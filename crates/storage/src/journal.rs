@@ -20,6 +20,7 @@ pub(crate) mod replay;
 mod segment_replay;
 mod sequence;
 mod space;
+mod unsynced_marker;
 
 use std::{
     fs::File,
@@ -81,6 +82,8 @@ pub(crate) struct Journal {
     dir: PathBuf,
     id: JournalId,
     next_token: AtomicU32,
+    /// The journals of earlier processes that could not be replayed completely.
+    kept: Mutex<Vec<JournalId>>,
     /// A new file that could not be added to the list of files yet.
     unlisted_file: Mutex<Option<JournalFileWithSize>>,
     /// The directory, if `syncfs` is reliable on it. `syncfs` reports the write-back errors since this was opened.
@@ -119,6 +122,7 @@ impl Journal {
             dir: dir.to_owned(),
             id,
             next_token: AtomicU32::new(0),
+            kept: Mutex::default(),
             unlisted_file: Mutex::default(),
             // The crash model runs on tmpfs, and simulates `syncfs`.
             file_system: Some(disk::open(dir)?).filter(|dir| cfg!(test) || syncfs::is_dependable(dir)),
@@ -155,6 +159,33 @@ impl Journal {
         let device = |path: &Path| path.metadata().ok().map(|metadata| metadata.dev());
         (device(log_dir)? == device(&self.dir)?)
             .then(|| self.id.token(self.next_token.fetch_add(1, Ordering::Relaxed)))
+    }
+
+    /// Records that a token's entries need no replay. Call it before the token is removed. If it fails, the next startup
+    /// may report a loss that did not happen.
+    pub(crate) fn release(&self, token: JournalToken) {
+        if let Err(error) = unsynced_marker::release(&self.dir, token) {
+            tracing::debug!(%token, %error, "cannot record that a journal token was released");
+        }
+    }
+
+    /// Looks for the journals that this or an earlier startup has kept. Call it after the replay.
+    pub(crate) fn find_kept(&self) -> Result<(), StorageError> {
+        *self.kept.lock() = file::list_marked(&self.dir, format::KEPT_SUFFIX)?;
+        Ok(())
+    }
+
+    /// Durably prevents a replay of any kept journal into the log in `log_dir`, even if its old token is put back.
+    pub(crate) fn void_kept_for(&self, log_dir: &Path) -> Result<(), StorageError> {
+        let kept = self.kept.lock().clone();
+        for journal in &kept {
+            disk::create(&log_dir.join(journal.void_file_name()))?;
+        }
+        if kept.is_empty() {
+            Ok(())
+        } else {
+            disk::sync_dir(log_dir)
+        }
     }
 
     /// Whether the journal takes entries. Not blocking.

@@ -151,7 +151,7 @@ pub(super) fn lacks_listed_file(dir: &Path, journal: JournalId) -> Result<bool, 
 
 /// Durably removes a journal's files from `dir`. No log may have one of its tokens any more, except deleted ones.
 pub(super) fn remove_all(dir: &Path, journal: JournalId) -> Result<(), StorageError> {
-    disk::remove(&dir.join(journal.unsynced_marker_name()))?;
+    super::unsynced_marker::remove(dir, journal)?;
     // Deleted logs were not synced, so their directories must not get their old names back.
     disk::sync_dir(dir)?;
     for id in list(dir)?.into_iter().filter(|id| id.journal() == journal) {
@@ -171,11 +171,11 @@ pub(super) fn remove_all(dir: &Path, journal: JournalId) -> Result<(), StorageEr
     disk::sync_dir(dir)
 }
 
-/// The journals in `dir` that have the marker of unsynced writes.
-pub(super) fn list_marked_unsynced(dir: &Path) -> Result<Vec<JournalId>, StorageError> {
+/// The journals in `dir` that have a marker with this suffix.
+pub(super) fn list_marked(dir: &Path, suffix: &str) -> Result<Vec<JournalId>, StorageError> {
     let names = disk::list(dir)?.into_iter().map(|entry| entry.file_name());
     Ok(names
-        .filter_map(|name| JournalId::from_unsynced_marker_name(name.to_str()?))
+        .filter_map(|name| JournalId::from_file_name(name.to_str()?, suffix))
         .collect())
 }
 

@@ -29,7 +29,8 @@ const GROUP_HEADER_LEN: usize = 36;
 /// The position in a group from which the checksum is computed.
 const CHECKED_FROM: usize = 8;
 const FILE_SUFFIX: &str = ".journal";
-const UNSYNCED_SUFFIX: &str = ".unsynced-writes";
+pub(super) const KEPT_SUFFIX: &str = ".journal-kept";
+pub(super) const UNSYNCED_SUFFIX: &str = ".unsynced-writes";
 const LIST_SUFFIX: &str = ".journal-files";
 const TOKEN_SUFFIX: &str = ".journal-token";
 
@@ -60,7 +61,12 @@ impl JournalId {
 
     /// The name of the empty file which records that a startup could not replay the whole journal.
     pub(crate) fn kept_file_name(self) -> String {
-        format!("{:08x}.journal-kept", self.0)
+        format!("{:08x}{KEPT_SUFFIX}", self.0)
+    }
+
+    /// The name of the empty file in a log's directory which records that the log has given up this kept journal.
+    pub(crate) fn void_file_name(self) -> String {
+        format!("{:08x}.journal-void", self.0)
     }
 
     /// The name of the file with the sequence of the last synced group.
@@ -68,15 +74,16 @@ impl JournalId {
         format!("{:08x}.journal-sequence", self.0)
     }
 
-    /// The name of the empty file which records that segments may lack this journal's records. It does not contain
+    /// The name of the marker which records that segments may lack this journal's records. It does not contain
     /// "journal", so that it outlasts a removal of the other files by a pattern.
     pub(crate) fn unsynced_marker_name(self) -> String {
         format!("{:08x}{UNSYNCED_SUFFIX}", self.0)
     }
 
-    pub(crate) fn from_unsynced_marker_name(name: &str) -> Option<Self> {
-        let id = Self(u32::from_str_radix(name.strip_suffix(UNSYNCED_SUFFIX)?, 16).ok()?);
-        (id.unsynced_marker_name() == name).then_some(id)
+    pub(super) fn from_file_name(name: &str, suffix: &str) -> Option<Self> {
+        let digits = name.strip_suffix(suffix)?;
+        let id = u32::from_str_radix(digits, 16).ok()?;
+        (format!("{id:08x}") == digits).then_some(Self(id))
     }
 
     /// The name of the file that lists the journal's files, each on a line with its size.
@@ -102,6 +109,10 @@ impl JournalFileId {
 impl JournalToken {
     pub(crate) fn journal(self) -> JournalId {
         JournalId((self.0 >> 32) as u32)
+    }
+
+    pub(super) fn serial(self) -> u32 {
+        self.0 as u32
     }
 
     pub(crate) fn file_name(self) -> String {

@@ -185,8 +185,8 @@ impl Journal {
         files.push(new);
         // A failed write may still have taken effect, so the file is kept for the next attempt.
         // The list's sync also makes the marker durable, before the journal can take an entry.
-        disk::create(&self.dir.join(self.id.unsynced_marker_name()))
-            .and_then(|_| file::write_list(&self.dir, self.id, &files))
+        super::unsynced_marker::create(&self.dir, self.id)
+            .and_then(|()| file::write_list(&self.dir, self.id, &files))
             .inspect_err(|_| *self.unlisted_file.lock() = Some(new))?;
         self.space.lock().on_allocated(new);
         Ok(())

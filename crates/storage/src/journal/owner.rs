@@ -42,11 +42,6 @@ pub(super) fn load(log: &Path) -> Option<JournalOwner> {
     })
 }
 
-/// Whether the file may exist.
-pub(crate) fn exists(log: &Path) -> bool {
-    log.join(FILE).try_exists().unwrap_or(true)
-}
-
 /// Removes the file without syncing the directory.
 pub(crate) fn remove(log: &Path) -> Result<(), StorageError> {
     disk::remove(&log.join(FILE))

@@ -7,7 +7,10 @@
 //! A torn last group was never acknowledged, and is ignored. A missing file, or a missing group before the last one, is
 //! damage. It is not known whose entries it held, so every log with a token of that journal is marked as having lost records.
 //! Tokens are removed before their journal is, so the same applies to a token whose journal is not in the directory, also if
-//! only a `journal-owner` file names it. If the marker of unsynced writes has outlived all of its files, every log is marked.
+//! only a `journal-owner` file names it.
+//!
+//! Tokens can be lost too. If a file is missing, or an entry's token is gone without having been released, the logs that have
+//! no token are marked.
 //!
 //! A journal that could not be replayed completely is kept, and every startup tries it again.
 
@@ -21,7 +24,7 @@ use protocol::Offset;
 use super::format::{self, EntryHeader, JournalFileId, JournalId, JournalToken};
 use super::segment_replay::{ReplayRules, replay_segment};
 use super::sequence::SequenceFile;
-use super::{file, owner};
+use super::{file, owner, unsynced_marker};
 use crate::error::StorageError;
 use crate::fs::{disk, syncfs};
 use crate::log::{loss, raise_recovery_point};
@@ -79,20 +82,21 @@ struct Member {
 
 /// What is known about a log directory before the replay.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct ReplayInputs {
+pub(crate) struct ReplayInputs<'a> {
+    /// The directories of all logs that are not deleted, including strays and future logs.
+    pub(crate) logs: &'a [PathBuf],
+    /// The directories of deleted logs that are not removed yet.
+    pub(crate) deleted_logs: &'a [PathBuf],
+    /// Whether the last process's unsynced writes to files have survived.
+    pub(crate) has_page_cache: bool,
     /// Whether all logs were closed cleanly.
     pub(crate) is_clean: bool,
     /// Whether a partition's directory is missing. It may come back with a token.
     pub(crate) lacks_logs: bool,
 }
 
-/// Replays the journals in the log directory `dir`, and removes those that are no longer needed. `logs` are the
-/// directories of all logs that are not deleted, including strays and future logs.
-pub(crate) fn replay(
-    dir: &Path,
-    logs: impl Iterator<Item = PathBuf>,
-    inputs: ReplayInputs,
-) -> Result<ReplayReport, StorageError> {
+/// Replays the journals in the log directory `dir`, and removes those that are no longer needed.
+pub(crate) fn replay(dir: &Path, inputs: ReplayInputs<'_>) -> Result<ReplayReport, StorageError> {
     let files = file::list(dir)?;
     let mut report = ReplayReport::default();
     if files.is_empty() && inputs.is_clean {
@@ -102,8 +106,7 @@ pub(crate) fn replay(
     let is_kept = |journal| is_kept(dir, journal);
     let mut journals: BTreeMap<JournalId, Vec<Member>> =
         files.iter().map(|file| (file.journal(), Vec::new())).collect();
-    let logs: Vec<_> = logs.collect();
-    for log in &logs {
+    for log in inputs.logs {
         let members = match memberships(log, |journal| inputs.is_clean && !is_kept(journal)) {
             // Nothing can be replayed, and only this log will fail to open.
             Err(_) if files.is_empty() => continue,
@@ -113,18 +116,8 @@ pub(crate) fn replay(
             journals.entry(member.token.journal()).or_default().push(member);
         }
     }
-    let mut vanished = file::list_marked_unsynced(dir)?;
-    // Whatever removed the journal may have removed tokens too, so those that remain do not tell which logs used it.
-    vanished.retain(|&journal| {
-        let has_files = files.iter().any(|file| file.journal() == journal);
-        !(inputs.is_clean || is_kept(journal) || has_files)
-    });
-    if !vanished.is_empty() {
-        tracing::error!(
-            dir = %dir.display(), logs = logs.len(),
-            "the journal is missing, and its tokens may be too; every log is reported as having lost records"
-        );
-        logs.iter().try_for_each(|log| loss::note(log))?;
+    for journal in file::list_marked(dir, format::UNSYNCED_SUFFIX)? {
+        journals.entry(journal).or_default();
     }
     // If copies have brought several journals together, it is unknown which is the newest.
     let is_new = |journal: JournalId| dir.join(journal.list_file_name()).exists() && !is_kept(journal);
@@ -140,20 +133,45 @@ pub(crate) fn replay(
             .filter(|file| file.journal() == journal)
             .collect();
         let is_needed = |member: &Member| member.has_file || !member.is_stale && !is_kept(journal);
-        if !own.is_empty() || members.iter().any(is_needed) {
+        if !own.is_empty() || is_unsynced(dir, journal, inputs) || members.iter().any(is_needed) {
             let is_last_run = !inputs.is_clean && new == [journal];
             replay_one(dir, (journal, &own), members, (is_last_run, inputs), &mut report)?;
         }
     }
-    vanished.into_iter().try_for_each(|journal| keep(dir, journal))?;
     Ok(report)
 }
 
 /// Durably records that the journal's losses are reported, and that its files are needed if they are put back.
 fn keep(dir: &Path, journal: JournalId) -> Result<(), StorageError> {
     disk::create(&dir.join(journal.kept_file_name()))?;
-    disk::remove(&dir.join(journal.unsynced_marker_name()))?;
+    unsynced_marker::remove(dir, journal)?;
     disk::sync_dir(dir)
+}
+
+/// Whether segments may lack the journal's records, and no startup has checked that yet.
+fn is_unsynced(dir: &Path, journal: JournalId, inputs: ReplayInputs<'_>) -> bool {
+    !inputs.is_clean && !is_kept(dir, journal) && unsynced_marker::exists(dir, journal)
+}
+
+/// Whether the token of some entries is gone, although its log was neither synced nor deleted.
+fn has_lost_token(
+    dir: &Path,
+    contents: &JournalContents,
+    members: &[Member],
+    inputs: ReplayInputs<'_>,
+) -> bool {
+    // A missing partition directory has taken its token along, and is reported by itself.
+    if !inputs.has_page_cache || inputs.lacks_logs {
+        return false;
+    }
+    let found: BTreeSet<_> = members.iter().map(|member| member.token).collect();
+    let is_deleted = |token: JournalToken| {
+        let name = token.file_name();
+        inputs.deleted_logs.iter().any(|log| log.join(&name).exists())
+    };
+    contents.entries.keys().any(|&token| {
+        !found.contains(&token) && !unsynced_marker::is_released(dir, token) && !is_deleted(token)
+    })
 }
 
 /// Whether an earlier startup could not replay the journal completely.
@@ -165,7 +183,7 @@ fn is_kept(dir: &Path, journal: JournalId) -> bool {
 /// reports them as a loss. Call it only after a clean shutdown, or after a run of a version that replays without removing them.
 pub(crate) fn remove_leftovers(dir: &Path, logs: impl Iterator<Item = PathBuf>) -> Result<(), StorageError> {
     let journals: BTreeSet<_> = file::list(dir)?.iter().map(|file| file.journal()).collect();
-    for journal in file::list_marked_unsynced(dir)? {
+    for journal in file::list_marked(dir, format::UNSYNCED_SUFFIX)? {
         if !journals.contains(&journal) && !is_kept(dir, journal) {
             file::remove_all(dir, journal)?;
         }
@@ -204,6 +222,7 @@ fn memberships(log: &Path, is_closed: impl Fn(JournalId) -> bool) -> Result<Vec<
             is_owner: owner.is_some(),
             is_stale: is_replaced
                 || owner.is_some_and(|owner| owner.is_other_topic)
+                || log.join(token.journal().void_file_name()).exists()
                 || has_file && is_closed(token.journal()),
         }
     });
@@ -215,7 +234,7 @@ fn replay_one(
     dir: &Path,
     (journal, files): (JournalId, &[JournalFileId]),
     members: &[Member],
-    (is_last_run, inputs): (bool, ReplayInputs),
+    (is_last_run, inputs): (bool, ReplayInputs<'_>),
     report: &mut ReplayReport,
 ) -> Result<(), StorageError> {
     let paths: Vec<_> = files.iter().map(|id| dir.join(id.file_name())).collect();
@@ -225,7 +244,13 @@ fn replay_one(
     let current = || members.iter().filter(|member| !member.is_stale);
     // An earlier startup has reported the loss of a log that only waits for its journal to be put back.
     let has_vanished = files.is_empty() && !is_kept(dir, journal);
-    let is_unreported = |member: &Member| member.has_file || is_last_run || has_vanished;
+    let is_unsynced = is_unsynced(dir, journal, inputs);
+    let is_unreported = |member: &Member| member.has_file || is_last_run || has_vanished || is_unsynced;
+    // Whatever removed a file of the journal may have removed tokens too.
+    let lacks_tokens = is_unsynced && (lacks_files || has_lost_token(dir, &contents, members, inputs));
+    if lacks_tokens {
+        note_loss_without_token(dir, inputs.logs, current().map(|member| &member.log).collect())?;
+    }
     if is_damaged && current().any(is_unreported) {
         tracing::error!(
             dir = %dir.display(), lacks_files, missing_groups = contents.missing_groups, logs = members.len(),
@@ -279,9 +304,13 @@ fn replay_one(
     }
     // In the last run, an entry without a token belongs to a log that was synced or deleted.
     let has_unclaimed = work.len() < contents.entries.len() && (!is_last_run || inputs.lacks_logs);
-    let is_kept = is_damaged && !members.is_empty() || has_unclaimed || fitted.contains(&false);
+    let is_kept =
+        is_damaged && !members.is_empty() || lacks_tokens || has_unclaimed || fitted.contains(&false);
     if is_kept {
         keep(dir, journal)?;
+    } else {
+        // After a crash during the next step, the tokens that it has removed must not count as lost.
+        unsynced_marker::remove(dir, journal)?;
     }
     for_all_then_sync(dir, members, |member, sync| {
         let needs_owner = lacks_files && !member.is_stale || waiting.contains(&(&member.log, member.token));
@@ -305,6 +334,23 @@ fn replay_one(
         report.kept.extend(paths);
     }
     Ok(())
+}
+
+/// Marks the `logs` that are not among those `with_token` as having lost records.
+fn note_loss_without_token(
+    dir: &Path,
+    logs: &[PathBuf],
+    with_token: BTreeSet<&PathBuf>,
+) -> Result<(), StorageError> {
+    let suspects: Vec<_> = logs.iter().filter(|log| !with_token.contains(log)).collect();
+    if !suspects.is_empty() {
+        tracing::error!(
+            dir = %dir.display(), logs = suspects.len(),
+            "files of the journal are missing, and may include tokens; every log without a token is reported as having \
+             lost records"
+        );
+    }
+    suspects.into_iter().try_for_each(|log| loss::note(log))
 }
 
 /// Applies `change` to every item. Its second argument says whether it must sync its change, or one `syncfs` follows.

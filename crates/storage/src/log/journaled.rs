@@ -132,11 +132,9 @@ impl Log {
     /// Durably gives up the entries of a kept journal. They could fit the changed log by chance, and a later startup would
     /// then bring back records that an election has discarded.
     pub(super) fn leave_kept_journal(&self, _writer: &LogWriterState) -> Result<(), StorageError> {
-        // A new token has replaced the owner file.
-        let dir = self.files.dir();
-        if self.token().is_none() && owner::exists(&dir) {
-            owner::remove(&dir)
-                .and_then(|()| disk::sync_dir(&dir))
+        if let Some(journal) = self.journal.journal.get() {
+            journal
+                .void_kept_for(&self.files.dir())
                 .inspect_err(|error| self.note_error(error))?;
         }
         self.journal.awaits_kept_journal.store(false, Ordering::Relaxed);
@@ -404,15 +402,15 @@ impl Log {
     /// Takes the writer lock once the log has no token, so that no entry can be replayed over what the caller changes.
     /// The caller holds the structure lock.
     pub(super) fn lock_writer_outside_journal(&self) -> Result<MutexGuard<'_, LogWriterState>, StorageError> {
-        let writer = self.writer.lock();
-        if self.token().is_none() {
-            self.leave_kept_journal(&writer)?;
-            return Ok(writer);
+        let mut writer = self.writer.lock();
+        if self.token().is_some() {
+            drop(writer);
+            let flushing = self.flushing.lock();
+            self.leave_journal(&flushing)?;
+            writer = self.writer.lock();
         }
-        drop(writer);
-        let flushing = self.flushing.lock();
-        self.leave_journal(&flushing)?;
-        Ok(self.writer.lock())
+        self.leave_kept_journal(&writer)?;
+        Ok(writer)
     }
 
     /// Leaves the journal if it may have entries of a segment below `offset`. The caller holds the structure lock.
@@ -440,6 +438,7 @@ impl Log {
             member.ready = None;
         }
         self.sync_journaled_locked(flushing)?;
+        self.release(token);
         remove_tokens(&dir, &[token])
             .and_then(|()| owner::remove(&dir))
             .and_then(|()| disk::sync_open_dir(&directory, &dir))
@@ -461,16 +460,22 @@ impl Log {
     /// Ends a closed log's use of the journal. After an unclean close the token's file remains, so the entries are still
     /// replayed until the next checkpoint discards them.
     pub(super) fn close_journal(&self, clean: bool) -> Result<(), StorageError> {
-        if self.token().is_none() {
-            return Ok(());
-        }
+        let Some(token) = self.token() else { return Ok(()) };
         let flushing = self.flushing.lock();
         if clean {
             return self.leave_journal(&flushing);
         }
+        // The log may be about to be deleted, and its token with it.
+        self.release(token);
         *self.journal.membership.lock() = None;
         self.journal.has_token.store(false, Ordering::Relaxed);
         Ok(())
+    }
+
+    fn release(&self, token: JournalToken) {
+        if let Some(journal) = self.journal.journal.get() {
+            journal.release(token);
+        }
     }
 
     /// Keeps the journal for the next startup, if this log has a token and can no longer sync its segments.

@@ -18,6 +18,15 @@ use crate::log::Log;
 /// The divisor of a disk's size that gives the most that a journal may take of it.
 const DISK_SHARE: u64 = 20;
 
+/// How the last process left a log directory.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct LastRun {
+    /// Whether all logs were closed cleanly.
+    pub(super) is_clean: bool,
+    /// Whether its unsynced writes to files have survived.
+    pub(super) has_page_cache: bool,
+}
+
 impl LogManager {
     /// The journal files that the startup could not replay completely, and that still exist. Blocks only if there are any.
     pub fn kept_journal_files(&self) -> Vec<PathBuf> {
@@ -78,20 +87,24 @@ impl DataDirectory {
         &self,
         listing: &DirectoryListing,
         checkpoints: &mut CheckpointedOffsets,
-        is_clean: bool,
+        LastRun {
+            is_clean,
+            has_page_cache,
+        }: LastRun,
     ) -> Result<u64, StorageError> {
         let current = || listing.partitions.iter().map(|name| self.partition_dir(name));
         let lacks_logs = checkpoints.recovery_points.keys().any(|name| {
             listing.partitions.binary_search(name).is_err()
                 && !listing.was_released(name, checkpoints.of(name))
         });
-        let run = || {
-            replay::replay(
-                self.path(),
-                self.live_log_dirs(listing),
-                replay::ReplayInputs { is_clean, lacks_logs },
-            )
+        let inputs = replay::ReplayInputs {
+            logs: &self.live_log_dirs(listing).collect::<Vec<_>>(),
+            deleted_logs: &with_suffix(listing, DirectorySuffix::Delete).collect::<Vec<_>>(),
+            has_page_cache,
+            is_clean,
+            lacks_logs,
         };
+        let run = || replay::replay(self.path(), inputs);
         let report = match run() {
             Err(StorageError::NoSpace { .. }) => {
                 // Free the space of deleted records now. A deleted directory itself remains as evidence of the deletion.
@@ -110,6 +123,7 @@ impl DataDirectory {
                 }
             }
         }
+        self.journal().find_kept()?;
         *self.kept_journal_files.lock() = report.kept;
         *self.awaiting_kept_journal.lock() = report.waiting;
         Ok(report.bytes)

@@ -273,7 +273,11 @@ impl LogManager {
         if found.clean.is_some() || found.is_after_older_version {
             home.remove_journal_leftovers(&listing);
         }
-        let replayed_bytes = match home.replay_journal(&listing, &mut checkpoints, found.clean.is_some()) {
+        let last_run = super::journals::LastRun {
+            is_clean: found.clean.is_some(),
+            has_page_cache: found.same_boot && !found.is_unclean_copy,
+        };
+        let replayed_bytes = match home.replay_journal(&listing, &mut checkpoints, last_run) {
             Ok(bytes) => bytes,
             Err(error) => {
                 // Without the replay, any log may lack acknowledged records. The journal stays for the next startup.

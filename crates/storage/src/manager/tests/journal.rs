@@ -12,6 +12,7 @@ use crate::format::FileKind;
 use crate::fs::disk::faults;
 use crate::journal::format::BLOCK;
 use crate::journal::{CommitOutcome, Journal, MAX_ENTRY_BYTES};
+use crate::manager::journals::LastRun;
 use crate::segment::FileWrite;
 use crate::{CompactionRunOptions, IoThrottler, TombstoneRemovalBounds, dump};
 
@@ -366,7 +367,9 @@ fn a_replay_on_a_full_disk_first_frees_the_space_of_deleted_logs() {
     };
     let home = &fixture.manager.directories[0];
     let (listing, mut checkpoints) = (home.list().expect("lists"), home.read_checkpoints());
-    let replayed = faults::with(full, || home.replay_journal(&listing, &mut checkpoints, false));
+    let replayed = faults::with(full, || {
+        home.replay_journal(&listing, &mut checkpoints, LastRun::default())
+    });
     assert!(replayed.expect("replays") > 0);
 }
 

@@ -146,6 +146,50 @@ fn a_log_that_lost_its_token_with_the_journal_is_reported_although_another_kept_
 }
 
 #[test]
+fn a_log_that_lost_its_token_is_reported_and_gets_its_records_when_that_is_put_back() {
+    let fixture = after_power_loss();
+    fixture.manager.losses_are_known().expect("notes");
+    let (id, token) = (fixture.ids[0], save(&fixture.logs[0].dir(), "journal"));
+    remove(&token);
+    let (dir, manager, report) = fixture.crash();
+    assert_eq!(report.damaged, [id]);
+    manager.close(None);
+    drop(manager);
+    put_back(&token);
+    assert!(contains(&open(dir.path()).0.get(id).expect("opens"), "second"));
+}
+
+#[test]
+fn tokens_that_were_removed_with_one_journal_file_are_reported() {
+    let fixture = Fixture::new(2);
+    assert_eq!(fixture.write("second"), 0);
+    fs::remove_file(fixture.find_in_journal("second").0).expect("remove");
+    for log in &fixture.logs {
+        remove(&save(&log.dir(), "journal"));
+    }
+    assert_eq!(fixture.crash().2.damaged.len(), 2);
+}
+
+#[test]
+fn the_tokens_of_truncated_and_deleted_logs_are_no_loss() {
+    let fixture = Fixture::new(4);
+    fixture.manager.losses_are_known().expect("notes");
+    assert_eq!(fixture.write("second"), 0);
+    fixture.logs[0].truncate_to(Offset(1)).expect("truncates");
+    fixture.manager.delete(fixture.ids[1]).expect("deletes");
+    fixture.manager.checkpoint();
+    fs::remove_dir_all(fixture.logs[1].dir()).expect("remove");
+    // A deletion that was interrupted after its rename.
+    let home = fixture.logs[2].dir();
+    let renamed = format!("{}.{}-delete", home.display(), "0".repeat(32));
+    fs::rename(home, renamed).expect("rename");
+    let (dir, _manager, report) = fixture.crash();
+    assert!(report.same_boot);
+    assert_eq!(report.damaged, []);
+    assert_eq!(save(dir.path(), "journal"), []);
+}
+
+#[test]
 fn a_journal_of_which_only_the_list_and_the_marker_are_left_is_reported() {
     let fixture = Fixture::new(2);
     assert_eq!(fixture.write("second"), 0);
@@ -215,7 +259,10 @@ fn a_journal_that_is_put_back_does_not_undo_a_truncation() {
     let fixture = Fixture::new(2);
     assert_eq!(fixture.write("second"), 0);
     assert!(fixture.logs[0].write_buffered());
-    let (id, journal) = (fixture.ids[0], save(fixture.dir.path(), JOURNAL));
+    let id = fixture.ids[0];
+    let journal = [fixture.dir.path(), &fixture.logs[0].dir()]
+        .map(|dir| save(dir, "journal"))
+        .concat();
     remove(&journal);
     let (dir, manager, _) = fixture.crash();
     manager.close(None);

@@ -429,13 +429,11 @@ fn a_replay_repairs_a_failed_sync_and_may_itself_be_interrupted() {
         world.crash_one_in = 1;
         world.step(|world| {
             let dir = world.root.join("a");
-            let logs = [0, 2].into_iter().map(|index| dir.join(format!("t-{index}")));
-            assert!(
-                replay::replay(&dir, logs, replay::ReplayInputs::default())
-                    .expect("replays")
-                    .bytes
-                    > 0
-            );
+            let inputs = replay::ReplayInputs {
+                logs: &[0, 2].map(|index| dir.join(format!("t-{index}"))),
+                ..replay::ReplayInputs::default()
+            };
+            assert!(replay::replay(&dir, inputs).expect("replays").bytes > 0);
             assert_eq!(ending_with(&dir, JOURNAL), 0);
         });
         world.lose_power("the replay");

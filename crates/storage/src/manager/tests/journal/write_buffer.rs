@@ -178,8 +178,12 @@ fn the_records_after_a_damaged_group_survive_a_crash_between_replay_and_recovery
     let ((path, at), id) = (fixture.find_in_journal(BUFFERED), fixture.ids[0]);
     flip(&path, at);
     let home = &fixture.manager.directories[0];
-    home.replay_journal(&home.list().expect("lists"), &mut home.read_checkpoints(), false)
-        .expect("replays");
+    home.replay_journal(
+        &home.list().expect("lists"),
+        &mut home.read_checkpoints(),
+        LastRun::default(),
+    )
+    .expect("replays");
     let (_dir, manager, _) = fixture.crash();
     let log = manager.get(id).expect("opens");
     assert_eq!((log.damaged_ranges().len(), log.log_end_offset()), (1, Offset(4)));
