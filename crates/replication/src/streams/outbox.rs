@@ -8,6 +8,8 @@ use tokio::time::Instant;
 
 use super::wire::{PartitionUpdate, PartitionUpdateBody};
 
+/// The least size with which an update's batches count. Small ones can keep a shared buffer of the tail cache allocated.
+const MIN_CHARGED_BYTES: usize = 1 << 10;
 /// The maximum bytes of batches that are packed into one message.
 const MESSAGE_BYTES: usize = 1 << 20;
 /// The maximum number of partition updates in one message.
@@ -63,7 +65,10 @@ impl FollowerOutbox {
             PartitionUpdateBody::Positions => {}
             _ => self.lingers_until = None,
         }
-        let bytes = update.batch_bytes();
+        let bytes = match update.batch_bytes() {
+            0 => 0,
+            bytes => bytes.max(MIN_CHARGED_BYTES),
+        };
         self.bytes += bytes;
         self.update_count += 1;
         match self.messages.back_mut() {
