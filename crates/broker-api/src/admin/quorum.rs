@@ -25,7 +25,7 @@ pub(super) fn describe(quorum: &DescribeQuorumReply) -> AdminDescribeQuorumRespo
     AdminDescribeQuorumResponse {
         leader_id: quorum.leader_id,
         leader_epoch: quorum.leader_epoch,
-        high_watermark: quorum.committed_offset,
+        high_watermark: quorum.committed_offset + 1,
         voters: replicas(&quorum.voters),
         observers: replicas(&quorum.observers),
     }

@@ -97,7 +97,7 @@ fn log(version: i16, quorum: &DescribeQuorumReply) -> PartitionData {
     PartitionData::default()
         .with_leader_id(WireBrokerId(quorum.leader_id))
         .with_leader_epoch(quorum.leader_epoch)
-        .with_high_watermark(quorum.committed_offset)
+        .with_high_watermark(quorum.committed_offset + 1)
         .with_current_voters(states(&quorum.voters))
         .with_observers(states(&quorum.observers))
 }
@@ -184,7 +184,7 @@ mod tests {
         let log = &told.topics[0].partitions[0];
         assert_eq!(
             (log.leader_id.0, log.leader_epoch, log.high_watermark),
-            (101, 3, 8)
+            (101, 3, 9)
         );
         let caught_up: Vec<_> = log
             .current_voters
