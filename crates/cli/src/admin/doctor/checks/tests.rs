@@ -211,7 +211,7 @@ fn a_voter_lags_if_it_lacks_entries_that_existed_at_the_first_check() {
     let pass = |leader_end: i64, log_end_offset| {
         collected(|cluster| {
             let quorum = quorum(cluster);
-            quorum.high_watermark = leader_end - 1;
+            quorum.high_watermark = leader_end;
             for (voter, end) in quorum
                 .voters
                 .iter_mut()
