@@ -27,6 +27,11 @@ check_rules() {
   promtool check config deploy/monitoring/prometheus.yml
   promtool check rules <(dashboard_rules)
   promtool test rules deploy/alerts.test.yml
+  # The suite `alerts` checks this too, but it runs only before releases.
+  local alert
+  while read -r alert; do
+    grep -q "^@fires(.*\"$alert\"" tests/deploy/faults.py || fail "no fault fires $alert; add one to tests/deploy/faults.py"
+  done < <(sed -n 's/^ *- alert: //p' deploy/alerts.yml)
 }
 
 values=(--set clusterId=check --set-literal 'brokers.advertisedAddress=kafka-{id}.example.com:9092')

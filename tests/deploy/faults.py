@@ -1,5 +1,6 @@
 """Faults of a running cluster, each with the alerts that it has to fire."""
 
+import json
 import os
 import resource
 import shutil
@@ -287,3 +288,49 @@ def mirror_source_killed(cluster: Cluster) -> None:
     until("the source is ready", lambda: page("127.0.0.1", port, "/readyz"))
     cluster.ottla(f"mirror create old --source-servers 127.0.0.1:{port}")
     source.kill()
+
+
+def _restart_brokers(cluster: Cluster, *settings: str) -> None:
+    for broker in BROKERS:
+        cluster.stop(broker)
+        cluster.start(broker, *settings)
+        cluster.wait_ready(broker)
+
+
+def _tier_a_record(cluster: Cluster) -> Path:
+    """Returns the object store's folder, once it has the only copy of a record in the topic `tiered`."""
+    store = cluster.work / "store"
+    intervals = ["remote.log.manager.task.interval.ms=250", "ottla.tier.upload.interval.ms=300"]
+    _restart_brokers(cluster, f"ottla.tier.url={store}", *intervals)
+    configs = "--config remote.storage.enable=true --config local.retention.ms=1"
+    cluster.ottla(f"topics create tiered --partitions 1 --replication-factor 1 {configs}")
+    cluster.ottla("produce tiered", "record\n")
+
+    def is_evicted() -> bool:
+        return any(row["local_start"] == 1 for row in json.loads(cluster.ottla("tier status tiered --output json")))
+
+    until("the local copy is evicted", is_evicted)
+    assert not prometheus.firing() & {"TieringStalled", "TieredObjectDamaged"}, "a healthy store fires an alert"
+    return store
+
+
+@fires("TieringStalled")
+def object_store_read_only(cluster: Cluster) -> None:
+    store = _tier_a_record(cluster)
+    subprocess.run(["mount", "--bind", "--read-only", store, store], check=True)
+    cluster.ottla("produce tiered", "cannot be uploaded\n")
+
+
+@fires("TieredObjectDamaged")
+def tiered_object_removed(cluster: Cluster) -> None:
+    for segment in _tier_a_record(cluster).rglob("*.segment"):
+        segment.unlink()
+    bootstrap = f"127.0.0.1:{client_port(1)}"
+    consume = [os.environ["OTTLA_BIN"], "consume", "tiered", "--from-beginning", "--bootstrap-server", bootstrap]
+    subprocess.Popen(consume, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
+
+
+@fires("MetricNamesWithheld")
+def prometheus_not_authorized(cluster: Cluster) -> None:
+    cluster.stop(3)
+    cluster.start(3, "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer")
