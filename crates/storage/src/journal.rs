@@ -43,6 +43,7 @@ use self::format::{
 pub(crate) use self::maintenance::JournalThreads;
 use self::sequence::SequenceFile;
 use self::space::{JournalFileWithSize, JournalSpaceAllocator, NextGroupCommitPosition};
+use self::unsynced_marker::TokenState;
 use crate::error::StorageError;
 use crate::fs::{disk, syncfs};
 use crate::health::DirectoryHealth;
@@ -154,17 +155,21 @@ impl Journal {
     }
 
     /// Returns a token that no other log has, for the log in `log_dir`. A log on another file system gets none, because
-    /// a checkpoint's `syncfs` would not cover it.
+    /// a checkpoint's `syncfs` would not cover it. Neither does any log while the token cannot be recorded.
     pub(crate) fn new_token(&self, log_dir: &Path) -> Option<JournalToken> {
         let device = |path: &Path| path.metadata().ok().map(|metadata| metadata.dev());
-        (device(log_dir)? == device(&self.dir)?)
-            .then(|| self.id.token(self.next_token.fetch_add(1, Ordering::Relaxed)))
+        if device(log_dir)? != device(&self.dir)? {
+            return None;
+        }
+        let token = self.id.token(self.next_token.fetch_add(1, Ordering::Relaxed));
+        unsynced_marker::record(&self.dir, token, TokenState::Issued).ok()?;
+        Some(token)
     }
 
     /// Records that a token's entries need no replay. Call it before the token is removed. If it fails, the next startup
     /// may report a loss that did not happen.
     pub(crate) fn release(&self, token: JournalToken) {
-        if let Err(error) = unsynced_marker::release(&self.dir, token) {
+        if let Err(error) = unsynced_marker::record(&self.dir, token, TokenState::Released) {
             tracing::debug!(%token, %error, "cannot record that a journal token was released");
         }
     }

@@ -9,7 +9,7 @@
 //! Tokens are removed before their journal is, so the same applies to a token whose journal is not in the directory, also if
 //! only a `journal-owner` file names it.
 //!
-//! Tokens can be lost too. If a file is missing, or an entry's token is gone without having been released, the logs that have
+//! Tokens can be lost too. If a file is missing, or a token is gone without having been released, the logs that have
 //! no token are marked.
 //!
 //! A journal that could not be replayed completely is kept, and every startup tries it again.
@@ -24,7 +24,8 @@ use protocol::Offset;
 use super::format::{self, EntryHeader, JournalFileId, JournalId, JournalToken};
 use super::segment_replay::{ReplayRules, replay_segment};
 use super::sequence::SequenceFile;
-use super::{file, owner, unsynced_marker};
+use super::unsynced_marker::{self, TokenStates};
+use super::{file, owner};
 use crate::error::StorageError;
 use crate::fs::{disk, syncfs};
 use crate::log::{loss, raise_recovery_point};
@@ -153,25 +154,24 @@ fn is_unsynced(dir: &Path, journal: JournalId, inputs: ReplayInputs<'_>) -> bool
     !inputs.is_clean && !is_kept(dir, journal) && unsynced_marker::exists(dir, journal)
 }
 
-/// Whether the token of some entries is gone, although its log was neither synced nor deleted.
+/// Whether a token that may have had entries is gone, although its log was neither synced nor deleted.
 fn has_lost_token(
-    dir: &Path,
+    states: &TokenStates,
     contents: &JournalContents,
     members: &[Member],
-    inputs: ReplayInputs<'_>,
+    deleted_logs: &[PathBuf],
 ) -> bool {
-    // A missing partition directory has taken its token along, and is reported by itself.
-    if !inputs.has_page_cache || inputs.lacks_logs {
-        return false;
-    }
     let found: BTreeSet<_> = members.iter().map(|member| member.token).collect();
     let is_deleted = |token: JournalToken| {
         let name = token.file_name();
-        inputs.deleted_logs.iter().any(|log| log.join(&name).exists())
+        deleted_logs.iter().any(|log| log.join(&name).exists())
     };
-    contents.entries.keys().any(|&token| {
-        !found.contains(&token) && !unsynced_marker::is_released(dir, token) && !is_deleted(token)
-    })
+    let with_entries = contents.entries.keys().copied();
+    // A missing group may have held entries of any log.
+    let with_missing_entries = states.in_use().filter(|_| contents.missing_groups > 0);
+    with_entries
+        .chain(with_missing_entries)
+        .any(|token| !found.contains(&token) && !states.is_released(token) && !is_deleted(token))
 }
 
 /// Whether an earlier startup could not replay the journal completely.
@@ -247,7 +247,9 @@ fn replay_one(
     let is_unsynced = is_unsynced(dir, journal, inputs);
     let is_unreported = |member: &Member| member.has_file || is_last_run || has_vanished || is_unsynced;
     // Whatever removed a file of the journal may have removed tokens too.
-    let lacks_tokens = is_unsynced && (lacks_files || has_lost_token(dir, &contents, members, inputs));
+    let states = (is_unsynced && inputs.has_page_cache).then(|| TokenStates::read(dir, journal));
+    let lacks_tokens = is_unsynced && lacks_files
+        || states.is_some_and(|states| has_lost_token(&states, &contents, members, inputs.deleted_logs));
     if lacks_tokens {
         note_loss_without_token(dir, inputs.logs, current().map(|member| &member.log).collect())?;
     }

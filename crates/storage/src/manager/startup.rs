@@ -275,7 +275,7 @@ impl LogManager {
         }
         let last_run = super::journals::LastRun {
             is_clean: found.clean.is_some(),
-            has_page_cache: found.same_boot && !found.is_unclean_copy,
+            has_page_cache: found.same_boot,
         };
         let replayed_bytes = match home.replay_journal(&listing, &mut checkpoints, last_run) {
             Ok(bytes) => bytes,

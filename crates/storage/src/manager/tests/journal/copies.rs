@@ -171,6 +171,32 @@ fn tokens_that_were_removed_with_one_journal_file_are_reported() {
 }
 
 #[test]
+fn a_token_that_is_lost_together_with_its_entries_is_reported() {
+    let fixture = Fixture::new(2);
+    fixture.manager.losses_are_known().expect("notes");
+    assert_eq!(fixture.write("second"), 0);
+    let file = fixture.find_in_journal("second").0;
+    let len = fs::metadata(&file).expect("stat").len();
+    set_len(&file, 0);
+    set_len(&file, len);
+    remove(&save(&fixture.logs[0].dir(), "journal"));
+    assert_eq!(fixture.crash().2.damaged.len(), 2);
+}
+
+#[test]
+fn a_missing_partition_directory_does_not_explain_a_lost_token() {
+    let fixture = Fixture::new(2);
+    let idle = create(&fixture.manager, partition(2), "t").dir();
+    fixture.manager.checkpoint();
+    fixture.manager.losses_are_known().expect("notes");
+    assert_eq!(fixture.write("second"), 0);
+    let id = fixture.ids[0];
+    fs::remove_dir_all(idle).expect("remove");
+    remove(&save(&fixture.logs[0].dir(), "journal"));
+    assert!(fixture.crash().2.damaged.contains(&id));
+}
+
+#[test]
 fn the_tokens_of_truncated_and_deleted_logs_are_no_loss() {
     let fixture = Fixture::new(4);
     fixture.manager.losses_are_known().expect("notes");
