@@ -28,6 +28,7 @@ export interface NodeProcess {
   clockMs: string;
   openFiles?: string;
   maxOpenFiles?: string;
+  pendingSyncMs: string;
 }
 
 export interface KafkaError {

@@ -61,6 +61,8 @@ impl Node for NodeProbeService {
         request: Request<ProbeRequest>,
     ) -> Result<Response<NodeProcess>, Status> {
         self.identity.check(request.into_inner().hello.as_ref())?;
-        Ok(Response::new(transport::own_process().await))
+        Ok(Response::new(
+            transport::own_process(storage::longest_pending_sync()).await,
+        ))
     }
 }

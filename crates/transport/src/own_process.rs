@@ -1,14 +1,16 @@
 //! The process details that a node reports to other nodes: version, clock and open files.
 
 use std::fs;
+use std::time::Duration;
 
 use protocol::grpc::v1::NodeProcess;
 use protocol::wall_ms;
 use rustix::io::Errno;
 use rustix::process::{Resource, getrlimit};
 
-/// Returns this process's version, current time, number of open files and open file limit.
-pub async fn own_process() -> NodeProcess {
+/// Returns this process's version, current time, number of open files and open file limit. `pending_sync` is
+/// how long its oldest unfinished sync has taken.
+pub async fn own_process(pending_sync: Duration) -> NodeProcess {
     let max_open_files = getrlimit(Resource::Nofile).current;
     // A broker may have a hundred thousand.
     let open_files = tokio::task::spawn_blocking(move || open_files(max_open_files)).await;
@@ -17,6 +19,7 @@ pub async fn own_process() -> NodeProcess {
         clock_ms: wall_ms(),
         open_files: open_files.ok().flatten(),
         max_open_files,
+        pending_sync_ms: u64::try_from(pending_sync.as_millis()).unwrap_or(u64::MAX),
     }
 }
 

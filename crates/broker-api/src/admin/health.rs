@@ -220,12 +220,13 @@ impl HealthReportInputs<'_> {
             }
         }
         let placement = placement::voters(image, &self.voters, self.configured_voters).into_iter();
-        let placement = placement.chain(placement::shared_racks(image));
+        // `ottla doctor --before-restart` relies on this order: the kinds after damage do not endanger a restart.
         let (mut notes, warnings): (Vec<_>, Vec<_>) = placement
+            .chain(damage::problems(&self.integrity))
+            .chain(placement::shared_racks(image))
             .chain(placement::internal_topics(image))
             .chain(partitions::throttled_moves(image, &causes))
             .chain(self.links.iter().filter_map(mirrors::of_link))
-            .chain(damage::problems(&self.integrity))
             .chain(tiering::problems(&self.tiering))
             .chain(mirrors::read_only_topics(image))
             .partition(|found| found.level() == HealthLevel::Ok);

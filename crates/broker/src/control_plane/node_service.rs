@@ -69,6 +69,8 @@ impl Node for NodeProbeService {
             )
         })?;
         self.identity.check(&hello)?;
-        Ok(Response::new(transport::own_process().await))
+        Ok(Response::new(
+            transport::own_process(storage::longest_pending_sync()).await,
+        ))
     }
 }

@@ -125,14 +125,14 @@ pub(crate) fn set_len(file: &File, path: &Path, len: u64) -> Result<(), StorageE
 /// fdatasync.
 pub(crate) fn sync_data(file: &File, path: &Path) -> Result<(), StorageError> {
     step("sync", path)
-        .and_then(|()| file.sync_data())
+        .and_then(|()| super::pending_syncs::track(|| file.sync_data()))
         .map_err(StorageError::io("sync", path))
 }
 
 /// Makes creations, renames and removals in an open directory durable.
 pub(crate) fn sync_open_dir(dir: &File, path: &Path) -> Result<(), StorageError> {
     step("sync", path)
-        .and_then(|()| dir.sync_all())
+        .and_then(|()| super::pending_syncs::track(|| dir.sync_all()))
         .map_err(StorageError::io("sync", path))
 }
 

@@ -90,7 +90,8 @@ impl JournalFile {
         position: u64,
     ) -> Result<u64, StorageError> {
         let blocks = group.finish(self.id, header);
-        self.write(blocks, position)?;
+        // With direct I/O, the write waits for the disk too.
+        crate::fs::pending_syncs::track(|| self.write(blocks, position))?;
         disk::sync_data(&self.file, &self.path)?;
         Ok(blocks.len() as u64)
     }

@@ -7,7 +7,7 @@ use std::time::Instant;
 use futures::future::{OptionFuture, join_all};
 use protocol::grpc::v1::{
     AdminDescribeBalanceRequest, AdminDescribeQuorumRequest, BrokerNode, DescribeHealthRequest,
-    DescribeListenerRequest, DiagnoseBrokerRequest, ListBrokersRequest,
+    DescribeListenerRequest, DiagnoseBrokerRequest, ListBrokersRequest, ListReassignmentsRequest,
 };
 use protocol::{BrokerId, wall_ms};
 
@@ -143,7 +143,16 @@ async fn cluster(
         )
         .await
     };
-    let (diagnoses, health, balance, quorum) = tokio::join!(join_all(diagnoses), health, balance, quorum);
+    let reassignments = async {
+        call(
+            client
+                .clone()
+                .list_reassignments(ListReassignmentsRequest::default()),
+        )
+        .await
+    };
+    let (diagnoses, health, balance, quorum, reassignments) =
+        tokio::join!(join_all(diagnoses), health, balance, quorum, reassignments);
     let contacts = advertised
         .into_iter()
         .map(|(id, attempt)| (id, attempt.map(|attempt| attempt.contact)));
@@ -155,6 +164,7 @@ async fn cluster(
         earlier_log_end: None,
         health,
         stuck: balance.map(|response| response.balance.unwrap_or_default().stuck),
+        reassignments: reassignments.map(|listed| listed.reassignments),
         diagnoses: diagnoses.into_iter().collect(),
     }
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use protocol::BrokerId;
 use protocol::grpc::v1::{
     AdminDescribeQuorumResponse, BrokerNode, DescribeHealthResponse, DescribeListenerResponse,
-    DiagnoseBrokerResponse, StuckReplica,
+    DiagnoseBrokerResponse, Reassignment, StuckReplica,
 };
 use transport::ConnectFailure;
 
@@ -57,6 +57,7 @@ pub(super) struct CollectedClusterDiagnostics {
     pub(super) health: Result<DescribeHealthResponse, CallError>,
     /// The replica reassignments that cannot start or finish.
     pub(super) stuck: Result<Vec<StuckReplica>, CallError>,
+    pub(super) reassignments: Result<Vec<Reassignment>, CallError>,
     pub(super) diagnoses: BTreeMap<BrokerId, Result<DiagnoseBrokerResponse, CallError>>,
 }
 
@@ -64,7 +65,7 @@ impl CollectedDiagnostics {
     /// Marks this pass as the one that follows `earlier`.
     pub(super) fn after(mut self, earlier: &Self) -> Self {
         if let (Some(cluster), Some(earlier)) = (&mut self.cluster, &earlier.cluster) {
-            // Not `high_watermark`: brokers put the last committed offset there, which would hide a lag of one entry.
+            // Not `high_watermark`: 665a7520 puts the last committed offset there, which would hide a lag of one entry.
             let voters = earlier
                 .active_quorum()
                 .into_iter()

@@ -1,4 +1,4 @@
-//! Checks disk space, open files and certificate expiry.
+//! Checks disk space, stalled disks, open files and certificate expiry.
 
 use protocol::grpc::v1::{DiskDiagnosis, NodeProcess};
 use protocol::{CONSUMER_OFFSETS, TRANSACTION_STATE};
@@ -13,11 +13,16 @@ const DAY_SECONDS: i64 = 24 * 3600;
 const FULL_WITHIN_SECONDS: f64 = DAY_SECONDS as f64;
 const EXPIRES_WITHIN_SECONDS: i64 = 14 * DAY_SECONDS;
 const OPEN_FILES_SHARE: f64 = 0.8;
+/// The duration of a sync from which its disk counts as stalled. It equals the pause of `--before-restart`.
+const STALLED_AFTER_MS: u64 = 3000;
 
 pub(super) fn validate(cluster: &CollectedClusterDiagnostics, report: &mut DoctorReport) {
     for (id, diagnosis) in cluster.diagnosed() {
         let node = NodeRole::Broker(id);
         open_files(node, diagnosis.process.as_ref(), report);
+        report
+            .findings
+            .extend(stalled_disk(node, diagnosis.process.as_ref()));
         report.findings.extend(
             diagnosis
                 .disks
@@ -37,11 +42,29 @@ pub(super) fn validate(cluster: &CollectedClusterDiagnostics, report: &mut Docto
     for (id, voter) in voters(cluster) {
         if let node @ NodeRole::Controller(_) = NodeRole::of(cluster, id) {
             open_files(node, voter.process.as_ref(), report);
+            report.findings.extend(stalled_disk(node, voter.process.as_ref()));
             report
                 .findings
                 .extend(expiring(node, voter.certificate_seconds_left));
         }
     }
+}
+
+/// Such a node still responds and stays in the ISR or the quorum for a while, but it acknowledges nothing.
+fn stalled_disk(node: NodeRole, process: Option<&NodeProcess>) -> Option<Finding> {
+    let waited_ms = process?.pending_sync_ms;
+    (waited_ms >= STALLED_AFTER_MS).then(|| Finding {
+        level: FindingSeverity::Critical,
+        check: CheckKind::Disk,
+        subject: node.to_string(),
+        problem: format!(
+            "{} has waited {} for a disk to sync.",
+            capitalized(node),
+            units::duration(waited_ms as f64 / 1000.0)
+        ),
+        next_step: "Check the kernel log and the disk load of its machine. Stop no other node until the disk responds."
+            .to_owned(),
+    })
 }
 
 fn open_files(node: NodeRole, process: Option<&NodeProcess>, report: &mut DoctorReport) {

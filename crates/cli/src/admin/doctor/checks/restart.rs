@@ -2,6 +2,10 @@
 //!
 //! Missing information never counts as safe: a skipped check rules out the "healthy" verdict.
 
+use std::collections::BTreeSet;
+
+use protocol::grpc::v1::{HealthLevel, HealthProblem};
+
 use super::validate;
 use crate::admin::doctor::observation::{CollectedClusterDiagnostics, CollectedDiagnostics};
 use crate::admin::doctor::report::{CheckKind, DoctorReport, Finding, FindingSeverity};
@@ -12,6 +16,8 @@ const HARMLESS: [&str; 3] = ["truncated-records", "kept-journal", "records-lost"
 const MIN_VOTERS: usize = 3;
 /// The number of problems at which a broker truncates its health report.
 const MAX_HEALTH_PROBLEMS: usize = 100;
+/// The kinds of warnings that a broker lists after every risk to a restart.
+const LISTED_LAST: [&str; 3] = ["shared-rack", "mirror-link", "tiered-storage"];
 
 /// Runs all checks, and turns the findings that do not endanger a restart into notes.
 pub(in crate::admin::doctor) fn validate_restart(seen: &CollectedDiagnostics) -> DoctorReport {
@@ -27,6 +33,7 @@ pub(in crate::admin::doctor) fn validate_restart(seen: &CollectedDiagnostics) ->
     }
     if let Some(cluster) = &seen.cluster {
         stopping_brokers(cluster, &mut report);
+        growing_partitions(cluster, &mut report);
         incomplete_health(cluster, &mut report);
     }
     report
@@ -49,6 +56,39 @@ fn stopping_brokers(cluster: &CollectedClusterDiagnostics, report: &mut DoctorRe
     }
 }
 
+/// Reports the topics whose replication factor is being raised. They are not under-replicated, but they lack the replicas
+/// that the operator counts on.
+fn growing_partitions(cluster: &CollectedClusterDiagnostics, report: &mut DoctorReport) {
+    let reassignments = match &cluster.reassignments {
+        Ok(reassignments) => reassignments,
+        Err(error) => return report.skip("reassignments", error),
+    };
+    let growing = reassignments
+        .iter()
+        .filter(|found| found.adding.len() > found.removing.len());
+    let topics: BTreeSet<&str> = growing.map(|found| found.topic.as_str()).collect();
+    if let Some(first) = topics.first() {
+        let others = match topics.len() - 1 {
+            0 => String::new(),
+            count => format!(" and {count} more"),
+        };
+        report.add(Finding {
+            level: FindingSeverity::Warning,
+            check: CheckKind::Partition,
+            subject: "reassignments".to_owned(),
+            problem: format!("The replication factor of topic {first}{others} is still being raised."),
+            next_step: "Wait until `ottla partitions status` shows no such reassignment.".to_owned(),
+        });
+    }
+}
+
+/// Whether a broker may have cut a risk to a restart from this list.
+fn may_omit_risk(problems: &[HealthProblem]) -> bool {
+    problems.get(MAX_HEALTH_PROBLEMS - 1).is_some_and(|last| {
+        last.level() == HealthLevel::Critical || !LISTED_LAST.contains(&last.kind.as_str())
+    })
+}
+
 /// Lists the health report as unchecked if it may omit a risk.
 fn incomplete_health(cluster: &CollectedClusterDiagnostics, report: &mut DoctorReport) {
     if let Some(listener) = cluster
@@ -67,7 +107,7 @@ fn incomplete_health(cluster: &CollectedClusterDiagnostics, report: &mut DoctorR
     if cluster
         .health
         .as_ref()
-        .is_ok_and(|health| health.problems.len() >= MAX_HEALTH_PROBLEMS)
+        .is_ok_and(|health| may_omit_risk(&health.problems))
     {
         report.skip(
             "further problems",

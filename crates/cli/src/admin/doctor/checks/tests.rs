@@ -38,6 +38,7 @@ fn healthy() -> CollectedClusterDiagnostics {
         clock_ms: 0,
         open_files: Some(819),
         max_open_files: Some(1024),
+        pending_sync_ms: 2999,
     };
     let peer = |node_id| PeerDiagnosis {
         node_id,
@@ -77,13 +78,14 @@ fn healthy() -> CollectedClusterDiagnostics {
         brokers: Ok(BROKERS.map(registered).into()),
         quorum: Ok(AdminDescribeQuorumResponse {
             leader_id: 101,
-            high_watermark: 49,
+            high_watermark: 50,
             voters: [101, 102, 103].map(voter).into(),
             ..Default::default()
         }),
         earlier_log_end: None,
         health: Ok(DescribeHealthResponse::default()),
         stuck: Ok(Vec::new()),
+        reassignments: Ok(Vec::new()),
         diagnoses: BROKERS.map(|id| (BrokerId(id), Ok(diagnosis(id)))).into(),
     }
 }
@@ -173,6 +175,51 @@ fn only_risks_block_a_restart() {
         assert_eq!(report.verdict(), expected, "{kind}: {report}");
         assert_eq!(report.findings.len() + report.notes.len(), 2, "{kind}: {report}");
     }
+}
+
+#[test]
+fn a_stalled_disk_blocks_a_restart() {
+    let of_broker = |cluster: &mut CollectedClusterDiagnostics| {
+        diagnosis(cluster, 2).process.as_mut().unwrap().pending_sync_ms = 3000;
+    };
+    assert!(problems(of_broker)[0].starts_with("Broker 2 has waited 3"));
+    assert_eq!(restart_verdict(of_broker), HealthVerdict::Unhealthy);
+    let of_controller = restart_verdict(|cluster| {
+        for id in BROKERS {
+            let active = &mut diagnosis(cluster, id).controllers[0];
+            active.process.as_mut().unwrap().pending_sync_ms = 3000;
+        }
+    });
+    assert_eq!(of_controller, HealthVerdict::Unhealthy);
+}
+
+#[test]
+fn a_rising_replication_factor_blocks_a_restart_and_a_move_does_not() {
+    for (removing, expected) in [
+        (vec![], HealthVerdict::Unhealthy),
+        (vec![1], HealthVerdict::Healthy),
+    ] {
+        let verdict = restart_verdict(|cluster| {
+            cluster.reassignments = Ok(vec![protocol::grpc::v1::Reassignment {
+                adding: vec![3],
+                removing,
+                ..Default::default()
+            }]);
+        });
+        assert_eq!(verdict, expected);
+    }
+    let unknown = restart_verdict(|cluster| cluster.reassignments = Err(CallError::TimedOut));
+    assert_eq!(unknown, HealthVerdict::Unknown);
+}
+
+#[test]
+fn a_hundred_topics_that_share_a_rack_do_not_block_a_restart() {
+    let verdict = restart_verdict(|cluster| {
+        for _ in 0..100 {
+            health_problem(cluster, "shared-rack");
+        }
+    });
+    assert_eq!(verdict, HealthVerdict::Healthy);
 }
 
 #[test]
