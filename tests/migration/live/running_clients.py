@@ -2,10 +2,11 @@
 
 import time
 
-from confluent_kafka import Consumer, Producer
+from confluent_kafka import Consumer, KafkaError, KafkaException, Producer
 from offline.clients import PARTITIONS, TIMEOUT
 
 TOPIC = "librdkafka"
+FIRST_ROUND_AFTER_MOVE = "on Ottla"
 
 
 def send(producer: Producer, label: str) -> list[str]:
@@ -44,7 +45,7 @@ class RunningClients:
             consumer.subscribe([TOPIC])
 
     def run_round(self, label: str) -> None:
-        """Writes with both producers. Each consumer must read the committed records once, and nothing else."""
+        """Writes with both producers. Each consumer must read the committed records and nothing else, and commit them."""
         expected = send(self.idempotent, f"idempotent {label}")
         self.transactional.begin_transaction()
         send(self.transactional, f"aborted {label}")
@@ -53,4 +54,12 @@ class RunningClients:
         expected += send(self.transactional, f"committed {label}")
         self.transactional.commit_transaction(TIMEOUT)
         for consumer in self.consumers:
-            expect(consumer, expected)
+            try:
+                expect(consumer, expected)
+            except KafkaException as error:
+                if label != FIRST_ROUND_AFTER_MOVE or error.args[0].code() != KafkaError.UNKNOWN_MEMBER_ID:
+                    raise
+                # A link copies no members, and a consumer can fetch before a heartbeat tells it to join again.
+                # It must then read the same records from the copied offsets.
+                print("a librdkafka consumer joins again after a failed commit", flush=True)
+                expect(consumer, expected)

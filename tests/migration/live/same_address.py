@@ -16,7 +16,7 @@ from confluent_kafka.admin import (
 from offline.clients import PARTITIONS, Clients, results, wait_for
 
 from .clusters import LinkedCluster, workspace
-from .running_clients import RunningClients
+from .running_clients import FIRST_ROUND_AFTER_MOVE, RunningClients
 
 
 def fill(kafka: LinkedCluster) -> Clients:
@@ -79,7 +79,7 @@ def move(kafka: LinkedCluster, ottla: LinkedCluster, processes: ExitStack) -> No
     # Kafka may have compacted `profiles` since it was copied.
     ottla.mirror("verify", *source, "--topics", "orders|payments|idle|java|librdkafka")
     take_over_address(ottla, kafka)
-    run_round("on Ottla")
+    run_round(FIRST_ROUND_AFTER_MOVE)
     run_round("on Ottla again")
     ottla.mirror("delete", "old")
 
