@@ -14,6 +14,7 @@ use super::Journal;
 use super::file::{self, JournalFile};
 use super::format::JournalFileId;
 use super::space::{CHECKPOINT_AGE, JournalFileWithSize, Resize};
+use super::unsynced_marker;
 use crate::error::StorageError;
 use crate::fs::disk;
 
@@ -185,11 +186,19 @@ impl Journal {
         files.push(new);
         // A failed write may still have taken effect, so the file is kept for the next attempt.
         // The list's sync also makes the marker durable, before the journal can take an entry.
-        super::unsynced_marker::create(&self.dir, self.id)
+        self.mark_unsynced()
             .and_then(|()| file::write_list(&self.dir, self.id, &files))
             .inspect_err(|_| *self.unlisted_file.lock() = Some(new))?;
         self.space.lock().on_allocated(new);
         Ok(())
+    }
+
+    fn mark_unsynced(&self) -> Result<(), StorageError> {
+        if unsynced_marker::exists(&self.dir, self.id) {
+            return Ok(());
+        }
+        self.writer.lock().sequence.create()?;
+        unsynced_marker::create(&self.dir, self.id)
     }
 
     fn note_maintenance_error(&self, error: &StorageError, action: &str) {

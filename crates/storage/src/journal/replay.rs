@@ -238,13 +238,18 @@ fn replay_one(
     report: &mut ReplayReport,
 ) -> Result<(), StorageError> {
     let paths: Vec<_> = files.iter().map(|id| dir.join(id.file_name())).collect();
-    let contents = scan(files, &paths, SequenceFile::new(dir, journal).read())?;
+    let is_unsynced = is_unsynced(dir, journal, inputs);
+    let last_synced = SequenceFile::new(dir, journal).read();
+    let mut contents = scan(files, &paths, last_synced)?;
+    if is_unsynced && inputs.has_page_cache && last_synced.is_none() {
+        // Only the sequence file proves that the journal has not lost its end.
+        contents.missing_groups = contents.missing_groups.max(1);
+    }
     let lacks_files = files.is_empty() || file::lacks_listed_file(dir, journal)?;
     let is_damaged = lacks_files || contents.missing_groups > 0;
     let current = || members.iter().filter(|member| !member.is_stale);
     // An earlier startup has reported the loss of a log that only waits for its journal to be put back.
     let has_vanished = files.is_empty() && !is_kept(dir, journal);
-    let is_unsynced = is_unsynced(dir, journal, inputs);
     let is_unreported = |member: &Member| member.has_file || is_last_run || has_vanished || is_unsynced;
     // Whatever removed a file of the journal may have removed tokens too.
     let states = (is_unsynced && inputs.has_page_cache).then(|| TokenStates::read(dir, journal));

@@ -13,7 +13,7 @@ use super::format::JournalId;
 use crate::error::StorageError;
 use crate::fs::disk;
 
-/// A journal's sequence file, which is created by the first write.
+/// A journal's sequence file. It is created before the marker of unsynced writes, so a startup can tell that it is missing.
 #[derive(Debug)]
 pub(super) struct SequenceFile {
     path: PathBuf,
@@ -28,9 +28,18 @@ impl SequenceFile {
         }
     }
 
+    /// Creates the file, with a sequence below every group's.
+    pub(super) fn create(&mut self) -> Result<(), StorageError> {
+        self.file = Some(disk::create(&self.path)?);
+        self.write(0)
+    }
+
     /// Records that the group with this sequence is synced.
     pub(super) fn write(&mut self, sequence: u64) -> Result<(), StorageError> {
-        let file = self.file.take().map_or_else(|| disk::create(&self.path), Ok)?;
+        let file = self
+            .file
+            .take()
+            .map_or_else(|| disk::open_for_write(&self.path), Ok)?;
         let bytes = (u128::from(sequence) << 64 | u128::from(!sequence)).to_be_bytes();
         disk::write_at(self.file.insert(file), &self.path, &mut [IoSlice::new(&bytes)], 0)
     }

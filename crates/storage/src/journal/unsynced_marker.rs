@@ -55,12 +55,9 @@ pub(super) fn exists(dir: &Path, journal: JournalId) -> bool {
     path(dir, journal).exists()
 }
 
-/// Creates the marker unless it exists, without syncing the directory.
+/// Creates the marker without syncing the directory.
 pub(super) fn create(dir: &Path, journal: JournalId) -> Result<(), StorageError> {
-    if !exists(dir, journal) {
-        disk::create(&path(dir, journal))?;
-    }
-    Ok(())
+    disk::create(&path(dir, journal)).map(drop)
 }
 
 /// Removes the marker without syncing the directory.

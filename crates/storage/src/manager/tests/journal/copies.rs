@@ -184,6 +184,18 @@ fn a_token_that_is_lost_together_with_its_entries_is_reported() {
 }
 
 #[test]
+fn a_journal_without_its_sequence_file_may_have_lost_its_end() {
+    let fixture = Fixture::new(2);
+    fixture.manager.losses_are_known().expect("notes");
+    assert_eq!(fixture.write("second"), 0);
+    let id = fixture.ids[0];
+    remove(&save(fixture.dir.path(), ".journal-sequence"));
+    let (_dir, manager, report) = fixture.crash();
+    assert_eq!(report.damaged.len(), 2);
+    assert!(contains(&manager.get(id).expect("opens"), "second"));
+}
+
+#[test]
 fn a_missing_partition_directory_does_not_explain_a_lost_token() {
     let fixture = Fixture::new(2);
     let idle = create(&fixture.manager, partition(2), "t").dir();
