@@ -28,7 +28,7 @@ export interface NodeProcess {
   clockMs: string;
   openFiles?: string;
   maxOpenFiles?: string;
-  pendingSyncMs: string;
+  pendingWriteMs: string;
 }
 
 export interface KafkaError {

@@ -11,6 +11,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use super::pending_writes::track;
 use crate::error::StorageError;
 use crate::format::TEMP_SUFFIX;
 use crate::fs::durable_file;
@@ -32,12 +33,8 @@ pub(crate) fn list(dir: &Path) -> Result<Vec<DirEntry>, StorageError> {
 pub(crate) fn create(path: &Path) -> Result<File, StorageError> {
     let created = step("create", path).and_then(|()| {
         let mut options = OpenOptions::new();
-        options
-            .read(true)
-            .write(true)
-            .create(true)
-            .truncate(true)
-            .open(path)
+        options.read(true).write(true).create(true).truncate(true);
+        track(|| options.open(path))
     });
     created.map_err(StorageError::io("create", path))
 }
@@ -52,7 +49,7 @@ pub(crate) fn open(path: &Path) -> Result<File, StorageError> {
 /// Opens a file for reading and writing.
 pub(crate) fn open_for_write(path: &Path) -> Result<File, StorageError> {
     step("open", path)
-        .and_then(|()| OpenOptions::new().read(true).write(true).open(path))
+        .and_then(|()| track(|| OpenOptions::new().read(true).write(true).open(path)))
         .map_err(StorageError::io("open", path))
 }
 
@@ -73,7 +70,7 @@ pub(crate) fn write_at(
     }
     while !slices.is_empty() {
         let some = slices.len().min(SLICES_MAX);
-        match rustix::io::pwritev(file, &slices[..some], position) {
+        match track(|| rustix::io::pwritev(file, &slices[..some], position)) {
             Ok(0) => return Err(error(io::ErrorKind::WriteZero.into())),
             Ok(written) => {
                 position += written as u64;
@@ -91,7 +88,7 @@ pub(crate) fn overwrite(file: &File, path: &Path, bytes: &[u8], position: u64) -
     #[cfg(test)]
     faults::note_range(position..position + bytes.len() as u64);
     step("overwrite", path)
-        .and_then(|()| file.write_all_at(bytes, position))
+        .and_then(|()| track(|| file.write_all_at(bytes, position)))
         .map_err(StorageError::io("write", path))
 }
 
@@ -118,21 +115,21 @@ pub(crate) fn write_again(file: &File, path: &Path, range: Range<u64>) -> Result
 /// Truncates the file to `len` bytes and releases any preallocated space after that.
 pub(crate) fn set_len(file: &File, path: &Path, len: u64) -> Result<(), StorageError> {
     step("truncate", path)
-        .and_then(|()| file.set_len(len))
+        .and_then(|()| track(|| file.set_len(len)))
         .map_err(StorageError::io("truncate", path))
 }
 
 /// fdatasync.
 pub(crate) fn sync_data(file: &File, path: &Path) -> Result<(), StorageError> {
     step("sync", path)
-        .and_then(|()| super::pending_syncs::track(|| file.sync_data()))
+        .and_then(|()| track(|| file.sync_data()))
         .map_err(StorageError::io("sync", path))
 }
 
 /// Makes creations, renames and removals in an open directory durable.
 pub(crate) fn sync_open_dir(dir: &File, path: &Path) -> Result<(), StorageError> {
     step("sync", path)
-        .and_then(|()| super::pending_syncs::track(|| dir.sync_all()))
+        .and_then(|()| track(|| dir.sync_all()))
         .map_err(StorageError::io("sync", path))
 }
 
@@ -197,7 +194,7 @@ pub(crate) fn replace(path: &Path, bytes: &[u8]) -> Result<(), StorageError> {
     temp.push(TEMP_SUFFIX);
     let temp = PathBuf::from(temp);
     let written = step("write", path)
-        .and_then(|()| File::create(&temp))
+        .and_then(|()| track(|| File::create(&temp)))
         .and_then(|mut file| file.write_all(bytes))
         .and_then(|()| std::fs::rename(&temp, path));
     written.map_err(|error| {

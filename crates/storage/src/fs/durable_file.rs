@@ -51,7 +51,7 @@ fn replace(path: &Path, bytes: &[u8], create: impl FnOnce(&Path) -> io::Result<F
 pub fn sync_dir(dir: &Path) -> io::Result<()> {
     #[cfg(test)]
     super::disk::faults::note_sync(dir);
-    super::pending_syncs::track(|| File::open(dir)?.sync_all())
+    super::pending_writes::track(|| File::open(dir)?.sync_all())
 }
 
 /// Removes the file durably; that it is not there is no error.
@@ -74,7 +74,7 @@ pub fn read_if_present(path: &Path) -> io::Result<Option<Vec<u8>>> {
 
 fn write_and_sync(mut file: File, bytes: &[u8]) -> io::Result<()> {
     file.write_all(bytes)?;
-    super::pending_syncs::track(|| file.sync_all())
+    super::pending_writes::track(|| file.sync_all())
 }
 
 pub(crate) fn temp_path(path: &Path) -> PathBuf {

@@ -6,5 +6,5 @@ pub(crate) mod disk;
 pub(crate) mod durable_file;
 pub(crate) mod file_cache;
 pub(crate) mod paced_file;
-pub(crate) mod pending_syncs;
+pub(crate) mod pending_writes;
 pub(crate) mod syncfs;

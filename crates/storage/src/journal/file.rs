@@ -90,8 +90,7 @@ impl JournalFile {
         position: u64,
     ) -> Result<u64, StorageError> {
         let blocks = group.finish(self.id, header);
-        // With direct I/O, the write waits for the disk too.
-        crate::fs::pending_syncs::track(|| self.write(blocks, position))?;
+        self.write(blocks, position)?;
         disk::sync_data(&self.file, &self.path)?;
         Ok(blocks.len() as u64)
     }

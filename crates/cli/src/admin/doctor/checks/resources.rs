@@ -13,7 +13,7 @@ const DAY_SECONDS: i64 = 24 * 3600;
 const FULL_WITHIN_SECONDS: f64 = DAY_SECONDS as f64;
 const EXPIRES_WITHIN_SECONDS: i64 = 14 * DAY_SECONDS;
 const OPEN_FILES_SHARE: f64 = 0.8;
-/// The duration of a sync from which its disk counts as stalled. It equals the pause of `--before-restart`.
+/// The duration of a write or sync from which its disk counts as stalled. It equals the pause of `--before-restart`.
 const STALLED_AFTER_MS: u64 = 3000;
 
 pub(super) fn validate(cluster: &CollectedClusterDiagnostics, report: &mut DoctorReport) {
@@ -52,13 +52,13 @@ pub(super) fn validate(cluster: &CollectedClusterDiagnostics, report: &mut Docto
 
 /// Such a node still responds and stays in the ISR or the quorum for a while, but it acknowledges nothing.
 fn stalled_disk(node: NodeRole, process: Option<&NodeProcess>) -> Option<Finding> {
-    let waited_ms = process?.pending_sync_ms;
+    let waited_ms = process?.pending_write_ms;
     (waited_ms >= STALLED_AFTER_MS).then(|| Finding {
         level: FindingSeverity::Critical,
         check: CheckKind::Disk,
         subject: node.to_string(),
         problem: format!(
-            "{} has waited {} for a disk to sync.",
+            "{} has waited {} for a write to its disk.",
             capitalized(node),
             units::duration(waited_ms as f64 / 1000.0)
         ),

@@ -38,7 +38,7 @@ fn healthy() -> CollectedClusterDiagnostics {
         clock_ms: 0,
         open_files: Some(819),
         max_open_files: Some(1024),
-        pending_sync_ms: 2999,
+        pending_write_ms: 2999,
     };
     let peer = |node_id| PeerDiagnosis {
         node_id,
@@ -180,14 +180,14 @@ fn only_risks_block_a_restart() {
 #[test]
 fn a_stalled_disk_blocks_a_restart() {
     let of_broker = |cluster: &mut CollectedClusterDiagnostics| {
-        diagnosis(cluster, 2).process.as_mut().unwrap().pending_sync_ms = 3000;
+        diagnosis(cluster, 2).process.as_mut().unwrap().pending_write_ms = 3000;
     };
     assert!(problems(of_broker)[0].starts_with("Broker 2 has waited 3"));
     assert_eq!(restart_verdict(of_broker), HealthVerdict::Unhealthy);
     let of_controller = restart_verdict(|cluster| {
         for id in BROKERS {
             let active = &mut diagnosis(cluster, id).controllers[0];
-            active.process.as_mut().unwrap().pending_sync_ms = 3000;
+            active.process.as_mut().unwrap().pending_write_ms = 3000;
         }
     });
     assert_eq!(of_controller, HealthVerdict::Unhealthy);
