@@ -115,7 +115,8 @@ def test_the_hook_refuses_restarts_while_a_broker_is_down(release: Release) -> N
     until("the broker is fenced", lambda: release.rows("brokers list")[1]["fenced"])
     with pytest.raises(CommandError, match="kafka-doctor"):
         release.upgrade({"image": {"tag": "2"}})
-    assert "warning [partition]" in run("kubectl", "logs", "job/kafka-doctor")
+    report = run("kubectl", "logs", "job/kafka-doctor")
+    assert "warning [broker] Broker 2 is down, which leaves topic orders under-replicated." in report
 
 
 def test_a_broker_that_is_decommissioned_through_itself_returns_drained(release: Release) -> None:
