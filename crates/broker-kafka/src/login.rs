@@ -179,6 +179,7 @@ impl SaslAuthenticator {
     {
         let largest = self.verifier.settings().max_receive_bytes;
         let mut read = first.map(LoginMessage::request).transpose()?;
+        let mut has_handshake = false;
         loop {
             let received = match read.take() {
                 Some(received) => received,
@@ -198,8 +199,11 @@ impl SaslAuthenticator {
                 self.verifier.delay_rejection(self.address).await;
             }
             let is_bare = matches!(received, LoginMessage::Bare(_));
+            has_handshake |= matches!(received, LoginMessage::Handshake { .. });
             let response = match (received, &step) {
                 (LoginMessage::Versions(checked), Ok(_)) => versions(checked).await?,
+                // Before the handshake, Kafka closes the connection without a response.
+                (LoginMessage::Versions(_), Err(_)) if !has_handshake => None,
                 (received, step) => received
                     .response(self.verifier.settings(), step)
                     .map_err(FatalRequestError::from)?,

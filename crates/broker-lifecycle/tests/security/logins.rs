@@ -119,6 +119,9 @@ async fn unauthenticated_clients_are_not_served() {
     let versions = late.ask(0, ApiVersionsRequest::default()).await;
     assert_eq!(versions.expect("answered").error_code, OUT_OF_TURN);
     assert!(late.is_closed().await);
+    let mut twice = cluster.client().await;
+    assert!(twice.ask(0, ApiVersionsRequest::default()).await.is_some());
+    assert!(twice.ask(0, ApiVersionsRequest::default()).await.is_none());
 
     let mut large = cluster.client().await;
     large.send(&vec![0; 10_001]);
