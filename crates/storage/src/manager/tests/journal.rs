@@ -296,7 +296,8 @@ fn a_torn_last_group_is_ignored_and_damage_before_it_is_reported() {
             let (path, at) = fixture.find_in_journal("fourth");
             flip(&path, at / BLOCK * BLOCK);
         }
-        // After a power loss, the sequence file may be empty.
+        // After a power loss, the boot id differs and the sequence file may be empty.
+        fixture.manager.directories[0].forget_boot().expect("removes");
         for name in names_in(fixture.dir.path())
             .iter()
             .filter(|name| name.ends_with(".journal-sequence"))
