@@ -158,7 +158,7 @@ pub(crate) fn sync_if_present(path: &Path) -> Result<(), StorageError> {
 
 /// Removes a file if it exists.
 pub(crate) fn remove(path: &Path) -> Result<(), StorageError> {
-    let removed = step("remove", path).and_then(|()| std::fs::remove_file(path));
+    let removed = step("remove", path).and_then(|()| track(|| std::fs::remove_file(path)));
     match removed.map_err(StorageError::io("remove", path)) {
         Err(error) if error.is_not_found() => Ok(()),
         removed => removed,
@@ -167,7 +167,7 @@ pub(crate) fn remove(path: &Path) -> Result<(), StorageError> {
 
 /// Renames a file; returns whether it was there.
 pub(crate) fn rename(from: &Path, to: &Path) -> Result<bool, StorageError> {
-    let renamed = step("rename", from).and_then(|()| std::fs::rename(from, to));
+    let renamed = step("rename", from).and_then(|()| track(|| std::fs::rename(from, to)));
     match renamed.map_err(StorageError::io("rename", from)) {
         Err(error) if error.is_not_found() => Ok(false),
         renamed => renamed.map(|()| true),
@@ -177,14 +177,14 @@ pub(crate) fn rename(from: &Path, to: &Path) -> Result<bool, StorageError> {
 /// Gives a directory another name.
 pub(crate) fn rename_dir(from: &Path, to: &Path) -> Result<(), StorageError> {
     step("rename", from)
-        .and_then(|()| std::fs::rename(from, to))
+        .and_then(|()| track(|| std::fs::rename(from, to)))
         .map_err(StorageError::io("rename", from))
 }
 
 /// Creates a directory that is not there.
 pub(crate) fn create_dir(path: &Path) -> Result<(), StorageError> {
     step("create", path)
-        .and_then(|()| std::fs::create_dir(path))
+        .and_then(|()| track(|| std::fs::create_dir(path)))
         .map_err(StorageError::io("create", path))
 }
 

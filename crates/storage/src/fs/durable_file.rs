@@ -32,7 +32,7 @@ pub fn write_for_owner(path: &Path, bytes: &[u8]) -> io::Result<()> {
 
 fn replace(path: &Path, bytes: &[u8], create: impl FnOnce(&Path) -> io::Result<File>) -> io::Result<()> {
     let temp = temp_path(path);
-    let written = create(&temp)
+    let written = super::pending_writes::track(|| create(&temp))
         .and_then(|file| write_and_sync(file, bytes))
         .and_then(|()| {
             #[cfg(test)]

@@ -37,7 +37,7 @@ impl JournalFile {
         let path = dir.join(id.file_name());
         let new = Self::with_direct_io(disk::create(&path)?, path, id);
         // This only reduces fragmentation. The writes report a full disk.
-        let _ = fallocate(&new.file, FallocateFlags::empty(), 0, size);
+        let _ = crate::fs::pending_writes::track(|| fallocate(&new.file, FallocateFlags::empty(), 0, size));
         let buffer = GroupBuffer::new(FILL_STEP);
         let filled = (0..size)
             .step_by(FILL_STEP)

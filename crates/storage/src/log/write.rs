@@ -64,6 +64,21 @@ impl Log {
         batches: &[PendingBatch],
         mode: AppendMode,
     ) -> Result<AppendInfo, AppendError> {
+        let mut write = || self.write_batches(writer, bytes, batches, mode);
+        match mode {
+            // Any of its steps can wait for a stalled disk, including a roll and a preallocation.
+            AppendMode::Blocking => crate::fs::pending_writes::track(write),
+            AppendMode::NonBlocking => write(),
+        }
+    }
+
+    fn write_batches(
+        &self,
+        writer: &mut LogWriterState,
+        bytes: &[u8],
+        batches: &[PendingBatch],
+        mode: AppendMode,
+    ) -> Result<AppendInfo, AppendError> {
         if self.awaits_kept_journal() {
             mode.check_may_block()?;
             self.leave_kept_journal(writer)?;
