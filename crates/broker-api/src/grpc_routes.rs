@@ -2,26 +2,23 @@
 
 use std::sync::Arc;
 
-use protocol::grpc::FILE_DESCRIPTOR_SET;
 use protocol::grpc::v1::admin_server::AdminServer;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use tonic::service::Routes;
 use tonic_health::ServingStatus;
 use tonic_health::server::{HealthReporter, health_reporter};
-use tonic_reflection::server::Builder;
 
 use super::relay::InterBrokerForwardingService;
 use crate::admin::AdminService;
 use crate::records::RecordsService;
+use crate::reflection;
 use broker::clients::caller::INTERNAL_PORT;
 use broker::context::BrokerContext;
 use broker::control_plane::identity::NodeIdentity;
 use broker::control_plane::session::SessionStatus;
 use broker::peers;
 
-/// The full names of the services that reflection lists.
-const PUBLIC: [&str; 3] = ["ottla.v1.Admin", "ottla.v1.Records", "grpc.health.v1.Health"];
 /// The services that report health. The empty name stands for the whole server.
 const HEALTH_CHECKED_SERVICES: [&str; 3] = ["", "ottla.v1.Admin", "ottla.v1.Records"];
 
@@ -35,20 +32,14 @@ pub fn for_clients(
     records: RecordsService,
     status: watch::Receiver<SessionStatus>,
     stop: CancellationToken,
-) -> Result<Routes, tonic_reflection::server::Error> {
+) -> Routes {
     let (reporter, health) = health_reporter();
     tokio::spawn(report(reporter, status, stop));
-    let reflection = || {
-        let builder = Builder::configure()
-            .register_encoded_file_descriptor_set(FILE_DESCRIPTOR_SET)
-            .register_encoded_file_descriptor_set(tonic_health::pb::FILE_DESCRIPTOR_SET);
-        PUBLIC.into_iter().fold(builder, Builder::with_service_name)
-    };
-    Ok(Routes::new(AdminServer::new(admin))
+    Routes::new(AdminServer::new(admin))
         .add_service(records.server())
         .add_service(health)
-        .add_service(reflection().build_v1()?)
-        .add_service(reflection().build_v1alpha()?))
+        .add_service(reflection::v1())
+        .add_service(reflection::v1alpha())
 }
 
 /// Adds the services through which other brokers forward their clients' requests.

@@ -12,5 +12,6 @@ pub mod auth;
 pub mod console;
 pub mod grpc_routes;
 pub mod records;
+mod reflection;
 mod relay;
 pub mod schema_registry;

@@ -187,7 +187,7 @@ impl ListenerContext {
                 records.on(&name),
                 self.status.clone(),
                 stop.clone(),
-            )?;
+            );
             let verifier = self.verifier(&name)?;
             let registry = consoles.schema_registry(Arc::clone(context), &name);
             let console = registry.beside(consoles.router(listener, public.clone()));

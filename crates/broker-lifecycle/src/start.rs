@@ -104,9 +104,6 @@ pub enum StartError {
     /// A thread could not be spawned, or a socket's address could not be read.
     #[error("operating system error: {0}")]
     System(#[from] std::io::Error),
-    /// The compiled-in service descriptors are inconsistent.
-    #[error("service descriptors: {0}")]
-    Reflection(#[from] tonic_reflection::server::Error),
     /// Opening the logs ended in a panic.
     #[error("opening the log directories failed: {0}")]
     Panicked(#[from] tokio::task::JoinError),
