@@ -45,6 +45,9 @@ pub(super) enum SaslLoginError {
     /// The client disconnected.
     #[error("the client disconnected before it had authenticated")]
     Disconnected,
+    /// ApiVersions named another cluster or node.
+    #[error("the client expected another cluster or node at this address")]
+    WrongNode,
     /// The client failed to authenticate.
     #[error("login refused: {0}")]
     Rejected(#[from] LoginFailureReason),
@@ -159,7 +162,11 @@ impl SaslAuthenticator {
         let exchange_result = exchange_result.unwrap_or(Err(SaslLoginError::TimedOut(timeout)));
         let outcome = match &exchange_result {
             Ok(_) => "succeeded",
-            Err(SaslLoginError::Disconnected | SaslLoginError::ConnectionFailed(_)) => "abandoned",
+            Err(
+                SaslLoginError::Disconnected
+                | SaslLoginError::ConnectionFailed(_)
+                | SaslLoginError::WrongNode,
+            ) => "abandoned",
             Err(_) => "failed",
         };
         metrics::counter!(metric_names::LOGINS, "outcome" => outcome).increment(1);
@@ -221,6 +228,10 @@ impl SaslAuthenticator {
                     frames.stream().write_all_buf(&mut chunk).await?;
                 }
                 frames.stream().flush().await?;
+                if response.close {
+                    frames.stream().shutdown().await?;
+                    return Err(SaslLoginError::WrongNode);
+                }
             }
             match step {
                 Ok(LoginAction::Done { principal, .. }) => return Ok(principal),

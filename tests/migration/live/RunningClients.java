@@ -81,8 +81,6 @@ public class RunningClients {
             "group.protocol", protocol,
             "auto.offset.reset", "earliest",
             "enable.auto.commit", false,
-            // As docs/migration.md advises.
-            "metadata.cluster.check.enable", protocol.equals("classic"),
             "isolation.level", "read_committed"));
         var consumer = new KafkaConsumer<>(settings, new StringDeserializer(), new StringDeserializer());
         consumer.subscribe(List.of(TOPIC));

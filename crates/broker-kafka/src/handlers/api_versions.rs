@@ -3,7 +3,7 @@
 //! It works before any other request on a connection. A version above 5 gets a version 0 response with
 //! `UNSUPPORTED_VERSION` and the supported range of ApiVersions. The response header is always version 0 (KIP-511).
 //! Feature levels (KIP-584) are included from version 3. From version 5, a client may name the cluster and node that it
-//! expects, and gets `REBOOTSTRAP_REQUIRED` if another one now has that address (KIP-1242).
+//! expects, and gets `REBOOTSTRAP_REQUIRED` if another one now has that address (KIP-1242). The connection is then closed.
 
 use kafka_protocol::{
     messages::{
@@ -27,12 +27,11 @@ pub(crate) const API: KafkaApi = KafkaApi::declared::<ApiVersionsRequest>(|reque
     let message = decode(&request, body)?;
     Ok(started(async move {
         let version = request.version.min(NEWEST_RESPONSE_LAYOUT);
-        Ok(Some(encode(
-            request.correlation_id,
-            version,
-            0,
-            &handle(&request, &message),
-        )?))
+        let response = handle(&request, &message);
+        let mut encoded = encode(request.correlation_id, version, 0, &response)?;
+        // Java 4.4 does not close a coordinator connection after this error, and waits for it to become ready for ever.
+        encoded.close = response.error_code == ErrorCode::RebootstrapRequired.code();
+        Ok(Some(encoded))
     }))
 });
 

@@ -252,8 +252,7 @@ fn an_older_epoch_may_commit_only_the_partitions_held_since_then() {
 }
 
 fn api_versions(node: &DevNode, version: i16) {
-    let mut client = node.client();
-    let cluster = client.call(0, &codec::DescribeClusterRequest::default());
+    let cluster = node.client().call(0, &codec::DescribeClusterRequest::default());
     let (own_cluster, own_node) = (cluster.cluster_id.as_str(), cluster.brokers[0].broker_id.0);
     for (cluster_id, node_id, expected) in [
         (None, -1, ErrorCode::None),
@@ -271,11 +270,14 @@ fn api_versions(node: &DevNode, version: i16) {
         };
         let mut frame = vec![0, 18, 0, 5, 0, 0, 0, 77, 0xff, 0xff, 0];
         request.encode(&mut frame, version).unwrap();
+        let mut client = node.client();
         client.send_frame(&frame);
         // The response has the layout of version 4.
         let response = client.receive::<codec::ApiVersionsRequest>(4, 77);
         assert_eq!(error(response.error_code), expected, "{request:?}");
-        if expected.is_none() {
+        if expected == ErrorCode::RebootstrapRequired {
+            client.expect_silent_close("a client that expects another node");
+        } else if expected.is_none() {
             assert_eq!(response.api_keys.len(), ADVERTISED.len());
             let levels = response.finalized_features.iter();
             let levels: Vec<_> = levels
