@@ -68,7 +68,8 @@ pub(crate) struct ValidatedRequestFrame {
     pub(crate) api: &'static KafkaApi,
     pub(crate) version: i16,
     pub(crate) correlation_id: i32,
-    pub(crate) client_id: Option<String>,
+    /// A slice of the frame. A null id is empty.
+    pub(crate) client_id: Bytes,
     pub(crate) body: Bytes,
 }
 
@@ -117,7 +118,7 @@ pub(crate) fn classify(frame: &Bytes) -> Result<RequestOrUnsupportedApiVersions,
         api,
         version,
         correlation_id: header.correlation_id,
-        client_id: header.client_id,
+        client_id: frame.slice_ref(header.client_id.unwrap_or_default()),
         body,
     }))
 }

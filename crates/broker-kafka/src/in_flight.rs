@@ -106,9 +106,10 @@ impl RequestStarter {
         if matches!(node, ServingNode::Controller(_)) && !api.is_on_controllers() {
             return Err(FatalRequestError::BrokersOnly(api.key));
         }
-        let client_id = client_id.unwrap_or_default();
+        // Kafka also replaces invalid UTF-8.
+        let client_id = String::from_utf8_lossy(&client_id);
         if self.client_id.as_str() != client_id {
-            self.client_id = StrBytes::from_string(client_id);
+            self.client_id = StrBytes::from_string(client_id.into_owned());
         }
         let caller = Caller {
             connection: Arc::clone(client),

@@ -6,7 +6,7 @@ use crate::ApiKey;
 
 /// The header of a Kafka request.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct RequestHeader {
+pub struct RequestHeader<'a> {
     /// The API that is called.
     pub api_key: ApiKey,
     /// The API version, which is not validated here. [`check_body`](super::check_body) rejects unknown versions, and an
@@ -14,13 +14,13 @@ pub struct RequestHeader {
     pub api_version: i16,
     /// The id that the response must echo.
     pub correlation_id: i32,
-    /// The client id. Invalid UTF-8 is replaced, as in Kafka.
-    pub client_id: Option<String>,
+    /// The client id, which may be invalid UTF-8.
+    pub client_id: Option<&'a [u8]>,
 }
 
 /// Parses the header of a request frame without its length prefix. Returns the header and its size, which is the
 /// position of the body.
-pub fn parse_header(frame: &[u8]) -> Result<(RequestHeader, usize), RequestValidationError> {
+pub fn parse_header(frame: &[u8]) -> Result<(RequestHeader<'_>, usize), RequestValidationError> {
     let mut walker = RequestCursor::new(frame);
     let key = i16::from_be_bytes(walker.array()?);
     let api_version = i16::from_be_bytes(walker.array()?);
@@ -28,9 +28,7 @@ pub fn parse_header(frame: &[u8]) -> Result<(RequestHeader, usize), RequestValid
     let api_key = ApiKey::from_code(key).ok_or(RequestValidationError::UnknownApi(key))?;
     // The client id keeps its i16 length in both versions, so that a broker can read it before it
     // knows the version.
-    let client_id = walker
-        .short_bytes()?
-        .map(|bytes| String::from_utf8_lossy(bytes).into_owned());
+    let client_id = walker.short_bytes()?;
     if api_key.request_header_version(api_version) >= 2 {
         walker.unknown_tags()?;
     }

@@ -278,15 +278,17 @@ impl LeaderState {
     /// `min.insync.replicas` members remain.
     fn leaving(&self, facts: &PartitionEventInputs<'_>) -> Vec<BrokerId> {
         let followers = self.isr.committed().iter().copied().filter(|id| *id != self.me);
-        let (mut leaving, staying): (Vec<_>, Vec<_>) = followers.partition(|id| {
+        let keeps_up = |id: &BrokerId| {
             self.followers
                 .get(id)
-                .is_none_or(|progress| !progress.keeps_up(facts.now, self.lag_max))
-        });
+                .is_some_and(|progress| progress.keeps_up(facts.now, self.lag_max))
+        };
+        let mut leaving: Vec<_> = followers.clone().filter(|id| !keeps_up(id)).collect();
+        let staying = followers.filter(keeps_up);
         // The leader is a member too.
-        let spare = (staying.len() + 1).saturating_sub(self.effective_min_isr());
+        let spare = (staying.clone().count() + 1).saturating_sub(self.effective_min_isr());
         let lacks_room = |id: &BrokerId| self.followers.get(id).is_some_and(FollowerProgress::lacks_room);
-        leaving.extend(staying.into_iter().filter(lacks_room).take(spare));
+        leaving.extend(staying.filter(lacks_room).take(spare));
         leaving
     }
 

@@ -329,7 +329,7 @@ fn headers_are_read_in_both_versions() {
                 api_key: ApiKey::ApiVersions,
                 api_version: 3,
                 correlation_id: 9,
-                client_id: Some("me".to_owned()),
+                client_id: Some(b"me"),
             },
             16
         ))
