@@ -60,8 +60,15 @@ version_at_least() {
 # has_arm64_std RUSTC: whether this compiler has the standard library for arm64.
 has_arm64_std() { [ -d "$("$1" --print target-libdir --target aarch64-unknown-linux-gnu 2>/dev/null)" ]; }
 
-# Prints the path of rustup's llvm-profdata. That of another LLVM release may not read the compiler's profiles.
-llvm_profdata() { echo "$(rustc --print target-libdir 2>/dev/null)/../bin/llvm-profdata"; }
+llvm_release() { rustc -vV | sed -n 's/^LLVM version: \([0-9]*\).*/\1/p'; }
+
+# Prints the path of rustup's llvm-profdata, or else conda-forge's. That of another LLVM release may not read the compiler's profiles.
+llvm_profdata() {
+  local path
+  path=$(rustc --print target-libdir 2>/dev/null)/../bin/llvm-profdata
+  [ -x "$path" ] || path=$conda_tools/llvm-$(llvm_release)/bin/llvm-profdata
+  echo "$path"
+}
 
 # Whether a program is there, in a version that will do. A builtin of this shell is none that others can start.
 has() {
@@ -110,7 +117,8 @@ advice_for() {
     rust-arm64) echo "Rust for arm64 (rustup target add aarch64-unknown-linux-gnu), or micromamba to install it" ;;
     x86-64) echo "an x86-64 machine" ;;
     rustup) echo "rustup (https://rustup.rs)" ;;
-    clippy | rustfmt | llvm-tools) echo "$1 (rustup component add $1)" ;;
+    clippy | rustfmt) echo "$1 (rustup component add $1)" ;;
+    llvm-tools) echo "$1 (rustup component add $1), or micromamba to install it" ;;
     cargo-fuzz) echo "cargo-fuzz (cargo install cargo-fuzz; rustup toolchain install nightly)" ;;
     java | javac) echo "$1 $java_needed or newer, first on the PATH" ;;
     python3) echo "Python $python_needed or newer, first on the PATH" ;;
@@ -135,6 +143,10 @@ install_from_conda() {
       # It stays off the PATH, so that other builds keep their compiler. --no-deps leaves out conda-forge's C compiler.
       has micromamba && again micromamba create --quiet -y -p "$conda_tools/$1" -c conda-forge --no-deps "rust=$cross_toolchain" \
         rust-std-{aarch64,"$(uname -m)"}-unknown-linux-gnu="$cross_toolchain" >&2
+      return
+      ;;
+    llvm-tools)
+      has micromamba && again micromamba create --quiet -y -p "$conda_tools/llvm-$(llvm_release)" -c conda-forge "$1=$(llvm_release)" >&2
       return
       ;;
     go) package="go-nocgo>=$go_needed" programs+=(gofmt) ;;
