@@ -162,7 +162,7 @@ suite_conformance_full() { tests/conformance/run.sh --full; }
 suite browser-full full "node chromium kill" "every page of the console in a browser"
 suite_browser_full() { tests/console/run.sh --full; }
 
-suite front-ends full "$python_tools" "what the commands report and advise, with dead nodes, mirrors and tiered topics"
+suite front-ends full "strace $python_tools" "what the commands report and advise, with dead nodes, mirrors and tiered topics"
 suite_front_ends() { tests/deployments/run.sh --pattern front_ends.py; }
 
 suite queues full "$client_tools" "share groups and streams groups with killed clients and brokers"

@@ -37,6 +37,10 @@ def produce(cluster: Deployment, line: str) -> str:
     return subprocess.run(command, input=KEYED_LINES, capture_output=True, text=True, timeout=TIMEOUT, check=False).stderr
 
 
+def is_traced(pid: int) -> bool:
+    return all("TracerPid:\t0\n" not in status.read_text() for status in Path(f"/proc/{pid}/task").glob("*/status"))
+
+
 class OneBroker(unittest.TestCase):
     cluster: Deployment
 
@@ -170,6 +174,25 @@ class OwnClusters(unittest.TestCase):
             output = cluster.ottla("quorum", "replace", lost, cluster.internal_address(lost)).stdout
             self.assertIn("is now a voter", output)
             self.assertNotIn("stop it", output)
+
+    def test_a_stalled_disk_of_an_idle_node_prevents_a_restart(self) -> None:
+        with Deployment(brokers=1, controllers=3) as cluster:
+
+            def doctor() -> subprocess.CompletedProcess[str]:
+                return cluster.ottla("doctor", "--before-restart", check=False)
+
+            for node in (1, *cluster.controllers[:2]):
+                wait_for("a healthy cluster", lambda: doctor().returncode == 0)
+                pid = cluster.processes[node].pid
+                stall = ["strace", "-f", "-qq", "-o", os.devnull, "--trace=fsync", "--inject=fsync:delay_enter=600s", "-p", str(pid)]
+                with subprocess.Popen(stall) as strace:
+                    try:
+                        wait_for("strace", lambda pid=pid: is_traced(pid))
+                        report = doctor()
+                    finally:
+                        strace.terminate()
+                self.assertNotEqual(report.returncode, 0)
+                self.assertRegex(report.stdout, f" {node} has waited .* for a write to its disk")
 
     def test_the_start_script_keeps_settings_and_a_probe_of_its_tls_port_is_no_warning(self) -> None:
         def run(*command: object) -> str:

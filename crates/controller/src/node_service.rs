@@ -62,7 +62,7 @@ impl Node for NodeProbeService {
     ) -> Result<Response<NodeProcess>, Status> {
         self.identity.check(request.into_inner().hello.as_ref())?;
         Ok(Response::new(
-            transport::own_process(storage::longest_pending_write()).await,
+            transport::own_process(storage::probe_disks()).await,
         ))
     }
 }

@@ -7,7 +7,10 @@ use std::{
     sync::{Arc, OnceLock},
 };
 
+use parking_lot::Mutex;
+
 use crate::{
+    DiskProbe,
     error::StorageError,
     manager::DirectorySpace,
     space::{FreeSpaceMonitor, FullDisk, SpaceLevel},
@@ -47,6 +50,8 @@ pub(crate) struct DirectoryHealth {
     path: PathBuf,
     failure: OnceLock<String>,
     space: FreeSpaceMonitor,
+    /// `None` once the directory is offline.
+    probe: Mutex<Option<DiskProbe>>,
     notifier: Arc<LogDirHealthChangeNotifier>,
 }
 
@@ -56,6 +61,7 @@ impl DirectoryHealth {
             path: path.to_owned(),
             failure: OnceLock::new(),
             space: FreeSpaceMonitor::default(),
+            probe: Mutex::new(Some(DiskProbe::register(path))),
             notifier,
         }
     }
@@ -73,6 +79,7 @@ impl DirectoryHealth {
             reason.to_string()
         });
         if first {
+            *self.probe.lock() = None;
             tracing::error!(
                 dir = %self.path.display(), %reason,
                 "log directory is offline; the broker does not use it again until a restart"

@@ -70,7 +70,7 @@ impl Node for NodeProbeService {
         })?;
         self.identity.check(&hello)?;
         Ok(Response::new(
-            transport::own_process(storage::longest_pending_write()).await,
+            transport::own_process(storage::probe_disks()).await,
         ))
     }
 }

@@ -83,6 +83,7 @@ impl LogWriter {
         let ending = Arc::new(AtomicBool::new(false));
         let writer = LogWriterThread {
             log,
+            _probe: storage::DiskProbe::register(&directory),
             file: QuorumStateFile::open(&directory, &state).map_err(io::Error::other)?,
             directory,
             lock: Some(lock),
@@ -125,6 +126,7 @@ fn closed() -> io::Error {
 struct LogWriterThread<F> {
     log: Arc<Log>,
     directory: PathBuf,
+    _probe: storage::DiskProbe,
     file: QuorumStateFile,
     /// The metadata log's lock file, which is held for as long as this thread may write.
     lock: Option<File>,

@@ -3,6 +3,7 @@
 pub mod descriptors;
 pub(crate) mod direct;
 pub(crate) mod disk;
+pub(crate) mod disk_probe;
 pub(crate) mod durable_file;
 pub(crate) mod file_cache;
 pub(crate) mod paced_file;

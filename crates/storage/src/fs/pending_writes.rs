@@ -14,19 +14,11 @@ impl PendingWrites {
         Self(Mutex::new(Vec::new()))
     }
 
-    fn track<T>(&self, write: impl FnOnce() -> T) -> T {
-        let start = {
-            let mut pending = self.0.lock();
-            let now = Instant::now();
-            pending.push(now);
-            now
-        };
-        let result = write();
+    fn begin(&self) -> PendingWrite<'_> {
         let mut pending = self.0.lock();
-        if let Some(at) = pending.iter().position(|&other| other == start) {
-            pending.remove(at);
-        }
-        result
+        let start = Instant::now();
+        pending.push(start);
+        PendingWrite { writes: self, start }
     }
 
     fn oldest(&self) -> Option<Instant> {
@@ -34,13 +26,35 @@ impl PendingWrites {
     }
 }
 
+/// A write or sync that counts as unfinished until this is dropped.
+pub(super) struct PendingWrite<'a> {
+    writes: &'a PendingWrites,
+    start: Instant,
+}
+
+impl PendingWrite<'static> {
+    pub(super) fn begin() -> Self {
+        OF_PROCESS.begin()
+    }
+}
+
+impl Drop for PendingWrite<'_> {
+    fn drop(&mut self) {
+        let mut pending = self.writes.0.lock();
+        if let Some(at) = pending.iter().position(|&other| other == self.start) {
+            pending.remove(at);
+        }
+    }
+}
+
 /// Runs `write`, a write or sync that blocks while the disk or its file system does not respond.
 pub(crate) fn track<T>(write: impl FnOnce() -> T) -> T {
-    OF_PROCESS.track(write)
+    let _pending = PendingWrite::begin();
+    write()
 }
 
 /// How long this process's oldest unfinished write or sync has taken so far. Zero if there is none. Not blocking.
-pub fn longest_pending_write() -> Duration {
+pub(super) fn longest() -> Duration {
     OF_PROCESS
         .oldest()
         .map_or(Duration::ZERO, |start| start.elapsed())
@@ -53,11 +67,11 @@ mod tests {
     #[test]
     fn the_oldest_write_counts_until_it_returns() {
         let writes = PendingWrites::new();
-        writes.track(|| {
-            let first = writes.oldest().expect("is pending");
-            assert_eq!(writes.track(|| writes.oldest()), Some(first));
-            assert_eq!(writes.oldest(), Some(first));
-        });
+        let (first, second) = (writes.begin(), writes.begin());
+        assert_eq!(writes.oldest(), Some(first.start));
+        drop(first);
+        assert_eq!(writes.oldest(), Some(second.start));
+        drop(second);
         assert_eq!(writes.oldest(), None);
     }
 }

@@ -112,7 +112,7 @@ impl BrokerDiagnostics {
         let (to_brokers, to_controllers) =
             (identity.dialer().to_brokers(), identity.dialer().to_controllers());
         let (process, directories, brokers, controllers) = tokio::join!(
-            transport::own_process(storage::longest_pending_write()),
+            transport::own_process(storage::probe_disks()),
             self.replicas.log_directories(),
             join_all(others.map(|other| peers::check(
                 identity,

@@ -16,6 +16,9 @@ use report::{DoctorReport, HealthVerdict};
 
 use crate::printable::eprint_line;
 
+/// How long a broker reuses a diagnosis, which another client may have requested.
+const DIAGNOSIS_CACHE_TIME: Duration = Duration::from_secs(1);
+
 /// The arguments of `ottla doctor`.
 #[derive(Debug, clap::Args)]
 pub struct DoctorArgs {
@@ -32,7 +35,7 @@ pub struct DoctorArgs {
     #[arg(long, value_name = "SECONDS", default_value_t = 2, value_parser = clap::value_parser!(u64).range(1..=3600))]
     interval: u64,
     /// Fail only on problems that make a rolling restart unsafe, and list the others as notes. Always checks twice, at
-    /// least 3 seconds apart.
+    /// least 4 seconds apart.
     #[arg(long, env = "OTTLA_DOCTOR_BEFORE_RESTART")]
     before_restart: bool,
 }
@@ -68,8 +71,8 @@ impl DoctorArgs {
         let interval = Duration::from_secs(self.interval);
         if self.before_restart {
             // A node that has just failed still looks healthy. After this pause, only responses that a node has sent
-            // since the first check count.
-            Some(interval.max(checks::SILENT_AFTER))
+            // since the first check count, and the writes that the first check started have finished or stalled.
+            Some(interval.max(checks::SILENT_AFTER.max(checks::STALLED_AFTER) + DIAGNOSIS_CACHE_TIME))
         } else {
             (first != HealthVerdict::Healthy).then_some(interval)
         }
@@ -115,11 +118,11 @@ mod tests {
         for (line, first, seconds) in [
             ("doctor", HealthVerdict::Healthy, None),
             ("doctor", HealthVerdict::Unknown, Some(2)),
-            ("doctor --before-restart", HealthVerdict::Healthy, Some(3)),
+            ("doctor --before-restart", HealthVerdict::Healthy, Some(4)),
             (
                 "doctor --before-restart --interval=1",
                 HealthVerdict::Unhealthy,
-                Some(3),
+                Some(4),
             ),
             (
                 "doctor --before-restart --interval=9",

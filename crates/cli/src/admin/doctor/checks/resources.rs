@@ -1,5 +1,7 @@
 //! Checks disk space, stalled disks, open files and certificate expiry.
 
+use std::time::Duration;
+
 use protocol::grpc::v1::{DiskDiagnosis, NodeProcess};
 use protocol::{CONSUMER_OFFSETS, TRANSACTION_STATE};
 
@@ -13,8 +15,8 @@ const DAY_SECONDS: i64 = 24 * 3600;
 const FULL_WITHIN_SECONDS: f64 = DAY_SECONDS as f64;
 const EXPIRES_WITHIN_SECONDS: i64 = 14 * DAY_SECONDS;
 const OPEN_FILES_SHARE: f64 = 0.8;
-/// The duration of a write or sync from which its disk counts as stalled. It equals the pause of `--before-restart`.
-const STALLED_AFTER_MS: u64 = 3000;
+/// The duration of a write or sync from which its disk counts as stalled.
+pub(in crate::admin::doctor) const STALLED_AFTER: Duration = Duration::from_secs(3);
 
 pub(super) fn validate(cluster: &CollectedClusterDiagnostics, report: &mut DoctorReport) {
     for (id, diagnosis) in cluster.diagnosed() {
@@ -52,15 +54,15 @@ pub(super) fn validate(cluster: &CollectedClusterDiagnostics, report: &mut Docto
 
 /// Such a node still responds and stays in the ISR or the quorum for a while, but it acknowledges nothing.
 fn stalled_disk(node: NodeRole, process: Option<&NodeProcess>) -> Option<Finding> {
-    let waited_ms = process?.pending_write_ms;
-    (waited_ms >= STALLED_AFTER_MS).then(|| Finding {
+    let waited = Duration::from_millis(process?.pending_write_ms);
+    (waited >= STALLED_AFTER).then(|| Finding {
         level: FindingSeverity::Critical,
         check: CheckKind::Disk,
         subject: node.to_string(),
         problem: format!(
             "{} has waited {} for a write to its disk.",
             capitalized(node),
-            units::duration(waited_ms as f64 / 1000.0)
+            units::duration(waited.as_secs_f64())
         ),
         next_step: "Check the kernel log and the disk load of its machine. Stop no other node until the disk responds."
             .to_owned(),
