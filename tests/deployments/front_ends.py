@@ -175,24 +175,29 @@ class OwnClusters(unittest.TestCase):
             self.assertIn("is now a voter", output)
             self.assertNotIn("stop it", output)
 
-    def test_a_stalled_disk_of_an_idle_node_prevents_a_restart(self) -> None:
+    def test_a_stalled_or_failed_disk_of_an_idle_node_prevents_a_restart(self) -> None:
         with Deployment(brokers=1, controllers=3) as cluster:
 
             def doctor() -> subprocess.CompletedProcess[str]:
                 return cluster.ottla("doctor", "--before-restart", check=False)
 
-            for node in (1, *cluster.controllers[:2]):
+            for node, effect, problem in (
+                (1, "delay_enter=600s", "has waited .* for a write to its disk"),
+                (101, "delay_enter=600s", "has waited .* for a write to its disk"),
+                (102, "delay_enter=3200ms", "has waited .* for a write to its disk"),
+                (103, "error=EIO", "cannot write to .* Input/output error"),
+            ):
                 wait_for("a healthy cluster", lambda: doctor().returncode == 0)
                 pid = cluster.processes[node].pid
-                stall = ["strace", "-f", "-qq", "-o", os.devnull, "--trace=fsync", "--inject=fsync:delay_enter=600s", "-p", str(pid)]
-                with subprocess.Popen(stall) as strace:
+                fault = ["strace", "-f", "-qq", "-o", os.devnull, "--trace=fsync", f"--inject=fsync:{effect}", "-p", str(pid)]
+                with subprocess.Popen(fault) as strace:
                     try:
                         wait_for("strace", lambda pid=pid: is_traced(pid))
                         report = doctor()
                     finally:
                         strace.terminate()
                 self.assertNotEqual(report.returncode, 0)
-                self.assertRegex(report.stdout, f" {node} has waited .* for a write to its disk")
+                self.assertRegex(report.stdout, f" {node} {problem}")
 
     def test_the_start_script_keeps_settings_and_a_probe_of_its_tls_port_is_no_warning(self) -> None:
         def run(*command: object) -> str:

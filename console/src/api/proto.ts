@@ -29,6 +29,7 @@ export interface NodeProcess {
   openFiles?: string;
   maxOpenFiles?: string;
   pendingWriteMs: string;
+  diskFailure?: string;
 }
 
 export interface KafkaError {

@@ -8,9 +8,9 @@ use protocol::wall_ms;
 use rustix::io::Errno;
 use rustix::process::{Resource, getrlimit};
 
-/// Returns this process's version, current time, number of open files and open file limit. `pending_write` is
-/// how long its oldest unfinished write or sync has taken.
-pub async fn own_process(pending_write: Duration) -> NodeProcess {
+/// Returns this process's version, current time, number of open files and open file limit. The arguments describe its
+/// disks, as the fields of [`NodeProcess`] do.
+pub async fn own_process(pending_write: Duration, disk_failure: Option<String>) -> NodeProcess {
     let max_open_files = getrlimit(Resource::Nofile).current;
     // A broker may have a hundred thousand.
     let open_files = tokio::task::spawn_blocking(move || open_files(max_open_files)).await;
@@ -20,6 +20,7 @@ pub async fn own_process(pending_write: Duration) -> NodeProcess {
         open_files: open_files.ok().flatten(),
         max_open_files,
         pending_write_ms: u64::try_from(pending_write.as_millis()).unwrap_or(u64::MAX),
+        disk_failure,
     }
 }
 

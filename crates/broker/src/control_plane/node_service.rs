@@ -69,8 +69,9 @@ impl Node for NodeProbeService {
             )
         })?;
         self.identity.check(&hello)?;
+        let disks = storage::probe_disks();
         Ok(Response::new(
-            transport::own_process(storage::probe_disks()).await,
+            transport::own_process(disks.longest_wait, disks.failure).await,
         ))
     }
 }

@@ -319,7 +319,7 @@ impl Node for FakeNode {
 
     async fn describe_process(&self, _: Request<ProbeRequest>) -> Result<Response<NodeProcess>, Status> {
         Ok(Response::new(
-            transport::own_process(storage::probe_disks()).await,
+            transport::own_process(std::time::Duration::ZERO, None).await,
         ))
     }
 }

@@ -1,16 +1,16 @@
-//! Writes to each of the process's disks on request. A stalled disk then shows as a pending write, even if the node is idle
-//! or is blocked in a call that is not tracked.
+//! Writes to each of the process's disks on request. A stalled or failed disk then shows even if the node is idle, or is
+//! blocked in a call that is not tracked.
 
 use std::fs::File;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 use std::thread;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 use rustix::fs::{Timespec, Timestamps, UTIME_NOW, futimens};
+use rustix::io::Errno;
 
 use super::pending_writes::{self, PendingWrite};
 
@@ -20,10 +20,25 @@ static PROBES: Mutex<Vec<Weak<ProbedDirectory>>> = Mutex::new(Vec::new());
 #[derive(Debug)]
 pub struct DiskProbe(Arc<ProbedDirectory>);
 
+/// What the process knows about its disks.
+#[derive(Clone, Debug, Default)]
+pub struct DiskCondition {
+    /// The longest wait among the unfinished writes and syncs, and the last finished probe of each directory.
+    pub longest_wait: Duration,
+    /// The error of a directory whose last probe failed.
+    pub failure: Option<String>,
+}
+
 #[derive(Debug)]
 struct ProbedDirectory {
     path: PathBuf,
-    is_running: AtomicBool,
+    state: Mutex<ProbeState>,
+}
+
+#[derive(Debug, Default)]
+struct ProbeState {
+    is_running: bool,
+    last: DiskCondition,
 }
 
 impl DiskProbe {
@@ -31,7 +46,7 @@ impl DiskProbe {
     pub fn register(directory: &Path) -> Self {
         let probe = Self(Arc::new(ProbedDirectory {
             path: directory.to_owned(),
-            is_running: AtomicBool::new(false),
+            state: Mutex::default(),
         }));
         let mut probes = PROBES.lock();
         probes.retain(|other| other.strong_count() > 0);
@@ -46,27 +61,30 @@ impl ProbedDirectory {
         self: Arc<Self>,
         write: impl FnOnce(&Path) -> io::Result<()> + Send + 'static,
     ) -> Option<thread::JoinHandle<()>> {
-        if self.is_running.swap(true, Ordering::AcqRel) {
+        if std::mem::replace(&mut self.state.lock().is_running, true) {
             return None;
         }
-        let (pending, directory) = (PendingWrite::begin(), Arc::clone(&self));
+        let (pending, started, directory) = (PendingWrite::begin(), Instant::now(), Arc::clone(&self));
         let probe = move || {
-            // A failed or full disk responds, and has its own checks.
-            if let Err(error) = write(&directory.path) {
-                tracing::debug!(directory = %directory.path.display(), %error, "the disk probe failed");
-            }
+            directory.finish(started, write(&directory.path).err());
             drop(pending);
-            directory.is_running.store(false, Ordering::Release);
         };
-        let spawned = thread::Builder::new()
-            .name("ottla-disk-probe".to_owned())
-            .spawn(probe);
-        spawned
-            .inspect_err(|error| {
-                tracing::warn!(%error, "cannot start a thread to probe a disk");
-                self.is_running.store(false, Ordering::Release);
-            })
+        let thread = thread::Builder::new().name("ottla-disk-probe".to_owned());
+        thread
+            .spawn(probe)
+            .map_err(|error| self.finish(started, Some(error)))
             .ok()
+    }
+
+    fn finish(&self, started: Instant, error: Option<io::Error>) {
+        let failure = error.map(|error| format!("{}: {error}", self.path.display()));
+        *self.state.lock() = ProbeState {
+            is_running: false,
+            last: DiskCondition {
+                longest_wait: started.elapsed(),
+                failure,
+            },
+        };
     }
 }
 
@@ -81,25 +99,33 @@ fn touch(directory: &Path) -> io::Result<()> {
         last_modification: now,
     };
     let directory = File::open(directory)?;
-    futimens(&directory, &times)?;
-    directory.sync_all()
+    match futimens(&directory, &times) {
+        // Some network and FUSE file systems do not allow a change of times.
+        Ok(()) | Err(Errno::PERM | Errno::NOSYS | Errno::NOTSUP) => directory.sync_all(),
+        Err(error) => Err(error.into()),
+    }
 }
 
-/// Starts a small write to every registered directory. Returns how long this process's oldest unfinished write or sync had
-/// taken before that, so a later call reports a disk that has not completed it. Not blocking.
-pub fn probe_disks() -> Duration {
-    let longest = pending_writes::longest();
+/// Starts a small write to every registered directory, whose outcome a later call reports. Not blocking.
+pub fn probe_disks() -> DiskCondition {
+    let mut condition = DiskCondition {
+        longest_wait: pending_writes::longest(),
+        failure: None,
+    };
     let directories: Vec<_> = PROBES.lock().iter().filter_map(Weak::upgrade).collect();
     for directory in directories {
+        let last = directory.state.lock().last.clone();
+        condition.longest_wait = condition.longest_wait.max(last.longest_wait);
+        condition.failure = condition.failure.or(last.failure);
         directory.start(touch);
     }
-    longest
+    condition
 }
 
 #[cfg(test)]
 mod tests {
     use std::sync::mpsc::channel;
-    use std::time::{Instant, SystemTime};
+    use std::time::SystemTime;
 
     use super::*;
 
@@ -114,7 +140,22 @@ mod tests {
         assert!(pending_writes::longest() >= waited);
         respond.send(()).unwrap();
         running.expect("was idle").join().unwrap();
-        assert!(Arc::clone(&probe.0).start(touch).is_some());
+        assert!(probe.0.state.lock().last.longest_wait >= waited);
+    }
+
+    #[test]
+    fn a_failure_is_kept_until_a_probe_succeeds() {
+        let probe = DiskProbe::register(Path::new("/data"));
+        let failure_after = |result: io::Result<()>| {
+            let running = Arc::clone(&probe.0).start(move |_| result);
+            running.expect("was idle").join().unwrap();
+            probe.0.state.lock().last.failure.clone()
+        };
+        assert_eq!(
+            failure_after(Err(io::Error::other("bad sector"))).as_deref(),
+            Some("/data: bad sector")
+        );
+        assert_eq!(failure_after(Ok(())), None);
     }
 
     #[test]

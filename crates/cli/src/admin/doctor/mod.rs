@@ -89,6 +89,10 @@ impl DoctorArgs {
         // Scripts select findings by their subject, so JSON has one for each topic.
         let by_cause = !self.is_json();
         block_on(async {
+            if self.before_restart {
+                // A cached diagnosis would start no test writes, so it must not predate this command.
+                tokio::time::sleep(DIAGNOSIS_CACHE_TIME).await;
+            }
             let first = gather(&config, &addresses, by_cause).await;
             let report = validate(&first);
             let Some(pause) = self.pause_after(report.verdict()) else {

@@ -24,7 +24,7 @@ pub(super) fn validate(cluster: &CollectedClusterDiagnostics, report: &mut Docto
         open_files(node, diagnosis.process.as_ref(), report);
         report
             .findings
-            .extend(stalled_disk(node, diagnosis.process.as_ref()));
+            .extend(stalled_or_failed_disk(node, diagnosis.process.as_ref()));
         report.findings.extend(
             diagnosis
                 .disks
@@ -44,7 +44,9 @@ pub(super) fn validate(cluster: &CollectedClusterDiagnostics, report: &mut Docto
     for (id, voter) in voters(cluster) {
         if let node @ NodeRole::Controller(_) = NodeRole::of(cluster, id) {
             open_files(node, voter.process.as_ref(), report);
-            report.findings.extend(stalled_disk(node, voter.process.as_ref()));
+            report
+                .findings
+                .extend(stalled_or_failed_disk(node, voter.process.as_ref()));
             report
                 .findings
                 .extend(expiring(node, voter.certificate_seconds_left));
@@ -53,18 +55,25 @@ pub(super) fn validate(cluster: &CollectedClusterDiagnostics, report: &mut Docto
 }
 
 /// Such a node still responds and stays in the ISR or the quorum for a while, but it acknowledges nothing.
-fn stalled_disk(node: NodeRole, process: Option<&NodeProcess>) -> Option<Finding> {
-    let waited = Duration::from_millis(process?.pending_write_ms);
-    (waited >= STALLED_AFTER).then(|| Finding {
+fn stalled_or_failed_disk(node: NodeRole, process: Option<&NodeProcess>) -> Option<Finding> {
+    let process = process?;
+    let waited = Duration::from_millis(process.pending_write_ms);
+    let symptom = match &process.disk_failure {
+        Some(failure) => format!("cannot write to {failure}"),
+        None if waited >= STALLED_AFTER => {
+            format!(
+                "has waited {} for a write to its disk",
+                units::duration(waited.as_secs_f64())
+            )
+        }
+        None => return None,
+    };
+    Some(Finding {
         level: FindingSeverity::Critical,
         check: CheckKind::Disk,
         subject: node.to_string(),
-        problem: format!(
-            "{} has waited {} for a write to its disk.",
-            capitalized(node),
-            units::duration(waited.as_secs_f64())
-        ),
-        next_step: "Check the kernel log and the disk load of its machine. Stop no other node until the disk responds."
+        problem: format!("{} {symptom}.", capitalized(node)),
+        next_step: "Check the kernel log and the disk load of its machine. Stop no other node until the disk works again."
             .to_owned(),
     })
 }

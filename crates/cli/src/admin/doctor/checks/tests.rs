@@ -39,6 +39,7 @@ fn healthy() -> CollectedClusterDiagnostics {
         open_files: Some(819),
         max_open_files: Some(1024),
         pending_write_ms: 2999,
+        disk_failure: None,
     };
     let peer = |node_id| PeerDiagnosis {
         node_id,
@@ -191,6 +192,16 @@ fn a_stalled_disk_blocks_a_restart() {
         }
     });
     assert_eq!(of_controller, HealthVerdict::Unhealthy);
+}
+
+#[test]
+fn a_failed_test_write_blocks_a_restart() {
+    let failed = |cluster: &mut CollectedClusterDiagnostics| {
+        diagnosis(cluster, 2).process.as_mut().unwrap().disk_failure =
+            Some("/data: Input/output error".to_owned());
+    };
+    assert!(problems(failed)[0].starts_with("Broker 2 cannot write to /data: Input/output error."));
+    assert_eq!(restart_verdict(failed), HealthVerdict::Unhealthy);
 }
 
 #[test]
