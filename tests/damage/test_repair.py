@@ -22,6 +22,24 @@ def metric(cluster, broker, name):
     return sum(float(line.split()[-1]) for line in lines if line.startswith(name))
 
 
+class RemovedDirectoryTest(unittest.TestCase):
+    def test_a_running_replica_without_its_directory_goes_offline_and_is_copied_after_a_restart(self):
+        for scrub_rate in (0, 4 << 20):
+            settings = {"ottla.scrub.bytes.per.second": scrub_rate, "ottla.scrub.interval.ms": 1000}
+            with self.subTest(scrub_rate), Cluster(settings=settings) as cluster:
+                cluster.create("orders", [1, 2, 3])
+                records = cluster.fill("orders", 2)
+                shutil.rmtree(cluster.replica_dir(3, "orders"))
+                if not scrub_rate:
+                    self.assertNotEqual(cluster.ottla("doctor", "--before-restart", check=False).returncode, 0)
+                cluster.wait_for_state("orders", isr=[1, 2])
+                cluster.stop(3)
+                cluster.start(3)
+                cluster.wait_for_state("orders", isr=[1, 2, 3])
+                self.assertEqual(cluster.stored_bytes(3, "orders"), cluster.stored_bytes(1, "orders"))
+                self.assertEqual(cluster.read("orders"), records)
+
+
 class RepairTest(unittest.TestCase):
     """The scrubber is off, so that each test decides who finds the damage."""
 

@@ -28,8 +28,7 @@ export interface NodeProcess {
   clockMs: string;
   openFiles?: string;
   maxOpenFiles?: string;
-  pendingWriteMs: string;
-  diskFailure?: string;
+  diskProblem?: string;
 }
 
 export interface KafkaError {

@@ -61,9 +61,6 @@ impl Node for NodeProbeService {
         request: Request<ProbeRequest>,
     ) -> Result<Response<NodeProcess>, Status> {
         self.identity.check(request.into_inner().hello.as_ref())?;
-        let disks = storage::probe_disks();
-        Ok(Response::new(
-            transport::own_process(disks.longest_wait, disks.failure).await,
-        ))
+        transport::describe_process(storage::probe_disks()).await
     }
 }

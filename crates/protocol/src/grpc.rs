@@ -23,3 +23,9 @@ pub mod v1 {
 
 /// The encoded descriptors of all services, for server reflection.
 pub const FILE_DESCRIPTOR_SET: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/ottla_descriptor.bin"));
+
+/// The duration of a write or sync from which `NodeProcess.disk_problem` reports its disk as stalled.
+pub const DISK_STALL_TIME: std::time::Duration = std::time::Duration::from_secs(3);
+
+/// Precedes `NodeProcess.disk_problem` in the error of `DescribeProcess`. Brokers of 665a7520 relay errors, but not that field.
+pub const DISK_PROBLEM_PREFIX: &str = "the node has a disk problem: it ";

@@ -61,7 +61,7 @@ impl DirectoryHealth {
             path: path.to_owned(),
             failure: OnceLock::new(),
             space: FreeSpaceMonitor::default(),
-            probe: Mutex::new(Some(DiskProbe::register(path))),
+            probe: Mutex::new(Some(DiskProbe::register(path, &[]))),
             notifier,
         }
     }

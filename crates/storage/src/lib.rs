@@ -78,7 +78,7 @@ pub use damaged_ranges::DamagedRange;
 pub use error::{CorruptionKind, StorageError};
 pub use flush::{FlushFailed, FlushListener, FlushRequest, Flusher};
 pub use format::clean_shutdown::boot_id;
-pub use fs::disk_probe::{DiskCondition, DiskProbe, probe_disks};
+pub use fs::disk_probe::{DiskProbe, probe_disks};
 pub use fs::durable_file::{read_if_present, remove_durably, sync_dir, write_atomically, write_for_owner};
 pub use fs::paced_file::IncrementallySyncedFile;
 pub use log::{

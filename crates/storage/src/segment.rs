@@ -114,6 +114,13 @@ impl LogFiles {
         self.dir.load_full()
     }
 
+    /// Fails if the directory cannot be found, other than during a rename.
+    pub(crate) fn stat_dir(&self) -> Result<(), StorageError> {
+        let _renaming = self.renaming.read();
+        let dir = self.dir();
+        dir.metadata().map(drop).map_err(StorageError::io("find", &dir))
+    }
+
     pub(crate) fn rename_dir(&self, to: &Path) -> Result<(), StorageError> {
         let _renaming = self.renaming.write();
         disk::rename_dir(&self.dir(), to)?;

@@ -48,7 +48,7 @@ pub use listener_stores::{
 pub use material::{TlsError, cipher_suite_names};
 pub use node::NodeTls;
 pub use node_security::{InterNodeListenerSecurity, NodeAuthentication, NodeSecurity, NodeSecurityError};
-pub use own_process::own_process;
+pub use own_process::{describe_process, own_process};
 pub use pem_export::{key_store_as_pem, trust_store_as_pem};
 pub use problem::CertificateProblem;
 pub use process_secret::ProcessSecret;

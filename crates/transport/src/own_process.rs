@@ -1,16 +1,25 @@
 //! The process details that a node reports to other nodes: version, clock and open files.
 
 use std::fs;
-use std::time::Duration;
 
-use protocol::grpc::v1::NodeProcess;
+use protocol::grpc::{DISK_PROBLEM_PREFIX, v1::NodeProcess};
 use protocol::wall_ms;
 use rustix::io::Errno;
 use rustix::process::{Resource, getrlimit};
+use tonic::{Response, Status};
 
-/// Returns this process's version, current time, number of open files and open file limit. The arguments describe its
-/// disks, as the fields of [`NodeProcess`] do.
-pub async fn own_process(pending_write: Duration, disk_failure: Option<String>) -> NodeProcess {
+/// Responds to `DescribeProcess`.
+pub async fn describe_process(disk_problem: Option<String>) -> Result<Response<NodeProcess>, Status> {
+    match disk_problem {
+        Some(problem) => Err(Status::failed_precondition(format!(
+            "{DISK_PROBLEM_PREFIX}{problem}"
+        ))),
+        None => Ok(Response::new(own_process(None).await)),
+    }
+}
+
+/// Returns this process's version, current time, number of open files and open file limit.
+pub async fn own_process(disk_problem: Option<String>) -> NodeProcess {
     let max_open_files = getrlimit(Resource::Nofile).current;
     // A broker may have a hundred thousand.
     let open_files = tokio::task::spawn_blocking(move || open_files(max_open_files)).await;
@@ -19,8 +28,7 @@ pub async fn own_process(pending_write: Duration, disk_failure: Option<String>) 
         clock_ms: wall_ms(),
         open_files: open_files.ok().flatten(),
         max_open_files,
-        pending_write_ms: u64::try_from(pending_write.as_millis()).unwrap_or(u64::MAX),
-        disk_failure,
+        disk_problem,
     }
 }
 

@@ -69,9 +69,6 @@ impl Node for NodeProbeService {
             )
         })?;
         self.identity.check(&hello)?;
-        let disks = storage::probe_disks();
-        Ok(Response::new(
-            transport::own_process(disks.longest_wait, disks.failure).await,
-        ))
+        transport::describe_process(storage::probe_disks()).await
     }
 }

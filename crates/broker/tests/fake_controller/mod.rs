@@ -193,9 +193,7 @@ impl Node for Services {
     }
 
     async fn describe_process(&self, _: Request<ProbeRequest>) -> Result<Response<NodeProcess>, Status> {
-        Ok(Response::new(
-            transport::own_process(std::time::Duration::ZERO, None).await,
-        ))
+        transport::describe_process(None).await
     }
 }
 

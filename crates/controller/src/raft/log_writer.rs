@@ -83,7 +83,7 @@ impl LogWriter {
         let ending = Arc::new(AtomicBool::new(false));
         let writer = LogWriterThread {
             log,
-            _probe: storage::DiskProbe::register(&directory),
+            _probe: storage::DiskProbe::register(&directory, QuorumStateFile::NAMES),
             file: QuorumStateFile::open(&directory, &state).map_err(io::Error::other)?,
             directory,
             lock: Some(lock),

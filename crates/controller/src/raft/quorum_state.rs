@@ -180,6 +180,9 @@ pub(crate) struct QuorumStateFile {
 }
 
 impl QuorumStateFile {
+    /// A write fails if one of these files is missing.
+    pub(crate) const NAMES: &[&str] = &[FILE_NAME, BACKUP_NAME];
+
     /// Opens the files in `directory`, and makes both hold `state`.
     pub(crate) fn open(directory: &Path, state: &QuorumState) -> Result<Self, QuorumStateError> {
         let backed_up = state.without_hint();
@@ -269,6 +272,8 @@ impl StateWriter {
                     return held.directory.sync_all();
                 }
                 Err(Errno::INVAL | Errno::NOSYS | Errno::NOTSUP) => self.held = None,
+                // Only the spare file was removed.
+                Err(Errno::NOENT) if self.path.exists() => self.held = None,
                 Err(error) => return Err(error.into()),
             }
         }
@@ -311,6 +316,17 @@ mod tests {
             QuorumState::default()
         );
         store(dir.path(), &some_state());
+        assert_eq!(QuorumState::load(dir.path()).expect("loaded"), some_state());
+    }
+
+    #[test]
+    fn a_write_survives_the_removal_of_the_spare_files() {
+        let dir = tempfile::tempdir().expect("temp dir");
+        let mut file = QuorumStateFile::open(dir.path(), &QuorumState::default()).expect("opened");
+        for name in QuorumStateFile::NAMES {
+            std::fs::remove_file(dir.path().join(format!("{name}.tmp"))).expect("removed");
+        }
+        file.store(&some_state()).expect("stored");
         assert_eq!(QuorumState::load(dir.path()).expect("loaded"), some_state());
     }
 

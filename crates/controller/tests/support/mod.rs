@@ -318,9 +318,7 @@ impl Node for FakeNode {
     }
 
     async fn describe_process(&self, _: Request<ProbeRequest>) -> Result<Response<NodeProcess>, Status> {
-        Ok(Response::new(
-            transport::own_process(std::time::Duration::ZERO, None).await,
-        ))
+        transport::describe_process(None).await
     }
 }
 

@@ -74,6 +74,19 @@ impl ReplicaManager {
         self.shared.logs.all_offline()
     }
 
+    /// Takes offline the replicas whose own directory has been removed, without waiting for the scrubber to find them.
+    pub async fn fail_removed_replicas(self: &Arc<Self>) -> Result<(), ErrorCode> {
+        let manager = Arc::clone(self);
+        let checked = self.shared.reads.run(move || {
+            for partition in manager.partitions() {
+                if partition.log().fail_if_removed().is_err() {
+                    partition.storage_failed();
+                }
+            }
+        });
+        checked.await.map_err(|_| PartitionReadError::Busy.code())
+    }
+
     /// Every configured log directory with the logs in it.
     pub async fn log_directories(self: &Arc<Self>) -> Result<Vec<LogDirectory>, ErrorCode> {
         let manager = Arc::clone(self);

@@ -9,6 +9,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
+use protocol::grpc::DISK_STALL_TIME;
 use rustix::fs::{Timespec, Timestamps, UTIME_NOW, futimens};
 use rustix::io::Errno;
 
@@ -20,32 +21,26 @@ static PROBES: Mutex<Vec<Weak<ProbedDirectory>>> = Mutex::new(Vec::new());
 #[derive(Debug)]
 pub struct DiskProbe(Arc<ProbedDirectory>);
 
-/// What the process knows about its disks.
-#[derive(Clone, Debug, Default)]
-pub struct DiskCondition {
-    /// The longest wait among the unfinished writes and syncs, and the last finished probe of each directory.
-    pub longest_wait: Duration,
-    /// The error of a directory whose last probe failed.
-    pub failure: Option<String>,
-}
-
 #[derive(Debug)]
 struct ProbedDirectory {
     path: PathBuf,
+    required_files: &'static [&'static str],
     state: Mutex<ProbeState>,
 }
 
 #[derive(Debug, Default)]
 struct ProbeState {
     is_running: bool,
-    last: DiskCondition,
+    last_duration: Duration,
+    last_failure: Option<String>,
 }
 
 impl DiskProbe {
-    /// Registers `directory`. Not blocking.
-    pub fn register(directory: &Path) -> Self {
+    /// Registers `directory`. A probe fails if one of its `required_files` is missing. Not blocking.
+    pub fn register(directory: &Path, required_files: &'static [&'static str]) -> Self {
         let probe = Self(Arc::new(ProbedDirectory {
             path: directory.to_owned(),
+            required_files,
             state: Mutex::default(),
         }));
         let mut probes = PROBES.lock();
@@ -59,14 +54,14 @@ impl ProbedDirectory {
     /// Runs `write` on a new thread, unless the last one is still running. It counts as pending before this returns.
     fn start(
         self: Arc<Self>,
-        write: impl FnOnce(&Path) -> io::Result<()> + Send + 'static,
+        write: impl FnOnce(&Self) -> io::Result<()> + Send + 'static,
     ) -> Option<thread::JoinHandle<()>> {
         if std::mem::replace(&mut self.state.lock().is_running, true) {
             return None;
         }
         let (pending, started, directory) = (PendingWrite::begin(), Instant::now(), Arc::clone(&self));
         let probe = move || {
-            directory.finish(started, write(&directory.path).err());
+            directory.finish(started, write(&directory).err());
             drop(pending);
         };
         let thread = thread::Builder::new().name("ottla-disk-probe".to_owned());
@@ -77,14 +72,20 @@ impl ProbedDirectory {
     }
 
     fn finish(&self, started: Instant, error: Option<io::Error>) {
-        let failure = error.map(|error| format!("{}: {error}", self.path.display()));
         *self.state.lock() = ProbeState {
             is_running: false,
-            last: DiskCondition {
-                longest_wait: started.elapsed(),
-                failure,
-            },
+            last_duration: started.elapsed(),
+            last_failure: error.map(|error| format!("cannot write to {}: {error}", self.path.display())),
         };
+    }
+
+    fn check(&self) -> io::Result<()> {
+        for name in self.required_files {
+            if !self.path.join(name).try_exists()? {
+                return Err(io::Error::other(format!("its file {name} was removed")));
+            }
+        }
+        touch(&self.path)
     }
 }
 
@@ -100,26 +101,28 @@ fn touch(directory: &Path) -> io::Result<()> {
     };
     let directory = File::open(directory)?;
     match futimens(&directory, &times) {
-        // Some network and FUSE file systems do not allow a change of times.
-        Ok(()) | Err(Errno::PERM | Errno::NOSYS | Errno::NOTSUP) => directory.sync_all(),
+        // Some network and FUSE file systems cannot change times.
+        Ok(()) | Err(Errno::NOSYS | Errno::NOTSUP) => directory.sync_all(),
         Err(error) => Err(error.into()),
     }
 }
 
-/// Starts a small write to every registered directory, whose outcome a later call reports. Not blocking.
-pub fn probe_disks() -> DiskCondition {
-    let mut condition = DiskCondition {
-        longest_wait: pending_writes::longest(),
-        failure: None,
-    };
+/// Starts a small write to every registered directory, whose outcome a later call sees. Returns the rest of a sentence about
+/// this node if such a write has failed, or if any write has stalled. Not blocking.
+pub fn probe_disks() -> Option<String> {
+    let (mut longest, mut failure) = (pending_writes::longest(), None);
     let directories: Vec<_> = PROBES.lock().iter().filter_map(Weak::upgrade).collect();
     for directory in directories {
-        let last = directory.state.lock().last.clone();
-        condition.longest_wait = condition.longest_wait.max(last.longest_wait);
-        condition.failure = condition.failure.or(last.failure);
-        directory.start(touch);
+        let state = directory.state.lock();
+        longest = longest.max(state.last_duration);
+        failure = failure.or_else(|| state.last_failure.clone());
+        drop(state);
+        directory.start(ProbedDirectory::check);
     }
-    condition
+    failure.or_else(|| {
+        (longest >= DISK_STALL_TIME)
+            .then(|| format!("has waited {} s for a write to its disk", longest.as_secs()))
+    })
 }
 
 #[cfg(test)]
@@ -131,31 +134,43 @@ mod tests {
 
     #[test]
     fn a_blocked_probe_is_pending_and_is_not_repeated() {
-        let probe = DiskProbe::register(Path::new("unused"));
+        let probe = DiskProbe::register(Path::new("unused"), &[]);
         let (respond, blocked) = channel::<()>();
         let running = Arc::clone(&probe.0).start(move |_| blocked.recv().map_err(io::Error::other));
         let started = Instant::now();
-        assert!(Arc::clone(&probe.0).start(touch).is_none());
+        assert!(Arc::clone(&probe.0).start(ProbedDirectory::check).is_none());
         let waited = started.elapsed();
         assert!(pending_writes::longest() >= waited);
         respond.send(()).unwrap();
         running.expect("was idle").join().unwrap();
-        assert!(probe.0.state.lock().last.longest_wait >= waited);
+        assert!(probe.0.state.lock().last_duration >= waited);
     }
 
     #[test]
     fn a_failure_is_kept_until_a_probe_succeeds() {
-        let probe = DiskProbe::register(Path::new("/data"));
+        let probe = DiskProbe::register(Path::new("/data"), &[]);
         let failure_after = |result: io::Result<()>| {
             let running = Arc::clone(&probe.0).start(move |_| result);
             running.expect("was idle").join().unwrap();
-            probe.0.state.lock().last.failure.clone()
+            probe.0.state.lock().last_failure.clone()
         };
         assert_eq!(
             failure_after(Err(io::Error::other("bad sector"))).as_deref(),
-            Some("/data: bad sector")
+            Some("cannot write to /data: bad sector")
         );
         assert_eq!(failure_after(Ok(())), None);
+    }
+
+    #[test]
+    fn a_missing_required_file_is_a_failure() {
+        let directory = tempfile::tempdir().unwrap();
+        let probe = DiskProbe::register(directory.path(), &["state"]);
+        assert_eq!(
+            probe.0.check().unwrap_err().to_string(),
+            "its file state was removed"
+        );
+        File::create(directory.path().join("state")).unwrap();
+        probe.0.check().unwrap();
     }
 
     #[test]

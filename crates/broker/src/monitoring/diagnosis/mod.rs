@@ -111,10 +111,12 @@ impl BrokerDiagnostics {
         let identity = &self.identity;
         let (to_brokers, to_controllers) =
             (identity.dialer().to_brokers(), identity.dialer().to_controllers());
-        let disks = storage::probe_disks();
         let (process, directories, brokers, controllers) = tokio::join!(
-            transport::own_process(disks.longest_wait, disks.failure),
-            self.replicas.log_directories(),
+            transport::own_process(storage::probe_disks()),
+            async {
+                self.replicas.fail_removed_replicas().await?;
+                self.replicas.log_directories().await
+            },
             join_all(others.map(|other| peers::check(
                 identity,
                 &to_brokers,

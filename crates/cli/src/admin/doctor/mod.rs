@@ -9,6 +9,8 @@ mod report;
 
 use std::{io::Write, process::ExitCode, time::Duration};
 
+use protocol::grpc::DISK_STALL_TIME;
+
 use super::OutputFormat;
 use super::bootstrap::{BootstrapOptions, block_on};
 use gather::gather;
@@ -72,7 +74,7 @@ impl DoctorArgs {
         if self.before_restart {
             // A node that has just failed still looks healthy. After this pause, only responses that a node has sent
             // since the first check count, and the writes that the first check started have finished or stalled.
-            Some(interval.max(checks::SILENT_AFTER.max(checks::STALLED_AFTER) + DIAGNOSIS_CACHE_TIME))
+            Some(interval.max(checks::SILENT_AFTER.max(DISK_STALL_TIME) + DIAGNOSIS_CACHE_TIME))
         } else {
             (first != HealthVerdict::Healthy).then_some(interval)
         }
@@ -90,7 +92,8 @@ impl DoctorArgs {
         let by_cause = !self.is_json();
         block_on(async {
             if self.before_restart {
-                // A cached diagnosis would start no test writes, so it must not predate this command.
+                // A cached diagnosis starts no test writes. Wait until any that predates this command has ended and expired.
+                gather(&config, &addresses, by_cause).await;
                 tokio::time::sleep(DIAGNOSIS_CACHE_TIME).await;
             }
             let first = gather(&config, &addresses, by_cause).await;

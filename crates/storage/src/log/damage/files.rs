@@ -15,6 +15,15 @@ use crate::log::Log;
 use crate::segment::Segment;
 
 impl Log {
+    /// Fails the log if its whole directory is gone. Appends would otherwise go to an open file that no restart finds.
+    /// Blocking.
+    pub fn fail_if_removed(&self) -> Result<(), StorageError> {
+        match self.files.stat_dir() {
+            Err(error) if error.is_not_found() && !self.is_closed() => Err(self.fail(&error)),
+            _ => Ok(()),
+        }
+    }
+
     /// Whether the file at the segment's path is missing, too short, or not the one that is open.
     pub(in crate::log) fn is_replaced(segment: &Segment) -> Result<bool, StorageError> {
         let (path, is_sealed) = (segment.path(FileKind::Log), segment.listed_end().is_some());
@@ -39,6 +48,7 @@ impl Log {
         if !Self::is_replaced(&segment)? {
             return Ok(false);
         }
+        self.fail_if_removed()?;
         let path = segment.path(FileKind::Log);
         tracing::error!(segment = %path.display(), "segment file was removed or changed, and not by this broker");
         {

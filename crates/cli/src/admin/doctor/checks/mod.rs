@@ -18,7 +18,6 @@ mod versions;
 use super::{observation::CollectedDiagnostics, report::DoctorReport};
 use names::NodeRole;
 pub(super) use peers::SILENT_AFTER;
-pub(super) use resources::STALLED_AFTER;
 pub(super) use restart::validate_restart;
 
 pub(super) fn validate(seen: &CollectedDiagnostics) -> DoctorReport {

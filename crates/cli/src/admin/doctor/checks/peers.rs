@@ -4,9 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use protocol::BrokerId;
-use protocol::grpc::v1::{PeerDiagnosis, PeerStep};
+use protocol::grpc::v1::{PeerDiagnosis, PeerFailure, PeerStep};
 
 use super::names::{NodeRole, brokers, capitalized, listed};
+use super::resources::disk_problem;
 use crate::admin::doctor::observation::CollectedClusterDiagnostics;
 use crate::admin::doctor::report::{CheckKind, DoctorReport, Finding, FindingSeverity};
 
@@ -30,7 +31,9 @@ pub(super) fn validate(cluster: &CollectedClusterDiagnostics, report: &mut Docto
             .iter()
             .map(|peer| (NodeRole::Controller(BrokerId(peer.node_id)), peer));
         for (to, peer) in of_brokers.chain(of_controllers) {
-            let Some(failure) = &peer.failure else { continue };
+            let Some(failure) = connection_failure(peer) else {
+                continue;
+            };
             let is_down = match to {
                 NodeRole::Broker(id) => cluster.is_down(id),
                 NodeRole::Controller(id) => absent.contains(&id),
@@ -57,6 +60,13 @@ pub(super) fn validate(cluster: &CollectedClusterDiagnostics, report: &mut Docto
             next_step,
         });
     }
+}
+
+/// A node that responds with a disk problem was reached.
+fn connection_failure(peer: &PeerDiagnosis) -> Option<&PeerFailure> {
+    peer.failure
+        .as_ref()
+        .filter(|failure| disk_problem(failure).is_none())
 }
 
 fn advice_for(step: PeerStep, to: NodeRole) -> (CheckKind, String) {
@@ -88,9 +98,9 @@ fn quorum(cluster: &CollectedClusterDiagnostics, report: &mut DoctorReport) -> B
     let mut absent = BTreeMap::new();
     for (&id, voter) in &voters {
         let node = NodeRole::Controller(id);
-        if let Some(failure) = &voter.failure {
+        if let Some(failure) = connection_failure(voter) {
             absent.insert(id, format!("{node} ({}: {})", voter.address, failure.reason));
-        } else if voter.process.is_none() {
+        } else if voter.process.is_none() && voter.failure.is_none() {
             report.skip(node, "the node runs an older release");
         }
     }

@@ -1,9 +1,10 @@
 //! Checks disk space, stalled disks, open files and certificate expiry.
 
-use std::time::Duration;
+use std::collections::BTreeMap;
 
-use protocol::grpc::v1::{DiskDiagnosis, NodeProcess};
-use protocol::{CONSUMER_OFFSETS, TRANSACTION_STATE};
+use protocol::grpc::DISK_PROBLEM_PREFIX;
+use protocol::grpc::v1::{DiskDiagnosis, NodeProcess, PeerFailure};
+use protocol::{BrokerId, CONSUMER_OFFSETS, TRANSACTION_STATE};
 
 use super::names::{NodeRole, capitalized};
 use super::peers::voters;
@@ -15,16 +16,12 @@ const DAY_SECONDS: i64 = 24 * 3600;
 const FULL_WITHIN_SECONDS: f64 = DAY_SECONDS as f64;
 const EXPIRES_WITHIN_SECONDS: i64 = 14 * DAY_SECONDS;
 const OPEN_FILES_SHARE: f64 = 0.8;
-/// The duration of a write or sync from which its disk counts as stalled.
-pub(in crate::admin::doctor) const STALLED_AFTER: Duration = Duration::from_secs(3);
 
 pub(super) fn validate(cluster: &CollectedClusterDiagnostics, report: &mut DoctorReport) {
+    disk_problems(cluster, report);
     for (id, diagnosis) in cluster.diagnosed() {
         let node = NodeRole::Broker(id);
         open_files(node, diagnosis.process.as_ref(), report);
-        report
-            .findings
-            .extend(stalled_or_failed_disk(node, diagnosis.process.as_ref()));
         report.findings.extend(
             diagnosis
                 .disks
@@ -46,36 +43,42 @@ pub(super) fn validate(cluster: &CollectedClusterDiagnostics, report: &mut Docto
             open_files(node, voter.process.as_ref(), report);
             report
                 .findings
-                .extend(stalled_or_failed_disk(node, voter.process.as_ref()));
-            report
-                .findings
                 .extend(expiring(node, voter.certificate_seconds_left));
         }
     }
 }
 
-/// Such a node still responds and stays in the ISR or the quorum for a while, but it acknowledges nothing.
-fn stalled_or_failed_disk(node: NodeRole, process: Option<&NodeProcess>) -> Option<Finding> {
-    let process = process?;
-    let waited = Duration::from_millis(process.pending_write_ms);
-    let symptom = match &process.disk_failure {
-        Some(failure) => format!("cannot write to {failure}"),
-        None if waited >= STALLED_AFTER => {
-            format!(
-                "has waited {} for a write to its disk",
-                units::duration(waited.as_secs_f64())
-            )
-        }
-        None => return None,
-    };
-    Some(Finding {
-        level: FindingSeverity::Critical,
-        check: CheckKind::Disk,
-        subject: node.to_string(),
-        problem: format!("{} {symptom}.", capitalized(node)),
-        next_step: "Check the kernel log and the disk load of its machine. Stop no other node until the disk works again."
-            .to_owned(),
-    })
+/// The disk problem with which a node responded to a broker's check.
+pub(super) fn disk_problem(failure: &PeerFailure) -> Option<&str> {
+    failure.reason.strip_prefix(DISK_PROBLEM_PREFIX)
+}
+
+/// Reports stalled and failed disks. Such a node stays in the ISR or the quorum for a while, but acknowledges nothing.
+fn disk_problems(cluster: &CollectedClusterDiagnostics, report: &mut DoctorReport) {
+    let mut problems = BTreeMap::new();
+    for (id, diagnosis) in cluster.diagnosed() {
+        let own = diagnosis
+            .process
+            .as_ref()
+            .and_then(|process| process.disk_problem.as_deref());
+        problems.extend(own.map(|problem| (id, problem)));
+        let peers = diagnosis.brokers.iter().chain(&diagnosis.controllers);
+        problems.extend(
+            peers.filter_map(|peer| Some((BrokerId(peer.node_id), disk_problem(peer.failure.as_ref()?)?))),
+        );
+    }
+    for (id, problem) in problems {
+        let node = NodeRole::of(cluster, id);
+        report.add(Finding {
+            level: FindingSeverity::Critical,
+            check: CheckKind::Disk,
+            subject: node.to_string(),
+            problem: format!("{} {problem}.", capitalized(node)),
+            next_step: "Check the kernel log and the disk load of its machine, or restart it if a file was removed. Stop no \
+                        other node until then."
+                .to_owned(),
+        });
+    }
 }
 
 fn open_files(node: NodeRole, process: Option<&NodeProcess>, report: &mut DoctorReport) {

@@ -38,8 +38,7 @@ fn healthy() -> CollectedClusterDiagnostics {
         clock_ms: 0,
         open_files: Some(819),
         max_open_files: Some(1024),
-        pending_write_ms: 2999,
-        disk_failure: None,
+        disk_problem: None,
     };
     let peer = |node_id| PeerDiagnosis {
         node_id,
@@ -179,29 +178,35 @@ fn only_risks_block_a_restart() {
 }
 
 #[test]
-fn a_stalled_disk_blocks_a_restart() {
-    let of_broker = |cluster: &mut CollectedClusterDiagnostics| {
-        diagnosis(cluster, 2).process.as_mut().unwrap().pending_write_ms = 3000;
+fn a_disk_problem_is_one_finding_and_blocks_a_restart() {
+    const STALLED: &str = "has waited 3 s for a write to its disk";
+    let own = |cluster: &mut CollectedClusterDiagnostics| {
+        diagnosis(cluster, 2).process.as_mut().unwrap().disk_problem = Some(STALLED.to_owned());
     };
-    assert!(problems(of_broker)[0].starts_with("Broker 2 has waited 3"));
-    assert_eq!(restart_verdict(of_broker), HealthVerdict::Unhealthy);
-    let of_controller = restart_verdict(|cluster| {
-        for id in BROKERS {
-            let active = &mut diagnosis(cluster, id).controllers[0];
-            active.process.as_mut().unwrap().pending_write_ms = 3000;
-        }
-    });
-    assert_eq!(of_controller, HealthVerdict::Unhealthy);
-}
-
-#[test]
-fn a_failed_test_write_blocks_a_restart() {
-    let failed = |cluster: &mut CollectedClusterDiagnostics| {
-        diagnosis(cluster, 2).process.as_mut().unwrap().disk_failure =
-            Some("/data: Input/output error".to_owned());
-    };
-    assert!(problems(failed)[0].starts_with("Broker 2 cannot write to /data: Input/output error."));
-    assert_eq!(restart_verdict(failed), HealthVerdict::Unhealthy);
+    assert_eq!(restart_verdict(own), HealthVerdict::Unhealthy);
+    let found = problems(own);
+    assert!(
+        found.len() == 1 && found[0].starts_with("Broker 2 has waited 3 s"),
+        "{found:?}"
+    );
+    for observers in [&BROKERS[..1], &BROKERS[..]] {
+        let relayed = |cluster: &mut CollectedClusterDiagnostics| {
+            for &id in observers {
+                let controller = &mut diagnosis(cluster, id).controllers[0];
+                controller.process = None;
+                controller.failure = Some(protocol::grpc::v1::PeerFailure {
+                    reason: format!("{}{STALLED}", protocol::grpc::DISK_PROBLEM_PREFIX),
+                    ..Default::default()
+                });
+            }
+        };
+        assert_eq!(restart_verdict(relayed), HealthVerdict::Unhealthy);
+        let found = problems(relayed);
+        assert!(
+            found.len() == 1 && found[0].starts_with("Controller 101 has waited 3 s"),
+            "{found:?}"
+        );
+    }
 }
 
 #[test]
