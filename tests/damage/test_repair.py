@@ -23,21 +23,34 @@ def metric(cluster, broker, name):
 
 
 class RemovedDirectoryTest(unittest.TestCase):
-    def test_a_running_replica_without_its_directory_goes_offline_and_is_copied_after_a_restart(self):
+    def test_the_doctor_and_the_scrubber_restore_a_directory_that_is_removed_under_a_running_broker(self):
         for scrub_rate in (0, 4 << 20):
             settings = {"ottla.scrub.bytes.per.second": scrub_rate, "ottla.scrub.interval.ms": 1000}
-            with self.subTest(scrub_rate), Cluster(settings=settings) as cluster:
-                cluster.create("orders", [1, 2, 3])
-                records = cluster.fill("orders", 2)
-                shutil.rmtree(cluster.replica_dir(3, "orders"))
+            with self.subTest(scrub_rate), Cluster(brokers=2, settings=settings) as cluster:
+                cluster.create("copied", [1, 2])
+                cluster.create("sole", [2])
+                records = {"copied": cluster.fill("copied", 3)}
+                # The restart closes the sealed segments, so they must come from the other replica.
+                cluster.stop(2)
+                cluster.start(2)
+                cluster.wait_for_state("copied", isr=[1, 2])
+                cluster.wait_for_state("sole", leader=2)
+                records["sole"] = cluster.produce("sole", [(b"key", b"the only copy is an open file")])
+                stored = {topic: cluster.stored_bytes(2, topic) for topic in records}
+                directories = [cluster.replica_dir(2, topic) for topic in records]
+                for directory in directories:
+                    shutil.rmtree(directory)
                 if not scrub_rate:
-                    self.assertNotEqual(cluster.ottla("doctor", "--before-restart", check=False).returncode, 0)
-                cluster.wait_for_state("orders", isr=[1, 2])
-                cluster.stop(3)
-                cluster.start(3)
-                cluster.wait_for_state("orders", isr=[1, 2, 3])
-                self.assertEqual(cluster.stored_bytes(3, "orders"), cluster.stored_bytes(1, "orders"))
-                self.assertEqual(cluster.read("orders"), records)
+                    cluster.ottla("doctor", check=False)
+                wait_for("the directories", lambda directories=directories: all(path.exists() for path in directories))
+                for topic, expected in stored.items():
+                    wait_for(topic, lambda topic=topic, expected=expected, cluster=cluster: cluster.stored_bytes(2, topic) == expected)
+                cluster.stop(1)
+                cluster.stop(2)
+                cluster.start(2)
+                for topic, expected in records.items():
+                    cluster.wait_for_state(topic, leader=2)
+                    self.assertEqual(cluster.read(topic), expected)
 
 
 class RepairTest(unittest.TestCase):

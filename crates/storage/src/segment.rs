@@ -41,7 +41,7 @@ use self::write_buffer::WriteBuffer;
 pub(crate) use self::write_buffer::{FileWrite, WriteBufferBudget};
 use crate::damaged_ranges::DamageRegistry;
 use crate::error::{CorruptionKind, StorageError};
-use crate::format::{FileKind, TransactionIndexEntry};
+use crate::format::{FileKind, TransactionIndexEntry, meta_properties};
 use crate::fs::disk;
 use crate::fs::file_cache::{CachedFile, FileCache};
 use crate::index::SegmentIndexes;
@@ -114,11 +114,19 @@ impl LogFiles {
         self.dir.load_full()
     }
 
-    /// Fails if the directory cannot be found, other than during a rename.
-    pub(crate) fn stat_dir(&self) -> Result<(), StorageError> {
+    /// Creates the directory again if something else has removed it, so that its segments can be restored.
+    pub(crate) fn create_dir_if_removed(&self) -> Result<(), StorageError> {
         let _renaming = self.renaming.read();
         let dir = self.dir();
-        dir.metadata().map(drop).map_err(StorageError::io("find", &dir))
+        // The mount point of an unmounted disk has no such file, and must stay empty.
+        let parent = dir
+            .parent()
+            .filter(|parent| parent.join(meta_properties::FILE_NAME).exists());
+        if let Some(parent) = parent.filter(|_| !dir.exists()) {
+            disk::create_dir(&dir)?;
+            disk::sync_dir(parent)?;
+        }
+        Ok(())
     }
 
     pub(crate) fn rename_dir(&self, to: &Path) -> Result<(), StorageError> {

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use protocol::{DirectoryId, ErrorCode, LeaderEpoch, Offset, TopicName, TopicPartition};
-use storage::{DirectorySpace, DirectoryStatus, FullDisk, ReplicaSize};
+use storage::{DirectorySpace, DirectoryStatus, FullDisk, ReplicaSize, StorageError};
 use tokio::sync::watch;
 
 use super::{HostedReplica, ReplicaManager};
@@ -74,17 +74,34 @@ impl ReplicaManager {
         self.shared.logs.all_offline()
     }
 
-    /// Takes offline the replicas whose own directory has been removed, without waiting for the scrubber to find them.
-    pub async fn fail_removed_replicas(self: &Arc<Self>) -> Result<(), ErrorCode> {
+    /// Starts the repair of removed segment files, without waiting for the scrubber to find them.
+    pub async fn check_files(self: &Arc<Self>) -> Result<(), ErrorCode> {
         let manager = Arc::clone(self);
         let checked = self.shared.reads.run(move || {
-            for partition in manager.partitions() {
-                if partition.log().fail_if_removed().is_err() {
-                    partition.storage_failed();
+            let mut outcome = Ok(());
+            for partition in manager
+                .partitions()
+                .into_iter()
+                .filter(|partition| !partition.is_failed())
+            {
+                match partition.log().check_files() {
+                    Ok(()) | Err(StorageError::Closed { .. } | StorageError::Failed { .. }) => {}
+                    Err(error) => {
+                        tracing::error!(%error, "cannot check a replica's files");
+                        outcome = Err(PartitionReadError::Storage.code());
+                    }
                 }
             }
+            outcome
         });
-        checked.await.map_err(|_| PartitionReadError::Busy.code())
+        let outcome = checked.await.map_err(|_| PartitionReadError::Busy.code())?;
+        for partition in self.partitions() {
+            if partition.log().has_failed() {
+                partition.storage_failed();
+            }
+            partition.repair_if_damaged();
+        }
+        outcome
     }
 
     /// Every configured log directory with the logs in it.

@@ -114,7 +114,7 @@ impl BrokerDiagnostics {
         let (process, directories, brokers, controllers) = tokio::join!(
             transport::own_process(storage::probe_disks()),
             async {
-                self.replicas.fail_removed_replicas().await?;
+                self.replicas.check_files().await?;
                 self.replicas.log_directories().await
             },
             join_all(others.map(|other| peers::check(

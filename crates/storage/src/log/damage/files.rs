@@ -15,13 +15,20 @@ use crate::log::Log;
 use crate::segment::Segment;
 
 impl Log {
-    /// Fails the log if its whole directory is gone. Appends would otherwise go to an open file that no restart finds.
-    /// Blocking.
-    pub fn fail_if_removed(&self) -> Result<(), StorageError> {
-        match self.files.stat_dir() {
-            Err(error) if error.is_not_found() && !self.is_closed() => Err(self.fail(&error)),
-            _ => Ok(()),
+    /// Finds the segment files that were removed or replaced, without reading the others. It restores those that are
+    /// still open, and adds the rest to [`Log::damaged_ranges`]. Blocking.
+    pub fn check_files(&self) -> Result<(), StorageError> {
+        for listed in self.segments.load_full().iter() {
+            if Self::is_replaced(listed)? {
+                let structure = self.structure.lock();
+                self.check_open()?;
+                // Retention, compaction or a truncation may have been changing the file.
+                if Self::is_replaced(&self.segment_at(listed.base()).0)? {
+                    self.inspect(&structure, listed.base())?;
+                }
+            }
         }
+        Ok(())
     }
 
     /// Whether the file at the segment's path is missing, too short, or not the one that is open.
@@ -48,9 +55,9 @@ impl Log {
         if !Self::is_replaced(&segment)? {
             return Ok(false);
         }
-        self.fail_if_removed()?;
         let path = segment.path(FileKind::Log);
         tracing::error!(segment = %path.display(), "segment file was removed or changed, and not by this broker");
+        self.files.create_dir_if_removed()?;
         {
             // A removed file that is still open may be the last copy.
             let mut writer = segment.listed_end().is_none().then(|| self.writer.lock());

@@ -194,7 +194,7 @@ fn a_disk_problem_is_one_finding_and_blocks_a_restart() {
             for &id in observers {
                 let controller = &mut diagnosis(cluster, id).controllers[0];
                 controller.process = None;
-                controller.failure = Some(protocol::grpc::v1::PeerFailure {
+                controller.failure = Some(PeerFailure {
                     reason: format!("{}{STALLED}", protocol::grpc::DISK_PROBLEM_PREFIX),
                     ..Default::default()
                 });
