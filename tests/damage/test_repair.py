@@ -52,6 +52,40 @@ class RemovedDirectoryTest(unittest.TestCase):
                     cluster.wait_for_state(topic, leader=2)
                     self.assertEqual(cluster.read(topic), expected)
 
+    def test_a_restored_directory_survives_a_crash(self):
+        with Cluster(brokers=1, settings={"ottla.scrub.bytes.per.second": 0}) as cluster:
+            records = {"orders": [], "other": []}
+            for topic in records:
+                cluster.create(topic, [1])
+            directory = cluster.replica_dir(1, "orders")
+
+            def is_journaled():
+                for topic, written in records.items():
+                    written += cluster.produce(topic, [(b"key", b"value")])
+                return (directory / "journal-owner").exists()
+
+            wait_for("the journal", is_journaled)
+            shutil.rmtree(directory)
+            cluster.ottla("doctor", check=False)
+            self.assertTrue((directory / "partition.metadata").exists())
+            wait_for("a new token", is_journaled)
+            cluster.kill(1)
+            cluster.start(1)
+            for topic, expected in records.items():
+                cluster.wait_for_state(topic, leader=1)
+                self.assertEqual(cluster.read(topic), expected)
+
+    def test_an_emptied_log_directory_goes_offline(self):
+        with Cluster(brokers=2, disks=2) as cluster:
+            cluster.create("orders", [2, 1])
+            records = cluster.fill("orders", 1)
+            directory = cluster.replica_dir(2, "orders")
+            (directory.parent / "meta.properties").unlink()
+            shutil.rmtree(directory)
+            self.assertNotEqual(cluster.ottla("doctor", "--before-restart", check=False).returncode, 0)
+            cluster.wait_for_state("orders", leader=1, isr=[1])
+            self.assertEqual(cluster.read("orders"), records)
+
 
 class RepairTest(unittest.TestCase):
     """The scrubber is off, so that each test decides who finds the damage."""

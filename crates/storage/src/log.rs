@@ -55,7 +55,7 @@ use std::{
 
 use arc_swap::{ArcSwap, Guard};
 use parking_lot::{Mutex, RwLock};
-use protocol::{LeaderEpoch, Offset, ProducerId};
+use protocol::{LeaderEpoch, Offset, ProducerId, TopicId};
 
 pub use append::{AppendError, AppendInfo, AppendMode, AppendOutcome, LeaderAppend};
 pub use cached_read::{PreparedLogRead, TransferMode};
@@ -129,6 +129,8 @@ pub struct Log {
     closed: AtomicBool,
     /// The health of the log directory that holds this log. Unset for a log without a manager.
     home: OnceLock<Arc<DirectoryHealth>>,
+    /// The content of `partition.metadata`. Unset for a log without a manager.
+    topic_id: OnceLock<TopicId>,
     /// Segments that were removed from the segment list but whose files have not been renamed yet.
     unlisted: Mutex<VecDeque<Arc<Segment>>>,
     deleted: Mutex<Vec<retention::PendingFileDeletion>>,
@@ -333,8 +335,8 @@ impl Log {
     }
 
     /// Links the log to its directory's health, so that a disk failure in either fails both. Call it only once.
-    pub(crate) fn live_in(&self, home: Arc<DirectoryHealth>) {
-        let first = self.home.set(home).is_ok();
+    pub(crate) fn live_in(&self, home: Arc<DirectoryHealth>, topic_id: TopicId) {
+        let first = self.home.set(home).is_ok() && self.topic_id.set(topic_id).is_ok();
         debug_assert!(first, "a log's parent directory never changes");
     }
 

@@ -118,15 +118,15 @@ impl LogFiles {
     pub(crate) fn create_dir_if_removed(&self) -> Result<(), StorageError> {
         let _renaming = self.renaming.read();
         let dir = self.dir();
-        // The mount point of an unmounted disk has no such file, and must stay empty.
-        let parent = dir
-            .parent()
-            .filter(|parent| parent.join(meta_properties::FILE_NAME).exists());
-        if let Some(parent) = parent.filter(|_| !dir.exists()) {
-            disk::create_dir(&dir)?;
-            disk::sync_dir(parent)?;
+        let Some(parent) = dir.parent().filter(|_| !dir.exists()) else {
+            return Ok(());
+        };
+        if !parent.join(meta_properties::FILE_NAME).exists() {
+            let error = std::io::Error::other("the log directory was emptied or unmounted");
+            return Err(StorageError::io("use", parent)(error));
         }
-        Ok(())
+        disk::create_dir(&dir)?;
+        disk::sync_dir(parent)
     }
 
     pub(crate) fn rename_dir(&self, to: &Path) -> Result<(), StorageError> {

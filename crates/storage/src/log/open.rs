@@ -177,6 +177,7 @@ impl Log {
             opened_at: (end, options.recovery_point.unwrap_or(end)),
             closed: AtomicBool::new(false),
             home: OnceLock::new(),
+            topic_id: OnceLock::new(),
             unlisted: Mutex::default(),
             deleted: Mutex::default(),
             end_at_maintenance: AtomicI64::new(-1),

@@ -147,7 +147,7 @@ impl LogManager {
             return Err(StorageError::Offline { directory: home.id() });
         }
         let (log, _) = Log::open(&offline.dir, self.config.default_log.clone(), options(None, None))?;
-        home.adopt(&log);
+        home.adopt(&log, partition.topic_id);
         let OfflineReplica { name, directory, .. } = offline;
         let log = Arc::new(log);
         let mut replicas = self.replicas.write();
@@ -285,7 +285,7 @@ impl LogManager {
         directory: usize,
     ) -> Result<Arc<Log>, StorageError> {
         let log = Arc::new(log);
-        self.directories[directory].adopt(&log);
+        self.directories[directory].adopt(&log, partition.topic_id);
         self.miss_no_longer(partition, &name);
         let mut replicas = self.replicas.write();
         if replicas.closed {

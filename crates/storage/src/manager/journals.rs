@@ -6,6 +6,8 @@ use std::{
     sync::Arc,
 };
 
+use protocol::TopicId;
+
 use super::directory::{CheckpointedOffsets, DataDirectory, DirectoryListing};
 use super::names::DirectorySuffix;
 use super::{LogManager, describe::space_of};
@@ -58,8 +60,8 @@ impl LogManager {
 
 impl DataDirectory {
     /// Links a newly opened log to this directory's health and journal.
-    pub(super) fn adopt(&self, log: &Log) {
-        log.live_in(Arc::clone(self.health()));
+    pub(super) fn adopt(&self, log: &Log, topic_id: TopicId) {
+        log.live_in(Arc::clone(self.health()), topic_id);
         log.use_journal(Arc::clone(self.journal()));
         if self.awaiting_kept_journal.lock().contains(&log.dir()) {
             log.await_kept_journal();

@@ -144,7 +144,7 @@ impl LogManager {
                 return Err(error);
             }
         };
-        home.adopt(&log);
+        home.adopt(&log, partition.topic_id);
         tracing::info!(%partition, to = %dir.display(), "started moving the replica to another log directory");
         let future = HostedLog {
             log: Arc::clone(&log),

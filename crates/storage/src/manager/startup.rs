@@ -360,7 +360,7 @@ impl LogManager {
             log_dir_move::reopen(clean_shutdown),
         );
         let opened = opened.map(|(log, report)| {
-            home.adopt(&log);
+            home.adopt(&log, topic_id);
             (Arc::new(log), report)
         });
         if let Err(error) = &opened {
@@ -451,7 +451,7 @@ impl LogManager {
                 if let Some(offset) = offsets.first_dirty {
                     log.restore_first_dirty_offset(offset);
                 }
-                home.adopt(&log);
+                home.adopt(&log, topic_id);
                 PartitionLoadResult::Open(partition, Arc::new(log), report)
             }
             Err(error) => {

@@ -151,8 +151,9 @@ async fn cluster(
         )
         .await
     };
-    let (diagnoses, health, balance, quorum, reassignments) =
-        tokio::join!(join_all(diagnoses), health, balance, quorum, reassignments);
+    // A diagnosis may find removed files, which the health report then lists.
+    let diagnoses = join_all(diagnoses).await;
+    let (health, balance, quorum, reassignments) = tokio::join!(health, balance, quorum, reassignments);
     let contacts = advertised
         .into_iter()
         .map(|(id, attempt)| (id, attempt.map(|attempt| attempt.contact)));

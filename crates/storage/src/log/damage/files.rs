@@ -9,7 +9,7 @@ use protocol::Offset;
 
 use super::StructureGuard;
 use crate::error::StorageError;
-use crate::format::FileKind;
+use crate::format::{FileKind, partition_metadata};
 use crate::fs::disk;
 use crate::log::Log;
 use crate::segment::Segment;
@@ -57,7 +57,8 @@ impl Log {
         }
         let path = segment.path(FileKind::Log);
         tracing::error!(segment = %path.display(), "segment file was removed or changed, and not by this broker");
-        self.files.create_dir_if_removed()?;
+        self.restore_directory()
+            .inspect_err(|error| self.note_error(error))?;
         {
             // A removed file that is still open may be the last copy.
             let mut writer = segment.listed_end().is_none().then(|| self.writer.lock());
@@ -67,18 +68,36 @@ impl Log {
             }
             if segment.restore_from_open_file(end)? {
                 tracing::warn!(segment = %path.display(), "restored the segment from the file that was still open");
+                drop(writer);
+                // The token may be gone too, and the journal's entries would then not be replayed.
+                self.leave_journal_below(Offset(i64::MAX))?;
+                self.restore_epoch_files()?;
                 return Ok(false);
             }
             if !path.exists() {
                 disk::create(&path)?;
             }
         }
+        self.leave_journal_below(Offset(i64::MAX))?;
         self.seal(structure, &segment)?;
         if segment.listed_end().is_some() {
             segment.close_file();
             self.list_segment(structure, base)?;
         }
         Ok(true)
+    }
+
+    /// Restores the directory and its topic id, which may have been removed with a segment.
+    fn restore_directory(&self) -> Result<(), StorageError> {
+        let Some(&topic_id) = self.topic_id.get() else {
+            return Ok(());
+        };
+        self.files.create_dir_if_removed()?;
+        let dir = self.files.dir();
+        if !dir.join(partition_metadata::FILE_NAME).exists() {
+            partition_metadata::store(&dir, topic_id).map_err(StorageError::io("write to", &dir))?;
+        }
+        Ok(())
     }
 
     /// Ensures that neither appends nor a journal replay write to `segment` again.
