@@ -75,6 +75,20 @@ class RemovedDirectoryTest(unittest.TestCase):
                 cluster.wait_for_state(topic, leader=1)
                 self.assertEqual(cluster.read(topic), expected)
 
+    def test_a_read_of_a_removed_segment_also_restores_the_active_one(self):
+        with Cluster(brokers=1, settings={"ottla.scrub.bytes.per.second": 0}) as cluster:
+            cluster.create("orders", [1])
+            cluster.fill("orders", 3)
+            cluster.stop(1)
+            cluster.start(1)
+            cluster.wait_for_state("orders", leader=1)
+            cluster.produce("orders", [(b"key", b"newest")])
+            active = max(cluster.segments(1, "orders"))
+            stored = active.read_bytes()
+            shutil.rmtree(active.parent)
+            cluster.fetch("orders", 0)
+            wait_for("the active segment", lambda: active.exists() and active.read_bytes() == stored)
+
     def test_an_emptied_log_directory_goes_offline(self):
         with Cluster(brokers=2, disks=2) as cluster:
             cluster.create("orders", [2, 1])

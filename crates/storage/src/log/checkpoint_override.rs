@@ -258,6 +258,15 @@ impl LogOffsetsCheckpoint {
         }
     }
 
+    /// Writes a replica's file again if it was removed.
+    pub(super) fn restore_file(&self, dir: &Path) -> Result<(), StorageError> {
+        let (path, content) = (dir.join(OWN_CHECKPOINT_FILE), self.content.lock());
+        match *content {
+            Some(content) if !path.exists() => checked_copy::write(&path, &content.to_text()),
+            _ => Ok(()),
+        }
+    }
+
     /// Durably records that the recovery point and log start offset of the log in `dir` change from `until_now` to
     /// `now`.
     pub(super) fn notify(

@@ -17,6 +17,7 @@ use std::path::{Path, PathBuf};
 use metadata::ClusterImage;
 use parking_lot::Mutex;
 use protocol::Offset;
+use storage::format::meta_properties;
 
 const FILE: &str = "accepted-recovery";
 const PREFIX: &str = "version=1\nstart.offsets=";
@@ -111,7 +112,10 @@ impl AcceptedQuorumRecovery {
     /// disk. Blocking.
     pub(super) fn reserve_space(&self) {
         let _writing = self.writing.lock();
-        for file in self.files.iter().filter(|file| !file.exists()) {
+        // A file in a directory that was emptied or unmounted would keep the broker from starting.
+        let is_missing =
+            |file: &&PathBuf| !file.exists() && file.with_file_name(meta_properties::FILE_NAME).exists();
+        for file in self.files.iter().filter(is_missing) {
             if let Err(error) = overwrite(file, "") {
                 tracing::debug!(file = %file.display(), %error, "failed to preallocate the file in which this broker \
                     would record its acceptance of `ottla quorum recover`; retrying");
@@ -169,6 +173,9 @@ mod tests {
     fn competing_and_replaced_quorums_stay_rejected_after_a_restart() {
         let dir = tempfile::tempdir().unwrap();
         let restarted = || AcceptedQuorumRecovery::read(&[dir.path().to_owned()]);
+        restarted().reserve_space();
+        assert_eq!(dir.path().read_dir().unwrap().count(), 0, "not formatted");
+        std::fs::write(dir.path().join(meta_properties::FILE_NAME), "").unwrap();
         restarted().reserve_space();
         let inode = || std::os::unix::fs::MetadataExt::ino(&dir.path().join(FILE).metadata().unwrap());
         let reserved = inode();

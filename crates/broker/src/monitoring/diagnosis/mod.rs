@@ -39,6 +39,8 @@ pub struct BrokerDiagnostics {
     /// The size history of each log directory.
     growth: Mutex<HashMap<PathBuf, DiskGrowthTracker>>,
     /// The cached diagnosis, so that concurrent callers do not each open connections to every node.
+    /// Keeps concurrent diagnoses from occupying every read thread.
+    checking_files: tokio::sync::Mutex<()>,
     last: CachedResult<Result<DiagnoseBrokerResponse, Status>>,
 }
 
@@ -59,6 +61,7 @@ impl BrokerDiagnostics {
             locator,
             client_tls,
             growth: Mutex::default(),
+            checking_files: tokio::sync::Mutex::default(),
             last: CachedResult::default(),
         }
     }
@@ -101,6 +104,14 @@ impl BrokerDiagnostics {
 
     /// Returns the facts about this broker that `ottla doctor` checks. The result is cached for one second.
     pub(crate) async fn diagnose(&self) -> Result<DiagnoseBrokerResponse, Status> {
+        // This is not cached, because the caller may be about to restart the broker, which closes any removed files.
+        let checking = self.checking_files.lock().await;
+        self.replicas.check_files().await.map_err(|error| {
+            Status::unavailable(format!(
+                "the broker cannot check its segment files ({error}); read its log"
+            ))
+        })?;
+        drop(checking);
         (*self.last.get(self.collect()).await).clone()
     }
 
@@ -113,10 +124,7 @@ impl BrokerDiagnostics {
             (identity.dialer().to_brokers(), identity.dialer().to_controllers());
         let (process, directories, brokers, controllers) = tokio::join!(
             transport::own_process(storage::probe_disks()),
-            async {
-                self.replicas.check_files().await?;
-                self.replicas.log_directories().await
-            },
+            self.replicas.log_directories(),
             join_all(others.map(|other| peers::check(
                 identity,
                 &to_brokers,

@@ -111,6 +111,15 @@ impl TombstoneRemovalCheckpoint {
         self.update(dir, |stored| stored.pending = pending)
     }
 
+    /// Writes the file again if it was removed.
+    pub(in crate::log) fn restore_file(&self, dir: &Path) -> Result<(), StorageError> {
+        let (path, stored) = (dir.join(REMOVAL_CHECKPOINT_FILE), *self.stored.lock());
+        if (stored.removed_below > Offset::ZERO || stored.pending.is_some()) && !path.exists() {
+            checked_copy::write(&path, &stored.to_text())?;
+        }
+        Ok(())
+    }
+
     fn update(
         &self,
         dir: &Path,

@@ -51,7 +51,7 @@ impl Log {
         structure: &StructureGuard<'_>,
         base: Offset,
     ) -> Result<bool, StorageError> {
-        let (segment, end) = self.segment_at(base);
+        let (segment, _) = self.segment_at(base);
         if !Self::is_replaced(&segment)? {
             return Ok(false);
         }
@@ -59,26 +59,24 @@ impl Log {
         tracing::error!(segment = %path.display(), "segment file was removed or changed, and not by this broker");
         self.restore_directory()
             .inspect_err(|error| self.note_error(error))?;
-        {
-            // A removed file that is still open may be the last copy.
-            let mut writer = segment.listed_end().is_none().then(|| self.writer.lock());
-            if let Some(writer) = &mut writer {
-                // The reserved space belonged to the old file.
-                writer.is_preallocated = false;
-            }
-            if segment.restore_from_open_file(end)? {
-                tracing::warn!(segment = %path.display(), "restored the segment from the file that was still open");
-                drop(writer);
-                // The token may be gone too, and the journal's entries would then not be replayed.
-                self.leave_journal_below(Offset(i64::MAX))?;
-                self.restore_epoch_files()?;
-                return Ok(false);
-            }
-            if !path.exists() {
-                disk::create(&path)?;
+        // A removed file that is still open may be the last copy. Others may have been removed with this one.
+        let mut is_restored = false;
+        for other in self.segments.load_full().iter().rev() {
+            if other.id() == segment.id() {
+                is_restored = self.restore_from_open_file(other)?;
+            } else if other.file_if_open().is_some() && Self::is_replaced(other)? {
+                self.restore_from_open_file(other)?;
             }
         }
+        if !is_restored && !path.exists() {
+            disk::create(&path)?;
+        }
+        // The token may be gone too, and the journal's entries would then not be replayed.
         self.leave_journal_below(Offset(i64::MAX))?;
+        self.restore_epoch_files()?;
+        if is_restored {
+            return Ok(false);
+        }
         self.seal(structure, &segment)?;
         if segment.listed_end().is_some() {
             segment.close_file();
@@ -87,7 +85,21 @@ impl Log {
         Ok(true)
     }
 
-    /// Restores the directory and its topic id, which may have been removed with a segment.
+    fn restore_from_open_file(&self, segment: &Segment) -> Result<bool, StorageError> {
+        let mut writer = segment.listed_end().is_none().then(|| self.writer.lock());
+        if let Some(writer) = &mut writer {
+            // The reserved space belonged to the old file.
+            writer.is_preallocated = false;
+        }
+        let is_restored = segment.restore_from_open_file(self.segment_at(segment.base()).1)?;
+        if is_restored {
+            let path = segment.path(FileKind::Log);
+            tracing::warn!(segment = %path.display(), "restored the segment from the file that was still open");
+        }
+        Ok(is_restored)
+    }
+
+    /// Restores the directory, its topic id and its checkpoints, which may have been removed with a segment.
     fn restore_directory(&self) -> Result<(), StorageError> {
         let Some(&topic_id) = self.topic_id.get() else {
             return Ok(());
@@ -97,7 +109,8 @@ impl Log {
         if !dir.join(partition_metadata::FILE_NAME).exists() {
             partition_metadata::store(&dir, topic_id).map_err(StorageError::io("write to", &dir))?;
         }
-        Ok(())
+        self.own_checkpoint.restore_file(&dir)?;
+        self.removals.restore_file(&dir)
     }
 
     /// Ensures that neither appends nor a journal replay write to `segment` again.
