@@ -89,6 +89,25 @@ class RemovedDirectoryTest(unittest.TestCase):
             cluster.fetch("orders", 0)
             wait_for("the active segment", lambda: active.exists() and active.read_bytes() == stored)
 
+    def test_a_restore_keeps_known_damage_and_never_overwrites_an_intact_file(self):
+        with Cluster(brokers=1, settings={"ottla.scrub.bytes.per.second": 0}) as cluster:
+            for topic in ("known", "replaced"):
+                cluster.create(topic, [1])
+                cluster.fill(topic, 3)
+                cluster.fetch(topic, 0)
+            known, replaced = (min(cluster.segments(1, topic)) for topic in ("known", "replaced"))
+            intact = replaced.read_bytes()
+            for segment in (known, replaced):
+                flip_bit(segment, 100)
+            cluster.ottla("partitions", "verify", "known", check=False)
+            self.assertTrue((known.parent / "damaged-ranges").exists())
+            shutil.rmtree(known.parent)
+            replaced.unlink()
+            replaced.write_bytes(intact)
+            cluster.ottla("doctor", check=False)
+            self.assertTrue((known.parent / "damaged-ranges").exists())
+            self.assertEqual(replaced.read_bytes(), intact)
+
     def test_an_emptied_log_directory_goes_offline(self):
         with Cluster(brokers=2, disks=2) as cluster:
             cluster.create("orders", [2, 1])

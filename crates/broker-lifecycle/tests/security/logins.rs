@@ -123,8 +123,8 @@ async fn unauthenticated_clients_are_not_served() {
     assert!(twice.ask(0, ApiVersionsRequest::default()).await.is_some());
     assert!(twice.ask(0, ApiVersionsRequest::default()).await.is_none());
     let mut misrouted = cluster.client().await;
-    // ApiVersions 5 from software "a" in version "1", which expects node 1 of cluster "x".
-    misrouted.send(b"\0\x12\0\x05\0\0\0\x07\xff\xff\0\x02a\x021\x02x\0\0\0\x01\0");
+    // ApiVersions 5 from software "a" in version "1", which expects node 9 of cluster "x".
+    misrouted.send(b"\0\x12\0\x05\0\0\0\x07\xff\xff\0\x02a\x021\x02x\0\0\0\x09\0");
     let response = misrouted.receive().await.expect("answered");
     assert_eq!(response[4..6], 129_i16.to_be_bytes(), "REBOOTSTRAP_REQUIRED");
     assert!(misrouted.is_closed().await);

@@ -84,11 +84,8 @@ impl ReplicaManager {
                 .into_iter()
                 .filter(|partition| !partition.is_failed())
             {
-                let log = partition.log();
-                match log.check_files() {
+                match partition.log().check_files() {
                     Ok(()) | Err(StorageError::Closed { .. }) => {}
-                    // The replica is reported as offline.
-                    Err(_) if log.has_failed() => {}
                     Err(error) => {
                         tracing::error!(%error, "cannot check a replica's files");
                         outcome = Err(PartitionReadError::Storage.code());

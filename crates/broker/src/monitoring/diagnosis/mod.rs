@@ -39,9 +39,9 @@ pub struct BrokerDiagnostics {
     /// The size history of each log directory.
     growth: Mutex<HashMap<PathBuf, DiskGrowthTracker>>,
     /// The cached diagnosis, so that concurrent callers do not each open connections to every node.
+    last: CachedResult<Result<DiagnoseBrokerResponse, Status>>,
     /// Keeps concurrent diagnoses from occupying every read thread.
     checking_files: tokio::sync::Mutex<()>,
-    last: CachedResult<Result<DiagnoseBrokerResponse, Status>>,
 }
 
 impl BrokerDiagnostics {

@@ -85,7 +85,25 @@ impl Log {
         Ok(true)
     }
 
+    /// Whether a sealed segment's open file is damaged, and a file of its full length has taken its name.
+    fn may_have_better_file(&self, segment: &Segment) -> Result<bool, StorageError> {
+        let stored = segment.path(FileKind::Log).metadata();
+        let is_complete = stored.is_ok_and(|stored| stored.len() >= segment.size());
+        let (Some(end), Some(open), true) = (segment.listed_end(), segment.file_if_open(), is_complete)
+        else {
+            return Ok(false);
+        };
+        let damage = segment
+            .scanner(&open, Some(end), self.expected_epochs())?
+            .all_damage(segment.compacted_layout())
+            .map_err(|error| segment.read_error(error))?;
+        Ok(!damage.is_empty())
+    }
+
     fn restore_from_open_file(&self, segment: &Segment) -> Result<bool, StorageError> {
+        if self.may_have_better_file(segment)? {
+            return Ok(false);
+        }
         let mut writer = segment.listed_end().is_none().then(|| self.writer.lock());
         if let Some(writer) = &mut writer {
             // The reserved space belonged to the old file.
@@ -99,7 +117,7 @@ impl Log {
         Ok(is_restored)
     }
 
-    /// Restores the directory, its topic id and its checkpoints, which may have been removed with a segment.
+    /// Restores the directory, its topic id, damaged ranges and checkpoints, which may have been removed with a segment.
     fn restore_directory(&self) -> Result<(), StorageError> {
         let Some(&topic_id) = self.topic_id.get() else {
             return Ok(());
@@ -109,6 +127,7 @@ impl Log {
         if !dir.join(partition_metadata::FILE_NAME).exists() {
             partition_metadata::store(&dir, topic_id).map_err(StorageError::io("write to", &dir))?;
         }
+        self.files.damage.restore_file(&dir)?;
         self.own_checkpoint.restore_file(&dir)?;
         self.removals.restore_file(&dir)
     }
