@@ -108,6 +108,40 @@ class RemovedDirectoryTest(unittest.TestCase):
             self.assertTrue((known.parent / "damaged-ranges").exists())
             self.assertEqual(replaced.read_bytes(), intact)
 
+    def test_a_replacement_is_used_only_if_it_loses_no_batch_and_is_otherwise_kept(self):
+        with Cluster(brokers=1, settings={"ottla.scrub.bytes.per.second": 0}) as cluster:
+            records = {}
+            for topic in ("active", "foreign", "short", "older", "other"):
+                cluster.create(topic, [1])
+                records[topic] = cluster.fill(topic, 1)
+            # A restart writes every buffered record to its segment.
+            cluster.stop(1)
+            cluster.start(1)
+            cluster.wait_until_ready(1)
+            for topic in records:
+                self.assertEqual(cluster.read(topic), records[topic])
+            segments = {topic: cluster.segments(1, topic)[0] for topic in records}
+            intact = {topic: segment.read_bytes() for topic, segment in segments.items()}
+            replacements = {"active": intact["active"], "foreign": intact["other"]}
+            for topic in ("short", "older"):
+                replacements[topic] = intact[topic][: stored_batches(segments[topic])[2].position]
+            for topic in ("active", "foreign", "short"):
+                flip_bit(segments[topic], stored_batches(segments[topic])[1].position + 80)
+            before = {topic: segment.read_bytes() for topic, segment in segments.items()}
+            for topic, replacement in replacements.items():
+                segments[topic].unlink()
+                segments[topic].write_bytes(replacement)
+
+            cluster.ottla("doctor", check=False)
+
+            for topic, replacement in replacements.items():
+                with self.subTest(topic):
+                    kept = [path.read_bytes() for path in segments[topic].parent.glob("*.damaged")]
+                    self.assertEqual(kept, [replacement] if topic in ("foreign", "short") else [])
+                    self.assertEqual(segments[topic].read_bytes(), replacement if topic == "active" else before[topic])
+            for topic in ("active", "older"):
+                self.assertEqual(cluster.read(topic), records[topic])
+
     def test_an_emptied_log_directory_goes_offline(self):
         with Cluster(brokers=2, disks=2) as cluster:
             cluster.create("orders", [2, 1])

@@ -7,6 +7,7 @@
 mod aborted;
 mod max_timestamp;
 mod replay;
+mod restore;
 mod scanning;
 mod snapshot;
 mod stored_end;
@@ -31,6 +32,7 @@ use protocol::{Offset, batch::BatchHeader};
 use self::aborted::AbortedTransactionIndex;
 use self::max_timestamp::CachedMaxTimestamp;
 pub(crate) use self::replay::close_compacted_transactions;
+pub(crate) use self::restore::Replacement;
 pub(crate) use self::scanning::LOOKUP_BYTES;
 use self::summary::SegmentSummary;
 pub(crate) use self::summary::summary_base;

@@ -11,7 +11,7 @@ use std::{
     fs::File,
     io::IoSlice,
     ops::Range,
-    os::unix::fs::{FileExt, MetadataExt},
+    os::unix::fs::FileExt,
     path::{Path, PathBuf},
     sync::{
         Arc,
@@ -54,9 +54,9 @@ pub(crate) struct PendingTruncation<'a> {
 
 /// A temporary file with the leading bytes of a segment that remain after a truncation.
 #[derive(Debug)]
-struct TruncatedSegmentTempFile {
-    file: Arc<File>,
-    path: PathBuf,
+pub(super) struct TruncatedSegmentTempFile {
+    pub(super) file: Arc<File>,
+    pub(super) path: PathBuf,
 }
 
 impl Drop for TruncatedSegmentTempFile {
@@ -94,7 +94,11 @@ impl Segment {
         })
     }
 
-    fn copy_prefix(&self, from: &File, len: u64) -> Result<TruncatedSegmentTempFile, StorageError> {
+    pub(super) fn copy_prefix(
+        &self,
+        from: &File,
+        len: u64,
+    ) -> Result<TruncatedSegmentTempFile, StorageError> {
         let mut path = self.path(FileKind::Log).into_os_string();
         path.push(TEMP_SUFFIX);
         let path = PathBuf::from(path);
@@ -137,38 +141,6 @@ impl Segment {
         }
         self.copy_bytes(&*self.file()?, bytes, (&disk::create(&path)?, &path), 0)?;
         disk::sync_dir(&self.files.dir())
-    }
-
-    /// Writes the segment's file again if it has lost its name, but is still open, complete and not known to be damaged.
-    /// Returns whether it did. The caller keeps appends out.
-    pub(crate) fn restore_from_open_file(&self, end: Offset) -> Result<bool, StorageError> {
-        let (path, size) = (self.path(FileKind::Log), self.size());
-        // If this fails, the open file is incomplete and is not used.
-        let _ = self.write_buffered();
-        let stored = path.metadata().ok();
-        // An operator may have replaced a damaged file with an intact one.
-        let may_be_better = stored.as_ref().is_some_and(|stored| stored.len() >= size)
-            && self.listed_end().is_some()
-            && self.files.damage.first_in(self.base..end).is_some();
-        let is_unnamed = |file: &Arc<File>| {
-            let inode = stored.as_ref().map(MetadataExt::ino);
-            file.metadata()
-                .is_ok_and(|open| open.len() >= size && Some(open.ino()) != inode)
-        };
-        let Some(open) = self
-            .file_if_open()
-            .filter(|file| !may_be_better && is_unnamed(file))
-        else {
-            return Ok(false);
-        };
-        let copy = self.copy_prefix(&open, size)?;
-        let mut hold = self.hold.lock();
-        disk::rename(&copy.path, &path)?;
-        self.file.put(&copy.file);
-        hold.version += 1;
-        drop(hold);
-        disk::sync_dir(&self.files.dir())?;
-        Ok(true)
     }
 }
 

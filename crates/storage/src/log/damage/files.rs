@@ -12,7 +12,7 @@ use crate::error::StorageError;
 use crate::format::{FileKind, partition_metadata};
 use crate::fs::disk;
 use crate::log::Log;
-use crate::segment::Segment;
+use crate::segment::{Replacement, Segment};
 
 impl Log {
     /// Finds the segment files that were removed or replaced, without reading the others. It restores those that are
@@ -63,9 +63,9 @@ impl Log {
         let mut is_restored = false;
         for other in self.segments.load_full().iter().rev() {
             if other.id() == segment.id() {
-                is_restored = self.restore_from_open_file(other)?;
+                is_restored = self.restore_from_open_file(structure, other)?;
             } else if other.file_if_open().is_some() && Self::is_replaced(other)? {
-                self.restore_from_open_file(other)?;
+                self.restore_from_open_file(structure, other)?;
             }
         }
         if !is_restored && !path.exists() {
@@ -85,36 +85,39 @@ impl Log {
         Ok(true)
     }
 
-    /// Whether a sealed segment's open file is damaged, and a file of its full length has taken its name.
-    fn may_have_better_file(&self, segment: &Segment) -> Result<bool, StorageError> {
-        let stored = segment.path(FileKind::Log).metadata();
-        let is_complete = stored.is_ok_and(|stored| stored.len() >= segment.size());
-        let (Some(end), Some(open), true) = (segment.listed_end(), segment.file_if_open(), is_complete)
-        else {
+    /// Restores a segment from its open file, unless a better one has taken its name. Returns whether it did.
+    fn restore_from_open_file(
+        &self,
+        structure: &StructureGuard<'_>,
+        segment: &Segment,
+    ) -> Result<bool, StorageError> {
+        let Some(open) = segment.unnamed_open_file() else {
             return Ok(false);
         };
-        let damage = segment
-            .scanner(&open, Some(end), self.expected_epochs())?
-            .all_damage(segment.compacted_layout())
-            .map_err(|error| segment.read_error(error))?;
-        Ok(!damage.is_empty())
-    }
-
-    fn restore_from_open_file(&self, segment: &Segment) -> Result<bool, StorageError> {
-        if self.may_have_better_file(segment)? {
-            return Ok(false);
+        let compare = || {
+            let end = self.segment_at(segment.base()).1;
+            segment.compare_replacement(&open, end, self.expected_epochs())
+        };
+        let mut replacement = compare()?;
+        if replacement == Replacement::Better && segment.listed_end().is_none() {
+            // The replacement lacks any records that were appended during the comparison.
+            self.seal(structure, segment)?;
+            replacement = compare()?;
+        }
+        match replacement {
+            Replacement::Better => return Ok(false),
+            Replacement::Different => segment.keep_replacement()?,
+            Replacement::Redundant => {}
         }
         let mut writer = segment.listed_end().is_none().then(|| self.writer.lock());
         if let Some(writer) = &mut writer {
             // The reserved space belonged to the old file.
             writer.is_preallocated = false;
         }
-        let is_restored = segment.restore_from_open_file(self.segment_at(segment.base()).1)?;
-        if is_restored {
-            let path = segment.path(FileKind::Log);
-            tracing::warn!(segment = %path.display(), "restored the segment from the file that was still open");
-        }
-        Ok(is_restored)
+        segment.restore_from(&open)?;
+        let path = segment.path(FileKind::Log);
+        tracing::warn!(segment = %path.display(), "restored the segment from the file that was still open");
+        Ok(true)
     }
 
     /// Restores the directory, its topic id, damaged ranges and checkpoints, which may have been removed with a segment.
