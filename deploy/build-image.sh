@@ -21,23 +21,11 @@ if [ -e "${DEPLOY_CONTEXT:-}" ]; then
   exit 2
 fi
 
-# works OPTION: whether a static program links with this option of the linker, and runs.
-works() (
-  folder=$(mktemp -d)
-  trap 'rm -rf "$folder"' EXIT
-  rustc -C target-feature=+crt-static -C "link-arg=$1" -o "$folder/empty" - <<<'fn main() {}' && "$folder/empty"
-) 2>/dev/null
-
 if [ -n "${DEPLOY_BINARY:-}" ]; then
   binary=$DEPLOY_BINARY
 else
   require_toolchain
   profile=${DEPLOY_PROFILE:-release}
-  # Identical functions once (lld, gold), and compact relocations (glibc 2.36): 2.4 MB less.
-  smaller=()
-  for option in -Wl,--icf=all -Wl,-z,pack-relative-relocs; do
-    if ! $is_cross && works "$option"; then smaller+=(-C "link-arg=$option"); fi
-  done
   flags="-C target-feature=+crt-static"
   # On arm64, position-independent code overflows the small global offset table that the static glibc can address.
   [[ $triple != aarch64-* ]] || flags+=" -C relocation-model=static"
@@ -47,7 +35,7 @@ else
   # With --target, the flags stay away from build scripts and procedural macros, which they break.
   RUSTFLAGS=$flags OPENSSL_STATIC=1 \
     cargo rustc --quiet --locked --profile "$profile" --package ottla --bin ottla --target "$triple" \
-    --manifest-path "$root/Cargo.toml" -- "${smaller[@]}" "${final[@]}" >&2
+    --manifest-path "$root/Cargo.toml" -- "${final[@]}" >&2
   [ "$profile" != dev ] || profile=debug
   binary="${CARGO_TARGET_DIR:-$root/target}/$triple/$profile/ottla"
 fi
