@@ -118,8 +118,8 @@ class RemovedDirectoryTest(unittest.TestCase):
             cluster.stop(1)
             cluster.start(1)
             cluster.wait_until_ready(1)
-            for topic in records:
-                self.assertEqual(cluster.read(topic), records[topic])
+            for topic, produced in records.items():
+                self.assertEqual(cluster.read(topic), produced)
             segments = {topic: cluster.segments(1, topic)[0] for topic in records}
             intact = {topic: segment.read_bytes() for topic, segment in segments.items()}
             replacements = {"active": intact["active"], "foreign": intact["other"]}
