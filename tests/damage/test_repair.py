@@ -111,7 +111,7 @@ class RemovedDirectoryTest(unittest.TestCase):
     def test_a_replacement_is_used_only_if_it_loses_no_batch_and_is_otherwise_kept(self):
         with Cluster(brokers=1, settings={"ottla.scrub.bytes.per.second": 0}) as cluster:
             records = {}
-            for topic in ("active", "foreign", "short", "older", "other"):
+            for topic in ("active", "foreign", "short", "older", "ruined", "other"):
                 cluster.create(topic, [1])
                 records[topic] = cluster.fill(topic, 1)
             # A restart writes every buffered record to its segment.
@@ -122,11 +122,13 @@ class RemovedDirectoryTest(unittest.TestCase):
                 self.assertEqual(cluster.read(topic), produced)
             segments = {topic: cluster.segments(1, topic)[0] for topic in records}
             intact = {topic: segment.read_bytes() for topic, segment in segments.items()}
-            replacements = {"active": intact["active"], "foreign": intact["other"]}
+            replacements = {"active": intact["active"], "foreign": intact["other"], "ruined": intact["other"]}
             for topic in ("short", "older"):
                 replacements[topic] = intact[topic][: stored_batches(segments[topic])[2].position]
             for topic in ("active", "foreign", "short"):
                 flip_bit(segments[topic], stored_batches(segments[topic])[1].position + 80)
+            for batch in stored_batches(segments["ruined"]):
+                flip_bit(segments["ruined"], batch.position + 80)
             before = {topic: segment.read_bytes() for topic, segment in segments.items()}
             for topic, replacement in replacements.items():
                 segments[topic].unlink()
@@ -137,7 +139,7 @@ class RemovedDirectoryTest(unittest.TestCase):
             for topic, replacement in replacements.items():
                 with self.subTest(topic):
                     kept = [path.read_bytes() for path in segments[topic].parent.glob("*.damaged")]
-                    self.assertEqual(kept, [replacement] if topic in ("foreign", "short") else [])
+                    self.assertEqual(kept, [replacement] if topic in ("foreign", "short", "ruined") else [])
                     self.assertEqual(segments[topic].read_bytes(), replacement if topic == "active" else before[topic])
             for topic in ("active", "older"):
                 self.assertEqual(cluster.read(topic), records[topic])

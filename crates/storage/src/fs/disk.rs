@@ -174,13 +174,6 @@ pub(crate) fn rename(from: &Path, to: &Path) -> Result<bool, StorageError> {
     }
 }
 
-/// Gives a file a second name.
-pub(crate) fn hard_link(from: &Path, to: &Path) -> Result<(), StorageError> {
-    step("create", to)
-        .and_then(|()| track(|| std::fs::hard_link(from, to)))
-        .map_err(StorageError::io("create", to))
-}
-
 /// Gives a directory another name.
 pub(crate) fn rename_dir(from: &Path, to: &Path) -> Result<(), StorageError> {
     step("rename", from)

@@ -1,6 +1,11 @@
 //! Restores a segment from its open file, after something else has removed or replaced that file.
 
-use std::{fs::File, io, os::unix::fs::MetadataExt, sync::Arc};
+use std::{
+    fs::{File, Metadata},
+    io,
+    os::unix::fs::MetadataExt,
+    sync::Arc,
+};
 
 use protocol::Offset;
 
@@ -8,33 +13,46 @@ use super::Segment;
 use crate::error::StorageError;
 use crate::format::{DAMAGED_EXTENSION, FileKind, epochs::EpochCache};
 use crate::fs::disk;
-use crate::verify::{ScanItem, SegmentExpectations, VerifyingScanner};
+use crate::verify::{ScanItem, SegmentDamage, SegmentExpectations, VerifyingScanner};
 
 /// How the file that now has a segment's name compares with the segment's open file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Replacement {
-    /// It is missing, or the open file has all of its contents.
-    Redundant,
+    /// The open file has all of its contents.
+    Redundant(FileVersion),
     /// The open file is damaged, and the replacement has all of its intact batches and more.
     Better,
-    /// It has other contents, which may be the last copy of something.
+    /// It is missing, is unreadable or has other contents, which may be the last copy of something.
     Different,
+}
+
+/// Identifies a file that was compared, so that one that is still being copied or has arrived since is not taken for it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct FileVersion {
+    inode: u64,
+    len: u64,
+    changed: (i64, i64),
+}
+
+impl FileVersion {
+    fn of(metadata: &Metadata) -> Self {
+        Self {
+            inode: metadata.ino(),
+            len: metadata.len(),
+            changed: (metadata.ctime(), metadata.ctime_nsec()),
+        }
+    }
 }
 
 /// Yields the intact batches of a file, and counts their bytes.
 struct IntactBatches<'a> {
     scanner: VerifyingScanner<'a>,
     bytes: u64,
-    has_damage: bool,
 }
 
 impl<'a> IntactBatches<'a> {
     fn new(scanner: VerifyingScanner<'a>) -> Self {
-        Self {
-            scanner,
-            bytes: 0,
-            has_damage: false,
-        }
+        Self { scanner, bytes: 0 }
     }
 
     /// Moves to the next intact batch, and returns its base offset.
@@ -45,7 +63,7 @@ impl<'a> IntactBatches<'a> {
                     self.bytes += self.scanner.batch().len() as u64;
                     return Ok(Some(header.base_offset));
                 }
-                Some(ScanItem::Damage(_)) => self.has_damage = true,
+                Some(ScanItem::Damage(_)) => {}
                 None => return Ok(None),
             }
         }
@@ -79,56 +97,63 @@ impl Segment {
     }
 
     /// Compares the batches below `end` in the file at the segment's path with those in `open`.
-    pub(crate) fn compare_replacement(
-        &self,
-        open: &File,
-        end: Offset,
-        epochs: EpochCache,
-    ) -> Result<Replacement, StorageError> {
-        let stored = match File::open(self.path(FileKind::Log)) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Replacement::Redundant),
-            stored => stored.map_err(|error| self.read_error(error))?,
+    pub(crate) fn compare_replacement(&self, open: &File, end: Offset, epochs: &EpochCache) -> Replacement {
+        let compare = || {
+            let size = self.stored_size().map_err(io::Error::other)?;
+            let stored = File::open(self.path(FileKind::Log))?;
+            let version = FileVersion::of(&stored.metadata()?);
+            let scanner = |file, len| {
+                let expected = SegmentExpectations {
+                    end: Some(end),
+                    epochs: epochs.clone(),
+                    ..self.expectations()
+                };
+                VerifyingScanner::new(file, len, expected)
+            };
+            let mut ours = IntactBatches::new(scanner(open, size));
+            let mut theirs = IntactBatches::new(scanner(&stored, version.len));
+            let common = ours.common_bytes(&mut theirs)?;
+            if common == version.len {
+                return io::Result::Ok(Replacement::Redundant(version));
+            }
+            // Only a common batch shows that it belongs to this log. An empty file stands in for a missing one.
+            let is_same_log = common > 0 || size == 0;
+            if !is_same_log || common < ours.bytes || theirs.bytes == common {
+                return Ok(Replacement::Different);
+            }
+            // A copy from before a compaction has more batches too, but does not match the segment's layout.
+            let old = scanner(open, size).all_damage(self.compacted_layout())?;
+            let new = scanner(&stored, version.len).all_damage(self.compacted_layout())?;
+            let is_old = |new: &SegmentDamage| {
+                old.iter()
+                    .any(|old| old.offsets.start <= new.offsets.start && new.offsets.end <= old.offsets.end)
+            };
+            let is_better = !old.is_empty() && new.iter().all(is_old);
+            Ok(if is_better {
+                Replacement::Better
+            } else {
+                Replacement::Different
+            })
         };
-        let stored_len = stored.metadata().map_err(|error| self.read_error(error))?.len();
-        let mut ours = IntactBatches::new(self.scanner(open, Some(end), epochs.clone())?);
-        let expected = SegmentExpectations {
-            end: Some(end),
-            epochs,
-            ..self.expectations()
-        };
-        let mut theirs = IntactBatches::new(VerifyingScanner::new(&stored, stored_len, expected));
-        let common = ours
-            .common_bytes(&mut theirs)
-            .map_err(|error| self.read_error(error))?;
-        let is_damaged = ours.has_damage || self.files.damage.first_in(self.base..end).is_some();
-        Ok(if common == stored_len {
-            Replacement::Redundant
-        } else if is_damaged && common == ours.bytes && theirs.bytes > common {
-            Replacement::Better
-        } else {
-            Replacement::Different
-        })
+        compare().unwrap_or(Replacement::Different)
     }
 
-    /// Durably gives the file at the segment's path a second name, so that it outlives a restore.
-    pub(crate) fn keep_replacement(&self) -> Result<(), StorageError> {
-        let path = self.path(FileKind::Log);
-        let inode = path.metadata().map_err(StorageError::io("stat", &path))?.ino();
-        let kept = path.with_extension(format!("{inode}.{DAMAGED_EXTENSION}"));
-        // A file that was copied here by hand may not be synced.
-        disk::sync_data(&disk::open(&path)?, &path)?;
-        if !kept.metadata().is_ok_and(|kept| kept.ino() == inode) {
-            disk::hard_link(&path, &kept)?;
-        }
-        tracing::warn!(file = %kept.display(), "kept a replacement that does not match the segment; delete it if it is not needed");
-        disk::sync_dir(&self.files.dir())
-    }
-
-    /// Writes the segment's file again from [`Self::unnamed_open_file`]. The caller keeps appends out.
-    pub(crate) fn restore_from(&self, open: &File) -> Result<(), StorageError> {
+    /// Writes the segment's file again from [`Self::unnamed_open_file`]. A file that has its name is kept under another
+    /// one, unless it is redundant. The caller keeps appends out.
+    pub(crate) fn restore_from(&self, open: &File, replacement: Replacement) -> Result<(), StorageError> {
         let copy = self.copy_prefix(open, self.stored_size()?)?;
+        let path = self.path(FileKind::Log);
         let mut hold = self.hold.lock();
-        disk::rename(&copy.path, &self.path(FileKind::Log))?;
+        match path.metadata().map_err(StorageError::io("stat", &path)) {
+            Ok(stored) if replacement != Replacement::Redundant(FileVersion::of(&stored)) => {
+                let kept = path.with_extension(format!("{}.{DAMAGED_EXTENSION}", stored.ino()));
+                disk::rename(&path, &kept)?;
+                tracing::warn!(file = %kept.display(), "renamed a file that had replaced the segment; it may have records that the segment lacks");
+            }
+            Err(error) if !error.is_not_found() => return Err(error),
+            _ => {}
+        }
+        disk::rename(&copy.path, &path)?;
         self.file.put(&copy.file);
         hold.version += 1;
         drop(hold);

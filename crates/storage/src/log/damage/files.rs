@@ -96,25 +96,23 @@ impl Log {
         };
         let compare = || {
             let end = self.segment_at(segment.base()).1;
-            segment.compare_replacement(&open, end, self.expected_epochs())
+            segment.compare_replacement(&open, end, &self.expected_epochs())
         };
-        let mut replacement = compare()?;
+        let mut replacement = compare();
         if replacement == Replacement::Better && segment.listed_end().is_none() {
             // The replacement lacks any records that were appended during the comparison.
             self.seal(structure, segment)?;
-            replacement = compare()?;
+            replacement = compare();
         }
-        match replacement {
-            Replacement::Better => return Ok(false),
-            Replacement::Different => segment.keep_replacement()?,
-            Replacement::Redundant => {}
+        if replacement == Replacement::Better {
+            return Ok(false);
         }
         let mut writer = segment.listed_end().is_none().then(|| self.writer.lock());
         if let Some(writer) = &mut writer {
             // The reserved space belonged to the old file.
             writer.is_preallocated = false;
         }
-        segment.restore_from(&open)?;
+        segment.restore_from(&open, replacement)?;
         let path = segment.path(FileKind::Log);
         tracing::warn!(segment = %path.display(), "restored the segment from the file that was still open");
         Ok(true)
