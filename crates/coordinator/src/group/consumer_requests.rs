@@ -8,6 +8,7 @@ use protocol::ErrorCode;
 use uuid::Uuid;
 
 use super::{
+    classic::ClassicGroup,
     consumer::{self, ConsumerGroupError, HeartbeatContext, LeaveKind},
     effects::GroupEventContext,
     handling::GroupRequestHandler,
@@ -65,8 +66,18 @@ impl GroupRequestHandler<'_> {
             }
             _ => {
                 let (entry, mut fx) = self.group(id.as_str()).ok_or_else(|| not_found(id.as_str()))?;
-                let Group::Consumer(group) = &mut entry.group else {
-                    return Err(not_a_consumer_group(id.as_str()));
+                let is_replaced = |classic: &ClassicGroup| {
+                    let instance_id = body.instance_id.as_deref();
+                    instance_id.is_some_and(|instance_id| classic.has_instance(instance_id))
+                };
+                let group = match &mut entry.group {
+                    Group::Consumer(group) => group,
+                    // Its own expiry may have downgraded the group. It rejoins after this error, whereas
+                    // GROUP_ID_NOT_FOUND would stop it.
+                    Group::Classic(classic) if !is_replaced(classic) => {
+                        return Err(ConsumerGroupError::unknown_member(&body.member_id));
+                    }
+                    _ => return Err(not_a_consumer_group(id.as_str())),
                 };
                 let fresh = consumer::fresh(&id, Some(group), &heartbeat_request, &fx)?;
                 group.heartbeat(&heartbeat_request, fresh, &mut fx)

@@ -160,6 +160,10 @@ impl ClassicGroup {
         self.members.len()
     }
 
+    pub(super) fn has_instance(&self, instance_id: &str) -> bool {
+        self.static_members.contains_key(instance_id)
+    }
+
     pub(super) fn protocol_type(&self) -> &str {
         self.protocol_type.as_deref().unwrap_or_default()
     }

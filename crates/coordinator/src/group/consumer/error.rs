@@ -17,7 +17,7 @@ impl ConsumerGroupError {
         }
     }
 
-    pub(super) fn unknown_member(member: &str) -> Self {
+    pub(in super::super) fn unknown_member(member: &str) -> Self {
         Self::new(
             ErrorCode::UnknownMemberId,
             format!("Member {member} is not a member of the group."),

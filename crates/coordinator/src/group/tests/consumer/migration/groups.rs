@@ -78,6 +78,18 @@ fn a_group_is_downgraded_when_only_classic_members_remain() {
 }
 
 #[test]
+fn a_member_whose_removal_downgraded_the_group_is_told_to_rejoin() {
+    let mut bench = bench();
+    classic_group(&mut bench);
+    let epoch = bench.beat(joins("c", &["t"])).member_epoch;
+    bench.beat(beats("c", -1));
+    assert_eq!(kind(&bench), GroupKind::Classic);
+    assert_eq!(error(&bench.beat(beats("c", epoch))), ErrorCode::UnknownMemberId);
+    assert_eq!(error(&bench.beat(joins("c", &["t"]))), ErrorCode::None);
+    assert_eq!(kind(&bench), GroupKind::Consumer);
+}
+
+#[test]
 fn a_downgrade_continues_after_a_coordinator_failover() {
     let mut bench = bench();
     let [a, b] = classic_group(&mut bench);
