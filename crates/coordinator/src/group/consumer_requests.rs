@@ -8,7 +8,6 @@ use protocol::ErrorCode;
 use uuid::Uuid;
 
 use super::{
-    classic::ClassicGroup,
     consumer::{self, ConsumerGroupError, HeartbeatContext, LeaveKind},
     effects::GroupEventContext,
     handling::GroupRequestHandler,
@@ -66,15 +65,12 @@ impl GroupRequestHandler<'_> {
             }
             _ => {
                 let (entry, mut fx) = self.group(id.as_str()).ok_or_else(|| not_found(id.as_str()))?;
-                let is_replaced = |classic: &ClassicGroup| {
-                    let instance_id = body.instance_id.as_deref();
-                    instance_id.is_some_and(|instance_id| classic.has_instance(instance_id))
-                };
                 let group = match &mut entry.group {
                     Group::Consumer(group) => group,
                     // Its own expiry may have downgraded the group. It rejoins after this error, whereas
-                    // GROUP_ID_NOT_FOUND would stop it.
-                    Group::Classic(classic) if !is_replaced(classic) => {
+                    // GROUP_ID_NOT_FOUND would stop it. But a static member may be its successor, which its join would
+                    // fence, and librdkafka's heartbeats do not name their instance.
+                    Group::Classic(classic) if !classic.has_static_members() => {
                         return Err(ConsumerGroupError::unknown_member(&body.member_id));
                     }
                     _ => return Err(not_a_consumer_group(id.as_str())),

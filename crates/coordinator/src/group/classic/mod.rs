@@ -160,8 +160,8 @@ impl ClassicGroup {
         self.members.len()
     }
 
-    pub(super) fn has_instance(&self, instance_id: &str) -> bool {
-        self.static_members.contains_key(instance_id)
+    pub(super) fn has_static_members(&self) -> bool {
+        !self.static_members.is_empty()
     }
 
     pub(super) fn protocol_type(&self) -> &str {

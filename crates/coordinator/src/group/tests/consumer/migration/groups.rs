@@ -455,7 +455,9 @@ fn a_classic_member_may_replace_the_last_member() {
             );
         }
         let gone = beats("c", 1).with_instance_id(Some(text("i")));
-        assert_eq!(error(&bench.beat(gone)), ErrorCode::GroupIdNotFound);
+        for gone in [gone, beats("c", 1)] {
+            assert_eq!(error(&bench.beat(gone)), ErrorCode::GroupIdNotFound);
+        }
     }
 }
 
