@@ -51,6 +51,8 @@ pub(crate) struct AcceptedLoss {
     pub(crate) epoch: LeaderEpoch,
     /// That leader's log start; `None` until it has committed. Replicas cannot compare their logs below it.
     pub(crate) log_start: Option<usize>,
+    /// That leader's epoch. Leaders before it may have led with an abandoned log.
+    pub(crate) deciding_epoch: Option<LeaderEpoch>,
 }
 
 impl History {
@@ -59,6 +61,7 @@ impl History {
         self.loss = Some(AcceptedLoss {
             epoch,
             log_start: None,
+            deciding_epoch: None,
         });
         self.committed.clear();
         self.acknowledged.clear();
@@ -77,8 +80,10 @@ impl History {
 
     /// Whether the log belongs to the current history, and not to one abandoned by an accepted loss.
     pub(crate) fn covers(&self, log: &Log) -> bool {
-        self.loss.is_none()
-            || !self.is_undecided() && log.last_epoch().is_some_and(|epoch| self.includes(epoch))
+        self.loss.is_none_or(|loss| {
+            loss.deciding_epoch
+                .is_some_and(|epoch| log.last_epoch() >= Some(epoch))
+        })
     }
 
     /// The offset from which logs must agree.

@@ -60,7 +60,8 @@ fn seeds_with_automatic_rebuilding_keep_all_invariants() {
 fn seeds_with_operator_commands_keep_all_invariants() {
     let mut counts = Counts::default();
     // In 193, a returning follower has diverged records below the leader's log start.
-    for seed in (151..=193).step_by(2) {
+    // In 2567, a former leader returns with a log that an accepted loss has abandoned.
+    for seed in (151..=193).step_by(2).chain([2567]) {
         let settings = Settings { seed, mutation: None };
         let report = run(settings);
         assert_eq!(report.violation, None, "again: {}", command(settings));

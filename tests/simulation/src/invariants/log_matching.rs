@@ -30,6 +30,7 @@ fn follow_leaders(brokers: &mut [Broker], checker: &mut Checker) {
                 && high_watermark > leader.start()
             {
                 loss.log_start = Some(history.deleted_below);
+                loss.deciding_epoch = Some(leader.epoch());
                 history.committed = log.records[..high_watermark.0 as usize].to_vec();
                 restarted.push(tp);
             }
