@@ -254,6 +254,8 @@ suite_kafka_metrics() {
 suite fuzz full "rustup cargo-fuzz" "one minute of each fuzz target"
 suite_fuzz() {
   local targets target corpora
+  # The fuzz workspace would otherwise resolve newer versions than the product's, and pre-releases are incompatible.
+  cp Cargo.lock fuzz/
   targets=$(cargo +nightly fuzz list)
   for target in $targets; do
     corpora=("fuzz/grown/$target")
