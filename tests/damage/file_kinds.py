@@ -9,7 +9,7 @@ from fixture import flip_bit, stored_batches
 REPLICA_FILES = {
     "*.log", "*.index", "*.timeindex", "*.txnindex", "*.summary", "*.snapshot", "*.journal-token",
     "leader-epoch-checkpoint", "partition.metadata", "log-checkpoint", "removal-checkpoint",
-    "log-checkpoint.checked", "removal-checkpoint.checked", "journal-owner", "log-summary", "*.compacted",
+    "log-checkpoint.checked", "removal-checkpoint.checked", "journal-owner", "log-summary", "*.compacted", "first-batches",
 }  # fmt: skip
 BROKER_FILES = {
     ".lock", "meta.properties", "recovery-point-offset-checkpoint", "log-start-offset-checkpoint", "cleaner-offset-checkpoint",

@@ -144,6 +144,40 @@ class RemovedDirectoryTest(unittest.TestCase):
             for topic in ("active", "older"):
                 self.assertEqual(cluster.read(topic), records[topic])
 
+    def test_another_topics_backup_is_not_served(self):
+        with Cluster(brokers=1, settings={"ottla.scrub.bytes.per.second": 0}) as cluster:
+            records = {}
+            for topic in ("orders", "other"):
+                cluster.create(topic, [1])
+                records[topic] = cluster.fill(topic, 3)
+            cluster.stop(1)
+            segment, wrong = (min(cluster.segments(1, topic)) for topic in records)
+            backup = segment.read_bytes()
+            shutil.copyfile(wrong, segment)
+            cluster.start(1)
+            cluster.wait_for_state("orders", leader=1)
+            self.assertNotEqual(cluster.fetch("orders", 0).error_code, 0)
+            self.assertNotEqual(cluster.ottla("doctor", check=False).returncode, 0)
+            self.assertEqual([path.read_bytes() for path in segment.parent.glob("*.damaged")], [wrong.read_bytes()])
+            cluster.stop(1)
+            segment.write_bytes(backup)
+            cluster.start(1)
+            cluster.wait_for_state("orders", leader=1)
+            self.assertEqual(cluster.read("orders"), records["orders"])
+
+    def test_the_doctor_finds_an_active_segment_that_was_overwritten_by_an_older_copy(self):
+        with Cluster(brokers=1, settings={"ottla.scrub.bytes.per.second": 0}) as cluster:
+            cluster.create("orders", [1])
+            cluster.fill("orders", 1)
+            cluster.ottla("partitions", "verify", "orders")
+            segment = max(cluster.segments(1, "orders"))
+            size = segment.stat().st_size
+            segment.write_bytes(segment.read_bytes()[: stored_batches(segment)[1].position])
+            cluster.produce("orders", [(b"key", bytes(300_000))])
+            wait_for("the write beyond the end", lambda: segment.stat().st_size > size)
+            cluster.ottla("doctor", check=False)
+            self.assertTrue((segment.parent / "damaged-ranges").exists())
+
     def test_an_emptied_log_directory_goes_offline(self):
         with Cluster(brokers=2, disks=2) as cluster:
             cluster.create("orders", [2, 1])

@@ -52,6 +52,8 @@ pub const SYNC_FAILURE_FILE: &str = "sync-failed";
 pub const LOSS_FILE: &str = "records-lost";
 /// A file in a partition directory that lists the log's damaged and skipped ranges. Specific to Ottla.
 pub const DAMAGED_RANGES_FILE: &str = "damaged-ranges";
+/// A file in a partition directory against which the first batch of each segment is checked. Specific to Ottla.
+pub const FIRST_BATCHES_FILE: &str = "first-batches";
 /// The extension of a file that keeps the invalid bytes of a skipped range. Specific to Ottla.
 pub const DAMAGED_EXTENSION: &str = "damaged";
 /// The extension of a file against which a compacted segment is checked. Specific to Ottla.

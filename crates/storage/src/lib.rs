@@ -51,6 +51,7 @@ mod compaction;
 mod damaged_ranges;
 pub mod dump;
 mod error;
+mod first_batches;
 mod flush;
 pub mod format;
 pub mod fs;

@@ -6,6 +6,7 @@
 
 mod aborted;
 mod max_timestamp;
+mod origin;
 mod replay;
 mod restore;
 mod scanning;
@@ -43,6 +44,7 @@ use self::write_buffer::WriteBuffer;
 pub(crate) use self::write_buffer::{FileWrite, WriteBufferBudget};
 use crate::damaged_ranges::DamageRegistry;
 use crate::error::{CorruptionKind, StorageError};
+use crate::first_batches::FirstBatches;
 use crate::format::{FileKind, TransactionIndexEntry, meta_properties};
 use crate::fs::disk;
 use crate::fs::file_cache::{CachedFile, FileCache};
@@ -72,6 +74,7 @@ pub(crate) struct LogFiles {
     /// segments.
     segments: OnceLock<Weak<ArcSwap<Vec<Arc<Segment>>>>>,
     pub(crate) damage: DamageRegistry,
+    pub(crate) first_batches: FirstBatches,
     gaps_below: AtomicI64,
 }
 
@@ -90,6 +93,7 @@ impl LogFiles {
             next_id: AtomicU64::new(0),
             segments: OnceLock::new(),
             damage: DamageRegistry::default(),
+            first_batches: FirstBatches::default(),
             gaps_below: AtomicI64::new(UNBOUNDED.0),
         }
     }
@@ -202,6 +206,8 @@ pub(crate) struct Segment {
     rebuilding: Mutex<()>,
     /// Whether the segment's files are removed or about to be. Their names may then belong to another segment.
     gone: AtomicBool,
+    /// Whether a write has found the file too short. That write left a hole, which the file's length does not show.
+    has_hole: AtomicBool,
     /// The number of times that the segment's batches were rewritten. Indexes that were built before the last rewrite
     /// are stale.
     rewritten: AtomicU64,
@@ -257,6 +263,7 @@ impl Segment {
             stable_at_base: Mutex::default(),
             rebuilding: Mutex::new(()),
             gone: AtomicBool::new(false),
+            has_hole: AtomicBool::new(false),
             rewritten: AtomicU64::new(0),
             newest: Mutex::default(),
             pinned: ArcSwapOption::empty(),
@@ -280,6 +287,7 @@ impl Segment {
             stable_at_base: Mutex::default(),
             rebuilding: Mutex::new(()),
             gone: AtomicBool::new(false),
+            has_hole: AtomicBool::new(false),
             rewritten: AtomicU64::new(0),
             newest: Mutex::default(),
             pinned: ArcSwapOption::empty(),
@@ -344,6 +352,7 @@ impl Segment {
                 return Ok(Arc::clone(&pinned.file));
             }
             let file = Arc::new(opened?);
+            self.check_reopened(&file)?;
             let hold = self.hold.lock();
             if self.has_given_up_names() {
                 return Ok(file);

@@ -80,6 +80,7 @@ fn segment_files_match_the_kafka_format() {
             "00000000000000000100.summary",
             "00000000000000000100.timeindex",
             "00000000000000000103.snapshot",
+            "first-batches",
             "leader-epoch-checkpoint",
             "log-checkpoint",
             "log-checkpoint.checked",

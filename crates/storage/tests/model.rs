@@ -319,7 +319,12 @@ fn run(steps: Vec<Step>) {
             Step::Kill { checkpoint } => {
                 let recovery_point = match checkpoint {
                     0 => Some(log.recovery_point()),
-                    1 => Some(Offset(log.recovery_point().0 / 2)),
+                    // A recovery point is an earlier log end offset, so it is never inside a gap.
+                    1 => {
+                        let ends = model.batches.iter().map(|batch| batch.header.next_offset());
+                        let older = ends.filter(|end| end.0 <= log.recovery_point().0 / 2).max();
+                        Some(older.unwrap_or(Offset::ZERO))
+                    }
                     _ => None,
                 };
                 let options = OpenOptions {

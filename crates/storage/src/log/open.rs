@@ -14,6 +14,7 @@ use parking_lot::{Mutex, RwLock};
 use protocol::Offset;
 
 use super::checkpoint_override::LogOffsetsCheckpoint;
+use super::roll::release_reserved;
 use super::summary::batches_confirm_epochs;
 use super::sync_failure::SyncFailure;
 use super::{Log, LogWriterState, SegmentList, compact, journaled, loss};
@@ -206,7 +207,10 @@ impl Log {
             let is_from_kafka =
                 summary.is_none() && !was_empty && dir.with_file_name(IMPORTED_EPOCHS_FILE).exists();
             log.load_placement();
+            log.files.first_batches.load(dir);
+            log.files.first_batches.forget(dir, end..);
             log.check_segments(&orphans, has_lost_ranges, is_from_kafka)?;
+            log.store_first_batches();
         }
         Ok((log, opened.report))
     }
@@ -215,23 +219,17 @@ impl Log {
     /// so that the next open need not scan. An unclean close abandons the records that are only in the journal.
     pub fn close(&self, clean: bool) -> Result<(), StorageError> {
         // Wait for running file operations. None starts after this.
-        let _structure = self.structure.lock();
+        let structure = self.structure.lock();
         if clean {
+            self.locate_holes(&structure)?;
             let mut writer = self.writer.lock();
             self.check_usable(&writer)?;
             let active = self.active();
             active.write_buffered()?;
             active.write_indexes()?;
             self.write_snapshot(&mut writer, self.log_end_offset())?;
-            if writer.reserved > active.size() {
-                // Release the preallocated space. A failure only wastes space.
-                let _ = disk::set_len(
-                    &*active.hold_for_write()?,
-                    &active.path(FileKind::Log),
-                    active.size(),
-                );
-                writer.reserved = active.size();
-            }
+            release_reserved(&mut writer, &active);
+            self.store_first_batches();
             writer.active_dirty = true;
             writer.directory_dirty = true;
             writer.epochs_dirty = true;

@@ -113,12 +113,7 @@ impl Log {
         self.write_snapshot(writer, base)?;
         self.checkpoint_before_roll(&active, base)?;
         let next = Segment::create(&self.files, base, self.config.load().index_interval_bytes)?;
-        if writer.reserved > active.size()
-            && let Ok(file) = active.hold_for_write()
-        {
-            // Release the preallocated space. A failure only wastes space.
-            let _ = disk::set_len(&file, &active.path(FileKind::Log), active.size());
-        }
+        release_reserved(writer, &active);
         let mut segments = self.segments.load().as_ref().clone();
         segments.push(Arc::new(next));
         self.segments.store(Arc::new(segments));
@@ -128,6 +123,7 @@ impl Log {
         writer.active_dirty = false;
         writer.directory_dirty = true;
         self.begin_active(writer);
+        self.store_first_batches();
         Ok(())
     }
 
@@ -210,6 +206,17 @@ impl Log {
         if let Err(error) = allocated {
             tracing::debug!(log = %self.files.dir().display(), %error, "failed to preallocate the segment");
         }
+    }
+}
+
+/// Releases the active segment's preallocated space. A failure only wastes space.
+pub(super) fn release_reserved(writer: &mut LogWriterState, active: &Segment) {
+    if writer.reserved > active.size()
+        && let Ok(file) = active.hold_for_write()
+    {
+        active.check_length(&file, active.size());
+        let _ = disk::set_len(&file, &active.path(FileKind::Log), active.size());
+        writer.reserved = active.size();
     }
 }
 

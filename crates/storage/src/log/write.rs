@@ -44,6 +44,7 @@ impl Log {
     ) -> Result<(), StorageError> {
         let file = self.open_for_write(active)?;
         let position = active.stored_size().inspect_err(|error| self.note_error(error))?;
+        active.check_length(&file, position);
         self.reserve(writer, &file, position + len);
         let path = active.path(FileKind::Log);
         if let Err(error) = disk::write_at(&file, &path, &mut slices, position) {
@@ -142,6 +143,9 @@ impl Log {
         self.note_verified(active, self.generation(), position..position + len);
         active.set_size(position + len);
         self.end.store(next_offset.0, Ordering::Release);
+        if position == 0 && !self.is_alone {
+            self.files.first_batches.record(&first.header);
+        }
         self.assert_invariants();
         self.note_appended(active, len);
         let flush_messages = config.flush_messages;

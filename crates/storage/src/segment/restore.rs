@@ -1,16 +1,18 @@
-//! Restores a segment from its open file, after something else has removed or replaced that file.
+//! Restores a segment from its open file, after something else has removed or replaced that file, and notices if it was cut.
 
 use std::{
     fs::{File, Metadata},
     io,
     os::unix::fs::MetadataExt,
-    sync::Arc,
+    path::PathBuf,
+    sync::{Arc, atomic::Ordering},
 };
 
 use protocol::Offset;
 
 use super::Segment;
 use crate::error::StorageError;
+use crate::first_batches::BatchOrigin;
 use crate::format::{DAMAGED_EXTENSION, FileKind, epochs::EpochCache};
 use crate::fs::disk;
 use crate::verify::{ScanItem, SegmentDamage, SegmentExpectations, VerifyingScanner};
@@ -116,8 +118,9 @@ impl Segment {
             if common == version.len {
                 return io::Result::Ok(Replacement::Redundant(version));
             }
-            // Only a common batch shows that it belongs to this log. An empty file stands in for a missing one.
-            let is_same_log = common > 0 || size == 0;
+            // An empty file stands in for a missing one, and has no batch in common with any.
+            let first_batch = self.first_batch_from(&stored, BatchOrigin::ThisLog);
+            let is_same_log = common > 0 || size == 0 || first_batch.map_err(io::Error::other)?.is_some();
             if !is_same_log || common < ours.bytes || theirs.bytes == common {
                 return Ok(Replacement::Different);
             }
@@ -146,8 +149,7 @@ impl Segment {
         let mut hold = self.hold.lock();
         match path.metadata().map_err(StorageError::io("stat", &path)) {
             Ok(stored) if replacement != Replacement::Redundant(FileVersion::of(&stored)) => {
-                let kept = path.with_extension(format!("{}.{DAMAGED_EXTENSION}", stored.ino()));
-                disk::rename(&path, &kept)?;
+                let kept = self.rename_to_damaged()?;
                 tracing::warn!(file = %kept.display(), "renamed a file that had replaced the segment; it may have records that the segment lacks");
             }
             Err(error) if !error.is_not_found() => return Err(error),
@@ -158,5 +160,26 @@ impl Segment {
         hold.version += 1;
         drop(hold);
         disk::sync_dir(&self.files.dir())
+    }
+
+    /// Renames the file at the segment's path to `OFFSET.INODE.damaged`, which no other file has, and returns that path.
+    pub(crate) fn rename_to_damaged(&self) -> Result<PathBuf, StorageError> {
+        let path = self.path(FileKind::Log);
+        let inode = path.metadata().map_err(StorageError::io("stat", &path))?.ino();
+        let kept = path.with_extension(format!("{inode}.{DAMAGED_EXTENSION}"));
+        disk::rename(&path, &kept)?;
+        Ok(kept)
+    }
+
+    /// Notes if something else has cut `file` below `len`. Call it before the file is written or resized at `len`.
+    pub(crate) fn check_length(&self, file: &File, len: u64) {
+        if file.metadata().is_ok_and(|metadata| metadata.len() < len) {
+            self.has_hole.store(true, Ordering::Release);
+        }
+    }
+
+    /// Whether [`Self::check_length`] has found the file too short.
+    pub(crate) fn has_hole(&self) -> bool {
+        self.has_hole.load(Ordering::Acquire)
     }
 }

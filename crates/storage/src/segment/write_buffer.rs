@@ -261,6 +261,7 @@ impl Segment {
             return Ok(());
         }
         let file = self.hold_for_write()?;
+        self.check_length(&file, position);
         disk::write_at(
             &file,
             &self.path(FileKind::Log),

@@ -3,7 +3,7 @@
 //! An empty segment takes the place of a missing one. Every damaged range therefore lies in a segment, which shows the
 //! damage by ending too early, even if the `damaged-ranges` file is lost.
 
-use std::{os::unix::fs::MetadataExt, sync::Arc};
+use std::{fs::File, os::unix::fs::MetadataExt, sync::Arc};
 
 use protocol::Offset;
 
@@ -15,15 +15,15 @@ use crate::log::Log;
 use crate::segment::{Replacement, Segment};
 
 impl Log {
-    /// Finds the segment files that were removed or replaced, without reading the others. It restores those that are
-    /// still open, and adds the rest to [`Log::damaged_ranges`]. Blocking.
+    /// Finds the segment files that were removed, cut or replaced, without scanning the others. It restores those that
+    /// are still open, and adds the rest to [`Log::damaged_ranges`]. Blocking.
     pub fn check_files(&self) -> Result<(), StorageError> {
         for listed in self.segments.load_full().iter() {
-            if Self::is_replaced(listed)? {
+            if Self::is_changed(listed)? {
                 let structure = self.structure.lock();
                 self.check_open()?;
                 // Retention, compaction or a truncation may have been changing the file.
-                if Self::is_replaced(&self.segment_at(listed.base()).0)? {
+                if Self::is_changed(&self.segment_at(listed.base()).0)? {
                     self.inspect(&structure, listed.base())?;
                 }
             }
@@ -31,7 +31,28 @@ impl Log {
         Ok(())
     }
 
-    /// Whether the file at the segment's path is missing, too short, or not the one that is open.
+    /// Like [`Self::is_replaced`], but also reads the first batch header of an open file. A closed file is checked when
+    /// it is opened.
+    fn is_changed(segment: &Segment) -> Result<bool, StorageError> {
+        let is_overwritten = |file: Arc<File>| segment.is_from_other_log(&file);
+        Ok(Self::is_replaced(segment)? || segment.file_if_open().map_or(Ok(false), is_overwritten)?)
+    }
+
+    /// Stores the ranges that were cut from files while they were written, because a clean start does not scan them.
+    pub(in crate::log) fn locate_holes(&self, structure: &StructureGuard<'_>) -> Result<(), StorageError> {
+        if self.is_alone || self.is_closed() || self.has_failed() {
+            return Ok(());
+        }
+        let active = self.active();
+        if let Some(file) = active.file_if_open() {
+            active.check_length(&file, active.written_size());
+        }
+        let segments = self.segments.load_full();
+        let mut with_holes = segments.iter().filter(|segment| segment.has_hole());
+        with_holes.try_for_each(|segment| self.inspect(structure, segment.base()))
+    }
+
+    /// Whether the file at the segment's path is missing, is or was too short, or is not the one that is open.
     pub(in crate::log) fn is_replaced(segment: &Segment) -> Result<bool, StorageError> {
         let (path, is_sealed) = (segment.path(FileKind::Log), segment.listed_end().is_some());
         let size = segment.written_size();
@@ -41,6 +62,7 @@ impl Log {
         };
         let open = segment.file_if_open().and_then(|file| file.metadata().ok());
         Ok(stored.len() < size
+            || segment.has_hole()
             || (is_sealed && stored.len() > size)
             || open.is_some_and(|open| open.ino() != stored.ino()))
     }
@@ -129,6 +151,7 @@ impl Log {
             partition_metadata::store(&dir, topic_id).map_err(StorageError::io("write to", &dir))?;
         }
         self.files.damage.restore_file(&dir)?;
+        self.store_first_batches();
         self.own_checkpoint.restore_file(&dir)?;
         self.removals.restore_file(&dir)
     }

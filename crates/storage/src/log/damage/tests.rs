@@ -1,5 +1,6 @@
 //! Tests that damage becomes the smallest range, and that a repair or a skip ends it.
 
+mod replaced_files;
 mod transactions;
 
 use std::{collections::BTreeMap, fs, path::PathBuf};

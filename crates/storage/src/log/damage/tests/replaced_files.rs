@@ -1,0 +1,143 @@
+//! Tests with segment files that an operator has overwritten.
+
+use super::*;
+use crate::format::FIRST_BATCHES_FILE;
+
+/// A log with the offsets, epochs, sizes and timestamps of [`written`], and other checksums.
+fn other_partition() -> TestLog {
+    let log = TestLog::new(config());
+    for index in 0..20 {
+        if index % 5 == 0 {
+            log.roll(0).unwrap();
+        }
+        let mut bytes = batch(2, 10).to_vec();
+        bytes[SIZE - 2] ^= 1;
+        let crc = crc32c::crc32c(&bytes[21..]);
+        bytes[17..21].copy_from_slice(&crc.to_be_bytes());
+        lead(&log, bytes.into(), index / 7 * 2);
+    }
+    log.flush().unwrap();
+    log
+}
+
+fn kept_files(log: &Log) -> Vec<Vec<u8>> {
+    let paths = fs::read_dir(log.dir())
+        .unwrap()
+        .map(|entry| entry.unwrap().path());
+    let kept = paths.filter(|path| path.extension().is_some_and(|extension| extension == "damaged"));
+    kept.map(|path| fs::read(path).unwrap()).collect()
+}
+
+fn restarted() -> TestLog {
+    damage(written(), Broker::Stopped, |_| ())
+}
+
+#[test]
+fn another_partitions_segment_is_rejected_and_kept() {
+    let (source, other) = (written(), other_partition());
+    let earlier: [fn(&Log); 4] = [
+        |_| (),
+        |log| edit(&segment(log, 10), |bytes| bytes[SIZE + 80] ^= 1),
+        |log| fs::remove_file(segment(log, 10)).unwrap(),
+        |log| {
+            for kind in ["log", "index", "timeindex", "summary", "snapshot"] {
+                fs::remove_file(segment(log, 10).with_extension(kind)).unwrap();
+            }
+        },
+    ];
+    for broker in BROKERS {
+        for (index, earlier) in earlier.into_iter().enumerate() {
+            let case = format!("{broker:?} {index}");
+            let log = damage(restarted(), broker, earlier);
+            scrub(&log);
+            let log = damage(log, broker, |log| {
+                for kind in ["log", "index", "timeindex", "summary"] {
+                    let path = |log: &Log| segment(log, 10).with_extension(kind);
+                    fs::copy(path(&other), path(log)).unwrap();
+                }
+            });
+            if broker == Broker::Running {
+                scrub(&log);
+            }
+            assert_eq!(ranges(&log), [(10, 20)], "{case}");
+            assert_eq!(kept_files(&log), [files(&other)[&Offset(10)].clone()], "{case}");
+
+            let log = damage(log, broker, |log| {
+                fs::copy(segment(&source, 10), segment(log, 10)).unwrap();
+            });
+            scrub(&log);
+            assert_eq!((ranges(&log), files(&log)), (vec![], files(&source)), "{case}");
+        }
+    }
+}
+
+#[test]
+fn a_reader_rejects_another_partitions_segment_before_the_scrubber_does() {
+    let (log, other) = (restarted(), other_partition());
+    fs::copy(segment(&other, 10), segment(&log, 10)).unwrap();
+    let read = try_read(&log, 12, i64::MAX, 1000);
+    assert!(matches!(read, Err(StorageError::Damaged { .. })), "{read:?}");
+    assert_repaired(&log, &written(), (10, 20), "");
+}
+
+#[test]
+fn another_partitions_file_is_rejected_as_the_active_segment() {
+    for broker in BROKERS {
+        let (source, other) = (written(), other_partition());
+        let log = damage(restarted(), broker, |log| {
+            fs::copy(segment(&other, 30), segment(log, 30)).unwrap();
+        });
+        log.check_files().unwrap();
+        lead(&log, batch(2, 10), 4);
+        lead(&source, batch(2, 10), 4);
+        assert_repaired(&log, &source, (30, 40), &format!("{broker:?}"));
+    }
+}
+
+#[test]
+fn removing_the_first_batches_file_accepts_any_segment() {
+    let other = other_partition();
+    let log = damage(written(), Broker::Stopped, |log| {
+        fs::copy(segment(&other, 10), segment(log, 10)).unwrap();
+        fs::remove_file(log.dir().join(FIRST_BATCHES_FILE)).unwrap();
+    });
+    assert_eq!((ranges(&log), kept_files(&log)), (vec![], vec![]));
+    // The start has recorded the segments as they were.
+    let log = damage(log, Broker::Killed, |log| {
+        fs::copy(segment(&other, 0), segment(log, 0)).unwrap();
+    });
+    assert_eq!(ranges(&log), [(0, 10)]);
+}
+
+#[test]
+fn a_batch_that_replaces_a_truncated_one_is_not_rejected() {
+    let (log, other) = (written(), other_partition());
+    log.truncate_to(Offset(20)).unwrap();
+    let batch = files(&other)[&Offset(20)][..SIZE].to_vec();
+    lead(&log, batch.into(), 2);
+    let log = damage(log, Broker::Killed, |_| ());
+    assert_eq!((ranges(&log), kept_files(&log)), (vec![], vec![]));
+}
+
+#[test]
+fn a_hole_from_an_overwritten_active_segment_is_found_without_a_scrub() {
+    for broker in BROKERS {
+        for rolls in [false, true] {
+            let (log, source) = (written(), written());
+            edit(&segment(&log, 30), |bytes| bytes.truncate(2 * SIZE));
+            for log in [&log, &source] {
+                lead(log, batch(2, 10), 4);
+                if rolls {
+                    log.roll(0).unwrap();
+                }
+            }
+            if broker != Broker::Stopped {
+                log.check_files().unwrap();
+            }
+            let log = damage(log, broker, |_| ());
+            let case = format!("{broker:?} {rolls}");
+            assert_eq!(ranges(&log), [(34, 40)], "{case}");
+            assert_repaired(&log, &source, (34, 40), &case);
+        }
+    }
+}
