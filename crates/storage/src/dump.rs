@@ -12,8 +12,8 @@ use std::{
 use protocol::Offset;
 
 use crate::error::StorageError;
-use crate::format::FileKind;
 use crate::format::producer_snapshot::SnapshotError;
+use crate::format::{DAMAGED_EXTENSION, FileKind};
 use crate::journal::format::JournalFileId;
 
 mod batches;
@@ -58,7 +58,7 @@ impl DumpSummary {
 pub enum DumpError {
     /// The file name is not that of a segment file.
     #[error(
-        "{} is not a segment file: expected twenty digits and .log, .index, .timeindex, .txnindex or .snapshot, \
+        "{} is not a segment file: expected twenty digits and .log, .index, .timeindex, .txnindex, .snapshot or .damaged, \
          or a .journal file with its original name",
         .0.display()
     )]
@@ -97,7 +97,7 @@ pub fn dump_segment(
     if let Some(id) = JournalFileId::from_file_name(name) {
         return journal::dump(path, id, options, out);
     }
-    let Some((base, kind)) = FileKind::parse(name) else {
+    let Some((base, kind)) = FileKind::parse(name).or_else(|| parse_damaged_name(name)) else {
         return Err(DumpError::NotASegmentFile(path.to_owned()));
     };
     match kind {
@@ -107,6 +107,13 @@ pub fn dump_segment(
         FileKind::ProducerSnapshot => producers::dump(path, out),
         FileKind::TransactionIndex => indexes::dump_aborted(path, options, out),
     }
+}
+
+/// Parses `OFFSET.damaged` or `OFFSET.INODE.damaged`, which hold bytes of a `.log` file.
+fn parse_damaged_name(name: &str) -> Option<(Offset, FileKind)> {
+    let (offset, rest) = name.split_once('.')?;
+    let is_damaged = rest.rsplit('.').next() == Some(DAMAGED_EXTENSION);
+    FileKind::parse(&format!("{offset}.{}", FileKind::Log.extension())).filter(|_| is_damaged)
 }
 
 /// Prints the heading of a file's dump. Call it only once the file is known to exist.

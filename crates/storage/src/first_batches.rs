@@ -1,8 +1,8 @@
 //! The checksum of each segment's first batch, which shows whether a segment file belongs to its log.
 //!
 //! A batch does not name its partition, so another partition's file passes every other check if its offsets and leader
-//! epochs fit. But an offset and a leader epoch identify one batch on all replicas, so a batch that has both and another
-//! checksum is from another log. Batches that compaction has changed are neither stored nor compared.
+//! epochs fit. But an offset and a leader epoch identify one batch on all replicas, so a batch at that offset with
+//! another checksum is from another log. Batches that compaction has changed are neither stored nor compared.
 //!
 //! New entries of the `first-batches` file are not synced, because missing ones are read from the segments.
 //!
@@ -15,19 +15,27 @@ use std::{collections::BTreeMap, ops::RangeBounds, path::Path};
 use parking_lot::Mutex;
 use protocol::{LeaderEpoch, Offset, batch::BatchHeader};
 
-use crate::format::FIRST_BATCHES_FILE;
+use crate::format::{FIRST_BATCHES_FILE, epochs::EpochCache};
 use crate::fs::disk;
 
 const ENTRY_LEN: usize = 16;
 
-type Entries = BTreeMap<Offset, (LeaderEpoch, u32)>;
+type Entries = BTreeMap<Offset, Entry>;
+
+#[derive(Clone, Copy, Debug)]
+struct Entry {
+    epoch: LeaderEpoch,
+    crc: u32,
+    /// Whether the log is known to have this epoch at the offset. Otherwise the entry may be from before a truncation.
+    is_current: bool,
+}
 
 /// How a batch compares with the entry for its offset.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum BatchOrigin {
     ThisLog,
     OtherLog,
-    /// There is no entry for its offset and leader epoch.
+    /// No entry applies to it.
     Unrecorded,
     /// Compaction has changed the batch.
     Compacted,
@@ -43,9 +51,18 @@ pub(crate) struct FirstBatches {
 }
 
 impl FirstBatches {
-    pub(crate) fn load(&self, dir: &Path) {
+    pub(crate) fn load(&self, dir: &Path, epochs: &EpochCache) {
         let bytes = std::fs::read(dir.join(FIRST_BATCHES_FILE)).unwrap_or_default();
-        *self.entries.lock() = decode(&bytes).unwrap_or_default();
+        let mut entries = decode(&bytes).unwrap_or_default();
+        for (&offset, entry) in &mut entries {
+            entry.is_current = epochs.epoch_at(offset) == Some(entry.epoch);
+        }
+        *self.entries.lock() = entries;
+    }
+
+    /// Whether there is an entry at or above `offset`. Not blocking.
+    pub(crate) fn reaches(&self, offset: Offset) -> bool {
+        self.entries.lock().range(offset..).next().is_some()
     }
 
     /// Not blocking.
@@ -54,16 +71,21 @@ impl FirstBatches {
             return BatchOrigin::Compacted;
         }
         match self.entries.lock().get(&header.base_offset) {
-            Some(&entry) if entry == (header.leader_epoch, header.crc) => BatchOrigin::ThisLog,
-            Some(&(epoch, _)) if epoch == header.leader_epoch => BatchOrigin::OtherLog,
-            _ => BatchOrigin::Unrecorded,
+            Some(entry) if !entry.is_current && entry.epoch != header.leader_epoch => BatchOrigin::Unrecorded,
+            Some(entry) if entry.crc == header.crc => BatchOrigin::ThisLog,
+            Some(_) => BatchOrigin::OtherLog,
+            None => BatchOrigin::Unrecorded,
         }
     }
 
     /// Records a verified batch that begins a segment. Not blocking.
     pub(crate) fn record(&self, header: &BatchHeader) {
         if !is_compacted(header) {
-            let entry = (header.leader_epoch, header.crc);
+            let entry = Entry {
+                epoch: header.leader_epoch,
+                crc: header.crc,
+                is_current: true,
+            };
             self.entries.lock().insert(header.base_offset, entry);
         }
     }
@@ -110,7 +132,7 @@ fn is_compacted(header: &BatchHeader) -> bool {
 
 fn encode(entries: &Entries) -> Vec<u8> {
     let mut bytes = Vec::new();
-    for (offset, (epoch, crc)) in entries {
+    for (offset, Entry { epoch, crc, .. }) in entries {
         bytes.extend(offset.0.to_be_bytes());
         bytes.extend(epoch.0.to_be_bytes());
         bytes.extend(crc.to_be_bytes());
@@ -128,11 +150,12 @@ fn decode(bytes: &[u8]) -> Option<Entries> {
     let parse = |entry: &[u8]| {
         let (offset, rest) = entry.split_first_chunk()?;
         let (epoch, crc) = rest.split_first_chunk()?;
-        let epoch = LeaderEpoch(i32::from_be_bytes(*epoch));
-        Some((
-            Offset(i64::from_be_bytes(*offset)),
-            (epoch, u32::from_be_bytes(*crc.first_chunk()?)),
-        ))
+        let entry = Entry {
+            epoch: LeaderEpoch(i32::from_be_bytes(*epoch)),
+            crc: u32::from_be_bytes(*crc.first_chunk()?),
+            is_current: false,
+        };
+        Some((Offset(i64::from_be_bytes(*offset)), entry))
     };
     entries.chunks(ENTRY_LEN).map(parse).collect()
 }

@@ -81,6 +81,9 @@ impl Log {
         let sync_failure = SyncFailure::load(dir)?;
         let options = sync_failure.map_or(options, |failure| failure.correct(options));
         let mut found = look(dir, compact::complete_swaps(dir)?, &files)?;
+        if !options.is_alone {
+            reject_files_of_other_logs(&files, &mut found)?;
+        }
         let journal_tokens = std::mem::take(&mut found.journal_tokens);
         let was_empty = found.segments.is_empty();
         let (orphans, last_deleted) = (std::mem::take(&mut found.orphans), found.last_deleted);
@@ -143,6 +146,7 @@ impl Log {
             created_ms: options.now_ms,
             now_ms: options.now_ms,
             is_preallocated: false,
+            has_lost_first_batches: files.first_batches.reaches(end),
             reserved: opened.segments.last().map_or(0, |active| active.size()),
         };
         let log = Self {
@@ -207,8 +211,6 @@ impl Log {
             let is_from_kafka =
                 summary.is_none() && !was_empty && dir.with_file_name(IMPORTED_EPOCHS_FILE).exists();
             log.load_placement();
-            log.files.first_batches.load(dir);
-            log.files.first_batches.forget(dir, end..);
             log.check_segments(&orphans, has_lost_ranges, is_from_kafka)?;
             log.store_first_batches();
         }
@@ -369,6 +371,25 @@ fn look(dir: &Path, entries: Vec<DirEntry>, files: &Arc<LogFiles>) -> Result<Fou
         last_deleted,
         journal_tokens,
     })
+}
+
+/// Runs before recovery, so that such a file decides neither the log end offset nor the producers' state.
+fn reject_files_of_other_logs(files: &Arc<LogFiles>, found: &mut FoundLogFiles) -> Result<(), StorageError> {
+    let dir = files.dir();
+    files
+        .first_batches
+        .load(&dir, &found.epochs.epochs.clone().unwrap_or_default());
+    let last = found.segments.last().map(|last| last.base());
+    for segment in &mut found.segments {
+        if segment.has_file_of_other_log()? {
+            if Some(segment.base()) == last {
+                loss::note(&dir)?;
+            }
+            segment.reject_file()?;
+            *segment = Arc::new(Segment::existing(files, segment.base(), 0));
+        }
+    }
+    Ok(())
 }
 
 fn open_segments(

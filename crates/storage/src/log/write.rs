@@ -84,6 +84,13 @@ impl Log {
             mode.check_may_block()?;
             self.leave_kept_journal(writer)?;
         }
+        if writer.has_lost_first_batches {
+            mode.check_may_block()?;
+            self.files
+                .first_batches
+                .forget(&self.files.dir(), self.log_end_offset()..);
+            writer.has_lost_first_batches = false;
+        }
         let (first, last) = (&batches[0], &batches[batches.len() - 1]);
         let len = (last.range.end - first.range.start) as u64;
         let (mut active, config) = (self.active(), self.config.load());

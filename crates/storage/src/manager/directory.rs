@@ -29,9 +29,10 @@ use crate::format::clean_shutdown::{
 };
 use crate::format::meta_properties::MetaProperties;
 use crate::format::{
-    OWN_CHECKPOINT_FILE, REMOVAL_CHECKPOINT_FILE, checked_copy, meta_properties, partition_metadata,
+    FIRST_BATCHES_FILE, OWN_CHECKPOINT_FILE, REMOVAL_CHECKPOINT_FILE, checked_copy, meta_properties,
+    partition_metadata,
 };
-use crate::fs::durable_file::sync_dir;
+use crate::fs::durable_file::{remove_durably, sync_dir};
 use crate::fs::{disk, syncfs};
 use crate::health::{DirectoryHealth, LogDirHealthChangeNotifier};
 use crate::journal::{Journal, JournalThreads};
@@ -473,12 +474,22 @@ impl DataDirectory {
         }
     }
 
-    /// Removes the checksummed copies of the files that an earlier version has changed.
+    /// Removes the checksummed copies of the files that an earlier version has changed, and the `first-batches` files,
+    /// which it does not maintain.
     fn discard_outdated_copies(&self) -> Result<(), StorageError> {
         let listing = self.list()?;
         let logs = listing.partitions.iter().map(|name| self.partition_dir(name));
         let logs = logs.chain(listing.suffixed.into_iter().map(|(_, path)| path));
-        logs.flat_map(|log| [log.join(OWN_CHECKPOINT_FILE), log.join(REMOVAL_CHECKPOINT_FILE)])
+        let logs: Vec<_> = logs.collect();
+        for path in logs
+            .iter()
+            .map(|log| log.join(FIRST_BATCHES_FILE))
+            .filter(|path| path.exists())
+        {
+            remove_durably(&path).map_err(StorageError::io("remove", &path))?;
+        }
+        logs.iter()
+            .flat_map(|log| [log.join(OWN_CHECKPOINT_FILE), log.join(REMOVAL_CHECKPOINT_FILE)])
             .chain(checkpoint::ALL.map(|file| self.path.join(file)))
             .try_for_each(|path| {
                 checked_copy::discard_if_outdated(&path).map_err(StorageError::io("check", &path))

@@ -7,6 +7,8 @@ use protocol::batch::BatchHeader;
 use super::{LOOKUP_BYTES, Segment};
 use crate::error::{CorruptionKind, StorageError};
 use crate::first_batches::BatchOrigin;
+use crate::format::{FIRST_BATCHES_FILE, FileKind};
+use crate::fs::disk;
 use crate::scan::{BatchScanner, ScanError};
 
 impl Segment {
@@ -36,6 +38,22 @@ impl Segment {
     /// Whether `file` is a segment of another log.
     pub(crate) fn is_from_other_log(&self, file: &File) -> Result<bool, StorageError> {
         Ok(self.first_batch_from(file, BatchOrigin::OtherLog)?.is_some())
+    }
+
+    /// Whether the file at the segment's path is a segment of another log.
+    pub(crate) fn has_file_of_other_log(&self) -> Result<bool, StorageError> {
+        self.is_from_other_log(&disk::open(&self.path(FileKind::Log))?)
+    }
+
+    /// Renames a file of another log, and leaves an empty one in its place. The caller then lists the segment again.
+    pub(crate) fn reject_file(&self) -> Result<(), StorageError> {
+        let kept = self.rename_to_damaged()?;
+        tracing::error!(file = %kept.display(), "renamed a segment file whose first batch does not match the \
+            {FIRST_BATCHES_FILE} file, so it is probably another partition's. Read it with `ottla dump-log --print-data-log`. \
+            If it is the right one, stop the broker, rename it back and remove {FIRST_BATCHES_FILE}");
+        self.close_file();
+        disk::create(&self.path(FileKind::Log))?;
+        disk::sync_dir(&self.files.dir())
     }
 
     /// Checks a sealed segment's file that was opened by its name, which may have been given to any file meanwhile.

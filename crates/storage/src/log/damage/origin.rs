@@ -7,8 +7,7 @@ use protocol::{Offset, batch::BatchHeader};
 use super::StructureGuard;
 use crate::error::StorageError;
 use crate::first_batches::BatchOrigin;
-use crate::format::{FIRST_BATCHES_FILE, FileKind};
-use crate::fs::disk;
+use crate::format::FileKind;
 use crate::log::Log;
 
 impl Log {
@@ -36,23 +35,19 @@ impl Log {
         Ok(())
     }
 
-    /// If the file of the segment at `base` is another log's, renames it and leaves an empty one. Returns whether it did.
+    /// Rejects the file of the segment at `base` if it is another log's, and returns whether it did.
     pub(super) fn reject_if_from_other_log(
         &self,
         structure: &StructureGuard<'_>,
         base: Offset,
     ) -> Result<bool, StorageError> {
         let segment = self.segment_at(base).0;
-        let path = segment.path(FileKind::Log);
-        if !segment.is_from_other_log(&disk::open(&path)?)? {
+        if !segment.has_file_of_other_log()? {
             return Ok(false);
         }
         self.seal(structure, &segment)?;
-        let kept = segment.rename_to_damaged()?;
-        tracing::error!(file = %kept.display(), "renamed a segment file that belongs to another partition; restore this \
-            partition's own backup. To use the file anyway, stop the broker, rename it back and remove {FIRST_BATCHES_FILE}");
-        segment.close_file();
-        self.insert_empty_segment(structure, base)?;
+        segment.reject_file()?;
+        self.list_segment(structure, base)?;
         Ok(true)
     }
 
@@ -72,7 +67,9 @@ impl Log {
             return;
         }
         self.files.first_batches.store(&self.files.dir(), |offset| {
-            self.segment_at(offset).0.base() == offset || self.is_in_stored_range(offset)
+            offset >= self.log_end_offset()
+                || self.segment_at(offset).0.base() == offset
+                || self.is_in_stored_range(offset)
         });
     }
 

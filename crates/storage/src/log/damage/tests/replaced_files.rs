@@ -81,17 +81,79 @@ fn a_reader_rejects_another_partitions_segment_before_the_scrubber_does() {
 }
 
 #[test]
-fn another_partitions_file_is_rejected_as_the_active_segment() {
-    for broker in BROKERS {
-        let (source, other) = (written(), other_partition());
-        let log = damage(restarted(), broker, |log| {
-            fs::copy(segment(&other, 30), segment(log, 30)).unwrap();
+fn an_active_segment_that_is_overwritten_by_another_partitions_is_repaired() {
+    let (log, source, other) = (restarted(), written(), other_partition());
+    fs::copy(segment(&other, 30), segment(&log, 30)).unwrap();
+    log.check_files().unwrap();
+    lead(&log, batch(2, 10), 4);
+    lead(&source, batch(2, 10), 4);
+    assert_repaired(&log, &source, (30, 40), "");
+}
+
+#[test]
+fn another_partitions_last_segment_does_not_decide_the_log_end_offset() {
+    let (own, other) = (files(&written()), other_partition());
+    lead(&other, batch(2, 10), 4);
+    let wrong = &files(&other)[&Offset(30)];
+    // Replaces the last segment of a stopped log, and returns the log with whether it reports a loss.
+    let restart_with = |log: TestLog, bytes: Option<&[u8]>| {
+        let (end, path) = (log.log_end_offset(), segment(&log, 30));
+        log.forget_loss().unwrap();
+        log.close(true).unwrap();
+        bytes
+            .map_or_else(|| fs::remove_file(&path), |bytes| fs::write(&path, bytes))
+            .unwrap();
+        let (log, report) = log.reopen(OpenOptions {
+            clean_shutdown: true,
+            ..synced_below(end.0)
         });
-        log.check_files().unwrap();
-        lead(&log, batch(2, 10), 4);
-        lead(&source, batch(2, 10), 4);
-        assert_repaired(&log, &source, (30, 40), &format!("{broker:?}"));
+        (log, report.lost)
+    };
+    for (len, was_missing) in [(SIZE, false), (6 * SIZE, false), (5 * SIZE, true)] {
+        let log = if was_missing {
+            restart_with(written(), None).0
+        } else {
+            written()
+        };
+        let (log, is_lost) = restart_with(log, Some(&wrong[..len]));
+        assert_eq!(
+            (log.log_end_offset(), is_lost, ranges(&log)),
+            (Offset(30), true, vec![])
+        );
+        assert_eq!(kept_files(&log), [&wrong[..len]]);
+        let (log, _) = restart_with(log, Some(&own[&Offset(30)]));
+        assert_eq!((log.log_end_offset(), files(&log)), (Offset(40), own.clone()));
     }
+}
+
+#[test]
+fn another_partitions_segment_is_rejected_whatever_its_first_epoch() {
+    let mut wrong = files(&other_partition())[&Offset(20)].clone();
+    wrong[15] = 0;
+    let log = damage(written(), Broker::Stopped, |log| {
+        fs::write(segment(log, 20), &wrong).unwrap()
+    });
+    assert_eq!(ranges(&log), [(20, 30)]);
+
+    let mut paths = fs::read_dir(log.dir())
+        .unwrap()
+        .map(|entry| entry.unwrap().path());
+    let kept = paths
+        .find(|path| path.to_string_lossy().ends_with(".damaged"))
+        .unwrap();
+    let dumped = dump_segment(&kept, &DumpOptions::default(), &mut Vec::new()).unwrap();
+    assert_eq!(dumped.entries, 5);
+}
+
+#[test]
+fn an_older_first_batches_file_rejects_nothing() {
+    let (log, other) = (restarted(), other_partition());
+    let path = log.dir().join(FIRST_BATCHES_FILE);
+    let older = fs::read(&path).unwrap();
+    log.truncate_to(Offset(20)).unwrap();
+    lead(&log, files(&other)[&Offset(20)][..SIZE].to_vec().into(), 5);
+    let log = damage(log, Broker::Stopped, |_| fs::write(&path, older).unwrap());
+    assert_eq!((ranges(&log), kept_files(&log)), (vec![], vec![]));
 }
 
 #[test]
