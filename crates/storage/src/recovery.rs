@@ -63,6 +63,8 @@ pub(crate) struct LogRecovery {
     /// `log-checkpoint` file next to its segments may be far out of date. Outside the last segment, recovery then
     /// truncates only damage that a crash can explain.
     pub(crate) is_checkpointed: bool,
+    /// Whether every write of the last run is still readable. A sealed segment was then complete, synced or not.
+    pub(crate) has_page_cache: bool,
     /// Whether recovery removed segments. If so, the directory must be synced before anything is appended. Otherwise
     /// the removed segments, even empty ones, could reappear after a power loss and overlap the new data.
     pub(crate) removed: bool,
@@ -244,7 +246,7 @@ impl LogRecovery {
             let is_at_end = damage.bytes.end == segment.size();
             self.is_synced(start)
                 || stored.is_some()
-                || (self.synced_below.is_none() && next_base.is_some())
+                || ((self.synced_below.is_none() || self.has_page_cache) && next_base.is_some())
                 || (is_one_batch(&span, &(start..end))
                     && !may_be_unwritten(&span, damage.bytes.start, is_at_end))
         } else {

@@ -198,6 +198,7 @@ impl LogStore {
             recovery_point: None,
             log_start_offset: log_start,
             is_alone: true,
+            has_page_cache: false,
             clean_shutdown: false,
             now_ms,
         };

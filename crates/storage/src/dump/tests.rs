@@ -27,6 +27,7 @@ fn closed_log(dir: &Path) {
         recovery_point: None,
         log_start_offset: Offset::ZERO,
         is_alone: false,
+        has_page_cache: false,
         clean_shutdown: false,
         now_ms: T0,
     };

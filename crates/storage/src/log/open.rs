@@ -47,6 +47,8 @@ pub struct OpenOptions {
     pub is_alone: bool,
     /// Whether the log was closed cleanly, so that recovery need not scan it.
     pub clean_shutdown: bool,
+    /// Whether the machine has not restarted since the log was last written, so that no power loss explains any damage.
+    pub has_page_cache: bool,
     /// The time, ms since 1970.
     pub now_ms: i64,
 }
@@ -381,7 +383,7 @@ fn reject_files_of_other_logs(files: &Arc<LogFiles>, found: &mut FoundLogFiles) 
         .load(&dir, &found.epochs.epochs.clone().unwrap_or_default());
     let last = found.segments.last().map(|last| last.base());
     for segment in &mut found.segments {
-        if segment.has_file_of_other_log()? {
+        if segment.has_file_of_other_log() {
             if Some(segment.base()) == last {
                 loss::note(&dir)?;
             }
@@ -464,6 +466,7 @@ fn open_segments(
         notes_losses: !options.is_alone,
         removed: false,
         is_checkpointed,
+        has_page_cache: options.has_page_cache,
         epochs: epochs.clone().unwrap_or_default(),
         verified_epochs,
         files: Arc::clone(files),

@@ -123,7 +123,6 @@ impl Log {
         writer.active_dirty = false;
         writer.directory_dirty = true;
         self.begin_active(writer);
-        self.store_first_batches();
         Ok(())
     }
 

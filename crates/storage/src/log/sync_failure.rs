@@ -45,6 +45,7 @@ impl SyncFailure {
     pub(super) fn correct(self, options: OpenOptions) -> OpenOptions {
         OpenOptions {
             clean_shutdown: false,
+            has_page_cache: false,
             recovery_point: options.recovery_point.map(|synced| synced.min(self.0)),
             ..options
         }

@@ -112,7 +112,8 @@ impl Log {
             |write| budget.is_some_and(|budget| active.buffer(budget, (len as usize, slices()), write));
         // A full disk must reject a record before it is acknowledged.
         let is_reserved = writer.is_preallocated && position + len <= writer.reserved;
-        if !(is_reserved && buffer(FileWrite::Deferred)) {
+        // A segment's first batch also changes the `first-batches` file.
+        if !(position > 0 && is_reserved && buffer(FileWrite::Deferred)) {
             mode.check_may_block()?;
             self.write_through(writer, active, slices().map(IoSlice::new).collect(), len)?;
             buffer(FileWrite::Done);
@@ -152,6 +153,7 @@ impl Log {
         self.end.store(next_offset.0, Ordering::Release);
         if position == 0 && !self.is_alone {
             self.files.first_batches.record(&first.header);
+            self.store_first_batches();
         }
         self.assert_invariants();
         self.note_appended(active, len);

@@ -343,6 +343,7 @@ pub(super) fn options(recovery_point: Option<Offset>, log_start: Option<Offset>)
         recovery_point,
         log_start_offset: log_start.unwrap_or(Offset::ZERO),
         is_alone: false,
+        has_page_cache: false,
         clean_shutdown: false,
         now_ms: wall_ms(),
     }

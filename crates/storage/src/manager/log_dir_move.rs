@@ -130,6 +130,7 @@ impl LogManager {
                     recovery_point: None,
                     log_start_offset: current.log_start_offset(),
                     is_alone: false,
+                    has_page_cache: false,
                     clean_shutdown: false,
                     now_ms: wall_ms(),
                 };
@@ -408,6 +409,7 @@ pub(super) fn reopen(clean_shutdown: bool) -> OpenOptions {
         recovery_point: None,
         log_start_offset: Offset::ZERO,
         is_alone: false,
+        has_page_cache: false,
         clean_shutdown,
         now_ms: wall_ms(),
     }

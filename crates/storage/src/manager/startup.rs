@@ -305,7 +305,7 @@ impl LogManager {
         let loaded = in_parallel(
             self.config.recovery_threads_per_dir,
             &listing.partitions,
-            |name| self.load_partition(home, name, &checkpoints, found.clean.is_some()),
+            |name| self.load_partition(home, name, &checkpoints, last_run),
         );
         for (name, loaded) in listing.partitions.iter().zip(&loaded) {
             match loaded {
@@ -377,7 +377,7 @@ impl LogManager {
         home: &DataDirectory,
         name: &PartitionName,
         checkpoints: &CheckpointedOffsets,
-        clean_shutdown: bool,
+        last_run: super::journals::LastRun,
     ) -> PartitionLoadResult {
         let dir = home.partition_dir(name);
         let known = checkpoints.topic_ids.get(name).copied();
@@ -427,7 +427,8 @@ impl LogManager {
             recovery_point: offsets.recovery_point,
             log_start_offset: offsets.log_start.unwrap_or(Offset::ZERO),
             is_alone: false,
-            clean_shutdown,
+            clean_shutdown: last_run.is_clean,
+            has_page_cache: last_run.has_page_cache,
             now_ms: wall_ms(),
         };
         match Log::open(&dir, self.config.default_log.clone(), options) {

@@ -120,7 +120,7 @@ impl Segment {
             }
             // An empty file stands in for a missing one, and has no batch in common with any.
             let first_batch = self.first_batch_from(&stored, BatchOrigin::ThisLog);
-            let is_same_log = common > 0 || size == 0 || first_batch.map_err(io::Error::other)?.is_some();
+            let is_same_log = common > 0 || size == 0 || first_batch.is_some();
             if !is_same_log || common < ours.bytes || theirs.bytes == common {
                 return Ok(Replacement::Different);
             }

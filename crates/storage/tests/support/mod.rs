@@ -59,6 +59,7 @@ pub(crate) fn unclean() -> OpenOptions {
         recovery_point: None,
         log_start_offset: Offset::ZERO,
         is_alone: false,
+        has_page_cache: false,
         clean_shutdown: false,
         now_ms: 0,
     }

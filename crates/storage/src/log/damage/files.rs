@@ -35,7 +35,7 @@ impl Log {
     /// it is opened.
     fn is_changed(segment: &Segment) -> Result<bool, StorageError> {
         let is_overwritten = |file: Arc<File>| segment.is_from_other_log(&file);
-        Ok(Self::is_replaced(segment)? || segment.file_if_open().map_or(Ok(false), is_overwritten)?)
+        Ok(Self::is_replaced(segment)? || segment.file_if_open().is_some_and(is_overwritten))
     }
 
     /// Stores the ranges that were cut from files while they were written, because a clean start does not scan them.

@@ -20,7 +20,7 @@ impl Log {
     ) -> Result<(), StorageError> {
         let segment = self.segment_at(offset).0;
         let file = open(&segment.path(FileKind::Log))?;
-        if segment.is_from_other_log(&file)? {
+        if segment.is_from_other_log(&file) {
             return self.inspect(structure, offset);
         }
         // A batch in a stored range may be a marker that a skip wrote, and the checksum does not cover the epoch.
@@ -28,7 +28,7 @@ impl Log {
             !self.is_in_stored_range(header.base_offset)
                 && self.epoch_at(header.last_offset()) == Some(header.leader_epoch)
         };
-        let unrecorded = segment.first_batch_from(&file, BatchOrigin::Unrecorded)?;
+        let unrecorded = segment.first_batch_from(&file, BatchOrigin::Unrecorded);
         if let Some(header) = unrecorded.filter(is_trusted) {
             self.files.first_batches.record(&header);
         }
@@ -42,7 +42,7 @@ impl Log {
         base: Offset,
     ) -> Result<bool, StorageError> {
         let segment = self.segment_at(base).0;
-        if !segment.has_file_of_other_log()? {
+        if !segment.has_file_of_other_log() {
             return Ok(false);
         }
         self.seal(structure, &segment)?;

@@ -127,6 +127,33 @@ fn another_partitions_last_segment_does_not_decide_the_log_end_offset() {
 }
 
 #[test]
+fn a_killed_log_keeps_its_segments_after_an_unsynced_one_that_is_missing_or_rejected() {
+    let (own, other) = (files(&written()), files(&other_partition()));
+    let killed = OpenOptions {
+        has_page_cache: true,
+        ..synced_below(0)
+    };
+    for wrong in [None, Some(&other[&Offset(10)][..]), Some(&own[&Offset(10)][..70])] {
+        let log = written();
+        let path = segment(&log, 10);
+        wrong
+            .map_or_else(|| fs::remove_file(&path), |bytes| fs::write(&path, bytes))
+            .unwrap();
+        let (log, _) = log.reopen(killed);
+        assert_eq!((log.log_end_offset(), ranges(&log)), (Offset(40), vec![(10, 20)]));
+        assert_repaired(&log, &written(), (10, 20), "");
+    }
+}
+
+#[test]
+fn the_first_batch_of_the_active_segment_is_known_after_a_kill() {
+    let (log, other) = (written(), other_partition());
+    fs::copy(segment(&other, 30), segment(&log, 30)).unwrap();
+    let (log, report) = log.reopen(synced_below(0));
+    assert_eq!((log.log_end_offset(), report.lost), (Offset(30), true));
+}
+
+#[test]
 fn another_partitions_segment_is_rejected_whatever_its_first_epoch() {
     let mut wrong = files(&other_partition())[&Offset(20)].clone();
     wrong[15] = 0;

@@ -83,6 +83,7 @@ impl Checkpoint {
             recovery_point: Some(self.recovery_point),
             log_start_offset: self.log_start,
             is_alone: false,
+            has_page_cache: false,
             clean_shutdown,
             now_ms: 0,
         }
