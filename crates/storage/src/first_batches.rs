@@ -119,9 +119,9 @@ impl FirstBatches {
         };
         let path = dir.join(FIRST_BATCHES_FILE);
         if std::fs::read(&path).unwrap_or_default() != bytes
-            && let Err(error) = std::fs::write(&path, bytes)
+            && let Err(error) = disk::replace(&path, &bytes)
         {
-            tracing::debug!(path = %path.display(), %error, "cannot write the first-batches file");
+            tracing::warn!(%error, "cannot write the first-batches file; the next scrub retries");
         }
     }
 }

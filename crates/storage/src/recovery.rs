@@ -65,6 +65,8 @@ pub(crate) struct LogRecovery {
     pub(crate) is_checkpointed: bool,
     /// Whether every write of the last run is still readable. A sealed segment was then complete, synced or not.
     pub(crate) has_page_cache: bool,
+    /// The start of the damage that the scan has passed since its last intact batch.
+    pub(crate) damaged_from: Option<Offset>,
     /// Whether recovery removed segments. If so, the directory must be synced before anything is appended. Otherwise
     /// the removed segments, even empty ones, could reappear after a power loss and overlap the new data.
     pub(crate) removed: bool,
@@ -159,6 +161,7 @@ impl LogRecovery {
             }
             at += 1;
         }
+        self.assign_damaged_epochs(tail.end, None);
         if self.synced_below.is_some_and(|synced| tail.end < synced) {
             self.report.lost = true;
         }
@@ -219,6 +222,19 @@ impl LogRecovery {
         Ok(())
     }
 
+    /// Takes the epochs that begin in the damage before `end` from the stored ones, because no batch shows them. `next`
+    /// is the epoch of the batch at `end`.
+    fn assign_damaged_epochs(&mut self, end: Offset, next: Option<LeaderEpoch>) {
+        let Some(from) = self.damaged_from.take() else {
+            return;
+        };
+        for &(epoch, start) in self.verified_epochs.entries() {
+            if (from..end).contains(&start) && next.is_none_or(|next| epoch <= next) {
+                self.epochs.assign_if_newer(epoch, start);
+            }
+        }
+    }
+
     fn is_synced(&self, offset: Offset) -> bool {
         self.synced_below.is_some_and(|synced| offset < synced)
     }
@@ -246,7 +262,7 @@ impl LogRecovery {
             let is_at_end = damage.bytes.end == segment.size();
             self.is_synced(start)
                 || stored.is_some()
-                || ((self.synced_below.is_none() || self.has_page_cache) && next_base.is_some())
+                || (self.synced_below.is_none() && next_base.is_some())
                 || (is_one_batch(&span, &(start..end))
                     && !may_be_unwritten(&span, damage.bytes.start, is_at_end))
         } else {
@@ -257,12 +273,17 @@ impl LogRecovery {
                 _ => false,
             }
         };
+        if !is_kept && self.notes_losses && self.has_page_cache && next_base.is_some() {
+            // The later segments stay. But nothing shows that the log's end and epochs are complete.
+            loss::note(&self.files.dir())?;
+            return Ok(Some(end));
+        }
         Ok(is_kept.then_some(end))
     }
 
     /// Continues the scan after `damage`, or notes in `walk` why it ends there.
     fn pass_damage(
-        &self,
+        &mut self,
         (segment, next_base): (&Segment, Option<Offset>),
         mut damage: SegmentDamage,
         walk: &mut SegmentScan,
@@ -282,6 +303,7 @@ impl LogRecovery {
         if self.is_synced(damage.offsets.start) {
             walk.synced = walk.valid;
         }
+        self.damaged_from.get_or_insert(damage.offsets.start);
         walk.ranges.push(damage.into());
         Ok(())
     }
@@ -334,6 +356,7 @@ impl LogRecovery {
             }
             walk.next = header.next_offset();
             *latest = Some(header.leader_epoch);
+            self.assign_damaged_epochs(header.base_offset, Some(header.leader_epoch));
             self.epochs
                 .assign_if_newer(header.leader_epoch, header.base_offset);
             if header.base_offset >= self.replay_from {

@@ -467,6 +467,7 @@ fn open_segments(
         removed: false,
         is_checkpointed,
         has_page_cache: options.has_page_cache,
+        damaged_from: None,
         epochs: epochs.clone().unwrap_or_default(),
         verified_epochs,
         files: Arc::clone(files),

@@ -139,7 +139,12 @@ fn a_killed_log_keeps_its_segments_after_an_unsynced_one_that_is_missing_or_reje
         wrong
             .map_or_else(|| fs::remove_file(&path), |bytes| fs::write(&path, bytes))
             .unwrap();
-        let (log, _) = log.reopen(killed);
+        let (log, report) = log.reopen(killed);
+        assert!(report.lost);
+        assert_eq!(
+            log.expected_epochs().entries(),
+            written().expected_epochs().entries()
+        );
         assert_eq!((log.log_end_offset(), ranges(&log)), (Offset(40), vec![(10, 20)]));
         assert_repaired(&log, &written(), (10, 20), "");
     }
@@ -158,7 +163,7 @@ fn another_partitions_segment_is_rejected_whatever_its_first_epoch() {
     let mut wrong = files(&other_partition())[&Offset(20)].clone();
     wrong[15] = 0;
     let log = damage(written(), Broker::Stopped, |log| {
-        fs::write(segment(log, 20), &wrong).unwrap()
+        fs::write(segment(log, 20), &wrong).unwrap();
     });
     assert_eq!(ranges(&log), [(20, 30)]);
 
