@@ -68,6 +68,7 @@ pub fn run(data: &[u8]) {
         log_start_offset: Offset::ZERO,
         is_alone: false,
         clean_shutdown: flags & CLEAN != 0,
+        has_page_cache: false,
         now_ms: NOW_MS,
     };
     // What was synced, or closed cleanly, is not scanned: its damage may show when it is read.
@@ -137,6 +138,7 @@ fn use_log(dir: &Path, log: Log, trusted: bool) {
             log_start_offset: start,
             is_alone: false,
             clean_shutdown: true,
+            has_page_cache: false,
             now_ms: NOW_MS,
         },
     )

@@ -273,12 +273,31 @@ impl LogRecovery {
                 _ => false,
             }
         };
-        if !is_kept && self.notes_losses && self.has_page_cache && next_base.is_some() {
-            // The later segments stay. But nothing shows that the log's end and epochs are complete.
+        let was_complete = self.notes_losses && self.has_page_cache && next_base.is_some();
+        if !is_kept && was_complete && self.knows_epochs_of(segment, damage, end) {
+            // The later segments stay, but nothing shows that the log's end is complete.
             loss::note(&self.files.dir())?;
             return Ok(Some(end));
         }
         Ok(is_kept.then_some(end))
+    }
+
+    /// Whether no unknown leader epoch can have begun in `damage`, judging by the batch after it, at `end`. With wrong
+    /// epochs, this replica would make its followers truncate their intact copies.
+    fn knows_epochs_of(&self, segment: &Segment, damage: &SegmentDamage, end: Offset) -> bool {
+        let (base, position) = if damage.bytes.end < segment.size() {
+            (segment.base(), damage.bytes.end)
+        } else {
+            (end, 0)
+        };
+        let next_epoch = || {
+            let file = disk::open(&self.files.path(FileKind::Log, base)).ok()?;
+            let scanner = crate::scan::BatchScanner::new(&file, 0, file.metadata().ok()?.len());
+            Some(scanner.header_at(position).ok()??.leader_epoch)
+        };
+        next_epoch().is_some_and(|next| {
+            [self.epochs.latest(), self.verified_epochs.epoch_at(end)].contains(&Some(next))
+        })
     }
 
     /// Continues the scan after `damage`, or notes in `walk` why it ends there.

@@ -151,6 +151,19 @@ fn a_killed_log_keeps_its_segments_after_an_unsynced_one_that_is_missing_or_reje
 }
 
 #[test]
+fn a_killed_log_ends_at_a_missing_segment_in_which_an_unknown_epoch_may_begin() {
+    let log = written();
+    fs::remove_file(segment(&log, 10)).unwrap();
+    fs::remove_file(log.dir().join(EPOCH_CHECKPOINT_FILE)).unwrap();
+    let (log, report) = log.reopen(OpenOptions {
+        has_page_cache: true,
+        ..synced_below(0)
+    });
+    assert_eq!((log.log_end_offset(), report.lost), (Offset(10), true));
+    assert_eq!(kept_files(&log).len(), 2);
+}
+
+#[test]
 fn the_first_batch_of_the_active_segment_is_known_after_a_kill() {
     let (log, other) = (written(), other_partition());
     fs::copy(segment(&other, 30), segment(&log, 30)).unwrap();
