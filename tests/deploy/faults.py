@@ -76,6 +76,11 @@ def _active_controller() -> int | None:
     return next((node for node in CONTROLLERS if active == [f"127.0.0.1:{internal_port(node)}"]), None)
 
 
+def _elections_won(node: int) -> int:
+    metrics = page("127.0.0.1", internal_port(node), "/metrics").splitlines()
+    return next(int(line.split()[1]) for line in metrics if line.startswith("ottla_controller_elections_total "))
+
+
 @fires("BrokerNotReady", "BrokersFenced", "PartitionsUnderReplicated", "PartitionsAtMinIsr", "LeadersImbalanced")
 def broker_killed(cluster: Cluster) -> None:
     cluster.kill(3)
@@ -105,16 +110,19 @@ def two_controllers_killed(cluster: Cluster) -> None:
 
 @fires("ControllersReplaceEachOther")
 def controllers_paused(cluster: Cluster) -> None:
-    def is_replaced(node: int) -> bool:
-        return _active_controller() not in (None, node)
+    def winner(won_before: dict[int, int]) -> int | None:
+        return next((node for node, won in won_before.items() if _elections_won(node) > won), None)
 
+    until("one controller is active", _active_controller)
+    active = _active_controller()
     for _ in range(3):
-        until("one controller is active", _active_controller)
-        active = _active_controller()
         assert active
+        # A resumed controller reports that it is active until its gauges are updated, so only the counters show an election.
+        won_before = {node: _elections_won(node) for node in CONTROLLERS if node != active}
         cluster.processes[active].send_signal(signal.SIGSTOP)
-        until("another one is active", partial(is_replaced, active))
+        until("another controller wins an election", partial(winner, won_before))
         cluster.processes[active].send_signal(signal.SIGCONT)
+        active = winner(won_before)
 
 
 @fires("MetadataBehind", "BrokerNotReady")
