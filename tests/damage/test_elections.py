@@ -33,7 +33,7 @@ def wait_for_doctor(cluster, text):
 
 
 class ElectionTest(unittest.TestCase):
-    def test_a_restored_leader_is_replaced_by_followers_without_a_high_watermark(self):
+    def test_a_restored_leader_is_replaced_by_followers_with_a_higher_high_watermark(self):
         with Cluster() as cluster:
             topics = {"orders": "delete", "state": "compact", "emptied": "delete"}
             for topic, policy in topics.items():
@@ -44,12 +44,10 @@ class ElectionTest(unittest.TestCase):
                 records[topic] += cluster.fill(topic, 1)
             cluster.ottla("topics", "delete-records", "emptied", "--partition", 0, "--before-offset", 50, "--yes")
             records["emptied"] = []
-            cluster.kill(2, 3)
+            cluster.stop(2, 3)
             cluster.wait_for_state("orders", isr=[1])
             cluster.kill(1)
             restore()
-            for follower in (2, 3):
-                shutil.rmtree(cluster.home(follower) / "hints")
             cluster.start(1)
             cluster.wait_for_state("orders", leader=1)
             cluster.start(2, 3)
@@ -66,17 +64,18 @@ class ElectionTest(unittest.TestCase):
             records += cluster.fill("orders", 1)
             for broker in (3, 2, 1):
                 (cluster.kill if broker == 1 else cluster.stop)(broker)
-                shutil.rmtree(cluster.home(broker) / "hints")
             restore()
             cluster.start(1)
-            uncommitted = cluster.produce("orders", [(b"key", b"after the restore")], acks=1)
+            cluster.produce("orders", [(b"key", b"after the restore")], acks=1)
             cluster.kill(1)
             cluster.start(1)
-            uncommitted += cluster.produce("orders", [(b"key", b"after another restart")], acks=1)
+            cluster.produce("orders", [(b"key", b"after another restart")], acks=1)
             cluster.start(3)
-            cluster.wait_for_state("orders", isr=[1, 3])
+            wait_for_doctor(cluster, "No leader is elected while a better copy may exist")
+            cluster.start(2)
+            cluster.wait_for_state("orders", isr=[1, 2, 3])
             self.assertEqual(cluster.read("orders"), records)
-            self.assertEqual(stray_records(cluster, 1, "orders"), uncommitted)
+            self.assertEqual(stray_records(cluster, 1, "orders"), [])
 
     def check_a_restored_replica_waits(self, min_isr, end, whole_volume):
         with Cluster() as cluster:
@@ -135,21 +134,6 @@ class ElectionTest(unittest.TestCase):
 
     def test_a_last_batch_does_not_become_a_stray_if_the_leader_copied_the_compacted_log(self):
         self.check_a_compacted_last_batch_is_no_stray(is_copied=True)
-
-    def test_an_unreplicated_tail_is_kept_as_a_stray_and_reported(self):
-        with Cluster() as cluster:
-            cluster.create("orders", [1, 2, 3], {"min.insync.replicas": 2})
-            records = cluster.fill("orders", 1)
-            cluster.stop(3)
-            cluster.stop(2)
-            tail = cluster.produce("orders", [(b"key", b"not replicated")], acks=1)
-            cluster.stop(1)
-            cluster.start(2, 3)
-            records += cluster.produce("orders", [(b"key", b"committed")])
-            cluster.start(1)
-            cluster.wait_for_state("orders", isr=[1, 2, 3])
-            self.assertEqual((cluster.read("orders"), stray_records(cluster, 1, "orders")), (records, tail))
-            wait_for_doctor(cluster, "Broker 1 truncated records that may have been acknowledged")
 
     def test_a_sole_replica_without_a_directory_is_recovered_and_its_journal_reported(self):
         with Cluster(brokers=1) as cluster:
@@ -216,34 +200,19 @@ class ElectionTest(unittest.TestCase):
             self.assertEqual(cluster.read("accepted"), records["accepted"][:50])
             self.assertEqual(stray_records(cluster, 2, "accepted"), records["accepted"][50:])
 
-    def test_a_loss_beyond_a_lagging_replica_needs_the_files_or_an_operator(self):
+    def test_a_loss_beyond_a_lagging_replica_is_reported_and_the_best_log_leads(self):
         with Cluster(brokers=2) as cluster:
-            records = {}
-            for topic in ("mended", "accepted", "unclean"):
-                cluster.create(topic, [1, 2], {"min.insync.replicas": 1, "unclean.leader.election.enable": str(topic == "unclean").lower()})
-                records[topic] = cluster.fill(topic, 2)
+            cluster.create("orders", [1, 2], {"min.insync.replicas": 1})
+            records = cluster.fill("orders", 2)
             cluster.stop(2)
-            for topic in records:
-                records[topic] += cluster.fill(topic, 1)
+            cluster.fill("orders", 1)
             cluster.stop(1)
-            segments = {topic: cluster.segments(1, topic)[-1] for topic in records}
-            for topic, segment in segments.items():
-                segment.rename(cluster.root / topic)
-            cluster.start(1)
-            cluster.wait_until_ready(1)
-            cluster.stop(1)
+            for segment in cluster.segments(1, "orders")[1:]:
+                segment.unlink()
             cluster.start(1, 2)
-            cluster.wait_for_state("unclean", isr=[1, 2])
-            wait_for_doctor(cluster, "put the missing files back")
-            cluster.ottla("partitions", "recover", "accepted", "--yes")
-            cluster.wait_for_state("accepted", isr=[1, 2])
-            self.assertEqual(cluster.read("accepted"), records["accepted"][:100])
-            self.assertEqual(cluster.state("mended").leader, -1)
-            cluster.stop(1)
-            (cluster.root / "mended").rename(segments["mended"])
-            cluster.start(1)
-            cluster.wait_for_state("mended", isr=[1, 2])
-            self.assertEqual(cluster.read("mended"), records["mended"])
+            cluster.wait_for_state("orders", isr=[1, 2])
+            self.assertEqual(cluster.read("orders"), records)
+            wait_for_doctor(cluster, "may have been lost on broker 1")
 
     def test_the_last_copy_stays_offline_without_a_topic_id(self):
         with Cluster(brokers=1) as cluster:
@@ -261,26 +230,6 @@ class ElectionTest(unittest.TestCase):
             (stray,) = cluster.home(1).glob("orders-0.*-stray")
             moved.rename(stray / moved.name)
             cluster.start(1)
-            self.assertEqual(cluster.read("orders"), records)
-
-    def test_the_recovery_point_shows_a_loss_without_a_saved_high_watermark(self):
-        with Cluster(brokers=2) as cluster:
-            cluster.create("orders", [1, 2], {"min.insync.replicas": 1})
-            records = cluster.fill("orders", 2)
-            cluster.stop(2)
-            records += cluster.fill("orders", 1)
-            cluster.stop(1)
-            segment = cluster.segments(1, "orders")[-1]
-            moved = segment.rename(cluster.root / segment.name)
-            shutil.rmtree(cluster.home(1) / "hints")
-            cluster.start(1, 2)
-            cluster.wait_until_ready(1, 2)
-            self.assertFalse(poll(lambda: cluster.state("orders").leader != -1, 2))
-            wait_for_doctor(cluster, "put the missing files back")
-            cluster.stop(1)
-            moved.rename(segment)
-            cluster.start(1)
-            cluster.wait_for_state("orders", isr=[1, 2])
             self.assertEqual(cluster.read("orders"), records)
 
     def test_the_metadata_corrects_a_topic_id_that_no_checkpoint_lists(self):

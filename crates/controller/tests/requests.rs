@@ -244,6 +244,7 @@ async fn every_request_type_is_applied_to_the_image() {
     let leader = partition.leader.unwrap();
     let leader_epoch = image.brokers[&leader].epoch.get();
     let shrink = AlterPartitionsRequest {
+        deletion: None,
         broker_id: leader.get(),
         broker_epoch: leader_epoch,
         partitions: vec![AlterPartition {

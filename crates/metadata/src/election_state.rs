@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use protocol::grpc::v1;
-use protocol::{BrokerId, LeaderEpoch, TopicPartition};
+use protocol::{BrokerId, LeaderEpoch, Offset, TopicPartition};
 
 use crate::ClusterImage;
 
@@ -12,13 +12,7 @@ use crate::ClusterImage;
 pub struct ElectionState {
     /// The leader epoch of the last election that accepted a loss. Records of earlier epochs may be truncated.
     pub unclean_epoch: Option<LeaderEpoch>,
-    /// The leader epoch of the last election from outside the ISR. That leader may have restarted with older files.
-    /// It is cleared once all replicas are in sync.
-    pub unverified_epoch: Option<LeaderEpoch>,
-    /// The leader epoch of the first such election since the ISR last had `min.insync.replicas` members. No record of
-    /// this or a later epoch is committed.
-    pub uncommitted_epoch: Option<LeaderEpoch>,
-    /// The replicas whose logs were compared for the election of `unverified_epoch`.
+    /// The replicas whose logs were compared for the current leader's election. They do not refuse that leader.
     pub compared: Vec<BrokerId>,
     /// Whether the partition has no leader until the controller has compared the replicas' logs.
     pub is_comparing: bool,
@@ -27,7 +21,10 @@ pub struct ElectionState {
     /// The last leader of a partition that has none.
     pub last_leader: Option<BrokerId>,
     /// The replicas that have lost records. One that is elected for lack of a better copy stays until it restarts.
+    /// During a comparison, one that is still in the ELR has lost only its page cache.
     pub incomplete: Vec<BrokerId>,
+    /// The leader epoch and the offset of a DeleteRecords request that some replica may have missed.
+    pub deletion: Option<(LeaderEpoch, Offset)>,
 }
 
 impl ElectionState {
@@ -35,26 +32,30 @@ impl ElectionState {
     pub fn to_record(&self) -> v1::ElectionState {
         v1::ElectionState {
             unclean_epoch: self.unclean_epoch.map(LeaderEpoch::get),
-            unverified_epoch: self.unverified_epoch.map(LeaderEpoch::get),
-            uncommitted_epoch: self.uncommitted_epoch.map(LeaderEpoch::get),
             compared: self.compared.iter().map(|id| id.get()).collect(),
             is_comparing: self.is_comparing,
             has_conflict: self.has_conflict,
             last_leader: self.last_leader.map(BrokerId::get),
             incomplete: self.incomplete.iter().map(|id| id.get()).collect(),
+            deletion: self.deletion.map(|(epoch, offset)| v1::RecordDeletion {
+                leader_epoch: epoch.get(),
+                offset: offset.get(),
+            }),
+            ..v1::ElectionState::default()
         }
     }
 
     fn from_record(record: &v1::ElectionState) -> Self {
         Self {
             unclean_epoch: record.unclean_epoch.map(LeaderEpoch),
-            unverified_epoch: record.unverified_epoch.map(LeaderEpoch),
-            uncommitted_epoch: record.uncommitted_epoch.map(LeaderEpoch),
             compared: record.compared.iter().copied().map(BrokerId).collect(),
             is_comparing: record.is_comparing,
             has_conflict: record.has_conflict,
             last_leader: record.last_leader.map(BrokerId),
             incomplete: record.incomplete.iter().copied().map(BrokerId).collect(),
+            deletion: record
+                .deletion
+                .map(|deletion| (LeaderEpoch(deletion.leader_epoch), Offset(deletion.offset))),
         }
     }
 }

@@ -77,12 +77,6 @@ pub enum FollowerFetchError {
         "the follower may have records that are damaged on the leader; retry after the leader has read them"
     )]
     RepairPending,
-    /// The follower is in the ELR, and its log starts later than the leader's. It must leave the ELR before its log is
-    /// copied again from the leader, because it could otherwise be elected while its log is empty.
-    #[error(
-        "the follower is an eligible leader replica (ELR) but lacks the first records of the leader's log"
-    )]
-    IncompleteLog,
     /// The records that the follower lacks are in tiered storage. It must restart its log at the tiered end.
     #[error("the records after the follower's log end are in tiered storage")]
     Tiered,
@@ -95,7 +89,6 @@ impl FollowerFetchError {
             Self::Role(role) => role.code(),
             Self::NotReplica(_) => ErrorCode::NotLeaderOrFollower,
             Self::StaleBrokerEpoch { .. } => ErrorCode::StaleBrokerEpoch,
-            Self::IncompleteLog => ErrorCode::IneligibleReplica,
             Self::Tiered => ErrorCode::OffsetMovedToTieredStorage,
             Self::RetentionPending | Self::RepairPending => ErrorCode::OffsetNotAvailable,
             Self::OutOfRange { .. } => ErrorCode::OffsetOutOfRange,

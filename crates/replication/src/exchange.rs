@@ -82,9 +82,6 @@ pub struct FollowerStatus {
     /// Whether the follower sends a fetch when only its log start offset has changed. Brokers of Ottla's first release
     /// do not, so DeleteRecords does not wait for them.
     pub tells_log_start: bool,
-    /// Whether the follower leaves the ELR on [`crate::FollowerFetchError::IncompleteLog`]. Brokers of older releases would
-    /// retry forever.
-    pub can_leave_elr: bool,
 }
 
 /// A consistent snapshot of a leader's epoch and offsets.

@@ -120,11 +120,8 @@ struct PartitionMutableState {
     /// The leader epoch and the offset of the last unscheduled retention check. Such a check runs when a follower
     /// reports a log start offset above the leader's.
     retention_checked: Option<(LeaderEpoch, Offset)>,
-    /// The last epoch and the offsets of the records that a truncation need not copy to a stray, because they are
-    /// copied already or the leader has compacted them.
-    released: Option<Box<(Option<LeaderEpoch>, std::ops::Range<Offset>)>>,
-    /// The last epoch in which this replica has led since its log was opened.
-    led_epoch: Option<LeaderEpoch>,
+    /// The last epoch and the first offset of the records that were last copied before a truncation.
+    copied: Option<(Option<LeaderEpoch>, Offset)>,
     /// Whether the follower waits with its first fetch until it has compared its last batch with the leader's.
     is_checking_last_batch: bool,
     /// The assignment that makes this replica the leader once its log agrees with tiered storage.
@@ -326,8 +323,7 @@ impl Partition {
                 hinted: remembered.unwrap_or(Offset::ZERO),
                 evicted_at: Offset::ZERO,
                 retention_checked: None,
-                released: None,
-                led_epoch: None,
+                copied: None,
                 is_checking_last_batch: false,
                 awaiting_tier: None,
             }),

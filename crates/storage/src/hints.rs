@@ -53,11 +53,6 @@ impl SavedHighWatermark {
         (self.epoch.is_none() || self.epoch == found.epoch).then_some(self.offset)
     }
 
-    /// Returns the offset if `log` ends before it.
-    pub fn beyond(self, log: &Log) -> Option<Offset> {
-        (self.offset > log.log_end_offset()).then_some(self.offset)
-    }
-
     fn to_bytes(self) -> Vec<u8> {
         let epoch = self.epoch.into_iter().flat_map(|epoch| epoch.0.to_be_bytes());
         self.offset.0.to_be_bytes().into_iter().chain(epoch).collect()

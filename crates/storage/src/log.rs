@@ -123,8 +123,8 @@ pub struct Log {
     failure: OnceLock<String>,
     /// Whether the log's directory has the marker file that records that recovery found durable records missing.
     lost: AtomicBool,
-    /// The log end offset and the recovery point with which the log was opened.
-    opened_at: (Offset, Offset),
+    /// The log end offset with which the log was opened.
+    opened_at: Offset,
     /// Whether the log is closed. It is set under the writer lock and never cleared.
     closed: AtomicBool,
     /// The health of the log directory that holds this log. Unset for a log without a manager.

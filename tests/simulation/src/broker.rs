@@ -634,6 +634,7 @@ impl Process {
     fn propose(&mut self, me: Node, tp: TopicPartition, change: AlterIsr, context: &mut Context) {
         let conn = Conn(context.fresh());
         let request = AlterPartitionsRequest {
+            deletion: None,
             broker_id: me,
             broker_epoch: self.my_epoch.map_or(-1, BrokerEpoch::get),
             partitions: vec![AlterPartition {

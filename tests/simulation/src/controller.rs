@@ -361,11 +361,14 @@ impl Active {
                 }
                 self.fail((broker, epoch), &offline, &failed, context);
                 if context.plan.seed >= crate::comparing::FIRST_THAT_COMPARES {
-                    let reported = self.reported_logs.update(&self.speculative, broker, epoch, &logs);
+                    let now = MonotonicTime(context.now);
+                    let reported = self
+                        .reported_logs
+                        .update(&self.speculative, broker, epoch, &logs, now);
                     let result = if self.speculative.metadata_version() < REPLICA_REPAIR {
                         crate::reassigning::finalize_level(REPLICA_REPAIR)
                     } else {
-                        decisions::compare_logs(self.view(), &self.reported_logs, &reported)
+                        decisions::compare_logs(self.view(), &self.reported_logs, &reported, now)
                     };
                     self.take(result.records, Waiting::Nobody, context);
                 }

@@ -64,11 +64,6 @@ impl LeaderPartitionLookup for Leader<'_> {
                 }
             }
         });
-        if verdict == Err(FollowerFetchError::IncompleteLog.code()) {
-            // Only retention moves a log start here, so the leader's own retention check finds the records expired.
-            broker.advance_log_start(tp, fetch.position.log_start);
-            return Err(FollowerFetchError::RetentionPending.code());
-        }
         verdict
     }
 
@@ -78,7 +73,6 @@ impl LeaderPartitionLookup for Leader<'_> {
         let condition = FollowerStatus {
             lacks_room,
             tells_log_start: true,
-            can_leave_elr: true,
         };
         broker.event(tp, context, |state, _, facts| {
             state.on_follower_condition(self.follower, epoch, condition, facts)
@@ -510,7 +504,6 @@ impl Broker {
                 target
             }
             FollowerTruncation::Restart { log_start } => log_start,
-            FollowerTruncation::LeaveElr => unreachable!("the leader's retention check always succeeds"),
             FollowerTruncation::StepOverDamage => unreachable!("the simulation has no damaged ranges"),
             FollowerTruncation::SkipTiered => unreachable!("the simulation has no tiered topics"),
         };

@@ -148,6 +148,7 @@ fn request(tp: TopicPartition, change: &AlterIsr) -> AlterPartitionsRequest {
         broker_epoch: epoch.get(),
     };
     AlterPartitionsRequest {
+        deletion: None,
         broker_id: LEADER.get(),
         broker_epoch: 1,
         partitions: vec![AlterPartition {

@@ -81,9 +81,9 @@ fn seeds_with_operator_commands_keep_all_invariants() {
     assert!(!covered.contains(&0), "{counts}");
 }
 
-/// From 10,000 on, followers may refuse to truncate, and the controller then compares the logs.
+/// From 10,000 on, followers may refuse to truncate. No disk is restored, so none has a reason to.
 #[test]
-fn seeds_with_log_comparisons_keep_all_invariants() {
+fn seeds_with_log_comparisons_keep_all_invariants_and_depose_no_leader() {
     let mut counts = Counts::default();
     for seed in 10_000..10_025 {
         let settings = Settings { seed, mutation: None };
@@ -91,7 +91,7 @@ fn seeds_with_log_comparisons_keep_all_invariants() {
         assert_eq!(report.violation, None, "again: {}", command(settings));
         counts += report.counts;
     }
-    assert!(counts.refusals > 0, "{counts}");
+    assert!(counts.refusals == 0 && counts.truncations > 0, "{counts}");
 }
 
 /// Asserts that the seed violates `invariant` with the mutation, and no invariant without it.

@@ -95,6 +95,7 @@ impl IsrProposalSender {
             None => IsrChangeResults::All(IsrError::Refused(ErrorCode::StaleBrokerEpoch)),
             Some(epoch) => {
                 let request = AlterPartitionsRequest {
+                    deletion: None,
                     broker_id: self.broker_id.get(),
                     broker_epoch: epoch.get(),
                     partitions: proposals.iter().map(to_wire).collect(),

@@ -2,8 +2,11 @@
 
 use metadata::PartitionRegistration;
 use protocol::{
-    BrokerEpoch, BrokerId, LeaderEpoch, PartitionEpoch, PartitionIndex, TopicId, TopicPartition,
-    grpc::v1::{AlterPartition, AlterPartitionsRequest, AlteredPartition, IsrMember, MetadataRecord},
+    BrokerEpoch, BrokerId, LeaderEpoch, Offset, PartitionEpoch, PartitionIndex, TopicId, TopicPartition,
+    grpc::v1::{
+        AlterPartition, AlterPartitionsRequest, AlteredPartition, IsrMember, MetadataRecord,
+        PartitionDeletion,
+    },
 };
 
 use super::{
@@ -19,6 +22,9 @@ pub fn alter_partitions(
 ) -> Result<ControllerResult<Vec<AlteredPartition>>, BrokerError> {
     let sender = BrokerId(request.broker_id);
     view.incarnation(sender, BrokerEpoch(request.broker_epoch))?;
+    if let Some(deletion) = &request.deletion {
+        return Ok(store_deletion(view, sender, deletion));
+    }
     let mut new_records = Vec::new();
     let mut seen = std::collections::BTreeSet::new();
     let results = request.partitions.iter().map(|requested_change| {
@@ -49,19 +55,47 @@ pub fn alter_partitions(
     })
 }
 
+/// Stores a DeleteRecords request, so that a replica which has missed it deletes the records before it leads.
+fn store_deletion(
+    view: DecisionContext<'_>,
+    sender: BrokerId,
+    deletion: &PartitionDeletion,
+) -> ControllerResult<Vec<AlteredPartition>> {
+    // The partition epoch does not matter, because the ISR stays as it is.
+    let named = AlterPartition {
+        topic_id: deletion.topic_id.clone(),
+        partition: deletion.partition,
+        leader_epoch: deletion.leader_epoch,
+        ..AlterPartition::default()
+    };
+    let stored = change_by_leader(view, sender, &named).map(|change| {
+        let reply = altered(&named, change.old());
+        let new = Some((LeaderEpoch(deletion.leader_epoch), Offset(deletion.offset)));
+        let change = change.with_state(|state| state.deletion = state.deletion.max(new));
+        (change.record(|id| view.is_eligible(id)), reply)
+    });
+    let (record, reply) = stored.unwrap_or_else(|error| (None, refused(&named, &error)));
+    ControllerResult {
+        records: record.into_iter().collect(),
+        reply: vec![reply],
+    }
+}
+
 /// Returns the partition's new state, and the record for the change if there is one.
 fn alter(
     view: DecisionContext<'_>,
     sender: BrokerId,
     requested_change: &AlterPartition,
 ) -> Result<(PartitionRegistration, Option<MetadataRecord>), AlterPartitionError> {
-    let topic_id = TopicId::from_slice(&requested_change.topic_id)
-        .filter(|id| view.image.topics.contains_key(id))
-        .ok_or(AlterPartitionError::UnknownTopic)?;
-    let tp = TopicPartition::new(topic_id, PartitionIndex(requested_change.partition));
-    let change = PartitionChange::of(view, tp).ok_or(AlterPartitionError::UnknownPartition)?;
+    let change = change_by_leader(view, sender, requested_change)?;
     let old = change.old();
-    check_epochs(old, sender, requested_change)?;
+    let partition_epoch = PartitionEpoch(requested_change.partition_epoch);
+    if partition_epoch < old.partition_epoch {
+        return Err(AlterPartitionError::OldPartitionEpoch {
+            presented: partition_epoch,
+            current: old.partition_epoch,
+        });
+    }
     let isr = new_isr(view, old, sender, &requested_change.new_isr)?;
     Ok(match change.with_isr(isr).decide(|id| view.is_eligible(id)) {
         Some((new, record)) => (new, Some(record)),
@@ -69,11 +103,18 @@ fn alter(
     })
 }
 
-fn check_epochs(
-    old: &PartitionRegistration,
+/// Starts a change to the partition, if the sender leads it in the requested leader epoch.
+fn change_by_leader<'a>(
+    view: DecisionContext<'a>,
     sender: BrokerId,
     requested_change: &AlterPartition,
-) -> Result<(), AlterPartitionError> {
+) -> Result<PartitionChange<'a>, AlterPartitionError> {
+    let topic_id = TopicId::from_slice(&requested_change.topic_id)
+        .filter(|id| view.image.topics.contains_key(id))
+        .ok_or(AlterPartitionError::UnknownTopic)?;
+    let tp = TopicPartition::new(topic_id, PartitionIndex(requested_change.partition));
+    let change = PartitionChange::of(view, tp).ok_or(AlterPartitionError::UnknownPartition)?;
+    let old = change.old();
     let leader_epoch = LeaderEpoch(requested_change.leader_epoch);
     let partition_epoch = PartitionEpoch(requested_change.partition_epoch);
     if leader_epoch > old.leader_epoch || partition_epoch > old.partition_epoch {
@@ -90,13 +131,7 @@ fn check_epochs(
             "the sender is not the partition's leader",
         ));
     }
-    if partition_epoch < old.partition_epoch {
-        return Err(AlterPartitionError::OldPartitionEpoch {
-            presented: partition_epoch,
-            current: old.partition_epoch,
-        });
-    }
-    Ok(())
+    Ok(change)
 }
 
 /// Validates the requested ISR and returns it in replica order, so that equal sets are equal lists.

@@ -9,6 +9,7 @@ use metadata::{
 };
 use protocol::{
     BrokerEpoch, BrokerId, DirectoryId, IncarnationId, PartitionIndex, TopicId, TopicPartition,
+    features::REPLICA_REPAIR,
     grpc::v1::{
         BrokerChangeRecord, DamagedPartition, MetadataRecord, Register, RegisterBrokerRecord,
         UnregisterBrokerRecord, metadata_record::Record,
@@ -22,7 +23,7 @@ use super::{
     drain::{marker_after_registration, marker_after_unregistration},
     features::check_levels,
     found_directories::{BrokerReportedLogDirs, ReplicaLogDirLocation, placeholder_for, version_of},
-    log_comparison::{compare_with_other_copies, last_member_lost_records, needs_comparison_first},
+    log_comparison::needs_comparison_first,
     partition_change::{PartitionChange, partitions_of},
 };
 
@@ -51,9 +52,9 @@ pub struct RegistrationResult {
 /// directory, a missing one may be on that disk, so its replicas keep their assignments and are not elected, whether or
 /// not the partition has a leader (KIP-858).
 ///
-/// A replica whose acknowledged records were in a lost page cache also leaves the ISR and ELR. So does a damaged
-/// replica, if another registered member can replace it. If it was the last member, the replicas' logs are compared.
-/// The replicas of a broker that may have been restored from a snapshot of its last run are treated likewise.
+/// A replica that reports a loss leaves the ISR and ELR: its acknowledged records were in a lost page cache, it is
+/// damaged, or it may have been restored from a snapshot of the broker's last run. If it is the last member, the
+/// replicas' logs are compared.
 ///
 /// A broker whose binary does not support a finalized feature level is rejected, because it would misread the metadata
 /// log.
@@ -114,21 +115,31 @@ pub fn register(
         let cache_gone =
             request.may_have_lost_data && flush_messages(view.image, change.topic(), &flush_defaults) != 1;
         let is_suspect = may_be_restored && matches!(place, ReplicaLogDirLocation::Known(_));
-        let replaceable = (is_suspect || damaged.contains(&tp)) && has_other_member(view, partition, id);
+        let is_damaged = damaged.contains(&tp);
         let is_member = partition.isr.contains(&id) || partition.elr.contains(&id);
+        let has_other_copy = partition
+            .replicas
+            .iter()
+            .any(|other| *other != id && view.image.brokers.contains_key(other));
+        let can_compare = has_other_copy && view.image.metadata_version() >= REPLICA_REPAIR;
         let change = change.with_state(|state| {
             if !state.is_comparing {
                 state.incomplete.retain(|&other| other != id);
             }
         });
-        let change = if begins_again || cache_gone || replaceable {
+        let is_replaceable = has_other_member(view, partition, id);
+        let change = if begins_again || is_replaceable && (cache_gone || is_suspect || is_damaged) {
             change.without_lost(id)
-        } else if is_member && damaged.contains(&tp) && !is_absent(directory) {
-            last_member_lost_records(view, change, id)
-        } else if is_member && is_suspect && request.has_copied_log_dir {
-            compare_with_other_copies(view, change, id)
-        } else {
+        } else if !is_member || is_absent(directory) {
             change.without(id)
+        } else {
+            match (can_compare, is_damaged) {
+                (true, true) => change.without_lost(id).with_incomplete(id),
+                (true, false) if is_suspect && request.has_copied_log_dir => change.without_lost(id),
+                (true, false) if cache_gone => change.without(id).with_incomplete(id).comparing(),
+                (false, true) => change.without(id).with_incomplete(id),
+                (_, false) => change.without(id),
+            }
         };
         new_records.extend(
             change

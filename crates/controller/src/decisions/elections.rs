@@ -128,7 +128,10 @@ fn recover(
     if partition.leader.is_none() && partition.elr == [leader] && view.is_eligible(leader) {
         // The last member would lead if its replica were usable. The accepted loss lets it replace a missing log.
         return change
-            .with_state(|state| state.unclean_epoch = Some(partition.leader_epoch.next()))
+            .with_state(|state| {
+                state.unclean_epoch = Some(partition.leader_epoch.next());
+                state.compared = vec![leader];
+            })
             .electing(ElectionMode::Chosen(leader))
             .record(|id| view.is_eligible(id))
             .ok_or(ElectionError::NoneAvailable);

@@ -75,7 +75,7 @@ pub use features::{
     FeatureSupportByNode, SupportedFeatureLevels, check_levels, finalized_level, update_features,
 };
 pub use full_disks::{FullLogDirs, demote_replicas_on_full_disks};
-pub use log_comparison::{ReportedLogs, compare_logs};
+pub use log_comparison::{COMPARISON_TIMEOUT_MS, ReportedLogs, compare_logs};
 pub use mirrors::{MirrorDecisionInputs, alter_mirror};
 pub use placement::{NotEnoughBrokers, ReplicaPlacer};
 pub use producer_ids::{PRODUCER_ID_BLOCK, ProducerIdBlock, allocate_producer_ids};

@@ -200,6 +200,10 @@ impl<'a> PartitionChange<'a> {
         mut self,
         eligible: impl Fn(BrokerId) -> bool,
     ) -> Option<(PartitionRegistration, MetadataRecord)> {
+        // Without a member, only the logs show which replica is the best.
+        self.state.is_comparing |= self.new.isr.is_empty()
+            && self.eligible_leader_replicas().is_empty()
+            && self.view.image.metadata_version() >= REPLICA_REPAIR;
         let mut unclean = self.elect_leader_and_update_isr(&eligible);
         if self.complete_reassignment(&eligible) {
             unclean |= self.elect_leader_and_update_isr(&eligible);
@@ -404,29 +408,17 @@ impl<'a> PartitionChange<'a> {
             return None;
         }
         let mut state = self.state.clone();
-        let epoch = Some(self.old.leader_epoch.next());
-        match self.new.leader {
-            Some(_) if unclean => {
-                state = ElectionState {
-                    unclean_epoch: epoch,
-                    ..ElectionState::default()
-                }
-            }
-            Some(leader) if self.old.elr.contains(&leader) || state.is_comparing => {
-                state.unverified_epoch = epoch;
-                state.uncommitted_epoch = state.uncommitted_epoch.or(epoch);
-                if std::mem::take(&mut state.is_comparing) {
-                    state.has_conflict = false;
-                } else {
-                    state.compared.clear();
-                }
-            }
-            _ => {}
+        if unclean && self.new.leader.is_some() {
+            state = ElectionState {
+                unclean_epoch: Some(self.old.leader_epoch.next()),
+                deletion: state.deletion,
+                ..ElectionState::default()
+            };
+        } else if self.new.leader.is_some() {
+            (state.is_comparing, state.has_conflict) = (false, false);
         }
-        if state.uncommitted_epoch.is_some()
-            && self.new.isr.len() >= min_insync_replicas(self.view.image, self.topic, &self.new)
-        {
-            state.uncommitted_epoch = None;
+        if self.old.leader.is_some() && self.new.leader != self.old.leader {
+            state.compared.clear();
         }
         state.last_leader = self
             .old
@@ -435,11 +427,8 @@ impl<'a> PartitionChange<'a> {
             .filter(|_| self.new.leader.is_none());
         state.incomplete.retain(|id| self.new.replicas.contains(id));
         if self.new.isr.len() == self.new.replicas.len() {
-            // A replica whose missing files are put back must not truncate them.
-            if state.incomplete.is_empty() {
-                state.unverified_epoch = None;
-            }
             state.compared.clear();
+            state.deletion = None;
         }
         (state != self.view.image.election(self.tp)).then_some(state)
     }

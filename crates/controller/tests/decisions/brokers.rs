@@ -115,17 +115,21 @@ fn a_broker_below_a_finalized_level_is_rejected() {
 #[test]
 fn a_lost_page_cache_removes_unflushed_replicas_from_isr_and_elr() {
     const NEVER: &str = "9223372036854775807";
+    const BOTH: (&str, &str) = ("min.insync.replicas", "2");
     for (broker_static, flushed_stays) in [(0, true), (i64::MAX, false)] {
         let mut cluster = three();
-        let cached = cluster.create("cached", &[1], &[("flush.messages", NEVER)]);
-        let flushed = cluster.create("flushed", &[1], &[]);
-        let explicit = cluster.create("explicit", &[1], &[("flush.messages", "1")]);
+        let alone = cluster.create("alone", &[1], &[("flush.messages", NEVER)]);
+        let cached = cluster.create("cached", &[1, 2], &[BOTH, ("flush.messages", NEVER)]);
+        let flushed = cluster.create("flushed", &[1, 2], &[BOTH]);
+        let explicit = cluster.create("explicit", &[1, 2], &[BOTH, ("flush.messages", "1")]);
+        cluster.fence(2);
         let mut request = cluster.registration(1);
         request.may_have_lost_data = true;
         request.static_flush_messages = broker_static;
         cluster.register(&request);
         cluster.unfence(1);
-        assert_eq!(cluster.state(cached), (None, vec![], vec![]));
+        assert_eq!(cluster.state(alone).0, Some(1), "nobody else has more");
+        assert_eq!(cluster.state(cached), (None, vec![], vec![2]));
         let leader = flushed_stays.then_some(1);
         assert_eq!(cluster.state(flushed).0, leader);
         assert_eq!(cluster.state(explicit).0, Some(1));

@@ -275,6 +275,7 @@ impl Cluster {
         let partition = self.partition(tp);
         let leader = partition.leader.map_or(-1, BrokerId::get);
         AlterPartitionsRequest {
+            deletion: None,
             broker_id: leader,
             broker_epoch: self.epoch(leader).get(),
             partitions: vec![AlterPartition {

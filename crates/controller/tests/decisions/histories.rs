@@ -406,13 +406,11 @@ impl World {
             }
         }
         match way {
-            Return::Booted => held
-                .iter()
-                .filter(|tp| self.cached.contains(&tp.topic_id))
-                .copied()
-                .collect::<Vec<_>>()
-                .into_iter()
-                .for_each(|tp| self.forget(b(id), tp)),
+            Return::Booted => {
+                let is_cached = |tp: &TopicPartition| self.cached.contains(&tp.topic_id);
+                let cached: Vec<_> = held.iter().copied().filter(is_cached).collect();
+                self.damage(b(id), &cached, &before);
+            }
             Return::Damaged => self.damage(b(id), &held, &before),
             _ => {}
         }
@@ -679,10 +677,7 @@ impl World {
             }
             // No disk is ever destroyed, so the partition must always wait for one that has all records.
             let waited_for = members().any(|id| complete.iter().any(|(holder, _)| holder == id));
-            assert!(
-                waited_for || self.cached.contains(&tp.topic_id),
-                "{tp} is given up: {partition:?}"
-            );
+            assert!(waited_for, "{tp} is given up: {partition:?}");
             self.check_leader(*tp, &partition);
         }
     }

@@ -1,20 +1,22 @@
 //! Elections that compare the replicas' logs.
 
-use controller::decisions::{self, ReportedLogs};
+use controller::decisions::{self, COMPARISON_TIMEOUT_MS, MonotonicTime, ReportedLogs};
 use metadata::{SnapshotReader, snapshot_entries};
 use proptest::prelude::*;
-use protocol::TopicPartition;
 use protocol::features::REPLICA_REPAIR;
 use protocol::grpc::v1::{
-    DamagedPartition, ElectLeadersRequest, ReplicaLogEpoch, ReplicaLogOutline, ReplicaLogReport,
+    AlterPartitionsRequest, DamagedPartition, ElectLeadersRequest, PartitionDeletion, ReplicaLogEpoch,
+    ReplicaLogOutline, ReplicaLogReport,
 };
+use protocol::{ErrorCode, Offset, TopicPartition};
 
-use crate::cluster::{Cluster, b};
+use crate::cluster::{Cluster, b, code};
 
 struct Fixture {
     cluster: Cluster,
     tp: TopicPartition,
     logs: ReportedLogs,
+    now: MonotonicTime,
 }
 
 /// A log with these epochs and start offsets, newest first.
@@ -51,6 +53,7 @@ impl Fixture {
             cluster,
             tp,
             logs: ReportedLogs::default(),
+            now: MonotonicTime(0),
         }
     }
 
@@ -74,6 +77,32 @@ impl Fixture {
         self.cluster.unfence(id);
     }
 
+    /// All brokers of a topic without sync have lost power. Broker 1 was the last member.
+    fn after_power_failure() -> Self {
+        let mut fixture = Self::restarted("false");
+        fixture.tp = fixture
+            .cluster
+            .create("cached", &[1, 2, 3], &[("flush.messages", "10000")]);
+        for id in [3, 2, 1] {
+            fixture.cluster.fence(id);
+        }
+        for id in [2, 1] {
+            fixture.reboot(id);
+        }
+        fixture
+    }
+
+    fn reboot(&mut self, id: i32) {
+        let mut request = self.cluster.registration(id);
+        request.may_have_lost_data = true;
+        self.cluster.register(&request);
+        self.cluster.unfence(id);
+    }
+
+    fn pass_the_timeout(&mut self) {
+        self.now = self.now.plus(COMPARISON_TIMEOUT_MS);
+    }
+
     /// Reports a log in the current leader epoch, and returns the leader.
     fn report(&mut self, id: i32, log: impl Into<Option<ReplicaLogOutline>>) -> Option<i32> {
         let report = ReplicaLogReport {
@@ -82,10 +111,14 @@ impl Fixture {
             leader_epoch: self.cluster.partition(self.tp).leader_epoch.get(),
             log: log.into(),
         };
-        let reported = self
-            .logs
-            .update(&self.cluster.image, b(id), self.cluster.epoch(id), &[report]);
-        let result = decisions::compare_logs(self.cluster.view(), &self.logs, &reported);
+        let reported = self.logs.update(
+            &self.cluster.image,
+            b(id),
+            self.cluster.epoch(id),
+            &[report],
+            self.now,
+        );
+        let result = decisions::compare_logs(self.cluster.view(), &self.logs, &reported, self.now);
         self.cluster.commit(result);
         self.leader()
     }
@@ -115,6 +148,8 @@ fn a_replica_with_a_known_loss_waits_for_every_other_copy() {
     fixture.cluster.restart(1);
     fixture.cluster.restart(2);
     assert_eq!(fixture.report(1, committed(10)), None);
+    assert_eq!(fixture.report(2, committed(30)), None);
+    fixture.pass_the_timeout();
     assert_eq!(fixture.report(2, committed(30)), None);
     fixture.cluster.restart(3);
     assert_eq!(fixture.report(3, None), None);
@@ -169,57 +204,95 @@ fn an_uncommitted_tail_does_not_replace_newer_records() {
 }
 
 #[test]
-fn uncommitted_writes_of_a_restarted_leader_do_not_replace_older_records() {
-    for (was_leader, high_watermark, elected) in [(true, 10, 2), (true, 11, 1), (false, 10, 1)] {
-        let mut fixture = Fixture::restarted("false");
-        let epoch = fixture.cluster.partition(fixture.tp).leader_epoch.get();
-        let restarted = ReplicaLogOutline {
-            was_leader,
-            ..log(&[(epoch, 10), (0, 0)], high_watermark, 11)
-        };
-        assert_eq!(
-            fixture.refuse([restarted, log(&[(0, 0)], 0, 40), committed(5)]),
-            Some(elected)
-        );
+fn only_a_high_watermark_above_the_divergence_replaces_a_member() {
+    for (high_watermark, elected) in [(10, 1), (11, 2)] {
+        let logs = [
+            log(&[(2, 10), (0, 0)], 10, 2010),
+            log(&[(0, 0)], high_watermark, 40),
+            committed(5),
+        ];
+        assert_eq!(Fixture::restarted("false").refuse(logs), Some(elected));
     }
 }
 
 #[test]
-fn uncommitted_writes_of_two_leaders_do_not_replace_older_records() {
-    for (complete, restored) in [(1, 2), (2, 1)] {
-        let mut fixture = Fixture::restarted("false");
-        fixture.tp = fixture.cluster.create("default", &[1, 2, 3], &[]);
-        for id in [3, 2, 1] {
-            fixture.cluster.fence(id);
-        }
-        let [first, second] = [1, 2].map(|id| {
-            fixture.cluster.restart(id);
-            assert_eq!(fixture.leader(), Some(id));
-            let epoch = fixture.cluster.partition(fixture.tp).leader_epoch.get();
-            fixture.cluster.fence(id);
-            let end = if id == restored { 10 } else { 40 };
-            log(&[(epoch, end), (0, 0)], 0, end + 1)
-        });
-        for id in [1, 2, 3] {
-            fixture.cluster.restart(id);
-        }
-        assert_eq!(
-            fixture.refuse([first, second, log(&[(0, 0)], 0, 20)]),
-            Some(complete)
-        );
-    }
+fn a_complete_member_waits_for_a_silent_replica_only_until_the_timeout() {
+    let mut fixture = Fixture::stopped(REPLICA_REPAIR, "false");
+    fixture.cluster.restart(2);
+    fixture.cluster.restart(1);
+    assert_eq!(fixture.report(1, committed(40)), None);
+    fixture.pass_the_timeout();
+    assert_eq!(fixture.report(1, committed(40)), Some(1));
+    assert_eq!(fixture.election().unclean_epoch, None);
 }
 
 #[test]
-fn an_earlier_unclean_election_does_not_excuse_a_new_loss() {
-    let mut fixture = Fixture::stopped(REPLICA_REPAIR - 1, "false");
-    fixture.cluster.finalize(REPLICA_REPAIR);
+fn after_a_power_failure_the_best_log_leads_and_no_loss_is_reported() {
+    let mut fixture = Fixture::after_power_failure();
+    assert_eq!(fixture.report(1, committed(10)), None);
+    assert_eq!(fixture.report(2, committed(30)), None);
+    fixture.reboot(3);
+    assert_eq!(fixture.report(3, log(&[(0, 0)], 20, 40)), Some(3));
+    assert_eq!(fixture.cluster.state(fixture.tp), (Some(3), vec![3], vec![]));
+    assert_eq!(fixture.election().incomplete, []);
+    fixture.cluster.set_isr(fixture.tp, &[1, 2, 3]);
+    assert_eq!(fixture.election(), metadata::ElectionState::default());
+}
+
+#[test]
+fn after_a_power_failure_only_the_last_member_is_awaited_beyond_the_timeout() {
+    let mut fixture = Fixture::after_power_failure();
+    assert_eq!(fixture.report(2, committed(30)), None);
+    fixture.pass_the_timeout();
+    assert_eq!(fixture.report(2, committed(30)), None);
+    assert_eq!(fixture.report(1, committed(10)), Some(2));
+    let epoch = fixture.cluster.partition(fixture.tp).leader_epoch;
+    assert_eq!(
+        fixture.election().unclean_epoch,
+        Some(epoch),
+        "broker 3 may have more"
+    );
+}
+
+#[test]
+fn the_best_log_leads_even_if_the_last_member_has_lost_records_that_nobody_has() {
+    let mut fixture = Fixture::stopped(REPLICA_REPAIR, "false");
     fixture.restart_with_loss(1);
+    // An earlier release reports the high watermark that it had before the loss.
     fixture.report(1, log(&[], 40, 0));
-    for id in [2, 3] {
+    for (id, leader) in [(2, None), (3, Some(2))] {
         fixture.cluster.restart(id);
-        assert_eq!(fixture.report(id, committed(30)), None);
+        assert_eq!(fixture.report(id, committed(30)), leader);
     }
+    assert_eq!(fixture.election().incomplete, [b(1)]);
+}
+
+#[test]
+fn a_deletion_is_stored_until_all_replicas_are_in_sync() {
+    let mut fixture = Fixture::restarted("false");
+    let (tp, epoch) = (fixture.tp, fixture.cluster.partition(fixture.tp).leader_epoch);
+    let mut delete = |leader_epoch, offset| {
+        let request = AlterPartitionsRequest {
+            partitions: Vec::new(),
+            deletion: Some(PartitionDeletion {
+                topic_id: tp.topic_id.to_vec().into(),
+                partition: 0,
+                leader_epoch,
+                offset,
+            }),
+            ..fixture.cluster.alter_request(tp, &[1])
+        };
+        code(fixture.cluster.alter(&request).error.as_ref())
+    };
+    assert_eq!(delete(epoch.get(), 30), ErrorCode::None);
+    assert_eq!(delete(epoch.get(), 20), ErrorCode::None);
+    assert_eq!(delete(epoch.get() - 1, 40), ErrorCode::FencedLeaderEpoch);
+    fixture.cluster.set_isr(tp, &[1, 2]);
+    fixture.cluster.fence(1);
+    assert_eq!(fixture.election().deletion, Some((epoch, Offset(30))));
+    fixture.cluster.unfence(1);
+    fixture.cluster.set_isr(tp, &[1, 2, 3]);
+    assert_eq!(fixture.election().deletion, None);
 }
 
 #[test]
@@ -272,14 +345,16 @@ fn nothing_is_recorded_before_the_feature_level() {
 
 proptest! {
     #[test]
-    fn the_longest_log_of_one_history_is_elected_however_the_high_watermarks_lag(
+    fn the_member_stays_unless_it_lacks_committed_records(
         logs in prop::array::uniform3((1i64..30, 0i64..30)),
         unclean: bool,
     ) {
         let mut fixture = Fixture::restarted(&unclean.to_string());
         let leader = fixture.refuse(logs.map(|(end, known)| log(&[(0, 0)], known.min(end), end)));
         let elected = (1..).zip(logs).find(|&(id, _)| Some(id) == leader).map(|(_, (end, _))| end);
-        prop_assert_eq!(elected, logs.iter().map(|&(end, _)| end).max());
+        let is_complete = logs.iter().all(|&(end, known)| known.min(end) <= logs[0].0);
+        let longest = logs.iter().map(|&(end, _)| end).max();
+        prop_assert_eq!(elected, if is_complete { Some(logs[0].0) } else { longest });
         prop_assert_eq!(fixture.election().unclean_epoch, None);
     }
 }

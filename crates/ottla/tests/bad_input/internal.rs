@@ -347,6 +347,7 @@ fn forged_isr_changes_are_rejected() {
     let mut controller = ControllerClient::new(talk.channel(CONTROLLER));
     let mut alter = |broker_id, broker_epoch, requested_change: AlterPartition| -> AlterPartitionsReply {
         let request = AlterPartitionsRequest {
+            deletion: None,
             broker_id,
             broker_epoch,
             partitions: vec![requested_change],

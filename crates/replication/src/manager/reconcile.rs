@@ -351,7 +351,7 @@ impl ReplicaManager {
         let election = image.election(tp);
         let is_loss_accepted = record.leader == Some(self.shared.broker)
             && election.unclean_epoch == Some(record.leader_epoch)
-            && (record.replicas.len() == 1 || election.unverified_epoch == election.unclean_epoch);
+            && (record.replicas.len() == 1 || election.compared == [self.shared.broker]);
         let reset = image.log_resets.get(&tp).copied();
         let gone = |_| StorageError::Closed {
             path: self.shared.logs.first_dir().to_owned(),
@@ -405,13 +405,14 @@ impl ReplicaManager {
         });
         let (log, saved) = opened.await.map_err(gone)??;
         let remembered = saved.and_then(|saved| saved.valid_for(&log));
-        let beyond_end = saved.and_then(|saved| saved.beyond(&log));
-        let name = topic.name.clone();
-        let partition = Partition::new(tp, name, log, &self.shared, self.lag_max, remembered);
-        if let Some(offset) = beyond_end {
-            partition.set_saved_high_watermark(offset);
-        }
-        Ok(partition)
+        Ok(Partition::new(
+            tp,
+            topic.name.clone(),
+            log,
+            &self.shared,
+            self.lag_max,
+            remembered,
+        ))
     }
 }
 

@@ -1,5 +1,5 @@
 //! DeleteRecords. The leader deletes first and then waits for every live replica, because records that only the leader
-//! has deleted would reappear after a leader change.
+//! has deleted would reappear after a leader change. The other replicas learn of the deletion from the metadata.
 
 use protocol::Offset;
 use tokio::sync::oneshot;
@@ -82,6 +82,27 @@ impl Partition {
             return Err(self.map_read_error(target, &error));
         }
         Ok(log.log_start_offset())
+    }
+
+    /// Deletes the records that an earlier leader deleted while this replica was down. Runs on the partition's serial
+    /// executor, before the replica leads.
+    pub(super) fn apply_missed_deletion(&self) {
+        let Some((epoch, offset)) = self.shared.image.load().election(self.tp).deletion else {
+            return;
+        };
+        let log = self.log();
+        // After an unclean election, later records may have those offsets.
+        let end = log
+            .end_offset_for_epoch(epoch)
+            .map_or_else(|| log.log_end_offset(), |(_, end)| end);
+        let target = offset.min(end);
+        if target > log.log_start_offset()
+            && self.tier_pointer().is_none()
+            && let Err(error) = log.advance_log_start(target)
+        {
+            tracing::error!(topic = %self.topic, partition = %self.tp.partition, %error, %target, "cannot delete the records that an earlier leader has deleted");
+            self.storage_failed_if_dead();
+        }
     }
 
     /// Waits until every live replica has deleted the records below `up_to`, so that no later leader serves them. The

@@ -89,20 +89,7 @@ impl Partition {
                 // replica can fetch it again.
                 let (partition, me) = (image.partition(self.tp)?, self.shared.broker);
                 let is_member = partition.isr.contains(&me) || partition.elr.contains(&me);
-                let differs = copy.is_intact && other.crc != own.crc && (is_original || !is_member);
-                if differs && !is_original {
-                    let at = own.base_offset;
-                    let copies = peers.read_range(&image, leader, self.tp, &(at..at)).await.ok()?;
-                    // With the same epoch there, the leader has had this batch, unless the batch was never committed.
-                    if copies
-                        .iter()
-                        .any(|copy| copy.epoch_at_end == Some(own.leader_epoch.get()))
-                    {
-                        self.core.lock().released =
-                            Some(Box::new((Some(own.leader_epoch), at..own.next_offset())));
-                    }
-                }
-                return Some(differs);
+                return Some(copy.is_intact && other.crc != own.crc && (is_original || !is_member));
             }
         }
         Some(false)

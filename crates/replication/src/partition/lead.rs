@@ -69,8 +69,7 @@ impl Partition {
             Ok(FollowerFetchDecision::Diverged { end_offset, .. }) => {
                 end_offset < position.log_start && position.log_start < position.log_end
             }
-            Err(refused) => refused == FollowerFetchError::IncompleteLog,
-            Ok(FollowerFetchDecision::Continue { .. }) => false,
+            Ok(FollowerFetchDecision::Continue { .. }) | Err(_) => false,
         };
         let checks_retention =
             discards_log && core.retention_checked < Some((fetch.leader_epoch, position.log_start));

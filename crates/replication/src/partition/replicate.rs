@@ -364,33 +364,6 @@ impl Partition {
         restarted.map_err(|_| ReplicationError::Busy)?
     }
 
-    /// Takes the replica offline after the leader of `leader_epoch` responded with
-    /// [`crate::FollowerFetchError::IncompleteLog`]. The controller then removes it from the eligible leader replicas
-    /// (ELR). Only after that is its log marked as stray and replicated again from scratch.
-    pub async fn leave_elr(&self, leader_epoch: LeaderEpoch) -> Result<LogPosition, ReplicationError> {
-        let partition = self.this();
-        let left = self
-            .strand
-            .run(move || {
-                let position = {
-                    let core = partition.core.lock();
-                    core.state.check_follows(leader_epoch)?;
-                    core.position(&partition.log.load())
-                };
-                tracing::warn!(
-                    topic = %partition.topic,
-                    partition = %partition.tp.partition,
-                    log_start = %position.log_start,
-                    "this replica lacks the first records of the leader's log; it will leave the ELR and then be \
-                     replicated again from scratch"
-                );
-                partition.storage_failed();
-                Ok(position)
-            })
-            .await;
-        left.map_err(|_| ReplicationError::Busy)?
-    }
-
     /// Checks that the log still has the last epoch and end offset that the leader validated. Runs on the partition's
     /// serial executor.
     fn check_position(&self, validated: LogPosition) -> Result<(), ReplicationError> {
@@ -427,12 +400,9 @@ impl Partition {
             Some(epoch) if epoch == leader_epoch => end,
             Some(_) => target,
             // This is the leader's log start offset, so the earlier records were deleted.
-            None => leader_end,
+            None => leader_end.max(start),
         };
-        if start == end && target < end {
-            self.check_rewind(leader_epoch, target)?;
-        }
-        self.release_diverged(leader_epoch, leader_lacks_from.max(start)..end)?;
+        self.release_diverged(leader_epoch, leader_lacks_from)?;
         // Compaction has removed records in favour of later ones. If those are cut, the leader has records that
         // this log lacks. The gaps may be an earlier leader's too, anywhere below the high watermark.
         let may_have_gaps = log.first_dirty_offset().is_some_and(|cleaned| target < cleaned)

@@ -64,10 +64,12 @@ impl Partition {
         if let Some(truncation) = role_assignment.truncation {
             self.truncate_mirror(truncation, role_assignment.registration.leader_epoch);
         }
-        if role_assignment.access.is_mirror()
-            && role_assignment.registration.leader == Some(self.shared.broker)
-        {
-            self.continue_uploaded_epoch();
+        if role_assignment.registration.leader == Some(self.shared.broker) {
+            if role_assignment.access.is_mirror() {
+                self.continue_uploaded_epoch();
+            } else {
+                self.apply_missed_deletion();
+            }
         }
         let mut after = ActionsAfterUnlock::default();
         let (transition, regrouped) = {
@@ -91,9 +93,6 @@ impl Partition {
             if transition != RoleTransition::Stale {
                 core.state.set_write_access(role_assignment.access);
                 core.awaiting_tier = awaits_tier.then(|| Box::new(role_assignment.clone()));
-            }
-            if let RoleTransition::BecameLeader { epoch, .. } = transition {
-                core.led_epoch = Some(epoch);
             }
             if let RoleTransition::BecameFollower { .. } = transition {
                 core.is_checking_last_batch = self.log.load().ends_as_opened()

@@ -100,10 +100,7 @@ impl Partition {
     /// Returns the high watermark to save to disk for use after a restart, if it has changed since the last call.
     pub(crate) fn take_hint(&self) -> Option<storage::hints::SavedHighWatermark> {
         let mut core = self.core.lock();
-        // The saved value is the only evidence of the loss after another restart.
-        let high_watermark = self
-            .lost_high_watermark(&core)
-            .unwrap_or_else(|| core.state.high_watermark());
+        let high_watermark = core.state.high_watermark();
         (std::mem::replace(&mut core.hinted, high_watermark) != high_watermark)
             .then(|| storage::hints::SavedHighWatermark::of(&self.log.load(), high_watermark))
     }

@@ -134,8 +134,7 @@ impl LeaderState {
         facts: &PartitionEventInputs<'_>,
     ) -> Result<FollowerFetchDecision, FollowerFetchError> {
         self.check_epoch(Some(fetch.leader_epoch))?;
-        let is_in_isr = self.isr.maximal().any(|id| id == from);
-        let is_electable = is_in_isr || self.elr.contains(&from);
+        let is_electable = self.isr.maximal().any(|id| id == from) || self.elr.contains(&from);
         let Some(progress) = self.followers.get_mut(&from) else {
             return Err(FollowerFetchError::NotReplica(from));
         };
@@ -178,9 +177,12 @@ impl LeaderState {
         let may_miss_markers =
             is_first_fetch && ends_in_removed_range(position, facts.log.start, removed_below);
         if !keeps_log && (position.log_start > facts.log.start || may_miss_markers) {
+            // If the follower has deleted offsets that this leader never had, they diverge in an earlier epoch.
+            let is_ahead =
+                position.last_epoch.is_none() && position.log_start > self.start && self.epoch.get() > 0;
             // Appending cannot complete this log. Followers of every release empty their log on this verdict.
             return Ok(FollowerFetchDecision::Diverged {
-                epoch: Some(self.epoch),
+                epoch: Some(LeaderEpoch(self.epoch.get() - i32::from(is_ahead))),
                 end_offset: facts.log.start,
             });
         }
@@ -193,10 +195,6 @@ impl LeaderState {
         }
         if position.log_end > facts.log.end {
             return Err(out_of_range);
-        }
-        if !is_in_isr && position.log_start > facts.log.start && progress.can_leave_elr() {
-            // Any follower outside the ELR was reset above.
-            return Err(FollowerFetchError::IncompleteLog);
         }
         progress.acknowledged(broker_epoch, position, facts.log.end, facts.now);
         Ok(FollowerFetchDecision::Continue {
@@ -217,12 +215,10 @@ impl LeaderState {
         }
         let progress = self.followers.get_mut(&from)?;
         let durable = progress.durable()?;
-        // An older broker can leave the ELR only by joining. It is electable either way, and keeping it out would
-        // block `acks=all` until it is upgraded.
-        let is_exempt = self.elr.contains(&from) && !progress.can_leave_elr();
+        // A member of the ELR is electable already. Its log starts later only if an earlier leader deleted the records.
         let joins = durable >= high_watermark
             && durable >= self.start
-            && (progress.holds(facts.log.start) || is_exempt)
+            && (progress.holds(facts.log.start) || self.elr.contains(&from))
             && !progress.lacks_room()
             && facts.brokers.is_eligible(from)
             && progress.broker_epoch() == facts.brokers.epoch(from);

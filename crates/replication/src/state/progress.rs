@@ -105,12 +105,6 @@ impl FollowerProgress {
         self.condition.is_some_and(|condition| condition.lacks_room)
     }
 
-    /// Whether the follower's release can take itself out of the ELR when its log lacks the leader's first records. See
-    /// [`FollowerStatus::can_leave_elr`].
-    pub(super) fn can_leave_elr(&self) -> bool {
-        self.condition.is_none_or(|condition| condition.can_leave_elr)
-    }
-
     /// Returns the follower's last known log start offset, or `None` if the follower runs an older release that does
     /// not report changes to that offset.
     pub(super) fn reported_log_start(&self) -> Option<Offset> {

@@ -254,7 +254,6 @@ impl Replica {
         let condition = FollowerStatus {
             lacks_room,
             tells_log_start: true,
-            can_leave_elr: true,
         };
         self.state
             .on_follower_condition(from, LeaderEpoch(5), condition, &facts)

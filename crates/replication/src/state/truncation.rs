@@ -7,11 +7,11 @@ use protocol::{BrokerId, LeaderEpoch, TopicPartition};
 /// What a follower does with records that its leader lacks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TruncationDecision {
-    /// The records were never committed.
+    /// The follower does not know them to be committed.
     Truncate,
-    /// The records may have been committed, but their loss is decided. They are copied to a stray replica first.
+    /// The records were committed, but their loss is decided. The follower keeps a copy for a while, if it has room.
     KeepAsStray,
-    /// The records may have been committed. The follower keeps them, and asks the controller to compare the logs.
+    /// The records were committed. The follower keeps them, and asks the controller to compare the logs.
     Refuse,
 }
 
@@ -25,23 +25,18 @@ impl TruncationDecision {
         last_epoch: Option<LeaderEpoch>,
         is_committed: bool,
     ) -> Self {
-        // A mirror's batches have its source's epochs, and its leader copies missing records again.
-        if image.metadata_version() < REPLICA_REPAIR || image.mirrors.unpromoted(tp.topic_id).is_some() {
-            return if is_committed {
-                Self::KeepAsStray
-            } else {
-                Self::Truncate
-            };
-        }
         let election = image.election(tp);
-        // The high watermark lags, and may be lost in a crash. It is enough only for a leader that stayed in the ISR.
-        let is_unverified = last_epoch < election.unverified_epoch;
-        if last_epoch < election.unclean_epoch || is_unverified && election.compared.contains(&broker) {
-            Self::KeepAsStray
-        } else if is_committed || is_unverified {
-            Self::Refuse
-        } else {
+        if !is_committed {
             Self::Truncate
+        } else if last_epoch < election.unclean_epoch
+            || election.compared.contains(&broker)
+            || image.metadata_version() < REPLICA_REPAIR
+            // A mirror's batches have its source's epochs, and its leader copies missing records again.
+            || image.mirrors.unpromoted(tp.topic_id).is_some()
+        {
+            Self::KeepAsStray
+        } else {
+            Self::Refuse
         }
     }
 }

@@ -387,7 +387,7 @@ impl FollowerStreamTask {
                     hello: Some(hello),
                     broker_epoch: epoch.get(),
                     tells_log_start: true,
-                    can_leave_elr: true,
+                    can_leave_elr: false,
                     catching_up,
                 }),
                 ..Default::default()

@@ -98,7 +98,6 @@ impl LeaderService {
             id: BrokerId(node.node_id),
             epoch: BrokerEpoch(hello.broker_epoch),
             tells_log_start: hello.tells_log_start,
-            can_leave_elr: hello.can_leave_elr,
             catching_up: hello.catching_up,
         };
         follower.check(&self.partitions.image())?;
@@ -112,7 +111,6 @@ struct FollowerIdentity {
     id: BrokerId,
     epoch: BrokerEpoch,
     tells_log_start: bool,
-    can_leave_elr: bool,
     /// Whether this is the follower's stream for replicas that are catching up, rather than for in-sync replicas.
     catching_up: bool,
 }
@@ -212,7 +210,6 @@ impl LeaderPartitionLookup for FollowerPartitionView {
         let condition = FollowerStatus {
             lacks_room,
             tells_log_start: self.follower.tells_log_start,
-            can_leave_elr: self.follower.can_leave_elr,
         };
         self.partitions
             .on_status(self.follower.id, partition, leader_epoch, condition);

@@ -235,7 +235,6 @@ impl PartitionModel {
         match work.repair {
             FollowerTruncation::Truncate { epoch, end_offset } => self.truncate(work, epoch, end_offset),
             FollowerTruncation::Restart { log_start } => self.restart(work.leader_epoch, log_start),
-            FollowerTruncation::LeaveElr => unreachable!("the model has no ELR"),
             FollowerTruncation::StepOverDamage => unreachable!("the model has no damaged ranges"),
             FollowerTruncation::SkipTiered => unreachable!("the model has no tiered topics"),
         }

@@ -167,7 +167,6 @@ impl FollowerPartitions for ReplicaManager {
                 FollowerTruncation::Restart { log_start } => {
                     replica.restart_at(work.leader_epoch, log_start).await
                 }
-                FollowerTruncation::LeaveElr => replica.leave_elr(work.leader_epoch).await,
                 FollowerTruncation::StepOverDamage => replica.step_over_damage(work.leader_epoch).await,
                 FollowerTruncation::SkipTiered => replica.skip_tiered(work.leader_epoch).await,
             };

@@ -133,13 +133,13 @@ async fn a_replica_gets_back_the_record_that_a_truncated_one_had_superseded() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_later_log_start_is_adopted_only_if_the_records_have_expired() {
-    for (is_eligible, retention_bytes, log_start) in [
-        (false, "-1", 0),
-        (true, "-1", 0),
-        (false, "1", 2),
-        (true, "1", 2),
+    for (is_eligible, retention_bytes, log_starts) in [
+        (false, "-1", [0, 0]),
+        (false, "1", [2, 2]),
         // More than the follower has left.
-        (true, "200", 0),
+        (false, "200", [0, 0]),
+        // An electable replica keeps its log.
+        (true, "-1", [0, 2]),
     ] {
         let cluster = Cluster::with_brokers(&ALL);
         let tp = cluster.create_topic("events", &ALL);
@@ -160,17 +160,9 @@ async fn a_later_log_start_is_adopted_only_if_the_records_have_expired() {
         let (_, id, dir) = nodes.remove(2).stop().await;
         nodes.push(Node::start_again(&cluster, id, dir, tp));
         catch_up(&nodes).await;
-        if is_eligible && log_start == 0 {
-            let manager = &nodes[2].broker.manager;
-            eventually("the failure report", || manager.failed_replicas() == [tp]).await;
-            catch_up(&nodes).await;
-            let log = nodes[2].broker.partition(tp).log();
-            assert_eq!(log.log_end_offset(), Offset(4), "it is still electable");
-            cluster.change(tp, |record| record.elr.clear());
-        }
         all_in_sync(&nodes, &leader).await;
         let starts = [0, 2].map(|at| nodes[at].broker.partition(tp).offsets().log_start);
-        assert_eq!(starts, [Offset(log_start); 2], "{is_eligible}, {retention_bytes}");
+        assert_eq!(starts, log_starts.map(Offset), "{is_eligible}, {retention_bytes}");
         stop(nodes).await;
     }
 }
@@ -248,7 +240,6 @@ async fn retention_is_notified_when_a_followers_disk_is_full() {
         let condition = FollowerStatus {
             lacks_room,
             tells_log_start: true,
-            can_leave_elr: true,
         };
         leader.on_follower_condition(TWO, epoch, condition);
         let bounds = leader.cleanup_bounds().expect("online");

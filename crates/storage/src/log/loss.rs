@@ -5,8 +5,6 @@
 
 use std::{path::Path, sync::atomic::Ordering};
 
-use protocol::Offset;
-
 use super::Log;
 use crate::error::StorageError;
 use crate::format::LOSS_FILE;
@@ -26,13 +24,7 @@ pub(super) fn is_noted(dir: &Path) -> Result<bool, StorageError> {
 impl Log {
     /// Whether the log still ends with a batch of an earlier run. Not blocking.
     pub fn ends_as_opened(&self) -> bool {
-        self.opened_at.0 == self.log_end_offset()
-    }
-
-    /// The recovery point, if the log ended below it when it was opened, and still ends there. Not blocking.
-    pub fn lost_end_offset(&self) -> Option<Offset> {
-        let (end, recovery_point) = self.opened_at;
-        (end < recovery_point && end == self.log_end_offset()).then_some(recovery_point)
+        self.opened_at == self.log_end_offset()
     }
 
     /// Removes the data-loss marker file once the loss in [`RecoveryReport::lost`](crate::RecoveryReport::lost) has

@@ -181,7 +181,7 @@ impl Log {
             journal: journaled::LogJournalState::default(),
             failure: OnceLock::new(),
             lost: AtomicBool::new(opened.report.lost),
-            opened_at: (end, options.recovery_point.unwrap_or(end)),
+            opened_at: end,
             closed: AtomicBool::new(false),
             home: OnceLock::new(),
             topic_id: OnceLock::new(),

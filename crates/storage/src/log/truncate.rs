@@ -1,5 +1,7 @@
 //! Truncation, which durably removes the end of the log before anything else is appended.
 
+use std::ops::Range;
+use std::path::PathBuf;
 use std::sync::{Arc, atomic::Ordering};
 
 use protocol::Offset;
@@ -23,6 +25,15 @@ impl Log {
         self.locating_damage(&structure, || self.truncate_locked(offset))?;
         self.forget_removed_damage();
         Ok(())
+    }
+
+    /// The offsets and the files of the sealed segments that begin after `offset`.
+    pub(crate) fn sealed_segments_above(&self, offset: Offset) -> Vec<(Range<Offset>, PathBuf)> {
+        let segments = self.segments.load();
+        let above = segments.windows(2).filter(|pair| pair[0].base() > offset);
+        above
+            .map(|pair| (pair[0].base()..pair[1].base(), pair[0].path(FileKind::Log)))
+            .collect()
     }
 
     fn truncate_locked(&self, offset: Offset) -> Result<(), StorageError> {

@@ -286,6 +286,7 @@ impl MaintenanceTask {
         }
         if self.schedule.settling <= now {
             manager.settle(wall_ms());
+            manager.remove_expired_copies(manager.config.deletion_clock.now_ms());
             self.schedule.settling = next_round(now, SETTLING_INTERVAL);
         }
         if self.schedule.sizes <= now {

@@ -69,7 +69,14 @@ impl LogManager {
                 recovery_point: Some(log.flush()?),
                 ..stray.offsets
             };
-            store_reason(&stray.path, &name, stray.reason, offsets, expected_end)?;
+            store_reason(
+                &stray.path,
+                &name,
+                stray.reason,
+                offsets,
+                expected_end,
+                stray.expires_ms,
+            )?;
             if let Some(listed) = self
                 .aside
                 .lock()

@@ -145,6 +145,8 @@ pub struct StrayLog {
     pub since_ms: i64,
     /// Why it became stray.
     pub reason: StrayReason,
+    /// When it is removed, in ms since 1970 by the cluster time. Only a precautionary copy of truncated records expires.
+    pub expires_ms: Option<i64>,
     /// The leader epoch of its last record, as far as its files say.
     pub last_epoch: Option<LeaderEpoch>,
     /// The log end offset, if it was recorded.
@@ -184,6 +186,7 @@ impl StrayLog {
                 .as_ref()
                 .map_or_else(|| renamed_ms(path), |note| note.since_ms),
             reason: note.as_ref().map_or(reason, |note| note.reason),
+            expires_ms: note.as_ref().and_then(|note| note.expires_ms),
             last_epoch: last_epoch(path),
             log_end: note.as_ref().and_then(|note| note.log_end),
             offsets: note.map(|note| note.offsets).unwrap_or_default(),
@@ -240,6 +243,7 @@ fn last_epoch(dir: &Path) -> Option<LeaderEpoch> {
 struct StrayReplicaProperties {
     partition: Option<PartitionName>,
     since_ms: i64,
+    expires_ms: Option<i64>,
     reason: StrayReason,
     log_end: Option<Offset>,
     offsets: PartitionOffsets,
@@ -256,6 +260,7 @@ impl StrayReplicaProperties {
             ("reason", stored.code().to_owned()),
             ("since.ms", self.since_ms.to_string()),
         ];
+        pairs.extend(self.expires_ms.map(|ms| ("expires.ms", ms.to_string())));
         if self.reason == StrayReason::Reassigned {
             pairs.push(("reassigned", true.to_string()));
         }
@@ -292,6 +297,7 @@ impl StrayReplicaProperties {
         Some(Self {
             partition: topic.zip(partition.map(PartitionIndex)),
             since_ms: pairs.get("since.ms")?.parse().ok()?,
+            expires_ms: pairs.get("expires.ms").and_then(|ms| ms.parse().ok()),
             reason: match StrayReason::parse(pairs.get("reason")?)? {
                 StrayReason::UnknownToMetadata if pairs.contains_key("reassigned") => StrayReason::Reassigned,
                 StrayReason::Damaged if pairs.contains_key("superseded") => StrayReason::Superseded,
@@ -317,7 +323,7 @@ pub(super) fn note_reason(
     offsets: PartitionOffsets,
     log_end: Option<Offset>,
 ) {
-    if let Err(error) = store_reason(dir, name, reason, offsets, log_end)
+    if let Err(error) = store_reason(dir, name, reason, offsets, log_end, None)
         && dir.is_dir()
     {
         tracing::warn!(dir = %dir.display(), %error, "cannot write the properties file that records why the \
@@ -332,10 +338,12 @@ pub(super) fn store_reason(
     reason: StrayReason,
     offsets: PartitionOffsets,
     log_end: Option<Offset>,
+    expires_ms: Option<i64>,
 ) -> Result<(), StorageError> {
     let note = StrayReplicaProperties {
         partition: Some(name.clone()),
         since_ms: wall_ms(),
+        expires_ms,
         reason,
         log_end,
         offsets,

@@ -22,6 +22,7 @@ mod claims;
 mod cleaning;
 mod deletion;
 mod directories;
+mod diverged;
 mod journal;
 mod losses;
 mod maintenance;

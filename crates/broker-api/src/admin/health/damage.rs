@@ -6,7 +6,7 @@ use protocol::grpc::v1::{BrokerIntegrity, DamageState, DamagedOffsets, HealthLev
 
 use super::{argument, list, named, problem};
 
-/// One problem for each partition and state of repair. Skipped ranges are notes.
+/// One problem for each partition and state of repair. Skipped ranges and truncated records are notes.
 pub(super) fn problems(brokers: &[BrokerIntegrity]) -> Vec<HealthProblem> {
     let mut grouped = BTreeMap::<_, (&DamagedOffsets, BTreeSet<i32>, BTreeSet<(i64, i64)>)>::new();
     for broker in brokers {
@@ -76,11 +76,13 @@ pub(super) fn problems(brokers: &[BrokerIntegrity]) -> Vec<HealthProblem> {
 fn truncated_records(broker: &BrokerIntegrity) -> HealthProblem {
     let (id, strays) = (broker.broker_id, list(broker.diverged_strays.iter().cloned()));
     problem(
-        HealthLevel::Warning,
+        // The loss was accepted by a setting or a command, so there is nothing to repair.
+        HealthLevel::Ok,
         "truncated-records",
         format!("Broker {id} truncated records that may have been acknowledged, and keeps them in {strays}."),
         format!(
-            "Read them with `ottla dump-log FILE`, and produce those that you need again. Then run `ottla brokers remove-stray {id} NAME`."
+            "Read them with `ottla dump-log FILE`, and produce those that you need again. A copy from an election is \
+             removed after seven days, or when the disk is nearly full. Remove others with `ottla brokers remove-stray {id} NAME`."
         ),
     )
 }

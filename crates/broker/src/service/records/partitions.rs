@@ -3,11 +3,13 @@
 use std::sync::Arc;
 
 use metadata::configs::TopicSettings;
+use protocol::grpc::v1::{AlterPartitionsRequest, AlteredPartition, PartitionDeletion};
 use protocol::{ErrorCode, LeaderEpoch, Offset, PartitionIndex, TopicPartition};
 use replication::{EpochEndOffset, Partition, PartitionReadError, RoleError};
 use security::acl::Operation;
 use tokio::time::{Instant, timeout_at};
 
+use crate::control_plane::controller_client::ControllerError;
 use crate::service::{AuthorizationGrant, CallerScopedBrokerService, TopicRef};
 
 impl CallerScopedBrokerService {
@@ -42,11 +44,53 @@ impl CallerScopedBrokerService {
                 .deleted_by_all(low_watermark)
                 .await
                 .map_err(PartitionReadError::code)?;
+            self.store_deletion(&replica, low_watermark, deadline).await?;
             Ok(low_watermark)
         };
         match timeout_at(deadline, deleting).await {
             Ok(deleted) => deleted,
             Err(_) => Err(ErrorCode::RequestTimedOut),
+        }
+    }
+
+    /// Stores a deletion in the metadata if a replica is out of sync. That replica may have missed it, and may be elected.
+    async fn store_deletion(
+        &self,
+        replica: &Partition,
+        offset: Offset,
+        deadline: Instant,
+    ) -> Result<(), ErrorCode> {
+        // `purgeable` has authorized the deletion.
+        let broker = self.broker(AuthorizationGrant::FREE);
+        let (image, tp) = (broker.replicas.image(), replica.tp());
+        let partition = image.partition(tp).ok_or(ErrorCode::UnknownTopicOrPartition)?;
+        let stored = image
+            .election(tp)
+            .deletion
+            .map_or(Offset::ZERO, |(_, offset)| offset);
+        if partition.isr.len() == partition.replicas.len() || offset == stored {
+            return Ok(());
+        }
+        let broker_epoch = broker
+            .broker_epoch
+            .borrow()
+            .ok_or(ErrorCode::NotLeaderOrFollower)?;
+        let request = AlterPartitionsRequest {
+            broker_id: self.broker_id().get(),
+            broker_epoch: broker_epoch.get(),
+            partitions: Vec::new(),
+            deletion: Some(PartitionDeletion {
+                topic_id: tp.topic_id.to_vec().into(),
+                partition: tp.partition.get(),
+                leader_epoch: partition.leader_epoch.get(),
+                offset: offset.get(),
+            }),
+        };
+        let is_refused = |reply: &AlteredPartition| reply.error.as_ref().is_some_and(|error| error.code != 0);
+        match broker.controller.alter_partitions(request, deadline).await {
+            Ok(reply) if !reply.partitions.iter().any(is_refused) => Ok(()),
+            Ok(_) | Err(ControllerError::Rejected { .. }) => Err(ErrorCode::NotLeaderOrFollower),
+            Err(error) => Err(error.code()),
         }
     }
 

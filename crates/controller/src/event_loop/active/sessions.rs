@@ -184,8 +184,8 @@ impl ActiveControllerState {
         self.record_reported_failures(broker, epoch, heartbeat);
         let reported = self
             .reported_logs
-            .update(&self.speculative, broker, epoch, &heartbeat.logs);
-        let compared = decisions::compare_logs(self.view(), &self.reported_logs, &reported);
+            .update(&self.speculative, broker, epoch, &heartbeat.logs, now);
+        let compared = decisions::compare_logs(self.view(), &self.reported_logs, &reported, now);
         self.take(compared.records, CommitWaiter::Nobody);
         self.disks.on_heartbeat(broker, heartbeat, now);
         self.clocks.record_clock(broker, heartbeat.wall_clock_ms, now);

@@ -76,7 +76,6 @@ fn a_follower_that_does_not_report_its_log_start_is_not_awaited() {
     let silent = FollowerStatus {
         lacks_room: false,
         tells_log_start: false,
-        can_leave_elr: false,
     };
     let facts = PartitionEventInputs {
         log: replica.log,

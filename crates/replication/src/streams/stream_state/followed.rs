@@ -147,11 +147,6 @@ impl FollowedPartition {
                     log_start: update.log_start,
                 }));
             }
-            PartitionUpdateBody::Closed(ErrorCode::IneligibleReplica)
-                if update.log_start < self.reported.log_start =>
-            {
-                return Err(ActionAfterPendingAppends::Repair(FollowerTruncation::LeaveElr));
-            }
             PartitionUpdateBody::Closed(ErrorCode::OffsetMovedToTieredStorage) => {
                 return Err(ActionAfterPendingAppends::Repair(FollowerTruncation::SkipTiered));
             }

@@ -92,9 +92,6 @@ pub enum FollowerTruncation {
         /// The leader's log start.
         log_start: Offset,
     },
-    /// The follower lacks the first records of the leader's log and must be rebuilt. Its log stays untouched until the
-    /// replica has left the eligible leader replicas (ELR).
-    LeaveElr,
     /// Empty the log and restart it after the records that are in tiered storage, provided that it still ends below them.
     SkipTiered,
     /// Continue the log after a damaged range that the leader could not repair.

@@ -44,6 +44,7 @@ pub(super) fn validate(cluster: &CollectedClusterDiagnostics, report: &mut Docto
     report.notes.extend(health.notes.iter().map(|note| {
         let check = match note.kind.as_str() {
             "damaged-replica" => CheckKind::Damage,
+            "truncated-records" => CheckKind::Broker,
             "voters" => CheckKind::Quorum,
             "shared-rack" => CheckKind::Rack,
             "mirror-link" => CheckKind::Mirror,
