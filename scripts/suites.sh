@@ -77,7 +77,7 @@ suite_reference() {
 suite book default "mdbook python3" "the manual as a book, and its links"
 suite_book() { python3 -B -m unittest --verbose tests/manual/test_book.py; }
 
-suite damage default "$python_tools" "damaged files, and a sample of the damage matrix"
+suite damage default "strace $python_tools" "damaged files, and a sample of the damage matrix"
 suite_damage() {
   tests/damage/run.sh matrix --rounds 2 --cases 40
   local status=0

@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
 use futures::FutureExt;
 use futures::future::BoxFuture;
@@ -26,6 +27,8 @@ use broker::control_plane::session::MetadataImageListener;
 /// The maximum number of stray replicas that a heartbeat reports per log directory. The controller counts the others as
 /// used space.
 const REPORTED_STRAYS: usize = 100;
+/// How long one write or sync may take before the broker gives up its leaderships.
+const DISK_HANG_TIME: Duration = Duration::from_secs(20);
 
 /// Applies metadata images to this broker's replicas.
 pub(super) struct ReplicaReconciler {
@@ -96,6 +99,10 @@ impl MetadataImageListener for ReplicaReconciler {
 
     fn full_directories(&self) -> Vec<DirectoryId> {
         self.replicas.full_directories()
+    }
+
+    fn is_disk_hung(&self) -> bool {
+        storage::longest_pending_write() >= DISK_HANG_TIME && self.replicas.image().brokers.len() > 1
     }
 
     fn directory_space(&self) -> Vec<DirectorySpace> {

@@ -82,6 +82,7 @@ pub use format::clean_shutdown::boot_id;
 pub use fs::disk_probe::{DiskProbe, probe_disks};
 pub use fs::durable_file::{read_if_present, remove_durably, sync_dir, write_atomically, write_for_owner};
 pub use fs::paced_file::IncrementallySyncedFile;
+pub use fs::pending_writes::longest_pending_write;
 pub use log::{
     AbortedTransaction, AppendError, AppendInfo, AppendMode, AppendOutcome, CompactError,
     CompactionRunOptions, CompactionStats, FileRange, LeaderAppend, Log, OpenOptions, PreparedLogRead,

@@ -110,7 +110,7 @@ fn touch(directory: &Path) -> io::Result<()> {
 /// Starts a small write to every registered directory, whose outcome a later call sees. Returns the rest of a sentence about
 /// this node if such a write has failed, or if any write has stalled. Not blocking.
 pub fn probe_disks() -> Option<String> {
-    let (mut longest, mut failure) = (pending_writes::longest(), None);
+    let (mut longest, mut failure) = (pending_writes::longest_pending_write(), None);
     let directories: Vec<_> = PROBES.lock().iter().filter_map(Weak::upgrade).collect();
     for directory in directories {
         let state = directory.state.lock();
@@ -140,7 +140,7 @@ mod tests {
         let started = Instant::now();
         assert!(Arc::clone(&probe.0).start(ProbedDirectory::check).is_none());
         let waited = started.elapsed();
-        assert!(pending_writes::longest() >= waited);
+        assert!(pending_writes::longest_pending_write() >= waited);
         respond.send(()).unwrap();
         running.expect("was idle").join().unwrap();
         assert!(probe.0.state.lock().last_duration >= waited);

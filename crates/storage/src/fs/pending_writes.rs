@@ -54,7 +54,7 @@ pub(crate) fn track<T>(write: impl FnOnce() -> T) -> T {
 }
 
 /// How long this process's oldest unfinished write or sync has taken so far. Zero if there is none. Not blocking.
-pub(super) fn longest() -> Duration {
+pub fn longest_pending_write() -> Duration {
     OF_PROCESS
         .oldest()
         .map_or(Duration::ZERO, |start| start.elapsed())

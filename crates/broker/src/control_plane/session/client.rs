@@ -48,6 +48,8 @@ const REJECTED_PAUSE: Duration = Duration::from_secs(1);
 const LOG_REJECTION_EVERY: Duration = Duration::from_secs(30);
 /// How long a broker that is shutting down looks for a controller. It covers an election.
 const SHUTDOWN_CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
+/// Why a broker whose disk hangs keeps no session.
+const DISK_HUNG: &str = "a disk of this broker does not respond";
 
 /// A handle to a running broker's session with the active controller.
 #[derive(Debug)]
@@ -331,6 +333,12 @@ impl ControllerSessionClient {
 
     /// Finds the active controller, opens a session with it and runs that session until it ends.
     async fn attempt(&mut self) -> SessionAttemptOutcome {
+        if self.shared.consumer.is_disk_hung() {
+            return SessionAttemptOutcome::Ended {
+                end: SessionEndReason::Broken(DISK_HUNG.to_owned()),
+                after_registration: false,
+            };
+        }
         let active = match self.locator.find().await {
             Ok(active) => active,
             Err(error) => return SessionAttemptOutcome::NotFound(error),
@@ -552,6 +560,15 @@ impl ControllerSessionClient {
                 Ok(()) = failures.changed() => true,
                 _ = heartbeat.tick() => true,
             };
+            if heartbeat_due && self.shared.consumer.is_disk_hung() {
+                // Without heartbeats, the controller fences this broker.
+                error!("{DISK_HUNG}: resigning every leadership until it responds");
+                self.shared.resign();
+                return (
+                    SessionEndReason::Broken(DISK_HUNG.to_owned()),
+                    session_protocol.epoch().is_some(),
+                );
+            }
             if heartbeat_due && let Some(epoch) = session_protocol.epoch() {
                 heartbeat.reset();
                 let replica_bytes = sizes.update(Instant::now(), || self.shared.consumer.replica_sizes());

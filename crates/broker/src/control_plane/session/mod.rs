@@ -71,6 +71,11 @@ pub trait MetadataImageListener: Send + Sync + 'static {
         Vec::new()
     }
 
+    /// Whether a disk has stopped responding, so that other brokers should take over.
+    fn is_disk_hung(&self) -> bool {
+        false
+    }
+
     /// The disk space figures of each online log directory, which are reported to the controller.
     fn directory_space(&self) -> Vec<DirectorySpace> {
         Vec::new()
