@@ -2,7 +2,7 @@
 # Faults on a schedule against a real cluster, and a checker that judges what clients saw.
 # docs/internals/chaos.md says what is done and what is checked.
 #
-#   scripts/chaos.sh [--deck usual|slow|operator|moving|voters|healing|tiered] [--minutes N | --seconds N] [--seed S] [--runs R] [--dir DIR] [--debug]
+#   scripts/chaos.sh [--deck usual|slow|operator|moving|voters|healing|tiered|outages] [--minutes N | --seconds N] [--seed S] [--runs R] [--dir DIR] [--debug]
 #   scripts/chaos.sh --jobs N --runs R …    N runs at a time, a line for each, and a total
 #   scripts/chaos.sh --control [--debug]    a loss, and an aborted record that is read, both made on purpose: the
 #                                           checker must notice
@@ -47,10 +47,10 @@ while [ $# -gt 0 ]; do
   esac
 done
 case "$deck" in
-  usual | operator | moving | voters) ;;
+  usual | operator | moving | voters | outages) ;;
   slow | healing) require strace faketime ;;
   tiered) [ -n "${OTTLA_TEST_S3_PORT:-}" ] || exec scripts/with-s3.sh scripts/chaos.sh "${arguments[@]}" ;;
-  *) echo "chaos: --deck is usual, slow, operator, moving, voters, healing or tiered, not ${deck:-empty}" >&2; exit 2 ;;
+  *) echo "chaos: --deck is usual, slow, operator, moving, voters, healing, tiered or outages, not ${deck:-empty}" >&2; exit 2 ;;
 esac
 require cargo cc make
 

@@ -210,7 +210,7 @@ suite_simulation() {
 suite chaos-full full "strace faketime" "two minutes of each set of faults"
 suite_chaos_full() {
   local deck
-  for deck in usual slow operator moving voters healing; do env -u OTTLA_BIN scripts/chaos.sh --deck $deck --minutes 2 --seed 1; done
+  for deck in usual slow operator moving voters healing outages; do env -u OTTLA_BIN scripts/chaos.sh --deck $deck --minutes 2 --seed 1; done
 }
 
 suite chaos-tiered full "weed curl" "two minutes of faults with an object store"

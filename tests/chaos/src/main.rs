@@ -4,6 +4,8 @@
 //! Exit codes: 0 if no anomaly was found, or a control run found the expected one; 1 otherwise; 2 if the run itself
 //! failed.
 
+mod acks_one;
+mod alarms;
 mod cluster;
 mod compacted;
 mod control;
@@ -232,6 +234,10 @@ fn tell_what_happened(happened: &Happened, deck: Deck) {
             "the store's faults hit {} requests and responses; the final read began with {} remote bytes",
             happened.store_faults, happened.remote_bytes
         ),
+        Deck::Outages => println!(
+            "acks=1: {} records of leaders that did not fail were checked",
+            happened.acks_one_checked
+        ),
         Deck::Moving => println!("partitions got other replicas {} times", happened.moves),
         Deck::Slow => println!(
             "{} system calls were late; settings were changed {} times",
@@ -242,6 +248,9 @@ fn tell_what_happened(happened: &Happened, deck: Deck) {
             happened.done.rejected_starts,
             happened.done.oldest_disk.as_secs_f64()
         ),
+    }
+    if let Some(alarms) = happened.alarms {
+        println!("strays and failures of `ottla doctor` at the end: {alarms}");
     }
     println!("replicas: {} batches compared", happened.batches_compared);
     println!(

@@ -15,6 +15,7 @@ use std::{
 use anyhow::{Context, anyhow, bail};
 
 use crate::{
+    acks_one, alarms,
     cluster::{Cluster, ClusterConfig},
     compacted,
     faults::{Done, Injector},
@@ -59,6 +60,10 @@ pub(crate) struct Happened {
     pub(crate) store_faults: usize,
     /// The size of the tiered topics in the object store before the final read.
     pub(crate) remote_bytes: u64,
+    /// The number of writes of [`acks_one`] that had to survive.
+    pub(crate) acks_one_checked: usize,
+    /// The number of [`alarms`] that remained, if the deck has only ordinary faults.
+    pub(crate) alarms: Option<usize>,
     /// Observations needed to interpret the result for the compacted topic.
     pub(crate) watched: Watched,
 }
@@ -112,7 +117,16 @@ pub(crate) fn run(
         target.bootstrap,
         dir.display()
     ));
-    let view = TopicView::new(&[&target, &compacted, &transactional])?;
+    let acks_one_targets = if deck == Deck::Outages {
+        acks_one::create(&cluster)?
+    } else {
+        Vec::new()
+    };
+    let mut acks_one_writes = Vec::new();
+    let targets = [&target, &compacted, &transactional]
+        .into_iter()
+        .chain(&acks_one_targets);
+    let view = TopicView::new(&targets.collect::<Vec<_>>())?;
     let compacted_view = TopicView::new(&[&compacted])?;
     let addresses = addresses(&target)?;
     let mut happened = Happened::default();
@@ -152,6 +166,10 @@ pub(crate) fn run(
             clients
                 .push(scope.spawn(move || transactions::epochs::run(target, seed ^ number, recorder, stop)));
         }
+        let writers = acks_one_targets
+            .iter()
+            .map(|target| scope.spawn(|| acks_one::run(target, &stop_writing)));
+        let writers: Vec<_> = writers.collect();
         let mut readers = Vec::new();
         for number in 101..103 {
             let (target, stop) = (&target, &stop_reading);
@@ -192,6 +210,7 @@ pub(crate) fn run(
                 .map_err(|_| anyhow!("the one who moves replicas panicked"))??;
         }
         stop_reading.store(true, Ordering::Relaxed);
+        acks_one_writes.extend(writers.into_iter().map(std::thread::ScopedJoinHandle::join));
         let read = join(readers);
         stop_watching.store(true, Ordering::Relaxed);
         happened.watched = watcher.join().map_err(|_| anyhow!("the watcher panicked"))?;
@@ -207,6 +226,17 @@ pub(crate) fn run(
         match evict_everything(&mut cluster, [&target, &transactional, &compacted]) {
             Ok(bytes) => happened.remote_bytes = bytes,
             Err(error) => happened.failures.push(format!("after the last write: {error:#}")),
+        }
+    }
+    for (target, writes) in acks_one_targets.iter().zip(acks_one_writes) {
+        let writes = writes.map_err(|_| anyhow!("a client panicked"))??;
+        let (required, lost) = acks_one::check(&cluster, target, &writes, happened.done.last_power_failure)?;
+        happened.acks_one_checked += required;
+        if lost > 0 {
+            happened.failures.push(format!(
+                "{} lacks {lost} of {required} records whose leader did not fail",
+                target.topic
+            ));
         }
     }
     let ends = reader::read_everything::<OfValues>(&target, recorder, READ)?;
@@ -237,6 +267,12 @@ pub(crate) fn run(
         ));
     }
     happened.failures.extend(cluster.fallen()?);
+    // An operator's mistakes may need an operator.
+    if deck != Deck::Operator {
+        let alarms = alarms::remaining(&cluster);
+        happened.alarms = Some(alarms.len());
+        happened.failures.extend(alarms);
+    }
     // Checks that the controllers can read back what they have written.
     if let Err(error) = cluster.restart_controllers() {
         happened.failures.push(format!("after all was over: {error:#}"));
@@ -292,6 +328,10 @@ fn cluster_config(binary: &Path, dir: &Path, game: Game) -> ClusterConfig {
     if deck == Deck::Slow {
         // A clock is wrong for only a few seconds, so retention must run often.
         settings.push(("log.retention.check.interval.ms", "500".to_owned()));
+    }
+    if deck == Deck::Outages {
+        // As in Kafka, a preferred leader election can lose the last `acks=1` records.
+        settings.push(("auto.leader.rebalance.enable", "false".to_owned()));
     }
     let mut replicas = shape.brokers;
     if deck == Deck::Healing {

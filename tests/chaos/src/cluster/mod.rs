@@ -220,6 +220,11 @@ impl Cluster {
         )?)?)
     }
 
+    /// Fails with the report unless `ottla doctor` finds no problem.
+    pub(crate) fn doctor(&self) -> anyhow::Result<()> {
+        ottla(&self.binary, &["doctor", "--bootstrap-server", &self.bootstrap]).map(drop)
+    }
+
     /// Retries a command that creates a topic until it succeeds. On a busy machine a broker may be fenced for a while,
     /// and during a controller election the outcome of a request is unknown.
     fn ottla_in_time(&self, arguments: &[&str]) -> anyhow::Result<()> {
@@ -379,8 +384,9 @@ fn ottla(binary: &Path, arguments: &[&str]) -> anyhow::Result<String> {
         .with_context(|| format!("cannot run {}", binary.display()))?;
     ensure!(
         output.status.success(),
-        "ottla {} failed: {}",
+        "ottla {} failed: {}{}",
         arguments.join(" "),
+        String::from_utf8_lossy(&output.stdout),
         String::from_utf8_lossy(&output.stderr).trim()
     );
     String::from_utf8(output.stdout).context("ottla printed something that is no text")

@@ -3,6 +3,7 @@
 use std::{
     fs::{self, File, OpenOptions},
     net::{Ipv4Addr, SocketAddr},
+    ops::RangeInclusive,
     path::{Path, PathBuf},
     process::{Child, Command, ExitStatus, Stdio},
     sync::{
@@ -26,6 +27,8 @@ use super::{
 const LOOK: Duration = Duration::from_millis(50);
 /// The timeout for a clean shutdown, whatever the cluster is doing.
 const ORDERLY_END: Duration = Duration::from_secs(180);
+/// How long a resumed broker may still act as a leader that has been replaced.
+const NOTICES_FENCING: Duration = Duration::from_secs(3);
 
 /// The prefix of the error message that a node prints when it cannot start.
 const REJECTION: &str = "ottla: ";
@@ -72,6 +75,8 @@ pub(crate) struct Node {
     slow_disk: Option<SlowDisk>,
     /// The number of system calls delayed so far.
     pub(crate) late_calls: usize,
+    /// The periods in which the node was being killed, stopped or paused.
+    pub(crate) failures: Vec<RangeInclusive<Instant>>,
 }
 
 impl Node {
@@ -105,6 +110,7 @@ impl Node {
             is_lost: false,
             slow_disk: None,
             late_calls: 0,
+            failures: Vec::new(),
         };
         node.configure()?;
         Ok(node)
@@ -178,6 +184,7 @@ impl Node {
         let Some(mut child) = self.child.take() else {
             return Ok(());
         };
+        self.begin_failure();
         child
             .kill()
             .with_context(|| format!("cannot kill {}", self.name))?;
@@ -213,7 +220,19 @@ impl Node {
         Ok(())
     }
 
-    fn has_ended(&self, pid: u32) {
+    fn begin_failure(&mut self) {
+        let now = Instant::now();
+        self.failures.push(now..=now);
+    }
+
+    fn extend_failure(&mut self, until: Instant) {
+        if let Some(last) = self.failures.last_mut() {
+            *last = *last.start()..=until;
+        }
+    }
+
+    fn has_ended(&mut self, pid: u32) {
+        self.extend_failure(Instant::now());
         self.process.store(0, Ordering::Relaxed);
         if self.clock.is_some() {
             Clock::clean_up_after(pid);
@@ -242,6 +261,7 @@ impl Node {
         while self.child.as_ref().is_some_and(|child| !handles_sigterm(child)) && Instant::now() < deadline {
             std::thread::sleep(LOOK);
         }
+        self.begin_failure();
         self.signal(Signal::TERM)?;
         while self.child.is_some() {
             if let Some(status) = self.ended()? {
@@ -261,6 +281,7 @@ impl Node {
     }
 
     pub(crate) fn pause(&mut self) -> anyhow::Result<()> {
+        self.begin_failure();
         self.signal(Signal::STOP)?;
         self.paused = self.child.is_some();
         Ok(())
@@ -268,6 +289,7 @@ impl Node {
 
     pub(crate) fn resume(&mut self) -> anyhow::Result<()> {
         self.paused = false;
+        self.extend_failure(Instant::now() + NOTICES_FENCING);
         self.signal(Signal::CONT)
     }
 

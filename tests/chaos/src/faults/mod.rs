@@ -3,6 +3,7 @@
 mod hinder;
 mod operations;
 mod operator;
+mod power;
 mod voters;
 
 use std::{
@@ -12,6 +13,7 @@ use std::{
 
 use crate::{
     cluster::{Cluster, Node},
+    random::Random,
     recorder::Recorder,
     schedule::{End, Fault, Kill, Victim},
     topic::TopicView,
@@ -40,6 +42,8 @@ pub(crate) struct Done {
     pub(crate) rejected_starts: usize,
     /// The age of the most outdated disk that came back.
     pub(crate) oldest_disk: Duration,
+    /// When the last power failure ended all its processes.
+    pub(crate) last_power_failure: Option<Instant>,
 }
 
 impl<'a> Injector<'a> {
@@ -89,6 +93,25 @@ impl<'a> Injector<'a> {
                 killed,
                 for_ms,
             } => self.pause_and_kill(cluster, *paused, *killed, *for_ms)?,
+            Fault::Outage {
+                failures,
+                returns,
+                loses_power,
+            } => {
+                for &(after_ms, victim) in failures {
+                    wait(after_ms);
+                    let node = node(cluster, victim);
+                    node.kill()?;
+                    for disk in node.disks.iter().filter(|_| *loses_power) {
+                        power::lose_page_cache(disk, &mut Random::new(after_ms))?;
+                        self.done.last_power_failure = Some(Instant::now());
+                    }
+                }
+                for &(after_ms, victim) in returns {
+                    wait(after_ms);
+                    node(cluster, victim).start()?;
+                }
+            }
             Fault::Wipe { broker, down_ms } => {
                 for victim in self.resolve(cluster, [broker]) {
                     node(cluster, victim).kill()?;

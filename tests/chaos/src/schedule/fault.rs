@@ -37,6 +37,13 @@ pub(crate) enum Fault {
         killed: Victim,
         for_ms: u64,
     },
+    /// Kills nodes one after another, and then starts them one after another. Each step follows its delay.
+    Outage {
+        failures: Vec<(u64, Victim)>,
+        returns: Vec<(u64, Victim)>,
+        /// The machines reboot, and lose the unsynced records of topics that acknowledge them.
+        loses_power: bool,
+    },
     /// Kills a broker and restarts it without its data directory.
     Wipe { broker: Victim, down_ms: u64 },
     /// Shuts down cleanly and restarts one node after the other.
@@ -202,6 +209,10 @@ impl Fault {
             Self::Kill { .. } => "kill",
             Self::Pause { .. } => "pause",
             Self::PauseAndKill { .. } => "pause-and-kill",
+            Self::Outage {
+                loses_power: false, ..
+            } => "crash",
+            Self::Outage { .. } => "power-failure",
             Self::Wipe { .. } => "wipe",
             Self::RollingRestart { .. } => "rolling-restart",
             Self::Hinder { killed: None, .. } => "hinder",
@@ -349,6 +360,18 @@ impl fmt::Display for Fault {
                 killed,
                 for_ms,
             } => write!(f, "pause {paused} for {for_ms} ms and kill -9 {killed} meanwhile"),
+            Self::Outage {
+                failures, returns, ..
+            } => {
+                let in_order = |steps: &[(u64, Victim)]| list(steps.iter().map(|(_, victim)| victim));
+                write!(
+                    f,
+                    "{} of {}; back in the order {}",
+                    self.kind(),
+                    in_order(failures),
+                    in_order(returns)
+                )
+            }
             Self::Wipe { broker, down_ms } => {
                 write!(f, "kill -9 and wipe {broker}, back after {down_ms} ms")
             }

@@ -6,6 +6,7 @@
 mod fault;
 pub(crate) mod healing;
 mod operator;
+mod outages;
 mod slow;
 #[cfg(test)]
 mod tests;
@@ -49,6 +50,8 @@ pub(crate) enum Deck {
     Healing,
     /// The usual faults, on tiered topics whose store fails, stalls and loses responses.
     Tiered,
+    /// Crashes and power failures of several nodes, with `acks=1` writes and a topic that does not sync.
+    Outages,
 }
 
 /// A fault and the quiet period before it.
@@ -64,6 +67,7 @@ enum Card {
     Slow(slow::Card),
     Operator(operator::Card),
     Healing(healing::Card),
+    Outages(outages::Card),
     ReplaceController,
 }
 
@@ -79,6 +83,7 @@ impl Deck {
                 usual.chain([Card::ReplaceController; REPLACEMENTS]).collect()
             }
             Self::Healing => healing::DECK.map(Card::Healing).to_vec(),
+            Self::Outages => outages::DECK.map(Card::Outages).to_vec(),
             Self::Slow => slow::DECK.map(Card::Slow).to_vec(),
             Self::Operator => operator::DECK.map(Card::Operator).to_vec(),
         }
@@ -87,9 +92,13 @@ impl Deck {
     /// The cards that are played before the first deal.
     fn opening(self) -> Vec<Card> {
         match self {
-            Self::Usual | Self::Slow | Self::Moving | Self::Voters | Self::Healing | Self::Tiered => {
-                Vec::new()
-            }
+            Self::Usual
+            | Self::Slow
+            | Self::Moving
+            | Self::Voters
+            | Self::Healing
+            | Self::Tiered
+            | Self::Outages => Vec::new(),
             Self::Operator => operator::OPENING.map(Card::Operator).to_vec(),
         }
     }
@@ -122,10 +131,12 @@ impl Schedule {
             // Leaves time for records to be written before the backup.
             Deck::Operator if card == Card::Operator(operator::Card::Copy) => random.between(1000, 2000),
             // Sometimes the next fault comes before the cluster has recovered from the last one.
-            Deck::Usual | Deck::Moving | Deck::Voters | Deck::Tiered if random.one_in(3) => {
+            Deck::Usual | Deck::Moving | Deck::Voters | Deck::Tiered | Deck::Outages if random.one_in(3) => {
                 random.between(0, 300)
             }
-            Deck::Usual | Deck::Moving | Deck::Voters | Deck::Tiered => random.between(500, 4000),
+            Deck::Usual | Deck::Moving | Deck::Voters | Deck::Tiered | Deck::Outages => {
+                random.between(500, 4000)
+            }
             // Leaves time for records to be written, so that there is data to move.
             Deck::Healing => random.between(1000, 2000),
             // These faults take long enough by themselves.
@@ -155,6 +166,7 @@ impl Iterator for Schedule {
             Card::Slow(card) => slow::play(card, dealer),
             Card::Operator(card) => operator::play(card, dealer),
             Card::Healing(card) => healing::play(card, dealer),
+            Card::Outages(card) => outages::play(card, dealer),
             Card::ReplaceController => dealer.replacement(),
         };
         Some(Episode { quiet_ms, fault })

@@ -7,7 +7,7 @@ const SHAPE: Shape = Shape {
     disks: 2,
     session_timeout: Duration::from_secs(3),
 };
-const DECKS: [Deck; 7] = [
+const DECKS: [Deck; 8] = [
     Deck::Usual,
     Deck::Slow,
     Deck::Operator,
@@ -15,6 +15,7 @@ const DECKS: [Deck; 7] = [
     Deck::Voters,
     Deck::Healing,
     Deck::Tiered,
+    Deck::Outages,
 ];
 
 fn first(deck: Deck, seed: u64, count: usize) -> Vec<Episode> {
@@ -69,6 +70,7 @@ fn every_fault_kind_occurs_in_every_cycle() {
     for seed in 0..50 {
         assert_eq!(kinds(Deck::Usual, seed).len(), 5, "seed {seed}");
         assert_eq!(kinds(Deck::Operator, seed).len(), 10, "seed {seed}");
+        assert_eq!(kinds(Deck::Outages, seed).len(), 5, "seed {seed}");
         assert_eq!(kinds(Deck::Voters, seed).len(), 6, "seed {seed}");
     }
     let slow = (0..50).flat_map(|seed| kinds(Deck::Slow, seed));
