@@ -80,6 +80,7 @@ export interface MirrorCopyState {
   keysUnchecked: boolean;
   emptyEnd?: MirrorLogEnd;
   resumedUnchecked: boolean;
+  firstCopy: boolean;
 }
 
 export interface MirrorLogEnd {
@@ -658,6 +659,7 @@ export interface UndeleteTopicRequest {
 
 export interface UndeleteTopicResponse {
   incompletePartitions: number[];
+  addedAcls: AdminAcl[];
 }
 
 export interface PurgeDeletedTopicRequest {
@@ -1496,6 +1498,15 @@ export interface DescribeTieringResponse {
   pendingPurges: number;
   unavailable: string[];
   allowsMirrors: boolean;
+  conflicts: TierConflict[];
+}
+
+export interface TierConflict {
+  topic: string;
+  partition: number;
+  storedEndOffset?: string;
+  divergingOffset: string;
+  logEndOffset: string;
 }
 
 export interface TieringBroker {
@@ -1506,6 +1517,8 @@ export interface TieringBroker {
   damagedObject: string;
   ownershipDoubt: string;
   staleBackup: string;
+  isSuperseded?: boolean;
+  awaitingClaimBytes: string;
 }
 
 export interface TieredTopicStatus {
@@ -1522,6 +1535,7 @@ export interface TierUsage {
   uploadLagMs: string;
   overdueMs: string;
   error: string;
+  awaitingClaimBytes: string;
 }
 
 export interface TieredPartitionStatus {
@@ -1546,6 +1560,9 @@ export interface TierBackup {
   isThisCluster: boolean;
   topics: TierBackupTopic[];
   error: string;
+  lastWriteMs: string;
+  restoredFrom: string[];
+  isDrill: boolean;
 }
 
 export interface TierBackupTopic {
@@ -1555,6 +1572,7 @@ export interface TierBackupTopic {
   deleted: boolean;
   id: string;
   lost: boolean;
+  continuedIn: string[];
 }
 
 export interface RestoreTopicRequest {
@@ -1568,6 +1586,7 @@ export interface RestoreTopicRequest {
   cut: string;
   latest: boolean;
   onlyOnce: boolean;
+  ignoreNewerUploads: boolean;
 }
 
 export interface RestoreTopicResponse {
@@ -1612,10 +1631,13 @@ export interface RestoreGroupOffsetsResponse {
 export interface AdoptTieredObjectsRequest {
   topic: string;
   abandonOtherRestores: boolean;
+  moreTopics: string[];
+  ignoreNewerUploads: boolean;
 }
 
 export interface AdoptTieredObjectsResponse {
   stoppedRestores: string[];
+  moreTopics: number;
 }
 
 export type ClusterStatePart = "CLUSTER_STATE_PART_UNSPECIFIED" | "CLUSTER_STATE_PART_SETTINGS" | "CLUSTER_STATE_PART_USERS" | "CLUSTER_STATE_PART_SCHEMAS";
@@ -1653,6 +1675,7 @@ export interface VerifyTierBackupResponse {
   cutMs: string;
   aliveMs: string;
   omitted: string[];
+  accessRulesError: string;
 }
 
 export type TierClaimMode = "TIER_CLAIM_MODE_UNSPECIFIED" | "TIER_CLAIM_MODE_KEEP_UPLOADS" | "TIER_CLAIM_MODE_DISCARD_UPLOADS" | "TIER_CLAIM_MODE_REPLACE_STORE";

@@ -70,9 +70,10 @@ export function DeletedTopics({ filter }: { filter: string }) {
 }
 
 async function restore({ name, topicId, nameInUse }: DeletedTopicSummary): Promise<void> {
-  await call("UndeleteTopic", { topicId, replace: nameInUse }, { timeoutMs: 90_000 });
+  const { addedAcls } = await call("UndeleteTopic", { topicId, replace: nameInUse }, { timeoutMs: 90_000 });
   refresh();
-  say(`Restored topic ${name}`);
+  const added = addedAcls?.length ? ", and added ACLs that keep out readers who had no access at its deletion" : "";
+  say(`Restored topic ${name}${added}`);
 }
 
 async function purge({ name, topicId }: DeletedTopicSummary): Promise<void> {

@@ -583,6 +583,7 @@ impl ClusterImage {
             self.acls.insert(&acl)
         };
         if changed {
+            self.undelete.on_acl_changed(&acl);
             Ok(())
         } else {
             let so = if record.removed { "not" } else { "already" };

@@ -227,3 +227,36 @@ fn subjects_have_the_acls_of_their_topics() {
         "{wrong:?}"
     );
 }
+
+#[test]
+fn undelete_does_not_open_a_topic_whose_denial_was_removed() {
+    let cluster = start_cluster();
+    let password = password_file(&cluster, ALICES);
+    for line in [
+        &format!("users set-password alice --password-file {password}"),
+        "topics create pay --partitions 1 --replication-factor 1",
+        "topics create own --partitions 1 --replication-factor 1",
+        "acls add --principal User:alice --operation all --topic *",
+        "acls add --principal User:alice --operation all --topic pay --deny",
+        "topics delete pay own",
+        "acls remove --topic pay",
+    ] {
+        admin(&cluster, line);
+    }
+    let alice = |command: &str| run_as(&cluster, "alice", ALICES, command);
+    let refused = alice("topics undelete pay");
+    assert!(
+        !refused.is_success && refused.text.contains("ask an administrator"),
+        "{refused:?}"
+    );
+    let unchanged = alice("topics undelete own");
+    assert!(unchanged.is_success, "{unchanged:?}");
+
+    let restored = admin(&cluster, "topics undelete pay");
+    assert!(restored.contains("DENY User:alice READ from *"), "{restored}");
+    let explained = admin(
+        &cluster,
+        "acls explain --principal User:alice --operation read --topic pay",
+    );
+    assert!(explained.starts_with("no: "), "{explained}");
+}

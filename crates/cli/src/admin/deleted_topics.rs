@@ -106,6 +106,7 @@ impl DeletedTopicArgs {
         let mut rows = OutputTable::new(["topic", "id"]);
         rows.push([topic.name.into(), topic.topic_id.into()]);
         rows.print(format);
+        super::tier::warn_of_stopped_purges(&mut client).await;
         Ok(ExitCode::SUCCESS)
     }
 }
@@ -122,7 +123,24 @@ impl UndeleteArgs {
             replace: self.replace,
             accept_data_loss: self.accept_data_loss,
         };
-        let incomplete = response_of(client.undelete_topic(request).await)?.incomplete_partitions;
+        let restored = response_of(client.undelete_topic(request).await)?;
+        if !restored.added_acls.is_empty() {
+            eprint_line!(
+                "ottla: the ACLs on {} allow readers who may not have had access when it was deleted. These ACLs were added \
+                 to keep them out; `ottla acls remove` removes them:",
+                topic.name
+            );
+        }
+        for acl in &restored.added_acls {
+            eprint_line!(
+                "  {} {} {} from {}",
+                acl.permission,
+                acl.principal,
+                acl.operation,
+                acl.host
+            );
+        }
+        let incomplete = restored.incomplete_partitions;
         if !incomplete.is_empty() {
             eprint_line!(
                 "ottla: the incomplete partitions may lack records, and groups' offsets may be beyond their ends"
@@ -179,6 +197,7 @@ pub(super) async fn purge_all(
         response_of(client.purge_deleted_topic(PurgeDeletedTopicRequest { topic_id }).await)
             .context("the topics are deleted, but not all are purged; run `ottla topics purge` for those in `ottla topics list --deleted`")?;
     }
+    super::tier::warn_of_stopped_purges(&mut client).await;
     Ok(())
 }
 

@@ -3,14 +3,18 @@
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails here")]
 
 use controller::decisions::{self, PurgeReason};
+use metadata::access::{acl_record, acl_to_wire, remove_acl_record};
 use metadata::{SnapshotReader, mirrors, snapshot_entries};
 use protocol::features::TOPIC_UNDELETE;
 use protocol::grpc::v1::alter_deleted_topic_request::Change;
+use protocol::grpc::v1::metadata_record::Record;
 use protocol::grpc::v1::{
     AlterDeletedTopicRequest, CheckDeletedReplicasResponse, DeletedReplica, DirectorySpace, Heartbeat,
     MirrorLinkSettings, MirrorTopicState, MissedMarkerRecord, PurgeChange, UndeleteChange,
 };
 use protocol::{ClusterId, TopicPartition};
+use security::Principal;
+use security::acl::{AclBinding, NoAclPolicy, Operation, PatternType, Permission, ResourceType};
 
 use crate::cluster::{Cluster, b};
 use crate::tiering::delete;
@@ -268,4 +272,66 @@ fn a_low_disk_loses_its_oldest_deleted_topic_and_a_full_one_all() {
     cluster.disks.full.notify(b(1), directories);
     assert_eq!(expire(&mut cluster, None).len(), 2);
     assert_eq!(cluster.image.undelete.named("elsewhere").count(), 1);
+}
+
+fn read_acl(permission: Permission, principal: &str, pattern_type: PatternType, name: &str) -> AclBinding {
+    AclBinding {
+        resource_type: ResourceType::Topic,
+        pattern_type,
+        resource_name: name.to_owned(),
+        principal: Principal::parse(principal).unwrap(),
+        host: "*".to_owned(),
+        operation: Operation::Read,
+        permission,
+    }
+}
+
+fn against_new_readers(cluster: &Cluster, tp: TopicPartition) -> Vec<AclBinding> {
+    assert_survives_snapshot(cluster);
+    let deleted = &cluster.image.undelete.topics[&tp.topic_id];
+    Vec::from_iter(deleted.acls_against_new_readers(&cluster.image.acls, NoAclPolicy::Reject))
+}
+
+#[test]
+fn a_restoration_denies_those_whom_later_acls_allow() {
+    use PatternType::{Literal, Prefixed};
+    let mut cluster = Cluster::with_brokers(&[1], |_| "");
+    enable(&mut cluster);
+    let tp = cluster.create("pay", &[1], &[]);
+    let denial = read_acl(Permission::Deny, "User:intern", Prefixed, "p");
+    let allowed = ["User:intern", "User:clerk"].map(|user| read_acl(Permission::Allow, user, Literal, "*"));
+    cluster.commit_records(allowed.iter().chain([&denial]).map(acl_record).collect());
+    delete(&mut cluster, "pay");
+    let unrelated = read_acl(Permission::Allow, "User:other", Literal, "p");
+    cluster.commit_records(vec![
+        remove_acl_record(&denial),
+        acl_record(&unrelated),
+        acl_record(&denial),
+    ]);
+    assert_eq!(against_new_readers(&cluster, tp), []);
+
+    let granted = read_acl(Permission::Allow, "User:hire", Literal, "*");
+    cluster.commit_records(vec![remove_acl_record(&denial), acl_record(&granted)]);
+    let expected = ["User:hire", "User:intern"].map(|user| read_acl(Permission::Deny, user, Literal, "pay"));
+    assert_eq!(against_new_readers(&cluster, tp), expected);
+    let with_acls = |change: &mut UndeleteChange| change.acls = expected.iter().map(acl_to_wire).collect();
+    undelete(&mut cluster, tp, &[], with_acls).unwrap_err();
+    assert!(!cluster.image.acls.contains(&expected[0]));
+    undelete(&mut cluster, tp, &[(1, 5)], with_acls).unwrap();
+    assert!(expected.iter().all(|acl| cluster.image.acls.contains(acl)));
+}
+
+#[test]
+fn a_topic_that_an_older_version_deleted_has_no_known_readers() {
+    let mut cluster = Cluster::with_brokers(&[1], |_| "");
+    enable(&mut cluster);
+    let tp = cluster.create("pay", &[1], &[]);
+    let mut deletion = metadata::undelete::retain_record(&cluster.image, tp.topic_id);
+    if let Some(Record::RetainTopic(record)) = &mut deletion.record {
+        record.changed_acls = None;
+    }
+    let [allowed, denied] = [Permission::Allow, Permission::Deny]
+        .map(|permission| read_acl(permission, "User:clerk", PatternType::Literal, "pay"));
+    cluster.commit_records(vec![acl_record(&allowed), deletion]);
+    assert_eq!(against_new_readers(&cluster, tp), [denied]);
 }

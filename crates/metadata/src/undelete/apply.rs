@@ -10,7 +10,7 @@ use protocol::{LeaderEpoch, PartitionIndex, ProducerId, TopicId, TopicPartition}
 
 use super::RestorableTopic;
 use crate::image_apply::{RecordApplyResult, contradiction};
-use crate::{ClusterImage, ConfigResource, records};
+use crate::{ClusterImage, ConfigResource, access, records};
 
 /// The entries of one topic's partitions.
 pub(super) fn of_topic<V: Clone>(map: &OrdMap<TopicPartition, V>, id: TopicId) -> OrdMap<TopicPartition, V> {
@@ -28,7 +28,12 @@ impl ClusterImage {
         };
         let name = topic.name.clone();
         let configs = self.configs.get(&ConfigResource::Topic(name.clone()));
+        let changed_acls = record.changed_acls.as_ref().and_then(|changed| {
+            let acls = changed.acls.iter().map(access::acl_from_wire);
+            acls.collect::<Result<_, _>>().ok()
+        });
         let deleted = RestorableTopic {
+            changed_acls,
             topic,
             deleted_ms: None,
             tiered: self.tiering.topics.get(&id).cloned(),

@@ -2,15 +2,15 @@
 
 use protocol::grpc::v1::metadata_record::Record;
 use protocol::grpc::v1::{
-    MetadataRecord, ReleaseTopicRecord, RetainTopicRecord, RetainedMirrorState, TopicDeletionTimeRecord,
-    UndeleteByDefaultRecord,
+    ChangedAcls, MetadataRecord, ReleaseTopicRecord, RetainTopicRecord, RetainedMirrorState,
+    TopicDeletionTimeRecord, UndeleteByDefaultRecord,
 };
 use protocol::{TopicId, TopicPartition};
 
 use super::apply::of_topic;
 use super::{RestorableTopic, UndeleteImage};
 use crate::records::{self, record};
-use crate::{AssignmentOrigin, ClusterImage, ConfigResource, mirrors, tiering};
+use crate::{AssignmentOrigin, ClusterImage, ConfigResource, access, mirrors, tiering};
 
 /// The record with which a new cluster keeps deleted topics by default.
 pub fn by_default_record() -> MetadataRecord {
@@ -19,12 +19,20 @@ pub fn by_default_record() -> MetadataRecord {
 
 /// The record that deletes a topic of `image` and keeps it restorable.
 pub fn retain_record(image: &ClusterImage, id: TopicId) -> MetadataRecord {
-    retain_with(id, mirror_state(image, id))
+    retain_with(id, mirror_state(image, id), Some(ChangedAcls::default()))
 }
 
-fn retain_with(id: TopicId, mirror: Option<RetainedMirrorState>) -> MetadataRecord {
+fn retain_with(
+    id: TopicId,
+    mirror: Option<RetainedMirrorState>,
+    changed_acls: Option<ChangedAcls>,
+) -> MetadataRecord {
     let topic_id = id.to_vec().into();
-    record(Record::RetainTopic(RetainTopicRecord { topic_id, mirror }))
+    record(Record::RetainTopic(RetainTopicRecord {
+        topic_id,
+        mirror,
+        changed_acls,
+    }))
 }
 
 fn mirror_state(image: &ClusterImage, id: TopicId) -> Option<RetainedMirrorState> {
@@ -103,11 +111,14 @@ impl RestorableTopic {
 
 impl UndeleteImage {
     /// The records that rebuild this state by creating and deleting each topic. They must precede the existing topics,
-    /// which may have the same names.
+    /// which may have the same names, and follow the ACLs, which would count as changes.
     pub(crate) fn snapshot_records(&self) -> impl Iterator<Item = MetadataRecord> + use<> {
         let topics = self.topics.clone().into_iter().flat_map(|(id, deleted)| {
             let mut made = deleted.creation_records();
-            made.push(retain_with(id, deleted.mirror.clone()));
+            let changed_acls = deleted.changed_acls.as_ref().map(|changed| ChangedAcls {
+                acls: changed.iter().map(access::acl_to_wire).collect(),
+            });
+            made.push(retain_with(id, deleted.mirror.clone(), changed_acls));
             made.extend(deleted.deleted_ms.map(|ms| deletion_time_record(id, ms)));
             made
         });

@@ -5,12 +5,14 @@
 
 mod apply;
 mod encode;
+mod readers;
 
 use std::sync::Arc;
 
 use imbl::{OrdMap, OrdSet};
 use protocol::grpc::v1::{MissedMarkerRecord, RetainedMirrorState};
 use protocol::{LeaderEpoch, ProducerId, TopicId, TopicName, TopicPartition};
+use security::acl::AclBinding;
 
 pub use encode::{by_default_record, deletion_time_record, purge_record, restoration_record, retain_record};
 
@@ -46,6 +48,8 @@ pub struct RestorableTopic {
     origins: OrdMap<TopicPartition, AssignmentOrigin>,
     configs: OrdMap<String, String>,
     is_read_only: bool,
+    /// The ACLs on the name that have been added or removed since the deletion, if that is known.
+    changed_acls: Option<OrdSet<AclBinding>>,
 }
 
 impl RestorableTopic {

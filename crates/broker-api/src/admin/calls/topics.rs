@@ -164,10 +164,9 @@ pub(super) async fn undelete_topic(
     request: Request<UndeleteTopicRequest>,
 ) -> Result<Response<UndeleteTopicResponse>, Status> {
     let (service, id) = (admin.service(&request), topic_id(&request.get_ref().topic_id)?);
-    let incomplete_partitions = service.undelete_topic(id, request.get_ref()).await?;
-    Ok(Response::new(UndeleteTopicResponse {
-        incomplete_partitions,
-    }))
+    Ok(Response::new(
+        service.undelete_topic(id, request.get_ref()).await?,
+    ))
 }
 
 pub(super) async fn purge_deleted_topic(

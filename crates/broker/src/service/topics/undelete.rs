@@ -7,15 +7,17 @@ use std::time::Duration;
 
 use futures::{StreamExt, stream};
 use metadata::ClusterImage;
+use metadata::access::{acl_to_wire, to_admin_acl};
 use metadata::configs::undelete_period_ms;
 use metadata::undelete::RestorableTopic;
 use protocol::grpc::v1::alter_deleted_topic_request::Change;
 use protocol::grpc::v1::{
-    AlterDeletedTopicRequest, CheckDeletedReplicasRequest, CheckDeletedReplicasResponse, DeletedReplica,
-    DeletedTopicSummary, ListDeletedTopicsResponse, PurgeChange, UndeleteChange, UndeleteTopicRequest,
+    AlterDeletedTopicRequest, CheckDeletedReplicasRequest, CheckDeletedReplicasResponse, CreateAclsRequest,
+    DeletedReplica, DeletedTopicSummary, ListDeletedTopicsResponse, PurgeChange, UndeleteChange,
+    UndeleteTopicRequest, UndeleteTopicResponse,
 };
 use protocol::{ApiKey, ErrorCode, LeaderEpoch, TopicId};
-use security::acl::Operation;
+use security::acl::{AclBinding, Operation};
 use storage::StrayReason;
 use tokio::time::Instant;
 
@@ -66,6 +68,54 @@ impl CallerScopedBrokerService {
         grant.map_err(denied)
     }
 
+    /// The ACLs without which a restoration would give the topic new readers. Only a caller who may add ACLs gets any.
+    fn authorize_new_readers(
+        &self,
+        grant: AuthorizationGrant,
+        image: &ClusterImage,
+        deleted: &RestorableTopic,
+    ) -> ServiceResult<BTreeSet<AclBinding>> {
+        let Some(authorizer) = self.node(grant).authorizer() else {
+            return Ok(BTreeSet::new());
+        };
+        let acls = deleted.acls_against_new_readers(&image.acls, authorizer.without_acl);
+        if !acls.is_empty() {
+            self.authorize_cluster(Operation::Alter).map_err(|code| {
+                tonic::Status::permission_denied(format!(
+                    "{code}: the ACLs on {} may allow readers that they did not allow when the topic was deleted; ask an \
+                     administrator with Alter on the cluster to restore it",
+                    deleted.topic.name
+                ))
+            })?;
+            self.audit_change("create ACLs", [deleted.topic.name.as_str()]);
+        }
+        Ok(acls)
+    }
+
+    /// Adds those of `acls` that the cluster lacks. An older controller ignores the ACLs in a restoration.
+    async fn add_missing_acls(&self, acls: &BTreeSet<AclBinding>) -> ServiceResult<()> {
+        let image = self.image();
+        let missing = acls.iter().filter(|acl| !image.acls.contains(acl));
+        let request = CreateAclsRequest {
+            acls: missing.map(acl_to_wire).collect(),
+            timeout_ms: APPLY_TIMEOUT_MS,
+            ..CreateAclsRequest::default()
+        };
+        if request.acls.is_empty() {
+            return Ok(());
+        }
+        let results = self
+            .create_acls(request, Instant::now() + CONTROLLER_TIMEOUT)
+            .await?;
+        match results.into_iter().find(|result| result.code != 0) {
+            None => Ok(()),
+            Some(error) => Err(ServiceError::FailedPrecondition(format!(
+                "the topic is restored without the ACLs that keep new readers out, so review its ACLs now: {}",
+                error.message
+            ))),
+        }
+    }
+
     /// The restorable topics that the caller may describe or delete.
     pub fn deleted_topics(&self) -> ListDeletedTopicsResponse {
         let (image, view) = (self.image(), self.view());
@@ -90,13 +140,13 @@ impl CallerScopedBrokerService {
         }
     }
 
-    /// Restores a topic, and returns the partitions that may lack records. It needs Delete as well as Create, because
+    /// Restores a topic for those who could read it when it was deleted. It needs Delete as well as Create, because
     /// many producers may create topics, and they must not undo a deliberate deletion.
     pub async fn undelete_topic(
         &self,
         id: TopicId,
         request: &UndeleteTopicRequest,
-    ) -> ServiceResult<Vec<i32>> {
+    ) -> ServiceResult<UndeleteTopicResponse> {
         self.enforce_mutation_quota(ApiKey::CreateTopics)?;
         let image = self.committed_image().await?;
         let deleted = find(&image, id)?;
@@ -121,6 +171,9 @@ impl CallerScopedBrokerService {
                 }
             }
         }
+        // The ACLs may have changed while the replicas were checked.
+        let image = self.committed_image().await?;
+        let acls = self.authorize_new_readers(grant, &image, find(&image, id)?)?;
         let replaced = self
             .image()
             .topic_ids
@@ -131,10 +184,15 @@ impl CallerScopedBrokerService {
             reports,
             replaced_topic_id: replaced.map(TopicId::to_vec).unwrap_or_default().into(),
             accept_data_loss: request.accept_data_loss,
+            acls: acls.iter().map(acl_to_wire).collect(),
         };
-        let incomplete = self.alter_deleted(grant, id, Change::Undelete(change)).await?;
+        let incomplete_partitions = self.alter_deleted(grant, id, Change::Undelete(change)).await?;
         self.charge_changes(deleted.topic.partitions.len());
-        Ok(incomplete)
+        self.add_missing_acls(&acls).await?;
+        Ok(UndeleteTopicResponse {
+            incomplete_partitions,
+            added_acls: acls.iter().map(to_admin_acl).collect(),
+        })
     }
 
     /// Makes a topic's deletion permanent. It succeeds if the topic is purged already.

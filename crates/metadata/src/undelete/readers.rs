@@ -1,0 +1,244 @@
+//! Keeps a restored topic closed to those who could not read it when it was deleted.
+//!
+//! ACLs belong to the name, and are usually removed after the topic or changed for its next user. A deleted topic records only
+//! which of them have changed, so that ACLs on all topics are not copied with every deletion.
+
+use std::collections::BTreeSet;
+use std::ops::Bound;
+use std::sync::Arc;
+
+use security::Principal;
+use security::acl::{
+    ANY_HOST, ANY_NAME, AclBinding, AclSet, NoAclPolicy, Operation, PatternType, Permission, ResourceType,
+};
+
+use super::{RestorableTopic, UndeleteImage};
+
+/// The maximum number of changed ACLs that a deleted topic records. Beyond it, its earlier ACLs are unknown.
+const MAX_CHANGED_ACLS: usize = 1_000;
+
+fn is_on_all_names(acl: &AclBinding) -> bool {
+    acl.pattern_type == PatternType::Literal && acl.resource_name == ANY_NAME
+}
+
+fn applies_to(acl: &AclBinding, topic: &str) -> bool {
+    acl.resource_type == ResourceType::Topic
+        && match acl.pattern_type {
+            PatternType::Literal => is_on_all_names(acl) || acl.resource_name == topic,
+            PatternType::Prefixed => topic.starts_with(&acl.resource_name),
+        }
+}
+
+impl UndeleteImage {
+    /// Notes that an ACL has been added or removed.
+    pub(crate) fn on_acl_changed(&mut self, acl: &AclBinding) {
+        let first = if is_on_all_names(acl) {
+            ""
+        } else {
+            &acl.resource_name
+        };
+        let named = self
+            .by_name
+            .range::<_, str>((Bound::Included(first), Bound::Unbounded))
+            .take_while(|(name, _)| applies_to(acl, name.as_str()));
+        for id in named.flat_map(|(_, ids)| ids) {
+            let Some(deleted) = self.topics.get_mut(id).map(Arc::make_mut) else {
+                continue;
+            };
+            if let Some(changed) = &mut deleted.changed_acls
+                && changed.remove(acl).is_none()
+            {
+                changed.insert(acl.clone());
+            }
+            deleted
+                .changed_acls
+                .take_if(|changed| changed.len() > MAX_CHANGED_ACLS);
+        }
+    }
+}
+
+impl RestorableTopic {
+    /// The ACLs to add to `acls`, so that only clients who could read the topic at its deletion can read it after a
+    /// restoration. If the earlier ACLs are unknown, nobody could.
+    pub fn acls_against_new_readers(&self, acls: &AclSet, without_acl: NoAclPolicy) -> BTreeSet<AclBinding> {
+        let name = self.topic.name.as_str();
+        let now: BTreeSet<_> = acls.iter().filter(|acl| applies_to(acl, name)).collect();
+        let then = self
+            .changed_acls
+            .as_ref()
+            .map(|changed| &now ^ &changed.iter().cloned().collect());
+        against_new_readers(name, then.as_ref(), &now, without_acl)
+    }
+}
+
+/// The clients that one ACL matches.
+#[derive(Clone, Copy)]
+struct Clients<'a> {
+    principal: &'a str,
+    host: &'a str,
+}
+
+impl Clients<'_> {
+    const ALL: Self = Self {
+        principal: Principal::WILDCARD,
+        host: ANY_HOST,
+    };
+
+    /// Whether one of `rules` matches all these clients. Networks are compared as text, which errs towards a denial.
+    fn are_within(self, rules: &[Self]) -> bool {
+        rules.iter().any(|rule| {
+            [Principal::WILDCARD, self.principal].contains(&rule.principal)
+                && [ANY_HOST, self.host].contains(&rule.host)
+        })
+    }
+
+    fn may_overlap(self, other: Self) -> bool {
+        self.principal == other.principal || [self.principal, other.principal].contains(&Principal::WILDCARD)
+    }
+}
+
+/// The clients that are allowed to read, and those that are denied it.
+fn readers(acls: &BTreeSet<AclBinding>, without_acl: NoAclPolicy) -> [Vec<Clients<'_>>; 2] {
+    if acls.is_empty() && without_acl == NoAclPolicy::Allow {
+        return [vec![Clients::ALL], Vec::new()];
+    }
+    [Permission::Allow, Permission::Deny].map(|permission| {
+        acls.iter()
+            .filter(|acl| {
+                acl.permission == permission && matches!(acl.operation, Operation::Read | Operation::All)
+            })
+            .map(|acl| Clients {
+                principal: acl.principal.as_str(),
+                host: &acl.host,
+            })
+            .collect()
+    })
+}
+
+fn against_new_readers(
+    name: &str,
+    then: Option<&BTreeSet<AclBinding>>,
+    now: &BTreeSet<AclBinding>,
+    without_acl: NoAclPolicy,
+) -> BTreeSet<AclBinding> {
+    let [allowed_then, denied_then] = then.map(|then| readers(then, without_acl)).unwrap_or_default();
+    let [allowed, denied] = readers(now, without_acl);
+    let granted = allowed
+        .iter()
+        .filter(|clients| !clients.are_within(&allowed_then));
+    let released = denied_then
+        .iter()
+        .filter(|clients| allowed.iter().any(|&other| clients.may_overlap(other)));
+    let new_readers: Vec<_> = granted
+        .chain(released)
+        .filter(|clients| !clients.are_within(&denied))
+        .collect();
+    match then {
+        // The name is open to everyone. Its earlier ACLs close it without locking out its earlier readers.
+        Some(then) if now.is_empty() && !new_readers.is_empty() => then
+            .iter()
+            .map(|acl| AclBinding {
+                pattern_type: PatternType::Literal,
+                resource_name: name.to_owned(),
+                ..acl.clone()
+            })
+            .collect(),
+        _ => new_readers
+            .into_iter()
+            .map(|clients| AclBinding {
+                resource_type: ResourceType::Topic,
+                pattern_type: PatternType::Literal,
+                resource_name: name.to_owned(),
+                principal: Principal::parse(clients.principal).expect("an ACL's principal or the wildcard"),
+                host: clients.host.to_owned(),
+                operation: Operation::Read,
+                permission: Permission::Deny,
+            })
+            .collect(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use security::acl::{AclResource, AclSubject, Authorizer};
+
+    use super::*;
+
+    /// Whether each of three users can read from each of two addresses.
+    fn access(acls: &BTreeSet<AclBinding>, without_acl: NoAclPolicy) -> Vec<bool> {
+        let mut set = AclSet::default();
+        for acl in acls {
+            set.insert(acl);
+        }
+        let authorizer = Authorizer {
+            without_acl,
+            ..Authorizer::default()
+        };
+        let topic = AclResource {
+            resource_type: ResourceType::Topic,
+            name: "pay",
+        };
+        let users = ["User:a", "User:b", "User:c"].map(|user| Principal::parse(user).unwrap());
+        let clients = users.iter().flat_map(|principal| {
+            [[10, 0, 0, 1], [192, 0, 2, 1]].map(|address| AclSubject {
+                principal,
+                address: address.into(),
+            })
+        });
+        clients
+            .map(|client| {
+                authorizer
+                    .decide(&set, client, Operation::Read, topic)
+                    .is_allowed()
+            })
+            .collect()
+    }
+
+    #[test]
+    fn no_change_of_the_acls_gives_a_restored_topic_a_new_reader() {
+        use Operation::{All, Read, Write};
+        use PatternType::{Literal, Prefixed};
+        use Permission::{Allow, Deny};
+        let candidates = [
+            (Literal, "pay", "User:a", "*", Read, Allow),
+            (Literal, "*", "User:*", "*", All, Allow),
+            (Prefixed, "p", "User:b", "10.0.0.0/8", All, Allow),
+            (Literal, "pay", "User:b", "*", Write, Allow),
+            (Prefixed, "pa", "User:b", "*", All, Deny),
+            (Literal, "pay", "User:*", "192.0.2.1", Read, Deny),
+        ]
+        .map(
+            |(pattern_type, name, principal, host, operation, permission)| AclBinding {
+                resource_type: ResourceType::Topic,
+                pattern_type,
+                resource_name: name.to_owned(),
+                principal: Principal::parse(principal).unwrap(),
+                host: host.to_owned(),
+                operation,
+                permission,
+            },
+        );
+        let subsets: Vec<BTreeSet<_>> = (0..1 << candidates.len())
+            .map(|bits| {
+                let chosen = (0..).zip(&candidates).filter(|(index, _)| bits >> index & 1 == 1);
+                chosen.map(|(_, acl)| acl.clone()).collect()
+            })
+            .collect();
+        for policy in [NoAclPolicy::Reject, NoAclPolicy::Allow] {
+            for then in subsets.iter().map(Some).chain([None]) {
+                let before = then.map_or_else(|| vec![false; 6], |then| access(then, policy));
+                for now in &subsets {
+                    let added = against_new_readers("pay", then, now, policy);
+                    assert!(then != Some(now) || added.is_empty(), "{now:?}");
+                    let (unprotected, after) = (access(now, policy), access(&(now | &added), policy));
+                    for client in 0..after.len() {
+                        assert!(
+                            !after[client] || before[client] && unprotected[client],
+                            "client {client} with {policy:?}: {then:?} became {now:?}"
+                        );
+                    }
+                }
+            }
+        }
+    }
+}
