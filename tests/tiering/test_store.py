@@ -62,6 +62,21 @@ class LostObjects(TieringTest):
         cluster.wait_for_state("orders", leader=2, isr=[2])
         self.assertIn(b"last copy", cluster.stored_bytes(2, "orders"))
 
+    def test_a_broker_starts_without_its_folder_and_uses_it_once_it_is_back(self):
+        cluster = self.cluster()
+        cluster.create("orders", [1], TIERED)
+        cluster.write("orders", b"before")
+        cluster.kill(*cluster.nodes)
+        self.store.rename(self.folder / "away")
+        self.store.touch()
+        cluster.resume()
+        cluster.wait_for_problem("cannot create the folder")
+        cluster.write("orders", b"meanwhile", until=None)
+        link = self.folder / "link"
+        link.symlink_to(self.folder / "away")
+        link.replace(self.store)
+        cluster.wait_for_column("orders", "tiered_end")
+
     def test_damaged_backups_of_an_idle_cluster_are_written_again(self):
         cluster = self.cluster({"ottla.tier.delete.delay.ms": 100})
         cluster.create("orders", [1], TIERED)

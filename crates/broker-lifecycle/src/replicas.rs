@@ -55,7 +55,7 @@ impl ReplicationComponents {
             leaders = leaders.with_follower_fetching();
         }
         Ok(Self {
-            tiering: start_tiering(base, logs, &manager).await?,
+            tiering: start_tiering(base, logs, &manager)?,
             manager,
             fetchers,
             leaders,
@@ -64,7 +64,7 @@ impl ReplicationComponents {
     }
 }
 
-async fn start_tiering(
+fn start_tiering(
     base: &CoreBrokerComponents,
     logs: &Arc<LogManager>,
     replicas: &Arc<ReplicaManager>,
@@ -84,7 +84,7 @@ async fn start_tiering(
         controller: Arc::new(channel),
         clock: Arc::new(base.clock.clone()),
     };
-    let tiering = TieredStorage::start(parts, base.stop.child_token()).await?;
+    let tiering = TieredStorage::start(parts, base.stop.child_token())?;
     let peers = PeerConnections::new(Arc::clone(&base.identity), base.images.clone());
     replicas.set_tiered_storage(Arc::new(RelayTierPeers(peers)), tiering.reader());
     Ok(tiering)

@@ -1,7 +1,7 @@
 //! Starts and connects a broker's tiered storage.
 
 use std::collections::{BTreeMap, HashMap};
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Once};
 use std::time::Duration;
 
@@ -26,7 +26,7 @@ use crate::context::{CommitError, ObjectSizes, RemoteStore, TaskError, TierConte
 use crate::housekeeping::{Purger, StoreCheck, owned_clusters, unknown_directories};
 use crate::ownership::{Renewal, housekeeper, identify_disk, watch_sources};
 use crate::scheduler::{Scheduler, TrackedPartition};
-use crate::store::{StoreClient, StoreSettings, StoreSettingsError};
+use crate::store::{StoreClient, StoreSettings};
 use crate::{backup, format};
 
 /// The nice value of the store's threads. Checksums, signatures and TLS for cold data yield to producers.
@@ -66,9 +66,6 @@ impl std::fmt::Debug for TieredStorageDependencies {
 /// Why tiered storage cannot start.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
-    /// The configuration is invalid.
-    #[error(transparent)]
-    Settings(#[from] StoreSettingsError),
     /// The threads cannot be started.
     #[error("cannot start the threads of tiered storage: {0}")]
     Threads(#[from] std::io::Error),
@@ -101,6 +98,8 @@ pub struct TieredStorage {
     /// The last error of each task that does not belong to a partition, while it fails.
     pub(crate) task_errors: Mutex<BTreeMap<&'static str, String>>,
     pub(crate) unknown_directories: Mutex<Vec<String>>,
+    /// The size of the deleted topics that are not purged because the store's owner is in doubt.
+    pub(crate) unpurged_bytes: AtomicU64,
     pub(crate) metrics_described: Once,
 }
 
@@ -131,10 +130,7 @@ fn start_runtime() -> std::io::Result<Runtime> {
 impl TieredStorage {
     /// Starts the background tasks, which run until `stop` is cancelled. It sends no request, so an unavailable store
     /// does not delay a broker's startup.
-    pub async fn start(
-        parts: TieredStorageDependencies,
-        stop: CancellationToken,
-    ) -> Result<Arc<Self>, StartError> {
+    pub fn start(parts: TieredStorageDependencies, stop: CancellationToken) -> Result<Arc<Self>, StartError> {
         let (foreground, settings) = (Handle::current(), parts.store);
         let url = settings
             .as_ref()
@@ -149,9 +145,7 @@ impl TieredStorage {
                 stop.cancelled().await;
                 drop(runtime);
             });
-            let handle = background.clone();
-            let client = tokio::task::spawn_blocking(move || StoreClient::open(&settings, handle));
-            let client = client.await.map_err(std::io::Error::other)??;
+            let client = StoreClient::new(&settings, background.clone());
             let cache_bytes = parts
                 .node
                 .value_or_default(node_keys::OTTLA_TIER_CACHE_BYTES.name);
@@ -181,6 +175,7 @@ impl TieredStorage {
             store_failed: Notify::new(),
             task_errors: Mutex::default(),
             unknown_directories: Mutex::default(),
+            unpurged_bytes: AtomicU64::new(0),
             metrics_described: Once::new(),
         });
         let this = || Arc::clone(&storage);
@@ -298,7 +293,9 @@ impl TieredStorage {
         let mut errors = self.task_errors.lock();
         match &result {
             // The check of the store reports that.
-            Ok(()) | Err(TaskError::NoStore(_) | TaskError::OwnershipInDoubt) => drop(errors.remove(task)),
+            Ok(()) | Err(TaskError::NoStore(_) | TaskError::OwnershipInDoubt | TaskError::AwaitsOriginal) => {
+                errors.remove(task);
+            }
             Err(error) => {
                 if errors.insert(task, format!("cannot {task}: {error}")).is_none() {
                     tracing::warn!(%error, "cannot {task}; will retry");
@@ -465,6 +462,10 @@ impl TieredStorage {
                 continue;
             };
             let mut result = purger.run(&self.context, settings.delete_delay).await;
+            // The check of the store reports a failure.
+            if let Ok(bytes) = purger.count_unpurged(&self.context).await {
+                self.unpurged_bytes.store(bytes, Ordering::Relaxed);
+            }
             // An adoption can leave directories that no cluster will purge.
             if std::mem::replace(&mut clusters, owned_clusters(&self.context.controller.image())) != clusters
             {

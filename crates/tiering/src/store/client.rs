@@ -9,16 +9,15 @@ use futures::{FutureExt, StreamExt, TryStreamExt};
 use object_store::local::LocalFileSystem;
 use object_store::path::Path;
 use object_store::{Error, MultipartUpload, ObjectStore, ObjectStoreExt};
-use parking_lot::Mutex;
 use tokio::runtime::Handle;
+use tokio::sync::Mutex;
+use tokio::time::Instant;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::cloud::{CloudConnector, with_cause};
+use super::rate_limit::has_rate_limit_code;
 use super::settings::StoreLocation;
-use super::{
-    Bucket, ListedObject, PartUpload, StoreError, StoreErrorKind, StoreFuture, StoreSettings,
-    StoreSettingsError,
-};
+use super::{Bucket, ListedObject, PartUpload, StoreError, StoreErrorKind, StoreFuture, StoreSettings};
 use crate::metric_names;
 
 /// The time for a read including its retries, plus a second for each MiB. A consumer is waiting for most reads.
@@ -27,15 +26,40 @@ const READ_TIMEOUT: Duration = Duration::from_secs(8);
 const WRITE_TIMEOUT: Duration = Duration::from_secs(120);
 /// The time for a listing or a bulk deletion, which may take many requests.
 const BULK_TIMEOUT: Duration = Duration::from_secs(900);
+/// Marks the error of a store that could not be opened.
+const UNOPENED: &str = "unopened";
 
 /// A client for the configured store. Clones share its connections.
 #[derive(Clone)]
 pub(crate) struct StoreClient {
-    store: Arc<Mutex<Arc<dyn ObjectStore>>>,
-    /// `None` for a folder.
-    connector: Option<Arc<CloudConnector>>,
+    /// `None` until the store has been opened. The lock is held while it is opened.
+    store: Arc<Mutex<Option<Arc<dyn ObjectStore>>>>,
+    connector: Connector,
     url: Arc<str>,
     runtime: Handle,
+}
+
+#[derive(Clone)]
+enum Connector {
+    Folder(Arc<std::path::Path>),
+    Cloud(Arc<CloudConnector>),
+}
+
+impl Connector {
+    /// Creates the folder, or builds a client for the bucket unless it would equal the last one. Blocks on the disk.
+    fn connect(&self) -> Result<Option<Arc<dyn ObjectStore>>, String> {
+        match self {
+            Self::Folder(path) => {
+                std::fs::create_dir_all(path)
+                    .map_err(|error| format!("cannot create the folder: {error}"))?;
+                let folder = LocalFileSystem::new_with_prefix(path).map_err(|error| error.to_string())?;
+                Ok(Some(Arc::new(
+                    folder.with_fsync(true).with_automatic_cleanup(true),
+                )))
+            }
+            Self::Cloud(cloud) => cloud.connect_if_changed(),
+        }
+    }
 }
 
 /// The library's own output would include the credentials.
@@ -48,37 +72,59 @@ impl std::fmt::Debug for StoreClient {
 }
 
 impl StoreClient {
-    /// Creates the client, and the folder if the store is one. It sends no request. Blocks on the disk.
-    pub(crate) fn open(settings: &StoreSettings, runtime: Handle) -> Result<Self, StoreSettingsError> {
-        let failed = |error: &dyn std::fmt::Display| {
-            StoreSettingsError(format!("cannot use ottla.tier.url={}: {error}", settings.url))
-        };
-        let mut connector = None;
-        let store: Arc<dyn ObjectStore> = match &settings.location {
-            StoreLocation::Folder(path) => {
-                std::fs::create_dir_all(path).map_err(|error| failed(&error))?;
-                let folder = LocalFileSystem::new_with_prefix(path).map_err(|error| failed(&error))?;
-                Arc::new(folder.with_fsync(true).with_automatic_cleanup(true))
-            }
-            StoreLocation::Cloud(cloud) => {
-                let built = connector
-                    .insert(Arc::new(CloudConnector::new(Arc::clone(cloud))))
-                    .connect_if_changed();
-                built
-                    .map_err(|error| failed(&error))?
-                    .expect("a new connector has built no client")
-            }
-        };
-        Ok(Self {
-            store: Arc::new(Mutex::new(store)),
-            connector,
+    /// Creates the client. The first operation opens the store, so that a missing mount or credentials file is an outage like
+    /// any other.
+    pub(crate) fn new(settings: &StoreSettings, runtime: Handle) -> Self {
+        Self {
+            store: Arc::default(),
+            connector: match &settings.location {
+                StoreLocation::Folder(path) => Connector::Folder(path.as_path().into()),
+                StoreLocation::Cloud(cloud) => {
+                    Connector::Cloud(Arc::new(CloudConnector::new(Arc::clone(cloud))))
+                }
+            },
             url: settings.url.as_str().into(),
             runtime,
-        })
+        }
     }
 
-    fn current(&self) -> Arc<dyn ObjectStore> {
-        Arc::clone(&self.store.lock())
+    /// Returns the open store. It opens the store if necessary, and with `reload` if its inputs have changed.
+    async fn open(&self, reload: bool) -> Result<Arc<dyn ObjectStore>, String> {
+        let mut store = Arc::clone(&self.store).lock_owned().await;
+        if let Some(store) = store.as_ref().filter(|_| !reload) {
+            return Ok(Arc::clone(store));
+        }
+        let connector = self.connector.clone();
+        // The task keeps the lock if the caller gives up, so a mount that hangs takes only one thread.
+        let task = self.runtime.spawn_blocking(move || {
+            if let Some(opened) = connector.connect()?
+                && store.replace(opened).is_some()
+            {
+                tracing::info!(
+                    "reconnected to the object store with changed credentials, certificates or request options"
+                );
+            }
+            Ok(Arc::clone(store.as_ref().expect("the first connection builds a client")))
+        });
+        task.await.unwrap_or_else(|error| Err(error.to_string()))
+    }
+
+    /// Like [`Self::run`], for a request that needs the open store.
+    fn run_on_store<T: Send + 'static, F: Future<Output = Result<T, Error>> + Send + 'static>(
+        &self,
+        operation: &'static str,
+        key: &str,
+        timeout: Duration,
+        request: impl FnOnce(Arc<dyn ObjectStore>) -> F + Send + 'static,
+    ) -> StoreFuture<T> {
+        let client = self.clone();
+        self.run(operation, key, timeout, async move {
+            let store = client.open(false).await.map_err(|why| Error::Generic {
+                store: UNOPENED,
+                source: why.into(),
+            })?;
+            request(store).await
+        })
     }
 
     /// Starts an operation on the store's runtime. Dropping the result cancels it.
@@ -89,22 +135,35 @@ impl StoreClient {
         timeout: Duration,
         request: impl Future<Output = Result<T, Error>> + Send + 'static,
     ) -> StoreFuture<T> {
-        let (object, connector) = (format!("{}/{key}", self.url), self.connector.clone());
+        let (object, started) = (format!("{}/{key}", self.url), Instant::now());
+        let cloud = match &self.connector {
+            Connector::Cloud(cloud) => Some(Arc::clone(cloud)),
+            Connector::Folder(_) => None,
+        };
         let task = self
             .runtime
             .spawn(async move { tokio::time::timeout(timeout, request).await });
         let result = AbortOnDropHandle::new(task).map(move |result| {
+            let was_limited = || {
+                cloud
+                    .as_ref()
+                    .is_some_and(|cloud| cloud.rate_limits.was_limited_since(started))
+            };
             let (kind, cause) = match result {
                 Ok(Ok(Ok(value))) => return Ok(value),
                 Ok(Ok(Err(error))) => classify(&error, operation == "read"),
+                Ok(Err(_elapsed)) if was_limited() => (
+                    StoreErrorKind::RateLimited,
+                    format!("the request was not accepted within {} s", timeout.as_secs()),
+                ),
                 Ok(Err(_elapsed)) => (
                     StoreErrorKind::Unavailable,
                     format!("no response within {} s", timeout.as_secs()),
                 ),
                 Err(error) => (StoreErrorKind::Unavailable, error.to_string()),
             };
-            if let Some(connector) = connector {
-                connector.learn(operation, &cause);
+            if let Some(cloud) = cloud {
+                cloud.learn(operation, &cause);
             }
             if kind != StoreErrorKind::Missing {
                 metrics::counter!(metric_names::STORE_ERRORS, "operation" => operation).increment(1);
@@ -117,6 +176,13 @@ impl StoreClient {
 
 /// Returns an error's class and its cause. Listings and bulk deletions report every HTTP status as a generic error.
 fn classify(error: &Error, is_read: bool) -> (StoreErrorKind, String) {
+    if let Error::Generic {
+        store: UNOPENED,
+        source,
+    } = error
+    {
+        return (StoreErrorKind::Unavailable, source.to_string());
+    }
     let text = with_cause(error);
     let mentions = |words: &[&str]| words.iter().any(|word| text.contains(word));
     if mentions(&["NoSuchBucket", "ContainerNotFound"]) {
@@ -154,6 +220,9 @@ fn classify(error: &Error, is_read: bool) -> (StoreErrorKind, String) {
     {
         return (StoreErrorKind::Damaged, "the object is too short".to_owned());
     }
+    if mentions(&["429 Too Many Requests"]) || has_rate_limit_code(&text) {
+        return (StoreErrorKind::RateLimited, text);
+    }
     if mentions(&["invalid peer certificate"]) {
         return (StoreErrorKind::Untrusted, text);
     }
@@ -162,31 +231,23 @@ fn classify(error: &Error, is_read: bool) -> (StoreErrorKind, String) {
 
 impl Bucket for StoreClient {
     fn reload(&self) -> StoreFuture<()> {
-        let Some(connector) = self.connector.clone() else {
-            return std::future::ready(Ok(())).boxed();
-        };
-        let (client, task) = (
-            self.clone(),
-            self.runtime
-                .spawn_blocking(move || connector.connect_if_changed()),
-        );
+        let client = self.clone();
         Box::pin(async move {
-            let built = task.await.unwrap_or_else(|error| Err(error.to_string()));
-            if let Some(store) =
-                built.map_err(|why| StoreError::new(StoreErrorKind::Denied, "use", &client.url, why))?
-            {
-                tracing::info!(
-                    "reconnected to the object store with changed credentials, certificates or request options"
-                );
-                *client.store.lock() = store;
+            if let Connector::Cloud(_) = client.connector {
+                let opened = tokio::time::timeout(READ_TIMEOUT, client.open(true)).await;
+                opened
+                    .unwrap_or_else(|_| {
+                        Err("reading the credentials and certificates takes too long".to_owned())
+                    })
+                    .map_err(|why| StoreError::new(StoreErrorKind::Denied, "use", &client.url, why))?;
             }
             Ok(())
         })
     }
 
     fn put(&self, key: &str, bytes: Bytes) -> StoreFuture<()> {
-        let (store, path) = (self.current(), Path::parse(key));
-        self.run("write", key, WRITE_TIMEOUT, async move {
+        let path = Path::parse(key);
+        self.run_on_store("write", key, WRITE_TIMEOUT, move |store| async move {
             let length = bytes.len() as u64;
             store.put(&path?, bytes.into()).await?;
             metrics::counter!(metric_names::UPLOADED_BYTES).increment(length);
@@ -196,8 +257,8 @@ impl Bucket for StoreClient {
 
     fn begin_upload(&self, key: &str) -> StoreFuture<Box<dyn PartUpload>> {
         let (client, path, owned_key) = (self.clone(), Path::parse(key), key.to_owned());
-        self.run("write", key, WRITE_TIMEOUT, async move {
-            let upload = client.current().put_multipart(&path?).await?;
+        self.run_on_store("write", key, WRITE_TIMEOUT, move |store| async move {
+            let upload = store.put_multipart(&path?).await?;
             let upload: Box<dyn PartUpload> = Box::new(MultipartWrite {
                 client,
                 key: owned_key,
@@ -208,9 +269,9 @@ impl Bucket for StoreClient {
     }
 
     fn get(&self, key: &str, range: Range<u64>) -> StoreFuture<Bytes> {
-        let (store, path) = (self.current(), Path::parse(key));
+        let path = Path::parse(key);
         let timeout = READ_TIMEOUT + Duration::from_secs(range.end.saturating_sub(range.start) >> 20);
-        self.run("read", key, timeout, async move {
+        self.run_on_store("read", key, timeout, move |store| async move {
             let bytes = store.get_range(&path?, range).await?;
             metrics::counter!(metric_names::DOWNLOADED_BYTES).increment(bytes.len() as u64);
             Ok(bytes)
@@ -218,8 +279,8 @@ impl Bucket for StoreClient {
     }
 
     fn list(&self, directory: &str, limit: usize) -> StoreFuture<Vec<ListedObject>> {
-        let (store, path) = (self.current(), Path::parse(directory));
-        self.run("list", directory, BULK_TIMEOUT, async move {
+        let path = Path::parse(directory);
+        self.run_on_store("list", directory, BULK_TIMEOUT, move |store| async move {
             let listed = store
                 .list(Some(&path?))
                 .take(limit)
@@ -233,16 +294,16 @@ impl Bucket for StoreClient {
     }
 
     fn list_directories(&self, directory: &str) -> StoreFuture<Vec<String>> {
-        let (store, path) = (self.current(), Path::parse(directory));
-        self.run("list", directory, BULK_TIMEOUT, async move {
+        let path = Path::parse(directory);
+        self.run_on_store("list", directory, BULK_TIMEOUT, move |store| async move {
             let listed = store.list_with_delimiter(Some(&path?)).await?;
             Ok(listed.common_prefixes.into_iter().map(String::from).collect())
         })
     }
 
     fn delete(&self, keys: Vec<String>) -> StoreFuture<()> {
-        let (store, first) = (self.current(), keys.first().cloned().unwrap_or_default());
-        self.run("delete", &first, BULK_TIMEOUT, async move {
+        let first = keys.first().cloned().unwrap_or_default();
+        self.run_on_store("delete", &first, BULK_TIMEOUT, move |store| async move {
             let paths = futures::stream::iter(keys).map(|key| Ok(Path::parse(key)?));
             let mut results = store.delete_stream(paths.boxed());
             while let Some(result) = results.next().await {
@@ -305,13 +366,33 @@ mod tests {
     use crate::store::ObjectWriter;
 
     #[tokio::test]
+    async fn a_folder_that_cannot_be_created_is_an_outage_until_it_can() {
+        let dir = tempfile::tempdir().unwrap();
+        let share = dir.path().join("share");
+        std::fs::write(&share, "").unwrap();
+        let settings = StoreSettings {
+            url: "folder".to_owned(),
+            location: StoreLocation::Folder(share.join("ottla")),
+        };
+        let client = StoreClient::new(&settings, Handle::current());
+        assert_eq!(
+            client.get("a", 0..1).await.unwrap_err().kind,
+            StoreErrorKind::Unavailable
+        );
+        assert!(client.list("", 1).await.is_err());
+        std::fs::remove_file(&share).unwrap();
+        client.put("a", Bytes::from_static(b"1")).await.unwrap();
+        assert_eq!(client.get("a", 0..1).await.unwrap(), "1");
+    }
+
+    #[tokio::test]
     async fn a_folder_keeps_the_contract_of_a_bucket() {
         let dir = tempfile::tempdir().unwrap();
         let settings = StoreSettings {
             url: "folder".to_owned(),
             location: StoreLocation::Folder(dir.path().join("new")),
         };
-        let client = StoreClient::open(&settings, Handle::current()).unwrap();
+        let client = StoreClient::new(&settings, Handle::current());
         let mut writer = ObjectWriter::new(&client, "a/b/parts", 4);
         writer.write(b"0123456789").await.unwrap();
         assert_eq!(client.list("a", 9).await.unwrap(), []);

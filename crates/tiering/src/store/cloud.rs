@@ -12,6 +12,7 @@ use object_store::prefix::PrefixStore;
 use object_store::{Certificate, ClientOptions, ObjectStore, RetryConfig};
 use parking_lot::Mutex;
 
+use super::rate_limit::RateLimitWaiter;
 use super::settings::{ACCOUNT_FILE, CA_FILE, CREDENTIALS_FILE, CloudBucket, Credentials, Provider};
 
 /// The time for one attempt at a request.
@@ -81,6 +82,7 @@ pub(super) struct CloudConnector {
     cloud: Arc<CloudBucket>,
     demands: Mutex<ServerDemands>,
     built_from: Mutex<Option<ClientInputs>>,
+    pub(super) rate_limits: RateLimitWaiter,
 }
 
 fn read_file(key: &str, path: &str) -> Result<String, String> {
@@ -153,6 +155,7 @@ impl CloudConnector {
             cloud,
             demands: Mutex::default(),
             built_from: Mutex::default(),
+            rate_limits: RateLimitWaiter::default(),
         }
     }
 
@@ -230,7 +233,7 @@ impl CloudConnector {
                 .into_iter()
                 .fold(options, ClientOptions::with_root_certificate);
         }
-        build(cloud, inputs, key, options).map_err(|error| {
+        build(cloud, inputs, key, options, self.rate_limits.clone()).map_err(|error| {
             let cause = with_cause(&error);
             if cause.contains("certificates") {
                 format!("{cause}. Install the package ca-certificates, or set {CA_FILE}")
@@ -246,6 +249,7 @@ fn build(
     inputs: &ClientInputs,
     key: Option<AccessKey<'_>>,
     options: ClientOptions,
+    http: RateLimitWaiter,
 ) -> Result<Arc<dyn ObjectStore>, object_store::Error> {
     // Callers retry too, and must learn of an outage soon.
     let retry = RetryConfig {
@@ -256,15 +260,21 @@ fn build(
     let prefix = Path::parse(&cloud.prefix)?;
     Ok(match cloud.provider {
         Provider::S3 => {
-            let builder = s3(cloud, key, inputs.demands).with_client_options(options);
+            let builder = s3(cloud, key, inputs.demands)
+                .with_client_options(options)
+                .with_http_connector(http);
             Arc::new(PrefixStore::new(builder.with_retry(retry).build()?, prefix))
         }
         Provider::Gcs => {
-            let builder = gcs(cloud, &inputs.credentials).with_client_options(options);
+            let builder = gcs(cloud, &inputs.credentials)
+                .with_client_options(options)
+                .with_http_connector(http);
             Arc::new(PrefixStore::new(builder.with_retry(retry).build()?, prefix))
         }
         Provider::Azure => {
-            let builder = azure(cloud, key).with_client_options(options);
+            let builder = azure(cloud, key)
+                .with_client_options(options)
+                .with_http_connector(http);
             Arc::new(PrefixStore::new(builder.with_retry(retry).build()?, prefix))
         }
     })

@@ -10,6 +10,8 @@ const MAX_CAUSE: usize = 400;
 pub(crate) enum StoreErrorKind {
     /// The store is unreachable or failed.
     Unavailable,
+    /// The store has asked for fewer requests for as long as the operation could wait.
+    RateLimited,
     /// The credentials are wrong or lack a permission.
     Denied,
     NoBucket,
@@ -82,6 +84,9 @@ impl StoreError {
         match self.kind {
             StoreErrorKind::Unavailable => {
                 "Check that the store is running, and that ottla.tier.url and ottla.tier.endpoint are correct"
+            }
+            StoreErrorKind::RateLimited => {
+                "The store limits the rate of requests: try again later, or ask its provider for a higher limit"
             }
             StoreErrorKind::Denied => {
                 "Check the credentials in the ottla.tier keys: they must allow reading, writing, listing and deleting"
