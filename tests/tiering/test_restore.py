@@ -128,6 +128,67 @@ class Restore(TieringTest):
         store.intercept = lambda _: None
         new.ottla("tier", "restore")
 
+    def test_neither_a_drill_nor_a_replaced_cluster_passes_for_the_newest_backup(self):
+        production = self.cluster()
+        production.create("orders", [1], TIERED)
+        production.write("orders", b"first")
+        production.wait_for_backup("orders")
+        drill = self.cluster()
+        drill.ottla("tier", "restore")
+        # Both logs get the same length.
+        drill.write("orders", b"test")
+        production.write("orders", b"second")
+        production.kill(*production.nodes)
+        self.assertIn("--ignore-newer-uploads", drill.fails("tier", "adopt", "--all", "--yes"))
+        drill.kill(*drill.nodes)
+
+        new = self.cluster()
+        original, rehearsal = new.rows("tier", "backups")
+        self.assertEqual([original["drill"], rehearsal["drill"], rehearsal["restored_from"]], [False, True, original["backup"]])
+        self.assertIn("partition 0 ends at offset 2", new.fails("tier", "restore", "--from", rehearsal["backup"]))
+        self.assertEqual(new.rows("topics", "list"), [])
+        new.ottla("tier", "restore", "--from", rehearsal["backup"], "--ignore-newer-uploads", "--dry-run")
+        new.ottla("tier", "restore", "--from", original["backup"])
+        new.write("orders", b"third")
+        new.kill(*new.nodes)
+
+        last = self.cluster()
+        self.assertIn("has uploaded more records", last.fails("tier", "restore", "--from", original["backup"]))
+        last.ottla("tier", "restore", "--from", last.rows("tier", "backups")[0]["backup"])
+        last.ottla("tier", "adopt", "--all", "--yes")
+        self.assertEqual(last.values("orders"), [b"first", b"second", b"third"])
+
+    def test_a_dry_run_fails_where_the_restore_would(self):
+        old = self.cluster(SECURED)
+        old.create("orders", [1], TIERED)
+        old.ottla("acls", "add", *ACL)
+        self.wait_for_backup_of(b"User:leaver")
+        new, dry_run = self.cluster(), ("tier", "restore", "--dry-run")
+        self.assertIn("no authorizer", new.fails(*dry_run))
+        self.assertIn("orders is not restored", new.fails(*dry_run, "--skip-access-rules", "--replication-factor", 2))
+        new.ottla(*dry_run, "--skip-access-rules")
+        self.assertEqual(new.rows("topics", "list"), [])
+
+    def test_an_adoption_writes_once_for_all_topics_and_waits_for_a_rate_limit(self):
+        store, topics, writes = self.enterContext(MockStore()), ["a", "b", "c"], []
+        old = self.cluster(store.settings())
+        for topic in topics:
+            old.create(topic, [1], TIERED)
+        old.wait_for_backup("c")
+        old.kill(*old.nodes)
+        new = self.cluster(store.settings())
+        new.ottla("tier", "restore")
+
+        def limit(request):
+            if request.command == "PUT" and request.key.endswith("clock/now"):
+                writes.append(request.key)
+                return len(writes) <= 4 and error(429, "TooManyRequests")
+            return None
+
+        store.intercept = limit
+        self.assertEqual(new.ottla("tier", "adopt", "--all", "--yes").stdout.count("owns its objects"), len(topics))
+        self.assertEqual(len(writes), 5)
+
     def test_a_restore_asks_which_of_two_deleted_topics_is_meant(self):
         cluster = self.cluster({"ottla.tier.delete.delay.ms": 3_600_000})
         for count in (1, 2):

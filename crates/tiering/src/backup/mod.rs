@@ -9,6 +9,7 @@
 //! The highest number is the newest backup, so a broker with old metadata cannot hide a later one.
 
 mod cluster;
+mod complete_cuts;
 mod cut;
 mod cut_store;
 mod manifests;
@@ -16,6 +17,7 @@ mod partition;
 mod rebuild;
 mod restore;
 mod schemas;
+mod succession;
 mod verify;
 
 use std::sync::Arc;

@@ -12,7 +12,7 @@ use protocol::grpc::v1::tiering_change::Change;
 use protocol::grpc::v1::{
     ClusterBackup, ConfigEntry, GroupBackup, GroupOffsetsBackup, ManifestSummary, NewTopic,
     RegisterTierStore, RestoreGroupOffsetsRequest, RestoreTieredTopic, RestoreTopicRequest,
-    RestoreTopicResponse, TierBackup, TierBackupTopic, TierCut, TopicBackup,
+    RestoreTopicResponse, TierCut, TopicBackup,
 };
 use protocol::{LeaderEpoch, LineageId, PartitionIndex};
 
@@ -122,42 +122,6 @@ fn select_topic<'a>(
 }
 
 impl Backups<'_> {
-    /// Lists the clusters that have a backup in the store, most recently changed first.
-    pub async fn list_backups(self) -> Result<Vec<TierBackup>, RestoreError> {
-        let (bucket, own) = (self.bucket()?, cluster_directory(&self.0.controller.image()));
-        let mut backups = Vec::new();
-        for source in bucket.list_directories("").await? {
-            if source.parse::<LineageId>().is_err() {
-                continue;
-            }
-            let (backup, error) =
-                match read_newest::<ClusterBackup>(bucket, &metadata_directory(&source)).await {
-                    Ok(Some(backup)) => (backup, String::new()),
-                    Ok(None) => continue,
-                    Err(error) if error.concerns_object() => (ClusterBackup::default(), error.to_string()),
-                    Err(error) => return Err(error.into()),
-                };
-            let topics = backup.topics.into_iter().map(|topic| TierBackupTopic {
-                id: id_of(&topic).to_owned(),
-                lost: topic.lost,
-                name: topic.name,
-                partitions: topic.partitions,
-                tiered: !topic.directories.is_empty(),
-                deleted: topic.deleted,
-            });
-            backups.push(TierBackup {
-                is_this_cluster: source == own,
-                source,
-                cluster_id: backup.cluster_id,
-                written_ms: backup.written_ms,
-                topics: topics.collect(),
-                error,
-            });
-        }
-        backups.sort_by_key(|backup| std::cmp::Reverse(backup.written_ms));
-        Ok(backups)
-    }
-
     /// Reads the newest backup of the cluster whose directory is `source`.
     pub async fn cluster_backup(self, source: &str) -> Result<Arc<ClusterBackup>, RestoreError> {
         let unknown = || {
@@ -394,6 +358,10 @@ impl Backups<'_> {
             }
         }
         limit_problems(&mut response.warnings);
+        // A repeated restore changes nothing.
+        if !request.ignore_newer_uploads && existing.is_none() {
+            self.check_no_newer_uploads(&topic, &manifests, 0).await?;
+        }
         // Throttles name the source's brokers.
         let configs = topic
             .configs

@@ -251,14 +251,14 @@ impl Operator {
         self.run_copy(disks).await;
         // It is refused, because production runs.
         let _ = Backups(&self.others.last().unwrap().tier)
-            .claim(TierClaimMode::KeepUploads)
+            .claim(TierClaimMode::KeepUploads, &[])
             .await;
     }
 
     async fn rehearse(&mut self) -> Verdict {
         let drill = self.restore().await?;
         for _ in 0..=self.world.below(2) {
-            let _ = Backups(&drill.tier).adopt(TOPIC, true).await;
+            let _ = Backups(&drill.tier).adopt(&adoption(true)).await;
         }
         delete_topic(&drill);
         sleep(INTERVAL * 8).await;
@@ -271,7 +271,7 @@ impl Operator {
         self.production = self.restore().await?;
         for _ in 0..=self.world.below(2) {
             Backups(&self.production.tier)
-                .adopt(TOPIC, true)
+                .adopt(&adoption(false))
                 .await
                 .map_err(|error| error.to_string())?;
         }
@@ -346,7 +346,7 @@ impl Operator {
         self.produce().await;
         for _ in 0..=self.world.below(2) {
             Backups(&self.production.tier)
-                .claim(TierClaimMode::ReplaceStore)
+                .claim(TierClaimMode::ReplaceStore, &[])
                 .await
                 .map_err(|error| error.to_string())?;
         }
@@ -432,5 +432,14 @@ fn the_model_fails_without_each_safeguard() {
         let violation = violations.find(|violation| violation.contains(symptom));
         DISABLED.set(None);
         println!("without {safeguard:?}: {}", violation.expect("a seed fails"));
+    }
+}
+
+fn adoption(ignore_newer_uploads: bool) -> protocol::grpc::v1::AdoptTieredObjectsRequest {
+    protocol::grpc::v1::AdoptTieredObjectsRequest {
+        topic: TOPIC.to_owned(),
+        abandon_other_restores: true,
+        more_topics: Vec::new(),
+        ignore_newer_uploads,
     }
 }

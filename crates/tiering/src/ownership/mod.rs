@@ -5,6 +5,7 @@
 //! superseded. No write is conditional: two copies that renew at once both see both entries, and agree on the winner.
 
 mod catch_up;
+mod conflicts;
 mod continuity;
 mod entries;
 mod lost_changes;
@@ -21,12 +22,14 @@ use protocol::features::TIER_OWNERSHIP;
 use protocol::grpc::v1::TierOwner;
 use tokio::time::Instant;
 
+pub(crate) use self::conflicts::{Conflicts, Relation, check_partition};
 use self::continuity::has_moved;
 pub(crate) use self::continuity::{housekeeper, identify_disk};
 use self::entries::{Holder, OwnerListing, SILENT_INTERVALS, Standing, UNKNOWN_RESTORE, owner_directory};
 pub(crate) use self::renewal::Renewal;
+pub(crate) use self::transfer::adopter_of;
 use crate::backup::cluster_directory;
-use crate::context::{TaskError, TierContext};
+use crate::context::{RemoteStore, TaskError, TierContext};
 use crate::safeguard::Safeguard;
 use crate::store::{Bucket, StoreError};
 
@@ -158,9 +161,13 @@ pub(crate) fn cluster_of(key: &str) -> &str {
 
 impl OwnershipState {
     /// Fails if the cluster must neither upload nor evict.
-    pub(crate) fn check_writing(&self, image: &ClusterImage) -> Result<(), String> {
+    pub(crate) fn check_writing(
+        &self,
+        image: &ClusterImage,
+        settings: impl FnOnce() -> BrokerTierSettings,
+    ) -> Result<(), TaskError> {
         match &self.0.lock().standing {
-            Standing::Superseded(entry) => Err(match &entry.holder {
+            Standing::Superseded(entry) => Err(TaskError::NoStore(match &entry.holder {
                 Holder::Adopter(adopter) => format!(
                     "the restored cluster with the backup {adopter} has adopted this cluster's objects, so uploads and \
                      deletions have stopped. Shut this cluster down, or stop the other one and run `ottla tier claim`"
@@ -174,12 +181,16 @@ impl OwnershipState {
                      from a clone or an old snapshot of the disks, so uploads and deletions have stopped. Give a clone its \
                      own copy of the store, or stop the other cluster and run `ottla tier claim`"
                     .to_owned(),
+            })),
+            _ if has_moved(image) && Safeguard::Ownership.is_on() => Err(if settings().is_ownership_strict {
+                TaskError::NoStore(
+                    "all brokers have new addresses or copied disks, so this cluster may be a clone, and waits for its \
+                     original to appear in the store. If it was only moved, run `ottla tier claim`"
+                        .to_owned(),
+                )
+            } else {
+                TaskError::AwaitsOriginal
             }),
-            _ if has_moved(image) && Safeguard::Ownership.is_on() => Err(
-                "all brokers have new addresses or copied disks, so this cluster may be a clone, and waits for its original to appear in the \
-                 store. If it was only moved, run `ottla tier claim`"
-                    .to_owned(),
-            ),
             _ => Ok(()),
         }
     }
@@ -195,7 +206,7 @@ impl OwnershipState {
         } else {
             owner_of(image).is_unconfirmed.then_some(
                 "all brokers were rebooted or got new addresses or copied disks at once, so this cluster may be a clone of the store's \
-                 owner. If it is no clone, run `ottla tier claim`",
+                 owner. If it is no clone, run `ottla tier claim`, or set ottla.tier.ownership.strict=false to need that no more",
             )
         }
     }
@@ -250,9 +261,22 @@ async fn observe(tier: &TierContext) -> Result<(OwnerListing, Standing, TierOwne
             Standing::Superseded(_) => None,
             _ => observed.owner_since.or(Some((owner.generation, began))),
         };
+        store.reader.conflicts.set_rival(match &standing {
+            Standing::Superseded(rival) => Some(rival),
+            _ => None,
+        });
         (observed.standing, observed.checked) = (standing.clone(), Some(began));
     }
     Ok((listing, standing, owner))
+}
+
+/// Ends the superseded state as soon as the metadata shows a claim, so that producers do not wait for the next listing.
+pub(crate) fn follow_claim(store: &RemoteStore, image: &ClusterImage) {
+    let mut observed = store.ownership.0.lock();
+    if matches!(&observed.standing, Standing::Superseded(rival) if !rival.is_foreign(&owner_of(image))) {
+        (observed.standing, observed.checked) = (Standing::Owner, None);
+        store.reader.conflicts.set_rival(None);
+    }
 }
 
 /// Checks who owns the cluster's directory, unless that was done within `max_age`.

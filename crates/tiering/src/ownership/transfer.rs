@@ -1,23 +1,28 @@
 //! The operator's commands that change an owner: `adopt`, `claim` and `replace-store`.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, HashMap};
 use std::time::Duration;
 
 use bytes::Bytes;
+use metadata::ClusterImage;
 use protocol::LineageId;
 use protocol::features::TIER_OWNERSHIP;
 use protocol::grpc::v1::tier_state_change::Kind;
 use protocol::grpc::v1::tiering_change::Change;
-use protocol::grpc::v1::{ClusterBackup, TierClaimMode, TierFork};
+use protocol::grpc::v1::{
+    AdoptTieredObjectsRequest, ClusterBackup, ManifestSummary, TierClaimMode, TierConflict, TierFork,
+};
 
-use super::catch_up::{catch_up_metadata, catch_up_partitions};
+use super::catch_up::{Uploads, catch_up_metadata, catch_up_partitions};
 use super::entries::{Holder, SILENT_INTERVALS, Standing, UNKNOWN_RESTORE, entry_key, restore_key};
 use super::renewal::{ENTRY_TEXT, generation_above, supersede};
 use super::{cluster_of, list_owners, observe, owner_of};
-use crate::backup::{Backups, RestoreError, cluster_directory, metadata_directory, read_newest};
+use crate::backup::{
+    Backups, RestoreError, cluster_backup, cluster_directory, metadata_directory, read_newest,
+};
 use crate::housekeeping::{marker_key, write_marker};
 use crate::safeguard::Safeguard;
-use crate::store::StoreErrorKind;
+use crate::store::{Bucket, StoreError, StoreErrorKind};
 
 /// How long a command waits for an owner to count as stopped.
 const MAX_WAIT: Duration = Duration::from_secs(20);
@@ -35,6 +40,15 @@ struct LastWrite {
     modified_ms: i64,
     /// The silence after which the cluster counts as stopped.
     window: Duration,
+}
+
+/// The cluster that has adopted the directory of `cluster`, if one has.
+pub(crate) async fn adopter_of(bucket: &dyn Bucket, cluster: &str) -> Result<Option<String>, StoreError> {
+    let newest = list_owners(bucket, cluster).await?.entries.pop();
+    Ok(newest.and_then(|newest| match newest.holder {
+        Holder::Adopter(adopter) => Some(adopter),
+        Holder::Cluster { .. } => None,
+    }))
 }
 
 impl Backups<'_> {
@@ -161,22 +175,68 @@ impl Backups<'_> {
         Ok(stopped)
     }
 
-    /// Lets a restored topic delete the objects that it was restored from. Their old cluster can no longer write or delete.
+    /// Fails if the store has uploads that one of the restored `topics` lacks, in an old cluster or in another restore of it.
+    async fn check_newest(self, image: &ClusterImage, topics: &BTreeSet<&str>) -> Result<(), RestoreError> {
+        let backups = self.list_backups().await?;
+        let mut continued_in = HashMap::new();
+        for backup in &backups {
+            let topics = backup.topics.iter();
+            continued_in
+                .extend(topics.map(|topic| (format!("{}/{}", backup.source, topic.id), &topic.continued_in)));
+        }
+        for topic in cluster_backup(image, &self.0.node).topics {
+            let tiered = image
+                .topic_ids
+                .get(topic.name.as_str())
+                .and_then(|id| image.tiering.topics.get(id));
+            let Some(tiered) = tiered.filter(|tiered| {
+                topics.contains(topic.name.as_str())
+                    && tiered.inherited.iter().any(|inherited| !inherited.owned)
+            }) else {
+                continue;
+            };
+            let manifests = tiered.pointers.iter().filter_map(|(index, pointer)| {
+                Some((index.get(), ManifestSummary::clone(pointer.manifest.as_ref()?)))
+            });
+            self.check_no_newer_uploads(&topic, &manifests.collect(), 1)
+                .await?;
+            if let Some(other) = continued_in
+                .get(&topic.directories[1])
+                .and_then(|others| others.first())
+            {
+                return Err(RestoreError::Invalid(format!(
+                    "the cluster with the backup {other} was also restored from the objects of {}, and has uploaded more \
+                     records. Restore that backup instead, or pass --ignore-newer-uploads to do without those records",
+                    topic.name
+                )));
+            }
+        }
+        Ok(())
+    }
+
+    /// Lets restored topics delete the objects that they were restored from. Their old cluster can no longer write or delete.
     ///
-    /// Unless the operator `abandons_others`, the objects stay for the stopped restores, which are returned. They also stay for one
-    /// sweep interval, in which a restore with read-only credentials can report the adoption. An empty `topic` only abandons them.
-    pub async fn adopt(self, topic: &str, abandons_others: bool) -> Result<Vec<String>, RestoreError> {
-        let image = self.0.controller.image();
+    /// Unless the operator abandons other restores, the objects stay for the stopped ones, which are returned. They also stay for one
+    /// sweep interval, in which a restore with read-only credentials can report the adoption. A request without topics only abandons them.
+    pub async fn adopt(self, request: &AdoptTieredObjectsRequest) -> Result<Vec<String>, RestoreError> {
+        let (image, abandons_others) = (self.0.controller.image(), request.abandon_other_restores);
         let (store, own) = (self.0.verified_store(&image)?, cluster_directory(&image));
-        if abandons_others && topic.is_empty() {
+        if abandons_others && request.topic.is_empty() && request.more_topics.is_empty() {
             return self.abandon_other_restores().await.map(|()| Vec::new());
         }
+        let topics = request.more_topics.iter().chain([&request.topic]);
+        let topics: BTreeSet<_> = topics.map(String::as_str).collect();
         let (mut sources, mut unowned) = (BTreeSet::new(), BTreeSet::new());
-        if let Some(tiered) = image
-            .topic_ids
-            .get(topic)
-            .and_then(|id| image.tiering.topics.get(id))
-        {
+        for &topic in &topics {
+            let tiered = image
+                .topic_ids
+                .get(topic)
+                .and_then(|id| image.tiering.topics.get(id));
+            let tiered = tiered.ok_or_else(|| {
+                RestoreError::Invalid(format!(
+                    "topic {topic:.255} does not exist or is not tiered; `ottla tier status` lists the tiered topics"
+                ))
+            })?;
             unowned.extend(
                 tiered
                     .inherited
@@ -196,6 +256,9 @@ impl Backups<'_> {
         }
         let mut stopped = self.other_restores(&unowned, &own).await?;
         stopped.retain(|cluster| !abandons_others && !sources.contains(cluster));
+        if !request.ignore_newer_uploads && !unowned.is_empty() {
+            self.check_newest(&image, &topics).await?;
+        }
         let holder = Holder::Adopter(own);
         for source in &sources {
             let newest = list_owners(&*store.bucket, source).await?.entries.pop();
@@ -217,10 +280,12 @@ impl Backups<'_> {
             }
         }
         store.ownership.0.lock().sources.clear();
-        self.0
-            .controller
-            .alter(Change::AdoptTopic(topic.to_owned()))
-            .await?;
+        for topic in topics {
+            self.0
+                .controller
+                .alter(Change::AdoptTopic(topic.to_owned()))
+                .await?;
+        }
         if abandons_others {
             self.abandon_other_restores().await?;
         }
@@ -250,8 +315,9 @@ impl Backups<'_> {
         Ok(())
     }
 
-    /// Makes this cluster the owner of its own directory, or gives it a new store.
-    pub async fn claim(self, mode: TierClaimMode) -> Result<(), RestoreError> {
+    /// Makes this cluster the owner of its own directory, or gives it a new store. `conflicts` are those that the leaders
+    /// report. In any other partition, the local records at the offsets of unknown uploads are set aside.
+    pub async fn claim(self, mode: TierClaimMode, conflicts: &[TierConflict]) -> Result<(), RestoreError> {
         let (tier, image) = (self.0, self.0.controller.image());
         if image.metadata_version() < TIER_OWNERSHIP {
             return Err(RestoreError::Invalid(format!(
@@ -270,7 +336,12 @@ impl Backups<'_> {
         let (listing, standing, known) = observe(tier).await?;
         if matches!(standing, Standing::Superseded(_)) {
             self.check_stopped(&cluster_directory(&image), OWNER).await?;
-            catch_up_partitions(tier, &image, keeps_uploads).await?;
+            let uploads = if keeps_uploads {
+                Uploads::Claimed(conflicts)
+            } else {
+                Uploads::Discarded
+            };
+            catch_up_partitions(tier, &image, uploads).await?;
             // This cluster's own backup is older than its metadata.
             let is_newer = keeps_uploads && listing.has_other_copy(&known);
             catch_up_metadata(tier, &image, |backup| {

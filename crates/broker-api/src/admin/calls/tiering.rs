@@ -107,9 +107,9 @@ pub(super) async fn adopt_tiered_objects(
     request: Request<AdoptTieredObjectsRequest>,
 ) -> Result<Response<AdoptTieredObjectsResponse>, Status> {
     let wanted = request.get_ref();
-    let stopped_restores = admin
-        .service(&request)
-        .adopt_tiered_objects(&wanted.topic, wanted.abandon_other_restores)
-        .await?;
-    Ok(Response::new(AdoptTieredObjectsResponse { stopped_restores }))
+    let stopped_restores = admin.service(&request).adopt_tiered_objects(wanted).await?;
+    Ok(Response::new(AdoptTieredObjectsResponse {
+        stopped_restores,
+        more_topics: wanted.more_topics.len() as u32,
+    }))
 }

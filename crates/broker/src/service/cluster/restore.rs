@@ -11,10 +11,11 @@ use metadata::tiering::READ_ONLY_STORE;
 use protocol::ErrorCode;
 use protocol::grpc::v1::tiering_change::Change;
 use protocol::grpc::v1::{
-    AlterClientQuota, AlterClientQuotasRequest, AlterQuotaValue, CreateAclsRequest, CreateTopicsRequest,
-    ImportedGroup, ImportedOffset, KafkaError, RestoreAccessRulesRequest, RestoreAccessRulesResponse,
-    RestoreGroupOffsetsRequest, RestoreGroupOffsetsResponse, RestoreTopicRequest, RestoreTopicResponse,
-    TierBackup, TierClaimMode, VerifyTierBackupRequest, VerifyTierBackupResponse,
+    AdoptTieredObjectsRequest, AlterClientQuota, AlterClientQuotasRequest, AlterQuotaValue,
+    CreateAclsRequest, CreateTopicsRequest, ImportedGroup, ImportedOffset, KafkaError,
+    RestoreAccessRulesRequest, RestoreAccessRulesResponse, RestoreGroupOffsetsRequest,
+    RestoreGroupOffsetsResponse, RestoreTopicRequest, RestoreTopicResponse, TierBackup, TierClaimMode,
+    VerifyTierBackupRequest, VerifyTierBackupResponse,
 };
 use security::acl::Operation;
 use tiering::backup::{Backups, TopicRestore};
@@ -56,7 +57,7 @@ impl CallerScopedBrokerService {
     pub async fn restore_topic(&self, request: &RestoreTopicRequest) -> ServiceResult<RestoreTopicResponse> {
         let (backups, grant) = self.backups()?;
         let TopicRestore { change, mut response } = backups.prepare_restore(request).await?;
-        let (topic, image) = (change.topic.clone().unwrap_or_default(), self.image());
+        let (mut topic, image) = (change.topic.clone().unwrap_or_default(), self.image());
         if let Some(id) = image.topic_ids.get(topic.name.as_str()) {
             let is_restored = |known: &Arc<metadata::tiering::TieredTopic>| {
                 known.directories().skip(1).eq(&change.directories)
@@ -77,18 +78,23 @@ impl CallerScopedBrokerService {
                     .to_owned(),
             ));
         }
-        if request.validate_only {
-            return Ok(response);
-        }
         if response.existed {
-            backups.finish(step).await?;
+            if !request.validate_only {
+                backups.finish(step).await?;
+            }
             return Ok(response);
         }
-        backups.check_restorable().await?;
-        self.audit_change("restore topic", [topic.name.as_str()]);
-        if change.directories.is_empty() {
+        if !request.validate_only {
+            backups.check_restorable().await?;
+            self.audit_change("restore topic", [topic.name.as_str()]);
+        } else if image.tiering.store.is_none() {
+            // The controller accepts a tiered topic only once the restore has registered the store.
+            topic.configs.clear();
+        }
+        if change.directories.is_empty() || request.validate_only {
             let create = CreateTopicsRequest {
                 topics: vec![topic],
+                validate_only: request.validate_only,
                 ..CreateTopicsRequest::default()
             };
             let reply = self
@@ -103,7 +109,9 @@ impl CallerScopedBrokerService {
                 .alter(Change::RestoreTopic(change))
                 .await?;
         }
-        backups.finish(step).await?;
+        if !request.validate_only {
+            backups.finish(step).await?;
+        }
         Ok(response)
     }
 
@@ -271,15 +279,15 @@ impl CallerScopedBrokerService {
         Ok(response)
     }
 
-    /// Lets a restored topic delete the objects that it was restored from, and returns the stopped restores that need them too.
+    /// Lets restored topics delete the objects that they were restored from, and returns the stopped restores that need them too.
     pub async fn adopt_tiered_objects(
         &self,
-        topic: &str,
-        abandons_others: bool,
+        request: &AdoptTieredObjectsRequest,
     ) -> ServiceResult<Vec<String>> {
         let (backups, _) = self.backups()?;
-        self.audit_change("adopt tiered objects", [topic]);
-        Ok(backups.adopt(topic, abandons_others).await?)
+        let topics = std::iter::once(&request.topic).chain(&request.more_topics);
+        self.audit_change("adopt tiered objects", topics.map(String::as_str));
+        Ok(backups.adopt(request).await?)
     }
 
     /// Checks a part of a backup.
@@ -287,13 +295,29 @@ impl CallerScopedBrokerService {
         &self,
         request: &VerifyTierBackupRequest,
     ) -> ServiceResult<VerifyTierBackupResponse> {
-        Ok(self.backups()?.0.verify(request).await?)
+        let backups = self.backups()?.0;
+        let mut response = backups.verify(request).await?;
+        if request.topic_id.is_empty() {
+            let backup = backups.cluster_backup(&request.source).await?;
+            let is_left = |step| !backups.is_finished(&format!("{}/{step}", request.source));
+            if !backup.acls.is_empty() && is_left("acls") && !self.has_authorizer() {
+                "the backup has ACLs, and this cluster has no authorizer; set authorizer.class.name"
+                    .clone_into(&mut response.access_rules_error);
+            } else if !backup.quotas.is_empty()
+                && is_left("quotas")
+                && !self.view().may_with_cluster(Operation::AlterConfigs)
+            {
+                "the backup has quotas, which need AlterConfigs on the cluster"
+                    .clone_into(&mut response.access_rules_error);
+            }
+        }
+        Ok(response)
     }
 
     /// Makes this cluster the owner of its directory in the store, or replaces a lost store.
     pub async fn claim_tier_store(&self, mode: TierClaimMode) -> ServiceResult<()> {
-        let (backups, _) = self.backups()?;
+        let (backups, grant) = self.backups()?;
         self.audit_change("claim object store", [mode.as_str_name()]);
-        Ok(backups.claim(mode).await?)
+        Ok(backups.claim(mode, &self.tier_conflicts(grant).await).await?)
     }
 }

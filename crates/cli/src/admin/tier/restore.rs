@@ -1,5 +1,6 @@
 //! `ottla tier backups` and `ottla tier restore`.
 
+use std::collections::HashSet;
 use std::process::ExitCode;
 
 use anyhow::{Context, bail};
@@ -19,6 +20,7 @@ use crate::admin::{AuthenticatedAdminClient, OutputFormat, or_none, response_of}
 use crate::printable::eprint_line;
 
 pub(super) const SCHEMAS_TOPIC: &str = "_schemas";
+const ACCESS_RULES_FAILED: &str = "cannot restore the ACLs and quotas (--skip-access-rules leaves them out)";
 
 /// Arguments of `ottla tier restore`.
 #[derive(Debug, clap::Args)]
@@ -50,6 +52,9 @@ pub(super) struct RestoreArgs {
     /// Repeat the steps that an earlier restore has finished. That brings back what has been removed since.
     #[arg(long)]
     again: bool,
+    /// Restore the backup even if another backup has newer uploads of its topics.
+    #[arg(long)]
+    ignore_newer_uploads: bool,
     /// Show what would be restored, and change nothing.
     #[arg(long)]
     dry_run: bool,
@@ -68,22 +73,31 @@ pub(super) async fn list_backups(
         "backup",
         "cluster",
         "this cluster",
+        "drill",
+        "restored from",
+        "last write",
         "last change",
         "tiered topics",
         "problem",
     ]);
     let mut topics = OutputTable::new(["backup", "topic", "partitions", "tiered", "deleted", "id"]);
     for backup in backups(client).await? {
-        let age_ms = u64::try_from(wall_ms().saturating_sub(backup.written_ms)).unwrap_or(0);
+        // The time is 0 if the backup is unreadable, or if an older broker does not report it.
+        let age_of = |time_ms: i64| match time_ms {
+            0 => Value::Null,
+            _ => age(
+                u64::try_from(wall_ms().saturating_sub(time_ms)).unwrap_or(0),
+                format,
+            ),
+        };
         clusters.push([
             backup.source.as_str().into(),
             or_none(backup.cluster_id),
             backup.is_this_cluster.into(),
-            if backup.error.is_empty() {
-                age(age_ms, format)
-            } else {
-                Value::Null
-            },
+            backup.is_drill.into(),
+            or_none(backup.restored_from.join(",")),
+            age_of(backup.last_write_ms),
+            age_of(backup.written_ms),
             backup
                 .topics
                 .iter()
@@ -159,6 +173,44 @@ fn select<'a>(
     }
 }
 
+/// Fails if the list of backups shows uploads that a restore of `topics` from `backup` would pass over.
+fn check_newest(
+    backups: &[TierBackup],
+    backup: &TierBackup,
+    topics: &[&TierBackupTopic],
+    is_whole: bool,
+) -> anyhow::Result<()> {
+    const ADVICE: &str =
+        "Restore that backup instead, or pass --ignore-newer-uploads to do without those records";
+    if let Some((topic, other)) = topics
+        .iter()
+        .find_map(|topic| Some((topic, topic.continued_in.first()?)))
+    {
+        bail!(
+            "the cluster with the backup {other} was restored from this backup, and has uploaded more records of {}. {ADVICE}",
+            topic.name
+        );
+    }
+    let names: HashSet<_> = backup.topics.iter().map(|topic| &topic.name).collect();
+    for source in backups {
+        if is_whole
+            && backup.is_drill
+            && backup.restored_from.contains(&source.source)
+            && let Some(lacking) = source
+                .topics
+                .iter()
+                .find(|topic| topic.tiered && !topic.deleted && !names.contains(&topic.name))
+        {
+            bail!(
+                "this is the backup of a drill, and lacks the topic {} of the backup {}. {ADVICE}",
+                lacking.name,
+                source.source
+            );
+        }
+    }
+    Ok(())
+}
+
 impl RestoreArgs {
     pub(super) async fn run(
         self,
@@ -194,6 +246,15 @@ impl RestoreArgs {
             }
             checked => (response_of(checked)?, false),
         };
+        if !self.ignore_newer_uploads {
+            check_newest(&backups, backup, &topics, self.topic.is_none())?;
+            if !backup.restored_from.is_empty() && !self.dry_run {
+                self.check_inherited(client, source, &topics, checked.cut).await?;
+            }
+        }
+        if self.topic.is_none() && !self.skip_access_rules && !checked.access_rules_error.is_empty() {
+            bail!("{ACCESS_RULES_FAILED}: {}", checked.access_rules_error);
+        }
         let is_whole = self.topic.is_none() && !self.dry_run;
         // The ACLs come first, so that no topic is ever readable without them.
         if is_whole && !self.skip_access_rules {
@@ -253,6 +314,47 @@ impl RestoreArgs {
         })
     }
 
+    fn topic_request(&self, source: &str, topic: &TierBackupTopic, cut: u64) -> RestoreTopicRequest {
+        RestoreTopicRequest {
+            source: source.to_owned(),
+            topic: topic.name.clone(),
+            id: topic.id.clone(),
+            cut,
+            latest: self.latest,
+            only_once: self.topic.is_none() && !self.again,
+            new_name: self.new_name.as_ref().unwrap_or(&topic.name).clone(),
+            replication_factor: self.replication_factor.unwrap_or(0),
+            deleted: topic.deleted,
+            validate_only: self.dry_run,
+            ignore_newer_uploads: self.ignore_newer_uploads,
+        }
+    }
+
+    /// Fails before anything is changed if a topic lacks uploads of a cluster that it was restored from. The cluster then stays
+    /// empty for the right backup.
+    async fn check_inherited(
+        &self,
+        client: &mut AuthenticatedAdminClient,
+        source: &str,
+        topics: &[&TierBackupTopic],
+        cut: u64,
+    ) -> anyhow::Result<()> {
+        for topic in topics.iter().filter(|topic| topic.tiered) {
+            let request = |ignore_newer_uploads| RestoreTopicRequest {
+                validate_only: true,
+                ignore_newer_uploads,
+                ..self.topic_request(source, topic, cut)
+            };
+            // Any other error concerns only this topic, and the restore reports it.
+            if let Err(error) = response_of(client.restore_topic(request(false)).await)
+                && client.restore_topic(request(true)).await.is_ok()
+            {
+                return Err(error.context("nothing was restored"));
+            }
+        }
+        Ok(())
+    }
+
     async fn restore_access_rules(
         &self,
         client: &mut AuthenticatedAdminClient,
@@ -262,8 +364,7 @@ impl RestoreArgs {
             source: source.to_owned(),
             again: self.again,
         };
-        let rules = response_of(client.restore_access_rules(request).await)
-            .context("cannot restore the ACLs and quotas (--skip-access-rules leaves them out)")?;
+        let rules = response_of(client.restore_access_rules(request).await).context(ACCESS_RULES_FAILED)?;
         if rules.was_finished {
             eprint_line!("the ACLs and quotas were restored earlier; --again repeats that");
         } else {
@@ -350,18 +451,7 @@ impl RestoreArgs {
         let (mut ends, mut has_failed, mut rolled_back) = (Vec::new(), false, 0);
         for topic in topics {
             let name = self.new_name.as_ref().unwrap_or(&topic.name);
-            let request = RestoreTopicRequest {
-                source: source.to_owned(),
-                topic: topic.name.clone(),
-                id: topic.id.clone(),
-                cut: checked.cut,
-                latest: self.latest,
-                only_once: self.topic.is_none() && !self.again,
-                new_name: name.clone(),
-                replication_factor: self.replication_factor.unwrap_or(0),
-                deleted: topic.deleted,
-                validate_only: self.dry_run,
-            };
+            let request = self.topic_request(source, topic, checked.cut);
             let restored = match response_of(client.restore_topic(request).await) {
                 Ok(restored) => restored,
                 Err(error) => {
@@ -430,6 +520,25 @@ mod tests {
             topics: topics.collect(),
             ..TierBackup::default()
         }
+    }
+
+    #[test]
+    fn a_backup_that_was_continued_or_a_drill_that_lacks_a_topic_is_not_the_newest() {
+        let mut backups = [
+            backup("old", false, &[("orders", false), ("clicks", false)]),
+            backup("drill", false, &[("orders", false)]),
+        ];
+        backups[0].topics[0].continued_in = vec!["new".to_owned()];
+        (backups[1].is_drill, backups[1].restored_from) = (true, vec!["old".to_owned()]);
+        let check = |index: usize, topic| {
+            let topics = restorable(&backups[index], topic);
+            check_newest(&backups, &backups[index], &topics, topic.is_none())
+                .map_err(|error| error.to_string())
+        };
+        assert!(check(0, None).unwrap_err().contains("the backup new"));
+        assert_eq!(check(0, Some("clicks")), Ok(()));
+        assert!(check(1, None).unwrap_err().contains("lacks the topic clicks"));
+        assert_eq!(check(1, Some("orders")), Ok(()));
     }
 
     #[test]
