@@ -89,6 +89,16 @@ class RecordsTest(MirrorTest):
         self.assertIn("t-0 below offset 4", self.west.mirror("promote"))
         self.assertEqual(self.west.read("t"), self.east.read("t"))
 
+    def test_a_first_copy_starts_again_when_the_source_deletes_ahead_of_it(self):
+        self.east.create("t")
+        self.east.produce("t", ["x" * 20_000] * 60)
+        self.west.mirror("create", "--source-servers", self.east.address, "--rate-limit", "20K")
+        wait_for("the first records", lambda: any(log.stat().st_size for log in self.west.data.glob("t-0*/*.log")))
+        self.delete_before(58)
+        self.west.mirror("status", "--wait-for-lag", 0)
+        self.assertIn("t-0 below offset 58", self.west.mirror("promote"))
+        self.assertEqual(self.west.read("t"), self.east.read("t"))
+
     def test_an_archive_keeps_its_records_across_gaps(self):
         self.east.create("t")
         self.east.produce("t", values("old", 10))
@@ -304,7 +314,7 @@ class RecordsTest(MirrorTest):
         self.west.mirror("promote")
         self.assertEqual(self.west.read("t"), self.east.read("t"))
 
-    def test_a_deletion_before_the_first_fetch_is_a_loss(self):
+    def test_a_deletion_before_the_first_fetch_is_a_loss_for_an_archive(self):
         self.east = self.site(users=["link"])
         self.east.create("t")
         self.east.produce("t", values("v", 9))
@@ -313,7 +323,7 @@ class RecordsTest(MirrorTest):
         self.east.ottla(*allow, "all", "--cluster")
         for operation in ("Describe", "DescribeConfigs"):
             self.east.ottla(*allow, operation, "--topic=t")
-        self.west.mirror("create", "--source-config", self.east.client_file("link"))
+        self.west.mirror("create", "--source-config", self.east.client_file("link"), "--own-retention")
         self.west.wait_for_status("rejects the fetch")
         self.delete_before(4)
         self.east.ottla(*allow, "Read", "--topic=t")

@@ -11,7 +11,7 @@ use futures::future::join_all;
 use kafka_client::{BrokerError, FetchLimits, FetchPosition, FetchedRecords, KafkaClient};
 use metadata::mirrors::WriteAccess;
 use mirror::link::copy::{CopyFailure, gap_batch};
-use protocol::grpc::v1::{StoreCopyStateChange, mirror_change::Change};
+use protocol::grpc::v1::{BeginTruncationChange, StoreCopyStateChange, mirror_change::Change};
 use protocol::{BrokerId, ErrorCode, LeaderEpoch, Offset, wall_ms};
 use replication::{MirrorAppendError, MirrorCommit, MirrorPosition, Partition, merge_hand_offs};
 use tokio::sync::watch;
@@ -326,12 +326,27 @@ impl Fetcher {
         accepted
     }
 
-    /// Stores new failures and start offsets in the metadata, and delays the next fetch of failed partitions.
+    /// Stores new failures and start offsets in the metadata, and delays the next fetch of failed partitions. A first copy
+    /// that the source's retention has overtaken is truncated instead.
     async fn store_states(&self, pending: &[PendingFetch<'_>]) {
-        let (mut changed, mut changes) = (Vec::new(), Vec::new());
+        let (mut changed, mut changes, mut restarts) = (Vec::new(), Vec::new(), Vec::new());
         for fetch in pending {
             let partition = &fetch.route.partition;
             let mut state = partition.state.lock();
+            if let Some(repair) = state.progress.restart() {
+                tracing::warn!(partition = %partition.name, offset = repair.offset,
+                    "the source has deleted records that the first copy had not reached; starting again at its log start offset");
+                (state.retry_at, state.is_behind) = (Some(Instant::now() + LONG_BACKOFF), false);
+                restarts.push(Change::BeginTruncation(BeginTruncationChange {
+                    topic_id: partition.tp.topic_id.to_vec().into(),
+                    partition: partition.tp.partition.get(),
+                    leader_epoch: partition.leader_epoch.get(),
+                    offset: repair.offset,
+                    discard_all: repair.discard_all,
+                    resume_at: repair.resume_at,
+                }));
+                continue;
+            }
             if let Some(failure) = state.progress.failure() {
                 if state.stored.is_some_and(|stored| stored.failure.is_none()) {
                     tracing::error!(partition = %partition.name, %failure, "the mirror cannot continue");
@@ -350,6 +365,7 @@ impl Fetcher {
                 }));
             }
         }
+        changes.append(&mut restarts);
         if changes.is_empty() {
             return;
         }

@@ -85,7 +85,8 @@ impl MirrorManager {
                 || progress.awaits_store(state.stored, self.image().metadata_version());
             report.source_high_watermark = progress.source_high_watermark().map(protocol::Offset::get);
             report.problem = progress.problem(now_ms).unwrap_or_default();
-            report.repair = progress.failure().map(|failure| {
+            let failure = progress.failure().filter(|_| progress.restart().is_none());
+            report.repair = failure.map(|failure| {
                 let own_retention = link.settings.own_retention;
                 let settings =
                     TopicSettings::resolve(&self.image(), replica.topic(), &self.broker.node_defaults);

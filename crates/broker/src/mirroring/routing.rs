@@ -212,6 +212,11 @@ fn new_partition(
         .get(&tp)
         .map(|partition| partition.copy)
         .unwrap_or_default();
+    let mut progress =
+        CopyProgress::new(emptied.map_or(created_ms, |partition| partition.truncated_ms)).restored(&stored);
+    if mirror.demoted || image.mirrors.links.get(&mirror.link)?.settings.own_retention {
+        progress.keep_own_records();
+    }
     Some(Arc::new(CopiedPartition {
         tp,
         name: NamedPartition {
@@ -221,8 +226,7 @@ fn new_partition(
         source_topic_id: mirror.source_topic_id,
         leader_epoch,
         state: Mutex::new(CopyState {
-            progress: CopyProgress::new(emptied.map_or(created_ms, |partition| partition.truncated_ms))
-                .restored(&stored),
+            progress,
             stored: Some(stored),
             compared_in: None,
             retry_at: None,

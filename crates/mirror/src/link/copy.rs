@@ -179,6 +179,8 @@ pub struct CopyProgress {
     unchecked_gaps: u64,
     empty_end: Option<MirrorLogEnd>,
     resumed_unchecked: bool,
+    /// Whether the copy has not caught up yet, and may start again when the source deletes records.
+    is_first_copy: bool,
 }
 
 impl CopyProgress {
@@ -199,8 +201,23 @@ impl CopyProgress {
             unchecked_gaps: stored.keys_unchecked.into(),
             empty_end: stored.empty_end,
             resumed_unchecked: stored.resumed_unchecked,
+            is_first_copy: stored.first_copy,
             ..self
         }
+    }
+
+    /// Notes that the log keeps records that the source has deleted, or has some of this cluster's own. Only an operator may
+    /// then give up any.
+    pub fn keep_own_records(&mut self) {
+        self.is_first_copy = false;
+    }
+
+    /// The truncation with which a first copy starts again, after the source's log start has overtaken it. The log would delete
+    /// its records anyway, so the result is that of a link which was created later.
+    pub fn restart(&self) -> Option<MirrorRepair> {
+        self.failure
+            .filter(|failure| self.is_first_copy && matches!(failure, CopyFailure::RecordsLost { .. }))
+            .map(|failure| failure.repair(false))
     }
 
     /// What the metadata must hold for the next leader.
@@ -211,6 +228,7 @@ impl CopyProgress {
             keys_unchecked: self.unchecked_gaps > 0,
             empty_end: self.empty_end,
             resumed_unchecked: self.resumed_unchecked,
+            first_copy: self.is_first_copy,
         }
     }
 
@@ -286,10 +304,12 @@ impl CopyProgress {
         self.start_offset == Some(offset)
     }
 
-    /// Handles the source's log start offset, and returns whether the copy may continue from there. Only the first one
-    /// that an empty log sees may be above its end.
+    /// Handles the source's log start offset, and returns whether the copy may continue from there. It may be above the log
+    /// end only if the log has never had a record, and only once unless this is a first copy.
     pub fn on_source_start(&mut self, log_end: Offset, source_start: Offset) -> bool {
         if log_end == Offset::ZERO {
+            self.start_offset
+                .take_if(|start| self.is_first_copy && *start < source_start);
             self.start_offset.get_or_insert(source_start);
         }
         // A restored source has records in the accepted gap.
@@ -345,6 +365,7 @@ impl CopyProgress {
             return;
         }
         self.source_high_watermark = Some(source_high_watermark);
+        self.is_first_copy &= log_end < source_high_watermark;
         for (offset, time_ms) in self
             .target
             .take()
@@ -405,7 +426,8 @@ impl CopyProgress {
     /// Why the partition is not being copied, if that is worth reporting by now.
     pub fn problem(&self, now_ms: i64) -> Option<String> {
         let error = self.error.as_ref().filter(|(from, _)| *from <= now_ms);
-        let failure = self.failure.map(|failure| failure.to_string());
+        let failure = self.failure.filter(|_| self.restart().is_none());
+        let failure = failure.map(|failure| failure.to_string());
         failure.or_else(|| error.map(|(_, message)| message.clone()))
     }
 }

@@ -729,3 +729,41 @@ fn a_selected_topic_without_a_mirror_is_reported_before_and_after_the_promotion(
     assert!(uncopied(&image(Some(80)), "old", "").ends_with("create another link for it"));
     assert_eq!(uncopied(&image(Some(80)), "another", "orders"), "");
 }
+
+#[test]
+fn only_a_first_copy_that_follows_the_source_starts_again_when_it_is_overtaken() {
+    let first_copy = || {
+        CopyProgress::new(0).restored(&protocol::grpc::v1::MirrorCopyState {
+            start_offset: Some(10),
+            first_copy: true,
+            ..Default::default()
+        })
+    };
+    let mut empty = first_copy();
+    assert!(empty.on_source_start(Offset::ZERO, Offset(30)));
+    assert_eq!(empty.stored().start_offset, Some(30));
+
+    let overtaken = |progress: &CopyProgress| {
+        let mut next_leader = CopyProgress::new(0).restored(&progress.stored());
+        assert!(!next_leader.on_source_start(Offset(50), Offset(60)));
+        assert_eq!(next_leader.problem(0).is_none(), next_leader.restart().is_some());
+        next_leader
+            .restart()
+            .map(|repair| (repair.offset, repair.discard_all))
+    };
+    let [mut behind, mut caught_up, mut archive, mut diverged] = [(); 4].map(|()| first_copy());
+    behind.on_copied(0, Offset(90), Offset(50));
+    assert_eq!(overtaken(&behind), Some((50, true)));
+    caught_up.on_copied(0, Offset(40), Offset(40));
+    caught_up.on_copied(0, Offset(90), Offset(50));
+    archive.keep_own_records();
+    diverged.on_failure(CopyFailure::Diverged {
+        offset: Offset(45),
+        log_start: Offset(10),
+        log_end: Offset(50),
+    });
+    assert_eq!(
+        [caught_up, archive, diverged].each_ref().map(overtaken),
+        [None; 3]
+    );
+}

@@ -61,11 +61,11 @@ impl LinkDecision<'_> {
         for index in added {
             let tp = TopicPartition::new(id, PartitionIndex(index));
             records.push(mirrors::leader_epoch_record(tp, epoch));
-            if let Some(start @ 0..) = change.start_offsets.get(index as usize).copied() {
-                let mut partition = mirrors::MirrorPartition::default();
-                partition.copy.start_offset = Some(start);
-                records.push(mirrors::partition_record(tp, &partition));
-            }
+            let start = change.start_offsets.get(index as usize).copied();
+            let mut partition = mirrors::MirrorPartition::default();
+            partition.copy.start_offset = start.filter(|&start| start >= 0);
+            partition.copy.first_copy = true;
+            records.push(mirrors::partition_record(tp, &partition));
         }
         Ok(records)
     }

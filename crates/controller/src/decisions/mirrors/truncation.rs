@@ -80,7 +80,10 @@ impl LinkDecision<'_> {
                 }
                 partition.emptied = truncation.discard_all;
                 if partition.emptied {
-                    partition.copy = MirrorCopyState::default();
+                    partition.copy = MirrorCopyState {
+                        first_copy: true,
+                        ..MirrorCopyState::default()
+                    };
                 }
                 partition.diverged.clone_from(&change.diverged);
             }
