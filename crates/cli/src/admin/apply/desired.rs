@@ -17,6 +17,8 @@ use crate::passwords;
 
 /// The name of a default quota's user, client or address, as `ottla quotas list` prints it.
 const DEFAULT_ENTITY: &str = "<default>";
+/// The maximum size of all ACLs and passwords. Entries share names and Secrets, so they can be far larger than their files.
+const MAX_EXPANDED_BYTES: usize = 64 << 20;
 
 #[derive(Debug, Default)]
 pub(super) struct DesiredState {
@@ -30,6 +32,8 @@ pub(super) struct DesiredState {
     pub(super) kinds: BTreeSet<ResourceKind>,
     /// Topic names, by a spelling that treats `.` and `_` alike, as the cluster does.
     spellings: BTreeMap<String, String>,
+    /// The size of the ACLs and passwords so far.
+    expanded_bytes: usize,
 }
 
 #[derive(Clone, Debug)]
@@ -93,6 +97,16 @@ impl DesiredState {
             report(&start, strimzi.add(&mut state, &file, &start, document));
         }
         state
+    }
+
+    fn count_expanded(&mut self, bytes: usize) -> anyhow::Result<()> {
+        self.expanded_bytes += bytes;
+        ensure!(
+            self.expanded_bytes <= MAX_EXPANDED_BYTES,
+            "the ACLs and passwords of the files take more than {} MiB; apply fewer at a time",
+            MAX_EXPANDED_BYTES >> 20
+        );
+        Ok(())
     }
 
     fn entries<T>(
@@ -187,6 +201,7 @@ impl DesiredState {
                 .is_none_or(|password| !password.expose().is_empty()),
             "the password of user {name:?} is empty"
         );
+        self.count_expanded(password.as_ref().map_or(0, |password| password.expose().len()))?;
         self.kinds.insert(ResourceKind::Users);
         match self.users.insert(
             name.to_owned(),
@@ -211,6 +226,7 @@ impl DesiredState {
         );
         for acl in bindings(entry)? {
             acl.check()?;
+            self.count_expanded(acl.resource_name.len() + acl.principal.as_str().len() + acl.host.len())?;
             self.acls.insert(acl, at.to_owned());
         }
         self.kinds.insert(ResourceKind::Acls);
@@ -246,7 +262,7 @@ impl DesiredState {
     }
 }
 
-/// One ACL for each of the entry's operations.
+/// One ACL for each of the entry's distinct operations.
 pub(super) fn bindings(entry: AclEntry) -> anyhow::Result<Vec<AclBinding>> {
     let resource_type = word(
         "resource type",
@@ -277,18 +293,21 @@ pub(super) fn bindings(entry: AclEntry) -> anyhow::Result<Vec<AclBinding>> {
         .as_deref()
         .or_else(|| (resource_type == ResourceType::Cluster).then_some(CLUSTER));
     let name = name.context("the ACL needs the resource's name; write \"*\" for all")?;
-    let binding = |operation: &String| {
-        Ok(AclBinding {
-            resource_type,
-            pattern_type,
-            resource_name: name.to_owned(),
-            principal: principal.clone(),
-            host: entry.host.clone(),
-            operation: word("operation", operation, Operation::from_text, Operation::ALL_WORDS)?,
-            permission,
-        })
+    let operations = entry
+        .operations
+        .iter()
+        .map(|operation| word("operation", operation, Operation::from_text, Operation::ALL_WORDS))
+        .collect::<anyhow::Result<BTreeSet<_>>>()?;
+    let binding = |operation| AclBinding {
+        resource_type,
+        pattern_type,
+        resource_name: name.to_owned(),
+        principal: principal.clone(),
+        host: entry.host.clone(),
+        operation,
+        permission,
     };
-    entry.operations.iter().map(binding).collect()
+    Ok(operations.into_iter().map(binding).collect())
 }
 
 fn word<T: Display>(what: &str, text: &str, parse: fn(&str) -> Option<T>, all: &[T]) -> anyhow::Result<T> {

@@ -6,8 +6,8 @@ use std::io::Read;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, anyhow, ensure};
-use serde::Deserialize;
 use serde::de::IgnoredAny;
+use serde::{Deserialize, Deserializer};
 use serde_saphyr::{Spanned, UserMessageFormatter};
 
 use super::strimzi::{KubernetesKind, ObjectMetadata, ResourceSpec};
@@ -91,6 +91,7 @@ pub(super) struct AclEntry {
     pub(super) principal: String,
     pub(super) resource_type: String,
     pub(super) name: Option<String>,
+    #[serde(default, deserialize_with = "with_value")]
     pub(super) pattern_type: Option<String>,
     pub(super) operations: Vec<String>,
     // A key without a value must not select these defaults, which allow the most.
@@ -98,6 +99,12 @@ pub(super) struct AclEntry {
     pub(super) permission: String,
     #[serde(default = "any_host")]
     pub(super) host: String,
+}
+
+/// Reads an optional key that selects what an entry applies to. A template's unset variable leaves such a key without a value,
+/// which must not count as absent.
+pub(super) fn with_value<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<String>, D::Error> {
+    String::deserialize(deserializer).map(Some)
 }
 
 pub(super) fn allow() -> String {
@@ -111,8 +118,11 @@ pub(super) fn any_host() -> String {
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "camelCase")]
 pub(super) struct QuotaEntry {
+    #[serde(default, deserialize_with = "with_value")]
     pub(super) user: Option<String>,
+    #[serde(default, deserialize_with = "with_value")]
     pub(super) client_id: Option<String>,
+    #[serde(default, deserialize_with = "with_value")]
     pub(super) ip: Option<String>,
     pub(super) config: BTreeMap<String, f64>,
 }

@@ -15,6 +15,7 @@ use serde_saphyr::Spanned;
 use super::desired::DesiredState;
 use super::document::{
     AclEntry, ConfigValue, Document, FileDocument, QuotaEntry, TopicEntry, allow, any_host, position,
+    with_value,
 };
 
 #[derive(Clone, Copy, PartialEq, Eq, Deserialize)]
@@ -37,6 +38,7 @@ pub(super) struct ObjectMetadata {
 #[derive(Default, Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "camelCase")]
 pub(super) struct ResourceSpec {
+    #[serde(default, deserialize_with = "with_value")]
     topic_name: Option<String>,
     partitions: Option<i32>,
     replicas: Option<i32>,
@@ -69,7 +71,7 @@ struct PasswordSource {
     secret_key_ref: SecretKey,
 }
 
-#[derive(PartialEq, Eq, PartialOrd, Ord, Deserialize)]
+#[derive(Deserialize)]
 struct SecretKey {
     name: String,
     key: String,
@@ -99,6 +101,7 @@ struct AclRule {
 struct AclRuleResource {
     r#type: String,
     name: Option<String>,
+    #[serde(default, deserialize_with = "with_value")]
     pattern_type: Option<String>,
 }
 
@@ -125,8 +128,8 @@ impl UserQuota {
 /// Adds Kubernetes resources to a [`DesiredState`].
 #[derive(Default)]
 pub(super) struct StrimziReader {
-    /// A value is `None` if it is not text, or if several Secrets of that name disagree.
-    secrets: BTreeMap<SecretKey, Option<Secret>>,
+    /// The values by Secret and key. A value is `None` if it is not text, or if several Secrets of that name disagree.
+    secrets: BTreeMap<String, BTreeMap<String, Option<Secret>>>,
     clusters: BTreeSet<String>,
 }
 
@@ -152,16 +155,11 @@ impl StrimziReader {
                 .iter()
                 .flatten()
                 .map(|(key, text)| (key, Some(text.clone())));
+            let values = reader.secrets.entry(name.clone()).or_default();
             for (key, value) in encoded.chain(plain).collect::<BTreeMap<_, _>>() {
-                let (key, value) = (
-                    SecretKey {
-                        name: name.clone(),
-                        key: key.clone(),
-                    },
-                    value.map(Secret::new),
-                );
-                let agrees = reader.secrets.get(&key).is_none_or(|known| *known == value);
-                reader.secrets.insert(key, value.filter(|_| agrees));
+                let value = value.map(Secret::new);
+                let agrees = values.get(key).is_none_or(|known| *known == value);
+                values.insert(key.clone(), value.filter(|_| agrees));
             }
         }
         reader
@@ -188,6 +186,7 @@ impl StrimziReader {
         );
         let name = metadata.name.context("metadata.name is missing")?;
         if let Some(cluster) = metadata.labels.unwrap_or_default().remove("strimzi.io/cluster")
+            && self.clusters.len() < 2
             && self.clusters.insert(cluster)
         {
             ensure!(
@@ -305,7 +304,7 @@ impl StrimziReader {
         };
         let source = reference.map_or_else(generated, |password| password.value_from.secret_key_ref);
         let SecretKey { name, key } = &source;
-        match self.secrets.get(&source) {
+        match self.secrets.get(name).and_then(|values| values.get(key)) {
             Some(Some(password)) => Ok(Some(password.clone())),
             Some(None) => {
                 bail!("the key {key:?} of the Secret {name:?} is not text in Base64, or has several values")

@@ -192,3 +192,52 @@ items:
         .collect();
     assert_eq!(acls, ["DENY User:CN=till LITERAL", "ALLOW User:CN=till PREFIXED"]);
 }
+
+#[test]
+fn a_key_that_selects_what_an_entry_applies_to_needs_a_value() {
+    let quota = "quotas:\n- config: {producer_byte_rate: 1}\n";
+    let acl = "acls:\n- operations: [read]\n  principal: User:a\n  resourceType: topic\n  name: t\n";
+    let user = "kind: KafkaUser\nmetadata: {name: a}\nspec:\n  authorization:\n    type: simple\n    acls:\n    \
+                - operation: Read\n      resource:\n        type: topic\n        name: t\n";
+    for start in [
+        format!("{quota}  clientId: app\n  user:"),
+        format!("{quota}  user: app\n  clientId:"),
+        format!("{quota}  user: app\n  ip:"),
+        format!("{acl}  patternType:"),
+        format!("{acl}  permission:"),
+        format!("{user}        patternType:"),
+        "kind: KafkaTopic\nmetadata: {name: a}\nspec:\n  topicName:".to_owned(),
+    ] {
+        assert!(
+            parse(Path::new("f"), format!("{start} x\n").as_bytes()).is_ok(),
+            "{start}"
+        );
+        for nothing in ["", " ~", " null"] {
+            let error = plan(format!("{start}{nothing}\n"), &cluster(), &[]).expect_err(&start);
+            assert!(
+                error.contains(&format!("line {}", start.lines().count())),
+                "{error}"
+            );
+        }
+    }
+}
+
+#[test]
+fn repetition_does_not_multiply_a_long_name() {
+    let name = "n".repeat(1 << 20);
+    let operations = ["read", "READ"].repeat(100).join(",");
+    let repeated = format!(
+        "acls: [{{principal: 'User:a', resourceType: topic, name: {name}, operations: [{operations}]}}]"
+    );
+    assert_eq!(rows(repeated, &cluster(), &[]).len(), 1);
+
+    let rules: Vec<_> = (0..100)
+        .map(|topic| format!("{{resource: {{type: topic, name: t{topic}}}, operation: Read}}"))
+        .collect();
+    let user = format!(
+        "kind: KafkaUser\nmetadata: {{name: {name}}}\nspec: {{authorization: {{type: simple, acls: [{}]}}}}",
+        rules.join(",")
+    );
+    let error = plan(user, &cluster(), &[]).expect_err("too large");
+    assert!(error.contains("more than 64 MiB"), "{error:.200}");
+}
