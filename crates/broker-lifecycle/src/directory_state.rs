@@ -48,6 +48,7 @@ impl LogDirBrokerEpochStates {
     /// Reads the registration state from the log directories, and writes this process's incarnation id to them.
     /// `epochs` are their last broker epochs, in the order of [`LogManager::directories`]. Blocking.
     pub(super) fn read(
+        broker: BrokerId,
         log_dirs: &[PathBuf],
         logs: Arc<LogManager>,
         epochs: &[Option<BrokerEpoch>],
@@ -58,7 +59,7 @@ impl LogDirBrokerEpochStates {
             _ => None,
         };
         let online: Vec<_> = log_dirs.iter().filter_map(online).collect();
-        let metadata = Arc::new(MetadataStore::open(&online));
+        let metadata = Arc::new(MetadataStore::open(broker, &online));
         let (paths, ids): (Vec<PathBuf>, Vec<DirectoryId>) = online.into_iter().unzip();
         let voters = Arc::new(VoterCache::read(&paths));
         let runs = paths.iter().map(|path| directory_runs::leave(path, incarnation));

@@ -44,8 +44,13 @@ impl OpenedLogDirs {
         let opened = tokio::task::spawn_blocking(move || {
             let (logs, report) = LogManager::open(manager, &boot_id())?;
             let epochs = &report.log_dir_epochs;
-            let memory =
-                LogDirBrokerEpochStates::read(&config.log_dirs, Arc::clone(&logs), epochs, incarnation);
+            let memory = LogDirBrokerEpochStates::read(
+                config.node_id,
+                &config.log_dirs,
+                Arc::clone(&logs),
+                epochs,
+                incarnation,
+            );
             Ok(Self {
                 logs,
                 report,

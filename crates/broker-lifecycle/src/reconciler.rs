@@ -76,7 +76,7 @@ impl MetadataImageListener for ReplicaReconciler {
                 self.write_cluster_id().await;
             }
             let me = self.identity.node_id();
-            if let Some(replicas) = self.memory.metadata().earlier_assignment(me, &newer) {
+            if let Some(replicas) = self.memory.metadata().earlier_assignment(&newer) {
                 self.replicas.set_earlier_assignment(replicas);
             }
             self.memory.note(me, &newer, epoch).await;

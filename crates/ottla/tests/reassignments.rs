@@ -181,3 +181,58 @@ fn commands_say_why_a_replica_cannot_move(cluster: &mut Cluster) {
         "{accepted:?}"
     );
 }
+
+#[test]
+fn a_broker_finishes_the_cleanup_of_moved_replicas_after_crashes() {
+    const PARTITIONS: usize = 40;
+    let mut cluster = Cluster::new(&[1, 2, 101])
+        .with(&[("ottla.balance.enable", "false")])
+        .started();
+    let move_to = |cluster: &Cluster, replicas: Value| {
+        let moved = |index| json!({"topic": TOPIC, "partition": index, "replicas": replicas});
+        let plan = json!({"version": 1, "partitions": (0..PARTITIONS).map(moved).collect::<Vec<_>>()});
+        cluster.run(&format!(
+            "partitions reassign --plan {}",
+            cluster.write("plan.json", &plan.to_string())
+        ));
+        wait_until("the reassignment is complete", || {
+            let rows = cluster.rows(&format!("topics describe {TOPIC}"));
+            rows.iter().all(|row| row["replicas"] == replicas)
+        });
+    };
+    cluster.run(&format!(
+        "topics create {TOPIC} --partitions {PARTITIONS} --replication-factor 2"
+    ));
+    cluster.stop(2);
+    move_to(&cluster, json!([1]));
+    let log_dir = cluster.log_dir(2);
+    let copies = || {
+        let names = fs::read_dir(&log_dir)
+            .unwrap()
+            .map(|entry| entry.unwrap().file_name().into_string().unwrap());
+        names
+            .filter(|name| name.starts_with(TOPIC) && !name.ends_with("-delete"))
+            .count()
+    };
+    assert_eq!(copies(), PARTITIONS);
+    // Undoing the renames stands for a power failure just after the broker stored the new metadata.
+    let saved = cluster.dir().join("saved");
+    let copy = std::process::Command::new("cp")
+        .arg("-a")
+        .args([&log_dir, &saved])
+        .status();
+    assert!(copy.unwrap().success());
+    cluster.start(&[2]);
+    wait_until("the cleanup has begun", || copies() < PARTITIONS);
+    cluster.kill(&[2]);
+    for file in ["applied-metadata", "last-metadata"] {
+        fs::copy(log_dir.join(file), saved.join(file)).unwrap();
+    }
+    fs::remove_dir_all(&log_dir).unwrap();
+    fs::rename(&saved, &log_dir).unwrap();
+    cluster.start(&[2]);
+    wait_until("the cleanup has begun again", || copies() < PARTITIONS);
+    cluster.kill(&[2]);
+    cluster.start(&[2]);
+    wait_until("every old copy is deleted", || copies() == 0);
+}

@@ -72,13 +72,14 @@ pub struct ReplicaManager {
     next_log_report: AtomicUsize,
     /// Replicas whose log directory is being reported to the controller.
     reporting_directory: Mutex<HashSet<TopicPartition>>,
-    /// The replicas, with their log directories, that were assigned to this broker before it restarted. The set is used
-    /// only until the first metadata image is applied.
+    /// The replicas, with their log directories, that the metadata once assigned to this broker. After the first
+    /// metadata image, only those that may still be on disk as strays are kept.
     earlier_assignment: Mutex<HashSet<(DirectoryId, TopicPartition)>>,
     moves: moves::LogDirMoves,
     stop: CancellationToken,
     /// The sorted names of the reassigned strays that are removed once the remaining replicas are verified.
     reassigned: watch::Sender<Vec<String>>,
+    verification: reassigned::VerificationPace,
     tasks: Mutex<Vec<tokio::task::JoinHandle<()>>>,
 }
 
@@ -129,6 +130,7 @@ impl ReplicaManager {
             moves: moves::LogDirMoves::new(directories),
             stop: CancellationToken::new(),
             reassigned: watch::Sender::default(),
+            verification: reassigned::VerificationPace::default(),
             tasks: Mutex::default(),
         });
         let directory_changed = Arc::new(Notify::new());

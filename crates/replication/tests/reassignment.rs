@@ -177,6 +177,40 @@ async fn a_replica_reassigned_while_its_broker_was_down_becomes_a_stray() {
     stop(nodes).await;
 }
 
+/// A full disk can lose the reason why a copy was set aside, and a deleted topic can be restored and moved while the
+/// broker is down. Only the broker's earlier assignments then tell such a copy from one that the metadata never knew.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_stray_with_another_reason_is_removed_only_if_it_was_once_assigned() {
+    for (was_deleted, was_assigned) in [(false, false), (false, true), (true, false), (true, true)] {
+        let cluster = Cluster::with_brokers(&[ONE, TWO]);
+        let tp = cluster.create_topic("events", &[ONE, TWO]);
+        let mut nodes = vec![Node::start(&cluster, ONE), Node::start(&cluster, TWO)];
+        catch_up(&nodes).await;
+        append(&nodes[0].broker.partition(tp), &["kept"], Acks::All)
+            .await
+            .expect("kept");
+        let (_, id, dir) = nodes.remove(1).stop().await;
+        complete(&cluster, tp, TWO);
+        let epoch = BrokerEpoch(i64::from(id.0) + 100);
+        cluster.register(id, epoch);
+        nodes.push(Node::connect(Broker::start_in(&cluster, id, epoch, dir)));
+        let returned = &nodes[1].broker;
+        let directory = returned.logs.directory_of(tp).expect("it is there");
+        let set_aside = if was_deleted {
+            returned.logs.mark_topic_deleted(tp)
+        } else {
+            returned.logs.mark_stray(tp)
+        };
+        set_aside.expect("renamed");
+        if was_assigned {
+            returned.manager.set_earlier_assignment([(directory, tp)].into());
+        }
+        catch_up(&nodes).await;
+        assert_eq!(nodes[1].broker.logs.aside().is_empty(), was_assigned);
+        stop(nodes).await;
+    }
+}
+
 /// The old copy survives whether or not its broker restarts, and whether or not it sees the recovery before the partition
 /// is assigned to it again.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -8,11 +8,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::StreamExt as _;
-use metadata::ClusterImage;
+use metadata::{ClusterImage, configs::ReplicationThrottleRates};
 use parking_lot::Mutex;
 use protocol::{BrokerId, Offset, TopicPartition};
 use storage::StrayLog;
-use tokio::sync::watch;
+use tokio::{sync::watch, time::Instant};
 
 use super::ReplicaManager;
 use crate::repair::PeerError;
@@ -23,6 +23,10 @@ use crate::shared::SharedReplicaContext;
 const RETRY_DELAY: Duration = Duration::from_secs(5);
 /// The number of partitions that are verified at a time, so that one large partition does not delay all others.
 const CONCURRENCY: usize = 2;
+/// The lowest rate of verification in bytes per second, so that a throttle that stops new replicas does not keep old copies.
+const MIN_RATE: u64 = 4 << 20;
+/// The longest pause after one step of a verification. It is well below the timeout of the caller's request.
+const MAX_PAUSE: Duration = Duration::from_secs(30);
 
 /// How far the uploaded records of each stray have been verified in the object store, by the stray's name and the number
 /// of times that the store had been replaced.
@@ -32,6 +36,31 @@ impl ReplicaManager {
     /// Whether reassigned copies are left to [`remove_when_verified`].
     pub(super) fn verifies_reassignments(&self) -> bool {
         self.shared.repair.peers.get().is_some()
+    }
+
+    /// Pauses after `bytes` were verified for another broker, so that all such reads together keep to the rate at which
+    /// replicas are copied.
+    pub(crate) async fn pace_verification(&self, bytes: u64) {
+        let rate = ReplicationThrottleRates::resolve(&self.image(), &self.node_defaults).recovery;
+        let until = self.verification.reserve(Instant::now(), bytes, rate);
+        tokio::time::sleep_until(until).await;
+    }
+}
+
+/// The time at which the bytes that were verified for other brokers are within the rate.
+#[derive(Debug, Default)]
+pub(super) struct VerificationPace(Mutex<Option<Instant>>);
+
+impl VerificationPace {
+    /// Accounts for `bytes`, and returns when the next step may begin.
+    fn reserve(&self, now: Instant, bytes: u64, rate: u64) -> Instant {
+        if bytes == 0 {
+            return now;
+        }
+        let cost = Duration::from_secs_f64(bytes as f64 / rate.max(MIN_RATE) as f64);
+        let mut until = self.0.lock();
+        let start = until.map_or(now, |until| until.max(now));
+        *until.insert((start + cost).min(now + MAX_PAUSE))
     }
 }
 
@@ -206,5 +235,14 @@ mod tests {
         assert!(!allows_removal(&[Err(PeerError::OlderRelease)]));
         assert!(!allows_removal(&[Ok(true), Err(PeerError::NotRunning)]));
         assert!(!allows_removal(&[Ok(true), Ok(false)]));
+    }
+
+    #[test]
+    fn concurrent_verifications_share_one_rate() {
+        let (pace, now) = (VerificationPace::default(), Instant::now());
+        let pause = |at, mebibytes: u64, rate| (pace.reserve(at, mebibytes << 20, rate) - at).as_secs();
+        assert_eq!([8, 8, 0].map(|size| pause(now, size, 8 << 20)), [1, 2, 0]);
+        assert_eq!(pause(now + MAX_PAUSE, 8, 0), 2, "the lowest rate applies");
+        assert_eq!(pause(now + MAX_PAUSE, 8000, 0), MAX_PAUSE.as_secs());
     }
 }

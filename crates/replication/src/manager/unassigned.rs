@@ -18,9 +18,17 @@ pub(super) fn keep_superseded(logs: &LogManager, tp: TopicPartition) -> Result<(
     logs.mark_superseded(tp)
 }
 
+/// The log directory and the partition of a stray, if they are known.
+fn copy_of(stray: &StrayLog) -> Option<(DirectoryId, TopicPartition)> {
+    Some((
+        stray.directory,
+        TopicPartition::new(stray.topic_id?, stray.partition?),
+    ))
+}
+
 impl ReplicaManager {
-    /// Sets the replicas, each with its log directory, that were assigned to this broker before it restarted. Call it
-    /// before the first metadata image is applied. If these replicas are no longer assigned, their logs may be deleted;
+    /// Sets the replicas, each with its log directory, that were assigned to this broker at any time before it restarted.
+    /// Call it before the first metadata image is applied. If they are no longer assigned, their logs may be deleted;
     /// other unassigned logs found at startup are kept as strays.
     pub fn set_earlier_assignment(&self, replicas: HashSet<(DirectoryId, TopicPartition)>) {
         *self.earlier_assignment.lock() = replicas;
@@ -52,6 +60,10 @@ impl ReplicaManager {
         } else {
             self.abandon_move(tp).await;
         }
+        let home = self.shared.logs.directory_of(tp);
+        self.earlier_assignment
+            .lock()
+            .extend(home.map(|directory| (directory, tp)));
         if image.undelete.topics.contains_key(&tp.topic_id) {
             return self.keep_deleted_log(tp, was_serving, hint).await;
         }
@@ -61,7 +73,6 @@ impl ReplicaManager {
     /// Deletes, or keeps as strays, the logs that were found at startup and that the first metadata image does not
     /// assign to this broker.
     pub(super) async fn release_unassigned_logs(&self, image: &ClusterImage) {
-        let earlier = std::mem::take(&mut *self.earlier_assignment.lock());
         let found = self.shared.logs.names().into_iter().map(|(tp, _)| tp);
         let (deleted, unassigned) = found
             .filter(|&tp| self.wanted(image, tp).is_none())
@@ -70,7 +81,8 @@ impl ReplicaManager {
             .await;
         self.for_each(unassigned, |tp| {
             let directory = self.shared.logs.directory_of(tp);
-            let was_assigned = directory.is_some_and(|directory| earlier.contains(&(directory, tp)));
+            let was_assigned =
+                directory.is_some_and(|directory| self.earlier_assignment.lock().contains(&(directory, tp)));
             self.release_log(tp, image, was_assigned)
         })
         .await;
@@ -172,17 +184,44 @@ impl ReplicaManager {
             .strays_where(|log| log.topic_id.is_none_or(|id| !restorable.contains_key(&id)))
     }
 
+    /// Whether a stray was this broker's replica in the history of `image`. Its recorded reason may not say so, because
+    /// a full disk lost it, or because the partition moved away during a topic deletion or a log directory move.
+    fn was_assigned(&self, stray: &StrayLog, image: &ClusterImage) -> bool {
+        let Some(copy) = copy_of(stray) else {
+            return false;
+        };
+        match stray.reason {
+            StrayReason::Reassigned => true,
+            StrayReason::UnknownToMetadata | StrayReason::TopicDeleted | StrayReason::MovedAway => {
+                // A copy with an unknown epoch may predate a recovery.
+                (stray.last_epoch.is_some() || !image.log_resets.contains_key(&copy.1))
+                    && self.earlier_assignment.lock().contains(&copy)
+            }
+            _ => false,
+        }
+    }
+
+    /// Keeps in memory only the earlier assignments of `strays` and of the topics that can be restored.
+    fn forget_removed_copies(&self, strays: &[StrayLog], image: &ClusterImage) {
+        let on_disk: HashSet<_> = strays.iter().filter_map(copy_of).collect();
+        let mut earlier = self.earlier_assignment.lock();
+        earlier.retain(|copy| on_disk.contains(copy) || image.undelete.topics.contains_key(&copy.1.topic_id));
+        earlier.shrink_to_fit();
+    }
+
     /// Deletes the stray replicas (unassigned logs that the broker has kept on disk) that are no longer needed
     /// according to the metadata `image`.
     pub(super) async fn remove_obsolete_strays(&self, image: &ClusterImage) {
         let mut deleted_topics = BTreeSet::<TopicId>::new();
         let mut moved = Vec::new();
-        for log in self.strays(image) {
+        let strays = self.strays(image);
+        self.forget_removed_copies(&strays, image);
+        for log in strays {
             let Some(topic) = log.topic_id else { continue };
             let copy = LocalReplicaCopy {
                 // Without a partition number, only the deletion of the topic can apply.
                 partition: TopicPartition::new(topic, log.partition.unwrap_or_default()),
-                was_assigned: log.reason == StrayReason::Reassigned && log.partition.is_some(),
+                was_assigned: self.was_assigned(&log, image),
                 last_epoch: log.last_epoch,
             };
             match decide_copy(image, self.shared.broker, copy) {

@@ -122,6 +122,7 @@ impl Repair for RepairService {
             .scrub(Offset(request.start_offset), end, SCRUB_BYTES)
             .await
             .map_err(unavailable)?;
+        self.replicas.pace_verification(verified.bytes).await;
         if verified.next.is_none() {
             replica.repair_now().await;
         }

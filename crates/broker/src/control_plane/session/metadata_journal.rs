@@ -1,7 +1,8 @@
 //! The file in which a log directory keeps the metadata that its broker has applied.
 //!
 //! ```text
-//! applied-metadata   "OTTLMETA" | format version u32 | frames of SnapshotChunk, up to the last one | frames of CommittedEntry
+//! applied-metadata   "OTTLMETA" | format version u32 | snapshot | frames of CommittedEntry
+//! snapshot           an optional frame of FormerReplicas | frames of SnapshotChunk, up to the last one
 //! frame              length u32 | CRC-32C u32 of length and message | protobuf message
 //! ```
 //!
@@ -15,7 +16,9 @@ use std::path::{Path, PathBuf};
 use metadata::{ClusterImage, SnapshotReader, snapshot_chunks};
 use prost::Message;
 use protocol::grpc::v1::{CommittedEntry, SnapshotChunk};
-use protocol::{LeaderEpoch, Offset};
+use protocol::{BrokerId, LeaderEpoch, Offset};
+
+use super::assignment_history::{AssignmentHistory, FormerReplicas};
 
 const FILE: &str = "applied-metadata";
 /// The name to which the metadata file is renamed when the operator makes the broker follow a different controller
@@ -28,18 +31,35 @@ const MIN_ENTRY_BYTES: usize = 1 << 20;
 
 /// Reads the metadata that is stored in a log directory; `None` if there is none. Blocking.
 pub fn read_stored_metadata(directory: &Path) -> io::Result<Option<ClusterImage>> {
+    read(directory, None)
+}
+
+/// Like [`read_stored_metadata`], and adds the assignments that the file records to `history`.
+pub(super) fn read(
+    directory: &Path,
+    history: Option<&mut AssignmentHistory>,
+) -> io::Result<Option<ClusterImage>> {
     let path = directory.join(FILE);
     let Some(bytes) = storage::read_if_present(&path)? else {
         return Ok(None);
     };
     let damaged = |why| io::Error::new(io::ErrorKind::InvalidData, format!("{} {why}", path.display()));
-    decode(&bytes).map(Some).map_err(damaged)
+    decode(&bytes, history).map(Some).map_err(damaged)
 }
 
-fn decode(bytes: &[u8]) -> Result<ClusterImage, String> {
+fn decode(bytes: &[u8], mut history: Option<&mut AssignmentHistory>) -> Result<ClusterImage, String> {
     let mut rest = bytes
         .strip_prefix(HEADER)
         .ok_or("is damaged, or was written by a newer version")?;
+    if let Some(history) = &mut history {
+        // Each of the two messages is empty when it is read as the other.
+        history.add_former(&next_frame::<FormerReplicas>(&mut { rest }).unwrap_or_default());
+    }
+    let mut follow = |image: &ClusterImage| {
+        if let Some(history) = &mut history {
+            history.follow(image);
+        }
+    };
     let mut reader = None;
     loop {
         let chunk: SnapshotChunk = next_frame(&mut rest).ok_or("has a damaged snapshot")?;
@@ -55,6 +75,7 @@ fn decode(bytes: &[u8]) -> Result<ClusterImage, String> {
         }
     }
     let mut image = reader.ok_or("has a snapshot without a header")?.finish();
+    follow(&image);
     while let Some(committed) = next_frame::<CommittedEntry>(&mut rest) {
         let unreadable = |error: String| format!("cannot be read at offset {}: {error}", committed.offset);
         let entry = committed
@@ -66,6 +87,7 @@ fn decode(bytes: &[u8]) -> Result<ClusterImage, String> {
             entry.as_ref(),
         );
         image = folded.map_err(|error| unreadable(error.to_string()))?.image;
+        follow(&image);
     }
     if has_later_entry(rest) {
         let offset = image.offset.map_or(-1, Offset::get);
@@ -119,6 +141,7 @@ pub(super) struct MetadataJournal {
     directory: PathBuf,
     /// The open journal file. `None` until this process has written a snapshot, and after a failed write.
     open: Option<OpenJournalFile>,
+    history: AssignmentHistory,
 }
 
 #[derive(Debug)]
@@ -130,11 +153,18 @@ struct OpenJournalFile {
 }
 
 impl MetadataJournal {
-    pub(super) fn new(directory: PathBuf) -> Self {
+    pub(super) fn new(directory: PathBuf, broker: BrokerId) -> Self {
         Self {
             directory,
             open: None,
+            history: AssignmentHistory::new(broker),
         }
+    }
+
+    /// Carries on the assignments that an earlier process stored. Call it before the first image is stored, and only if
+    /// that image continues the stored one.
+    pub(super) fn resume(&mut self, history: AssignmentHistory) {
+        self.history = history;
     }
 
     /// Renames the stored metadata file to `applied-metadata.abandoned`, so that another quorum's metadata does not
@@ -150,6 +180,7 @@ impl MetadataJournal {
         if self.open.as_ref().is_some_and(|open| open.offset >= image.offset) {
             return Ok(());
         }
+        self.history.follow(image);
         if let Some(mut open) = self.open.take()
             && let Some(frames) = open.frames_up_to(image, entries)
         {
@@ -161,6 +192,9 @@ impl MetadataJournal {
             return Ok(());
         }
         let mut snapshot = HEADER.to_vec();
+        if let Some(former) = self.history.former_in(image) {
+            put_frame(&mut snapshot, &former);
+        }
         for chunk in snapshot_chunks(image) {
             put_frame(&mut snapshot, &chunk);
         }
@@ -227,7 +261,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join(FILE);
         let (images, entries) = history(4);
-        let mut journal = MetadataJournal::new(dir.path().to_owned());
+        let mut journal = MetadataJournal::new(dir.path().to_owned(), BrokerId(1));
         let mut sizes = Vec::new();
         for image in &images {
             journal.store(image, &entries).unwrap();
@@ -239,20 +273,20 @@ mod tests {
         for length in 0..whole.len() {
             let synced = sizes.iter().rposition(|&size| size <= length);
             assert_eq!(
-                decode(&whole[..length]).ok().as_ref(),
+                decode(&whole[..length], None).ok().as_ref(),
                 synced.map(|at| &images[at]),
                 "{length}"
             );
         }
         let zeroes_behind = [whole, vec![0; 4096]].concat();
-        assert_eq!(decode(&zeroes_behind).as_ref(), Ok(&images[3]));
+        assert_eq!(decode(&zeroes_behind, None).as_ref(), Ok(&images[3]));
     }
 
     #[test]
     fn missing_entries_lead_to_a_snapshot() {
         let dir = tempfile::tempdir().unwrap();
         let (images, entries) = history(4);
-        let mut journal = MetadataJournal::new(dir.path().to_owned());
+        let mut journal = MetadataJournal::new(dir.path().to_owned(), BrokerId(1));
         journal.store(&images[0], &[]).unwrap();
         journal.store(&images[3], &entries[2..]).unwrap();
         journal.store(&images[1], &entries).unwrap();
@@ -270,7 +304,7 @@ mod tests {
             snapshot_chunks(&images[0]).for_each(|chunk| put_frame(&mut bytes, &chunk));
             entries[1..].iter().for_each(|entry| put_frame(&mut bytes, entry));
             *at.get_mut(&mut bytes) ^= flip;
-            prop_assert!(decode(&bytes).ok().is_none_or(|image| image == images[1]));
+            prop_assert!(decode(&bytes, None).ok().is_none_or(|image| image == images[1]));
         }
     }
 }

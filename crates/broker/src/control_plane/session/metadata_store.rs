@@ -23,9 +23,10 @@ use tokio::time::timeout;
 use tracing::warn;
 
 use super::accepted_recovery::AcceptedQuorumRecovery;
+use super::assignment_history::AssignmentHistory;
 use super::foreign_metadata::{MetadataLogMismatchError, QuorumSupersededByRecoveryError};
 use super::last_metadata::LastAppliedMetadataOffsetFile;
-use super::metadata_journal::{MetadataJournal, read_stored_metadata};
+use super::metadata_journal::{self, MetadataJournal};
 
 /// The maximum memory for metadata log entries that wait to be written to disk. Beyond it, they are dropped and a full
 /// snapshot is written instead.
@@ -52,13 +53,19 @@ struct MetadataStoreState {
     /// The metadata log positions that this broker has applied, which a controller quorum's log must contain for the
     /// broker to follow it. They are read from the log directories at startup, and later come from the applied image.
     positions: Vec<MetadataLogPosition>,
-    /// The metadata images that the previous process stored, by log directory. They are kept until this process stores
-    /// its first image.
-    earlier: Vec<(DirectoryId, Arc<ClusterImage>)>,
+    /// What the previous process stored, by log directory. It is kept until this process stores its first image.
+    earlier: Vec<(DirectoryId, Arc<EarlierMetadata>)>,
     /// Whether `image` was applied by this process, rather than loaded from disk.
     has_applied: bool,
     pending: VecDeque<CommittedEntry>,
     pending_bytes: usize,
+}
+
+/// The metadata that the previous process stored in one log directory.
+#[derive(Debug)]
+struct EarlierMetadata {
+    image: Arc<ClusterImage>,
+    assignments: AssignmentHistory,
 }
 
 #[derive(Debug)]
@@ -71,6 +78,8 @@ struct MetadataStoreDirectory {
 struct StoredMetadataFiles {
     journal: MetadataJournal,
     position: LastAppliedMetadataOffsetFile,
+    /// Kept until this process first writes to the directory.
+    earlier: Option<Arc<EarlierMetadata>>,
     /// A stored metadata image that is no longer used, because the operator removed `last-metadata` to make the broker
     /// follow another quorum. Its file is kept under another name if the new quorum lacks that metadata.
     abandoned: Option<ClusterImage>,
@@ -80,12 +89,13 @@ struct StoredMetadataFiles {
 
 impl MetadataStore {
     /// Loads the metadata stored in the log directories. A file that cannot be read is treated as absent. Blocking.
-    pub fn open(directories: &[(PathBuf, DirectoryId)]) -> Self {
+    pub fn open(broker: BrokerId, directories: &[(PathBuf, DirectoryId)]) -> Self {
         let mut state = MetadataStoreState::default();
         let mut opened = Vec::new();
         for (path, id) in directories {
             let position = LastAppliedMetadataOffsetFile::open(path);
-            let mut stored = read_stored_metadata(path)
+            let (mut assignments, mut earlier) = (AssignmentHistory::new(broker), None);
+            let mut stored = metadata_journal::read(path, Some(&mut assignments))
                 .inspect_err(|error| warn!(%error, "this broker's on-disk copy of the stored metadata cannot be read; it will be replaced"))
                 .unwrap_or_default();
             if let Some(stored_position) = position.get() {
@@ -100,12 +110,15 @@ impl MetadataStore {
                     state.positions.extend(
                         MetadataLogPosition::of(&image).filter(|at| at.offset > stored_position.offset),
                     );
-                    state.earlier.push((*id, Arc::new(image)));
+                    let image = Arc::new(image);
+                    let found = earlier.insert(Arc::new(EarlierMetadata { image, assignments }));
+                    state.earlier.push((*id, Arc::clone(found)));
                 }
             }
             let files = StoredMetadataFiles {
-                journal: MetadataJournal::new(path.clone()),
+                journal: MetadataJournal::new(path.clone(), broker),
                 position,
+                earlier,
                 abandoned: stored,
                 is_failing: false,
             };
@@ -114,7 +127,7 @@ impl MetadataStore {
                 files: Mutex::new(files),
             }));
         }
-        let images = state.earlier.iter().map(|(_, image)| image);
+        let images = state.earlier.iter().map(|(_, earlier)| &earlier.image);
         state.image = images.max_by_key(|image| image.offset).cloned();
         let paths: Vec<PathBuf> = directories.iter().map(|(path, _)| path.clone()).collect();
         Self {
@@ -208,23 +221,19 @@ impl MetadataStore {
         }
     }
 
-    /// The replicas that were assigned to `broker` before its restart, according to the metadata image stored in each
-    /// log directory. A directory is skipped unless `first`, the first image received since the restart, descends from
-    /// the stored one. Returns `None` once this process has stored an image.
-    pub fn earlier_assignment(
-        &self,
-        broker: BrokerId,
-        first: &ClusterImage,
-    ) -> Option<HashSet<(DirectoryId, TopicPartition)>> {
+    /// The replicas that were assigned to this broker at any time before its restart, according to each log directory.
+    /// A directory is skipped unless `first`, the first image received since the restart, descends from the one that it
+    /// stores. Returns `None` once this process has stored an image.
+    pub fn earlier_assignment(&self, first: &ClusterImage) -> Option<HashSet<(DirectoryId, TopicPartition)>> {
         let earlier = {
             let state = self.state.lock();
             (!state.has_applied).then(|| state.earlier.clone())?
         };
-        let continued = earlier.iter().filter(|(_, image)| first.continues(image));
-        let replicas = continued.flat_map(|(directory, image)| {
-            let assigned = image.partitions_by_broker.get(&broker).into_iter().flatten();
-            assigned.map(|&tp| (*directory, tp))
-        });
+        let continued = earlier
+            .iter()
+            .filter(|(_, earlier)| first.continues(&earlier.image));
+        let replicas = continued
+            .flat_map(|(directory, earlier)| earlier.assignments.partitions().map(|tp| (*directory, tp)));
         Some(replicas.collect())
     }
 
@@ -302,6 +311,13 @@ impl MetadataStoreDirectory {
             warn!(directory = %self.path.display(), %error, "failed to back up this broker's old metadata, which `ottla \
              quorum recover` has replaced");
         }
+        if let Some(earlier) = files
+            .earlier
+            .take()
+            .filter(|earlier| image.continues(&earlier.image))
+        {
+            files.journal.resume(earlier.assignments.clone());
+        }
         let stored = files.journal.store(image, entries);
         // The position is overwritten in place, which works on a full disk too.
         let stored_position = match MetadataLogPosition::of(image) {
@@ -324,9 +340,14 @@ impl MetadataStoreDirectory {
 
 #[cfg(test)]
 mod tests {
-    use protocol::LeaderEpoch;
+    use metadata::{PartitionRegistration, records};
+    use prost::Message;
+    use protocol::grpc::v1::{BrokerIds, PartitionChangeRecord, metadata_record::Record};
+    use protocol::{ClaimId, LeaderEpoch, PartitionEpoch, PartitionIndex, TopicId};
 
     use super::*;
+
+    const ME: BrokerId = BrokerId(1);
 
     fn image(offset: i64) -> Arc<ClusterImage> {
         let image = ClusterImage::default().apply(Offset(offset), LeaderEpoch(1), None);
@@ -339,7 +360,7 @@ mod tests {
         let paths = dirs
             .each_ref()
             .map(|dir| (dir.path().to_owned(), DirectoryId::random()));
-        let store = MetadataStore::open(&paths);
+        let store = MetadataStore::open(ME, &paths);
         assert_eq!((store.position(), store.check(&image(0))), (None, Ok(())));
         store.store(&image(40)).await;
         store.store(&image(41)).await;
@@ -347,7 +368,7 @@ mod tests {
         std::fs::remove_dir_all(&paths[0].0).unwrap();
         store.store(&image(42)).await;
 
-        let restarted = MetadataStore::open(&paths);
+        let restarted = MetadataStore::open(ME, &paths);
         assert_eq!(restarted.image(), Some(image(42)));
         assert_eq!(restarted.status().offset, Some(42));
         assert_eq!(restarted.check(&image(43)), Ok(()));
@@ -366,18 +387,100 @@ mod tests {
     async fn removing_the_position_file_abandons_the_image_but_keeps_its_file() {
         let dir = tempfile::tempdir().unwrap();
         let paths = [(dir.path().to_owned(), DirectoryId::random())];
-        MetadataStore::open(&paths).store(&image(41)).await;
-        let rejected = MetadataStore::open(&paths).check(&image(12)).unwrap_err();
+        MetadataStore::open(ME, &paths).store(&image(41)).await;
+        let rejected = MetadataStore::open(ME, &paths).check(&image(12)).unwrap_err();
         std::fs::remove_file(&rejected.files[0]).unwrap();
 
-        let store = MetadataStore::open(&paths);
+        let store = MetadataStore::open(ME, &paths);
         assert_eq!((store.image(), store.check(&image(12))), (None, Ok(())));
-        assert_eq!(
-            store.earlier_assignment(BrokerId(1), &image(12)),
-            Some(HashSet::new())
-        );
+        assert_eq!(store.earlier_assignment(&image(12)), Some(HashSet::new()));
         store.store(&image(12)).await;
         assert!(dir.path().join("applied-metadata.abandoned").exists());
-        assert_eq!(MetadataStore::open(&paths).image(), Some(image(12)));
+        assert_eq!(MetadataStore::open(ME, &paths).image(), Some(image(12)));
+    }
+
+    /// The images in which a partition is created on this broker, moves away, and then changes twice more. Each comes
+    /// with the entry that led to it.
+    fn moved_away(tp: TopicPartition) -> Vec<(Arc<ClusterImage>, CommittedEntry)> {
+        let partition = PartitionRegistration {
+            replicas: vec![ME],
+            directories: vec![DirectoryId::ZERO],
+            isr: vec![ME],
+            elr: Vec::new(),
+            leader: Some(ME),
+            leader_epoch: LeaderEpoch(0),
+            partition_epoch: PartitionEpoch(0),
+            adding: Vec::new(),
+            removing: Vec::new(),
+        };
+        let created = vec![
+            records::topic_record(tp.topic_id, &"t".parse().unwrap()),
+            records::partition_record(tp, &partition),
+        ];
+        let moves = [2, 3, 2].map(|broker| {
+            vec![records::record(Record::PartitionChange(PartitionChangeRecord {
+                topic_id: tp.topic_id.to_vec().into(),
+                leader: Some(broker),
+                bump_leader_epoch: true,
+                isr: Some(BrokerIds { ids: vec![broker] }),
+                replicas: Some(BrokerIds { ids: vec![broker] }),
+                directories: vec![DirectoryId::ZERO.to_vec().into()],
+                ..PartitionChangeRecord::default()
+            }))]
+        });
+        let mut image = ClusterImage::default();
+        let steps = [created].into_iter().chain(moves).zip(0..).map(|(made, offset)| {
+            let entry = records::entry(ClaimId::ZERO, made);
+            image = image.apply(Offset(offset), LeaderEpoch(1), Some(&entry)).unwrap();
+            assert_eq!(image.partition(tp).unwrap().replicas == [ME], offset == 0);
+            let committed = CommittedEntry {
+                offset,
+                epoch: 1,
+                entry: Some(entry.encode_to_vec().into()),
+            };
+            (Arc::new(image.clone()), committed)
+        });
+        steps.collect()
+    }
+
+    #[tokio::test]
+    async fn a_former_assignment_outlasts_a_restart_after_any_image() {
+        let tp = TopicPartition::new(TopicId::random(), PartitionIndex(0));
+        let history = moved_away(tp);
+        for restarts in 0..1 << history.len() {
+            let dir = tempfile::tempdir().unwrap();
+            let paths = [(dir.path().to_owned(), DirectoryId::random())];
+            let mut store = MetadataStore::open(ME, &paths);
+            for (step, (image, entry)) in history.iter().enumerate() {
+                store.push_entry(entry.clone());
+                store.store(image).await;
+                let restarted = MetadataStore::open(ME, &paths);
+                assert_eq!(restarted.image().as_ref(), Some(image));
+                let known = restarted.earlier_assignment(image);
+                assert_eq!(
+                    known,
+                    Some([(paths[0].1, tp)].into()),
+                    "{restarts:b}, step {step}"
+                );
+                if restarts >> step & 1 == 1 {
+                    store = restarted;
+                }
+            }
+        }
+    }
+
+    #[tokio::test]
+    async fn the_assignments_of_an_abandoned_history_are_forgotten() {
+        let dir = tempfile::tempdir().unwrap();
+        let paths = [(dir.path().to_owned(), DirectoryId::random())];
+        let history = moved_away(TopicPartition::new(TopicId::random(), PartitionIndex(0)));
+        for (image, _) in &history {
+            MetadataStore::open(ME, &paths).store(image).await;
+        }
+        std::fs::remove_file(LastAppliedMetadataOffsetFile::path_in(dir.path())).unwrap();
+        let older = &history[1].0;
+        MetadataStore::open(ME, &paths).store(older).await;
+        let known = MetadataStore::open(ME, &paths).earlier_assignment(older);
+        assert_eq!(known, Some(HashSet::new()));
     }
 }

@@ -16,6 +16,7 @@
 
 mod accepted_recovery;
 mod applier;
+mod assignment_history;
 mod client;
 mod foreign_metadata;
 mod image_store;

@@ -443,7 +443,10 @@ mod tests {
         LastAppliedMetadataOffsetFile::open(dir.path())
             .write(position)
             .unwrap();
-        let store = MetadataStore::open(&[(dir.path().to_owned(), protocol::DirectoryId::ZERO)]);
+        let store = MetadataStore::open(
+            BrokerId(1),
+            &[(dir.path().to_owned(), protocol::DirectoryId::ZERO)],
+        );
         (dir, LocalMetadataState::new(BrokerId(1), Arc::new(store)))
     }
 
