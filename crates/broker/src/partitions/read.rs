@@ -112,8 +112,8 @@ pub struct FetchLimits {
 }
 
 /// Reads the partitions in order, up to the size limit. Waits for `min_bytes` unless a partition has an error, a
-/// diverging epoch or a redirect. An empty request returns immediately. Copied records count against `memory` until the
-/// caller drops them.
+/// diverging epoch, a redirect, or more records than the response can take. An empty request returns immediately. Copied
+/// records count against `memory` until the caller drops them.
 pub async fn read(
     wanted: &[PartitionFetchParams],
     limits: FetchLimits,
@@ -169,7 +169,7 @@ pub(super) async fn read_watched(
         let remote_until = gathering
             .download_wait(partitions.wanted())
             .map(|wait| Instant::now() + wait);
-        while !gathering.urgent && gathering.ready < min_bytes {
+        while !gathering.urgent && gathering.total < min_bytes {
             let until = remote_until
                 .filter(|_| gathering.total == 0)
                 .map_or(until, |remote| remote.max(until));
@@ -220,8 +220,6 @@ struct FetchAccumulator<'a> {
     memory: &'a ClientMemoryPool,
     /// The number of record bytes that the fetch has found so far, over all partitions.
     total: usize,
-    /// The sum of [`PartitionFetchResult::ready`], which is compared with `min_bytes`.
-    ready: usize,
     /// Whether a partition's result requires an immediate response.
     urgent: bool,
     /// Whether the per-partition results are out of date, so that all partitions must be read again before the response
@@ -244,14 +242,14 @@ struct PartitionFetchResult {
 }
 
 impl PartitionFetchResult {
-    /// The bytes available for the response. A partition with more data than its limit counts as its limit, even if its
-    /// whole batches add up to less, because waiting would not add more.
-    fn ready(&self, wanted: &PartitionFetchParams) -> usize {
-        if self.full {
-            wanted.max_bytes.max(self.bytes)
-        } else {
-            self.bytes
-        }
+    /// Whether this result requires an immediate response. A consumer that is behind never waits, because its next
+    /// fetch would find more records at once.
+    fn is_urgent(&self) -> bool {
+        self.full
+            || !self
+                .found
+                .as_ref()
+                .is_ok_and(|read| read.diverging_epoch.is_none())
     }
 }
 
@@ -263,7 +261,6 @@ impl<'a> FetchAccumulator<'a> {
             isolation,
             memory,
             total: 0,
-            ready: 0,
             urgent: false,
             stale: false,
         }
@@ -302,8 +299,7 @@ impl<'a> FetchAccumulator<'a> {
             let room = self.room(wanted.max_bytes);
             let part = self.read_part(wanted, wanted.from, room).await;
             self.total += part.bytes;
-            self.ready = self.ready.saturating_add(part.ready(wanted));
-            self.urgent |= is_urgent(&part.found) || wanted.preferred_replica().is_some();
+            self.urgent |= part.is_urgent() || wanted.preferred_replica().is_some();
             self.parts.push(part);
         }
     }
@@ -312,15 +308,11 @@ impl<'a> FetchAccumulator<'a> {
     async fn read_moved(&mut self, wanted: &[PartitionFetchParams], moved: &[usize]) {
         for &at in moved {
             let (wanted, known) = (&wanted[at], &self.parts[at]);
-            if known.full {
-                self.stale = true;
-                continue;
-            }
             let (before, next) = (known.bytes, known.next);
             let room = self.room(wanted.max_bytes.saturating_sub(before));
             let more = self.read_part(wanted, next, room).await;
             self.total += more.bytes;
-            self.urgent |= is_urgent(&more.found);
+            self.urgent |= more.is_urgent();
             let known = &mut self.parts[at];
             if before == 0 {
                 *known = more;
@@ -328,9 +320,7 @@ impl<'a> FetchAccumulator<'a> {
                 self.stale = true;
                 known.bytes += more.bytes;
                 known.next = more.next;
-                known.full = more.full;
             }
-            self.ready = self.ready.saturating_add(known.ready(wanted) - before);
         }
     }
 
@@ -363,11 +353,6 @@ impl<'a> FetchAccumulator<'a> {
             None => little,
         }
     }
-}
-
-/// Whether this result requires an immediate response.
-fn is_urgent(found: &Result<FetchedRecords<Records>, ErrorCode>) -> bool {
-    found.as_ref().map_or(true, |read| read.diverging_epoch.is_some())
 }
 
 /// The offset below which records are visible at this isolation level, if the replica reports it.

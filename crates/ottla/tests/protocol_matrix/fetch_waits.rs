@@ -82,6 +82,33 @@ fn a_partition_with_more_data_than_its_limit_ends_the_wait() {
     assert!(bytes(&response) < limit as usize);
 }
 
+#[test]
+fn a_consumer_that_is_behind_is_not_held_for_its_minimum() {
+    let node = DevNode::shared();
+    let topic = topic(&node, "fetch-behind");
+    let mut client = node.client();
+    let value = vec![b'x'; 3000];
+    let mut request = fetch_request(VERSION, &topic, 0)
+        .with_min_bytes(500_000)
+        .with_max_wait_ms(LONG_MS);
+    request.topics[0].partitions[0].partition_max_bytes = 10_000;
+    let began = Instant::now();
+    // The first fetch falls behind while it waits, and the second one is behind from the start.
+    let mut consumer = node.client();
+    let waiting = consumer.send(VERSION, &request);
+    for _ in 0..4 {
+        produce(&mut client, &topic, batch(&[&value]));
+    }
+    for response in [
+        consumer.receive::<FetchRequest>(VERSION, waiting),
+        client.call(VERSION, &request),
+    ] {
+        let records = response.responses[0].partitions[0].records.clone().unwrap();
+        assert_eq!(records_of(&records).len(), 3);
+    }
+    assert!(began.elapsed() < Duration::from_secs(50));
+}
+
 /// Existing records are not read again on each append, which would take quadratic time.
 #[test]
 fn a_waiting_fetch_reads_its_bytes_about_twice() {
