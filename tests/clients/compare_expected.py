@@ -15,6 +15,11 @@ _DEFAULTS = "defaults that differ on purpose"
 _OTHER_NODE = "nodes, folders, roles and listeners of two different clusters"
 _IN_FILE = "set in the file of one of them"
 _HIDDEN = "Kafka hides some defaults"
+_MISTAKE = "such a value is a mistake, and is rejected"
+_LENIENT = "the meaning is clear, and every release has accepted it"
+_NO_EFFECT = "the key has no effect here, so only the value's type and minimum are checked"
+_USUAL = "stored in the usual spelling, which earlier releases read"
+_BROKERS = "(broker|all brokers)"
 _FIXED = "this key is not dynamic here, or is where Kafka's is not"
 
 EXPECTED = {
@@ -29,12 +34,10 @@ EXPECTED = {
     r"delete: (twice|name and id of one topic): .*": _TWICE,
     r"offsets of a partition twice: .*": _TWICE + ", and Kafka with INVALID_REQUEST",
     r"delete records: a partition twice: .*": _TWICE,
-    r"describe (a topic|after that): .* \(only (Kafka|Ottla)\)": _NO_SUCH_KEY,
+    r"describe (a topic|after that): .* \(only Ottla\)": _NO_SUCH_KEY,
     r"describe (a topic|after that): .*\.flush\.messages\..*": _DEFAULTS,
     r"describe (a topic|after that): .*\.min\.insync\.replicas\..*": _DEFAULTS,
-    r"describe (a topic|after that): .*\.(flush|segment|retention|segment\.jitter)\.ms\.synonyms": _HIDDEN,
-    r"describe (a topic|after that): .*\.(remote\.\S+|\S+\.replicas)\.synonyms": _HIDDEN,
-    r"describe a broker: .* \(only (Kafka|Ottla)\)": _NO_SUCH_KEY,
+    r"describe a broker: .* \(only Ottla\)": _NO_SUCH_KEY,
     r"describe a broker: .*\.(broker\.(session|heartbeat)\S*|log\.flush\.interval\.messages)\.\S+": _DEFAULTS,
     r"describe a broker: .*\.min\.insync\.replicas\..*": _DEFAULTS,
     r"describe a broker: .*\.(remote\.log\.storage\.system|follower\.fetch\.last\.tiered\.offset)\.enable\..*": _DEFAULTS,
@@ -43,7 +46,7 @@ EXPECTED = {
     r"describe a broker: .*\.(inter\.broker\.listener\.name|listener\.security\.protocol\.map)\..*": _OTHER_NODE,
     r"describe a broker: .*\.(auto\.create\.topics\.enable|num\.partitions)\..*": _IN_FILE,
     r"describe a broker: .*\.(offsets\.topic|transaction\.state\.log)\.\S+\.(value|config_source|synonyms)": _IN_FILE,
-    r"describe a broker: .*\.(offsets\.topic|transaction\.state\.log)\.\S+\.config_type": "as wide as every other number",
+    r"describe a broker: .*\.group\.consumer\.(assignor\.offload\.enable|(min\.)?assignment\.interval\.ms)\b.*": _IN_FILE,
     r"describe a broker: .*\.read_only": _FIXED,
     r"describe the default of brokers: .*\.min\.insync\.replicas \(only Kafka\)": _DEFAULTS,
     r"alter(, validated only)?: an unknown key of a broker: .*": _STRICT,
@@ -54,6 +57,31 @@ EXPECTED = {
     r"alter(, validated only)?: a read-only key of .*: .*error_code": "INVALID_CONFIG, as for every bad key",
     r"a topic under brokers' dynamic settings: .*synonyms.*": "the same values; the last synonym's name differs",
     r"describe the rate of moves: .*synonyms": _HIDDEN,
+    r"values: .*: \.\S+ \(only Ottla\)": _NO_SUCH_KEY + ", or can change at runtime",
+    rf"values: (accepted|described) by {_BROKERS}: \.\S+ \(only Kafka\)": _FIXED,
+    r"values: keys of (topic: \.flush\.messages|topic: \.min\.insync\.replicas)\.(value|config_source|synonyms).*": _DEFAULTS,
+    r"values: keys of all brokers: \.min\.insync\.replicas \(only Kafka\)": _DEFAULTS,
+    r"values: keys of broker: \.inter\.broker\.listener\.name\.is_null": _IN_FILE,
+    r"values: .* group: \.consumer\.assignment\.interval\.ms\..*": "a consumer group is assigned at once",
+    r"values: .*\.control character.*": _MISTAKE,
+    r"values: .*\.'(NaN|Infinity)'.*": _MISTAKE,
+    rf"values: accepted by {_BROKERS}: \.log\.(flush\.interval\.ms|cleaner\.io\.buffer\.load\.factor)\.-?\d+": _MISTAKE,
+    rf"values: accepted by {_BROKERS}: \.message\.max\.bytes\.[01]": "the coordinators could not write",
+    rf"values: accepted by {_BROKERS}: \.log\.cleanup\.policy\.(empty|blank)": "only for a topic, or in a file",
+    r"values: .*\.(no-break space|'\+0:1').*": _LENIENT,
+    r"values: .*\.(cleanup\.policy|match|metrics)\.(first|last) comma( \(only Ottla\))?": _LENIENT,
+    rf"values: .* {_BROKERS}: \.log\.cleanup\.policy\.twice.*": "accepted as for a topic, and " + _USUAL,
+    rf"values: accepted by {_BROKERS}: \.log\.(local\.retention\.ms|remote\.copy\.lag\.ms)\.-?\d+": _LENIENT,
+    rf"values: accepted by {_BROKERS}: \.log\.(cleaner\.threads|retention\.ms)\.0": _LENIENT,
+    r"values: accepted by all brokers: \.cordoned\.log\.dirs\.(empty|blank)": _LENIENT,
+    rf"values: accepted by {_BROKERS}: \.(\S+\.threads\S*|\S+\.pool\.size|num\.replica\.fetchers)\.\d+": _NO_EFFECT,
+    rf"values: .* {_BROKERS}: \.(sasl\.(kerberos|login)\.|metric\.reporters).*": _NO_EFFECT,
+    r"values: .* broker: \.unclean\.leader\.election\.enable\..*": "the controller elects, so it is set for all brokers",
+    r"values: described by topic: \.retention\.bytes\.'-2'\..*": _USUAL,
+    rf"values: described by {_BROKERS}: .*\.suffix d\.(value|synonym\[0\])": _USUAL,
+    r"values: described by broker: \.(follower\.fetch\S+|log\.(retention|roll\.jitter)\.ms)\.spaces\.value": (
+        "Kafka describes the previous value, although its first synonym has the new one"
+    ),
     r"elect everything preferred: .*": "Kafka lists topics of which no partition needed it, empty",
     r"elect an unknown type: .*": "refused for the whole request",
     r"consumer heartbeat: no topics, and no pattern: \.member_epoch": "a join without a subscription bumps the epoch too",

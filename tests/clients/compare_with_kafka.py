@@ -16,6 +16,7 @@ import sys
 import time
 from collections.abc import Callable
 
+import compare_configuration_values
 import compare_configurations
 import compare_consumer_groups
 import compare_nodes
@@ -206,6 +207,14 @@ GROUNDS = (
             compare_transactions,
             compare_transaction_data,
         ),
+    ),
+    Ground(
+        settings=(),
+        kafka_settings=(),
+        brokers=1,
+        disks=1,
+        prepare=compare_configuration_values.prepare,
+        subjects=(compare_configuration_values,),
     ),
     Ground(
         settings=compare_unmarked_transactions.SETTINGS,

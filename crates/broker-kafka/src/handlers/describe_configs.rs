@@ -16,7 +16,7 @@ use kafka_protocol::{
     },
     protocol::StrBytes,
 };
-use metadata::configs::node_keys;
+use metadata::configs::{kafka_type, node_keys, to_kafka_form};
 
 use crate::api::KafkaApi;
 use crate::dispatch::run;
@@ -96,11 +96,13 @@ fn describe(
         alias.name = "broker.id".into();
         configs.push(alias);
     }
+    to_kafka_form(&resource, &mut configs);
 
     Ok(configs
         .into_iter()
         .filter(|config| is_wanted(&config.name))
         .map(|config| {
+            let kind = kafka_type(&config);
             let mut result = DescribeConfigsResourceResult::default()
                 .with_name(wire_name(config.name))
                 .with_value(config.value.clone().map(StrBytes::from_string))
@@ -117,7 +119,7 @@ fn describe(
                 result = result.with_synonyms(synonyms.collect());
             }
             if request.version >= 3 {
-                result = result.with_config_type(config.kind as i8);
+                result = result.with_config_type(kind);
             }
             result.with_documentation(documentation.then(|| StrBytes::from_static_str(config.doc)))
         })

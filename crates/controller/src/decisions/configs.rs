@@ -7,8 +7,8 @@ use metadata::{
     configs::{
         CleanerSettings, ConfigError, ConfigScope, ConfigType, DEAD_LETTER_COPY_KEY, DEAD_LETTER_TOPIC_KEY,
         MAX_SUBSCRIPTIONS, NodeDefaults, SCHEMA_REGISTRY_KEY, TopicSettings, check_group_overrides,
-        config_kind, effective_value, is_own_mark, list_items, node_keys, subscription_names, topic_keys,
-        validate,
+        config_kind, effective_value, is_own_mark, list_items, node_keys, stored_value, subscription_names,
+        topic_keys, validate,
     },
     records,
 };
@@ -89,8 +89,7 @@ pub fn alter_configs(
 /// counts as coming from the file, because commit b4c8e7f published it without a marker.
 pub fn publish_agreed_defaults(view: DecisionContext<'_>) -> ControllerResult<()> {
     let resource = ConfigResource::ClusterDefault;
-    let in_file = view.defaults.value(MIN_ISR);
-    let in_file = in_file.filter(|value| validate(ConfigScope::ClusterDefault, MIN_ISR, value).is_ok());
+    let in_file = min_isr_in_file(view);
     let (in_force, noted) = (
         view.image.config(&resource, MIN_ISR),
         view.image.config(&resource, FROM_FILE),
@@ -111,6 +110,28 @@ pub fn publish_agreed_defaults(view: DecisionContext<'_>) -> ControllerResult<()
         records: decided.map(|(_, records)| records).unwrap_or_default(),
         reply: (),
     }
+}
+
+fn min_isr_in_file(view: DecisionContext<'_>) -> Option<&str> {
+    let value = view.defaults.value(MIN_ISR);
+    value.filter(|value| validate(ConfigScope::ClusterDefault, MIN_ISR, value).is_ok())
+}
+
+/// Completes a change of the cluster-wide defaults. Nodes do not read [`MIN_ISR`] from their files, so removing its
+/// dynamic value must publish the file's value in the same batch.
+fn uncover_min_isr(view: DecisionContext<'_>, new: &mut BTreeMap<String, Option<String>>) {
+    // Only the controller changes the marker.
+    new.remove(FROM_FILE);
+    let Some(value) = new.get_mut(MIN_ISR) else {
+        return;
+    };
+    // A value that the request sets counts as dynamic, even if it equals the file's.
+    let mut from_file = None;
+    if value.is_none() {
+        from_file = min_isr_in_file(view).map(str::to_owned);
+        value.clone_from(&from_file);
+    }
+    new.insert(FROM_FILE.to_owned(), from_file);
 }
 
 /// The metadata image after a configuration change, and the records that produce it.
@@ -146,9 +167,8 @@ fn alter(
             new.entry(key.clone()).or_insert(None);
         }
     }
-    if new.contains_key(MIN_ISR) {
-        // From now on the value counts as set dynamically, even if it equals the file's.
-        new.insert(FROM_FILE.to_owned(), None);
+    if resource == ConfigResource::ClusterDefault {
+        uncover_min_isr(view, &mut new);
     }
     let made = new
         .iter()
@@ -241,7 +261,7 @@ fn changed_value(
             items.join(",")
         }
     };
-    validate(scope, &change.key, &value)?;
+    let value = stored_value(scope, &change.key, &value)?;
     check_batch_limit(resource, &change.key, &value)?;
     check_feature(view.image, resource, &change.key)?;
     Ok(Some(value))

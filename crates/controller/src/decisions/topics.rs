@@ -6,7 +6,7 @@ use metadata::{
     AssignmentOrigin, ClusterImage, ConfigResource, PartitionRegistration,
     configs::{
         ConfigScope, TopicSettings, describe, is_protected_from_deletion, min_insync_replicas, node_keys,
-        node_setting, topic_keys, undelete_period_ms, validate,
+        node_setting, stored_value, to_kafka_form, topic_keys, undelete_period_ms,
     },
     records,
 };
@@ -71,12 +71,15 @@ fn create_topic(
 ) -> Result<CreatedTopic, TopicError> {
     let name = TopicName::new(&requested_change.name)?;
     check_name(&working.image, &name, auto_create)?;
+    let resource = ConfigResource::Topic(name.clone());
+    let mut config_records = Vec::new();
     for config in &requested_change.configs {
         let value = config
             .value
             .as_deref()
             .ok_or_else(|| TopicError::NullValue(config.key.clone()))?;
-        validate(ConfigScope::Topic, &config.key, value)?;
+        let value = stored_value(ConfigScope::Topic, &config.key, value)?;
+        config_records.push(records::config_record(&resource, &config.key, Some(&value)));
     }
     let assignments = if requested_change.assignments.is_empty() {
         working.place_new(requested_change)?
@@ -90,13 +93,7 @@ fn create_topic(
     }
     let id = fresh_id();
     let mut new_records = vec![records::topic_record(id, &name)];
-    let resource = ConfigResource::Topic(name.clone());
-    new_records.extend(
-        requested_change
-            .configs
-            .iter()
-            .map(|config| records::config_record(&resource, &config.key, config.value.as_deref())),
-    );
+    new_records.extend(config_records);
     if name.is_internal()
         && !requested_change
             .configs
@@ -124,7 +121,8 @@ fn create_topic(
     let is_explicit = !requested_change.assignments.is_empty();
     new_records.extend(working.partition_records(&configured, id, 0, &assignments, is_explicit));
     working.add(new_records, assignments.len())?;
-    let described = describe(&working.image, &resource, working.view.defaults);
+    let mut described = describe(&working.image, &resource, working.view.defaults);
+    to_kafka_form(&resource, &mut described);
     Ok(CreatedTopic {
         name: requested_change.name.clone(),
         error: Some(success()),

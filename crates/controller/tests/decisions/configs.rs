@@ -328,6 +328,52 @@ fn a_dynamic_default_overrides_the_configuration_file() {
 }
 
 #[test]
+fn every_way_to_remove_the_dynamic_default_uncovers_the_file() {
+    let key = "min.insync.replicas";
+    let other = || change("log.retention.ms", ConfigOp::Set, Some("5"));
+    let marker = || change("ottla.min.insync.replicas.from.file", ConfigOp::Delete, None);
+    let removals = [
+        (vec![change(key, ConfigOp::Delete, None)], false),
+        (vec![change(key, ConfigOp::Delete, None), marker()], false),
+        (vec![other()], true),
+        (vec![], true),
+    ];
+    for (removal, replace_all) in removals {
+        for dynamic in [None, Some("1"), Some("3")] {
+            let mut cluster = Cluster::with_brokers(&[1, 2, 3], |_| "");
+            let tp = cluster.create("t", &[1, 2, 3], &[]);
+            let defaults = |changes| vec![resource(ConfigResourceType::Broker, "", changes)];
+            takes_over(&mut cluster, Some("3"));
+            if dynamic.is_some() {
+                alter(
+                    &mut cluster,
+                    defaults(vec![change(key, ConfigOp::Set, dynamic)]),
+                    false,
+                );
+            }
+            assert_eq!(
+                alter(&mut cluster, defaults(removal.clone()), replace_all),
+                [ErrorCode::None]
+            );
+            assert_eq!(
+                cluster.image.config(&ConfigResource::ClusterDefault, key),
+                Some("3")
+            );
+            assert_eq!(decisions::publish_agreed_defaults(cluster.view()).records, []);
+            cluster.fence(3);
+            assert_eq!(
+                cluster.state(tp),
+                (Some(1), vec![1, 2], vec![3]),
+                "below the minimum"
+            );
+            // The value follows the file again.
+            alter(&mut cluster, defaults(vec![marker()]), false);
+            assert_eq!(takes_over(&mut cluster, Some("2")).as_deref(), Some("2"));
+        }
+    }
+}
+
+#[test]
 fn a_default_that_an_earlier_version_published_follows_the_file() {
     let mut cluster = Cluster::with_brokers(&[1, 2, 3], |_| "");
     cluster.commit_records(vec![metadata::records::config_record(
@@ -337,6 +383,20 @@ fn a_default_that_an_earlier_version_published_follows_the_file() {
     )]);
     assert_eq!(takes_over(&mut cluster, Some("3")).as_deref(), Some("3"));
     assert_eq!(takes_over(&mut cluster, None), None);
+}
+
+#[test]
+fn unusual_spellings_are_stored_in_their_usual_form() {
+    let mut cluster = Cluster::with_brokers(&[1], |_| "");
+    cluster.create("t", &[1], &[("cleanup.policy", "delete,delete")]);
+    let unlimited = change("retention.bytes", ConfigOp::Set, Some("-2"));
+    assert_eq!(
+        alter(&mut cluster, topic("t", vec![unlimited]), false),
+        [ErrorCode::None]
+    );
+    let resource = ConfigResource::Topic("t".parse().expect("valid"));
+    let stored = ["cleanup.policy", "retention.bytes"].map(|key| cluster.image.config(&resource, key));
+    assert_eq!(stored, [Some("delete"), Some("-1")]);
 }
 
 #[test]

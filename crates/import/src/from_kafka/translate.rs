@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 
 use controller::decisions::awaited_directory;
 use coordinator::kafka_share_state::{SHARE_GROUP_STATE, pending_key};
-use metadata::configs::{ConfigError, ConfigScope, TOPIC_CONFIGS, validate};
+use metadata::configs::{ConfigError, ConfigScope, TOPIC_CONFIGS, stored_value};
 use metadata::{BrokerRegistration, ConfigResource, PartitionRegistration, access, records};
 use prost::Message;
 use protocol::features::TRANSACTION_VERSION;
@@ -209,8 +209,8 @@ impl TranslatedMetadata {
                 ),
             };
             for (key, value) in values {
-                match validate(scope, key, value) {
-                    Ok(())
+                match stored_value(scope, key, value) {
+                    Ok(value)
                         if key == metadata::configs::TIERING_KEY
                             && value.trim().eq_ignore_ascii_case("true") =>
                     {
@@ -219,9 +219,9 @@ impl TranslatedMetadata {
                              topic with a mirror link instead"
                         ));
                     }
-                    Ok(()) => self
+                    Ok(value) => self
                         .records
-                        .push(records::config_record(&resource, key, Some(value))),
+                        .push(records::config_record(&resource, key, Some(&value))),
                     Err(error) if must_not_be_dropped(scope, key, &error) => {
                         self.blockers
                             .push(format!("{owner}: {error}. Change the key in Kafka first"));

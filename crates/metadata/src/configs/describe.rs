@@ -7,7 +7,11 @@ use super::{
     CLIENT_METRICS_CONFIGS, GROUP_CONFIGS, IGNORED_CONFIGS, NODE_CONFIGS, TOPIC_CONFIGS,
     def::{BrokerSynonym, ConfigDef, ConfigType, UpdateMode},
     listener_keys::listener_def,
-    resolve::{ConfigSource, NodeDefaults, SourcedValue, node_values, resource_values, topic_values},
+    node_keys,
+    resolve::{
+        ConfigSource, NodeDefaults, SourcedValue, node_setting, node_values, resource_values, topic_values,
+    },
+    tier_url,
     topic_settings::default_min_insync_replicas,
 };
 use crate::{ClusterImage, ConfigResource};
@@ -115,12 +119,31 @@ pub fn describe(
 
 fn describe_node_key(image: &ClusterImage, def: &'static ConfigDef, node: &NodeDefaults) -> DescribedConfig {
     let set = node_values(image, BrokerSynonym::of(def.name), node);
-    let built_in = def.default.map(|value| SourcedValue {
+    let default = def.default.or_else(|| default_in_effect(image, def.name, node));
+    let built_in = default.map(|value| SourcedValue {
         source: ConfigSource::Default,
         key: def.name,
         value: value.to_owned(),
     });
     hide_if_secret(described(def, set.chain(built_in).collect()), node)
+}
+
+/// What applies when a key is not set, for the keys that have a fixed default in Kafka and none here.
+fn default_in_effect<'a>(image: &ClusterImage, key: &str, node: &'a NodeDefaults) -> Option<&'a str> {
+    if key == node_keys::MIN_INSYNC_REPLICAS.name {
+        let replicas = node_setting(image, node, node_keys::DEFAULT_REPLICATION_FACTOR);
+        Some(if replicas >= 3 { "2" } else { "1" })
+    } else if key == node_keys::REMOTE_LOG_STORAGE_SYSTEM_ENABLE.name {
+        Some(if tier_url(node).is_some() { "true" } else { "false" })
+    } else if key == node_keys::LISTENER_SECURITY_PROTOCOL_MAP.name {
+        Some("SASL_SSL:SASL_SSL,PLAINTEXT:PLAINTEXT,SSL:SSL,SASL_PLAINTEXT:SASL_PLAINTEXT")
+    } else if key == node_keys::LOG_DIR.name {
+        let is_hidden = node.hidden.iter().any(|key| key == node_keys::LOG_DIRS.name);
+        let directories = node.value(node_keys::LOG_DIRS.name).filter(|_| !is_hidden);
+        directories.unwrap_or_default().split(',').next()
+    } else {
+        (key == node_keys::CONTROLLER_QUORUM_VOTERS.name).then_some("")
+    }
 }
 
 /// Describes the per-listener keys that are set in a node's static configuration or in `dynamic`. The node-wide key's

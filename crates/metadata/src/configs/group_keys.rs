@@ -1,12 +1,18 @@
 //! The group keys that Ottla supports. Names, types and defaults are those of Kafka 4.x.
 
 use crate::configs::UpdateMode::ClusterWide;
-use crate::configs::ValidValues::{Between, DeadLetterTopic, DistinctNames, OffsetReset, OneOf};
+use crate::configs::ValidValues::{Between, DeadLetterTopic, DistinctNames, OffsetReset, OneOf, Only};
 use crate::configs::key::{GroupKey, config_keys};
 use crate::configs::node_keys;
 
 config_keys! {
     GroupKey, ClusterWide;
+
+    /// The minimum time between two assignments of a consumer group. Ottla computes each one at once (Kafka's default:
+    /// 1000).
+    CONSUMER_ASSIGNMENT_INTERVAL_MS: i32 = int("consumer.assignment.interval.ms")
+        .default("0")
+        .valid(Only(&["0"], "Ottla does not delay the assignments of consumer groups"));
 
     /// The heartbeat interval for members of this KIP-848 consumer group. It must be between
     /// `group.consumer.min.heartbeat.interval.ms` and `group.consumer.max.heartbeat.interval.ms`, and less than the

@@ -27,6 +27,7 @@ mod group_times;
 mod ignored_keys;
 mod internal_topics;
 mod journal;
+mod kafka_form;
 #[cfg(test)]
 mod kafka_keys;
 mod key;
@@ -40,6 +41,7 @@ mod resolve;
 mod schema_settings;
 mod scrub;
 mod share_settings;
+mod spelling;
 mod streams_settings;
 mod tier_settings;
 mod topic_deletion;
@@ -70,6 +72,7 @@ pub use group_times::SessionAndHeartbeatOverrides;
 pub use ignored_keys::IGNORED_CONFIGS;
 pub use internal_topics::may_delete_internal_topics;
 pub use journal::journal_bytes;
+pub use kafka_form::{kafka_type, to_kafka_form};
 pub use key::{GroupKey, Key, NoDefault, NodeKey, TopicKey};
 pub use listener_keys::{key_of_variable, listener_prefix};
 pub use markdown::to_markdown;
@@ -97,4 +100,4 @@ pub use topic_settings::{
     CleanupPolicy, TopicCompression, TopicSettings, flush_messages, min_insync_replicas,
     unclean_leader_election,
 };
-pub use validate::{ConfigScope, config_kind, validate};
+pub use validate::{ConfigScope, config_kind, stored_value, validate};

@@ -8,6 +8,7 @@ use super::{
     ignored_keys::ignored_def,
     listener_keys,
     node_keys::node_def,
+    spelling::respelled,
 };
 
 /// The level at which a configuration key is set.
@@ -75,6 +76,14 @@ impl ConfigScope {
             }
         })
     }
+}
+
+/// Validates a value that a user gave, and returns the value to store. It differs only for a spelling that Kafka accepts
+/// and [`validate`] does not, such as `delete,delete`.
+pub fn stored_value(scope: ConfigScope, key: &str, value: &str) -> Result<String, ConfigError> {
+    let value = respelled(scope.definition(key)?, value).unwrap_or_else(|| value.to_owned());
+    validate(scope, key, &value)?;
+    Ok(value)
 }
 
 /// Validates setting `key` to `value` in `scope`. Keys that match [`is_known_but_absent`](super::is_known_but_absent)

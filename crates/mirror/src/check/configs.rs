@@ -1,7 +1,7 @@
 //! Checks the configuration of the source's topics and brokers against what Ottla supports.
 
 use kafka_client::{ConfigEntry, ConfigSource};
-use metadata::configs::{ConfigDef, ConfigScope, TOPIC_CONFIGS, list_items, node_keys, validate};
+use metadata::configs::{ConfigDef, ConfigScope, TOPIC_CONFIGS, list_items, node_keys, stored_value};
 use protocol::TopicName;
 
 use super::FindingLevel::{self, Blocker, Note, Warning};
@@ -102,7 +102,7 @@ fn check_topic_entry(
         _ => {}
     }
     let is_override = entry.source == ConfigSource::Topic;
-    match (validate(ConfigScope::Topic, key, value), definition) {
+    match (stored_value(ConfigScope::Topic, key, value).map(drop), definition) {
         // Kafka 3 and other vendors have defaults for keys that Ottla does not know.
         (Err(_), None) if !is_override => {}
         (Err(_), None) => {

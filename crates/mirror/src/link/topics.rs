@@ -370,6 +370,9 @@ impl<'a> TopicPlanner<'a> {
             };
             let value = if key == topic_keys::DELETE_RETENTION_MS.name && value.starts_with('-') {
                 KEEP_TOMBSTONES_MS
+            } else if key == topic_keys::RETENTION_BYTES.name && value.starts_with('-') {
+                // Kafka reads every negative size as unlimited.
+                "-1"
             } else {
                 value
             };

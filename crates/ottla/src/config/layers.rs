@@ -14,7 +14,7 @@ use metadata::{
     ClusterImage,
     configs::{
         CleanerSettings, ConfigError, ConfigScope, ConfigType, HIDDEN, NodeDefaults, config_kind,
-        is_known_but_absent, key_of_variable, node_keys, validate,
+        is_known_but_absent, key_of_variable, node_keys, stored_value,
     },
 };
 use properties::providers;
@@ -92,9 +92,9 @@ impl ConfigLayers {
     }
 
     /// Adds values with the precedence of the properties file.
-    pub(crate) fn with_values<const N: usize>(mut self, values: [(&str, String); N]) -> Self {
+    pub(crate) fn with_values<'a>(mut self, values: impl IntoIterator<Item = (&'a str, String)>) -> Self {
         self.file
-            .extend(values.map(|(key, value)| (key.to_owned(), value)));
+            .extend(values.into_iter().map(|(key, value)| (key.to_owned(), value)));
         self
     }
 
@@ -267,8 +267,8 @@ fn add(properties: &mut Properties, key: String, mut value: String) -> Result<()
         properties.without_effect.push(key);
         return Ok(());
     }
-    match validate(ConfigScope::Node, &key, &value) {
-        Ok(()) => {}
+    match stored_value(ConfigScope::Node, &key, &value) {
+        Ok(stored) => value = stored,
         // What a provider supplies may be a secret.
         Err(ConfigError::InvalidValue { key, why, .. }) if properties.provided.contains(&key) => {
             let value = HIDDEN.to_owned();
@@ -377,7 +377,7 @@ mod tests {
         );
         for key in ["config.providers", "config.providers.env.class", key] {
             assert!(
-                validate(ConfigScope::Broker, key, "env").is_err(),
+                stored_value(ConfigScope::Broker, key, "env").is_err(),
                 "{key} cannot be set at runtime"
             );
         }
