@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use server::http::RemovableMetricSeries;
+use server::http::{RemovableMetricSeries, SeriesBudget};
 use tokio_util::sync::CancellationToken;
 
 use broker::context::BrokerContext;
@@ -13,6 +13,7 @@ use broker::service::{ForwardingPolicy, LeaderOffsetLookup};
 pub(super) async fn measure_lag(
     broker: Arc<BrokerContext>,
     series: RemovableMetricSeries,
+    budget: SeriesBudget,
     with_kafka_names: bool,
     stop: CancellationToken,
 ) {
@@ -22,7 +23,7 @@ pub(super) async fn measure_lag(
         history: &broker.lag_history,
         find_offsets: |queries| LeaderOffsetLookup(&broker).find_offsets(queries, ForwardingPolicy::Cluster),
     };
-    group_lag::measure(sources, series, with_kafka_names, stop).await;
+    group_lag::measure(sources, series, budget, with_kafka_names, stop).await;
 }
 
 /// Samples the size of each log directory until `stop`.

@@ -26,6 +26,7 @@ use super::startup_ports::StartupHealthServer;
 use broker::clients::memory;
 use broker::clients::memory::ClientMemoryPool;
 use broker::clients::quotas::ClientQuotas;
+use broker::clients::telemetry::ClientSeries;
 use broker::clients::telemetry::ClientTelemetry;
 use broker::config::BrokerConfig;
 use broker::context::BrokerContext;
@@ -63,7 +64,7 @@ use broker::service::schemas::follower;
 use broker::share::SharePartitionManager;
 use broker::tiered_storage::CommitHold;
 use server::http;
-use server::http::{MetricsPage, RemovableMetricSeries};
+use server::http::{MetricsPage, RemovableMetricSeries, SeriesKind};
 use server::listener::BindError;
 
 /// Why a broker could not start.
@@ -398,22 +399,26 @@ impl CoreBrokerComponents {
         tokio::spawn(measure_lag(
             broker(),
             lags.clone(),
+            metrics.budget(SeriesKind::Groups),
             metrics.has_kafka_names(),
             stop(),
         ));
         tokio::spawn(sample_disks(broker(), stop()));
         tokio::spawn(stop().run_until_cancelled_owned(sample_activity(broker())));
         let replicas = Arc::clone(&context.replicas);
-        tokio::spawn(stray_logs::show(replicas, stray_series.clone(), stop()));
+        tokio::spawn(stray_logs::show(
+            replicas,
+            stray_series.clone(),
+            metrics.budget(SeriesKind::Strays),
+            stop(),
+        ));
         let traffic = TopicTraffic::new(Arc::clone(&context.replicas));
         if metrics.has_kafka_names() {
-            metrics = metrics.with(KafkaPartitionSeries(Arc::clone(&context.replicas)));
+            let budget = metrics.budget(SeriesKind::Partitions);
+            metrics = metrics.with(KafkaPartitionSeries(Arc::clone(&context.replicas), budget));
         }
-        metrics
-            .with(lags)
-            .with(stray_series)
-            .with(traffic)
-            .with(context.telemetry.clone())
+        let clients = ClientSeries(context.telemetry.clone(), metrics.budget(SeriesKind::Clients));
+        metrics.with(lags).with(stray_series).with(traffic).with(clients)
     }
 
     /// Starts tracking whether this broker's replicas have rejoined the ISR since startup, and subscribes to the

@@ -1,28 +1,17 @@
-//! Writes gauges in Prometheus' text format, which needs each family's samples to be adjacent.
+//! Writes the gauges that have the names of Kafka's exporters.
 
-use std::collections::BTreeMap;
-use std::fmt::{Display, Write};
+use std::fmt::Display;
 
-/// The text of each family, by name.
-#[derive(Debug, Default)]
-pub(super) struct GaugeFamilies(BTreeMap<&'static str, String>);
+use server::http::{BoundedSeries, MetricFamily};
 
-impl GaugeFamilies {
+/// Adds such gauges to a set of series.
+#[derive(Debug)]
+pub(super) struct GaugeFamilies<'a>(pub(super) &'a mut BoundedSeries);
+
+impl GaugeFamilies<'_> {
     /// Adds a sample. `labels` is empty, or has its braces and escaped values.
     pub(super) fn add(&mut self, name: &'static str, labels: &str, value: impl Display) {
-        let header = || {
-            format!(
-                "# HELP {name} The series of this name that Kafka's exporters produce\n# TYPE {name} gauge\n"
-            )
-        };
-        // Writing to a string does not fail.
-        let _ = writeln!(
-            self.0.entry(name).or_insert_with(header),
-            "{name}{labels} {value}"
-        );
-    }
-
-    pub(super) fn into_text(self) -> String {
-        self.0.into_values().collect()
+        let help = "The series of this name that Kafka's exporters produce";
+        self.0.add(MetricFamily::gauge(name, help), labels, value);
     }
 }

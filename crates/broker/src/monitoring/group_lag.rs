@@ -11,7 +11,6 @@ mod kafka_exporter;
 mod unread;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::fmt::Write;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -28,7 +27,7 @@ use assigned::EndOffsetsAtAssignment;
 use coordinator::group::{GROUP_STATES, GroupLag, GroupShard};
 use history::GroupLagMeasurement;
 pub use history::LagHistory;
-use server::http::{RemovableMetricSeries, label_value};
+use server::http::{BoundedSeries, MetricFamily, RemovableMetricSeries, SeriesBudget, label_value};
 use unread::FirstUnconsumedOffsetCache;
 
 /// The interval between consumer lag measurements.
@@ -56,6 +55,7 @@ pub struct LagMeasurementDependencies<'a, F> {
 pub async fn measure<F, R>(
     sources: LagMeasurementDependencies<'_, F>,
     shown: RemovableMetricSeries,
+    budget: SeriesBudget,
     with_kafka_names: bool,
     stop: CancellationToken,
 ) where
@@ -72,7 +72,8 @@ pub async fn measure<F, R>(
             _ = clock.tick() => {}
         }
         let shards = sources.groups.inspect_all(GroupShard::lag_view).await;
-        let found: Vec<GroupLag> = shards.into_iter().flat_map(|view| view.groups).collect();
+        let mut found: Vec<GroupLag> = shards.into_iter().flat_map(|view| view.groups).collect();
+        found.sort_by(|a, b| priority(a).cmp(&priority(b)));
         report_groups(&found);
         let places: BTreeSet<TopicNameAndPartition> =
             found.iter().flat_map(positions).map(|(place, _)| place).collect();
@@ -93,16 +94,29 @@ pub async fn measure<F, R>(
         }
         ends.take(now, &places, latest);
         let measured = measured(&found, &ends, &assigned, &unread, now);
-        let mut text = render(&measured);
-        if with_kafka_names {
-            text += &kafka_exporter::render(&found, |place, offset| {
-                Some(ends.lag(place, offset, now)?.records)
-            });
+        let mut series = BoundedSeries::new(budget);
+        for (group, lags) in found.iter().zip(&measured) {
+            render(&mut series, lags);
+            if with_kafka_names {
+                kafka_exporter::render(&mut series, group, |place, offset| {
+                    Some(ends.lag(place, offset, now)?.records)
+                });
+            }
         }
         // Replaces every series, so those of groups that are gone disappear.
-        shown.show(&text);
+        shown.show(series.finish());
         sources.history.take(now, sources.clock.stamp_ms(), measured);
     }
+}
+
+/// The order in which groups get room on `/metrics`: those with members first, and then those with the least text. A few
+/// very large or abandoned groups then cannot hide the others.
+fn priority(group: &GroupLag) -> (bool, usize, &str) {
+    /// The approximate length of a series without its group id.
+    const OTHER_BYTES: usize = 80;
+    let id = group.group.as_str();
+    let partitions = group.offsets.len() + group.uncommitted.len();
+    (group.members == 0, partitions * (id.len() + OTHER_BYTES), id)
 }
 
 /// The group's committed offset, if any, in each partition that it has committed for or is assigned.
@@ -186,37 +200,20 @@ fn measured(
     groups.collect()
 }
 
-/// The lag in Prometheus' text format; empty if nothing was measured.
-fn render(measured: &[GroupLagMeasurement]) -> String {
-    let mut series = Vec::new();
-    for group in measured {
-        let name = label_value(&group.group);
-        for ((topic, partition), _, lag) in &group.places {
-            let topic = label_value(topic);
-            series.push((
-                format!(r#"group="{name}",topic="{topic}",partition="{partition}""#),
-                lag,
-            ));
-        }
+/// Adds the series of one group's lag.
+fn render(series: &mut BoundedSeries, group: &GroupLagMeasurement) {
+    let records = MetricFamily::gauge(metric_names::GROUP_LAG, metric_names::GROUP_LAG_HELP);
+    let seconds = MetricFamily::gauge(
+        metric_names::GROUP_LAG_SECONDS,
+        metric_names::GROUP_LAG_SECONDS_HELP,
+    );
+    let name = label_value(&group.group);
+    for ((topic, partition), _, lag) in &group.places {
+        let topic = label_value(topic);
+        let labels = format!(r#"{{group="{name}",topic="{topic}",partition="{partition}"}}"#);
+        series.add(records, &labels, lag.records);
+        series.add(seconds, &labels, lag.behind.as_secs_f64());
     }
-    let mut text = String::new();
-    if series.is_empty() {
-        return text;
-    }
-    let mut family = |name: &str, help: &str, value: fn(&ConsumerLag) -> f64| {
-        // Writing to a string does not fail.
-        let _ = write!(text, "# HELP {name} {help}\n# TYPE {name} gauge\n");
-        for (labels, lag) in &series {
-            let _ = writeln!(text, "{name}{{{labels}}} {}", value(lag));
-        }
-        text.push('\n');
-    };
-    let (records, seconds) = (metric_names::GROUP_LAG, metric_names::GROUP_LAG_SECONDS);
-    family(records, metric_names::GROUP_LAG_HELP, |lag| lag.records as f64);
-    family(seconds, metric_names::GROUP_LAG_SECONDS_HELP, |lag| {
-        lag.behind.as_secs_f64()
-    });
-    text
 }
 
 /// The lag of one group on one partition.
@@ -420,13 +417,11 @@ ottla_group_lag_seconds{group="a\"b\\c\nd",topic="orders",partition="0"} 0
         let all = found.iter().flat_map(positions).collect();
         unread.plan(now, all, &BTreeMap::new(), &BTreeMap::new());
         let page = |found| {
-            render(&measured(
-                found,
-                &ends,
-                &EndOffsetsAtAssignment::default(),
-                &unread,
-                now,
-            ))
+            let mut series = BoundedSeries::new(server::http::SeriesKind::Groups.budget(1 << 20));
+            for group in measured(found, &ends, &EndOffsetsAtAssignment::default(), &unread, now) {
+                render(&mut series, &group);
+            }
+            series.finish().text.to_string()
         };
         assert_eq!(page(&found), shown);
         // The group was deleted, or has moved to another coordinator.
@@ -480,5 +475,27 @@ ottla_group_lag_seconds{group="a\"b\\c\nd",topic="orders",partition="0"} 0
         assert_eq!(lag(Some(299), 0, 300), (1, 0, 0), "only a marker");
         assert_eq!(lag(Some(10), 300, 300), (290, 0, 0), "everything is deleted");
         assert_eq!(lag(Some(10), 250, 250), (290, 50, 5), "some records are deleted");
+    }
+
+    #[test]
+    fn large_and_abandoned_groups_come_last() {
+        let group = |name: &str, members, partitions| GroupLag {
+            group: name.into(),
+            kind: coordinator::group::GroupKind::Classic,
+            state: "Stable",
+            members,
+            offsets: (0..partitions)
+                .map(|index| ("t".into(), PartitionIndex(index), Offset(0)))
+                .collect(),
+            finished: BTreeMap::new(),
+            uncommitted: Vec::new(),
+        };
+        let groups = [
+            group("z", 1, 2),
+            group("y", 1, 20),
+            group(&"x".repeat(30_000), 1, 2),
+            group("a", 0, 1),
+        ];
+        assert!(groups.iter().map(priority).is_sorted());
     }
 }

@@ -8,22 +8,23 @@ use std::sync::Arc;
 use metadata::{ClusterImage, PartitionRegistration};
 use protocol::{BrokerId, PartitionIndex, TopicName};
 use replication::{Partition, ReplicaManager, ReplicaRole};
-use server::http::{MetricsCollector, label_value};
+use server::http::{BoundedSeries, MetricsCollector, RenderedSeries, SeriesBudget, label_value};
 
 use super::gauge_families::GaugeFamilies;
 
 /// Collects the series at each scrape.
 #[derive(Debug)]
-pub struct KafkaPartitionSeries(pub Arc<ReplicaManager>);
+pub struct KafkaPartitionSeries(pub Arc<ReplicaManager>, pub SeriesBudget);
 
 impl MetricsCollector for KafkaPartitionSeries {
-    fn collect(&self) -> String {
-        let mut gauges = GaugeFamilies::default();
+    fn collect(&self) -> RenderedSeries {
+        let mut series = BoundedSeries::new(self.1);
+        let mut gauges = GaugeFamilies(&mut series);
         add_metadata(&mut gauges, &self.0.image(), self.0.broker_id());
         for replica in self.0.partitions() {
             add_replica(&mut gauges, &replica);
         }
-        gauges.into_text()
+        series.finish()
     }
 }
 
@@ -32,7 +33,7 @@ fn partition_labels(topic: &TopicName, index: PartitionIndex) -> String {
     format!(r#"{{topic="{}",partition="{}"}}"#, topic.as_str(), index.get())
 }
 
-fn add_metadata(gauges: &mut GaugeFamilies, image: &ClusterImage, this_broker: BrokerId) {
+fn add_metadata(gauges: &mut GaugeFamilies<'_>, image: &ClusterImage, this_broker: BrokerId) {
     let reports_cluster = image.live_brokers().map(|broker| broker.id).min() == Some(this_broker);
     if reports_cluster {
         add_brokers(gauges, image);
@@ -58,7 +59,7 @@ fn add_metadata(gauges: &mut GaugeFamilies, image: &ClusterImage, this_broker: B
     );
 }
 
-fn add_brokers(gauges: &mut GaugeFamilies, image: &ClusterImage) {
+fn add_brokers(gauges: &mut GaugeFamilies<'_>, image: &ClusterImage) {
     gauges.add("kafka_brokers", "", image.live_brokers().count());
     for broker in image.live_brokers() {
         if let Some(endpoint) = broker.endpoints.first() {
@@ -70,7 +71,7 @@ fn add_brokers(gauges: &mut GaugeFamilies, image: &ClusterImage) {
     }
 }
 
-fn add_partition(gauges: &mut GaugeFamilies, labels: &str, partition: &PartitionRegistration) {
+fn add_partition(gauges: &mut GaugeFamilies<'_>, labels: &str, partition: &PartitionRegistration) {
     if let Some(leader) = partition.leader {
         gauges.add("kafka_topic_partition_leader", labels, leader.get());
     }
@@ -92,7 +93,7 @@ fn add_partition(gauges: &mut GaugeFamilies, labels: &str, partition: &Partition
     }
 }
 
-fn add_replica(gauges: &mut GaugeFamilies, replica: &Partition) {
+fn add_replica(gauges: &mut GaugeFamilies<'_>, replica: &Partition) {
     let status = replica.status();
     if status.role == ReplicaRole::Offline {
         return;

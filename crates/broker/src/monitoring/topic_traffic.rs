@@ -9,7 +9,7 @@ use protocol::{TopicName, TopicPartition};
 use replication::{ReplicaManager, TrafficCounts};
 
 use crate::metric_names::{BYTES_IN_BY_TOPIC, BYTES_OUT_BY_TOPIC, RECORDS_IN_BY_TOPIC};
-use server::http::MetricsCollector;
+use server::http::{MetricsCollector, RenderedSeries};
 
 /// The maximum number of topics that get their own traffic metric series. The first topics to have traffic get them.
 const TOPICS_MAX: usize = 1000;
@@ -34,7 +34,7 @@ impl TopicTraffic {
 }
 
 impl MetricsCollector for TopicTraffic {
-    fn collect(&self) -> String {
+    fn collect(&self) -> RenderedSeries {
         // Locked first: the readings of two scrapes must be added in the order in which they were taken.
         let mut totals = self.totals.lock();
         let (image, replicas) = (self.replicas.image(), self.replicas.partitions());
@@ -43,7 +43,7 @@ impl MetricsCollector for TopicTraffic {
             .iter()
             .map(|replica| (replica.topic(), replica.tp(), replica.traffic().counts()));
         totals.add(readings);
-        totals.render()
+        totals.render().into()
     }
 }
 

@@ -61,6 +61,8 @@ pub(crate) struct NodeConfig {
     pub(crate) authorizer: Option<Arc<Authorizer>>,
     /// `ottla.metrics.kafka.names.enable`.
     pub(crate) kafka_metric_names: bool,
+    /// `ottla.metrics.max.bytes`.
+    pub(crate) metrics_max_bytes: usize,
     pub(crate) properties: Properties,
     /// Whether the node is a broker that serves other nodes on the default loopback port, instead of on a configured
     /// listener.
@@ -141,6 +143,7 @@ impl NodeConfig {
             node_security,
             authorizer: authorizer(&reader)?.map(Arc::new),
             kafka_metric_names: reader.flag(node_keys::OTTLA_METRICS_KAFKA_NAMES_ENABLE)?,
+            metrics_max_bytes: reader.number(node_keys::OTTLA_METRICS_MAX_BYTES)?,
             properties: with_notices,
             has_default_internal_port: inter_broker
                 .is_some_and(|name| listeners.iter().all(|listener| listener.name != name)),

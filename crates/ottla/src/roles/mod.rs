@@ -70,7 +70,9 @@ const EXPECTED_PARTITIONS: usize = 1000;
 
 async fn serve(node: NodeConfig) -> anyhow::Result<ExitCode> {
     let recorder = http::recorder();
-    let metrics = http::MetricsPage::from(recorder.handle()).with_kafka_names(node.kafka_metric_names);
+    let metrics = http::MetricsPage::from(recorder.handle())
+        .with_kafka_names(node.kafka_metric_names)
+        .with_max_bytes(node.metrics_max_bytes);
     metrics::set_global_recorder(recorder).map_err(|error| anyhow::anyhow!("{error}"))?;
     let ending = cli::signals::watch()?;
     let secret = ProcessSecret::generate();

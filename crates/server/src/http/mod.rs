@@ -5,6 +5,7 @@ mod kafka_names;
 pub mod origin;
 mod process;
 mod prometheus;
+mod series;
 
 use std::sync::Arc;
 
@@ -15,8 +16,10 @@ use axum::middleware::from_fn;
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 pub use cross_site::is_from_other_site;
-pub use prometheus::label_value;
 pub use prometheus::{MetricsCollector, MetricsPage, RemovableMetricSeries, recorder, run_maintenance};
+pub use series::{
+    BoundedSeries, MetricFamily, RenderedSeries, SeriesBudget, SeriesKind, label_value, whole_label_value,
+};
 
 /// The media type of Prometheus' text format.
 const METRICS_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";

@@ -1,7 +1,6 @@
 //! The content of `/metrics`: the metrics recorder's series, and series that can disappear with their topics or groups.
 
 use std::{
-    borrow::Cow,
     fmt::Write,
     sync::Arc,
     time::{Duration, Instant},
@@ -12,7 +11,8 @@ use parking_lot::{Mutex, RwLock};
 use tokio_util::sync::CancellationToken;
 
 use super::kafka_names::KafkaNames;
-use crate::metric_names::NAMES_WITHHELD;
+use super::series::{RenderedSeries, SeriesBudget, SeriesKind};
+use crate::metric_names::{NAMES_WITHHELD, SERIES_OMITTED};
 
 /// The bucket bounds of all `_seconds` histograms, from an fsync on an idle disk to a request timeout.
 const SECONDS: [f64; 18] = [
@@ -37,19 +37,20 @@ pub struct MetricsPage {
     recorder: PrometheusHandle,
     collectors: Vec<Arc<dyn MetricsCollector>>,
     kafka_names: Option<Arc<Mutex<KafkaNames>>>,
+    max_bytes: usize,
 }
 
 /// A source of metric series whose labels contain topic or group names, called at each scrape. Such series must not go
 /// to the global recorder, because every caller may read its series.
 pub trait MetricsCollector: std::fmt::Debug + Send + Sync + 'static {
-    /// Returns complete metric families in Prometheus' text format, ending with a newline.
-    fn collect(&self) -> String;
+    /// Returns the current series. Unless their number is fixed, they come from a [`BoundedSeries`](super::BoundedSeries).
+    fn collect(&self) -> RenderedSeries;
 }
 
 /// Metric series that can disappear again, in Prometheus' text format. They bypass the recorder, which never removes a
 /// series. Clones share the state.
 #[derive(Clone, Debug, Default)]
-pub struct RemovableMetricSeries(Arc<RwLock<Arc<str>>>);
+pub struct RemovableMetricSeries(Arc<RwLock<RenderedSeries>>);
 
 impl From<PrometheusHandle> for MetricsPage {
     fn from(recorder: PrometheusHandle) -> Self {
@@ -57,6 +58,7 @@ impl From<PrometheusHandle> for MetricsPage {
             recorder,
             collectors: Vec::new(),
             kafka_names: None,
+            max_bytes: usize::MAX,
         }
     }
 }
@@ -72,6 +74,17 @@ impl MetricsPage {
     pub fn with_kafka_names(mut self, is_enabled: bool) -> Self {
         self.kafka_names = is_enabled.then(Arc::default);
         self
+    }
+
+    /// Sets `ottla.metrics.max.bytes`.
+    pub fn with_max_bytes(mut self, max_bytes: usize) -> Self {
+        self.max_bytes = max_bytes;
+        self
+    }
+
+    /// The share of the page that one kind of series may fill.
+    pub fn budget(&self, kind: SeriesKind) -> SeriesBudget {
+        kind.budget(self.max_bytes)
     }
 
     /// Whether collectors should add Kafka's series too.
@@ -103,38 +116,36 @@ impl MetricsPage {
              or ottla.metrics.names.public=true\n# TYPE {NAMES_WITHHELD} gauge\n{NAMES_WITHHELD} {}\n\n",
             u8::from(!with_names)
         );
+        let mut omissions = String::new();
         for collector in self.collectors.iter().filter(|_| with_names) {
-            page.push_str(&collector.collect());
+            let series = collector.collect();
+            page.push_str(&series.text);
+            if let Some((kind, count)) = series.omitted {
+                let _ = writeln!(omissions, r#"{SERIES_OMITTED}{{kind="{}"}} {count}"#, kind.name());
+            }
+        }
+        if !omissions.is_empty() {
+            let _ = writeln!(
+                page,
+                "# HELP {SERIES_OMITTED} Series that exceed their share of ottla.metrics.max.bytes\n\
+                 # TYPE {SERIES_OMITTED} gauge\n{omissions}"
+            );
         }
         page
     }
 }
 
 impl RemovableMetricSeries {
-    /// Replaces the series. `families` must be complete metric families and end with a newline.
-    pub fn show(&self, families: &str) {
-        *self.0.write() = Arc::from(families);
-    }
-
-    /// The current series.
-    pub fn text(&self) -> Arc<str> {
-        Arc::clone(&self.0.read())
+    /// Replaces the series.
+    pub fn show(&self, series: RenderedSeries) {
+        *self.0.write() = series;
     }
 }
 
 impl MetricsCollector for RemovableMetricSeries {
-    fn collect(&self) -> String {
-        self.text().to_string()
+    fn collect(&self) -> RenderedSeries {
+        self.0.read().clone()
     }
-}
-
-/// Escapes a label value. Group ids and paths can contain any character.
-pub fn label_value(value: &str) -> Cow<'_, str> {
-    if !value.contains(['\\', '"', '\n']) {
-        return Cow::Borrowed(value);
-    }
-    let escaped = value.replace('\\', r"\\").replace('"', "\\\"");
-    Cow::Owned(escaped.replace('\n', r"\n"))
 }
 
 /// Folds samples into histograms until `stop`, so that memory stays bounded even without scrapes.
@@ -161,12 +172,20 @@ mod tests {
         let recorded = page.render(true);
         assert!(recorded.contains("recorded_total 3"), "{recorded}");
         let family = "# TYPE passing gauge\npassing 1\n\n";
-        passing.show(family);
+        passing.show(family.to_owned().into());
         assert_eq!(page.render(true), format!("{recorded}{family}"));
         let withheld = page.render(false);
         assert!(!withheld.contains("passing") && withheld.contains("recorded_total 3"));
         assert!(withheld.contains("\nottla_metrics_names_withheld 1\n"));
-        passing.show("");
+        passing.show(RenderedSeries::default());
         assert_eq!(page.render(true), recorded);
+        passing.show(RenderedSeries {
+            omitted: Some((SeriesKind::Groups, 7)),
+            ..RenderedSeries::default()
+        });
+        assert!(
+            page.render(true)
+                .contains("\nottla_metrics_series_omitted{kind=\"groups\"} 7\n")
+        );
     }
 }

@@ -20,7 +20,7 @@ use metadata::configs::{MetricsSubscription, subscription_names};
 use parking_lot::Mutex;
 use protocol::grpc::v1::ClientMetricsInstance;
 use protocol::{BrokerId, ErrorCode};
-use server::http::MetricsCollector;
+use server::http::{MetricsCollector, RenderedSeries, SeriesBudget};
 use tokio::sync::Semaphore;
 use uuid::Uuid;
 
@@ -165,10 +165,15 @@ impl ClientTelemetry {
     }
 }
 
-impl MetricsCollector for ClientTelemetry {
-    fn collect(&self) -> String {
-        let reports = self.0.registry.lock().reports(Instant::now());
-        views::prometheus(&reports)
+/// The clients' metrics on `/metrics`.
+#[derive(Debug)]
+pub struct ClientSeries(pub ClientTelemetry, pub SeriesBudget);
+
+impl MetricsCollector for ClientSeries {
+    fn collect(&self) -> RenderedSeries {
+        let Self(ClientTelemetry(state), budget) = self;
+        let reports = state.registry.lock().reports(Instant::now());
+        views::prometheus(reports, *budget)
     }
 }
 

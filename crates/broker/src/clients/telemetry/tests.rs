@@ -273,7 +273,11 @@ fn a_clients_text_stays_inside_its_labels() {
         registry.store(client(0).instance_id, decoded(metrics, "a"), now),
         1
     );
-    let page = views::prometheus(&registry.reports(now));
+    let page = views::prometheus(
+        registry.reports(now),
+        server::http::SeriesKind::Clients.budget(1 << 20),
+    )
+    .text;
     let series: Vec<_> = page
         .lines()
         .filter(|line| line.starts_with(char::is_alphabetic))
@@ -283,10 +287,10 @@ fn a_clients_text_stays_inside_its_labels() {
         format!(
             r#"ottla_client_info{{{labels},principal="User:alice",software_name="java",software_version="4.4"}} 1"#
         ),
+        format!(r#"ottla_client_metric_total{{{labels},metric="a.total"}} 7.0"#),
         format!(
             r#"ottla_client_metric_value{{{labels},metric="a\"}} 1?up",attr_a_b="2",attr_client_id="x\\"}} 1.5"#
         ),
-        format!(r#"ottla_client_metric_total{{{labels},metric="a.total"}} 7.0"#),
     ];
     assert_eq!(series, expected);
 }

@@ -9,26 +9,20 @@ use std::time::Instant;
 
 use protocol::BrokerId;
 use protocol::grpc::v1::{ClientMetricValue, ClientMetricsInstance};
-use server::http::label_value;
+use server::http::{BoundedSeries, MetricFamily, RenderedSeries, SeriesBudget, label_value};
 
 use super::base64_id;
 use super::otlp::Attributes;
 use super::registry::ClientReport;
 use crate::metric_names::{CLIENT_INFO, CLIENT_METRIC_TOTAL, CLIENT_METRIC_VALUE};
 
-/// The metric families in Prometheus' text format. Empty without reports.
-pub(super) fn prometheus(reports: &[Arc<ClientReport>]) -> String {
-    if reports.is_empty() {
-        return String::new();
-    }
-    let family = |name: &str, kind: &str, help: &str| format!("# HELP {name} {help}\n# TYPE {name} {kind}\n");
-    let mut info = family(
-        CLIENT_INFO,
-        "gauge",
-        "A client that pushes metrics to this broker",
-    );
-    let mut gauges = family(CLIENT_METRIC_VALUE, "gauge", "A gauge that a client pushed");
-    let mut counters = family(CLIENT_METRIC_TOTAL, "counter", "A counter that a client pushed");
+/// The metric families in Prometheus' text format. If they do not all fit, the clients with the fewest series are shown.
+pub(super) fn prometheus(mut reports: Vec<Arc<ClientReport>>, budget: SeriesBudget) -> RenderedSeries {
+    let info = MetricFamily::gauge(CLIENT_INFO, "A client that pushes metrics to this broker");
+    let gauges = MetricFamily::gauge(CLIENT_METRIC_VALUE, "A gauge that a client pushed");
+    let counters = MetricFamily::counter(CLIENT_METRIC_TOTAL, "A counter that a client pushed");
+    let mut page = BoundedSeries::new(budget);
+    reports.sort_by_key(|report| report.metrics.series.len());
     for report in reports {
         let client = &report.client;
         let labels = format!(
@@ -36,31 +30,25 @@ pub(super) fn prometheus(reports: &[Arc<ClientReport>]) -> String {
             label_value(&client.client_id),
             base64_id(client.instance_id)
         );
-        // Writing to a string does not fail.
-        let _ = writeln!(
-            info,
-            "{CLIENT_INFO}{{{labels},principal=\"{}\",software_name=\"{}\",software_version=\"{}\"{}}} 1",
+        let identity = format!(
+            "{{{labels},principal=\"{}\",software_name=\"{}\",software_version=\"{}\"{}}}",
             label_value(&client.principal),
             label_value(&client.software.name),
             label_value(&client.software.version),
             attribute_labels(&report.metrics.attributes)
         );
+        page.add(info, identity, 1);
         for series in &report.metrics.series {
-            let (page, family) = if series.is_counter {
-                (&mut counters, CLIENT_METRIC_TOTAL)
-            } else {
-                (&mut gauges, CLIENT_METRIC_VALUE)
-            };
             let (name, attributes) = (label_value(&series.name), attribute_labels(&series.attributes));
-            // `Debug` writes very large and very small numbers with an exponent.
-            let _ = writeln!(
-                page,
-                "{family}{{{labels},metric=\"{name}\"{attributes}}} {:?}",
-                series.value
+            page.add(
+                if series.is_counter { counters } else { gauges },
+                format_args!("{{{labels},metric=\"{name}\"{attributes}}}"),
+                // `Debug` writes very large and very small numbers with an exponent.
+                format_args!("{:?}", series.value),
             );
         }
     }
-    [info, gauges, counters, String::new()].join("\n")
+    page.finish()
 }
 
 fn attribute_labels(attributes: &Attributes) -> String {
