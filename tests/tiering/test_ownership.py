@@ -4,14 +4,17 @@ import itertools
 import json
 import shutil
 
+from confluent_kafka import KafkaError, Producer
 from confluent_kafka.schema_registry import (
     Schema,
     SchemaReference,
     SchemaRegistryClient,
 )
-from fixture import wait_for
+from fixture import TIMEOUT, wait_for
 from mock_store import MockStore, error
-from tiered import ACL, EVICTED, SECURED, TieringTest
+from tiered import ACL, EVICTED, SECURED, TIERED, TieringTest
+
+STRICT = {"ottla.tier.ownership.strict": "true"}
 
 
 class OwnershipTest(TieringTest):
@@ -24,8 +27,8 @@ class OwnershipTest(TieringTest):
 
 
 class Clones(OwnershipTest):
-    def stopped_with_clone(self):
-        production = self.production()
+    def stopped_with_clone(self, settings=None):
+        production = self.production(settings)
         production.commit("billing", "orders", 0)
         production.register("orders-value", "cents")
         self.wait_for_renewals(2)
@@ -49,7 +52,7 @@ class Clones(OwnershipTest):
         self.assertEqual(production.values("orders"), [b"first", b"second"])
 
     def test_a_clone_that_starts_first_deletes_nothing_and_the_original_claims_its_store_back(self):
-        production, staging = self.stopped_with_clone()
+        production, staging = self.stopped_with_clone(STRICT)
         backups = set(self.objects("backup"))
         staging.resume()
         staging.write("orders", b"staging")
@@ -60,14 +63,14 @@ class Clones(OwnershipTest):
         staging.kill(*staging.nodes)
         production.resume()
         production.wait_for_problem("ottla tier claim")
-        production.write("orders", b"second", until=None)
+        self.assertIn("orders-0: the other copy's uploads at offsets 1 to 1", production.fails("tier", "claim", "--discard-uploads"))
         production.ottla("tier", "claim", "--discard-uploads", "--yes")
         production.wait_for_store()
-        production.wait_for_column("orders", "local_start")
+        production.write("orders", b"second", until="local_start")
         self.assertEqual(production.values("orders"), [b"first", b"second"])
 
     def test_a_clone_with_the_addresses_of_its_stopped_original_deletes_nothing(self):
-        production, staging = self.stopped_with_clone()
+        production, staging = self.stopped_with_clone(STRICT)
         staging._client_ports, staging._internal_ports = production._client_ports, production._internal_ports
         segments = self.objects("segment")
         staging.resume()
@@ -90,8 +93,8 @@ class Clones(OwnershipTest):
         production.ottla("tier", "claim", "--yes")
         self.assertIn("7200000", production.ottla("configs", "describe", "--topic", "orders").stdout)
 
-    def rebooted(self):
-        cluster = self.production({"ottla.tier.delete.delay.ms": 100})
+    def rebooted(self, settings=None):
+        cluster = self.production({"ottla.tier.delete.delay.ms": 100} | (settings or {}))
         self.wait_for_renewals(2)
         cluster.stop(1)
         boot_id, rebooted = self.folder / "boot_id", self.folder / "rebooted"
@@ -101,11 +104,17 @@ class Clones(OwnershipTest):
         rebooted.chmod(0o755)
         cluster.binary = rebooted
         cluster.resume()
-        cluster.wait_for_problem("were rebooted")
         return cluster
 
-    def test_manifests_do_not_list_all_earlier_ones_until_the_claim(self):
+    def test_deletions_continue_after_all_brokers_were_rebooted(self):
         cluster = self.rebooted()
+        self.assertEqual(cluster.ottla("topics", "delete", "--purge", "orders").stderr, "")
+        wait_for("the purge", lambda: not self.objects("segment"))
+        wait_for("a healthy cluster", lambda: cluster.ottla("doctor", "--interval", 1, check=False).returncode == 0)
+
+    def test_manifests_do_not_list_all_earlier_ones_until_the_claim(self):
+        cluster = self.rebooted(STRICT)
+        cluster.wait_for_problem("were rebooted")
 
         def next_manifest():
             cluster.write("orders", b"more")
@@ -115,18 +124,23 @@ class Clones(OwnershipTest):
         self.assertIn(first.name.encode(), next_manifest().read_bytes())
         wait_for("a manifest without the first", lambda: first.name.encode() not in next_manifest().read_bytes())
         self.assertTrue(first.exists())
+        wait_for("the count", lambda: cluster.rows("tier", "status")[0]["awaiting_claim"] >= first.stat().st_size)
         cluster.ottla("tier", "claim", "--yes")
         wait_for("the sweep", lambda: not first.exists())
         self.assertEqual(len(cluster.read("orders")), cluster.list_offset("orders", -1))
 
-    def test_deletions_wait_for_a_claim_after_all_brokers_were_rebooted(self):
-        cluster = self.rebooted()
+    def test_strict_deletions_wait_for_a_claim_after_all_brokers_were_rebooted(self):
+        cluster = self.rebooted(STRICT)
+        cluster.wait_for_problem("were rebooted")
         wait_for("the log line", lambda: "ottla tier claim" in cluster.log(1))
         wait_for("the metric", lambda: "ottla_tier_ownership_in_doubt 1" in cluster.http_get(1, "/metrics"))
         cluster.write("orders", b"second", until="local_start")
-        cluster.ottla("topics", "delete", "--purge", "orders")
+        self.assertIn("stay in the object store", cluster.ottla("topics", "delete", "--purge", "orders").stderr)
         self.wait_for_renewals(7)
-        self.assertTrue(self.objects("segment"))
+        kept = sum(path.stat().st_size for path in self.objects("segment"))
+        self.assertGreater(kept, 0)
+        self.assertGreater(cluster.rows("tier", "brokers")[0]["awaiting_claim"], kept)
+        self.assertNotRegex(cluster.fails("tier", "claim"), "loss|lost")
         cluster.ottla("tier", "claim", "--yes")
         wait_for("the purge", lambda: not self.objects("segment"), timeout=30)
 
@@ -243,6 +257,56 @@ class Clones(OwnershipTest):
         self.assertIn("age", snapshot.schema(2))
         snapshot.write("orders", b"third")
         self.assertEqual(snapshot.values("orders"), [b"first", b"second", b"third"])
+
+    def test_a_snapshot_accepts_no_writes_and_a_claim_keeps_its_other_records_in_strays(self):
+        production = self.cluster(brokers=2)
+        for topic in ("shorter", "longer", "same"):
+            production.create(topic, [1, 2], TIERED)
+            production.write(topic, b"first")
+        production.ottla("configs", "alter", "--cluster", "--set", "ottla.tier.upload.interval.ms=3600000")
+        production.write("same", b"not uploaded", until=None)
+        self.wait_for_renewals(2)
+        for node in production.nodes:
+            production.stop(node)
+        snapshot = self.clone(production)
+        production.resume()
+        production.ottla("configs", "alter", "--cluster", "--set", "ottla.tier.upload.interval.ms=300")
+        for topic in ("shorter", "longer", "same"):
+            production.write(topic, b"second", b"third")
+        self.wait_for_renewals(2)
+        production.kill(*production.nodes)
+
+        # Without its store, the snapshot cannot know that it is behind.
+        away = self.store.rename(self.folder / "away")
+        snapshot.resume()
+        snapshot.write("shorter", b"other", until=None)
+        snapshot.write("longer", b"other", b"other", b"other", until=None)
+        for node in snapshot.nodes:
+            snapshot.stop(node)
+        shutil.rmtree(self.store, ignore_errors=True)
+        away.rename(self.store)
+        snapshot.resume()
+        wait_for("both brokers", lambda: ["another copy" in str(row["problem"]) for row in snapshot.rows("tier", "brokers")] == [True] * 2)
+        errors, producer = [], Producer(snapshot.client | {"retries": 0})
+        producer.produce("same", b"rejected", on_delivery=lambda failure, _: errors.append(failure and failure.code()))
+        producer.flush(TIMEOUT)
+        self.assertEqual(errors, [KafkaError.NOT_ENOUGH_REPLICAS])
+        self.assertIn("accept no writes", snapshot.ottla("doctor", "--interval", 1, check=False).stdout)
+        prompt = snapshot.fails("tier", "claim")
+        self.assertIn("shorter-0: this cluster's records at offsets 1 to 1", prompt)
+        self.assertIn("longer-0: this cluster's records at offsets 1 to 3", prompt)
+        self.assertNotIn("same-0:", prompt)
+
+        snapshot.ottla("tier", "claim", "--yes")
+        for topic in ("shorter", "longer", "same"):
+            snapshot.write(topic, b"last", until=None)
+        for topic in ("shorter", "longer"):
+            self.assertEqual(snapshot.values(topic), [b"first", b"second", b"third", b"last"])
+        self.assertEqual(snapshot.values("same"), [b"first", b"not uploaded", b"second", b"third", b"last"])
+        for node in snapshot.brokers:
+            strays = sorted(snapshot.home(node).rglob("*-stray/*.log"))
+            found = [(path.parent.name.split("-")[0], path.read_bytes().count(b"other")) for path in strays]
+            self.assertEqual(found, [("longer", 6), ("shorter", 2)])
 
 
 class Adoption(OwnershipTest):

@@ -190,6 +190,9 @@ pub enum PartitionAppendError {
     /// The partition is a mirror. The caller's metadata may be newer and show it promoted, so it can retry.
     #[error("the partition is a mirror of another cluster's partition")]
     Mirror,
+    /// Another copy of the cluster has uploaded records at the next offsets, or may have.
+    #[error("the object store may have newer records than the partition; `ottla doctor` shows the remedy")]
+    BehindStore,
     /// The bytes are not complete record batches.
     #[error("the data does not consist of complete record batches")]
     Malformed,
@@ -207,7 +210,9 @@ impl PartitionAppendError {
         match self {
             Self::Role(role) => role.code(),
             // Every client retries this error, and takes it to mean that nothing was appended.
-            Self::NotEnoughReplicas | Self::ReadOnly | Self::Mirror => ErrorCode::NotEnoughReplicas,
+            Self::NotEnoughReplicas | Self::ReadOnly | Self::Mirror | Self::BehindStore => {
+                ErrorCode::NotEnoughReplicas
+            }
             Self::NotEnoughReplicasAfterAppend => ErrorCode::NotEnoughReplicasAfterAppend,
             Self::TimedOut | Self::Busy => ErrorCode::RequestTimedOut,
             Self::OutOfOrderSequence => ErrorCode::OutOfOrderSequenceNumber,
@@ -231,6 +236,9 @@ pub enum MirrorAppendError {
     /// The partition is promoted, or is being truncated or failed over.
     #[error("the partition is not being mirrored")]
     NotMirroring,
+    /// See [`PartitionAppendError::BehindStore`].
+    #[error("{}", PartitionAppendError::BehindStore)]
+    BehindStore,
     /// The log no longer ends where it did when the batches were fetched.
     #[error("the log has changed since the fetch")]
     Outdated,

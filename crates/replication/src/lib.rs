@@ -53,7 +53,7 @@ pub use manager::{LogDirectory, ReplicaLogDescription, ReplicaManager, ReplicaMa
 pub use partition::{
     Acks, ClientReadRequest, DiskFullError, EndTransaction, EpochEndOffset, FetchAttempt, FetchIsolation,
     FetchedRecords, LeaderLogView, MirrorCommit, MirrorEpochs, MirrorPosition, Partition, PartitionOffsets,
-    PartitionStatus, PendingAppendHandle, ProduceAppendRequest, ReplicaRole, SavedRecords,
+    PartitionStatus, PendingAppendHandle, ProduceAppendRequest, ReplicaRole, SavedRecords, StoredRecords,
     TIERED_SEGMENT_BYTES, TieredOutcomes, TrafficCounters, TrafficCounts,
 };
 pub use remote::{RemoteLogReader, RemoteReadFailed, TierPeers, TieredEnd};

@@ -56,7 +56,7 @@ pub(crate) use status::ReplicaCounts;
 pub use status::{PartitionOffsets, PartitionStatus, ReplicaRole};
 pub(crate) use tail::TailCacheMemoryBudget;
 pub(crate) use throttling::ThrottleConfig;
-pub use tiered::{LeaderLogView, TIERED_SEGMENT_BYTES, TieredOutcomes};
+pub use tiered::{LeaderLogView, StoredRecords, TIERED_SEGMENT_BYTES, TieredOutcomes};
 pub use tiered_mirror::MirrorEpochs;
 pub use traffic::{TrafficCounters, TrafficCounts};
 pub use transactions::EndTransaction;

@@ -32,6 +32,9 @@ pub trait RemoteLogReader: Send + Sync {
     /// does not respond may be the right one.
     fn may_be_cluster_store(&self) -> bool;
 
+    /// Whether another cluster owns the store, and may have uploaded records that the partition lacks. It never waits.
+    fn may_be_ahead_of(&self, partition: TopicPartition) -> bool;
+
     /// Whether an object with records from `from` on is missing or has the wrong size. It is also `true` if the store does not
     /// respond within a few seconds.
     fn may_lack_objects(&self, pointer: TierPointer, from: Offset) -> BoxFuture<'static, bool>;

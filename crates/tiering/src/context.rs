@@ -7,10 +7,10 @@ use futures::future::BoxFuture;
 use metadata::ClusterImage;
 use metadata::configs::{BrokerTierSettings, NodeDefaults};
 use parking_lot::Mutex;
-use protocol::ErrorCode;
 use protocol::grpc::v1::tier_state_change::Kind;
 use protocol::grpc::v1::tiering_change::Change;
 use protocol::grpc::v1::{RegisterTierStore, TierStateChange};
+use protocol::{ErrorCode, Offset};
 use replication::TIERED_SEGMENT_BYTES;
 use storage::RetentionClock;
 use tokio::runtime::Handle;
@@ -63,6 +63,17 @@ pub(crate) enum TaskError {
     /// The check of the ownership reports why, if it lasts.
     #[error("deletions wait until the cluster is known to own the objects")]
     OwnershipInDoubt,
+    /// It ends by itself, so it is not reported as a problem.
+    #[error(
+        "all brokers have new addresses or copied disks, so the cluster waits for six renewal intervals in case it is a \
+         clone and its original appears in the store. Try again after that"
+    )]
+    AwaitsOriginal,
+    #[error(
+        "the local records from offset {0} on differ from those in the object store, so they are not evicted. Copy those that \
+         you need with a consumer, and then delete them with `ottla topics delete-records`"
+    )]
+    OtherRecords(Offset),
     #[error("the controller did not confirm a change to tiered storage: {0}")]
     Commit(#[from] CommitError),
     #[error("cannot use the local log: {0}")]
@@ -194,7 +205,7 @@ impl TierContext {
                 "the quorum was recovered, and the metadata is being updated from the object store. Wait for that".to_owned(),
             ));
         }
-        store.ownership.check_writing(image).map_err(TaskError::NoStore)?;
+        store.ownership.check_writing(image, || self.settings(image))?;
         Ok(store)
     }
 

@@ -23,6 +23,9 @@ use crate::store::{Bucket, StoreError, StoreErrorKind};
 /// The maximum number of unknown objects and directories that a broker reports.
 pub(crate) const MAX_UNKNOWN: usize = 20;
 
+/// The number of a partition's objects beyond which those that await a claim are not counted.
+pub(crate) const MAX_COUNTED_OBJECTS: usize = 100_000;
+
 fn marker_directory(image: &ClusterImage) -> String {
     format!("{}/store", cluster_directory(image))
 }
@@ -183,6 +186,8 @@ pub(crate) struct Purger {
     scheduled: HashMap<String, Instant>,
     /// When this broker first emptied each directory.
     emptied: HashMap<String, Instant>,
+    /// The size of each directory that is not purged because the store's owner is in doubt.
+    unpurged: HashMap<String, u64>,
 }
 
 impl Purger {
@@ -200,6 +205,26 @@ impl Purger {
             result = result.and(self.advance(tier, &image, directory, state, delay).await);
         }
         result
+    }
+
+    /// Returns the size of the deleted topics that wait because the store's owner is in doubt. Each is listed once.
+    pub(crate) async fn count_unpurged(&mut self, tier: &TierContext) -> Result<u64, TaskError> {
+        let (store, image) = (tier.configured_store()?, tier.controller.image());
+        let (purges, is_in_doubt) = (&image.tiering.purges, store.ownership.doubt(&image).is_some());
+        self.unpurged
+            .retain(|directory, _| is_in_doubt && purges.contains_key(directory));
+        for directory in purges.keys().filter(|_| is_in_doubt) {
+            if self.unpurged.contains_key(directory) || image.undelete.owner_of(directory).is_some() {
+                continue;
+            }
+            let mut bytes = 0;
+            for partition in store.bucket.list_directories(directory).await? {
+                let listed = store.bucket.list(&partition, MAX_COUNTED_OBJECTS).await?;
+                bytes += listed.iter().map(|object| object.bytes).sum::<u64>();
+            }
+            self.unpurged.insert(directory.clone(), bytes);
+        }
+        Ok(self.unpurged.values().sum())
     }
 
     async fn advance(

@@ -2,6 +2,7 @@
 
 use std::ops::Range;
 
+use bytes::Bytes;
 use futures::future::try_join_all;
 use protocol::Offset;
 use protocol::grpc::v1::{ManifestSummary, RemoteBlock, RemoteSegment, TierPageSummary};
@@ -64,7 +65,12 @@ pub(crate) async fn read_footer(bucket: &dyn Bucket, segment: &RemoteSegment) ->
     Ok(footer)
 }
 
-async fn check_block(bucket: &dyn Bucket, key: &str, block: &RemoteBlock) -> Result<(), StoreError> {
+/// Downloads a block, and verifies its checksum.
+pub(crate) async fn read_block(
+    bucket: &dyn Bucket,
+    key: &str,
+    block: &RemoteBlock,
+) -> Result<Bytes, StoreError> {
     let bytes = bucket
         .get(key, block.position..block.position + u64::from(block.bytes))
         .await?;
@@ -75,7 +81,18 @@ async fn check_block(bucket: &dyn Bucket, key: &str, block: &RemoteBlock) -> Res
             format_args!("the block at byte {position} does not match its checksum"),
         ));
     }
-    Ok(())
+    Ok(bytes)
+}
+
+/// The blocks that have any of `offsets`.
+pub(crate) fn blocks_with(footer: &Footer, offsets: Range<i64>) -> &[RemoteBlock] {
+    if offsets.is_empty() {
+        return &[];
+    }
+    let blocks = &footer.0.blocks;
+    let first = blocks.partition_point(|block| block.end_offset <= offsets.start);
+    let last = blocks.partition_point(|block| block.end_offset < offsets.end);
+    &blocks[first..blocks.len().min(last + 1)]
 }
 
 /// Checks a segment's footer, and the checksums of the blocks that have any of `offsets`.
@@ -84,16 +101,11 @@ pub(crate) async fn check_segment(
     segment: &RemoteSegment,
     offsets: Range<i64>,
 ) -> Result<(), StoreError> {
-    let blocks = read_footer(bucket, segment).await?.0.blocks;
-    if offsets.is_empty() {
-        return Ok(());
-    }
-    let first = blocks.partition_point(|block| block.end_offset <= offsets.start);
-    let last = blocks.partition_point(|block| block.end_offset < offsets.end);
-    for chunk in blocks[first..blocks.len().min(last + 1)].chunks(BLOCKS_AT_A_TIME) {
+    let footer = read_footer(bucket, segment).await?;
+    for chunk in blocks_with(&footer, offsets).chunks(BLOCKS_AT_A_TIME) {
         let checks: Vec<_> = chunk
             .iter()
-            .map(|block| check_block(bucket, &segment.key, block))
+            .map(|block| read_block(bucket, &segment.key, block))
             .collect();
         try_join_all(checks).await?;
     }

@@ -45,6 +45,16 @@ pub(crate) trait LeaderLog: Sync {
     /// Reads the first batches that end in `range`, with verified checksums.
     fn read(&self, range: Range<Offset>) -> impl Future<Output = Result<Bytes, TaskError>> + Send;
 
+    /// Reads the first intact batches that end after `from`, for a comparison with the store.
+    fn read_intact(&self, from: Offset) -> impl Future<Output = Result<Bytes, TaskError>> + Send {
+        async move {
+            match self.position().filter(|position| from < position.stable) {
+                Some(position) => self.read(from..position.stable).await,
+                None => Ok(Bytes::new()),
+            }
+        }
+    }
+
     /// Returns the aborted transactions that overlap `range`, and the producers at its end.
     fn transactions(
         &self,
@@ -74,7 +84,7 @@ pub(crate) struct ReplicaLog {
     pub(crate) foreground: Handle,
 }
 
-async fn run_blocking<T: Send + 'static>(
+pub(crate) async fn run_blocking<T: Send + 'static>(
     runtime: &Handle,
     job: impl FnOnce() -> T + Send + 'static,
 ) -> Result<T, TaskError> {
@@ -86,6 +96,28 @@ async fn run_blocking<T: Send + 'static>(
 
 fn log_error(error: StorageError) -> TaskError {
     TaskError::Log(error.to_string())
+}
+
+/// Reads the first batches that end after `from`. It passes over damaged ranges, for which the store's copy is the better one.
+fn skip_damage(log: &Log, from: Offset) -> Result<Bytes, TaskError> {
+    let (mut from, upper) = (from.max(log.log_start_offset()), log.log_end_offset());
+    while from < upper {
+        match log.read(ReadRequest {
+            from,
+            upper,
+            max_bytes: READ_BYTES,
+            min_one_batch: true,
+        }) {
+            Err(StorageError::Damaged { end, .. }) if end > from => from = end,
+            read => return read.map(|read| read.bytes).map_err(log_error),
+        }
+    }
+    Ok(Bytes::new())
+}
+
+/// Like [`LeaderLog::read_intact`], for a replica that does not lead yet.
+pub(crate) async fn read_intact(log: Arc<Log>, from: Offset) -> Result<Bytes, TaskError> {
+    run_blocking(&Handle::current(), move || skip_damage(&log, from)).await?
 }
 
 impl ReplicaLog {
@@ -143,6 +175,11 @@ impl LeaderLog for ReplicaLog {
             .guarded(&Handle::current(), move |log| log.read(request))
             .await?;
         read.map(|read| read.bytes).map_err(log_error)
+    }
+
+    async fn read_intact(&self, from: Offset) -> Result<Bytes, TaskError> {
+        self.guarded(&Handle::current(), move |log| skip_damage(log, from))
+            .await?
     }
 
     async fn transactions(

@@ -11,6 +11,7 @@ mod archiver;
 pub mod backup;
 mod cache;
 mod compaction;
+mod comparison;
 mod context;
 pub mod format;
 mod housekeeping;

@@ -8,7 +8,9 @@ pub const STORE_AVAILABLE: &str = "ottla_tier_store_available";
 pub const OWNERSHIP_IN_DOUBT: &str = "ottla_tier_ownership_in_doubt";
 /// The local bytes of the tiered partitions that this broker leads.
 pub const LOCAL_BYTES: &str = "ottla_tier_local_bytes";
-/// The remote bytes of the partitions that this broker leads.
+/// The bytes that stay in the object store only because its owner is in doubt.
+pub const AWAITING_CLAIM_BYTES: &str = "ottla_tier_awaiting_claim_bytes";
+/// The remote bytes of the partitions that this broker leads, and all that it counts as awaiting a claim.
 pub const REMOTE_BYTES: &str = "ottla_tier_remote_bytes";
 /// The bytes that are not uploaded yet.
 pub const UPLOAD_LAG_BYTES: &str = "ottla_tier_upload_lag_bytes";
@@ -47,7 +49,12 @@ pub(crate) fn describe() {
     describe_gauge!(
         REMOTE_BYTES,
         Unit::Bytes,
-        "Remote bytes of the partitions that this broker leads."
+        "Remote bytes of the partitions that this broker leads, and those that await a claim."
+    );
+    describe_gauge!(
+        AWAITING_CLAIM_BYTES,
+        Unit::Bytes,
+        "Bytes that stay in the object store only because its owner is in doubt."
     );
     describe_gauge!(
         UPLOAD_LAG_BYTES,

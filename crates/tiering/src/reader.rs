@@ -12,7 +12,7 @@ use futures::future::{BoxFuture, join_all};
 use metadata::tiering::TierPointer;
 use parking_lot::Mutex;
 use protocol::grpc::v1::{ManifestSummary, RemoteBlock, RemoteSegment, TierPage, TierPageSummary};
-use protocol::{LeaderEpoch, Offset};
+use protocol::{LeaderEpoch, Offset, TopicPartition};
 use replication::{EpochEndOffset, RemoteLogReader, RemoteReadFailed, TieredOutcomes};
 use storage::{ReadCommittedResult, ReadOutcome, ReadRequest, TimestampedOffset};
 use tokio::runtime::Handle;
@@ -23,6 +23,7 @@ use crate::backup::{find_successor, missing_objects};
 use crate::cache::{Cache, CacheKey};
 use crate::format::{Block, Footer, MAX_MESSAGE_BYTES, Manifest, Page};
 use crate::integrity::check_records;
+use crate::ownership::Conflicts;
 use crate::rate::RateLimiter;
 use crate::store::{Bucket, StoreError, StoreErrorKind, StoreFuture};
 use crate::{metric_names, rollback};
@@ -94,6 +95,7 @@ pub(crate) struct RemoteReader {
     indexes: Arc<Cache<Arc<dyn Any + Send + Sync>>>,
     blocks: Arc<Cache<Arc<Block>>>,
     pub(crate) rate: Arc<RateLimiter>,
+    pub(crate) conflicts: Arc<Conflicts>,
     failures: Arc<Mutex<ReadFailures>>,
     is_usable: Arc<AtomicBool>,
     skip_checks: Arc<Semaphore>,
@@ -112,6 +114,7 @@ impl RemoteReader {
             indexes: Cache::new(cache_bytes / 8, Duration::ZERO, runtime.clone()),
             blocks: Cache::new(cache_bytes - cache_bytes / 8, BLOCK_PROTECTION, runtime.clone()),
             rate: Arc::new(RateLimiter::unlimited()),
+            conflicts: Arc::default(),
             failures: Arc::default(),
             is_usable: Arc::default(),
             skip_checks: Arc::new(Semaphore::new(SKIP_CHECKS)),
@@ -549,6 +552,10 @@ fn block_key(segment: &RemoteSegment, listed: &RemoteBlock) -> CacheKey {
 impl RemoteLogReader for RemoteReader {
     fn may_be_cluster_store(&self) -> bool {
         self.is_usable.load(Ordering::Relaxed)
+    }
+
+    fn may_be_ahead_of(&self, partition: TopicPartition) -> bool {
+        self.conflicts.rejects_writes(partition)
     }
 
     fn may_lack_objects(&self, pointer: TierPointer, from: Offset) -> BoxFuture<'static, bool> {

@@ -240,14 +240,26 @@ pub(crate) fn check(error: Option<&KafkaError>) -> anyhow::Result<()> {
 
 /// Asks the user to confirm the data loss that the command has just printed, and fails without that confirmation.
 pub fn confirm(yes: bool) -> anyhow::Result<()> {
+    ask(yes, "accept the data loss", "Do you accept the loss?")
+}
+
+/// Like [`confirm`], for a change that removes no records.
+pub(crate) fn confirm_change(yes: bool) -> anyhow::Result<()> {
+    ask(yes, "confirm", "Continue?")
+}
+
+fn ask(yes: bool, purpose: &str, question: &str) -> anyhow::Result<()> {
     if yes {
         return Ok(());
     }
     let input = std::io::stdin();
     if !input.is_terminal() {
-        bail!("nothing was changed: pass --yes to accept the data loss");
+        bail!("nothing was changed: pass --yes to {purpose}");
     }
-    std::io::Write::write_all(&mut std::io::stderr(), b"Do you accept the loss? Type yes: ")?;
+    std::io::Write::write_all(
+        &mut std::io::stderr(),
+        format!("{question} Type yes: ").as_bytes(),
+    )?;
     let mut output = String::new();
     input.lock().read_line(&mut output)?;
     if output.trim() != "yes" {

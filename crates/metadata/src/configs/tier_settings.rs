@@ -5,9 +5,9 @@ use std::time::Duration;
 use protocol::TopicName;
 use protocol::features::{METADATA_VERSION, TIERED_STORAGE};
 
-use super::def::{ConfigError, list_items};
+use super::def::{BrokerSynonym, ConfigError, list_items};
 use super::key::TopicKey;
-use super::resolve::{NodeDefaults, node_setting};
+use super::resolve::{NodeDefaults, node_setting, node_values};
 use super::schema_settings::SCHEMAS_TOPIC;
 use super::topic_settings::{TopicConfigLookup, TopicSettings};
 use super::{node_keys, topic_keys};
@@ -239,6 +239,8 @@ pub struct BrokerTierSettings {
     pub upload_bytes_per_second: u64,
     /// `remote.log.manager.fetch.max.bytes.per.second`.
     pub download_bytes_per_second: u64,
+    /// `ottla.tier.ownership.strict`.
+    pub is_ownership_strict: bool,
 }
 
 impl BrokerTierSettings {
@@ -247,7 +249,11 @@ impl BrokerTierSettings {
     pub fn resolve(image: &ClusterImage, node: &NodeDefaults) -> Self {
         const MAX_MS: u64 = 10 * 365 * 24 * 3_600_000;
         let duration = |key| Duration::from_millis(node_setting::<u64>(image, node, key).min(MAX_MS));
+        let (strict, owner) = (node_keys::OTTLA_TIER_OWNERSHIP_STRICT, &image.tiering.state.owner);
         Self {
+            is_ownership_strict: node_values(image, BrokerSynonym::of(strict.name), node)
+                .find_map(|found| strict.def.parse(&found.value))
+                .unwrap_or_else(|| owner.as_ref().is_some_and(|owner| !owner.is_lenient_by_default)),
             task_interval: duration(node_keys::REMOTE_LOG_MANAGER_TASK_INTERVAL_MS),
             upload_interval: duration(node_keys::OTTLA_TIER_UPLOAD_INTERVAL_MS),
             delete_delay: duration(node_keys::OTTLA_TIER_DELETE_DELAY_MS),

@@ -97,6 +97,14 @@ impl TierPointer {
         }
     }
 
+    /// Where a log with the offsets `start` to `end` begins to have other records than a claim has taken from the store.
+    /// Leader epochs do not show that, because both copies of the cluster may have used the same ones.
+    pub fn superseded_from(&self, start: Offset, end: Offset) -> Option<Offset> {
+        let manifest = self.manifest.as_ref()?;
+        let from = start.max(Offset(manifest.claimed_from));
+        (from < end.min(Offset(manifest.claimed_until))).then_some(from)
+    }
+
     /// The offset below which no local copy is needed, because the records are uploaded or deleted.
     pub fn evictable_below(&self) -> Offset {
         self.end().max(self.log_start)

@@ -102,28 +102,33 @@ struct AppendJob {
     done: AppendResultSender,
 }
 
-/// Checks that a request may be appended now, and returns the leader epoch.
-fn admit(
-    state: &PartitionState,
-    origin: AppendOrigin,
-    acks: Acks,
-    leader_epoch: Option<LeaderEpoch>,
-) -> Result<LeaderEpoch, PartitionAppendError> {
-    let epoch = state.check_append(leader_epoch)?;
-    state.check_writable(origin)?;
-    if acks == Acks::All && state.is_under_min_isr() {
-        return Err(PartitionAppendError::NotEnoughReplicas);
-    }
-    Ok(epoch)
-}
-
 impl Partition {
+    /// Checks that a request may be appended now, and returns the leader epoch.
+    fn admit(
+        &self,
+        state: &PartitionState,
+        origin: AppendOrigin,
+        acks: Acks,
+        leader_epoch: Option<LeaderEpoch>,
+    ) -> Result<LeaderEpoch, PartitionAppendError> {
+        let epoch = state.check_append(leader_epoch)?;
+        state.check_writable(origin)?;
+        if self.may_be_behind_store() {
+            return Err(PartitionAppendError::BehindStore);
+        }
+        if acks == Acks::All && state.is_under_min_isr() {
+            return Err(PartitionAppendError::NotEnoughReplicas);
+        }
+        Ok(epoch)
+    }
+
     /// Checks that an append would be admitted now. Call it before validating the records, as Kafka does. A producer
     /// that got a retriable error for an earlier batch must not get a fatal error for a later one. It would bump its
     /// epoch, and the retry of the earlier batch would no longer be recognized as a duplicate.
     pub fn check_produce(&self, acks: Acks) -> Result<(), PartitionAppendError> {
         let origin = AppendOrigin::Client(TransactionVerificationStatus::Inside);
-        admit(&self.core.lock().state, origin, acks, None).map(|_| ())
+        self.admit(&self.core.lock().state, origin, acks, None)
+            .map(|_| ())
     }
 
     /// Starts an append and does not block. Appends run in call order. A transactional batch is accepted only if
@@ -151,7 +156,7 @@ impl Partition {
     /// Runs an append on this thread if it needs no disk I/O and no other job is ahead of it. Otherwise queues it.
     fn start_append(&self, mut job: AppendJob) -> Result<AppendProgress, PartitionAppendError> {
         // Reject early if possible. The job checks again.
-        admit(
+        self.admit(
             &self.core.lock().state,
             job.origin,
             job.request.acks,
@@ -212,7 +217,7 @@ impl Partition {
             let state = &self.core.lock().state;
             let has_followers = state.leader().is_ok_and(|leader| leader.replicas().len() > 1);
             (
-                admit(state, origin, request.acks, request.leader_epoch),
+                self.admit(state, origin, request.acks, request.leader_epoch),
                 has_followers,
             )
         };

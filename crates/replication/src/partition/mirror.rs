@@ -145,7 +145,9 @@ impl Partition {
         let core = self.core.lock();
         core.state
             .check_mirror_append(position.leader_epoch, batch_epoch)?;
-        if core.end == position.log_end {
+        if self.may_be_behind_store() {
+            Err(MirrorAppendError::BehindStore)
+        } else if core.end == position.log_end {
             Ok(())
         } else {
             Err(MirrorAppendError::Outdated)

@@ -43,6 +43,7 @@ impl Partition {
 
     /// Applies the role and configuration. Runs on the partition's serial executor.
     fn apply_assignment(&self, role_assignment: &RoleAssignment) {
+        self.set_aside_superseded_records();
         // The truncation may leave a tiered log shorter than its uploaded records.
         if let Some(truncation) = role_assignment
             .truncation
@@ -51,6 +52,8 @@ impl Partition {
             self.truncate_mirror(truncation, role_assignment.registration.leader_epoch);
         }
         self.take_role(role_assignment, self.must_reconcile_with_tier(role_assignment));
+        // The replica may have led until now.
+        self.set_aside_superseded_records();
     }
 
     /// Like [`Self::apply_assignment`]. With `awaits_tier`, a replica that is named as the leader does not lead yet.

@@ -2,7 +2,8 @@
 //!
 //! The log holds only the local records, and the leader replicates its start offset as for any other partition. The
 //! records below it are found through the partition's [`TierPointer`] in the metadata. No election truncates
-//! tiered records, so a log that ends below the tiered end can always be discarded.
+//! tiered records, so a log that ends below the tiered end restarts there. The records that the store does not have with
+//! the same bytes are first copied to a stray replica.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -57,6 +58,15 @@ pub struct TieredOutcomes {
     pub aborted: Vec<ProducerId>,
 }
 
+/// How much of a log that must restart is in the store.
+#[derive(Clone, Copy, Debug)]
+pub struct StoredRecords {
+    /// The store has the same records below this offset, unless they are deleted.
+    pub below: Offset,
+    /// Whether a later leader has uploaded records in place of the others. A follower would have truncated them too.
+    pub is_rest_replaced: bool,
+}
+
 /// The way in which a new leader's log disagrees with tiered storage.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum TierMismatch {
@@ -66,10 +76,14 @@ enum TierMismatch {
     Markers,
 }
 
-/// Compares a log with the pointer. Only an unclean election, a lost disk or a restore causes a mismatch.
+fn superseded_from(log: &Log, pointer: &TierPointer) -> Option<Offset> {
+    pointer.superseded_from(log.log_start_offset(), log.log_end_offset())
+}
+
+/// Compares a log with the pointer. Only an unclean election, lost writes, a restore or a claim causes a mismatch.
 fn mismatch(log: &Log, pointer: &TierPointer) -> Result<Option<TierMismatch>, StorageError> {
     let end = pointer.evictable_below();
-    if log.log_end_offset() < end {
+    if log.log_end_offset() < end || superseded_from(log, pointer).is_some() {
         return Ok(Some(TierMismatch::Records(end)));
     }
     let Some(manifest) = pointer.manifest.as_ref().filter(|_| pointer.has_remote_records()) else {
@@ -106,6 +120,40 @@ impl Partition {
     /// Returns the partition's pointer in this broker's metadata, or `None` if its topic is not tiered.
     pub fn tier_pointer(&self) -> Option<TierPointer> {
         self.shared.image.load().tiering.pointer(self.tp)
+    }
+
+    /// Whether the partition accepts no writes, because the store may have other records at the next offsets.
+    pub(super) fn may_be_behind_store(&self) -> bool {
+        let reader = self.shared.tier.reader.get();
+        reader.is_some_and(|reader| reader.may_be_ahead_of(self.tp)) && self.tier_pointer().is_some()
+    }
+
+    /// Copies the records from `from` on to a stray replica, because the store does not have them. Blocking.
+    fn save_unstored(&self, from: Offset) -> Result<(), ReplicationError> {
+        let end = self.log().log_end_offset();
+        if from < end {
+            let saved = self.shared.logs.save_diverged(self.tp, from..end);
+            let path = saved.map_err(|error| self.replica_error(&error.into()))?;
+            tracing::error!(
+                topic = %self.topic, partition = %self.tp.partition, %from, %end, path = %path.display(),
+                "the object store does not have the same records at these offsets; they leave the partition, and are kept in a stray replica"
+            );
+        }
+        Ok(())
+    }
+
+    /// Moves the records that a claim has replaced to a stray replica, unless the replica is still in a leader epoch of
+    /// its own. Runs on the partition's serial executor.
+    pub(super) fn set_aside_superseded_records(&self) {
+        let pointer = self.tier_pointer();
+        if let Some(from) = pointer.and_then(|pointer| superseded_from(&self.log(), &pointer))
+            && !matches!(self.core.lock().state.role(), Role::Leader(_) | Role::Resigned(_))
+        {
+            // A failure is logged. The next assignment tries again, and the replica does not lead with these records.
+            let _ = self
+                .save_unstored(from)
+                .and_then(|()| self.change_log(from, |log| log.truncate_to(from)));
+        }
     }
 
     /// Returns the first offset that consumers can read if the local log starts at `local_start`.
@@ -293,7 +341,7 @@ impl Partition {
             return Ok(());
         };
         let offset = offset.min(view.high_watermark).min(pointer.evictable_below());
-        if offset <= view.start {
+        if offset <= view.start || superseded_from(&view.log, &pointer).is_some() {
             return Ok(());
         }
         // The active segment can be deleted only after a roll. On a full disk that may fail, and the rest must go anyway.
@@ -352,22 +400,36 @@ impl Partition {
         self.core.lock().awaiting_tier.is_some()
     }
 
+    /// Whether [`Partition::reconcile_with_tier`] would discard the log. Blocking.
+    pub fn must_restart_at(&self, pointer: &TierPointer) -> Result<bool, StorageError> {
+        Ok(matches!(
+            mismatch(&self.log(), pointer)?,
+            Some(TierMismatch::Records(_))
+        ))
+    }
+
     /// Makes an elected replica's log agree with tiered storage, and lets it lead. `outcomes` belongs to the end of
-    /// `pointer`. Nothing happens if the election or the pointer is out of date.
+    /// `pointer`. A log restarts only with `stored`. Nothing happens if the election or the pointer is out of date.
     pub async fn reconcile_with_tier(
         &self,
         pointer: TierPointer,
         outcomes: TieredOutcomes,
+        stored: Option<StoredRecords>,
     ) -> Result<(), ReplicationError> {
         let partition = self.this();
         let reconciled = self
             .strand
-            .run(move || partition.reconcile_now(&pointer, outcomes));
+            .run(move || partition.reconcile_now(&pointer, outcomes, stored));
         reconciled.await.map_err(|_| ReplicationError::Busy)?
     }
 
     /// Runs on the partition's serial executor.
-    fn reconcile_now(&self, pointer: &TierPointer, outcomes: TieredOutcomes) -> Result<(), ReplicationError> {
+    fn reconcile_now(
+        &self,
+        pointer: &TierPointer,
+        outcomes: TieredOutcomes,
+        stored: Option<StoredRecords>,
+    ) -> Result<(), ReplicationError> {
         let Some(assignment) = self.core.lock().awaiting_tier.clone() else {
             return Ok(());
         };
@@ -387,6 +449,19 @@ impl Partition {
         let log = self.log();
         let found = mismatch(&log, pointer).map_err(|error| self.replica_error(&error.into()))?;
         if let Some(TierMismatch::Records(offset)) = found {
+            let Some(stored) = stored else {
+                return Ok(());
+            };
+            match superseded_from(&log, pointer) {
+                Some(from) => self.save_unstored(from.min(stored.below))?,
+                None if stored.is_rest_replaced => {
+                    let replaced = stored.below..log.log_end_offset();
+                    if let Err(error) = self.shared.logs.keep_truncated(self.tp, replaced) {
+                        tracing::warn!(topic = %self.topic, partition = %self.tp.partition, %error, "cannot keep a copy of the records that a later leader has replaced");
+                    }
+                }
+                None => self.save_unstored(stored.below)?,
+            }
             tracing::warn!(
                 topic = %self.topic, partition = %self.tp.partition, log_end = %log.log_end_offset(), %offset,
                 "the new leader's log lacks records that are in tiered storage; continuing after those records"

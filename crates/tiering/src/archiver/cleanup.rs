@@ -5,18 +5,40 @@
 
 use std::collections::HashSet;
 
-use protocol::grpc::v1::{ManifestSummary, ReleasedObject};
+use protocol::grpc::v1::{ManifestSummary, ReleasedObject, RemoteSegment};
 use tokio::time::Instant;
 
 use super::verify::Depth;
 use super::{PartitionArchiver, PendingDeletions, StepContext};
 use crate::context::{RemoteStore, TaskError, TaskFailure};
-use crate::format::{MAX_MESSAGE_BYTES, ObjectName, Page};
+use crate::format::{MAX_MESSAGE_BYTES, ObjectName, Page, partition_directory};
+use crate::housekeeping::MAX_COUNTED_OBJECTS;
 use crate::ownership::delete_owned;
 use crate::store::StoreError;
 
 /// The number of unknown objects that are reported for one partition.
 const MAX_UNKNOWN: usize = 5;
+
+/// The size of the objects that the manifest with the number `sequence` does not need.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct UndeletedCount {
+    bytes: u64,
+    sequence: u64,
+    at: Instant,
+}
+
+/// Returns the keys of a manifest, and of its pages and segments.
+async fn needed_keys(store: &RemoteStore, summary: &ManifestSummary) -> Result<HashSet<String>, StoreError> {
+    let manifest = store.reader.manifest(summary).await?;
+    let key = |segment: &RemoteSegment| segment.key.clone();
+    let mut needed: HashSet<String> = manifest.0.segments.iter().map(key).collect();
+    needed.insert(summary.key.clone());
+    for page in &manifest.0.pages {
+        needed.insert(page.key.clone());
+        needed.extend(store.reader.page(page).await?.0.segments.iter().map(key));
+    }
+    Ok(needed)
+}
 
 /// Returns the keys of the segments that are released together with a page. A page is deleted after its segments, so
 /// one that is missing has none left.
@@ -73,8 +95,52 @@ impl PartitionArchiver {
         });
     }
 
+    /// The size of the partition's objects that are kept because the store's owner is in doubt.
+    pub(crate) fn awaiting_claim_bytes(&self) -> u64 {
+        self.undeleted.map_or(0, |count| count.bytes)
+    }
+
+    /// Counts the unneeded objects while the store's owner is in doubt. It lists them at most once per upload interval.
+    async fn count_undeleted(&mut self, step: &StepContext<'_>) -> Result<(), TaskError> {
+        let store = step.tier.store.as_ref();
+        let store = store.filter(|store| store.ownership.doubt(&step.image).is_some());
+        let (Some(store), Some(summary)) = (store, &step.pointer.manifest) else {
+            self.undeleted = None;
+            return Ok(());
+        };
+        if self.undeleted.is_some_and(|count| {
+            count.sequence == summary.sequence || count.at.elapsed() < step.settings.upload_interval
+        }) {
+            return Ok(());
+        }
+        let (needed, mut bytes) = (needed_keys(store, summary).await?, 0_u64);
+        for directory in step.topic.owned_directories() {
+            let directory = partition_directory(directory, step.tp.partition);
+            for object in store
+                .bucket
+                .list(&directory, needed.len() + MAX_COUNTED_OBJECTS)
+                .await?
+            {
+                if !needed.contains(&object.key) && ObjectName::parse_in(&object.key, &directory).is_some() {
+                    bytes = bytes.saturating_add(object.bytes);
+                }
+            }
+        }
+        self.undeleted = Some(UndeletedCount {
+            bytes,
+            sequence: summary.sequence,
+            at: Instant::now(),
+        });
+        Ok(())
+    }
+
     /// Both the deletions and the sweep need the cluster's time.
     async fn try_clean_up(&mut self, step: &StepContext<'_>) -> Result<(), TaskError> {
+        match self.count_undeleted(step).await {
+            // A restored topic's manifest may have been replaced by its source. The sweep reports any other loss.
+            Err(TaskError::Store(error)) if error.concerns_object() => {}
+            counted => counted?,
+        }
         let (Some(summary), Some(now_ms)) = (&step.pointer.manifest, step.tier.clock.now_ms()) else {
             return Ok(());
         };
@@ -153,26 +219,7 @@ impl PartitionArchiver {
     ) -> Result<(), TaskError> {
         let (store, directory) = (step.tier.verified_store(&step.image)?, step.directory());
         let manifest = store.reader.manifest(summary).await?;
-        let mut needed: HashSet<String> = manifest
-            .0
-            .segments
-            .iter()
-            .map(|segment| segment.key.clone())
-            .collect();
-        needed.insert(summary.key.clone());
-        for page in &manifest.0.pages {
-            needed.insert(page.key.clone());
-            needed.extend(
-                store
-                    .reader
-                    .page(page)
-                    .await?
-                    .0
-                    .segments
-                    .iter()
-                    .map(|segment| segment.key.clone()),
-            );
-        }
+        let mut needed = needed_keys(store, summary).await?;
         let mut released = HashSet::new();
         for object in manifest
             .0

@@ -129,6 +129,8 @@ pub(crate) struct PartitionArchiver {
     /// The offset at which the next sweep continues to read segments back.
     scrubbed: i64,
     pub(crate) cleanup_failure: Option<TaskFailure>,
+    /// While the store's owner is in doubt, the last count of the objects that are kept for that reason.
+    undeleted: Option<cleanup::UndeletedCount>,
     /// Why uploaded records cannot be evicted.
     pub(crate) eviction_failure: Option<TaskFailure>,
     /// The offset from which the objects are to be compared with the local log, because one was missing or damaged.
@@ -159,6 +161,7 @@ impl PartitionArchiver {
             next_sweep: None,
             scrubbed: 0,
             cleanup_failure: None,
+            undeleted: None,
             eviction_failure: None,
             audit: None,
             last_repair: None,

@@ -430,6 +430,11 @@ impl<'a> ManifestDraft<'a> {
         let mut summary = self.manifest.summary(key, bytes.len() as u64, self.sequence);
         summary.store_replacements = self.store_replacements;
         summary.lost_below = self.step.pointer.lost_below(self.store_replacements).get();
+        // A mirror's truncation ends the claimed range, because its offsets get new records.
+        if let Some(known) = &self.step.pointer.manifest {
+            summary.claimed_from = known.claimed_from;
+            summary.claimed_until = known.claimed_until.min(summary.end_offset);
+        }
         summary.rollbacks = self.step.pointer.rollbacks().to_vec();
         summary
             .rollbacks

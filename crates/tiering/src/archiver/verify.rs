@@ -8,6 +8,7 @@ use tokio::time::Instant;
 
 use super::repair::LostRange;
 use super::{PartitionArchiver, StepContext, start_commit};
+use crate::comparison::LogComparison;
 use crate::context::{TaskError, TaskFailure};
 use crate::housekeeping::confirm_store;
 use crate::integrity::{BLOCKS_AT_A_TIME, check_segment, read_manifest, read_page};
@@ -33,8 +34,14 @@ enum Finding {
     RangeLost(LostRange),
 }
 
-/// Checks the first objects of `range`: at most one page of them, and about one full segment's bytes.
-async fn inspect(step: &StepContext<'_>, range: Range<Offset>, depth: Depth) -> Result<Finding, TaskError> {
+/// Checks the first objects of `range`: at most one page of them, and about one full segment's bytes. With a
+/// `comparison`, it fails if they have other records than the log.
+async fn inspect(
+    step: &StepContext<'_>,
+    range: Range<Offset>,
+    depth: Depth,
+    mut comparison: Option<LogComparison<'_>>,
+) -> Result<Finding, TaskError> {
     let (store, sizes) = (step.tier.verified_store(&step.image)?, step.tier.sizes);
     let (bucket, from) = (&*store.bucket, range.start.get());
     let Some(summary) = &step.pointer.manifest else {
@@ -80,7 +87,17 @@ async fn inspect(step: &StepContext<'_>, range: Range<Offset>, depth: Depth) -> 
             .batch_bytes
             .min((BLOCKS_AT_A_TIME * sizes.block_bytes) as u64);
         let _memory = store.reserve_upload_memory(sizes, buffered / 2).await;
-        if let Err(error) = check_segment(bucket, segment, offsets).await {
+        let checked = match &mut comparison {
+            None => check_segment(bucket, segment, offsets).await,
+            Some(comparison) => match comparison.compare_segment(bucket, segment, offsets).await {
+                Ok(true) => Ok(()),
+                Ok(false) if intact > range.start => break,
+                Ok(false) => return Err(TaskError::OtherRecords(comparison.same_below)),
+                Err(TaskError::Store(error)) => Err(error),
+                Err(error) => return Err(error),
+            },
+        };
+        if let Err(error) = checked {
             // A loss casts doubt on the objects that were read before it, because the bucket may be being emptied.
             if intact > range.start && (depth == Depth::Footers || !error.concerns_object()) {
                 break;
@@ -152,12 +169,11 @@ impl PartitionArchiver {
         }
         let since = self.eviction_failure.take().map_or(now, |failure| failure.since);
         let finding = if Safeguard::VerifiedEviction.is_on() {
-            inspect(
-                step,
-                position.start.max(step.pointer.log_start)..offset,
-                Depth::Records,
-            )
-            .await
+            let from = position.start.max(step.pointer.log_start);
+            // A follower has copied its records from a leader, and has set aside those that a claim has replaced.
+            let comparison = (!log.may_predate_compaction())
+                .then(|| LogComparison::new(from, |from| log.read_intact(from)));
+            inspect(step, from..offset, Depth::Records, comparison).await
         } else {
             Ok(Finding::IntactBelow(offset))
         };
@@ -243,7 +259,7 @@ impl PartitionArchiver {
             return Ok(false);
         };
         let from = from.max(position.start).max(step.pointer.log_start);
-        let finding = inspect(step, from..end, depth).await?;
+        let finding = inspect(step, from..end, depth, None).await?;
         let next = match &finding {
             Finding::IntactBelow(intact) => *intact,
             Finding::RangeLost(lost) => Offset(lost.offsets.end),

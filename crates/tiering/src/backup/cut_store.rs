@@ -1,9 +1,10 @@
-//! Writes, prunes and selects the cuts in the store. It keeps the newest complete cut and those after it, so no restore goes back
-//! beyond the oldest one.
+//! Writes, prunes and selects the cuts in the store. It keeps the newest complete cut and those after it, because no restore goes
+//! back further.
 
 use std::collections::{BTreeSet, HashMap};
 use std::slice::from_ref;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use futures::future::try_join_all;
@@ -14,18 +15,20 @@ use protocol::grpc::v1::{ClusterBackup, TierCut};
 use protocol::{PartitionIndex, TopicPartition};
 use tokio::time::Instant;
 
-use super::cut::{AwaitedUpload, Coverage, assemble_cut, awaited_uploads};
+use super::complete_cuts::CutProgress;
+use super::cut::{Coverage, assemble_cut, awaited_uploads};
 use super::{
     BackupState, Backups, CONCURRENCY, RestoreError, back_up_metadata, cluster_directory, find_manifest,
-    prune_versions, read_first, version_key, version_of, versions,
+    read_first, version_key, version_of, versions,
 };
-use crate::context::RemoteStore;
+use crate::context::{RemoteStore, TaskError};
 use crate::format::{self, partition_directory};
+use crate::ownership::delete_owned;
 use crate::rollback::first_offset;
 use crate::store::{Bucket, ListedObject, StoreError};
 
 /// The number of cuts beyond which a new one replaces the one before it.
-const MAX_CUTS: usize = 64;
+pub(super) const MAX_CUTS: usize = 64;
 /// How often the search for a cut restarts.
 const MAX_LISTINGS: u32 = 5;
 /// The number of renewal intervals by which a cut may be late.
@@ -41,8 +44,9 @@ pub(super) struct CutState {
     untiered: Mutex<Option<(Arc<ClusterImage>, Instant)>>,
     /// Since when the oldest cut has been neither current nor replaced, and why.
     stalled: Mutex<Option<(Instant, String)>>,
-    /// This cluster's oldest cut, and when it was listed.
-    oldest: tokio::sync::Mutex<Option<(Instant, Option<NumberedCut>)>>,
+    limiting: tokio::sync::Mutex<LimitingCut>,
+    /// The size of the cuts that are kept only because the store's owner is in doubt.
+    obsolete_bytes: AtomicU64,
     /// The source and the cut of the last restore. A source that is running may delete that cut meanwhile.
     selected: Mutex<Option<(String, NumberedCut)>>,
 }
@@ -51,8 +55,20 @@ pub(super) struct CutState {
 struct WrittenCuts {
     /// The last cut that this broker wrote, and its version.
     last: Option<(u64, TierCut)>,
-    /// What each cut in the store still waits for.
-    awaited: HashMap<u64, Vec<AwaitedUpload>>,
+    /// The stored cuts that this process has written. No other copy of the cluster needs them.
+    own: BTreeSet<u64>,
+    /// The version of the newest complete cut, or 0.
+    complete: u64,
+    progress: CutProgress,
+}
+
+/// The earliest cut that a restore of this cluster may use.
+#[derive(Debug, Default)]
+struct LimitingCut {
+    cut: Option<NumberedCut>,
+    /// When the cuts were last listed.
+    listed: Option<Instant>,
+    progress: CutProgress,
 }
 
 pub(super) fn cuts_directory(cluster: &str) -> String {
@@ -60,7 +76,7 @@ pub(super) fn cuts_directory(cluster: &str) -> String {
 }
 
 /// Reads one cut. One that is missing or damaged is added to `problems`.
-async fn read_cut(
+pub(super) async fn read_cut(
     bucket: &dyn Bucket,
     object: &ListedObject,
     problems: &mut Vec<String>,
@@ -79,6 +95,10 @@ impl BackupState {
             *untiered = Some((Arc::clone(image), Instant::now()));
         }
         untiered.take_if(|(_, at)| at.elapsed() > settings.renewal_interval() * LATE_INTERVALS);
+    }
+
+    pub(crate) fn obsolete_cut_bytes(&self) -> u64 {
+        self.cuts.obsolete_bytes.load(Ordering::Relaxed)
     }
 
     /// Why a restore would lose more transactions than those of the upload interval.
@@ -101,23 +121,25 @@ pub(crate) async fn compaction_limit(
     tp: TopicPartition,
     max_age: Duration,
 ) -> Result<Option<i64>, StoreError> {
-    let mut oldest = store.backups.cuts.oldest.lock().await;
-    if oldest
-        .as_ref()
-        .is_none_or(|(listed, _)| listed.elapsed() >= max_age)
-    {
-        let mut cut = oldest.take().and_then(|(_, cut)| cut);
-        let mut listed = versions(&*store.bucket, &cuts_directory(&cluster_directory(image))).await?;
+    let mut limiting = store.backups.cuts.limiting.lock().await;
+    if limiting.listed.is_none_or(|listed| listed.elapsed() >= max_age) {
+        let bucket = &*store.bucket;
+        let mut listed = versions(bucket, &cuts_directory(&cluster_directory(image))).await?;
+        // Earlier cuts stay in the store while deletions are stopped. Without a complete one, a restore uses the oldest.
+        if let Some(complete) = limiting.progress.newest_complete(bucket, image, &listed).await? {
+            listed.retain(|object| version_of(object) >= complete);
+        }
+        let mut cut = limiting.cut.clone();
         cut.take_if(|(version, _)| listed.last().map(version_of) != Some(*version));
         while cut.is_none()
             && let Some(object) = listed.pop()
         {
-            let read = read_cut(&*store.bucket, &object, &mut Vec::new()).await?;
+            let read = read_cut(bucket, &object, &mut Vec::new()).await?;
             cut = read.map(|read| (version_of(&object), Arc::new(read)));
         }
-        *oldest = Some((Instant::now(), cut));
+        (limiting.cut, limiting.listed) = (cut, Some(Instant::now()));
     }
-    let (Some((_, Some((_, cut)))), Some(topic)) = (&*oldest, image.tiering.topics.get(&tp.topic_id)) else {
+    let (Some((_, cut)), Some(topic)) = (&limiting.cut, image.tiering.topics.get(&tp.topic_id)) else {
         // The first cut is still to come.
         return Ok(image.tiering.state.owner.is_some().then_some(0));
     };
@@ -158,17 +180,9 @@ impl Backups<'_> {
         );
         let (bucket, state) = (&*store.bucket, &store.backups.cuts);
         let mut written = state.written.lock().await;
-        let listed = versions(bucket, &directory).await?;
+        let mut listed = versions(bucket, &directory).await?;
         let mut stored: BTreeSet<u64> = listed.iter().map(version_of).collect();
-        written.awaited.retain(|version, _| stored.contains(version));
-        for object in &listed {
-            if !written.awaited.contains_key(&version_of(object)) {
-                let read = read_cut(bucket, object, &mut Vec::new()).await?;
-                written
-                    .awaited
-                    .extend(read.map(|read| (version_of(object), awaited_uploads(&read))));
-            }
-        }
+        written.own.retain(|version| stored.contains(version));
         let mut new = Vec::new();
         let untiered = state.untiered.lock().clone().filter(|_| stored.is_empty());
         if let Some((image, at)) = untiered {
@@ -203,64 +217,64 @@ impl Backups<'_> {
                 .last()
                 .map_or(1, |last| last.saturating_add(1))
                 .max(cut.taken_ms.max(0) as u64);
-            bucket
-                .put(&version_key(&directory, version), format::encode(&cut))
-                .await?;
+            let (key, bytes) = (version_key(&directory, version), format::encode(&cut));
+            let object = ListedObject {
+                key,
+                bytes: bytes.len() as u64,
+                modified_ms: now_ms,
+            };
+            written.own.insert(version);
+            bucket.put(&object.key, bytes).await?;
             stored.insert(version);
-            written.awaited.insert(version, awaited_uploads(&cut));
+            listed.insert(0, object);
+            written.progress.insert(version, &cut);
             written.last = Some((version, cut));
         }
-        let obsolete = self.obsolete_cuts(&mut written, &stored);
-        let keys: Vec<_> = obsolete
-            .into_iter()
-            .map(|version| version_key(&directory, version))
-            .collect();
-        Ok(prune_versions(self.0, keys).await?)
+        let obsolete = self.obsolete_cuts(&mut written, listed).await?;
+        let keys = |objects: &[ListedObject]| objects.iter().map(|object| object.key.clone()).collect();
+        let kept = match delete_owned(self.0, keys(&obsolete)).await {
+            Err(TaskError::OwnershipInDoubt) => {
+                // Otherwise the directory would grow with every renewal until the claim.
+                let is_own = |object: &ListedObject| written.own.contains(&version_of(object));
+                let (own, others): (Vec<_>, Vec<_>) = obsolete.into_iter().partition(is_own);
+                if !own.is_empty() {
+                    bucket.delete(keys(&own)).await?;
+                }
+                others.iter().map(|object| object.bytes).sum()
+            }
+            deleted => deleted.map(|()| 0)?,
+        };
+        state.obsolete_bytes.store(kept, Ordering::Relaxed);
+        Ok(())
     }
 
-    /// Applies the committed uploads to the `stored` cuts, and returns those that can go.
-    fn obsolete_cuts(self, written: &mut WrittenCuts, stored: &BTreeSet<u64>) -> Vec<u64> {
-        let image = self.0.controller.image();
-        let topics: HashMap<_, _> = image
-            .tiering
-            .topics
-            .iter()
-            .map(|(id, topic)| (&topic.directory, (id, topic)))
-            .collect();
-        for awaited in written.awaited.values_mut() {
-            awaited.retain(|upload| {
-                let topic = topics.get(&upload.directory);
-                topic.is_some_and(|(_, topic)| {
-                    topic
-                        .pointer(PartitionIndex(upload.partition))
-                        .evictable_below()
-                        .get()
-                        < upload.end
-                })
-            });
-        }
-        let complete = stored
-            .iter()
-            .rfind(|&version| written.awaited.get(version).is_some_and(Vec::is_empty));
-        let mut obsolete: Vec<_> = stored.range(..complete.copied().unwrap_or(0)).copied().collect();
-        if !obsolete.is_empty() {
+    /// Returns those of the `listed` cuts, newest first, that can go.
+    async fn obsolete_cuts(
+        self,
+        written: &mut WrittenCuts,
+        mut listed: Vec<ListedObject>,
+    ) -> Result<Vec<ListedObject>, RestoreError> {
+        let (image, progress) = (self.0.controller.image(), &mut written.progress);
+        let complete = progress.newest_complete(self.bucket()?, &image, &listed).await?;
+        let complete = complete.unwrap_or(0);
+        if complete > std::mem::replace(&mut written.complete, complete) {
             self.note_cut_failure(None);
         }
-        let waiting = stored
-            .iter()
-            .skip(obsolete.len())
-            .find_map(|version| written.awaited.get(version)?.first());
-        self.note_cut_failure(waiting.and_then(|upload| {
-            let name = &image.topics.get(topics.get(&upload.directory)?.0)?.name;
+        self.note_cut_failure(progress.first_awaited(complete).and_then(|upload| {
+            let mut topics = image.tiering.topics.iter();
+            let (id, _) = topics.find(|(_, topic)| topic.directory == upload.directory)?;
             Some(format!(
-                "partition {} of topic {name} is not uploaded up to offset {}",
-                upload.partition, upload.end
+                "partition {} of topic {} is not uploaded up to offset {}",
+                upload.partition,
+                image.topics.get(id)?.name,
+                upload.end
             ))
         }));
-        if stored.len() - obsolete.len() > MAX_CUTS {
-            obsolete.extend(stored.iter().nth_back(1).copied());
+        let mut obsolete = listed.split_off(listed.partition_point(|object| version_of(object) >= complete));
+        if listed.len() > MAX_CUTS {
+            obsolete.push(listed.swap_remove(1));
         }
-        obsolete
+        Ok(obsolete)
     }
 
     pub(super) async fn has_cut(self, source: &str, version: u64) -> Result<bool, RestoreError> {

@@ -11,6 +11,7 @@ mod cost;
 mod faulty;
 mod log;
 mod operator;
+mod restarts;
 mod site;
 mod world;
 

@@ -1,11 +1,13 @@
 //! Updates metadata that is older than the store: after a quorum recovery, and when a cluster claims its directory back.
 
+use std::collections::HashMap;
+
 use futures::future::{join_all, try_join_all};
 use metadata::ClusterImage;
 use metadata::tiering::TieredTopic;
 use protocol::grpc::v1::tier_state_change::Kind;
-use protocol::grpc::v1::{ClusterBackup, ManifestSummary, TierCatchUp};
-use protocol::{ErrorCode, LeaderEpoch, TopicPartition};
+use protocol::grpc::v1::{ClusterBackup, ManifestSummary, TierCatchUp, TierConflict};
+use protocol::{ErrorCode, LeaderEpoch, PartitionIndex, TopicPartition};
 
 use super::lost_changes::lost_changes;
 use crate::backup::{
@@ -21,7 +23,7 @@ pub(super) async fn catch_up_after_recovery(
     image: &ClusterImage,
 ) -> Result<(), TaskError> {
     if let Some(recovery) = image.recoveries.last().filter(|_| Safeguard::CatchUp.is_on()) {
-        catch_up_partitions(tier, image, true).await?;
+        catch_up_partitions(tier, image, Uploads::Own).await?;
         let lost = recovery.base.next().get()..recovery.start.get();
         catch_up_metadata(tier, image, |backup| lost.contains(&backup.metadata_offset)).await?;
     }
@@ -87,13 +89,30 @@ pub(super) async fn catch_up_metadata(
     Ok(())
 }
 
-/// Raises each partition's leader epoch above its newest manifest. With `keeps_uploads`, the pointer moves to that manifest.
+/// Whose uploads the store has beyond the pointers, and whether they are kept.
+#[derive(Clone, Copy)]
+pub(super) enum Uploads<'a> {
+    /// This cluster's, whose commits a quorum recovery has lost.
+    Own,
+    /// Another copy's. They replace the local records, except those that the leaders have found to be the same.
+    Claimed(&'a [TierConflict]),
+    Discarded,
+}
+
+/// Raises each partition's leader epoch above its newest manifest. Unless that is discarded, the pointer moves to it.
 pub(super) async fn catch_up_partitions(
     tier: &TierContext,
     image: &ClusterImage,
-    keeps_uploads: bool,
+    uploads: Uploads<'_>,
 ) -> Result<(), TaskError> {
-    let mut partitions = Vec::new();
+    let (mut partitions, mut conflicts) = (Vec::new(), HashMap::new());
+    if let Uploads::Claimed(reported) = uploads {
+        for conflict in reported {
+            let topic = image.topic(&conflict.topic);
+            let tp = topic.map(|topic| TopicPartition::new(topic.id, PartitionIndex(conflict.partition)));
+            conflicts.extend(tp.map(|tp| (tp, conflict)));
+        }
+    }
     for (id, tiered) in &image.tiering.topics {
         let indexes = image
             .topics
@@ -105,7 +124,7 @@ pub(super) async fn catch_up_partitions(
     for chunk in partitions.chunks(CONCURRENCY) {
         let work: Vec<_> = chunk
             .iter()
-            .map(|&(tp, topic)| catch_up_partition(tier, tp, topic, keeps_uploads))
+            .map(|&(tp, topic)| catch_up_partition(tier, tp, topic, uploads, conflicts.get(&tp).copied()))
             .collect();
         try_join_all(work).await?;
     }
@@ -158,8 +177,10 @@ async fn catch_up_partition(
     tier: &TierContext,
     tp: TopicPartition,
     topic: &TieredTopic,
-    keeps_uploads: bool,
+    uploads: Uploads<'_>,
+    conflict: Option<&TierConflict>,
 ) -> Result<(), TaskError> {
+    let keeps_uploads = !matches!(uploads, Uploads::Discarded);
     let (store, directory) = (
         tier.configured_store()?,
         partition_directory(&topic.directory, tp.partition),
@@ -215,11 +236,19 @@ async fn catch_up_partition(
         }
         _ => keeps_uploads,
     };
+    let mut summary = found.summary;
+    let from = conflict.map_or_else(|| pointer.end().get(), |conflict| conflict.diverging_offset);
+    if matches!(uploads, Uploads::Claimed(_)) && from < summary.end_offset {
+        (summary.claimed_from, summary.claimed_until) = (from, summary.end_offset);
+    } else if let Some(known) = committed {
+        summary.claimed_from = known.claimed_from;
+        summary.claimed_until = known.claimed_until.min(summary.end_offset);
+    }
     let change = TierCatchUp {
         topic_id: tp.topic_id.to_vec().into(),
         partition: tp.partition.get(),
         writer_epoch,
-        manifest: is_taken.then_some(found.summary),
+        manifest: is_taken.then_some(summary),
     };
     Ok(tier.alter_state(Kind::CatchUp(change)).await?)
 }

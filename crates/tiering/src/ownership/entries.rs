@@ -75,7 +75,7 @@ impl OwnerEntry {
     }
 
     /// Whether another cluster than `owner` has written the entry, and `owner` has not superseded it.
-    fn is_foreign(&self, owner: &TierOwner) -> bool {
+    pub(super) fn is_foreign(&self, owner: &TierOwner) -> bool {
         let has_token = |own: u64| matches!(self.holder, Holder::Cluster { token, .. } if token == own);
         match owner.generation.checked_sub(self.generation) {
             None => true,

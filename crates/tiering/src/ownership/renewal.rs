@@ -48,7 +48,8 @@ impl Renewal {
             .get_or_insert_with(|| (stored, Instant::now()))
             .1
             .elapsed();
-        let is_unconfirmed = owner.is_unconfirmed || continuity(&image) != Continuity::Same;
+        let is_unconfirmed =
+            settings.is_ownership_strict && (owner.is_unconfirmed || continuity(&image) != Continuity::Same);
         if let Standing::Superseded(newest) = standing {
             let Holder::Cluster { interval_ms, .. } = newest.holder else {
                 return Ok(());
@@ -136,6 +137,7 @@ async fn advance(
             .map(|partition| partition.leader_epoch.get())
             .collect(),
         fork: previous.fork.clone(),
+        is_lenient_by_default: previous.generation == 0 || previous.is_lenient_by_default,
     };
     let change = TierOwnerChange {
         owner: Some(owner.clone()),

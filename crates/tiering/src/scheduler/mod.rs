@@ -15,7 +15,7 @@ use metadata::configs::{BrokerTierSettings, CleanerSettings, TopicTierSettings, 
 use metadata::tiering::{READ_ONLY_STORE, TierPointer, is_inside};
 use metadata::{ClusterImage, Topic};
 use protocol::{LeaderEpoch, Offset, TopicId, TopicPartition};
-use replication::{LeaderLogView, Partition, TieredOutcomes};
+use replication::{LeaderLogView, Partition, StoredRecords, TieredOutcomes};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
@@ -23,8 +23,10 @@ use self::lag::UploadLag;
 pub use self::status::add_usage;
 use crate::TieredStorage;
 use crate::archiver::PartitionArchiver;
+use crate::comparison::LogComparison;
 use crate::context::{TaskError, TaskFailure};
-use crate::leader_log::ReplicaLog;
+use crate::leader_log::{ReplicaLog, read_intact, run_blocking};
+use crate::ownership::{Relation, check_partition, follow_claim};
 use crate::plan::Urgency;
 
 /// The longest interval between two ticks.
@@ -51,6 +53,8 @@ pub(crate) struct TrackedPartition {
     /// Why the last compaction failed.
     compaction_error: Option<String>,
     unknown_objects: Vec<String>,
+    /// The size of the objects that are kept because the store's owner is in doubt.
+    awaiting_claim_bytes: u64,
     /// The last tick that found the partition.
     tick: u64,
 }
@@ -142,6 +146,7 @@ impl Scheduler {
         let (storage, now) = (Arc::clone(&self.storage), Instant::now());
         self.tick += 1;
         if let Some(store) = &storage.context.store {
+            follow_claim(store, image);
             store.upload_rate.set_rate(settings.upload_bytes_per_second);
             store.reader.rate.set_rate(settings.download_bytes_per_second);
             let cleaner = CleanerSettings::resolve(image, &storage.context.node);
@@ -201,6 +206,7 @@ impl Scheduler {
                             .directory_of(storage.node_id)
                             .is_some_and(|directory| low_disks.contains(&directory));
                     is_due |= tracked.urgency.flush
+                        || storage.relation(tp) == Relation::Unknown
                         || is_prompt && (view.lacks_room || from < sealed && sealed <= view.stable)
                         || view.start < pointer.log_start.min(view.high_watermark)
                         || view.lacks_room && view.start < pointer.evictable_below();
@@ -300,6 +306,7 @@ impl Scheduler {
         };
         let archiver = archiver.unwrap_or_else(|| PartitionArchiver::new(tp));
         tracked.unknown_objects.clone_from(&archiver.unknown_objects);
+        tracked.awaiting_claim_bytes = archiver.awaiting_claim_bytes();
         tracked.compaction_error = archiver.compactor.failure().map(ToString::to_string);
         tracked.cleanup_failure = archiver
             .eviction_failure
@@ -318,7 +325,9 @@ impl Scheduler {
             }
             Err(error) => {
                 // The check of the store logs its failure once for all partitions.
-                if tracked.failure.is_none() && !matches!(error, TaskError::NoStore(_)) {
+                if tracked.failure.is_none()
+                    && !matches!(error, TaskError::NoStore(_) | TaskError::AwaitsOriginal)
+                {
                     tracing::warn!(partition = %tp, %error, "tiering failed; will retry");
                 }
                 if matches!(&error, TaskError::Store(error) if !error.concerns_object()) {
@@ -349,6 +358,7 @@ impl TrackedPartition {
             cleanup_failure: None,
             compaction_error: None,
             unknown_objects: Vec::new(),
+            awaiting_claim_bytes: 0,
             tick: 0,
         }
     }
@@ -403,7 +413,8 @@ async fn run_task(
             // The producers are another cluster's, whose ids may be in use here.
             outcomes.open.retain_open_transactions();
         }
-        let reconciled = partition.reconcile_with_tier(pointer, outcomes).await;
+        let stored = compare_before_restart(storage, &partition, &pointer).await?;
+        let reconciled = partition.reconcile_with_tier(pointer, outcomes, stored).await;
         reconciled.map_err(|error| TaskError::Log(error.to_string()))?;
         return Ok(partition.is_leader());
     }
@@ -415,10 +426,63 @@ async fn run_task(
         began,
         foreground: storage.foreground.clone(),
     };
-    archiver.run(&storage.context, &log, urgency).await
+    let checked = check_partition(&storage.context, log.partition.tp(), &log).await;
+    // Total retention needs no store.
+    let has_more = archiver.run(&storage.context, &log, urgency).await?;
+    checked.map(|()| has_more)
+}
+
+/// If an elected replica must discard its log, finds out how much of it is in the store.
+async fn compare_before_restart(
+    storage: &TieredStorage,
+    partition: &Arc<Partition>,
+    pointer: &TierPointer,
+) -> Result<Option<StoredRecords>, TaskError> {
+    let (replica, known, log) = (Arc::clone(partition), pointer.clone(), partition.log());
+    let must_restart = run_blocking(&storage.foreground, move || replica.must_restart_at(&known)).await?;
+    if !must_restart.map_err(|error| TaskError::Log(error.to_string()))? {
+        return Ok(None);
+    }
+    let (from, end) = (
+        log.log_start_offset().max(pointer.log_start),
+        log.log_end_offset(),
+    );
+    let unconfirmed = StoredRecords {
+        below: from,
+        is_rest_replaced: false,
+    };
+    let Some(summary) = pointer
+        .manifest
+        .as_ref()
+        .filter(|_| from < end.min(pointer.end()))
+    else {
+        return Ok(Some(unconfirmed));
+    };
+    let store = storage.context.configured_store()?;
+    let manifest = match store.reader.readable_manifest(summary).await {
+        Err(error) if error.concerns_object() => return Ok(Some(unconfirmed)),
+        read => read?,
+    };
+    let comparison = LogComparison::new(from, |from| read_intact(Arc::clone(&log), from));
+    let below = comparison.first_unstored(store, &manifest).await?.unwrap_or(end);
+    let uploaded = manifest
+        .0
+        .epochs
+        .iter()
+        .rfind(|start| start.start_offset <= below.get());
+    let epochs = log.epoch_at(below).zip(uploaded).filter(|_| below < end);
+    Ok(Some(StoredRecords {
+        below,
+        is_rest_replaced: epochs.is_some_and(|(own, uploaded)| own.get() < uploaded.epoch),
+    }))
 }
 
 impl TieredStorage {
+    fn relation(&self, tp: TopicPartition) -> Relation {
+        let store = self.context.store.as_ref();
+        store.map_or(Relation::Current, |store| store.reader.conflicts.relation(tp))
+    }
+
     fn nearly_full_directories(&self, min_free_percent: u64) -> HashSet<protocol::DirectoryId> {
         let directories = self.logs.space_above_reserve().into_iter();
         let low =

@@ -1,20 +1,23 @@
 //! The sizes, lags and problems of a broker's tiered partitions, for metrics and for `DescribeTiering`.
 
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use metadata::ClusterImage;
 use metadata::configs::{BrokerTierSettings, TopicTierSettings, UploadPolicy};
-use metadata::tiering::TierPointer;
-use protocol::TopicPartition;
+use metadata::tiering::{TierPointer, TieredTopic};
+use metadata::{ClusterImage, Topic};
 use protocol::features::TIERED_STORAGE;
 use protocol::grpc::v1::{
-    DescribeTieringResponse, TierUsage, TieredPartitionStatus, TieredTopicStatus, TieringBroker,
+    DescribeTieringResponse, TierConflict, TierUsage, TieredPartitionStatus, TieredTopicStatus, TieringBroker,
 };
+use protocol::{Offset, TopicPartition};
 use replication::LeaderLogView;
 use tokio::time::Instant;
 
 use super::{TrackedPartition, first_pending};
+use crate::context::TaskError;
 use crate::housekeeping::MAX_UNKNOWN;
+use crate::ownership::Relation;
 use crate::{TieredStorage, metric_names};
 
 /// Adds a partition's or another broker's usage to `total`. The error that has lasted longest is kept.
@@ -24,6 +27,9 @@ pub fn add_usage(total: &mut TierUsage, more: &TierUsage) {
     }
     total.local_bytes += more.local_bytes;
     total.remote_bytes = total.remote_bytes.saturating_add(more.remote_bytes);
+    total.awaiting_claim_bytes = total
+        .awaiting_claim_bytes
+        .saturating_add(more.awaiting_claim_bytes);
     total.upload_lag_bytes += more.upload_lag_bytes;
     total.upload_lag_ms = total.upload_lag_ms.max(more.upload_lag_ms);
     total.overdue_ms = total.overdue_ms.max(more.overdue_ms);
@@ -45,6 +51,7 @@ impl TrackedPartition {
             UploadPolicy::Delayed(_) | UploadPolicy::Disabled => Duration::ZERO,
         };
         let failure = self.failure.as_ref().or(self.cleanup_failure.as_ref());
+        let failure = failure.filter(|failure| failure.error != TaskError::AwaitsOriginal);
         let failing = failure.map_or(Duration::ZERO, |failure| {
             now.saturating_duration_since(failure.since)
         });
@@ -73,7 +80,10 @@ impl TrackedPartition {
         let manifest = pointer.manifest.as_ref().filter(|_| pointer.has_remote_records());
         TierUsage {
             local_bytes: view.map_or(0, |view| view.log.size_bytes()),
-            remote_bytes: manifest.map_or(0, |manifest| manifest.segment_bytes),
+            remote_bytes: manifest
+                .map_or(0, |manifest| manifest.segment_bytes)
+                .saturating_add(self.awaiting_claim_bytes),
+            awaiting_claim_bytes: self.awaiting_claim_bytes,
             upload_lag_bytes: view.map_or(0, |view| {
                 view.log.bytes_between(first_pending(pointer, view), view.end)
             }),
@@ -90,8 +100,57 @@ impl TieredStorage {
         let is_needed = self.has_store() || !image.tiering.topics.is_empty();
         let error = self.context.verified_store(image).err();
         error
+            .filter(|error| *error != TaskError::AwaitsOriginal)
             .filter(|_| is_needed && image.metadata_version() >= TIERED_STORAGE)
             .map(|error| error.to_string())
+    }
+
+    /// The size of the deleted topics and old cuts that the housekeeper keeps because the store's owner is in doubt.
+    fn awaiting_claim_bytes(&self, image: &ClusterImage) -> u64 {
+        let store = self.context.store.as_ref();
+        store
+            .filter(|store| store.ownership.doubt(image).is_some() && self.is_housekeeper(image))
+            .map_or(0, |store| {
+                self.unpurged_bytes.load(Ordering::Relaxed) + store.backups.obsolete_cut_bytes()
+            })
+    }
+
+    /// The partitions that this broker or none leads, and for which another owner has or may have uploaded records.
+    fn conflicts(&self, image: &ClusterImage, topic: &Topic, tiered: &TieredTopic) -> Vec<TierConflict> {
+        let mut conflicts = Vec::new();
+        for (&index, known) in &topic.partitions {
+            let tp = TopicPartition::new(topic.id, index);
+            if known.leader.is_some_and(|leader| {
+                leader != self.node_id && image.brokers.get(&leader).is_some_and(|broker| !broker.fenced)
+            }) {
+                continue;
+            }
+            let view = self
+                .replicas
+                .partition(tp)
+                .ok()
+                .and_then(|partition| partition.leader_log());
+            let (stored_end, diverging) = match (self.relation(tp), &view) {
+                (Relation::Current, _) => continue,
+                (Relation::Matching { stored_end }, Some(_)) => (Some(stored_end), stored_end),
+                (
+                    Relation::Behind {
+                        stored_end,
+                        diverging,
+                    },
+                    Some(_),
+                ) => (Some(stored_end), diverging),
+                _ => (None, tiered.pointer(index).end()),
+            };
+            conflicts.push(TierConflict {
+                topic: topic.name.to_string(),
+                partition: index.get(),
+                stored_end_offset: stored_end.map(Offset::get),
+                diverging_offset: diverging.get(),
+                log_end_offset: view.map_or(diverging, |view| view.end).get(),
+            });
+        }
+        conflicts
     }
 
     /// Sets the gauges. A broker that has never had a store or a tiered topic has none.
@@ -113,11 +172,19 @@ impl TieredStorage {
             .store
             .as_ref()
             .is_some_and(|store| store.ownership.doubt(&self.context.controller.image()).is_some());
+        let without_topic = self.awaiting_claim_bytes(&self.context.controller.image()) as f64;
         for (name, value) in [
+            (
+                metric_names::AWAITING_CLAIM_BYTES,
+                total.awaiting_claim_bytes as f64 + without_topic,
+            ),
             (metric_names::OWNERSHIP_IN_DOUBT, f64::from(u8::from(is_in_doubt))),
             (metric_names::STORE_AVAILABLE, f64::from(u8::from(is_available))),
             (metric_names::LOCAL_BYTES, total.local_bytes as f64),
-            (metric_names::REMOTE_BYTES, total.remote_bytes as f64),
+            (
+                metric_names::REMOTE_BYTES,
+                total.remote_bytes as f64 + without_topic,
+            ),
             (metric_names::UPLOAD_LAG_BYTES, total.upload_lag_bytes as f64),
             (
                 metric_names::UPLOAD_LAG_SECONDS,
@@ -136,7 +203,8 @@ impl TieredStorage {
         let (image, now) = (self.context.controller.image(), Instant::now());
         let settings = self.context.settings(&image);
         let mut unknown_objects = self.unknown_directories.lock().clone();
-        let mut topics = Vec::new();
+        let (mut topics, mut conflicts, store) = (Vec::new(), Vec::new(), self.context.store.as_ref());
+        let is_superseded = store.is_some_and(|store| store.reader.conflicts.is_superseded());
         for (id, tiered) in &image.tiering.topics {
             let Some(topic) = image
                 .topics
@@ -145,6 +213,9 @@ impl TieredStorage {
             else {
                 continue;
             };
+            if is_superseded {
+                conflicts.extend(self.conflicts(&image, topic, tiered));
+            }
             let uploads = TopicTierSettings::resolve(&image, &topic.name, &self.context.node).uploads;
             let (mut total, mut partitions) = (TierUsage::default(), Vec::new());
             for (&index, _) in topic
@@ -199,8 +270,10 @@ impl TieredStorage {
             .store
             .as_ref()
             .and_then(|store| store.reader.recent_damage());
-        let store = self.context.store.as_ref();
         let broker = TieringBroker {
+            is_superseded: (is_superseded || self.context.identified_store(&image).is_ok())
+                .then_some(is_superseded),
+            awaiting_claim_bytes: self.awaiting_claim_bytes(&image),
             broker_id: self.node_id.get(),
             url: self.url.clone(),
             ownership_doubt: store
@@ -219,6 +292,7 @@ impl TieredStorage {
         DescribeTieringResponse {
             brokers: vec![broker],
             topics,
+            conflicts,
             pending_purges: image.tiering.purges.len() as u32,
             unavailable: Vec::new(),
             allows_mirrors: image.tiered_mirror_obstacle().is_none(),

@@ -38,9 +38,14 @@ pub(super) fn problems(tiering: &DescribeTieringResponse) -> Vec<HealthProblem> 
         // All brokers have the same doubt.
         if !broker.ownership_doubt.is_empty() && !std::mem::replace(&mut has_reported_doubt, true) {
             let (fact, remedy) = fact_and_remedy(&broker.ownership_doubt, "Check the broker's log");
+            let usages = tiering.topics.iter().filter_map(|topic| topic.usage.as_ref());
+            let bytes = usages
+                .map(|usage| usage.awaiting_claim_bytes)
+                .chain(tiering.brokers.iter().map(|broker| broker.awaiting_claim_bytes))
+                .fold(0, u64::saturating_add);
             add(
                 HealthLevel::Warning,
-                format!("Deletions in the object store have stopped: {fact}."),
+                format!("Deletions in the object store have stopped: {fact}. So far, {bytes} bytes wait."),
                 remedy,
             );
         }
@@ -71,6 +76,22 @@ pub(super) fn problems(tiering: &DescribeTieringResponse) -> Vec<HealthProblem> 
                 "Ottla never deletes them. Delete them yourself if you do not need them.".to_owned(),
             );
         }
+    }
+    let behind = tiering.conflicts.iter();
+    let behind: Vec<_> = behind
+        .filter(|conflict| conflict.stored_end_offset != Some(conflict.diverging_offset))
+        .map(|conflict| format!("{}-{}", conflict.topic, conflict.partition))
+        .collect();
+    if !behind.is_empty() {
+        problems.push(problem(
+            HealthLevel::Critical,
+            KIND,
+            format!(
+                "These partitions accept no writes, because another copy of this cluster may have uploaded newer records: {}.",
+                list(&behind)
+            ),
+            "If this cluster is the one to keep, stop the other one and run `ottla tier claim`.".to_owned(),
+        ));
     }
     for topic in &tiering.topics {
         let (name, usage) = (&topic.name, topic.usage.clone().unwrap_or_default());

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use protocol::features::TIERED_STORAGE;
-use protocol::grpc::v1::{DescribeTieringRequest, DescribeTieringResponse};
+use protocol::grpc::v1::{DescribeTieringRequest, DescribeTieringResponse, TierConflict};
 use tokio::time::Instant;
 
 use crate::service::{AuthorizationGrant, CallerScopedBrokerService, ForwardingPolicy, fan_out};
@@ -57,6 +57,7 @@ impl CallerScopedBrokerService {
                 }
             };
             described.brokers.extend(part.brokers);
+            described.conflicts.extend(part.conflicts);
             for more in part.topics {
                 if let Some(topic) = topics.get_mut(&more.name) {
                     tiering::add_usage(
@@ -68,10 +69,21 @@ impl CallerScopedBrokerService {
             }
         }
         described.brokers.sort_by_key(|broker| broker.broker_id);
+        // Every broker reports the partitions without a leader.
+        let conflicts = &mut described.conflicts;
+        conflicts.sort_by(|a, b| (&a.topic, a.partition).cmp(&(&b.topic, b.partition)));
+        conflicts.dedup_by(|a, b| (&a.topic, a.partition) == (&b.topic, b.partition));
         described.topics.extend(topics.into_values());
         for topic in &mut described.topics {
             topic.partitions.sort_by_key(|partition| partition.partition);
         }
         described
+    }
+
+    /// Collects the leaders' comparisons of their logs with another owner's uploads.
+    pub(super) async fn tier_conflicts(&self, grant: AuthorizationGrant) -> Vec<TierConflict> {
+        let request = DescribeTieringRequest::default();
+        let described = self.describe_tiering(grant, request, ForwardingPolicy::Cluster);
+        described.await.conflicts
     }
 }

@@ -3,13 +3,14 @@
 use std::process::ExitCode;
 
 use anyhow::bail;
-use protocol::grpc::v1::{DescribeTieringRequest, TierUsage};
+use protocol::grpc::v1::{DescribeTieringRequest, DescribeTieringResponse, TierUsage};
 use serde_json::Value;
 
 use crate::admin::output::OutputTable;
 use crate::admin::{
     AuthenticatedAdminClient, OutputFormat, incomplete, or_none, output::size, response_of, units,
 };
+use crate::printable::eprint_line;
 
 /// A duration: rounded in a table, and in seconds in JSON.
 pub(super) fn age(ms: u64, format: OutputFormat) -> Value {
@@ -19,15 +20,44 @@ pub(super) fn age(ms: u64, format: OutputFormat) -> Value {
     }
 }
 
-fn usage_cells(usage: Option<TierUsage>, format: OutputFormat) -> [Value; 5] {
+/// `doubt` says why deletions have stopped, or is empty.
+fn usage_cells(usage: Option<TierUsage>, doubt: &str, format: OutputFormat) -> [Value; 6] {
     let usage = usage.unwrap_or_default();
     [
         size(usage.local_bytes, format),
         size(usage.remote_bytes, format),
+        size(usage.awaiting_claim_bytes, format),
         size(usage.upload_lag_bytes, format),
         age(usage.upload_lag_ms, format),
-        or_none(usage.error),
+        or_none(if usage.error.is_empty() {
+            doubt.to_owned()
+        } else {
+            usage.error
+        }),
     ]
+}
+
+/// Why the cluster deletes no objects, if another cluster owns them or may need them.
+fn why_deletions_wait(described: &DescribeTieringResponse) -> Option<&str> {
+    let reasons = described.brokers.iter().map(|broker| match broker.is_superseded {
+        Some(true) => broker.error.as_str(),
+        _ => broker.ownership_doubt.as_str(),
+    });
+    reasons
+        .max_by_key(|reason| !reason.is_empty())
+        .filter(|reason| !reason.is_empty())
+}
+
+/// Warns if the objects of deleted topics are not being removed. It says nothing to a user who may not describe the cluster.
+pub(in crate::admin) async fn warn_of_stopped_purges(client: &mut AuthenticatedAdminClient) {
+    if let Ok(described) = response_of(client.describe_tiering(DescribeTieringRequest::default()).await)
+        && described.pending_purges > 0
+        && let Some(why) = why_deletions_wait(&described)
+    {
+        eprint_line!(
+            "warning: the objects of deleted tiered topics stay in the object store, because deletions there have stopped: {why}"
+        );
+    }
 }
 
 pub(super) async fn topics(
@@ -39,13 +69,28 @@ pub(super) async fn topics(
         topic: topic.clone().unwrap_or_default(),
     };
     let mut described = response_of(client.describe_tiering(request).await)?;
+    let doubt = why_deletions_wait(&described).unwrap_or_default().to_owned();
     let Some(name) = topic else {
-        let mut rows = OutputTable::new(["topic", "local", "remote", "not uploaded", "lag", "problem"]);
+        let mut rows = OutputTable::new([
+            "topic",
+            "local",
+            "remote",
+            "awaiting claim",
+            "not uploaded",
+            "lag",
+            "problem",
+        ]);
         for topic in described.topics {
-            let [local, remote, pending, lag, problem] = usage_cells(topic.usage, format);
-            rows.push([topic.name.into(), local, remote, pending, lag, problem]);
+            let [local, remote, awaiting, pending, lag, problem] = usage_cells(topic.usage, &doubt, format);
+            rows.push([topic.name.into(), local, remote, awaiting, pending, lag, problem]);
         }
         rows.print(format);
+        let awaiting = described.brokers.iter().map(|broker| broker.awaiting_claim_bytes);
+        if let bytes @ 1.. = awaiting.fold(0, u64::saturating_add) {
+            eprint_line!(
+                "warning: {bytes} bytes of deleted topics and old backups also stay in the store: {doubt}"
+            );
+        }
         return Ok(incomplete(&described.unavailable));
     };
     let Some(topic) = described.topics.pop() else {
@@ -61,12 +106,13 @@ pub(super) async fn topics(
         "end",
         "local",
         "remote",
+        "awaiting claim",
         "not uploaded",
         "lag",
         "problem",
     ]);
     for partition in topic.partitions {
-        let [local, remote, pending, lag, problem] = usage_cells(partition.usage, format);
+        let [local, remote, awaiting, pending, lag, problem] = usage_cells(partition.usage, &doubt, format);
         rows.push([
             partition.partition.into(),
             partition.log_start_offset.into(),
@@ -75,6 +121,7 @@ pub(super) async fn topics(
             partition.log_end_offset.into(),
             local,
             remote,
+            awaiting,
             pending,
             lag,
             problem,
@@ -89,7 +136,7 @@ pub(super) async fn brokers(
     format: OutputFormat,
 ) -> anyhow::Result<ExitCode> {
     let described = response_of(client.describe_tiering(DescribeTieringRequest::default()).await)?;
-    let mut rows = OutputTable::new(["broker", "store", "problem", "unknown objects"]);
+    let mut rows = OutputTable::new(["broker", "store", "problem", "awaiting claim", "unknown objects"]);
     for broker in described.brokers {
         let problems = [
             broker.error,
@@ -105,6 +152,7 @@ pub(super) async fn brokers(
             broker.broker_id.into(),
             or_none(broker.url),
             or_none(problem),
+            size(broker.awaiting_claim_bytes, format),
             broker.unknown_objects.into(),
         ]);
     }

@@ -1,6 +1,6 @@
 //! The node keys for tiered storage.
 
-use crate::configs::UpdateMode::{PerBroker, ReadOnly};
+use crate::configs::UpdateMode::{ClusterWide, PerBroker, ReadOnly};
 use crate::configs::ValidValues::{AtLeast, Between, NonEmpty};
 use crate::configs::key::{NEVER, NoDefault, NodeKey, config_keys};
 
@@ -70,6 +70,12 @@ config_keys! {
     /// records before `local.retention.ms` and `local.retention.bytes` are reached. 0 disables this.
     OTTLA_TIER_MIN_FREE_DISK_PERCENT: u64 =
         int("ottla.tier.min.free.disk.percent").default("10").valid(Between(0, 100)).update(PerBroker);
+
+    /// Whether deletions in the object store wait for `ottla tier claim` after all brokers were rebooted or moved at once.
+    /// That protects a stopped cluster from a clone of its disks. With `false`, they stop only if a second cluster has
+    /// used the store. Unset, it is `true` only in a cluster that had tiered topics under a release that lacks this key
+    /// and has `ottla tier claim`.
+    OTTLA_TIER_OWNERSHIP_STRICT: NoDefault = boolean("ottla.tier.ownership.strict").update(ClusterWide);
 
     /// Whether requests to S3 name the bucket in their path. With `false`, it is a part of the host name, which
     /// `ottla.tier.endpoint` must then include.
