@@ -163,6 +163,8 @@ struct LogWriterState {
     syncs_lacked_space: bool,
     /// Records appended since the last flush began.
     unflushed_records: u64,
+    /// The offset after the last transaction marker that this process has appended.
+    marker_end: Offset,
     /// When the oldest unflushed record was appended, in ms since 1970 by the timestamps that callers pass to appends.
     unflushed_since_ms: Option<i64>,
     /// Timestamp of the active segment's first batch, where it has one.

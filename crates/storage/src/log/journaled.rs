@@ -372,11 +372,18 @@ impl Log {
         self.sync_journaled_locked(&self.flushing.lock())
     }
 
-    /// Syncs the journaled records if some are below `offset`, before the segments below it are deleted. A power loss
-    /// can undo the deletion, and recovery would truncate the log at a segment that lacks its end.
-    pub(super) fn sync_journaled_below(&self, offset: Offset) -> Result<(), StorageError> {
+    /// Syncs the records below `offset`, before they are deleted. A power loss can undo the deletion, and recovery would
+    /// truncate the log at a segment that lacks its end. It would also take a log that ends below its start for damaged.
+    pub(super) fn sync_below(&self, offset: Offset) -> Result<(), StorageError> {
         if self.recovery_point() < offset {
             self.sync_journaled()?;
+        }
+        if self.recovery_point() < offset.min(self.log_end_offset()) {
+            match self.flush() {
+                // Deleting is what frees space on a full disk.
+                Err(error) if !error.is_exhaustion() => return Err(error),
+                Ok(_) | Err(_) => {}
+            }
         }
         Ok(())
     }

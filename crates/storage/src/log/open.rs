@@ -143,6 +143,7 @@ impl Log {
             epochs_dirty: opened.epochs_changed,
             syncs_lacked_space: false,
             unflushed_records: 0,
+            marker_end: Offset::ZERO,
             unflushed_since_ms: None,
             first_timestamp: opened.tail.first_timestamp,
             created_ms: options.now_ms,

@@ -63,7 +63,7 @@ impl Log {
     /// wholly below it. Their files are renamed `.deleted`, and wait for [`Log::remove_deleted`].
     pub fn advance_log_start(&self, offset: Offset) -> Result<(), StorageError> {
         let structure = self.structure.lock();
-        self.sync_journaled_below(offset)?;
+        self.sync_below(offset)?;
         let gone = {
             let mut writer = self.writer.lock();
             self.check_usable(&writer)?;
@@ -103,7 +103,7 @@ impl Log {
         }
         if expired > 0 {
             let kept = segments.get(expired).map(|segment| segment.base());
-            self.sync_journaled_below(kept.unwrap_or_else(|| self.log_end_offset()))?;
+            self.sync_below(kept.unwrap_or_else(|| self.log_end_offset()))?;
         }
         let mut writer = self.writer.lock();
         self.check_usable(&writer)?;

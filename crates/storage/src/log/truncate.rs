@@ -205,6 +205,7 @@ impl Log {
         self.end.store(end.0, Ordering::Release);
         self.assert_invariants();
         self.first_dirty.lower(end);
+        writer.marker_end = writer.marker_end.min(end);
         writer.epochs_dirty |= self.epochs.write().truncate_from_end(end);
     }
 

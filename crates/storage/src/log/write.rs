@@ -158,7 +158,12 @@ impl Log {
         self.assert_invariants();
         self.note_appended(active, len);
         let flush_messages = config.flush_messages;
-        if flush_messages > 1 {
+        // The coordinator never writes an acknowledged marker again, so its loss would leave the transaction open.
+        if batches.iter().any(|batch| batch.marker.is_some()) {
+            writer.marker_end = next_offset;
+        }
+        let awaits_sync = flush_messages <= 1 || self.durable_offset() < writer.marker_end;
+        if !awaits_sync {
             self.durable.store(next_offset.0, Ordering::Release);
         }
         Ok(AppendInfo {
@@ -168,7 +173,8 @@ impl Log {
             log_start_offset: self.log_start_offset(),
             next_offset,
             bytes: len,
-            flush_due: writer.unflushed_records >= flush_messages
+            flush_due: awaits_sync
+                || writer.unflushed_records >= flush_messages
                 || position % WRITE_BEHIND_BYTES + len >= WRITE_BEHIND_BYTES,
         })
     }

@@ -137,6 +137,31 @@ fn aborted_transactions_survive_every_kind_of_restart() {
     assert_mixed(&log);
 }
 
+#[test]
+fn a_log_without_sync_still_syncs_its_markers_and_the_records_below_its_start() {
+    let log = TestLog::new(crate::LogConfig {
+        flush_messages: 10_000,
+        ..crate::LogConfig::default()
+    });
+    lead(&log, within(1, 0), 0);
+    assert_eq!(
+        (log.durable_offset(), log.recovery_point()),
+        (Offset(1), Offset(0))
+    );
+    log.advance_log_start(Offset(1)).expect("within the log");
+    assert_eq!(log.recovery_point(), Offset(1));
+
+    lead(&log, ends(1, TransactionOutcome::Commit), 0);
+    lead(&log, within(2, 0), 0);
+    assert_eq!(log.durable_offset(), Offset(1));
+    log.flush().expect("flush");
+    lead(&log, within(2, 1), 0);
+    assert_eq!(
+        (log.durable_offset(), log.recovery_point()),
+        (Offset(4), Offset(3))
+    );
+}
+
 /// After the marker is truncated, the new leader sends it again, or sends a different one.
 #[test]
 fn truncating_a_marker_reopens_its_transaction() {
