@@ -200,19 +200,24 @@ class ElectionTest(unittest.TestCase):
             self.assertEqual(cluster.read("accepted"), records["accepted"][:50])
             self.assertEqual(stray_records(cluster, 2, "accepted"), records["accepted"][50:])
 
-    def test_a_loss_beyond_a_lagging_replica_is_reported_and_the_best_log_leads(self):
+    def test_a_loss_beyond_a_lagging_replica_is_reported_and_its_files_can_be_put_back(self):
         with Cluster(brokers=2) as cluster:
             cluster.create("orders", [1, 2], {"min.insync.replicas": 1})
-            records = cluster.fill("orders", 2)
+            shared = cluster.fill("orders", 2)
             cluster.stop(2)
-            cluster.fill("orders", 1)
+            records = shared + cluster.fill("orders", 1)
             cluster.stop(1)
-            for segment in cluster.segments(1, "orders")[1:]:
-                segment.unlink()
+            segment = cluster.segments(1, "orders")[-1]
+            moved = segment.rename(cluster.root / segment.name)
             cluster.start(1, 2)
             cluster.wait_for_state("orders", isr=[1, 2])
-            self.assertEqual(cluster.read("orders"), records)
+            self.assertEqual(cluster.read("orders"), shared)
             wait_for_doctor(cluster, "may have been lost on broker 1")
+            cluster.stop(1)
+            moved.rename(segment)
+            cluster.start(1)
+            wait_for("the restored records", lambda: cluster.read("orders") == records)
+            cluster.wait_for_state("orders", isr=[1, 2])
 
     def test_the_last_copy_stays_offline_without_a_topic_id(self):
         with Cluster(brokers=1) as cluster:

@@ -21,7 +21,6 @@ pub struct ElectionState {
     /// The last leader of a partition that has none.
     pub last_leader: Option<BrokerId>,
     /// The replicas that have lost records. One that is elected for lack of a better copy stays until it restarts.
-    /// During a comparison, one that is still in the ELR has lost only its page cache.
     pub incomplete: Vec<BrokerId>,
     /// The leader epoch and the offset of a DeleteRecords request that some replica may have missed.
     pub deletion: Option<(LeaderEpoch, Offset)>,

@@ -44,6 +44,7 @@ use std::sync::{Arc, Weak};
 use arc_swap::ArcSwap;
 use parking_lot::Mutex;
 use protocol::{LeaderEpoch, Offset, TopicName, TopicPartition};
+use storage::hints::SavedHighWatermark;
 use storage::{FlushFailed, FlushListener, Log, StorageError};
 
 pub use append::{Acks, PendingAppendHandle, ProduceAppendRequest};
@@ -115,6 +116,8 @@ struct PartitionMutableState {
     copying: ThrottleConfig,
     /// The high watermark that was last saved to disk for use after a restart; zero if none has been saved.
     hinted: Offset,
+    /// The high watermark that was saved before the log was opened, until the log is truncated.
+    saved_at_open: Option<SavedHighWatermark>,
     /// The recovery point when pages were last evicted. Only a sync of the segment makes more of them clean.
     evicted_at: Offset,
     /// The leader epoch and the offset of the last unscheduled retention check. Such a check runs when a follower
@@ -293,8 +296,9 @@ impl Partition {
         log: Arc<Log>,
         shared: &Arc<SharedReplicaContext>,
         lag_max: std::time::Duration,
-        remembered: Option<Offset>,
+        saved: Option<SavedHighWatermark>,
     ) -> Arc<Self> {
+        let remembered = saved.and_then(|saved| saved.valid_for(&log));
         let end = log.log_end_offset();
         let view = LogView {
             start: log.log_start_offset(),
@@ -321,6 +325,7 @@ impl Partition {
                 room: DiskStatus::default(),
                 copying: ThrottleConfig::default(),
                 hinted: remembered.unwrap_or(Offset::ZERO),
+                saved_at_open: saved,
                 evicted_at: Offset::ZERO,
                 retention_checked: None,
                 copied: None,

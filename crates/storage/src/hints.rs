@@ -53,6 +53,12 @@ impl SavedHighWatermark {
         (self.epoch.is_none() || self.epoch == found.epoch).then_some(self.offset)
     }
 
+    /// Whether `log` has lost records below this offset, and has no newer ones in their place. The value must then stay
+    /// saved, so that those records count as committed if their files are put back.
+    pub fn outlasts(self, log: &Log) -> bool {
+        self.offset > log.log_end_offset() && self.epoch.is_some() && log.last_epoch() <= self.epoch
+    }
+
     fn to_bytes(self) -> Vec<u8> {
         let epoch = self.epoch.into_iter().flat_map(|epoch| epoch.0.to_be_bytes());
         self.offset.0.to_be_bytes().into_iter().chain(epoch).collect()

@@ -123,6 +123,8 @@ pub fn register(
             .any(|other| *other != id && view.image.brokers.contains_key(other));
         let can_compare = has_other_copy && view.image.metadata_version() >= REPLICA_REPAIR;
         let change = change.with_state(|state| {
+            // Its log may have changed while it was down.
+            state.compared.retain(|&other| other != id);
             if !state.is_comparing {
                 state.incomplete.retain(|&other| other != id);
             }
@@ -133,12 +135,17 @@ pub fn register(
         } else if !is_member || is_absent(directory) {
             change.without(id)
         } else {
-            match (can_compare, is_damaged) {
-                (true, true) => change.without_lost(id).with_incomplete(id),
-                (true, false) if is_suspect && request.has_copied_log_dir => change.without_lost(id),
-                (true, false) if cache_gone => change.without(id).with_incomplete(id).comparing(),
-                (false, true) => change.without(id).with_incomplete(id),
-                (_, false) => change.without(id),
+            let has_loss = cache_gone || is_damaged || is_suspect && request.has_copied_log_dir;
+            let change = if has_loss && can_compare {
+                change.without_lost(id)
+            } else {
+                change.without(id)
+            };
+            // Only damage is reported. The topic's settings have accepted the loss of a page cache.
+            if is_damaged {
+                change.with_incomplete(id)
+            } else {
+                change
             }
         };
         new_records.extend(

@@ -15,7 +15,7 @@ use protocol::{BrokerEpoch, BrokerId, LeaderEpoch, PartitionIndex, TopicId, Topi
 use super::partition_change::{ElectionMode, PartitionChange};
 use super::{ControllerResult, DecisionContext, MonotonicTime};
 
-/// How long a comparison waits for reports that it can do without, in milliseconds.
+/// How long a comparison waits for a running replica's report, in milliseconds.
 pub const COMPARISON_TIMEOUT_MS: u64 = 20_000;
 
 /// The logs that brokers have reported to this controller. Brokers repeat their reports, so none is stored durably.
@@ -158,10 +158,7 @@ fn compare(
             is_void(other) || has_prefix(log, other, other.high_watermark.min(other.log_end))
         })
     });
-    let lost_page_cache = |id: &BrokerId| partition.elr.contains(id) && state.incomplete.contains(id);
-    let members = complete
-        .iter()
-        .filter(|(id, _)| partition.elr.contains(id) && !lost_page_cache(id));
+    let members = complete.iter().filter(|(id, _)| partition.elr.contains(id));
     let member = best(members, &state.incomplete);
     let best_complete = best(complete.iter(), &state.incomplete);
     let has_all_logs = all.len()
@@ -169,13 +166,10 @@ fn compare(
             .filter(|id| view.image.brokers.contains_key(id))
             .count();
     let clean = member.or_else(|| best_complete.filter(|_| has_all_logs));
-    // A topic that acknowledges unsynced records has accepted their loss in a power failure.
-    let accepts_loss = unclean_leader_election(view.image, change.topic(), view.defaults)
-        || is_overdue && all.iter().any(|(id, _)| lost_page_cache(id));
     let unclean = best_complete
         .or_else(|| best(all.iter(), &state.incomplete))
-        .filter(|_| accepts_loss);
-    for &(id, _) in incomplete.iter().filter(|(id, _)| !lost_page_cache(id)) {
+        .filter(|_| unclean_leader_election(view.image, change.topic(), view.defaults));
+    for &(id, _) in &incomplete {
         change = change.without_lost(id);
         // A replica that only lagged has lost nothing.
         if partition.elr.contains(&id) || complete.is_empty() {
@@ -188,15 +182,10 @@ fn compare(
             .with_state(|state| state.has_conflict = has_conflict)
             .record(eligible);
     };
-    for id in replicas().filter(lost_page_cache) {
-        change = change.without_lost(id);
-    }
     change
         .with_state(|state| {
             // Only a complete member proves that nothing is lost. The other replicas may have lagged.
-            state
-                .incomplete
-                .retain(|id| member.is_none() && !lost_page_cache(id));
+            state.incomplete.retain(|_| member.is_none());
             state.compared = all.iter().map(|&(id, _)| id).collect();
         })
         .electing(ElectionMode::Compared {

@@ -231,27 +231,14 @@ fn after_a_power_failure_the_best_log_leads_and_no_loss_is_reported() {
     let mut fixture = Fixture::after_power_failure();
     assert_eq!(fixture.report(1, committed(10)), None);
     assert_eq!(fixture.report(2, committed(30)), None);
+    fixture.pass_the_timeout();
+    assert_eq!(fixture.report(2, committed(30)), None, "broker 3 may have more");
     fixture.reboot(3);
     assert_eq!(fixture.report(3, log(&[(0, 0)], 20, 40)), Some(3));
     assert_eq!(fixture.cluster.state(fixture.tp), (Some(3), vec![3], vec![]));
     assert_eq!(fixture.election().incomplete, []);
     fixture.cluster.set_isr(fixture.tp, &[1, 2, 3]);
     assert_eq!(fixture.election(), metadata::ElectionState::default());
-}
-
-#[test]
-fn after_a_power_failure_only_the_last_member_is_awaited_beyond_the_timeout() {
-    let mut fixture = Fixture::after_power_failure();
-    assert_eq!(fixture.report(2, committed(30)), None);
-    fixture.pass_the_timeout();
-    assert_eq!(fixture.report(2, committed(30)), None);
-    assert_eq!(fixture.report(1, committed(10)), Some(2));
-    let epoch = fixture.cluster.partition(fixture.tp).leader_epoch;
-    assert_eq!(
-        fixture.election().unclean_epoch,
-        Some(epoch),
-        "broker 3 may have more"
-    );
 }
 
 #[test]

@@ -404,14 +404,13 @@ impl ReplicaManager {
             Ok::<(Arc<Log>, _), StorageError>((log, saved))
         });
         let (log, saved) = opened.await.map_err(gone)??;
-        let remembered = saved.and_then(|saved| saved.valid_for(&log));
         Ok(Partition::new(
             tp,
             topic.name.clone(),
             log,
             &self.shared,
             self.lag_max,
-            remembered,
+            saved,
         ))
     }
 }

@@ -447,6 +447,7 @@ impl Partition {
             core.end = core.end.min(end);
             core.durable = core.durable.min(end);
             core.tail.clear();
+            core.saved_at_open = None;
             let view = core.view(&self.log.load());
             core.state.on_truncated(view);
         }

@@ -64,11 +64,8 @@ impl CallerScopedBrokerService {
         let broker = self.broker(AuthorizationGrant::FREE);
         let (image, tp) = (broker.replicas.image(), replica.tp());
         let partition = image.partition(tp).ok_or(ErrorCode::UnknownTopicOrPartition)?;
-        let stored = image
-            .election(tp)
-            .deletion
-            .map_or(Offset::ZERO, |(_, offset)| offset);
-        if partition.isr.len() == partition.replicas.len() || offset == stored {
+        let is_stored = image.election(tp).deletion == Some((partition.leader_epoch, offset));
+        if partition.isr.len() == partition.replicas.len() || offset == Offset::ZERO || is_stored {
             return Ok(());
         }
         let broker_epoch = broker
