@@ -125,6 +125,9 @@ rust_tests_have_started() {
 suite clients default "$client_tools" "stock clients, Kafka's tools, Kafka Streams and a mirror link from Kafka"
 suite_clients() { tests/clients/run.sh; }
 
+suite applications default "go java javac mvn $python_tools" "the example programs, and the fixtures for pytest, JUnit and Go"
+suite_applications() { tests/manual/applications.sh; }
+
 conformance_tools="java javac mvn python3 openssl ip user-namespaces"
 
 suite conformance default "$conformance_tools" "a selection of Apache Kafka's own integration tests"

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Runs the commands of the README and the quickstart as they are written, in a copy of the source tree. They use fixed ports and
+# Runs the commands of the README, the quickstart and local-cluster.md as they are written, in a copy of the source tree. They use fixed ports and
 # leave nodes running, so they get their own network and process namespaces.
 #
 # Nothing is compiled again: `cargo run --package ottla` and the scripts run OTTLA_BIN, which defaults to a development build.
@@ -61,8 +61,8 @@ expect_full_isr() { expect 3 '[123],[123],[123] +[123],[123],[123]' "$1"; }
 run() {
   echo "\$ $1"
   case $1 in
-    "cargo run "*)
-      open_terminal "$1"
+    "cargo run "* | "ottla dev "*)
+      open_terminal "${1/#ottla/exec ottla}"
       "$OTTLA_BIN" healthcheck --address localhost:9092 --wait 120000
       expect 1 '<title>' 'curl -sf --compressed http://localhost:9092/'
       ;;
@@ -70,11 +70,14 @@ run() {
     scripts/demo.sh*)
       close_terminals
       eval "$1"
-      # The quickstart must also work without the demo's cluster.
+      # The other pages must also work without the demo's cluster.
       scripts/stop-cluster.sh
       rm -r data
       ;;
     scripts/test.sh*) echo "(this is the command that runs this test)" ;;
+    "ottla consume "*--exit) expect 2 '^(hello|world)$' "$1" ;;
+    "ottla groups lag readers") expect 1 'readers +greetings +0 +2 +2 +0' "$1" ;;
+    "ottla consume "*--decode*) expect 1 '"quantity":' "$1" ;;
     "kcat -C "*orders*) expect 1 '^0 key value$' "$1" ;;
     "ottla consume "*) open_terminal "exec $1" && open_terminal "exec $1" ;;
     "ottla groups describe "*) expect 2 orders "$1" ;;
@@ -108,14 +111,22 @@ run_lines() {
 # shellcheck disable=SC2016  # The backticks are Markdown's.
 code_blocks='/^```sh$/,/^```$/{/^```/!p}' table_cells='s/^| .* | `\(.*\)` |$/\1/p'
 run_lines README.md "$code_blocks"
-run_lines docs/quickstart.md "$code_blocks"
+# The README's cluster has left its data there.
+rm -r ottla-dev
+PATH=$PWD/target/debug:$PATH run_lines docs/quickstart.md "$code_blocks"
+# The banner is on the page as it is printed.
+sed -n '/^Ottla .* is ready/,/^Try this/{/./p}' docs/quickstart.md | while IFS= read -r line; do
+  grep -qxF "$line" terminals.log || fail "ottla dev did not print: $line"
+done
+close_terminals
+run_lines docs/local-cluster.md "$code_blocks"
 
 curl -sf localhost:{9092,9093,9094,19192}/metrics | grep '^# TYPE ' | sort -u | while read -r _ _ name type; do
   grep -qF "| \`$name\` | $type |" docs/metric-reference.md || fail "docs/metric-reference.md lacks the $type $name"
 done
 
 # The table comes last, because one of its commands stops the cluster.
-run_lines docs/quickstart.md "$table_cells"
+run_lines docs/local-cluster.md "$table_cells"
 # Its clusters must also run beside the first one.
 run "scripts/start-cluster.sh --debug"
 echo "examples: ok"

@@ -12,10 +12,15 @@ use cli::printable::printable;
 /// Turns logging on for a server. `OTTLA_LOG` takes filter directives such as
 /// `info,controller=debug`.
 pub(crate) fn init() {
+    init_at("info");
+}
+
+/// Like [`init`], with the level that applies without `OTTLA_LOG`.
+pub(crate) fn init_at(level: &str) {
     let filter = std::env::var("OTTLA_LOG")
         .ok()
         .and_then(|directives| EnvFilter::try_new(with_current_targets(&directives)).ok())
-        .unwrap_or_else(|| EnvFilter::new("info,openraft=error"));
+        .unwrap_or_else(|| EnvFilter::new(format!("{level},openraft=error")));
     let directives = filter.to_string();
     let subscriber = tracing_subscriber::fmt()
         .fmt_fields(ControlCharEscapingFormatter)

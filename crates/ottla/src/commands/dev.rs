@@ -1,87 +1,158 @@
-//! `ottla dev`: a whole cluster in one process, for a laptop.
+//! `ottla dev`: a whole cluster without any configuration, for a laptop or a test.
 
-use std::{path::PathBuf, process::ExitCode};
+mod banner;
+mod brokers;
+mod child;
+mod demo;
+mod layout;
+
+use std::{
+    io::IsTerminal,
+    path::PathBuf,
+    process::ExitCode,
+    sync::{Arc, OnceLock},
+    thread,
+    time::Duration,
+};
 
 use anyhow::Context;
-use metadata::configs::node_keys;
 use protocol::{ClusterId, DirectoryId};
+use rustix::process::{Signal, getppid};
 use storage::format::meta_properties;
+use tokio_util::sync::CancellationToken;
 
 use super::format::{directories, reject_kafka_directories};
-use crate::{
-    config::{ConfigLayers, NodeConfig},
-    logging, roles,
-};
-use cli::printable::eprint_line;
+use super::healthcheck::ReadinessCheck;
+use crate::{config::NodeConfig, logging, roles};
+use banner::Addresses;
+use brokers::Brokers;
+use layout::Layout;
 
-/// Run a whole cluster in one process, without any configuration.
+/// How often readiness is checked. A test waits for this.
+const READY_INTERVAL: Duration = Duration::from_millis(2);
+const PARENT_INTERVAL: Duration = Duration::from_millis(100);
+
+/// Run a whole cluster without any configuration, for development and tests.
 #[derive(Debug, clap::Args)]
 pub(crate) struct DevArgs {
     /// The data directory. It is formatted on the first start.
     #[arg(long, default_value = "ottla-dev", value_name = "DIR")]
     data: PathBuf,
-    /// The client port. The inter-broker listener uses this port plus 10,000, and the controller this port plus 10,100.
+    /// Keep the data in a new temporary directory, and remove it at the end.
+    #[arg(long, conflicts_with = "data")]
+    temporary: bool,
+    /// The first broker's client port, or 0 for free ports. The inter-broker listener uses this port plus 10,000, and
+    /// the controller this port plus 10,100. Further brokers use the next ports.
     #[arg(long, default_value_t = 9092)]
     port: u16,
-    /// Set a configuration key.
+    /// The number of brokers. Several brokers run in processes of their own, and topics then have up to three replicas.
+    #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u16).range(1..=9), value_name = "COUNT")]
+    brokers: u16,
+    /// Add topics with live JSON and Avro records, and a consumer group.
+    #[arg(long)]
+    demo: bool,
+    /// When the cluster is ready, print its addresses as one line of JSON instead of the banner.
+    #[arg(long)]
+    json: bool,
+    /// Read the commands `kill ID`, `stop ID` and `start ID` from standard input, and respond to each with a line of
+    /// JSON. The cluster stops when the input ends.
+    #[arg(long, requires = "json")]
+    control: bool,
+    /// Stop when the process that started this one has exited.
+    #[arg(long)]
+    exit_with_parent: bool,
+    /// Set a configuration key on all nodes.
     #[arg(long = "set", value_name = "KEY=VALUE")]
     settings: Vec<String>,
+    /// The parent's process id, and a command that must not outlive it.
+    #[arg(long, hide = true, num_args = 2.., allow_hyphen_values = true)]
+    child_of: Vec<String>,
 }
 
 impl DevArgs {
     pub(crate) fn run(self) -> anyhow::Result<ExitCode> {
-        let above = |distance: u16| {
-            self.port.checked_add(distance).with_context(|| {
-                format!(
-                    "port {} is too high: the inter-node port, which is {distance} higher, would exceed 65535",
-                    self.port
-                )
-            })
-        };
-        let (port, internal, controller) = (self.port, above(10_000)?, above(10_100)?);
-        let listeners = format!(
-            "PLAINTEXT://127.0.0.1:{port},INTERNAL://127.0.0.1:{internal},CONTROLLER://127.0.0.1:{controller}"
+        if let [parent, arguments @ ..] = &self.child_of[..] {
+            return child::execute(parent, arguments);
+        }
+        let parent = getppid();
+        anyhow::ensure!(
+            !self.demo || cfg!(feature = "librdkafka"),
+            "--demo needs `ottla produce`, which this build lacks: build Ottla with its default features"
         );
-        let properties = ConfigLayers::default()
-            .with_values([
-                (node_keys::PROCESS_ROLES.name, "broker,controller".to_owned()),
-                (node_keys::NODE_ID.name, "1".to_owned()),
-                (
-                    node_keys::CONTROLLER_QUORUM_VOTERS.name,
-                    format!("1@127.0.0.1:{controller}"),
-                ),
-                (node_keys::LISTENERS.name, listeners),
-                (node_keys::INTER_BROKER_LISTENER_NAME.name, "INTERNAL".to_owned()),
-                (node_keys::CONTROLLER_LISTENER_NAMES.name, "CONTROLLER".to_owned()),
-                (
-                    node_keys::LOG_DIRS.name,
-                    self.data.join("logs").display().to_string(),
-                ),
-                (
-                    node_keys::METADATA_LOG_DIR.name,
-                    self.data.join("metadata").display().to_string(),
-                ),
-                (
-                    node_keys::OTTLA_TIER_URL.name,
-                    std::path::absolute(self.data.join("tier"))?.display().to_string(),
-                ),
-                (node_keys::DEFAULT_REPLICATION_FACTOR.name, "1".to_owned()),
-                (node_keys::OFFSETS_TOPIC_REPLICATION_FACTOR.name, "1".to_owned()),
-                // As in Kafka's sample configuration, a new group does not wait for more members.
-                (node_keys::GROUP_INITIAL_REBALANCE_DELAY_MS.name, "0".to_owned()),
-            ])
-            .with_environment(std::env::vars())
-            .with_settings(&self.settings)?
-            .resolve()?;
-        let node = NodeConfig::from_properties(properties)?;
+        let temporary = self
+            .temporary
+            .then(|| tempfile::Builder::new().prefix("ottla-dev-").tempdir());
+        let temporary = temporary
+            .transpose()
+            .context("cannot create a temporary directory")?;
+        let data = temporary
+            .as_ref()
+            .map_or(self.data.as_path(), tempfile::TempDir::path);
+        let layout = Layout::new(data, self.port, self.brokers, &self.settings)?;
+        let node = layout.own_node()?;
         reject_kafka_directories(&node)?;
         format(&node)?;
-        logging::init();
-        eprint_line!(
-            "ottla dev: data in {}, bootstrap.servers=localhost:{port}",
-            self.data.display()
-        );
-        roles::run(node)
+        // The banner is what a person should see, and a test's output should show only problems.
+        let is_quiet = self.json || std::io::stderr().is_terminal();
+        logging::init_at(if is_quiet { "warn" } else { "info" });
+
+        let readiness = ReadinessCheck::of(&node).context("the node has no listener")?;
+        let brokers = Arc::new(Brokers::start(&layout)?);
+        let mut addresses = brokers.addresses();
+        if addresses.is_empty() {
+            addresses.push(readiness.address().to_owned());
+        }
+        let addresses = Addresses::new(addresses, data);
+        let failure = Arc::new(OnceLock::new());
+        let stop = CancellationToken::new();
+        let (running, failed, shutdown) = (Arc::clone(&brokers), Arc::clone(&failure), stop.clone());
+        let (is_temporary, exits_with_parent) = (self.temporary, self.exit_with_parent);
+        thread::spawn(move || {
+            while !readiness.passes() {
+                thread::sleep(READY_INTERVAL);
+            }
+            if let Err(error) = self.when_ready(&running, &addresses) {
+                let _ = failed.set(format!("{error:#}"));
+            }
+            if self.control || failed.get().is_some() {
+                shutdown.cancel();
+            }
+            // Child processes end with the thread that started them.
+            loop {
+                thread::park();
+            }
+        });
+        if exits_with_parent {
+            let shutdown = stop.clone();
+            thread::spawn(move || {
+                while getppid() == parent {
+                    thread::sleep(PARENT_INTERVAL);
+                }
+                shutdown.cancel();
+            });
+        }
+        let ended = roles::run_until(node, stop);
+        brokers.end_all(if is_temporary { Signal::KILL } else { Signal::TERM });
+        failure
+            .get()
+            .map_or(ended, |error| Err(anyhow::anyhow!("{error}")))
+    }
+
+    /// Does everything that follows the start of this process's own node. With `--control`, returns when the input ends.
+    fn when_ready(&self, brokers: &Brokers, addresses: &Addresses) -> anyhow::Result<()> {
+        brokers.wait_until_ready()?;
+        if self.demo {
+            demo::start(addresses.bootstrap_servers())?;
+        }
+        if self.json {
+            addresses.print_json()?;
+        } else {
+            addresses.print_banner(self.demo);
+        }
+        if self.control {
+            brokers.serve_commands()?;
+        }
+        Ok(())
     }
 }
 

@@ -117,6 +117,26 @@ impl HealthcheckArgs {
     }
 }
 
+/// Asks one node whether it is ready.
+#[derive(Debug)]
+pub(super) struct ReadinessCheck(HealthPort);
+
+impl ReadinessCheck {
+    pub(super) fn of(node: &NodeConfig) -> Option<Self> {
+        HealthPort::of(node).map(Self)
+    }
+
+    /// The address that is asked, which for a broker is usually its first client listener.
+    pub(super) fn address(&self) -> &str {
+        &self.0.address
+    }
+
+    pub(super) fn passes(&self) -> bool {
+        let response = send_request(&self.0, "/readyz", Duration::from_secs(2));
+        response.as_deref().is_ok_and(is_success_response)
+    }
+}
+
 fn first_server(list: &str) -> &str {
     list.split(',')
         .map(str::trim)

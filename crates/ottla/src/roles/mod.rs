@@ -21,6 +21,11 @@ use crate::config::NodeConfig;
 
 /// Runs the node until a signal arrives or the node stops. The exit code is 0 after a clean shutdown.
 pub(crate) fn run(node: NodeConfig) -> anyhow::Result<ExitCode> {
+    run_until(node, CancellationToken::new())
+}
+
+/// Like [`run`], and also shuts the node down when `stop` is cancelled.
+pub(crate) fn run_until(node: NodeConfig, stop: CancellationToken) -> anyhow::Result<ExitCode> {
     for key in &node.properties.without_effect {
         let hint = if key.starts_with("listener.name.") {
             "; check the listener's name"
@@ -55,7 +60,7 @@ pub(crate) fn run(node: NodeConfig) -> anyhow::Result<ExitCode> {
         .thread_name("ottla-worker")
         .build()
         .context("cannot start the tokio runtime")?
-        .block_on(serve(node))
+        .block_on(serve(node, stop))
 }
 
 /// A broker leaves one core to its disk threads. Raft needs a second worker, because a large metadata change can occupy
@@ -68,13 +73,17 @@ fn broker_workers(cores: usize, has_raft_peers: bool) -> usize {
 /// The number of partitions that a node's open file limit should allow. A lower limit causes a warning.
 const EXPECTED_PARTITIONS: usize = 1000;
 
-async fn serve(node: NodeConfig) -> anyhow::Result<ExitCode> {
+async fn serve(node: NodeConfig, stop: CancellationToken) -> anyhow::Result<ExitCode> {
     let recorder = http::recorder();
     let metrics = http::MetricsPage::from(recorder.handle())
         .with_kafka_names(node.kafka_metric_names)
         .with_max_bytes(node.metrics_max_bytes);
     metrics::set_global_recorder(recorder).map_err(|error| anyhow::anyhow!("{error}"))?;
-    let ending = cli::signals::watch()?;
+    let (signalled, on_signal) = (cli::signals::watch()?, stop.clone());
+    tokio::spawn(async move {
+        signalled.cancelled().await;
+        on_signal.cancel();
+    });
     let secret = ProcessSecret::generate();
     let incarnation = secret.incarnation();
 
@@ -117,19 +126,13 @@ async fn serve(node: NodeConfig) -> anyhow::Result<ExitCode> {
                 None => std::future::pending().await,
             }
         };
-        let stop = CancellationToken::new();
-        let on_signal = stop.clone();
-        tokio::spawn(async move {
-            ending.cancelled().await;
-            on_signal.cancel();
-        });
         result = tokio::select! {
             ended = broker.run(stop) => ended.map_err(anyhow::Error::from),
             why = failed => Err(why),
         };
     } else if let Some(controller) = &running_controller {
         tokio::select! {
-            () = ending.cancelled() => {}
+            () = stop.cancelled() => {}
             why = controller.failed() => result = Err(why),
         }
     }

@@ -1,0 +1,174 @@
+//! The brokers that `ottla dev` runs in processes of their own, and the commands that kill and restart them.
+
+use std::{
+    collections::BTreeMap,
+    fs::{self, File},
+    io::{self, BufRead, Write},
+    path::PathBuf,
+    process::Child,
+    sync::{Mutex, MutexGuard, PoisonError},
+    thread,
+    time::{Duration, Instant},
+};
+
+use anyhow::{Context, bail, ensure};
+use rustix::process::{Pid, Signal, kill_process};
+use serde_json::json;
+
+use super::{READY_INTERVAL, child, layout::Layout};
+use crate::commands::healthcheck::ReadinessCheck;
+
+/// How long a broker may take to become ready.
+const START_TIMEOUT: Duration = Duration::from_secs(120);
+
+#[derive(Debug)]
+struct Broker {
+    config: PathBuf,
+    log: PathBuf,
+    readiness: ReadinessCheck,
+    process: Mutex<Option<Child>>,
+}
+
+/// The brokers by id. There are none if the cluster's only broker runs in this process.
+#[derive(Debug)]
+pub(super) struct Brokers {
+    by_id: BTreeMap<u16, Broker>,
+    settings: Vec<String>,
+}
+
+impl Brokers {
+    /// Starts the processes without waiting for them.
+    pub(super) fn start(layout: &Layout) -> anyhow::Result<Self> {
+        let mut by_id = BTreeMap::new();
+        for id in layout.separate_brokers() {
+            let (config, node) = layout.write_broker(id)?;
+            let broker = Broker {
+                log: config.with_extension("log"),
+                config,
+                readiness: ReadinessCheck::of(&node).context("the broker has no listener")?,
+                process: Mutex::new(None),
+            };
+            broker.spawn(&layout.settings)?;
+            by_id.insert(id, broker);
+        }
+        Ok(Self {
+            by_id,
+            settings: layout.settings.clone(),
+        })
+    }
+
+    /// The client addresses, in the order of the ids.
+    pub(super) fn addresses(&self) -> Vec<String> {
+        self.by_id
+            .values()
+            .map(|broker| broker.readiness.address().to_owned())
+            .collect()
+    }
+
+    pub(super) fn wait_until_ready(&self) -> anyhow::Result<()> {
+        self.by_id
+            .iter()
+            .try_for_each(|(&id, broker)| broker.wait_until_ready(id))
+    }
+
+    /// Signals all brokers, and waits until they have exited.
+    pub(super) fn end_all(&self, signal: Signal) {
+        thread::scope(|scope| {
+            for broker in self.by_id.values() {
+                scope.spawn(move || broker.end(signal));
+            }
+        });
+    }
+
+    /// Executes the commands on standard input until it ends.
+    pub(super) fn serve_commands(&self) -> io::Result<()> {
+        for line in io::stdin().lock().split(b'\n') {
+            let response = match self.execute(&String::from_utf8_lossy(&line?)) {
+                Ok(()) => json!({ "ok": true }),
+                Err(error) => json!({ "ok": false, "error": format!("{error:#}") }),
+            };
+            writeln!(io::stdout(), "{response}")?;
+        }
+        Ok(())
+    }
+
+    fn execute(&self, line: &str) -> anyhow::Result<()> {
+        let words: Vec<_> = line.split_whitespace().collect();
+        let [command @ ("kill" | "stop" | "start"), id] = words[..] else {
+            bail!(
+                "unknown command {:?}: use kill ID, stop ID or start ID",
+                line.trim()
+            );
+        };
+        ensure!(
+            !self.by_id.is_empty(),
+            "the only broker shares its process with the controller: use --brokers 3"
+        );
+        let found = id.parse().ok().and_then(|id| self.by_id.get_key_value(&id));
+        let (&id, broker) = found
+            .with_context(|| format!("there is no broker {id}: the ids are 1 to {}", self.by_id.len()))?;
+        match command {
+            "kill" => broker.end(Signal::KILL),
+            "stop" => broker.end(Signal::TERM),
+            _ => {
+                broker.spawn(&self.settings)?;
+                broker.wait_until_ready(id)?;
+            }
+        }
+        Ok(())
+    }
+}
+
+impl Broker {
+    fn process(&self) -> MutexGuard<'_, Option<Child>> {
+        self.process.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn is_running(&self) -> bool {
+        self.process()
+            .as_mut()
+            .is_some_and(|process| matches!(process.try_wait(), Ok(None)))
+    }
+
+    /// Starts the process unless it is running.
+    fn spawn(&self, settings: &[String]) -> anyhow::Result<()> {
+        if self.is_running() {
+            return Ok(());
+        }
+        let log = File::options().create(true).append(true).open(&self.log);
+        let mut command = child::command(["server", "--config"])?;
+        command
+            .arg(&self.config)
+            .args(settings.iter().flat_map(|setting| ["--set", setting]))
+            .stderr(log.with_context(|| format!("cannot open {}", self.log.display()))?);
+        *self.process() = Some(command.spawn().context("cannot start a broker")?);
+        Ok(())
+    }
+
+    fn wait_until_ready(&self, id: u16) -> anyhow::Result<()> {
+        let deadline = Instant::now() + START_TIMEOUT;
+        while !self.readiness.passes() || !self.is_running() {
+            if !self.is_running() || Instant::now() > deadline {
+                let log = fs::read(&self.log).unwrap_or_default();
+                let log = String::from_utf8_lossy(&log);
+                bail!(
+                    "broker {id} did not start: {}",
+                    log.lines().last().unwrap_or("it printed nothing")
+                );
+            }
+            thread::sleep(READY_INTERVAL);
+        }
+        Ok(())
+    }
+
+    fn end(&self, signal: Signal) {
+        // The id of a process that has been waited for may belong to another one.
+        if self.is_running()
+            && let Some(mut process) = self.process().take()
+        {
+            // Both calls fail only if the process is gone.
+            let _ = kill_process(Pid::from_child(&process), signal);
+            let _ = process.wait();
+        }
+    }
+}
