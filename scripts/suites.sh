@@ -180,13 +180,16 @@ suite_mirroring() { tests/mirroring/run.sh; }
 suite migration full "$client_tools" "imports, exports and mirror links with real Kafka clusters"
 suite_migration() { tests/migration/run.sh; }
 
-suite upgrade full "history kcat $python_tools" "a rolling upgrade from the last release, and back"
+suite upgrade full "history kcat $python_tools" "rolling upgrades from 0.3.0 and 0.2.0, and back"
 suite_upgrade() {
-  local source=${CARGO_TARGET_DIR:-$PWD/target}/release-$last_release
-  mkdir -p "$source"
-  git archive "$last_release" | tar -x -C "$source"
-  cargo build --locked --manifest-path "$source/Cargo.toml" --target-dir "$source/target" --package ottla
-  tests/upgrade/run.sh --from "$source/target/debug/ottla"
+  local commit source
+  for commit in 4a889361 "$last_release"; do
+    source=${CARGO_TARGET_DIR:-$PWD/target}/release-$commit
+    mkdir -p "$source"
+    git archive "$commit" | tar -x -C "$source"
+    cargo build --locked --manifest-path "$source/Cargo.toml" --target-dir "$source/target" --package ottla
+    tests/upgrade/run.sh --from "$source/target/debug/ottla"
+  done
   OTTLA_RELEASED_BIN=$source/target/debug/ottla tests/deployments/run.sh -k upgrade
 }
 

@@ -1,0 +1,27 @@
+name: CI
+
+on:
+  push:
+    branches: [main]
+  pull_request:
+
+permissions:
+  contents: read
+
+jobs:
+  test:
+    runs-on: ubuntu-24.04
+    # The tests install Debian's packages, and create namespaces.
+    container:
+      image: rust:1.95-bookworm
+      options: --privileged --init
+    timeout-minutes: 90
+    steps:
+      - uses: actions/checkout@v4
+      - name: Install micromamba, for the tools that Debian lacks
+        uses: mamba-org/setup-micromamba@v2
+        with:
+          micromamba-binary-path: /usr/local/bin/micromamba
+          init-shell: none
+      - run: rustup component add clippy rustfmt
+      - run: .ci/run

@@ -1,0 +1,36 @@
+name: Release
+
+on:
+  push:
+    tags: ["v*"]
+
+permissions:
+  contents: read
+
+jobs:
+  build:
+    strategy:
+      matrix:
+        # Profile-guided optimisation runs the binary, so it cannot be cross-built.
+        runner: [ubuntu-24.04, ubuntu-24.04-arm]
+    runs-on: ${{ matrix.runner }}
+    container: rust:1.95-bookworm
+    timeout-minutes: 240
+    steps:
+      - uses: actions/checkout@v4
+      - name: Check that the tag names this version
+        run: grep -x "version = \"${GITHUB_REF_NAME#v}\"" Cargo.toml
+      - name: Install micromamba, for the tools that Debian lacks
+        uses: mamba-org/setup-micromamba@v2
+        with:
+          micromamba-binary-path: /usr/local/bin/micromamba
+          init-shell: none
+      - run: rustup component add llvm-tools
+      - name: Build the optimised binary and its packages
+        run: |
+          binary=$(deploy/optimize.sh)
+          DEPLOY_BINARY=$binary scripts/release.sh files
+      - uses: actions/upload-artifact@v4
+        with:
+          name: ${{ matrix.runner }}
+          path: files
