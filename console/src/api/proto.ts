@@ -655,11 +655,11 @@ export interface UndeleteTopicRequest {
   topicId: string;
   replace: boolean;
   acceptDataLoss: boolean;
+  acceptNewReaders: boolean;
 }
 
 export interface UndeleteTopicResponse {
   incompletePartitions: number[];
-  addedAcls: AdminAcl[];
 }
 
 export interface PurgeDeletedTopicRequest {

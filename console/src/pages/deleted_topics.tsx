@@ -70,10 +70,9 @@ export function DeletedTopics({ filter }: { filter: string }) {
 }
 
 async function restore({ name, topicId, nameInUse }: DeletedTopicSummary): Promise<void> {
-  const { addedAcls } = await call("UndeleteTopic", { topicId, replace: nameInUse }, { timeoutMs: 90_000 });
+  await call("UndeleteTopic", { topicId, replace: nameInUse }, { timeoutMs: 90_000 });
   refresh();
-  const added = addedAcls?.length ? ", and added ACLs that keep out readers who had no access at its deletion" : "";
-  say(`Restored topic ${name}${added}`);
+  say(`Restored topic ${name}`);
 }
 
 async function purge({ name, topicId }: DeletedTopicSummary): Promise<void> {

@@ -298,7 +298,7 @@ impl ClusterImage {
             Record::Partition(record) => self.create_partition(record),
             Record::PartitionChange(record) => self.change_partition(record),
             Record::RemoveTopic(record) => self.remove_topic(record),
-            Record::RetainTopic(record) => self.retain_topic(record),
+            Record::RetainTopic(record) => self.retain_topic(record, source),
             Record::TopicDeletionTime(record) => self.set_deletion_time(record),
             Record::ReleaseTopic(record) => self.release_topic(record),
             Record::MissedMarker(record) => self.add_missed_marker(record),

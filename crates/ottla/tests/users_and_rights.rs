@@ -244,7 +244,7 @@ fn undelete_does_not_open_a_topic_whose_denial_was_removed() {
         admin(&cluster, line);
     }
     let alice = |command: &str| run_as(&cluster, "alice", ALICES, command);
-    let refused = alice("topics undelete pay");
+    let refused = alice("topics undelete pay --accept-new-readers");
     assert!(
         !refused.is_success && refused.text.contains("ask an administrator"),
         "{refused:?}"
@@ -252,11 +252,17 @@ fn undelete_does_not_open_a_topic_whose_denial_was_removed() {
     let unchanged = alice("topics undelete own");
     assert!(unchanged.is_success, "{unchanged:?}");
 
-    let restored = admin(&cluster, "topics undelete pay");
-    assert!(restored.contains("DENY User:alice READ from *"), "{restored}");
-    let explained = admin(
+    admin(
         &cluster,
-        "acls explain --principal User:alice --operation read --topic pay",
+        "acls add --principal User:alice --operation alter --cluster",
     );
-    assert!(explained.starts_with("no: "), "{explained}");
+    let refused = alice("topics undelete pay");
+    assert!(
+        !refused.is_success && refused.text.contains("User:alice from *"),
+        "{refused:?}"
+    );
+    let acls = admin(&cluster, "acls list");
+    let accepted = alice("topics undelete pay --accept-new-readers");
+    assert!(accepted.is_success, "{accepted:?}");
+    assert_eq!(admin(&cluster, "acls list"), acls);
 }

@@ -36,6 +36,9 @@ pub(super) struct UndeleteArgs {
     /// Restore partitions that have no complete replica from their longest one, or as empty.
     #[arg(long)]
     accept_data_loss: bool,
+    /// Restore the topic even if the ACLs now allow more readers than at its deletion. This needs Alter on the cluster.
+    #[arg(long)]
+    accept_new_readers: bool,
 }
 
 async fn fetch(client: &mut AuthenticatedAdminClient) -> anyhow::Result<ListDeletedTopicsResponse> {
@@ -122,25 +125,9 @@ impl UndeleteArgs {
             topic_id: topic.topic_id.clone(),
             replace: self.replace,
             accept_data_loss: self.accept_data_loss,
+            accept_new_readers: self.accept_new_readers,
         };
-        let restored = response_of(client.undelete_topic(request).await)?;
-        if !restored.added_acls.is_empty() {
-            eprint_line!(
-                "ottla: the ACLs on {} allow readers who may not have had access when it was deleted. These ACLs were added \
-                 to keep them out; `ottla acls remove` removes them:",
-                topic.name
-            );
-        }
-        for acl in &restored.added_acls {
-            eprint_line!(
-                "  {} {} {} from {}",
-                acl.permission,
-                acl.principal,
-                acl.operation,
-                acl.host
-            );
-        }
-        let incomplete = restored.incomplete_partitions;
+        let incomplete = response_of(client.undelete_topic(request).await)?.incomplete_partitions;
         if !incomplete.is_empty() {
             eprint_line!(
                 "ottla: the incomplete partitions may lack records, and groups' offsets may be beyond their ends"

@@ -3,7 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails here")]
 
 use controller::decisions::{self, PurgeReason};
-use metadata::access::{acl_record, acl_to_wire, remove_acl_record};
+use metadata::access::{acl_record, remove_acl_record};
 use metadata::{SnapshotReader, mirrors, snapshot_entries};
 use protocol::features::TOPIC_UNDELETE;
 use protocol::grpc::v1::alter_deleted_topic_request::Change;
@@ -286,14 +286,14 @@ fn read_acl(permission: Permission, principal: &str, pattern_type: PatternType, 
     }
 }
 
-fn against_new_readers(cluster: &Cluster, tp: TopicPartition) -> Vec<AclBinding> {
+fn new_readers(cluster: &Cluster, tp: TopicPartition) -> Vec<String> {
     assert_survives_snapshot(cluster);
     let deleted = &cluster.image.undelete.topics[&tp.topic_id];
-    Vec::from_iter(deleted.acls_against_new_readers(&cluster.image.acls, NoAclPolicy::Reject))
+    Vec::from_iter(deleted.new_readers(&cluster.image.acls, NoAclPolicy::Reject))
 }
 
 #[test]
-fn a_restoration_denies_those_whom_later_acls_allow() {
+fn those_whom_later_acls_allow_are_new_readers() {
     use PatternType::{Literal, Prefixed};
     let mut cluster = Cluster::with_brokers(&[1], |_| "");
     enable(&mut cluster);
@@ -308,30 +308,38 @@ fn a_restoration_denies_those_whom_later_acls_allow() {
         acl_record(&unrelated),
         acl_record(&denial),
     ]);
-    assert_eq!(against_new_readers(&cluster, tp), []);
+    assert!(new_readers(&cluster, tp).is_empty());
 
     let granted = read_acl(Permission::Allow, "User:hire", Literal, "*");
     cluster.commit_records(vec![remove_acl_record(&denial), acl_record(&granted)]);
-    let expected = ["User:hire", "User:intern"].map(|user| read_acl(Permission::Deny, user, Literal, "pay"));
-    assert_eq!(against_new_readers(&cluster, tp), expected);
-    let with_acls = |change: &mut UndeleteChange| change.acls = expected.iter().map(acl_to_wire).collect();
-    undelete(&mut cluster, tp, &[], with_acls).unwrap_err();
-    assert!(!cluster.image.acls.contains(&expected[0]));
-    undelete(&mut cluster, tp, &[(1, 5)], with_acls).unwrap();
-    assert!(expected.iter().all(|acl| cluster.image.acls.contains(acl)));
+    assert_eq!(
+        new_readers(&cluster, tp),
+        ["User:hire from *", "User:intern from *"]
+    );
 }
 
 #[test]
-fn a_topic_that_an_older_version_deleted_has_no_known_readers() {
+fn the_readers_of_a_topic_that_an_older_version_deleted_are_unknown_only_after_its_snapshot() {
     let mut cluster = Cluster::with_brokers(&[1], |_| "");
     enable(&mut cluster);
     let tp = cluster.create("pay", &[1], &[]);
-    let mut deletion = metadata::undelete::retain_record(&cluster.image, tp.topic_id);
-    if let Some(Record::RetainTopic(record)) = &mut deletion.record {
-        record.changed_acls = None;
-    }
-    let [allowed, denied] = [Permission::Allow, Permission::Deny]
-        .map(|permission| read_acl(permission, "User:clerk", PatternType::Literal, "pay"));
+    let deletion = metadata::undelete::retain_record(&cluster.image, tp.topic_id);
+    assert!(matches!(&deletion.record, Some(Record::RetainTopic(record)) if record.changed_acls.is_none()));
+    let allowed = read_acl(Permission::Allow, "User:clerk", PatternType::Literal, "pay");
     cluster.commit_records(vec![acl_record(&allowed), deletion]);
-    assert_eq!(against_new_readers(&cluster, tp), [denied]);
+    assert!(new_readers(&cluster, tp).is_empty());
+
+    let (header, entries) = snapshot_entries(&cluster.image);
+    let mut reader = SnapshotReader::new(&header).unwrap();
+    for mut entry in entries {
+        for record in &mut entry.records {
+            if let Some(Record::RetainTopic(record)) = &mut record.record {
+                record.changed_acls = None;
+            }
+        }
+        reader.entry(&entry).unwrap();
+    }
+    let image = reader.finish();
+    let readers = image.undelete.topics[&tp.topic_id].new_readers(&image.acls, NoAclPolicy::Reject);
+    assert_eq!(Vec::from_iter(readers), ["User:clerk from *"]);
 }

@@ -9,7 +9,7 @@ use protocol::grpc::v1::{
 use protocol::{LeaderEpoch, PartitionIndex, ProducerId, TopicId, TopicPartition};
 
 use super::RestorableTopic;
-use crate::image_apply::{RecordApplyResult, contradiction};
+use crate::image_apply::{LogEntryOrSnapshot, RecordApplyResult, contradiction};
 use crate::{ClusterImage, ConfigResource, access, records};
 
 /// The entries of one topic's partitions.
@@ -21,17 +21,25 @@ pub(super) fn of_topic<V: Clone>(map: &OrdMap<TopicPartition, V>, id: TopicId) -
 }
 
 impl ClusterImage {
-    pub(crate) fn retain_topic(&mut self, record: &RetainTopicRecord) -> RecordApplyResult {
+    pub(crate) fn retain_topic(
+        &mut self,
+        record: &RetainTopicRecord,
+        source: LogEntryOrSnapshot,
+    ) -> RecordApplyResult {
         let id = records::topic_id(&record.topic_id)?;
         let Some(topic) = self.topics.get(&id).cloned() else {
             return contradiction(format!("topic {id} does not exist"));
         };
         let name = topic.name.clone();
         let configs = self.configs.get(&ConfigResource::Topic(name.clone()));
-        let changed_acls = record.changed_acls.as_ref().and_then(|changed| {
-            let acls = changed.acls.iter().map(access::acl_from_wire);
-            acls.collect::<Result<_, _>>().ok()
-        });
+        let changed_acls = match source {
+            // Every later change follows in the log, whichever version has written the deletion.
+            LogEntryOrSnapshot::Entry(_) => Some(imbl::OrdSet::new()),
+            LogEntryOrSnapshot::Snapshot => record.changed_acls.as_ref().and_then(|changed| {
+                let acls = changed.acls.iter().map(access::acl_from_wire);
+                acls.collect::<Result<_, _>>().ok()
+            }),
+        };
         let deleted = RestorableTopic {
             changed_acls,
             topic,

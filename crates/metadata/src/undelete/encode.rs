@@ -19,7 +19,7 @@ pub fn by_default_record() -> MetadataRecord {
 
 /// The record that deletes a topic of `image` and keeps it restorable.
 pub fn retain_record(image: &ClusterImage, id: TopicId) -> MetadataRecord {
-    retain_with(id, mirror_state(image, id), Some(ChangedAcls::default()))
+    retain_with(id, mirror_state(image, id), None)
 }
 
 fn retain_with(

@@ -1,4 +1,4 @@
-//! Keeps a restored topic closed to those who could not read it when it was deleted.
+//! Finds the clients that could read a restored topic, and could not read it when it was deleted.
 //!
 //! ACLs belong to the name, and are usually removed after the topic or changed for its next user. A deleted topic records only
 //! which of them have changed, so that ACLs on all topics are not copied with every deletion.
@@ -58,16 +58,24 @@ impl UndeleteImage {
 }
 
 impl RestorableTopic {
-    /// The ACLs to add to `acls`, so that only clients who could read the topic at its deletion can read it after a
-    /// restoration. If the earlier ACLs are unknown, nobody could.
-    pub fn acls_against_new_readers(&self, acls: &AclSet, without_acl: NoAclPolicy) -> BTreeSet<AclBinding> {
+    /// Whether the ACLs at the deletion are known. A snapshot from an older version lacks them.
+    pub fn has_known_readers(&self) -> bool {
+        self.changed_acls.is_some()
+    }
+
+    /// The clients that `acls` may allow to read the topic and that could not at its deletion, each as `PRINCIPAL from HOST`.
+    /// If the earlier ACLs are unknown, these are all readers.
+    pub fn new_readers(&self, acls: &AclSet, without_acl: NoAclPolicy) -> BTreeSet<String> {
         let name = self.topic.name.as_str();
         let now: BTreeSet<_> = acls.iter().filter(|acl| applies_to(acl, name)).collect();
         let then = self
             .changed_acls
             .as_ref()
             .map(|changed| &now ^ &changed.iter().cloned().collect());
-        against_new_readers(name, then.as_ref(), &now, without_acl)
+        new_readers(then.as_ref(), &now, without_acl)
+            .iter()
+            .map(|clients| format!("{} from {}", clients.principal, clients.host))
+            .collect()
     }
 }
 
@@ -84,7 +92,7 @@ impl Clients<'_> {
         host: ANY_HOST,
     };
 
-    /// Whether one of `rules` matches all these clients. Networks are compared as text, which errs towards a denial.
+    /// Whether one of `rules` matches all these clients. Networks are compared as text, which errs towards a refusal.
     fn are_within(self, rules: &[Self]) -> bool {
         rules.iter().any(|rule| {
             [Principal::WILDCARD, self.principal].contains(&rule.principal)
@@ -115,12 +123,11 @@ fn readers(acls: &BTreeSet<AclBinding>, without_acl: NoAclPolicy) -> [Vec<Client
     })
 }
 
-fn against_new_readers(
-    name: &str,
-    then: Option<&BTreeSet<AclBinding>>,
-    now: &BTreeSet<AclBinding>,
+fn new_readers<'a>(
+    then: Option<&'a BTreeSet<AclBinding>>,
+    now: &'a BTreeSet<AclBinding>,
     without_acl: NoAclPolicy,
-) -> BTreeSet<AclBinding> {
+) -> Vec<Clients<'a>> {
     let [allowed_then, denied_then] = then.map(|then| readers(then, without_acl)).unwrap_or_default();
     let [allowed, denied] = readers(now, without_acl);
     let granted = allowed
@@ -129,33 +136,11 @@ fn against_new_readers(
     let released = denied_then
         .iter()
         .filter(|clients| allowed.iter().any(|&other| clients.may_overlap(other)));
-    let new_readers: Vec<_> = granted
+    granted
         .chain(released)
         .filter(|clients| !clients.are_within(&denied))
-        .collect();
-    match then {
-        // The name is open to everyone. Its earlier ACLs close it without locking out its earlier readers.
-        Some(then) if now.is_empty() && !new_readers.is_empty() => then
-            .iter()
-            .map(|acl| AclBinding {
-                pattern_type: PatternType::Literal,
-                resource_name: name.to_owned(),
-                ..acl.clone()
-            })
-            .collect(),
-        _ => new_readers
-            .into_iter()
-            .map(|clients| AclBinding {
-                resource_type: ResourceType::Topic,
-                pattern_type: PatternType::Literal,
-                resource_name: name.to_owned(),
-                principal: Principal::parse(clients.principal).expect("an ACL's principal or the wildcard"),
-                host: clients.host.to_owned(),
-                operation: Operation::Read,
-                permission: Permission::Deny,
-            })
-            .collect(),
-    }
+        .copied()
+        .collect()
 }
 
 #[cfg(test)]
@@ -195,7 +180,7 @@ mod tests {
     }
 
     #[test]
-    fn no_change_of_the_acls_gives_a_restored_topic_a_new_reader() {
+    fn every_change_of_the_acls_that_adds_a_reader_is_found() {
         use Operation::{All, Read, Write};
         use PatternType::{Literal, Prefixed};
         use Permission::{Allow, Deny};
@@ -228,15 +213,11 @@ mod tests {
             for then in subsets.iter().map(Some).chain([None]) {
                 let before = then.map_or_else(|| vec![false; 6], |then| access(then, policy));
                 for now in &subsets {
-                    let added = against_new_readers("pay", then, now, policy);
-                    assert!(then != Some(now) || added.is_empty(), "{now:?}");
-                    let (unprotected, after) = (access(now, policy), access(&(now | &added), policy));
-                    for client in 0..after.len() {
-                        assert!(
-                            !after[client] || before[client] && unprotected[client],
-                            "client {client} with {policy:?}: {then:?} became {now:?}"
-                        );
-                    }
+                    let is_found = !new_readers(then, now, policy).is_empty();
+                    assert!(then != Some(now) || !is_found, "{now:?}");
+                    let after = access(now, policy);
+                    let has_new = after.iter().zip(&before).any(|(after, before)| *after && !before);
+                    assert!(is_found || !has_new, "{policy:?}: {then:?} became {now:?}");
                 }
             }
         }

@@ -7,17 +7,16 @@ use std::time::Duration;
 
 use futures::{StreamExt, stream};
 use metadata::ClusterImage;
-use metadata::access::{acl_to_wire, to_admin_acl};
 use metadata::configs::undelete_period_ms;
 use metadata::undelete::RestorableTopic;
 use protocol::grpc::v1::alter_deleted_topic_request::Change;
 use protocol::grpc::v1::{
-    AlterDeletedTopicRequest, CheckDeletedReplicasRequest, CheckDeletedReplicasResponse, CreateAclsRequest,
-    DeletedReplica, DeletedTopicSummary, ListDeletedTopicsResponse, PurgeChange, UndeleteChange,
-    UndeleteTopicRequest, UndeleteTopicResponse,
+    AlterDeletedTopicRequest, CheckDeletedReplicasRequest, CheckDeletedReplicasResponse, DeletedReplica,
+    DeletedTopicSummary, ListDeletedTopicsResponse, PurgeChange, UndeleteChange, UndeleteTopicRequest,
+    UndeleteTopicResponse,
 };
 use protocol::{ApiKey, ErrorCode, LeaderEpoch, TopicId};
-use security::acl::{AclBinding, Operation};
+use security::acl::Operation;
 use storage::StrayReason;
 use tokio::time::Instant;
 
@@ -27,6 +26,8 @@ use crate::service::{
 
 /// How long a broker may take to open its replicas of one topic.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(50);
+/// The number of new readers that an error names.
+const MAX_NAMED_READERS: usize = 20;
 /// The most replicas that a broker opens at a time.
 const CONCURRENT_CHECKS: usize = 16;
 /// How long the controller waits for all brokers to apply a change.
@@ -68,52 +69,53 @@ impl CallerScopedBrokerService {
         grant.map_err(denied)
     }
 
-    /// The ACLs without which a restoration would give the topic new readers. Only a caller who may add ACLs gets any.
-    fn authorize_new_readers(
+    /// Fails if a restoration would give the topic new readers, unless a caller who may change ACLs accepts them.
+    fn check_readers(
         &self,
         grant: AuthorizationGrant,
         image: &ClusterImage,
         deleted: &RestorableTopic,
-    ) -> ServiceResult<BTreeSet<AclBinding>> {
+        accepts_new_readers: bool,
+    ) -> ServiceResult<()> {
         let Some(authorizer) = self.node(grant).authorizer() else {
-            return Ok(BTreeSet::new());
+            return Ok(());
         };
-        let acls = deleted.acls_against_new_readers(&image.acls, authorizer.without_acl);
-        if !acls.is_empty() {
-            self.authorize_cluster(Operation::Alter).map_err(|code| {
-                tonic::Status::permission_denied(format!(
-                    "{code}: the ACLs on {} may allow readers that they did not allow when the topic was deleted; ask an \
-                     administrator with Alter on the cluster to restore it",
-                    deleted.topic.name
-                ))
-            })?;
-            self.audit_change("create ACLs", [deleted.topic.name.as_str()]);
-        }
-        Ok(acls)
-    }
-
-    /// Adds those of `acls` that the cluster lacks. An older controller ignores the ACLs in a restoration.
-    async fn add_missing_acls(&self, acls: &BTreeSet<AclBinding>) -> ServiceResult<()> {
-        let image = self.image();
-        let missing = acls.iter().filter(|acl| !image.acls.contains(acl));
-        let request = CreateAclsRequest {
-            acls: missing.map(acl_to_wire).collect(),
-            timeout_ms: APPLY_TIMEOUT_MS,
-            ..CreateAclsRequest::default()
-        };
-        if request.acls.is_empty() {
+        let readers = deleted.new_readers(&image.acls, authorizer.without_acl);
+        if readers.is_empty() {
             return Ok(());
         }
-        let results = self
-            .create_acls(request, Instant::now() + CONTROLLER_TIMEOUT)
-            .await?;
-        match results.into_iter().find(|result| result.code != 0) {
-            None => Ok(()),
-            Some(error) => Err(ServiceError::FailedPrecondition(format!(
-                "the topic is restored without the ACLs that keep new readers out, so review its ACLs now: {}",
-                error.message
-            ))),
+        let name = deleted.topic.name.as_str();
+        // Only such a caller learns who the readers are.
+        self.authorize_cluster(Operation::Alter).map_err(|code| {
+            tonic::Status::permission_denied(format!(
+                "{code}: the ACLs on {name} may allow readers that they did not allow when the topic was deleted; ask an \
+                 administrator with Alter on the cluster to restore it"
+            ))
+        })?;
+        if accepts_new_readers {
+            self.audit_change("accept new readers of deleted topic", [name]);
+            return Ok(());
         }
+        let mut named = Vec::from_iter(readers.iter().take(MAX_NAMED_READERS).cloned());
+        if readers.len() > named.len() {
+            named.push(format!("{} more", readers.len() - named.len()));
+        }
+        let (problem, remedy) = if deleted.has_known_readers() {
+            (
+                "allow readers that they did not allow when it was deleted",
+                "Put the earlier ACLs back, or deny these readers",
+            )
+        } else {
+            (
+                "at its deletion are unknown, and the current ones allow these readers",
+                "Review them",
+            )
+        };
+        Err(ServiceError::FailedPrecondition(format!(
+            "the ACLs on {name} {problem}: {}. {remedy}. To let them read its records, run `ottla topics undelete` with \
+             --accept-new-readers",
+            named.join(", ")
+        )))
     }
 
     /// The restorable topics that the caller may describe or delete.
@@ -173,7 +175,7 @@ impl CallerScopedBrokerService {
         }
         // The ACLs may have changed while the replicas were checked.
         let image = self.committed_image().await?;
-        let acls = self.authorize_new_readers(grant, &image, find(&image, id)?)?;
+        self.check_readers(grant, &image, find(&image, id)?, request.accept_new_readers)?;
         let replaced = self
             .image()
             .topic_ids
@@ -184,14 +186,11 @@ impl CallerScopedBrokerService {
             reports,
             replaced_topic_id: replaced.map(TopicId::to_vec).unwrap_or_default().into(),
             accept_data_loss: request.accept_data_loss,
-            acls: acls.iter().map(acl_to_wire).collect(),
         };
         let incomplete_partitions = self.alter_deleted(grant, id, Change::Undelete(change)).await?;
         self.charge_changes(deleted.topic.partitions.len());
-        self.add_missing_acls(&acls).await?;
         Ok(UndeleteTopicResponse {
             incomplete_partitions,
-            added_acls: acls.iter().map(to_admin_acl).collect(),
         })
     }
 

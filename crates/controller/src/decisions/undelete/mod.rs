@@ -12,8 +12,8 @@ use metadata::{ClusterImage, tiering};
 use protocol::grpc::v1::alter_deleted_topic_request::Change;
 use protocol::grpc::v1::metadata_record::Record;
 use protocol::grpc::v1::{
-    AlterDeletedTopicRequest, CreateAclsRequest, KafkaError, MetadataRecord, MirrorTopicState,
-    MissedMarkerRecord, TierPurgeState, TopicRef, UndeleteChange,
+    AlterDeletedTopicRequest, KafkaError, MetadataRecord, MirrorTopicState, MissedMarkerRecord,
+    TierPurgeState, TopicRef, UndeleteChange,
 };
 use protocol::{ErrorCode, ProducerId, TopicId, TopicName, TopicPartition};
 
@@ -21,7 +21,7 @@ pub use self::expiry::{PurgeReason, expire_deleted_topics};
 use self::replicas::ReplicaReports;
 use super::errors::ToKafkaErrorCode;
 use super::partition_change::PartitionChange;
-use super::{ControllerResult, DecisionContext, TopicError, acls, kafka_error, topics};
+use super::{ControllerResult, DecisionContext, TopicError, kafka_error, topics};
 
 /// Why a change to a deleted topic is rejected.
 #[derive(Debug, thiserror::Error)]
@@ -49,8 +49,6 @@ enum UndeleteError {
     Incomplete { count: usize, first: String },
     #[error("no broker that could lead the topic's partitions has responded; try again")]
     NoBroker,
-    #[error("cannot add the ACLs that keep new readers out: {0}")]
-    Acl(String),
     #[error(transparent)]
     Topic(#[from] TopicError),
 }
@@ -58,7 +56,7 @@ enum UndeleteError {
 impl ToKafkaErrorCode for UndeleteError {
     fn code(&self) -> ErrorCode {
         match self {
-            Self::UnknownChange | Self::Acl(_) => ErrorCode::InvalidRequest,
+            Self::UnknownChange => ErrorCode::InvalidRequest,
             Self::Unknown(_) => ErrorCode::UnknownTopicId,
             Self::Restored(_) | Self::NameTaken(_) => ErrorCode::TopicAlreadyExists,
             Self::LinkGone { .. } => ErrorCode::PolicyViolation,
@@ -157,17 +155,6 @@ fn restore(
         .check(&freed, &assignments)
         .map_err(TopicError::from)?;
 
-    if !change.acls.is_empty() {
-        let request = CreateAclsRequest {
-            acls: change.acls.clone(),
-            ..CreateAclsRequest::default()
-        };
-        let created = acls::create_acls(view, &request);
-        if let Some(error) = created.reply.into_iter().find(|result| result.code != 0) {
-            return Err(UndeleteError::Acl(error.message));
-        }
-        records.extend(created.records);
-    }
     records.push(undelete::restoration_record(id));
     records.extend(restored.creation_records());
     records.extend(mirror_records(view.image, deleted)?);
