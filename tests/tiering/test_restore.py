@@ -6,7 +6,7 @@ import subprocess
 from pathlib import Path
 
 from confluent_kafka import Consumer, TopicPartition
-from fixture import TIMEOUT, flip_bit
+from fixture import TIMEOUT, flip_bit, wait_for
 from mock_store import MockStore, error
 from tiered import ACL, SECURED, TIERED, TieringTest, send
 
@@ -157,6 +157,23 @@ class Restore(TieringTest):
         last.ottla("tier", "restore", "--from", last.rows("tier", "backups")[0]["backup"])
         last.ottla("tier", "adopt", "--all", "--yes")
         self.assertEqual(last.values("orders"), [b"first", b"second", b"third"])
+
+    def test_a_restore_that_only_compacts_has_no_newer_uploads_and_a_sibling_that_writes_has(self):
+        old = self.cluster()
+        old.create("prices", [1], TIERED)
+        for _ in range(2):
+            old.write("prices", b"same key")
+        old.wait_for_backup("prices")
+        source = old.rows("tier", "backups")[0]["backup"]
+        old.kill(*old.nodes)
+        drill, new = self.cluster(), self.cluster()
+        drill.ottla("tier", "restore", "--from", source)
+        drill.ottla("configs", "alter", "--topic", "prices", "--set", "cleanup.policy=compact", "--set", "min.cleanable.dirty.ratio=0")
+        wait_for("the compaction", lambda: drill.values("prices") == [b"same key"])
+        new.ottla("tier", "restore", "--from", source)
+        new.write("prices", b"later")
+        new.kill(*new.nodes)
+        self.assertIn("has uploaded more records", drill.fails("tier", "adopt", "--all", "--yes"))
 
     def test_a_dry_run_fails_where_the_restore_would(self):
         old = self.cluster(SECURED)

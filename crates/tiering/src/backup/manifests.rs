@@ -20,7 +20,7 @@ pub(crate) struct FoundManifest {
     pub(crate) summary: ManifestSummary,
     /// The newer manifests that are damaged or missing.
     pub(crate) problems: Vec<StoreError>,
-    listed: Vec<ListedObject>,
+    pub(super) listed: Vec<ListedObject>,
 }
 
 /// Returns the intact manifest with the highest leader epoch and sequence number. It fails if there are manifests and

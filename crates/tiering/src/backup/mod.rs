@@ -8,6 +8,7 @@
 //! ```
 //! The highest number is the newest backup, so a broker with old metadata cannot hide a later one.
 
+mod branches;
 mod cluster;
 mod complete_cuts;
 mod cut;

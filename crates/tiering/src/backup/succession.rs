@@ -11,16 +11,20 @@ use metadata::tiering::is_inside;
 use protocol::grpc::v1::{ClusterBackup, ManifestSummary, TierBackup, TierBackupTopic, TopicBackup};
 use protocol::{LineageId, Offset};
 
+use super::branches::Branches;
 use super::restore::id_of;
 use super::{
     Backups, CONCURRENCY, RestoreError, cluster_directory, find_manifest, metadata_directory, read_newest,
 };
-use crate::format::{ObjectKind, ObjectName};
 use crate::ownership::{adopter_of, cluster_of, last_renewal_ms};
 use crate::store::{Bucket, StoreError};
 
 /// The number of objects that are searched for the last write of a cluster that does not renew its ownership.
 const MAX_SEARCHED_OBJECTS: usize = 200_000;
+
+/// The next step after a refusal. Two branches can each have records that the other lacks.
+const ADVICE: &str = "Restore the backup whose records you need. If both have records that the other lacks, or those are a \
+                      drill's, pass --ignore-newer-uploads to do without them";
 
 /// What the store shows of one cluster. The times are the store's.
 #[derive(Debug, Default)]
@@ -28,7 +32,6 @@ struct StoredCluster {
     backup: ClusterBackup,
     /// Why the backup cannot be read.
     error: String,
-    first_write_ms: i64,
     last_write_ms: i64,
     adopter: Option<String>,
 }
@@ -53,14 +56,10 @@ impl StoredCluster {
             // An adopter writes there.
             written.retain(|object| !is_inside(&object.key, &format!("{cluster}/owner")));
         }
-        let markers = bucket
-            .list(&format!("{cluster}/store"), MAX_SEARCHED_OBJECTS)
-            .await?;
         let times = written.iter().map(|object| object.modified_ms).chain(renewal_ms);
         Ok(Some(Self {
             backup,
             error,
-            first_write_ms: markers.iter().map(|marker| marker.modified_ms).min().unwrap_or(0),
             last_write_ms: times.max().unwrap_or(0),
             adopter: adopter_of(bucket, cluster).await?,
         }))
@@ -79,35 +78,62 @@ impl StoredCluster {
 }
 
 /// Whether a cluster was restored from one that went on without it. Restoring a few topics does not make a cluster a drill.
-fn is_drill(clusters: &StoredClusters, name: &str) -> bool {
+/// The result orders the list, and exempts no uploads from a check.
+fn is_drill(clusters: &StoredClusters, branches: &Branches<'_>, name: &str) -> bool {
     let Some(cluster) = clusters.get(name).filter(|cluster| cluster.adopter.is_none()) else {
         return false;
     };
-    let sources = cluster.sources().filter(|&source| source != name);
-    let forks = sources
-        .filter_map(|source| clusters.get(source))
-        .filter(|source| match &source.adopter {
-            Some(adopter) => adopter != name,
-            None => source.last_write_ms > cluster.first_write_ms,
+    let restored = cluster
+        .tiered_topics()
+        .filter(|topic| topic.directories.len() > 1);
+    let restored_ms = restored
+        .filter_map(|topic| {
+            branches
+                .activity
+                .get(topic.directories[0].as_str())?
+                .first_write_ms
         })
+        .min()
+        .unwrap_or(cluster.last_write_ms);
+    let went_on = |source: &StoredCluster| match &source.adopter {
+        Some(adopter) => adopter != name,
+        None => {
+            let mut uploads = source
+                .tiered_topics()
+                .filter_map(|topic| branches.last_upload(&topic.directories[0]));
+            source.last_write_ms > cluster.last_write_ms
+                || uploads.any(|upload| upload.earliest_ms > restored_ms)
+        }
+    };
+    let sources: BTreeSet<_> = cluster.sources().filter(|&source| source != name).collect();
+    let continuing: BTreeSet<_> = sources
+        .into_iter()
+        .filter(|&source| clusters.get(source).is_some_and(went_on))
+        .collect();
+    let forks = cluster
+        .sources()
+        .filter(|source| continuing.contains(source))
         .count();
     forks > 0 && 2 * forks >= cluster.tiered_topics().count()
 }
 
-/// Whether the topic has a segment in its own directory. A restored partition writes manifests even if it gets no records.
-async fn has_uploaded(bucket: &dyn Bucket, topic: &TopicBackup) -> Result<bool, StoreError> {
-    let limit = 100 + 10 * usize::try_from(topic.partitions).unwrap_or(0);
-    let listed = bucket.list(&topic.directories[0], limit).await?;
-    Ok(listed
-        .iter()
-        .any(|object| ObjectName::parse(&object.key).is_some_and(|name| name.kind == ObjectKind::Segment)))
+/// The branches of all clusters but `own`, without their activity.
+fn branches_of<'a>(clusters: &'a StoredClusters, own: &str) -> Branches<'a> {
+    let mut branches = Branches::default();
+    for (name, cluster) in clusters {
+        if let Some(adopter) = &cluster.adopter {
+            branches.adopters.insert(name, adopter);
+        }
+        for topic in cluster.tiered_topics().filter(|_| name != own) {
+            branches.add(topic);
+        }
+    }
+    branches
 }
 
 impl Backups<'_> {
-    /// Lists the clusters that have a backup in the store. The one that wrote last comes first, and drills come last.
-    pub async fn list_backups(self) -> Result<Vec<TierBackup>, RestoreError> {
-        let (bucket, own) = (self.bucket()?, cluster_directory(&self.0.controller.image()));
-        let mut clusters = StoredClusters::new();
+    async fn stored_clusters(self) -> Result<StoredClusters, RestoreError> {
+        let (bucket, mut clusters) = (self.bucket()?, StoredClusters::new());
         for source in bucket.list_directories("").await? {
             if source.parse::<LineageId>().is_ok()
                 && let Some(cluster) = StoredCluster::read(bucket, &source).await?
@@ -115,26 +141,57 @@ impl Backups<'_> {
                 clusters.insert(source, cluster);
             }
         }
-        let mut continued_in: HashMap<&str, Vec<String>> = HashMap::new();
-        for (name, cluster) in &clusters {
-            if *name == own || is_drill(&clusters, name) {
-                continue;
-            }
-            let restored: Vec<_> = cluster
-                .tiered_topics()
-                .filter(|topic| topic.directories.len() > 1)
-                .collect();
-            for chunk in restored.chunks(CONCURRENCY) {
-                let searches: Vec<_> = chunk.iter().map(|topic| has_uploaded(bucket, topic)).collect();
-                let uploading = chunk
-                    .iter()
-                    .zip(try_join_all(searches).await?)
-                    .filter(|(_, has)| *has);
-                for directory in uploading.flat_map(|(topic, _)| &topic.directories[1..]) {
-                    continued_in.entry(directory).or_default().push(name.clone());
-                }
+        Ok(clusters)
+    }
+
+    /// Fails if another branch of one of this cluster's `topics` has uploads that must not be passed over.
+    pub(crate) async fn check_other_branches(self, topics: &[TopicBackup]) -> Result<(), RestoreError> {
+        let clusters = self.stored_clusters().await?;
+        let mut branches = branches_of(&clusters, &cluster_directory(&self.0.controller.image()));
+        let mut compared = Vec::new();
+        for topic in topics {
+            let rivals = branches.rivals(topic);
+            if !rivals.is_empty() {
+                compared.push(topic);
+                compared.extend(rivals);
             }
         }
+        let activity = self.read_activity(&compared).await?;
+        branches.activity = activity;
+        for topic in topics {
+            if let Some(other) = branches.passed_over(topic).first() {
+                return Err(RestoreError::Invalid(format!(
+                    "the cluster with the backup {other} was also restored from the objects of {}, and has uploaded more \
+                     records. {ADVICE}",
+                    topic.name
+                )));
+            }
+        }
+        Ok(())
+    }
+
+    /// Lists the clusters that have a backup in the store. The one that wrote last comes first, and drills come last.
+    pub async fn list_backups(self) -> Result<Vec<TierBackup>, RestoreError> {
+        let (clusters, own) = (
+            self.stored_clusters().await?,
+            cluster_directory(&self.0.controller.image()),
+        );
+        let mut branches = branches_of(&clusters, &own);
+        // A cluster that took part in no other cluster's restore needs no comparison.
+        let mut related = BTreeSet::new();
+        for (name, cluster) in clusters.iter().filter(|(name, _)| **name != own) {
+            for topic in cluster.tiered_topics() {
+                let sources = topic.directories[1..]
+                    .iter()
+                    .map(|directory| cluster_of(directory));
+                related.extend(sources.flat_map(|source| [source, name.as_str()]));
+            }
+        }
+        let mut compared = Vec::new();
+        for cluster in related.into_iter().filter_map(|name| clusters.get(name)) {
+            compared.extend(&cluster.backup.topics);
+        }
+        branches.activity = self.read_activity(&compared).await?;
         let describe = |topic: &TopicBackup| TierBackupTopic {
             id: id_of(topic).to_owned(),
             lost: topic.lost,
@@ -142,11 +199,7 @@ impl Backups<'_> {
             partitions: topic.partitions,
             tiered: !topic.directories.is_empty(),
             deleted: topic.deleted,
-            continued_in: topic
-                .directories
-                .first()
-                .and_then(|own| continued_in.get(own.as_str()).cloned())
-                .unwrap_or_default(),
+            continued_in: branches.passed_over(topic),
         };
         let mut backups = Vec::new();
         for (source, cluster) in &clusters {
@@ -160,7 +213,7 @@ impl Backups<'_> {
                 error: cluster.error.clone(),
                 last_write_ms: cluster.last_write_ms,
                 restored_from: sources.into_iter().map(str::to_owned).collect(),
-                is_drill: is_drill(&clusters, source),
+                is_drill: is_drill(&clusters, &branches, source),
             });
         }
         backups.sort_by_key(|backup| (backup.is_drill, Reverse(backup.last_write_ms)));
@@ -194,8 +247,7 @@ impl Backups<'_> {
                 if let Some((partition, end)) = try_join_all(searches).await?.into_iter().flatten().next() {
                     return Err(RestoreError::Invalid(format!(
                         "{} was restored from the backup {cluster}, whose cluster has uploaded more records since then: \
-                         partition {partition} ends at offset {end} there. Restore that backup instead, or pass \
-                         --ignore-newer-uploads to do without those records",
+                         partition {partition} ends at offset {end} there. {ADVICE}",
                         topic.name
                     )));
                 }
@@ -256,10 +308,11 @@ impl Backups<'_> {
 
 #[cfg(test)]
 mod tests {
+    use super::super::branches::{Activity, LastUpload};
     use super::*;
 
-    /// A cluster that wrote during `times`. Each topic lists the clusters of its directories.
-    fn cluster(times: std::ops::Range<i64>, topics: &[&[&str]], adopter: Option<&str>) -> StoredCluster {
+    /// A cluster that wrote last at `last_write_ms`. Each topic lists the clusters of its directories.
+    fn cluster(last_write_ms: i64, topics: &[&[&str]], adopter: Option<&str>) -> StoredCluster {
         let topics = topics.iter().map(|clusters| TopicBackup {
             directories: clusters
                 .iter()
@@ -272,8 +325,7 @@ mod tests {
                 topics: topics.collect(),
                 ..ClusterBackup::default()
             },
-            first_write_ms: times.start,
-            last_write_ms: times.end,
+            last_write_ms,
             adopter: adopter.map(str::to_owned),
             ..StoredCluster::default()
         }
@@ -283,24 +335,44 @@ mod tests {
     fn a_drill_is_a_restore_whose_source_went_on_without_it() {
         let drills = |adopter| {
             let clusters = [
-                ("old", cluster(0..50, &[&["old"]], adopter)),
-                (
-                    "beside",
-                    cluster(10..90, &[&["beside", "old"], &["beside"]], None),
-                ),
-                ("after", cluster(60..70, &[&["after", "old"]], None)),
+                ("old", cluster(50, &[&["old"]], adopter)),
+                ("beside", cluster(90, &[&["beside", "old"], &["beside"]], None)),
+                ("outlived", cluster(45, &[&["outlived", "old"]], None)),
+                ("after", cluster(70, &[&["after", "old"]], None)),
                 (
                     "other",
-                    cluster(0..90, &[&["other", "old"], &["other"], &["other"]], None),
+                    cluster(90, &[&["other", "old"], &["other"], &["other"]], None),
                 ),
-                ("undeleted", cluster(0..90, &[&["undeleted", "undeleted"]], None)),
+                ("undeleted", cluster(90, &[&["undeleted", "undeleted"]], None)),
             ];
             let clusters: StoredClusters = clusters.map(|(name, cluster)| (name.to_owned(), cluster)).into();
-            let drills = clusters.keys().filter(|name| is_drill(&clusters, name));
+            // The source's last write, at 50, is a renewal after all restores.
+            let mut branches = Branches::default();
+            branches.activity.entry("old/topic").or_default().last_upload = Some(LastUpload {
+                earliest_ms: 20,
+                latest_ms: 20,
+            });
+            for (directory, restored_ms) in [
+                ("beside/topic", 10),
+                ("other/topic", 10),
+                ("outlived/topic", 30),
+                ("after/topic", 30),
+            ] {
+                branches.activity.insert(
+                    directory,
+                    Activity {
+                        first_write_ms: Some(restored_ms),
+                        last_upload: None,
+                    },
+                );
+            }
+            let drills = clusters
+                .keys()
+                .filter(|name| is_drill(&clusters, &branches, name));
             drills.cloned().collect::<Vec<_>>()
         };
-        assert_eq!(drills(None), ["beside"]);
-        assert_eq!(drills(Some("after")), ["beside"]);
-        assert_eq!(drills(Some("beside")), ["after"]);
+        assert_eq!(drills(None), ["beside", "outlived"]);
+        assert_eq!(drills(Some("after")), ["beside", "outlived"]);
+        assert_eq!(drills(Some("beside")), ["after", "outlived"]);
     }
 }

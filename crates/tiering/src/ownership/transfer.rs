@@ -1,6 +1,6 @@
 //! The operator's commands that change an owner: `adopt`, `claim` and `replace-store`.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -177,20 +177,16 @@ impl Backups<'_> {
 
     /// Fails if the store has uploads that one of the restored `topics` lacks, in an old cluster or in another restore of it.
     async fn check_newest(self, image: &ClusterImage, topics: &BTreeSet<&str>) -> Result<(), RestoreError> {
-        let backups = self.list_backups().await?;
-        let mut continued_in = HashMap::new();
-        for backup in &backups {
-            let topics = backup.topics.iter();
-            continued_in
-                .extend(topics.map(|topic| (format!("{}/{}", backup.source, topic.id), &topic.continued_in)));
-        }
+        let mut adopted = Vec::new();
         for topic in cluster_backup(image, &self.0.node).topics {
             let tiered = image
                 .topic_ids
                 .get(topic.name.as_str())
                 .and_then(|id| image.tiering.topics.get(id));
             let Some(tiered) = tiered.filter(|tiered| {
-                topics.contains(topic.name.as_str())
+                !topic.deleted
+                    && !topic.lost
+                    && topics.contains(topic.name.as_str())
                     && tiered.inherited.iter().any(|inherited| !inherited.owned)
             }) else {
                 continue;
@@ -200,18 +196,9 @@ impl Backups<'_> {
             });
             self.check_no_newer_uploads(&topic, &manifests.collect(), 1)
                 .await?;
-            if let Some(other) = continued_in
-                .get(&topic.directories[1])
-                .and_then(|others| others.first())
-            {
-                return Err(RestoreError::Invalid(format!(
-                    "the cluster with the backup {other} was also restored from the objects of {}, and has uploaded more \
-                     records. Restore that backup instead, or pass --ignore-newer-uploads to do without those records",
-                    topic.name
-                )));
-            }
+            adopted.push(topic);
         }
-        Ok(())
+        self.check_other_branches(&adopted).await
     }
 
     /// Lets restored topics delete the objects that they were restored from. Their old cluster can no longer write or delete.

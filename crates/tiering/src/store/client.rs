@@ -15,12 +15,12 @@ use tokio::time::Instant;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::cloud::{CloudConnector, with_cause};
-use super::rate_limit::has_rate_limit_code;
+use super::rate_limit::{MAX_WAIT, has_rate_limit_code};
 use super::settings::StoreLocation;
 use super::{Bucket, ListedObject, PartUpload, StoreError, StoreErrorKind, StoreFuture, StoreSettings};
 use crate::metric_names;
 
-/// The time for a read including its retries, plus a second for each MiB. A consumer is waiting for most reads.
+/// The time for a read including its retries, plus a second for each MiB. It is short, so that an outage shows soon.
 const READ_TIMEOUT: Duration = Duration::from_secs(8);
 /// The time for a write including its retries. It also bounds a write to a folder whose server hangs.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(120);
@@ -140,21 +140,23 @@ impl StoreClient {
             Connector::Cloud(cloud) => Some(Arc::clone(cloud)),
             Connector::Folder(_) => None,
         };
-        let task = self
-            .runtime
-            .spawn(async move { tokio::time::timeout(timeout, request).await });
+        let limits = cloud.as_ref().map(|cloud| cloud.rate_limits.clone());
+        let was_limited = move || {
+            limits
+                .as_ref()
+                .is_some_and(|limits| limits.was_limited_since(started))
+        };
+        let task = self.runtime.spawn(within(timeout, was_limited.clone(), request));
         let result = AbortOnDropHandle::new(task).map(move |result| {
-            let was_limited = || {
-                cloud
-                    .as_ref()
-                    .is_some_and(|cloud| cloud.rate_limits.was_limited_since(started))
-            };
             let (kind, cause) = match result {
                 Ok(Ok(Ok(value))) => return Ok(value),
                 Ok(Ok(Err(error))) => classify(&error, operation == "read"),
                 Ok(Err(_elapsed)) if was_limited() => (
                     StoreErrorKind::RateLimited,
-                    format!("the request was not accepted within {} s", timeout.as_secs()),
+                    format!(
+                        "the request was not accepted within {} s",
+                        started.elapsed().as_secs()
+                    ),
                 ),
                 Ok(Err(_elapsed)) => (
                     StoreErrorKind::Unavailable,
@@ -174,6 +176,20 @@ impl StoreClient {
     }
 }
 
+/// Runs a request for `timeout`, and for the full wait on top of that if the store has limited the rate. Clients' requests have
+/// deadlines of their own.
+async fn within<T>(
+    timeout: Duration,
+    was_limited: impl Fn() -> bool,
+    request: impl Future<Output = T>,
+) -> Result<T, tokio::time::error::Elapsed> {
+    let mut request = std::pin::pin!(request);
+    match tokio::time::timeout(timeout, &mut request).await {
+        Err(_) if was_limited() => tokio::time::timeout(MAX_WAIT, request).await,
+        result => result,
+    }
+}
+
 /// Returns an error's class and its cause. Listings and bulk deletions report every HTTP status as a generic error.
 fn classify(error: &Error, is_read: bool) -> (StoreErrorKind, String) {
     if let Error::Generic {
@@ -181,7 +197,7 @@ fn classify(error: &Error, is_read: bool) -> (StoreErrorKind, String) {
         source,
     } = error
     {
-        return (StoreErrorKind::Unavailable, source.to_string());
+        return (StoreErrorKind::Unopened, source.to_string());
     }
     let text = with_cause(error);
     let mentions = |words: &[&str]| words.iter().any(|word| text.contains(word));
@@ -365,6 +381,17 @@ mod tests {
     use super::*;
     use crate::store::ObjectWriter;
 
+    #[tokio::test(start_paused = true)]
+    async fn only_a_rate_limit_extends_a_timeout() {
+        for (is_limited, seconds, succeeds) in [(true, 30, true), (false, 12, false), (true, 60, false)] {
+            let request = tokio::time::sleep(Duration::from_secs(seconds));
+            assert_eq!(
+                within(READ_TIMEOUT, || is_limited, request).await.is_ok(),
+                succeeds
+            );
+        }
+    }
+
     #[tokio::test]
     async fn a_folder_that_cannot_be_created_is_an_outage_until_it_can() {
         let dir = tempfile::tempdir().unwrap();
@@ -375,10 +402,9 @@ mod tests {
             location: StoreLocation::Folder(share.join("ottla")),
         };
         let client = StoreClient::new(&settings, Handle::current());
-        assert_eq!(
-            client.get("a", 0..1).await.unwrap_err().kind,
-            StoreErrorKind::Unavailable
-        );
+        let error = client.get("a", 0..1).await.unwrap_err();
+        assert_eq!(error.kind, StoreErrorKind::Unopened);
+        assert!(!error.to_string().contains("endpoint"), "{error}");
         assert!(client.list("", 1).await.is_err());
         std::fs::remove_file(&share).unwrap();
         client.put("a", Bytes::from_static(b"1")).await.unwrap();

@@ -10,6 +10,8 @@ const MAX_CAUSE: usize = 400;
 pub(crate) enum StoreErrorKind {
     /// The store is unreachable or failed.
     Unavailable,
+    /// A folder, file or setting that the client needs is not usable on this broker.
+    Unopened,
     /// The store has asked for fewer requests for as long as the operation could wait.
     RateLimited,
     /// The credentials are wrong or lack a permission.
@@ -84,6 +86,9 @@ impl StoreError {
         match self.kind {
             StoreErrorKind::Unavailable => {
                 "Check that the store is running, and that ottla.tier.url and ottla.tier.endpoint are correct"
+            }
+            StoreErrorKind::Unopened => {
+                "Make that file or folder available on this broker, or correct the setting"
             }
             StoreErrorKind::RateLimited => {
                 "The store limits the rate of requests: try again later, or ask its provider for a higher limit"

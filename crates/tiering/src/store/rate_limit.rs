@@ -14,8 +14,8 @@ use object_store::client::{
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 
-/// How long one request waits in all. An operation's own timeout may end it earlier.
-const MAX_WAIT: Duration = Duration::from_secs(30);
+/// How long one request waits in all. It extends the operation's timeout.
+pub(super) const MAX_WAIT: Duration = Duration::from_secs(30);
 /// The first and the longest pause, each of which is lengthened by a random part.
 const PAUSES: (Duration, Duration) = (Duration::from_millis(200), Duration::from_secs(3));
 

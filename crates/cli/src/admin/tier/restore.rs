@@ -180,14 +180,14 @@ fn check_newest(
     topics: &[&TierBackupTopic],
     is_whole: bool,
 ) -> anyhow::Result<()> {
-    const ADVICE: &str =
-        "Restore that backup instead, or pass --ignore-newer-uploads to do without those records";
+    const ADVICE: &str = "Restore the backup whose records you need. If both have records that the other lacks, or those are a \
+                          drill's, pass --ignore-newer-uploads to do without them";
     if let Some((topic, other)) = topics
         .iter()
         .find_map(|topic| Some((topic, topic.continued_in.first()?)))
     {
         bail!(
-            "the cluster with the backup {other} was restored from this backup, and has uploaded more records of {}. {ADVICE}",
+            "the cluster with the backup {other} has uploaded more records of {}, which this backup lacks. {ADVICE}",
             topic.name
         );
     }
