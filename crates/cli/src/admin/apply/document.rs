@@ -91,7 +91,7 @@ pub(super) struct AclEntry {
     pub(super) principal: String,
     pub(super) resource_type: String,
     pub(super) name: Option<String>,
-    #[serde(default, deserialize_with = "with_value")]
+    #[serde(default, deserialize_with = "pattern_type")]
     pub(super) pattern_type: Option<String>,
     pub(super) operations: Vec<String>,
     // A key without a value must not select these defaults, which allow the most.
@@ -101,11 +101,28 @@ pub(super) struct AclEntry {
     pub(super) host: String,
 }
 
-/// Reads an optional key that selects what an entry applies to. A template's unset variable leaves such a key without a value,
-/// which must not count as absent.
-pub(super) fn with_value<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<String>, D::Error> {
-    String::deserialize(deserializer).map(Some)
+/// Reads an optional key that selects what an entry applies to. A template's unset variable leaves such a key blank, which must
+/// not count as absent. The word `null` does, because programs that write JSON or YAML use it for that.
+fn selector<'de, D: Deserializer<'de>>(key: &str, deserializer: D) -> Result<Option<String>, D::Error> {
+    let read = Spanned::<Option<String>>::deserialize(deserializer)?;
+    // The parser reports a blank as `~`, so only the length in the file tells it from the word.
+    if read.value.is_none() && read.defined.span().len() != "null".len() as u64 {
+        return Err(serde::de::Error::custom(format_args!(
+            "give `{key}` a value or remove the key, which is blank"
+        )));
+    }
+    Ok(read.value)
 }
+
+/// Defines a function for `deserialize_with` that reads a [`selector`] and names its key.
+macro_rules! selectors {
+    ($($function:ident: $key:literal),*) => {$(
+        pub(super) fn $function<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<String>, D::Error> {
+            selector($key, deserializer)
+        }
+    )*};
+}
+selectors!(user: "user", client_id: "clientId", ip: "ip", pattern_type: "patternType", topic_name: "topicName");
 
 pub(super) fn allow() -> String {
     "allow".to_owned()
@@ -118,11 +135,11 @@ pub(super) fn any_host() -> String {
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "camelCase")]
 pub(super) struct QuotaEntry {
-    #[serde(default, deserialize_with = "with_value")]
+    #[serde(default, deserialize_with = "user")]
     pub(super) user: Option<String>,
-    #[serde(default, deserialize_with = "with_value")]
+    #[serde(default, deserialize_with = "client_id")]
     pub(super) client_id: Option<String>,
-    #[serde(default, deserialize_with = "with_value")]
+    #[serde(default, deserialize_with = "ip")]
     pub(super) ip: Option<String>,
     pub(super) config: BTreeMap<String, f64>,
 }

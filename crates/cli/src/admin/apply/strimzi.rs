@@ -14,8 +14,8 @@ use serde_saphyr::Spanned;
 
 use super::desired::DesiredState;
 use super::document::{
-    AclEntry, ConfigValue, Document, FileDocument, QuotaEntry, TopicEntry, allow, any_host, position,
-    with_value,
+    AclEntry, ConfigValue, Document, FileDocument, QuotaEntry, TopicEntry, allow, any_host, pattern_type,
+    position, topic_name,
 };
 
 #[derive(Clone, Copy, PartialEq, Eq, Deserialize)]
@@ -38,7 +38,7 @@ pub(super) struct ObjectMetadata {
 #[derive(Default, Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "camelCase")]
 pub(super) struct ResourceSpec {
-    #[serde(default, deserialize_with = "with_value")]
+    #[serde(default, deserialize_with = "topic_name")]
     topic_name: Option<String>,
     partitions: Option<i32>,
     replicas: Option<i32>,
@@ -101,7 +101,7 @@ struct AclRule {
 struct AclRuleResource {
     r#type: String,
     name: Option<String>,
-    #[serde(default, deserialize_with = "with_value")]
+    #[serde(default, deserialize_with = "pattern_type")]
     pattern_type: Option<String>,
 }
 

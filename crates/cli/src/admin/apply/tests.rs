@@ -212,7 +212,7 @@ fn a_key_that_selects_what_an_entry_applies_to_needs_a_value() {
             parse(Path::new("f"), format!("{start} x\n").as_bytes()).is_ok(),
             "{start}"
         );
-        for nothing in ["", " ~", " null"] {
+        for nothing in ["", " ~", "   ", "    # unset"] {
             let error = plan(format!("{start}{nothing}\n"), &cluster(), &[]).expect_err(&start);
             assert!(
                 error.contains(&format!("line {}", start.lines().count())),
@@ -220,6 +220,17 @@ fn a_key_that_selects_what_an_entry_applies_to_needs_a_value() {
             );
         }
     }
+}
+
+#[test]
+fn null_means_that_a_key_is_absent_and_a_blank_key_is_named() {
+    let quota = |keys| format!(r#"{{"quotas":[{{{keys},"config":{{"producer_byte_rate":1}}}}]}}"#);
+    assert_eq!(
+        rows(quota(r#""user":"a","clientId":null,"ip":null"#), &cluster(), &[]),
+        rows(quota(r#""user":"a""#), &cluster(), &[])
+    );
+    let error = plan(quota("user: a, clientId:   "), &cluster(), &[]).expect_err("blank");
+    assert!(error.contains("give `clientId` a value"), "{error}");
 }
 
 #[test]
