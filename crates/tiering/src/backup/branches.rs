@@ -248,10 +248,13 @@ mod tests {
 
     /// The clusters that a restore of the first of `topics` would pass over. A topic is the clusters of its directories.
     fn passed_over(topics: &[&str], uploads: &[(&str, i64, i64)], adopter: Option<&str>) -> Vec<String> {
-        let topics = Vec::from_iter(topics.iter().map(|clusters| TopicBackup {
-            directories: clusters.split(' ').map(str::to_owned).collect(),
-            ..TopicBackup::default()
-        }));
+        let topics: Vec<_> = topics
+            .iter()
+            .map(|clusters| TopicBackup {
+                directories: clusters.split(' ').map(str::to_owned).collect(),
+                ..TopicBackup::default()
+            })
+            .collect();
         let mut branches = Branches::default();
         for topic in &topics {
             branches.add(topic);

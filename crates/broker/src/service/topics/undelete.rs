@@ -96,7 +96,7 @@ impl CallerScopedBrokerService {
             self.audit_change("accept new readers of deleted topic", [name]);
             return Ok(());
         }
-        let mut named = Vec::from_iter(readers.iter().take(MAX_NAMED_READERS).cloned());
+        let mut named: Vec<_> = readers.iter().take(MAX_NAMED_READERS).cloned().collect();
         if readers.len() > named.len() {
             named.push(format!("{} more", readers.len() - named.len()));
         }
