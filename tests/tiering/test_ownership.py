@@ -52,7 +52,7 @@ class Clones(OwnershipTest):
         self.assertEqual(production.values("orders"), [b"first", b"second"])
 
     def test_a_clone_that_starts_first_deletes_nothing_and_the_original_claims_its_store_back(self):
-        production, staging = self.stopped_with_clone(STRICT)
+        production, staging = self.stopped_with_clone()
         backups = set(self.objects("backup"))
         staging.resume()
         staging.write("orders", b"staging")
@@ -62,7 +62,7 @@ class Clones(OwnershipTest):
         self.assertLessEqual(backups, set(self.objects("backup")))
         staging.kill(*staging.nodes)
         production.resume()
-        production.wait_for_problem("ottla tier claim")
+        production.wait_for_problem("`ottla tier claim --discard-uploads` to keep this cluster's records")
         self.assertIn("orders-0: the other copy's uploads at offsets 1 to 1", production.fails("tier", "claim", "--discard-uploads"))
         production.ottla("tier", "claim", "--discard-uploads", "--yes")
         production.wait_for_store()

@@ -8,11 +8,12 @@ use std::ops::Range;
 use bytes::Bytes;
 use futures::FutureExt;
 use futures::future::{BoxFuture, try_join_all};
-use protocol::Offset;
+use metadata::configs::TopicTierSettings;
 use protocol::batch::BatchHeader;
-use protocol::grpc::v1::RemoteSegment;
+use protocol::grpc::v1::{RemoteSegment, TierManifest};
+use protocol::{Offset, TopicPartition};
 
-use crate::context::{RemoteStore, TaskError};
+use crate::context::{RemoteStore, TaskError, TierContext};
 use crate::format::Manifest;
 use crate::integrity::{BLOCKS_AT_A_TIME, blocks_with, read_block, read_footer};
 use crate::store::{Bucket, StoreErrorKind};
@@ -28,6 +29,16 @@ type ReadLocal<'a> = Box<dyn Fn(Offset) -> BoxFuture<'a, Result<Bytes, TaskError
 fn first_batch(batches: &Bytes) -> Option<Batch> {
     let header = BatchHeader::parse(batches).ok()?;
     Some((header, batches.slice(..header.size)))
+}
+
+/// Whether the partition's topic is compacted, or its objects were under an earlier `cleanup.policy`.
+pub(crate) fn may_be_compacted(tier: &TierContext, tp: TopicPartition, manifest: &TierManifest) -> bool {
+    let image = tier.controller.image();
+    let settings = image
+        .topics
+        .get(&tp.topic_id)
+        .map(|topic| TopicTierSettings::resolve(&image, &topic.name, &tier.node));
+    manifest.compacted_offset > 0 || settings.is_some_and(|settings| settings.compaction.is_some())
 }
 
 /// Whether compaction explains why the store has `stored`, or nothing, at the offsets of the `local` batch. Replicas compact
@@ -57,6 +68,8 @@ pub(crate) struct LogComparison<'a> {
     pub(crate) same_below: Offset,
     /// From this offset on the store has another cluster's uploads, so compaction is no explanation for a difference.
     foreign_from: Offset,
+    /// Whether compaction can have run at all.
+    pub(crate) may_be_compacted: bool,
 }
 
 impl<'a> LogComparison<'a> {
@@ -69,6 +82,7 @@ impl<'a> LogComparison<'a> {
             unmatched: Bytes::new(),
             same_below: from,
             foreign_from: Offset(i64::MAX),
+            may_be_compacted: false,
         }
     }
 
@@ -96,7 +110,8 @@ impl<'a> LogComparison<'a> {
             }
             let found = first_batch(&stored).filter(|(found, _)| found.base_offset < header.next_offset());
             let is_same = found.as_ref().is_some_and(|(_, found)| *found == bytes)
-                || header.next_offset() <= self.foreign_from
+                || self.may_be_compacted
+                    && header.next_offset() <= self.foreign_from
                     && is_compacted(&header, found.as_ref().map(|(found, _)| found));
             if !is_same {
                 return Ok(false);
@@ -179,11 +194,12 @@ mod tests {
     }
 
     /// How far a log with the values a, b and c matches a block that ends at offset 3.
-    fn same_below(stored: &[Vec<u8>], foreign_from: i64) -> i64 {
+    fn same_below(stored: &[Vec<u8>], foreign_from: i64, may_be_compacted: bool) -> i64 {
         let local = [batch(0, "a"), batch(1, "b"), batch(2, "c")];
         let read = |from: Offset| std::future::ready(Ok(local[from.get() as usize].clone().into()));
         let mut comparison =
             LogComparison::new(Offset::ZERO, read).with_foreign_uploads(Offset(foreign_from));
+        comparison.may_be_compacted = may_be_compacted;
         let compared = comparison.compare_block(stored.concat().into(), Offset(3));
         let is_same = compared.now_or_never().unwrap().unwrap();
         assert_eq!(is_same, comparison.same_below == Offset(3));
@@ -192,14 +208,29 @@ mod tests {
 
     #[test]
     fn other_bytes_at_the_same_offset_and_epoch_are_a_difference() {
-        assert_eq!(same_below(&[batch(0, "a"), batch(1, "b"), batch(2, "c")], 0), 3);
-        assert_eq!(same_below(&[batch(0, "a"), batch(1, "x"), batch(2, "c")], 3), 1);
+        assert_eq!(
+            same_below(&[batch(0, "a"), batch(1, "b"), batch(2, "c")], 0, true),
+            3
+        );
+        assert_eq!(
+            same_below(&[batch(0, "a"), batch(1, "x"), batch(2, "c")], 3, true),
+            1
+        );
     }
 
     #[test]
     fn compaction_explains_a_difference_only_in_the_clusters_own_uploads() {
         let compacted = [batch(1, "b"), emptied(&batch(2, "c")).to_vec()];
-        let found = [3, 1, 0].map(|foreign_from| same_below(&compacted, foreign_from));
+        let found = [3, 1, 0].map(|foreign_from| same_below(&compacted, foreign_from, true));
         assert_eq!(found, [3, 2, 0]);
+    }
+
+    #[test]
+    fn a_missing_batch_is_a_difference_where_no_compaction_has_run() {
+        let stored = [batch(0, "a"), batch(2, "c")];
+        assert_eq!(
+            [true, false].map(|may_be_compacted| same_below(&stored, 3, may_be_compacted)),
+            [3, 1]
+        );
     }
 }

@@ -24,7 +24,7 @@ use crate::archiver::start_commit;
 use crate::backup::Backups;
 use crate::context::{CommitError, ObjectSizes, RemoteStore, TaskError, TierContext, TierController};
 use crate::housekeeping::{Purger, StoreCheck, owned_clusters, unknown_directories};
-use crate::ownership::{Renewal, housekeeper, identify_disk, watch_sources};
+use crate::ownership::{Renewal, await_first_listing, housekeeper, identify_disk, watch_sources};
 use crate::scheduler::{Scheduler, TrackedPartition};
 use crate::store::{StoreClient, StoreSettings};
 use crate::{backup, format};
@@ -36,6 +36,9 @@ const RECHECK: (Duration, Duration) = (Duration::from_millis(50), Duration::from
 
 /// How often a broker checks whether it must report its access to the store or renew the ownership.
 const OWNERSHIP_POLL: Duration = Duration::from_millis(200);
+
+/// How often a starting broker looks for its registration. Producers may be waiting.
+const REGISTRATION_POLL: Duration = Duration::from_millis(5);
 
 /// The components that tiered storage uses.
 pub struct TieredStorageDependencies {
@@ -181,7 +184,9 @@ impl TieredStorage {
         let this = || Arc::clone(&storage);
         background.spawn(stop.clone().run_until_cancelled_owned(Scheduler::run(this())));
         background.spawn(stop.clone().run_until_cancelled_owned(this().keep_ownership()));
-        if storage.context.store.is_some() {
+        if let Some(store) = &storage.context.store {
+            store.reader.conflicts.set_starting(true);
+            background.spawn(stop.clone().run_until_cancelled_owned(this().admit_writes()));
             background.spawn(stop.clone().run_until_cancelled_owned(this().watch_store()));
             background.spawn(stop.clone().run_until_cancelled_owned(this().back_up_metadata()));
             background.spawn(stop.run_until_cancelled_owned(this().purge()));
@@ -303,6 +308,14 @@ impl TieredStorage {
             }
         }
         result.is_ok()
+    }
+
+    /// Ends the rejection of writes to tiered partitions with which a broker starts.
+    async fn admit_writes(self: Arc<Self>) {
+        while !self.is_registered(&self.context.controller.image()) {
+            sleep(REGISTRATION_POLL).await;
+        }
+        await_first_listing(&self.context).await;
     }
 
     /// Checks the store periodically, and at once after a failure or when the metadata names another one.

@@ -64,6 +64,7 @@ pub fn state_records(
                     return Err("the cluster's object store has been replaced meanwhile".to_owned());
                 }
                 state.replacements = state.replacements.wrapping_add(1);
+                state.superseded_generation = None;
                 made.push(store_record(&change.id));
             }
         }
@@ -74,6 +75,9 @@ pub fn state_records(
             }
         }
         Kind::DiscardedGeneration(generation) => state.discarded_generation = *generation,
+        Kind::SupersededGeneration(generation) => {
+            state.superseded_generation = state.superseded_generation.max(Some(*generation));
+        }
         Kind::LostAcl(change) => {
             if image
                 .acls

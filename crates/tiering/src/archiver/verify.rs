@@ -8,8 +8,9 @@ use tokio::time::Instant;
 
 use super::repair::LostRange;
 use super::{PartitionArchiver, StepContext, start_commit};
-use crate::comparison::LogComparison;
+use crate::comparison::{LogComparison, may_be_compacted};
 use crate::context::{TaskError, TaskFailure};
+use crate::format::ObjectName;
 use crate::housekeeping::confirm_store;
 use crate::integrity::{BLOCKS_AT_A_TIME, check_segment, read_manifest, read_page};
 use crate::leader_log::{LeaderLog, LeaderPosition};
@@ -63,6 +64,7 @@ async fn inspect(
             Err(TaskError::Store(error))
         }
     };
+    let is_compactable = may_be_compacted(step.tier, step.tp, &manifest);
     let page = manifest.pages.iter().find(|page| page.end_offset > from);
     let mut segments = match page {
         Some(page) => match read_page(bucket, page).await {
@@ -87,6 +89,11 @@ async fn inspect(
             .batch_bytes
             .min((BLOCKS_AT_A_TIME * sizes.block_bytes) as u64);
         let _memory = store.reserve_upload_memory(sizes, buffered / 2).await;
+        if let Some(comparison) = &mut comparison {
+            // An earlier leader may have compacted its log before the topic was tiered, under another policy. Nothing records that.
+            comparison.may_be_compacted =
+                is_compactable || ObjectName::parse(&segment.key).is_none_or(|name| name.epoch < step.epoch);
+        }
         let checked = match &mut comparison {
             None => check_segment(bucket, segment, offsets).await,
             Some(comparison) => match comparison.compare_segment(bucket, segment, offsets).await {

@@ -5,17 +5,19 @@ use std::time::Duration;
 use metadata::{ConfigResource, records};
 use protocol::Offset;
 use protocol::grpc::v1::metadata_record::Record;
-use protocol::grpc::v1::{RemoveTopicRecord, RestoreTieredTopic, TierClaimMode, TierStateRecord};
+use protocol::grpc::v1::{
+    RemoveTopicRecord, RestoreTieredTopic, TierBrokerDisk, TierClaimMode, TierStateRecord,
+};
 use tokio::time::{Instant, sleep};
 
 use super::simulate;
 use super::site::{Disks, INTERVAL, Site, SiteLog, check_store};
-use super::world::World;
+use super::world::{LEADER, World};
 use crate::archiver::PartitionArchiver;
 use crate::backup::{Backups, cluster_directory, compaction_limit};
 use crate::context::{ObjectSizes, TaskError};
 use crate::housekeeping::{Purger, StoreCheck};
-use crate::ownership::{Relation, check_partition};
+use crate::ownership::{FIRST_LISTING_WAIT, Relation, await_first_listing, check_partition};
 use crate::plan::Urgency;
 
 /// Long enough for the wait of a moved cluster, its first renewals, and any upload or purge.
@@ -98,6 +100,102 @@ fn only_the_strict_guard_stops_the_deletions_of_a_moved_cluster() {
             assert_eq!(found, (is_purged, is_purged), "{is_upgraded} {setting:?}");
         });
     }
+}
+
+fn report_inode(disks: &mut Disks, inode: u32) {
+    let mut state = TierStateRecord::clone(&disks.image.tiering.state);
+    state.disks = vec![TierBrokerDisk {
+        broker_id: LEADER.get(),
+        broker_epoch: 1,
+        directory: 1,
+        inode,
+        mount: rand::random(),
+    }];
+    disks.commit(&[records::record(Record::TierState(state))]);
+}
+
+#[test]
+fn copied_disks_at_new_addresses_delete_nothing_until_a_claim() {
+    for (address, inode, is_copy) in [
+        ("second:1", 2, true),
+        ("second:1", 1, false),
+        ("first:1", 2, false),
+    ] {
+        simulate(async {
+            let (world, mut disks) = stopped_cluster().await;
+            report_inode(&mut disks, 1);
+            let mut disks = run(&world, disks).await;
+            disks.move_to(address);
+            report_inode(&mut disks, inode);
+            delete_topic(&mut disks);
+            // In its second run, the cluster has the addresses and disks of its last renewal.
+            let disks = run(&world, run(&world, disks).await).await;
+            assert_eq!(
+                count(&world, ".segment"),
+                usize::from(is_copy),
+                "{address} {inode}"
+            );
+            let site = idle(&world, disks).await;
+            Backups(&site.tier)
+                .claim(TierClaimMode::KeepUploads, &[])
+                .await
+                .unwrap();
+            run(&world, site.snapshot()).await;
+            assert_eq!(count(&world, ".segment"), 0);
+        });
+    }
+}
+
+/// Starts a broker as far as its first listing. Returns its disks, whether partition 0 rejects writes then, and whether it
+/// has waited until the deadline.
+async fn first_listing(world: &World, disks: Disks) -> (Disks, bool, bool) {
+    let (tp, began) = (disks.tp(0), Instant::now());
+    let site = Site::idle(world, disks, ObjectSizes::default());
+    let conflicts = &site.tier.configured_store().unwrap().reader.conflicts;
+    conflicts.set_starting(true);
+    assert!(conflicts.rejects_writes(tp));
+    await_first_listing(&site.tier).await;
+    assert!(began.elapsed() < FIRST_LISTING_WAIT + Duration::from_secs(1));
+    (
+        site.snapshot(),
+        conflicts.rejects_writes(tp),
+        began.elapsed() >= FIRST_LISTING_WAIT,
+    )
+}
+
+#[test]
+fn a_start_waits_for_the_first_listing_and_remembers_a_rival_without_the_store() {
+    simulate(async {
+        let (world, snapshot) = stopped_cluster().await;
+        let original = run(&world, snapshot.clone()).await;
+        assert!(matches!(
+            first_listing(&world, original.clone()).await,
+            (_, false, false)
+        ));
+        let (snapshot, is_rejecting, is_late) = first_listing(&world, snapshot).await;
+        assert!(is_rejecting && !is_late);
+
+        let unmounted = World::new(0);
+        unmounted.lock().has_faults = false;
+        assert!(matches!(
+            first_listing(&unmounted, original).await,
+            (_, false, true)
+        ));
+        assert!(matches!(
+            first_listing(&unmounted, snapshot.clone()).await,
+            (_, true, true)
+        ));
+
+        let site = idle(&world, snapshot).await;
+        Backups(&site.tier)
+            .claim(TierClaimMode::KeepUploads, &[])
+            .await
+            .unwrap();
+        assert!(matches!(
+            first_listing(&unmounted, site.snapshot()).await,
+            (_, false, true)
+        ));
+    });
 }
 
 #[test]

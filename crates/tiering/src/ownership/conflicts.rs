@@ -2,6 +2,7 @@
 //!
 //! Such a partition accepts no writes, because they would get offsets that already have records. While the cluster is superseded,
 //! that holds for every tiered partition until its leader has looked. The results also tell a claim which local records to set aside.
+//! A broker that has just started does not know yet whether the cluster is superseded, so it accepts no such writes either.
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -13,7 +14,7 @@ use tokio::time::Instant;
 
 use super::entries::{OwnerEntry, SILENT_INTERVALS};
 use crate::backup::find_manifest;
-use crate::comparison::LogComparison;
+use crate::comparison::{LogComparison, may_be_compacted};
 use crate::context::{TaskError, TierContext};
 use crate::format::{Manifest, partition_directory};
 use crate::leader_log::LeaderLog;
@@ -55,6 +56,10 @@ struct Checks {
 pub(crate) struct Conflicts {
     /// Whether there is a rival. It spares appends the lock.
     has_rival: AtomicBool,
+    /// Whether the metadata says that there is one. Without the store, no partition can be compared with its uploads.
+    is_rival_recorded: AtomicBool,
+    /// Whether the broker still waits for its first listing of the owners.
+    is_starting: AtomicBool,
     checks: Mutex<Checks>,
 }
 
@@ -68,8 +73,16 @@ impl Conflicts {
         self.has_rival.store(rival.is_some(), Ordering::Relaxed);
     }
 
+    pub(super) fn set_rival_recorded(&self, is_recorded: bool) {
+        self.is_rival_recorded.store(is_recorded, Ordering::Relaxed);
+    }
+
+    pub(crate) fn set_starting(&self, is_starting: bool) {
+        self.is_starting.store(is_starting, Ordering::Release);
+    }
+
     pub(crate) fn is_superseded(&self) -> bool {
-        self.has_rival.load(Ordering::Relaxed)
+        self.has_rival.load(Ordering::Relaxed) || self.is_rival_recorded.load(Ordering::Relaxed)
     }
 
     pub(crate) fn relation(&self, tp: TopicPartition) -> Relation {
@@ -82,7 +95,8 @@ impl Conflicts {
     }
 
     pub(crate) fn rejects_writes(&self, tp: TopicPartition) -> bool {
-        matches!(self.relation(tp), Relation::Unknown | Relation::Behind { .. })
+        self.is_starting.load(Ordering::Acquire)
+            || matches!(self.relation(tp), Relation::Unknown | Relation::Behind { .. })
     }
 }
 
@@ -161,8 +175,9 @@ pub(crate) async fn check_partition(
         first_unknown(&pointer, &found.manifest).max(position.start),
         Offset(found.summary.end_offset),
     );
-    let comparison =
+    let mut comparison =
         LogComparison::new(from, |from| log.read_intact(from)).with_foreign_uploads(pointer.end());
+    comparison.may_be_compacted = may_be_compacted(tier, tp, &found.manifest.0);
     let diverging = comparison.first_unstored(store, &found.manifest).await?;
     let diverging = diverging.unwrap_or(position.end);
     if diverging >= stored_end.max(pointer.end()) {
@@ -172,7 +187,7 @@ pub(crate) async fn check_partition(
     if !was_behind {
         tracing::error!(
             partition = %tp, log_end = %position.end, %stored_end,
-            "another copy of this cluster has uploaded newer records, so the partition accepts no writes until `ottla tier claim`"
+            "another copy of this cluster has uploaded newer records, so the partition accepts no writes; `ottla doctor` shows the remedy"
         );
     }
     note(Relation::Behind {

@@ -5,7 +5,7 @@ use std::time::UNIX_EPOCH;
 
 use metadata::{BrokerRegistration, ClusterImage};
 use protocol::BrokerId;
-use protocol::grpc::v1::TierBrokerDisk;
+use protocol::grpc::v1::{TierBrokerDisk, TierOwner};
 use storage::LogManager;
 
 /// How a broker relates to the last renewal.
@@ -66,17 +66,25 @@ fn compare(before: TierBrokerDisk, now: TierBrokerDisk) -> Continuity {
     }
 }
 
+fn has_new_addresses(owner: &TierOwner, broker: &BrokerRegistration) -> bool {
+    !addresses(broker)
+        .iter()
+        .any(|address| owner.addresses.contains(address))
+}
+
 /// It is `None` until a restarted broker has reported its disk.
 fn of_broker(image: &ClusterImage, broker: &BrokerRegistration) -> Option<Continuity> {
     let Some(owner) = &image.tiering.state.owner else {
         return Some(Continuity::Same);
     };
-    if !addresses(broker)
-        .iter()
-        .any(|address| owner.addresses.contains(address))
-    {
+    if has_new_addresses(owner, broker) {
         return Some(Continuity::Moved);
     }
+    of_disk(image, owner, broker)
+}
+
+/// Like [`of_broker`], without regard to the addresses.
+fn of_disk(image: &ClusterImage, owner: &TierOwner, broker: &BrokerRegistration) -> Option<Continuity> {
     let disks = [&owner.disks, &image.tiering.state.disks]
         .map(|disks| disks.iter().find(|disk| disk.broker_id == broker.id.get()));
     match disks {
@@ -94,6 +102,17 @@ pub(super) fn continuity(image: &ClusterImage) -> Continuity {
 /// Whether the whole cluster has been moved or cloned.
 pub(super) fn has_moved(image: &ClusterImage) -> bool {
     continuity(image) == Continuity::Moved
+}
+
+/// Whether the cluster has moved, and a broker runs on copied files at new addresses. No reboot or rolling update does that.
+pub(super) fn is_copy(image: &ClusterImage) -> bool {
+    let Some(owner) = &image.tiering.state.owner else {
+        return false;
+    };
+    has_moved(image)
+        && image.live_brokers().any(|broker| {
+            has_new_addresses(owner, broker) && of_disk(image, owner, broker) == Some(Continuity::Moved)
+        })
 }
 
 /// The broker that renews the ownership, writes the backup and purges deleted topics. Unchanged brokers come first, so that a

@@ -20,10 +20,11 @@ use metadata::configs::BrokerTierSettings;
 use parking_lot::Mutex;
 use protocol::features::TIER_OWNERSHIP;
 use protocol::grpc::v1::TierOwner;
-use tokio::time::Instant;
+use protocol::grpc::v1::tier_state_change::Kind;
+use tokio::time::{Instant, sleep, timeout};
 
 pub(crate) use self::conflicts::{Conflicts, Relation, check_partition};
-use self::continuity::has_moved;
+use self::continuity::{has_moved, is_copy};
 pub(crate) use self::continuity::{housekeeper, identify_disk};
 use self::entries::{Holder, OwnerListing, SILENT_INTERVALS, Standing, UNKNOWN_RESTORE, owner_directory};
 pub(crate) use self::renewal::Renewal;
@@ -37,6 +38,14 @@ use crate::store::{Bucket, StoreError};
 const RENEWALS_BEFORE_DELETING: u32 = 3;
 /// The number of renewal intervals for which a check allows deletions. A new owner waits longer than that.
 const LEASE_INTERVALS: u32 = 2;
+/// How long tiered partitions reject writes after a broker's start if the store does not respond.
+pub(crate) const FIRST_LISTING_WAIT: Duration = Duration::from_secs(5);
+/// The pause between two attempts at the first listing.
+const FIRST_LISTING_RETRY: Duration = Duration::from_millis(250);
+
+/// A superseded cluster cannot tell whether it is the original, so the operator chooses.
+const CLAIM_CHOICE: &str = "run `ottla tier claim --discard-uploads` to keep this cluster's records and delete the other's \
+                            uploads, or `ottla tier claim` to keep the other's uploads in place of this cluster's records";
 
 #[derive(Debug, Default)]
 struct Observed {
@@ -175,22 +184,25 @@ impl OwnershipState {
                 Holder::Cluster { .. } if owner_of(image).recovery != image.last_recovery_start() => format!(
                     "the store's owner is this cluster as it was before its quorum recovery, so uploads and deletions have \
                      stopped. They resume once that owner has missed {SILENT_INTERVALS} renewals; if it has run since the \
-                     recovery, stop it and run `ottla tier claim`"
+                     recovery, stop it and {CLAIM_CHOICE}"
                 ),
-                Holder::Cluster { .. } => "another copy of this cluster owns the store, because one of the two was started \
-                     from a clone or an old snapshot of the disks, so uploads and deletions have stopped. Give a clone its \
-                     own copy of the store, or stop the other cluster and run `ottla tier claim`"
-                    .to_owned(),
+                Holder::Cluster { .. } => format!(
+                    "another copy of this cluster owns the store, because one of the two was started from a clone or an old \
+                     snapshot of the disks, so uploads and deletions have stopped. Give a clone its own copy of the store, \
+                     or stop the other cluster and {CLAIM_CHOICE}"
+                ),
             })),
-            _ if has_moved(image) && Safeguard::Ownership.is_on() => Err(if settings().is_ownership_strict {
-                TaskError::NoStore(
+            _ if has_moved(image) && Safeguard::Ownership.is_on() => {
+                Err(if is_copy(image) || settings().is_ownership_strict {
+                    TaskError::NoStore(
                     "all brokers have new addresses or copied disks, so this cluster may be a clone, and waits for its \
                      original to appear in the store. If it was only moved, run `ottla tier claim`"
                         .to_owned(),
                 )
-            } else {
-                TaskError::AwaitsOriginal
-            }),
+                } else {
+                    TaskError::AwaitsOriginal
+                })
+            }
             _ => Ok(()),
         }
     }
@@ -202,6 +214,11 @@ impl OwnershipState {
                 "a clone of this cluster uses the same store and may need the objects, so it is unclear which one is their \
                  owner. Stop the clone or give it its own copy of the store; deletions resume after the delete delay, or \
                  after `ottla tier claim`",
+            )
+        } else if owner_of(image).is_copy {
+            Some(
+                "the brokers have started from copied disks at new addresses, so this cluster may be a clone whose original \
+                 needs the objects. Give a clone its own copy of the store; if it has one or is no clone, run `ottla tier claim`",
             )
         } else {
             owner_of(image).is_unconfirmed.then_some(
@@ -255,23 +272,79 @@ async fn observe(tier: &TierContext) -> Result<(OwnerListing, Standing, TierOwne
         store.ownership.0.lock().checked = None;
         (standing, owner) = judge(&*tier.current_image().await?);
     }
+    note_standing(store, &standing, &owner, began);
+    if matches!(standing, Standing::Superseded(_)) && !is_rival_recorded(&tier.controller.image()) {
+        // The next listing repeats it. A controller of an earlier release rejects it.
+        if let Err(error) = tier
+            .alter_state(Kind::SupersededGeneration(owner.generation))
+            .await
+        {
+            tracing::debug!(%error, "cannot record that another cluster owns the store");
+        }
+    }
+    follow_metadata(store, &tier.controller.image());
+    Ok((listing, standing, owner))
+}
+
+/// Keeps the result of the listing that was requested at `began`, unless a later one has ended first.
+fn note_standing(store: &RemoteStore, standing: &Standing, owner: &TierOwner, began: Instant) {
     let mut observed = store.ownership.0.lock();
     if observed.checked <= Some(began) {
         observed.owner_since = match standing {
             Standing::Superseded(_) => None,
             _ => observed.owner_since.or(Some((owner.generation, began))),
         };
-        store.reader.conflicts.set_rival(match &standing {
+        store.reader.conflicts.set_rival(match standing {
             Standing::Superseded(rival) => Some(rival),
             _ => None,
         });
         (observed.standing, observed.checked) = (standing.clone(), Some(began));
     }
-    Ok((listing, standing, owner))
 }
 
-/// Ends the superseded state as soon as the metadata shows a claim, so that producers do not wait for the next listing.
-pub(crate) fn follow_claim(store: &RemoteStore, image: &ClusterImage) {
+/// Whether a broker has found the cluster superseded since its last renewal or claim.
+fn is_rival_recorded(image: &ClusterImage) -> bool {
+    let state = &image.tiering.state;
+    state.superseded_generation == Some(state.owner.as_ref().map_or(0, |owner| owner.generation))
+}
+
+/// Lets tiered partitions accept writes once the owners have been listed, or after [`FIRST_LISTING_WAIT`]. The metadata must
+/// have this broker's registration. It does not wait for the check of the store, which takes several requests.
+pub(crate) async fn await_first_listing(tier: &TierContext) {
+    let (Some(store), image) = (&tier.store, tier.controller.image()) else {
+        return;
+    };
+    let (cluster, owner) = (cluster_directory(&image), owner_of(&image));
+    let is_needed = image.metadata_version() >= TIER_OWNERSHIP && !image.tiering.topics.is_empty();
+    let attempt = || async {
+        let listing = list_owners(&*store.bucket, &cluster).await.ok()?;
+        match listing.newest() {
+            Some(newest) if newest.is_foreign(&owner) => observe(tier).await.ok().map(drop),
+            Some(_) => Some(()),
+            // A folder that is not mounted yet is empty too. The first generation may not have been written.
+            None => (owner.generation <= 1).then_some(()),
+        }
+    };
+    let listed = async {
+        while attempt().await.is_none() {
+            sleep(FIRST_LISTING_RETRY).await;
+        }
+    };
+    if is_needed && timeout(FIRST_LISTING_WAIT, listed).await.is_err() {
+        tracing::warn!(
+            "the object store has not shown its owner in time; continuing with what the metadata knows"
+        );
+    }
+    follow_metadata(store, &tier.controller.image());
+    store.reader.conflicts.set_starting(false);
+}
+
+/// Follows a supersession or a claim in the metadata, so that neither waits for this broker's next listing.
+pub(crate) fn follow_metadata(store: &RemoteStore, image: &ClusterImage) {
+    store
+        .reader
+        .conflicts
+        .set_rival_recorded(is_rival_recorded(image));
     let mut observed = store.ownership.0.lock();
     if matches!(&observed.standing, Standing::Superseded(rival) if !rival.is_foreign(&owner_of(image))) {
         (observed.standing, observed.checked) = (Standing::Owner, None);

@@ -7,7 +7,7 @@ use protocol::grpc::v1::{TierOwner, TierOwnerChange};
 use tokio::time::Instant;
 
 use super::catch_up::catch_up_after_recovery;
-use super::continuity::{Continuity, addresses, continuity, has_moved};
+use super::continuity::{Continuity, addresses, continuity, has_moved, is_copy};
 use super::entries::{Holder, OwnerListing, SILENT_INTERVALS, Standing, dispute_key, entry_key};
 use super::{dispute_lifetime, observe};
 use crate::backup::cluster_directory;
@@ -48,8 +48,10 @@ impl Renewal {
             .get_or_insert_with(|| (stored, Instant::now()))
             .1
             .elapsed();
-        let is_unconfirmed =
-            settings.is_ownership_strict && (owner.is_unconfirmed || continuity(&image) != Continuity::Same);
+        let is_unconfirmed = owner.is_copy
+            || is_copy(&image)
+            || settings.is_ownership_strict
+                && (owner.is_unconfirmed || continuity(&image) != Continuity::Same);
         if let Standing::Superseded(newest) = standing {
             let Holder::Cluster { interval_ms, .. } = newest.holder else {
                 return Ok(());
@@ -129,6 +131,7 @@ async fn advance(
             .flat_map(|broker| addresses(broker))
             .collect(),
         is_unconfirmed,
+        is_copy: is_unconfirmed && (previous.is_copy || is_copy(&image)),
         disks: image.tiering.state.disks.clone(),
         offsets_epochs: image
             .topic(CONSUMER_OFFSETS)

@@ -23,10 +23,10 @@ use self::lag::UploadLag;
 pub use self::status::add_usage;
 use crate::TieredStorage;
 use crate::archiver::PartitionArchiver;
-use crate::comparison::LogComparison;
+use crate::comparison::{LogComparison, may_be_compacted};
 use crate::context::{TaskError, TaskFailure};
 use crate::leader_log::{ReplicaLog, read_intact, run_blocking};
-use crate::ownership::{Relation, check_partition, follow_claim};
+use crate::ownership::{Relation, check_partition, follow_metadata};
 use crate::plan::Urgency;
 
 /// The longest interval between two ticks.
@@ -146,7 +146,7 @@ impl Scheduler {
         let (storage, now) = (Arc::clone(&self.storage), Instant::now());
         self.tick += 1;
         if let Some(store) = &storage.context.store {
-            follow_claim(store, image);
+            follow_metadata(store, image);
             store.upload_rate.set_rate(settings.upload_bytes_per_second);
             store.reader.rate.set_rate(settings.download_bytes_per_second);
             let cleaner = CleanerSettings::resolve(image, &storage.context.node);
@@ -463,7 +463,8 @@ async fn compare_before_restart(
         Err(error) if error.concerns_object() => return Ok(Some(unconfirmed)),
         read => read?,
     };
-    let comparison = LogComparison::new(from, |from| read_intact(Arc::clone(&log), from));
+    let mut comparison = LogComparison::new(from, |from| read_intact(Arc::clone(&log), from));
+    comparison.may_be_compacted = may_be_compacted(&storage.context, partition.tp(), &manifest.0);
     let below = comparison.first_unstored(store, &manifest).await?.unwrap_or(end);
     let uploaded = manifest
         .0

@@ -90,7 +90,10 @@ pub(super) fn problems(tiering: &DescribeTieringResponse) -> Vec<HealthProblem> 
                 "These partitions accept no writes, because another copy of this cluster may have uploaded newer records: {}.",
                 list(&behind)
             ),
-            "If this cluster is the one to keep, stop the other one and run `ottla tier claim`.".to_owned(),
+            "If this cluster is the one to keep, stop the other one. If that was a clone, run `ottla tier claim --discard-uploads`, \
+             which keeps this cluster's records and deletes the other's uploads. If this cluster was started from an old \
+             snapshot, run `ottla tier claim`, which keeps the other's uploads in place of this cluster's records."
+                .to_owned(),
         ));
     }
     for topic in &tiering.topics {
@@ -143,9 +146,20 @@ pub(super) fn problems(tiering: &DescribeTieringResponse) -> Vec<HealthProblem> 
 
 #[cfg(test)]
 mod tests {
-    use protocol::grpc::v1::{TierUsage, TieredTopicStatus, TieringBroker};
+    use protocol::grpc::v1::{TierConflict, TierUsage, TieredTopicStatus, TieringBroker};
 
     use super::*;
+
+    #[test]
+    fn the_advice_for_a_conflict_says_whose_records_each_claim_keeps() {
+        let tiering = DescribeTieringResponse {
+            conflicts: vec![TierConflict::default()],
+            ..DescribeTieringResponse::default()
+        };
+        let advice = &problems(&tiering)[0].advice;
+        assert!(advice.contains("`ottla tier claim --discard-uploads`, which keeps this cluster's records"));
+        assert!(advice.contains("`ottla tier claim`, which keeps the other's uploads"));
+    }
 
     #[test]
     fn an_outage_is_reported_once_and_a_brief_failure_not_at_all() {
