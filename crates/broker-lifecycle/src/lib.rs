@@ -125,6 +125,10 @@ impl Broker {
             error!(reason = %why, "stopping this broker");
         } else {
             info!("starting controlled shutdown: moving partition leaderships to other brokers");
+            let logs = Arc::clone(&self.context.logs);
+            // A slow disk must not keep the leaderships here.
+            let noting = tokio::task::spawn_blocking(move || logs.begin_shutdown());
+            let _ = tokio::time::timeout(std::time::Duration::from_secs(1), noting).await;
             if !self
                 .session
                 .leave(self.context.config.controlled_shutdown_timeout)

@@ -267,7 +267,7 @@ impl CoreBrokerComponents {
             max_replicas: descriptors::raise_limit()
                 .map(|limit| u32::try_from(descriptors::room_for_replicas(limit)).unwrap_or(u32::MAX)),
             may_have_lost_data: !report.clean && !report.same_boot,
-            is_unclean_start: report.previous_broker_epoch.is_none(),
+            is_unclean_start: report.previous_broker_epoch.is_none() && !report.has_begun_shutdown,
             has_copied_log_dir: report.has_unclean_copy,
             static_flush_messages: config
                 .node_defaults

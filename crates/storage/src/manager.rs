@@ -343,6 +343,16 @@ impl LogManager {
         Ok(())
     }
 
+    /// Records in the online directories that a controlled shutdown begins, so that a crash during it is not taken for a
+    /// restored copy. Blocking.
+    pub fn begin_shutdown(&self) {
+        std::thread::scope(|scope| {
+            for home in self.directories.iter().filter(|home| !home.is_offline()) {
+                scope.spawn(|| home.note_shutdown());
+            }
+        });
+    }
+
     /// Ends the background work, closes every log, and marks the directories whose logs all closed as
     /// cleanly shut down under `broker_epoch`. Calling it again does nothing.
     pub fn close(&self, broker_epoch: Option<BrokerEpoch>) {

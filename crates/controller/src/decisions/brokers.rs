@@ -89,7 +89,7 @@ pub fn register(
     let damaged = topic_partitions(&request.damaged).map_err(RegisterError::Malformed)?;
     let flush_defaults = NodeDefaults::of_broker(id, static_flush(request));
     let directories = BrokerReportedLogDirs::of(request, &registration, known.map(|known| &**known));
-    // A snapshot of a running broker looks like a crash, which is unlikely after a controlled shutdown.
+    // A broker records a shutdown in its log directories before it requests one, so these are an earlier snapshot.
     let may_be_restored = request.has_copied_log_dir
         || request.is_unclean_start && known.is_some_and(|known| known.in_controlled_shutdown);
     let mut filling = DirectoryReplicaCounts::of(view, &registration);

@@ -1,7 +1,8 @@
 //! Three small checksummed files, specific to Ottla, that record how a log directory was last used.
 //!
 //! - `clean-shutdown` is written last by a process that closed every log, and removed first by the next. It contains
-//!   that run's broker epoch (KIP-966).
+//!   that run's broker epoch (KIP-966). Its temporary file exists from the start of a shutdown until the next
+//!   registration, so a directory without either is not the one that a broker has shut down.
 //! - `last-broker-epoch` is written at registration and kept. A directory with an older epoch than the controller's is
 //!   an old copy. The file also contains its own creation time, which a copy of it does not have.
 //! - `last-boot` contains the kernel's boot id, and is written once the controller knows of any earlier data loss.
@@ -13,7 +14,7 @@ use protocol::BrokerEpoch;
 
 use crate::format::properties;
 use crate::format::properties::store_checked;
-use crate::fs::durable_file::{read_if_present, remove_durably, temp_path};
+use crate::fs::durable_file::{read_if_present, remove_durably, sync_dir, temp_path};
 
 pub(crate) const MARKER: &str = "clean-shutdown";
 pub(super) const LAST_BOOT: &str = "last-boot";
@@ -46,6 +47,22 @@ pub fn same_boot(a: &str, b: &str) -> bool {
 pub fn write_marker(dir: &Path, marker: &CleanShutdown) -> io::Result<()> {
     let epoch = marker.broker_epoch.map_or(-1, BrokerEpoch::get);
     store_checked(&dir.join(MARKER), &[("broker.epoch", epoch.to_string())])
+}
+
+/// Records that the last registered process has begun to shut down.
+pub fn note_shutdown(dir: &Path) -> io::Result<()> {
+    fs::File::create(temp_path(&dir.join(MARKER)))?;
+    sync_dir(dir)
+}
+
+/// Whether [`note_shutdown`] applies to the last registration.
+pub fn has_begun_shutdown(dir: &Path) -> bool {
+    temp_path(&dir.join(MARKER)).exists()
+}
+
+/// Undoes [`note_shutdown`] at a new registration.
+pub fn forget_shutdown(dir: &Path) -> io::Result<()> {
+    remove_durably(&temp_path(&dir.join(MARKER)))
 }
 
 /// Reads the clean-shutdown marker of `dir` and removes it durably, before anything is written to the directory. A

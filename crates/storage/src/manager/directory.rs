@@ -24,7 +24,7 @@ use crate::format::checkpoint::{
     TopicIdsByPartition, encode_by_partition, parse_offset, parse_topic_id, read_checked,
 };
 use crate::format::clean_shutdown::{
-    CleanShutdown, forget_last_boot, is_copy, keeps_checked_copies, read_last_boot, read_last_epoch,
+    self, CleanShutdown, forget_last_boot, is_copy, keeps_checked_copies, read_last_boot, read_last_epoch,
     same_boot, take_marker, write_last_boot, write_last_epoch,
 };
 use crate::format::meta_properties::MetaProperties;
@@ -177,6 +177,8 @@ pub(super) struct DirectoryStartupState {
     pub(super) new: bool,
     /// The clean-shutdown marker, if the last process wrote one.
     pub(super) clean: Option<CleanShutdown>,
+    /// Whether the last registered process had at least begun to shut down.
+    pub(super) has_begun_shutdown: bool,
     /// Whether the machine has not rebooted since the directory was last used.
     pub(super) same_boot: bool,
     /// The broker epoch under which it was last in use, where that is known.
@@ -298,8 +300,13 @@ impl DataDirectory {
         if let Some(epoch) = epoch {
             self.note_epoch(epoch)?;
         }
+        if clean.as_ref().is_some_and(|clean| clean.broker_epoch.is_some()) {
+            // The marker is gone, and this process may crash before it registers.
+            self.note_shutdown();
+        }
         let found = DirectoryStartupState {
             new: self.new,
+            has_begun_shutdown: clean_shutdown::has_begun_shutdown(path),
             is_unclean_copy: clean.as_ref().is_none_or(|clean| clean.broker_epoch.is_none())
                 && is_copy(path).map_err(io)?,
             is_after_older_version,
@@ -311,6 +318,13 @@ impl DataDirectory {
             self.note_boot(boot_id)?;
         }
         Ok(found)
+    }
+
+    /// Records that a shutdown has begun. Without that, a crash before the next registration looks like a restored copy.
+    pub(super) fn note_shutdown(&self) {
+        if let Err(error) = clean_shutdown::note_shutdown(&self.path) {
+            tracing::warn!(dir = %self.path.display(), %error, "cannot record the shutdown in the log directory");
+        }
     }
 
     /// Records the kernel's boot id in the directory. Call it only once all data loss has been reported to the
@@ -339,7 +353,9 @@ impl DataDirectory {
         if *noted == Some(epoch) {
             return Ok(());
         }
-        match write_last_epoch(&self.path, epoch).map_err(StorageError::io("write", &self.path)) {
+        let written =
+            clean_shutdown::forget_shutdown(&self.path).and_then(|()| write_last_epoch(&self.path, epoch));
+        match written.map_err(StorageError::io("write", &self.path)) {
             Err(error) if error.is_exhaustion() => {
                 tracing::warn!(%error, %epoch, "cannot write the broker epoch to the log directory; will retry");
                 Ok(())

@@ -57,6 +57,8 @@ pub struct StartupReport {
     pub clean: bool,
     /// The broker epoch of the last clean shutdown, if all directories were closed in the same epoch.
     pub previous_broker_epoch: Option<BrokerEpoch>,
+    /// Whether every directory shows that the last registered process had begun to shut down, even if it did not finish.
+    pub has_begun_shutdown: bool,
     /// The broker epoch in which each directory was last used, if known, in the order of [`LogManager::directories`].
     /// An epoch older than the broker's registration means that the directory is an outdated copy, such as a restored
     /// backup.
@@ -598,6 +600,7 @@ impl StartupReport {
             clean: used.iter().all(|found| found.clean.is_some()),
             previous_broker_epoch: first_epoch
                 .filter(|_| used.iter().all(|found| epoch(found) == first_epoch)),
+            has_begun_shutdown: used.iter().all(|found| found.has_begun_shutdown),
             log_dir_epochs: found.iter().map(|found| found.epoch).collect(),
             same_boot: used.iter().all(|found| found.same_boot),
             has_unclean_copy: used.iter().any(|found| found.is_unclean_copy),

@@ -146,7 +146,7 @@ pub struct BrokerRegistrationInfo {
     pub max_replicas: Option<u32>,
     /// Whether records that the previous process acknowledged may have been lost.
     pub may_have_lost_data: bool,
-    /// Whether a log directory lacks the clean-shutdown marker of the last registration.
+    /// Whether a log directory does not show that the last registered process had begun to shut down.
     pub is_unclean_start: bool,
     /// Whether such a directory is a copy of the one that was registered.
     pub has_copied_log_dir: bool,

@@ -3,6 +3,25 @@
 use super::*;
 
 #[test]
+fn a_shutdown_counts_from_its_start_until_the_next_registration() {
+    let dir = tempfile::tempdir().expect("temp dir");
+    let after_crash = |step: &dyn Fn(&LogManager)| {
+        step(&open(dir.path()).0);
+        open(dir.path()).1.has_begun_shutdown
+    };
+    let register = |manager: &LogManager, epoch| {
+        manager.directories[0]
+            .note_epoch(BrokerEpoch(epoch))
+            .expect("written");
+    };
+    assert!(!after_crash(&|manager| register(manager, 7)));
+    assert!(after_crash(&LogManager::begin_shutdown));
+    assert!(!after_crash(&|manager| register(manager, 8)));
+    assert!(after_crash(&|manager| manager.close(Some(BrokerEpoch(8)))));
+    assert!(after_crash(&|_| ()), "a process crashed before it registered");
+}
+
+#[test]
 fn a_clean_restart_finds_all_logs_and_the_broker_epoch() {
     let dir = tempfile::tempdir().expect("temp dir");
     let (manager, first) = open(dir.path());
