@@ -76,10 +76,13 @@ impl Partition {
                 end: high_watermark,
             });
         }
-        if target > log.log_start_offset()
-            && let Err(error) = log.advance_log_start(target)
-        {
-            return Err(self.map_read_error(target, &error));
+        if target > log.log_start_offset() || !log.is_log_start_stored() {
+            log.advance_log_start(target)
+                .map_err(|error| self.map_read_error(target, &error))?;
+        }
+        if !log.is_log_start_stored() {
+            // The disk is full. The deleted segments may free enough space for a retry.
+            return Err(PartitionReadError::Storage);
         }
         Ok(log.log_start_offset())
     }

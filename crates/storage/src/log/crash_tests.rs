@@ -455,6 +455,27 @@ fn a_roll_that_finds_no_space_or_descriptor_rejects_the_append() {
 }
 
 #[test]
+fn a_log_start_offset_that_a_full_disk_rejects_is_reported_until_it_is_stored() {
+    let log = TestLog::new(small());
+    lead(&log, batch(5, 50), 0);
+    log.flush().expect("flush");
+    let full = |operation: &'static str, path: &std::path::Path| {
+        if operation != "open" && path.to_string_lossy().contains("log-checkpoint") {
+            Err(Errno::NOSPC.into())
+        } else {
+            Ok(())
+        }
+    };
+    faults::with(full, || log.advance_log_start(Offset(3))).expect("deleted");
+    assert_eq!(
+        (log.log_start_offset(), log.is_log_start_stored()),
+        (Offset(3), false)
+    );
+    log.advance_log_start(Offset(3)).expect("repeated");
+    assert!(log.is_log_start_stored());
+}
+
+#[test]
 fn a_flush_without_descriptors_is_retried() {
     let log = TestLog::new(small());
     for _ in 0..30 {

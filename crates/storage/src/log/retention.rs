@@ -75,6 +75,11 @@ impl Log {
         self.discard(&structure, gone)
     }
 
+    /// Whether the log start offset would survive a crash. On a full disk, a deletion goes ahead without that.
+    pub fn is_log_start_stored(&self) -> bool {
+        !self.own_checkpoint.lacks_start(self.log_start_offset())
+    }
+
     /// Deletes the oldest segments that exceed `retention.ms` or `retention.bytes`, and returns how many. A segment
     /// that extends beyond `upper` (the high watermark) is kept. Does nothing unless `cleanup.policy` contains
     /// `delete`, and skips time-based retention if `now_ms` is unknown. If the log start offset has reached the log end
