@@ -69,7 +69,6 @@ fn overrides(image: &ClusterImage) -> BTreeMap<GroupId, ConsumerGroupOverrides> 
 
 #[cfg(test)]
 mod tests {
-    use metadata::configs::GROUP_CONFIGS;
     use metadata::records;
 
     use super::*;
@@ -92,7 +91,7 @@ mod tests {
         );
         let overrides = follow(&set(
             ConfigResource::Group("g".to_owned()),
-            GROUP_CONFIGS[0].name,
+            "consumer.heartbeat.interval.ms",
             "6000",
         ));
         let own = ConsumerGroupOverrides {

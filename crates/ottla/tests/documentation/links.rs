@@ -124,6 +124,8 @@ fn documented_metrics_exist() {
         let mut named = names(&fs::read_to_string(&page).unwrap());
         // Prometheus derives this series from a histogram.
         named.retain(|name| !served.contains(name.trim_end_matches("_bucket")));
+        // A pytest fixture.
+        named.remove("ottla_cluster");
         assert!(named.is_empty(), "{}: {named:?}", page.display());
     }
 }
