@@ -459,7 +459,7 @@ fn a_log_start_offset_that_a_full_disk_rejects_is_reported_until_it_is_stored() 
     let log = TestLog::new(small());
     lead(&log, batch(5, 50), 0);
     log.flush().expect("flush");
-    let full = |operation: &'static str, path: &std::path::Path| {
+    let full = |operation: &'static str, path: &Path| {
         if operation != "open" && path.to_string_lossy().contains("log-checkpoint") {
             Err(Errno::NOSPC.into())
         } else {
