@@ -175,6 +175,26 @@ class Restore(TieringTest):
         new.kill(*new.nodes)
         self.assertIn("has uploaded more records", drill.fails("tier", "adopt", "--all", "--yes"))
 
+    def test_the_late_upload_of_a_replaced_cluster_does_not_pass_over_its_successor(self):
+        old = self.cluster()
+        old.create("orders", [1], TIERED)
+        old.write("orders", b"uploaded")
+        old.wait_for_backup("orders")
+        source = old.rows("tier", "backups")[0]["backup"]
+        old.ottla("configs", "alter", "--cluster", "--set", "ottla.tier.upload.interval.ms=600000")
+        old.write("orders", b"tail", until=None)
+        old.kill(*old.nodes)
+        successor = self.cluster()
+        successor.ottla("tier", "restore")
+        successor.write("orders", b"newer")
+        successor.wait_for_backup("orders", count=2)
+        successor.kill(*successor.nodes)
+        old.resume()
+        old.ottla("configs", "alter", "--cluster", "--set", "ottla.tier.upload.interval.ms=300")
+        old.wait_for_column("orders", "tiered_end")
+        old.kill(*old.nodes)
+        self.assertIn("has uploaded more records", self.cluster().fails("tier", "restore", "--from", source))
+
     def test_a_dry_run_fails_where_the_restore_would(self):
         old = self.cluster(SECURED)
         old.create("orders", [1], TIERED)

@@ -3,6 +3,7 @@
 import shutil
 import tempfile
 
+from confluent_kafka import Producer
 from fixture import TIMEOUT, flip_bit, wait_for
 from mock_store import MockStore, error
 from tiered import EVICTED, TIERED, TieringTest, send
@@ -76,6 +77,20 @@ class LostObjects(TieringTest):
         link.symlink_to(self.folder / "away")
         link.replace(self.store)
         cluster.wait_for_column("orders", "tiered_end")
+
+    def test_a_producer_without_retries_loses_nothing_to_a_start_during_an_outage(self):
+        cluster = self.cluster()
+        cluster.create("orders", [1], TIERED)
+        cluster.write("orders", b"before")
+        client = cluster.client
+        cluster.kill(*cluster.nodes)
+        self.store.rename(self.folder / "away")
+        self.store.touch()
+        producer = Producer(client | {"acks": 0, "retries": 0, "reconnect.backoff.max.ms": 100})
+        producer.produce("orders", b"buffered")
+        cluster.resume()
+        producer.flush(TIMEOUT)
+        wait_for("the record", lambda: cluster.values("orders") == [b"before", b"buffered"])
 
     def test_damaged_backups_of_an_idle_cluster_are_written_again(self):
         cluster = self.cluster({"ottla.tier.delete.delay.ms": 100})

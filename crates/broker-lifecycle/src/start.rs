@@ -455,6 +455,15 @@ async fn follow_status(
     let mut images = context.images.subscribe();
     loop {
         let ready = status.borrow_and_update().is_ready();
+        if ready
+            && !*open.borrow()
+            && stop
+                .run_until_cancelled(context.tiering.admit_writes())
+                .await
+                .is_none()
+        {
+            return;
+        }
         metrics::gauge!(metric_names::BROKER_READY).set(f64::from(u8::from(ready)));
         let offset = images.borrow_and_update().offset;
         metrics::gauge!(metric_names::METADATA_APPLIED_OFFSET)

@@ -37,9 +37,6 @@ const RECHECK: (Duration, Duration) = (Duration::from_millis(50), Duration::from
 /// How often a broker checks whether it must report its access to the store or renew the ownership.
 const OWNERSHIP_POLL: Duration = Duration::from_millis(200);
 
-/// How often a starting broker looks for its registration. Producers may be waiting.
-const REGISTRATION_POLL: Duration = Duration::from_millis(5);
-
 /// The components that tiered storage uses.
 pub struct TieredStorageDependencies {
     /// This broker's id.
@@ -186,7 +183,6 @@ impl TieredStorage {
         background.spawn(stop.clone().run_until_cancelled_owned(this().keep_ownership()));
         if let Some(store) = &storage.context.store {
             store.reader.conflicts.set_starting(true);
-            background.spawn(stop.clone().run_until_cancelled_owned(this().admit_writes()));
             background.spawn(stop.clone().run_until_cancelled_owned(this().watch_store()));
             background.spawn(stop.clone().run_until_cancelled_owned(this().back_up_metadata()));
             background.spawn(stop.run_until_cancelled_owned(this().purge()));
@@ -310,11 +306,9 @@ impl TieredStorage {
         result.is_ok()
     }
 
-    /// Ends the rejection of writes to tiered partitions with which a broker starts.
-    async fn admit_writes(self: Arc<Self>) {
-        while !self.is_registered(&self.context.controller.image()) {
-            sleep(REGISTRATION_POLL).await;
-        }
+    /// Lets tiered partitions accept writes, as soon as the store has shown its owner or a few seconds have passed. The broker must
+    /// be registered. It should admit clients only afterwards, because not every producer retries.
+    pub async fn admit_writes(&self) {
         await_first_listing(&self.context).await;
     }
 

@@ -15,7 +15,8 @@ use crate::format::{ObjectKind, ObjectName, partition_directory};
 use crate::ownership::cluster_of;
 
 /// The bounds of the time at which a directory last got new records. Compaction and a copy of the bucket rewrite objects, so the
-/// store's time is only an upper bound.
+/// store's time is only an upper bound. The records' timestamp counts for the lower one, because a cluster that returns after a
+/// failure uploads old records.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct LastUpload {
     pub(super) earliest_ms: i64,
@@ -234,7 +235,7 @@ impl Backups<'_> {
             let listed = found.listed.iter().find(|object| object.key == last.key);
             let latest_ms = listed.map_or(last.uploaded_ms, |object| object.modified_ms);
             activity.last_upload = Some(LastUpload {
-                earliest_ms: last.uploaded_ms.min(latest_ms),
+                earliest_ms: last.uploaded_ms.min(latest_ms).min(last.max_timestamp),
                 latest_ms,
             });
         }

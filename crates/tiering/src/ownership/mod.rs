@@ -38,7 +38,7 @@ use crate::store::{Bucket, StoreError};
 const RENEWALS_BEFORE_DELETING: u32 = 3;
 /// The number of renewal intervals for which a check allows deletions. A new owner waits longer than that.
 const LEASE_INTERVALS: u32 = 2;
-/// How long tiered partitions reject writes after a broker's start if the store does not respond.
+/// How long a starting broker waits if the store does not respond.
 pub(crate) const FIRST_LISTING_WAIT: Duration = Duration::from_secs(5);
 /// The pause between two attempts at the first listing.
 const FIRST_LISTING_RETRY: Duration = Duration::from_millis(250);
@@ -254,6 +254,16 @@ async fn observe(tier: &TierContext) -> Result<(OwnerListing, Standing, TierOwne
     let (store, began) = (tier.configured_store()?, Instant::now());
     let cluster = cluster_directory(&tier.controller.image());
     let listing = list_owners(&*store.bucket, &cluster).await?;
+    note_listing(tier, listing, began).await
+}
+
+/// Like [`observe`], for a listing that was requested at `began`.
+async fn note_listing(
+    tier: &TierContext,
+    listing: OwnerListing,
+    began: Instant,
+) -> Result<(OwnerListing, Standing, TierOwner), TaskError> {
+    let store = tier.configured_store()?;
     let judge = |image: &ClusterImage| {
         let owner = owner_of(image);
         let standing = listing.standing(&owner, dispute_lifetime(tier.settings(image)));
@@ -317,9 +327,12 @@ pub(crate) async fn await_first_listing(tier: &TierContext) {
     let (cluster, owner) = (cluster_directory(&image), owner_of(&image));
     let is_needed = image.metadata_version() >= TIER_OWNERSHIP && !image.tiering.topics.is_empty();
     let attempt = || async {
+        let began = Instant::now();
         let listing = list_owners(&*store.bucket, &cluster).await.ok()?;
         match listing.newest() {
-            Some(newest) if newest.is_foreign(&owner) => observe(tier).await.ok().map(drop),
+            Some(newest) if newest.is_foreign(&owner) => {
+                note_listing(tier, listing, began).await.ok().map(drop)
+            }
             Some(_) => Some(()),
             // A folder that is not mounted yet is empty too. The first generation may not have been written.
             None => (owner.generation <= 1).then_some(()),

@@ -46,12 +46,14 @@ impl TrackedPartition {
         now: Instant,
     ) -> TierUsage {
         let lag = self.lag.age(now);
-        let late = match uploads {
-            UploadPolicy::Prompt => lag.saturating_sub(settings.upload_interval),
-            UploadPolicy::Delayed(_) | UploadPolicy::Disabled => Duration::ZERO,
-        };
         let failure = self.failure.as_ref().or(self.cleanup_failure.as_ref());
-        let failure = failure.filter(|failure| failure.error != TaskError::AwaitsOriginal);
+        // That wait follows every change of all addresses, and ends by itself.
+        let is_waiting = failure.is_some_and(|failure| failure.error == TaskError::AwaitsOriginal);
+        let failure = failure.filter(|_| !is_waiting);
+        let late = match uploads {
+            UploadPolicy::Prompt if !is_waiting => lag.saturating_sub(settings.upload_interval),
+            UploadPolicy::Prompt | UploadPolicy::Delayed(_) | UploadPolicy::Disabled => Duration::ZERO,
+        };
         let failing = failure.map_or(Duration::ZERO, |failure| {
             now.saturating_duration_since(failure.since)
         });
