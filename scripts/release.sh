@@ -27,7 +27,8 @@ work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 
 version=$(sed -n 's/^version = "\(.*\)"/\1/p' "$root/Cargo.toml")
-DEPLOY_BINARY=$(realpath "$("$root/deploy/build-image.sh" --binary)")
+DEPLOY_BINARY=$("$root/deploy/build-image.sh" --binary)
+DEPLOY_BINARY=$(realpath "$DEPLOY_BINARY")
 export DEPLOY_BINARY
 # shellcheck disable=SC2154  # deploy/architecture.sh sets it, often to an empty list.
 found=$("${emulator[@]}" "$DEPLOY_BINARY" --version)

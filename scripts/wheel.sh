@@ -3,7 +3,7 @@
 #
 #   scripts/wheel.sh [FOLDER]        default: target/packages
 #
-# DEPLOY_BINARY names a binary to use instead of building the static one. DEPLOY_ARCH=arm64 cross-builds.
+# DEPLOY_BINARY names a static binary to use instead of building one. DEPLOY_ARCH=arm64 cross-builds.
 set -euo pipefail
 root=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)
 if [ $# -gt 1 ] || [[ ${1:-} == -* ]]; then
@@ -24,7 +24,6 @@ binary=$("$root/deploy/build-image.sh" --binary)
 version=$("${emulator[@]}" "$binary" --version | cut -d' ' -f2)
 # A static binary runs with any C library.
 platform=manylinux2014_${machine:?}.musllinux_1_1_$machine
-if is_dynamic "$binary"; then platform=linux_$machine; fi
 
 mkdir -p "$work/source" "$out"
 cp -r "$root"/fixtures/python/ottla "$root/LICENSE" "$work/source"
