@@ -44,16 +44,27 @@ def unused_name():
     return f"test-{os.getpid()}-{time.time_ns()}-{next(_numbers)}"
 
 
+# Brokers learn of a new leader at different times. The Java admin client retries these errors, and librdkafka's does not.
+_LEADER_IS_CHANGING = (
+    KafkaError.UNKNOWN_LEADER_EPOCH,
+    KafkaError.FENCED_LEADER_EPOCH,
+    KafkaError.NOT_LEADER_FOR_PARTITION,
+    KafkaError.LEADER_NOT_AVAILABLE,
+    KafkaError.OFFSET_NOT_AVAILABLE,
+)
+
+
 def ask(request):
     """Makes an administrative request (a function that returns its future) and returns the result. One whose time was
-    up, as in an election of controllers, or whose broker has died, is made again: what became of it nobody knows."""
+    up, as in an election of controllers, or whose broker has died, is made again: what became of it nobody knows.
+    So is one that met a change of leader."""
     deadline = time.monotonic() + PATIENCE
     while True:
         try:
             return request().result(PATIENCE)
         except KafkaException as failure:
             unknown = (KafkaError.REQUEST_TIMED_OUT, KafkaError._TIMED_OUT, KafkaError._TRANSPORT)
-            if failure.args[0].code() not in unknown or time.monotonic() > deadline:
+            if failure.args[0].code() not in unknown + _LEADER_IS_CHANGING or time.monotonic() > deadline:
                 raise
 
 
