@@ -1,4 +1,4 @@
-"""The run behind the headline table: `bench/compare.sh --headline`. docs/benchmarks.md describes the method."""
+"""`bench/compare.sh --headline`: several workloads and their disk load. docs/internals/benchmarking.md describes the method."""
 
 from typing import Any
 

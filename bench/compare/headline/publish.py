@@ -8,7 +8,7 @@ from .measurements import Run
 
 RESULTS_TITLE = """# Ottla and Apache Kafka: the headline run
 
-`bench/compare.sh --headline --publish` writes this page. [docs/benchmarks.md](../../docs/benchmarks.md) defines each figure."""
+`bench/compare.sh --headline --publish` writes this page. [Benchmark methods](../../docs/internals/benchmarking.md) defines each figure."""
 
 
 def publish(run: Run, root: Path) -> list[Path]:
