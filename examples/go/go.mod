@@ -8,5 +8,9 @@ require (
 	github.com/klauspost/compress v1.18.4 // indirect
 	github.com/pierrec/lz4/v4 v4.1.25 // indirect
 	github.com/twmb/franz-go/pkg/kmsg v1.12.0 // indirect
-	golang.org/x/crypto v0.48.0 // indirect
 )
+
+// Only failover_test.go needs the test fixture.
+require github.com/ottla/ottla/fixtures/go v0.0.0
+
+replace github.com/ottla/ottla/fixtures/go => ../../fixtures/go

@@ -24,9 +24,9 @@ prints() {
   echo "ok: $1"
 }
 
+again go -C examples/go mod download
 for module in examples/go fixtures/go; do
   gofmt -d $module | diff /dev/null -
-  again go -C $module mod download
   # -trimpath shares the build cache with the client tests, which use the same franz-go.
   go -C $module vet -trimpath ./...
 done
@@ -46,6 +46,17 @@ prints "hello from Rust" "$target/debug/rust-example"
 unset OTTLA_BOOTSTRAP_SERVER
 
 PYTHONPATH=fixtures/python "$python" -m pytest --quiet -p ottla.pytest_plugin -p no:cacheprovider fixtures/python/tests
-go -C fixtures/go test -trimpath -count=1 ./...
+go -C examples/go test -trimpath -count=1 ./...
+# The manual's commands need no proxy, and add nothing but the fixture to an application.
+application=$(mktemp -d)
+trap 'rm -rf "$application"' EXIT
+(
+  cd "$application"
+  printf 'module shop\ngo 1.18\n' >go.mod
+  printf 'package shop\nimport _ "github.com/ottla/ottla/fixtures/go/ottlatest"\n' >shop_test.go
+  export CLONE=$root GOPROXY=off
+  sed -n '/^## Go/,/^## /{/^go /p}' "$root/docs/test-fixtures.md" | bash -e
+  prints "shop 1.18 github.com/ottla/ottla/fixtures/go 1.18" xargs < <(go list -m -f '{{.Path}} {{.GoVersion}}' all)
+)
 "${maven[@]}" --file fixtures/junit test
 echo "applications: ok"
