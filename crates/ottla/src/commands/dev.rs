@@ -5,19 +5,20 @@ mod brokers;
 mod child;
 mod demo;
 mod layout;
+mod parent;
+mod shutdown;
 
 use std::{
     io::IsTerminal,
     path::PathBuf,
     process::ExitCode,
-    sync::{Arc, OnceLock},
+    sync::{Arc, OnceLock, mpsc},
     thread,
-    time::Duration,
+    time::{Duration, Instant},
 };
 
-use anyhow::Context;
+use anyhow::{Context, ensure};
 use protocol::{ClusterId, DirectoryId};
-use rustix::process::{Signal, getppid};
 use storage::format::meta_properties;
 use tokio_util::sync::CancellationToken;
 
@@ -27,10 +28,12 @@ use crate::{config::NodeConfig, logging, roles};
 use banner::Addresses;
 use brokers::Brokers;
 use layout::Layout;
+use shutdown::StopRequest;
 
 /// How often readiness is checked. A test waits for this.
 const READY_INTERVAL: Duration = Duration::from_millis(2);
-const PARENT_INTERVAL: Duration = Duration::from_millis(100);
+/// How long a node may take to become ready.
+const START_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Run a whole cluster without any configuration, for development and tests.
 #[derive(Debug, clap::Args)]
@@ -74,11 +77,21 @@ impl DevArgs {
         if let [parent, arguments @ ..] = &self.child_of[..] {
             return child::execute(parent, arguments);
         }
-        let parent = getppid();
-        anyhow::ensure!(
+        ensure!(
             !self.demo || cfg!(feature = "librdkafka"),
             "--demo needs `ottla produce`, which this build lacks: build Ottla with its default features"
         );
+        let (stop, stop_requests) = mpsc::channel();
+        if self.exit_with_parent {
+            let stop = stop.clone();
+            parent::watch(move || {
+                let _ = stop.send(StopRequest::Graceful);
+            })?;
+        }
+        if self.control {
+            parent::leave_session();
+        }
+        shutdown::forward_signals(&stop)?;
         let temporary = self
             .temporary
             .then(|| tempfile::Builder::new().prefix("ottla-dev-").tempdir());
@@ -97,49 +110,61 @@ impl DevArgs {
         logging::init_at(if is_quiet { "warn" } else { "info" });
 
         let readiness = ReadinessCheck::of(&node).context("the node has no listener")?;
-        let brokers = Arc::new(Brokers::start(&layout)?);
+        let brokers = Arc::new(Brokers::new(&layout)?);
         let mut addresses = brokers.addresses();
         if addresses.is_empty() {
             addresses.push(readiness.address().to_owned());
         }
         let addresses = Addresses::new(addresses, data);
+        let (stop_node, is_temporary) = (CancellationToken::new(), self.temporary);
+        thread::spawn({
+            let (brokers, stop_node) = (Arc::clone(&brokers), stop_node.clone());
+            let temporary = is_temporary.then(|| data.to_owned());
+            move || shutdown::serve(&stop_requests, &brokers, &stop_node, temporary.as_deref())
+        });
+
         let failure = Arc::new(OnceLock::new());
-        let stop = CancellationToken::new();
-        let (running, failed, shutdown) = (Arc::clone(&brokers), Arc::clone(&failure), stop.clone());
-        let (is_temporary, exits_with_parent) = (self.temporary, self.exit_with_parent);
-        thread::spawn(move || {
-            while !readiness.passes() {
-                thread::sleep(READY_INTERVAL);
-            }
-            if let Err(error) = self.when_ready(&running, &addresses) {
+        let (running, failed) = (Arc::clone(&brokers), Arc::clone(&failure));
+        let supervise = move || {
+            if let Err(error) = self.supervise(&readiness, &running, &addresses)
+                && !running.is_ending()
+            {
                 let _ = failed.set(format!("{error:#}"));
             }
             if self.control || failed.get().is_some() {
-                shutdown.cancel();
+                let _ = stop.send(StopRequest::Graceful);
             }
             // Child processes end with the thread that started them.
             loop {
                 thread::park();
             }
-        });
-        if exits_with_parent {
-            let shutdown = stop.clone();
-            thread::spawn(move || {
-                while getppid() == parent {
-                    thread::sleep(PARENT_INTERVAL);
-                }
-                shutdown.cancel();
-            });
-        }
-        let ended = roles::run_until(node, stop);
-        brokers.end_all(if is_temporary { Signal::KILL } else { Signal::TERM });
+        };
+        // Until the node has bound its ports, another cluster may be the one that responds on them.
+        let ended = roles::run(node, Some(stop_node), || drop(thread::spawn(supervise)));
+        shutdown::end_brokers(&brokers, is_temporary);
         failure
             .get()
             .map_or(ended, |error| Err(anyhow::anyhow!("{error}")))
     }
 
     /// Does everything that follows the start of this process's own node. With `--control`, returns when the input ends.
-    fn when_ready(&self, brokers: &Brokers, addresses: &Addresses) -> anyhow::Result<()> {
+    fn supervise(
+        &self,
+        own_node: &ReadinessCheck,
+        brokers: &Brokers,
+        addresses: &Addresses,
+    ) -> anyhow::Result<()> {
+        brokers.spawn_all()?;
+        let deadline = Instant::now() + START_TIMEOUT;
+        while !own_node.passes() {
+            // The input is not read yet, so its end would never stop this process.
+            ensure!(
+                !self.control || Instant::now() < deadline,
+                "the node at {} is not ready after {START_TIMEOUT:?}: set OTTLA_LOG=info to see why",
+                own_node.address()
+            );
+            thread::sleep(READY_INTERVAL);
+        }
         brokers.wait_until_ready()?;
         if self.demo {
             demo::start(addresses.bootstrap_servers())?;

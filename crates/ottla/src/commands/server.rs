@@ -2,6 +2,8 @@
 
 use std::{path::PathBuf, process::ExitCode};
 
+use cli::printable::print_line;
+
 use super::{auto_format, format};
 use crate::{
     config::{self, NodeConfig},
@@ -21,6 +23,9 @@ pub(crate) struct ServerArgs {
     /// Override a key of the file. `OTTLA_NODE_ID=7` in the environment overrides `node.id` too.
     #[arg(long = "set", visible_alias = "override", value_name = "KEY=VALUE")]
     settings: Vec<String>,
+    /// Print a line on standard output once the ports are bound. `ottla dev` waits for it.
+    #[arg(long, hide = true)]
+    print_listening: bool,
 }
 
 impl ServerArgs {
@@ -38,6 +43,10 @@ impl ServerArgs {
         if let Some(settings) = node.properties.auto_format.clone() {
             auto_format::run(&mut node, &settings)?;
         }
-        roles::run(node)
+        roles::run(node, None, || {
+            if self.print_listening {
+                print_line!("listening");
+            }
+        })
     }
 }

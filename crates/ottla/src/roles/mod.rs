@@ -17,15 +17,16 @@ use server::listener::watch_certificate;
 use tokio_util::sync::CancellationToken;
 use transport::ProcessSecret;
 
-use crate::config::NodeConfig;
+use crate::{config::NodeConfig, logging};
 
-/// Runs the node until a signal arrives or the node stops. The exit code is 0 after a clean shutdown.
-pub(crate) fn run(node: NodeConfig) -> anyhow::Result<ExitCode> {
-    run_until(node, CancellationToken::new())
-}
-
-/// Like [`run`], and also shuts the node down when `stop` is cancelled.
-pub(crate) fn run_until(node: NodeConfig, stop: CancellationToken) -> anyhow::Result<ExitCode> {
+/// Runs the node until it stops. The exit code is 0 after a clean shutdown.
+///
+/// `stop` starts the shutdown, and without it a signal does. `on_listening` is called once all ports are bound.
+pub(crate) fn run(
+    node: NodeConfig,
+    stop: Option<CancellationToken>,
+    on_listening: impl FnOnce(),
+) -> anyhow::Result<ExitCode> {
     for key in &node.properties.without_effect {
         let hint = if key.starts_with("listener.name.") {
             "; check the listener's name"
@@ -60,7 +61,7 @@ pub(crate) fn run_until(node: NodeConfig, stop: CancellationToken) -> anyhow::Re
         .thread_name("ottla-worker")
         .build()
         .context("cannot start the tokio runtime")?
-        .block_on(serve(node, stop))
+        .block_on(serve(node, stop, on_listening))
 }
 
 /// A broker leaves one core to its disk threads. Raft needs a second worker, because a large metadata change can occupy
@@ -73,17 +74,18 @@ fn broker_workers(cores: usize, has_raft_peers: bool) -> usize {
 /// The number of partitions that a node's open file limit should allow. A lower limit causes a warning.
 const EXPECTED_PARTITIONS: usize = 1000;
 
-async fn serve(node: NodeConfig, stop: CancellationToken) -> anyhow::Result<ExitCode> {
+async fn serve(
+    node: NodeConfig,
+    stop: Option<CancellationToken>,
+    on_listening: impl FnOnce(),
+) -> anyhow::Result<ExitCode> {
     let recorder = http::recorder();
     let metrics = http::MetricsPage::from(recorder.handle())
         .with_kafka_names(node.kafka_metric_names)
         .with_max_bytes(node.metrics_max_bytes);
     metrics::set_global_recorder(recorder).map_err(|error| anyhow::anyhow!("{error}"))?;
-    let (signalled, on_signal) = (cli::signals::watch()?, stop.clone());
-    tokio::spawn(async move {
-        signalled.cancelled().await;
-        on_signal.cancel();
-    });
+    let stop = stop.map_or_else(cli::signals::watch, Ok)?;
+    logging::hide_shutdown_warnings_after(stop.clone());
     let secret = ProcessSecret::generate();
     let incarnation = secret.incarnation();
 
@@ -110,32 +112,39 @@ async fn serve(node: NodeConfig, stop: CancellationToken) -> anyhow::Result<Exit
         ),
         None => None,
     };
-    let mut result = Ok(());
-    if let Some(config) = node.broker {
-        let config = config.with_node_security(security);
-        let broker = Broker::start(config, incarnation, metrics).await?;
-        for (listener, address) in broker.client_addresses() {
-            tracing::info!(listener, %address, "listening for clients");
-        }
-        if node.properties.auto_format.is_some() {
-            started_line::print_when_ready(&broker, node.node_id.get());
-        }
-        let failed = async {
-            match &running_controller {
-                Some(controller) => controller.failed().await,
-                None => std::future::pending().await,
+    // The controller must also stop cleanly if the broker cannot start.
+    let result = async {
+        if let Some(config) = node.broker {
+            let config = config.with_node_security(security);
+            let broker = Broker::start(config, incarnation, metrics).await?;
+            on_listening();
+            for (listener, address) in broker.client_addresses() {
+                tracing::info!(listener, %address, "listening for clients");
             }
-        };
-        result = tokio::select! {
-            ended = broker.run(stop) => ended.map_err(anyhow::Error::from),
-            why = failed => Err(why),
-        };
-    } else if let Some(controller) = &running_controller {
-        tokio::select! {
-            () = stop.cancelled() => {}
-            why = controller.failed() => result = Err(why),
+            if node.properties.auto_format.is_some() {
+                started_line::print_when_ready(&broker, node.node_id.get());
+            }
+            let failed = async {
+                match &running_controller {
+                    Some(controller) => controller.failed().await,
+                    None => std::future::pending().await,
+                }
+            };
+            tokio::select! {
+                ended = broker.run(stop) => ended.map_err(anyhow::Error::from),
+                why = failed => Err(why),
+            }
+        } else if let Some(controller) = &running_controller {
+            on_listening();
+            tokio::select! {
+                () = stop.cancelled() => Ok(()),
+                why = controller.failed() => Err(why),
+            }
+        } else {
+            Ok(())
         }
     }
+    .await;
     controller_stop.cancel();
     if let Some(controller) = running_controller {
         controller.stopped().await;

@@ -1,7 +1,7 @@
 //! What `ottla dev` prints when its cluster is ready.
 
 use std::{
-    io::{self, Write},
+    io::{self, IsTerminal, Write},
     path::Path,
 };
 
@@ -40,6 +40,14 @@ impl Addresses {
     }
 
     pub(super) fn print_banner(&self, has_demo: bool) {
+        if !io::stderr().is_terminal() {
+            // Scripts wait for this line, so its form must not change.
+            eprint_line!(
+                "ottla dev: data in {}, bootstrap.servers={}",
+                self.data,
+                self.bootstrap_servers.replace("127.0.0.1:", "localhost:")
+            );
+        }
         let servers = match self.brokers[0].as_str() {
             "127.0.0.1:9092" => String::new(),
             first => format!(" -b {first}"),

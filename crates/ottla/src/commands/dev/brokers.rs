@@ -5,21 +5,24 @@ use std::{
     fs::{self, File},
     io::{self, BufRead, Write},
     path::PathBuf,
-    process::Child,
-    sync::{Mutex, MutexGuard, PoisonError},
+    process::{Child, Stdio},
+    sync::{
+        Mutex, MutexGuard, PoisonError,
+        atomic::{AtomicBool, Ordering},
+    },
     thread,
-    time::{Duration, Instant},
+    time::Instant,
 };
 
 use anyhow::{Context, bail, ensure};
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::{
+    io::ioctl_fionread,
+    process::{Pid, Signal, kill_process},
+};
 use serde_json::json;
 
-use super::{READY_INTERVAL, child, layout::Layout};
+use super::{READY_INTERVAL, START_TIMEOUT, child, layout::Layout};
 use crate::commands::healthcheck::ReadinessCheck;
-
-/// How long a broker may take to become ready.
-const START_TIMEOUT: Duration = Duration::from_secs(120);
 
 #[derive(Debug)]
 struct Broker {
@@ -34,11 +37,13 @@ struct Broker {
 pub(super) struct Brokers {
     by_id: BTreeMap<u16, Broker>,
     settings: Vec<String>,
+    /// Once it is set, no broker starts.
+    is_ending: AtomicBool,
 }
 
 impl Brokers {
-    /// Starts the processes without waiting for them.
-    pub(super) fn start(layout: &Layout) -> anyhow::Result<Self> {
+    /// Writes the brokers' properties files.
+    pub(super) fn new(layout: &Layout) -> anyhow::Result<Self> {
         let mut by_id = BTreeMap::new();
         for id in layout.separate_brokers() {
             let (config, node) = layout.write_broker(id)?;
@@ -48,13 +53,23 @@ impl Brokers {
                 readiness: ReadinessCheck::of(&node).context("the broker has no listener")?,
                 process: Mutex::new(None),
             };
-            broker.spawn(&layout.settings)?;
             by_id.insert(id, broker);
         }
         Ok(Self {
             by_id,
             settings: layout.settings.clone(),
+            is_ending: AtomicBool::new(false),
         })
+    }
+
+    /// Starts the processes without waiting for them.
+    pub(super) fn spawn_all(&self) -> anyhow::Result<()> {
+        self.by_id.values().try_for_each(|broker| self.spawn(broker))
+    }
+
+    /// Whether [`Self::end_all`] has been called.
+    pub(super) fn is_ending(&self) -> bool {
+        self.is_ending.load(Ordering::SeqCst)
     }
 
     /// The client addresses, in the order of the ids.
@@ -73,6 +88,7 @@ impl Brokers {
 
     /// Signals all brokers, and waits until they have exited.
     pub(super) fn end_all(&self, signal: Signal) {
+        self.is_ending.store(true, Ordering::SeqCst);
         thread::scope(|scope| {
             for broker in self.by_id.values() {
                 scope.spawn(move || broker.end(signal));
@@ -111,10 +127,29 @@ impl Brokers {
             "kill" => broker.end(Signal::KILL),
             "stop" => broker.end(Signal::TERM),
             _ => {
-                broker.spawn(&self.settings)?;
+                self.spawn(broker)?;
                 broker.wait_until_ready(id)?;
             }
         }
+        Ok(())
+    }
+
+    /// Starts a broker's process unless it is running.
+    fn spawn(&self, broker: &Broker) -> anyhow::Result<()> {
+        if broker.is_running() {
+            return Ok(());
+        }
+        // With the lock held, `end_all` either has set its flag or will find the process.
+        let mut process = broker.process();
+        ensure!(!self.is_ending(), "the cluster is stopping");
+        let log = File::options().create(true).append(true).open(&broker.log);
+        let mut command = child::command(["server", "--print-listening", "--config"])?;
+        command
+            .arg(&broker.config)
+            .args(self.settings.iter().flat_map(|setting| ["--set", setting]))
+            .stdout(Stdio::piped())
+            .stderr(log.with_context(|| format!("cannot open {}", broker.log.display()))?);
+        *process = Some(command.spawn().context("cannot start a broker")?);
         Ok(())
     }
 }
@@ -130,24 +165,16 @@ impl Broker {
             .is_some_and(|process| matches!(process.try_wait(), Ok(None)))
     }
 
-    /// Starts the process unless it is running.
-    fn spawn(&self, settings: &[String]) -> anyhow::Result<()> {
-        if self.is_running() {
-            return Ok(());
-        }
-        let log = File::options().create(true).append(true).open(&self.log);
-        let mut command = child::command(["server", "--config"])?;
-        command
-            .arg(&self.config)
-            .args(settings.iter().flat_map(|setting| ["--set", setting]))
-            .stderr(log.with_context(|| format!("cannot open {}", self.log.display()))?);
-        *self.process() = Some(command.spawn().context("cannot start a broker")?);
-        Ok(())
+    /// Whether the process has printed the line of `--print-listening`. Before that, another program may respond on its port.
+    fn has_bound_ports(&self) -> bool {
+        let process = self.process();
+        let output = process.as_ref().and_then(|process| process.stdout.as_ref());
+        output.is_some_and(|output| ioctl_fionread(output).is_ok_and(|unread| unread > 0))
     }
 
     fn wait_until_ready(&self, id: u16) -> anyhow::Result<()> {
         let deadline = Instant::now() + START_TIMEOUT;
-        while !self.readiness.passes() || !self.is_running() {
+        while !(self.has_bound_ports() && self.readiness.passes() && self.is_running()) {
             if !self.is_running() || Instant::now() > deadline {
                 let log = fs::read(&self.log).unwrap_or_default();
                 let log = String::from_utf8_lossy(&log);

@@ -41,7 +41,10 @@ pub(super) fn start(servers: &str) -> anyhow::Result<()> {
     };
     let mut views = input("produce page-views --key-separator :")?;
     let mut orders = input("produce orders --key-separator : --value-schema latest")?;
-    spawn(&mut ottla("consume orders --group billing --from-beginning")?)?;
+    // As a static member, it replaces the killed consumer of an earlier run without waiting for that session to expire.
+    spawn(&mut ottla(
+        "consume orders --group billing --from-beginning -X group.instance.id=billing-1",
+    )?)?;
     thread::spawn(move || -> std::io::Result<()> {
         for number in 0.. {
             let customer = format!("customer-{}", number * 7 % CUSTOMERS + 1);
