@@ -18,7 +18,11 @@ if $is_cross; then require qemu-aarch64; fi
 umask 022
 out=${1:-${CARGO_TARGET_DIR:-$root/target}/packages}
 maintainer=${DEB_MAINTAINER:-Ottla maintainers <maintainers@ottla.example.org>}
-export SOURCE_DATE_EPOCH=${SOURCE_DATE_EPOCH:-$(git -C "$root" log -1 --format=%ct 2>/dev/null || date +%s)}
+if [ -z "${SOURCE_DATE_EPOCH:-}" ] && ! SOURCE_DATE_EPOCH=$(git -C "$root" log -1 --format=%ct); then
+  echo "package: git gave no commit time, so the files get the current time; set SOURCE_DATE_EPOCH for reproducible packages" >&2
+  SOURCE_DATE_EPOCH=$(date +%s)
+fi
+export SOURCE_DATE_EPOCH
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 

@@ -39,7 +39,7 @@ fi
 
 "$root/scripts/package.sh" "$out" >/dev/null
 "$root/scripts/wheel.sh" "$out" >/dev/null
-helm package --version "$version" --app-version "$version" --destination "$out" "$root/deploy/helm/ottla" >/dev/null
+"$root/scripts/chart.sh" "$out" >/dev/null
 DEPLOY_CONTEXT=$work/ottla-image "$root/deploy/build-image.sh" >/dev/null
 DEPLOY_CONTEXT=$work/ottla-kafka-image "$root/deploy/build-image.sh" --kafka >/dev/null
 for image in ottla-image ottla-kafka-image; do

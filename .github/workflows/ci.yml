@@ -18,6 +18,8 @@ jobs:
     timeout-minutes: 90
     steps:
       - uses: actions/checkout@v4
+      - name: Let git use the checkout, which belongs to the runner's user instead of root
+        run: git config --system --add safe.directory "$GITHUB_WORKSPACE"
       - name: Install micromamba, for the tools that Debian lacks
         uses: mamba-org/setup-micromamba@v2
         with:

@@ -18,6 +18,8 @@ jobs:
     timeout-minutes: 240
     steps:
       - uses: actions/checkout@v4
+      - name: Let git use the checkout, which belongs to the runner's user instead of root
+        run: git config --system --add safe.directory "$GITHUB_WORKSPACE"
       - name: Check that the tag names this version
         run: grep -x "version = \"${GITHUB_REF_NAME#v}\"" Cargo.toml
       - name: Install micromamba, for the tools that Debian lacks
