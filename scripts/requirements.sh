@@ -13,7 +13,10 @@ mdbook_needed=0.5
 lint_toolchain=1.95
 # conda-forge's Rust for cross builds. Without a version, the solver may pair the compiler with another release's standard library.
 cross_toolchain=1.94.0
-last_release=665a7520
+# The commits from which upgrades are tested: 0.3.0 and 0.2.0.
+# shellcheck disable=SC2034
+last_release=4a889361
+oldest_tested_release=665a7520
 # Tools from conda-forge are installed here, and replace older ones.
 conda_tools=${CARGO_TARGET_DIR:-$ottla_source/target}/tools
 # Debian keeps the KDC's programs in /usr/sbin, which is not on an ordinary user's PATH.
@@ -95,7 +98,7 @@ has() {
     root) [ "$(id -u)" -eq 0 ] ;;
     user-namespaces) unshare --map-root-user --net --pid --mount-proc --fork true 2>/dev/null ;;
     cgroup-v1) [ -e /sys/fs/cgroup/memory/tasks ] ;;
-    history) git -C "$ottla_source" cat-file -e "$last_release" 2>/dev/null ;;
+    history) git -C "$ottla_source" cat-file -e "$oldest_tested_release" 2>/dev/null ;;
     *) type -P "$1" >/dev/null ;;
   esac
 }
@@ -130,7 +133,7 @@ advice_for() {
     root) echo 'root (sudo -E env "PATH=$PATH" "HOME=$HOME" CARGO_TARGET_DIR="$PWD/target/root" scripts/test.sh NAME)' ;;
     user-namespaces) echo "permission to create user namespaces, or root" ;;
     cgroup-v1) echo "a machine that is booted with cgroup v1" ;;
-    history) echo "a git clone that has commit $last_release" ;;
+    history) echo "a git clone that has commit $oldest_tested_release" ;;
     *) echo "$1" ;;
   esac
 }

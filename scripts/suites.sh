@@ -183,7 +183,7 @@ suite_migration() { tests/migration/run.sh; }
 suite upgrade full "history kcat $python_tools" "rolling upgrades from 0.3.0 and 0.2.0, and back"
 suite_upgrade() {
   local commit source
-  for commit in 4a889361 "$last_release"; do
+  for commit in "$last_release" "$oldest_tested_release"; do
     source=${CARGO_TARGET_DIR:-$PWD/target}/release-$commit
     mkdir -p "$source"
     git archive "$commit" | tar -x -C "$source"
@@ -231,8 +231,11 @@ suite_power_loss() {
 suite alerts full "root ip strace faketime $python_tools" "each alert with a real fault and Prometheus"
 suite_alerts() { tests/deploy/run.sh alerts; }
 
-suite chart full helm "the Helm chart's rendering, and its errors for invalid values"
-suite_chart() { deploy/check.sh chart; }
+suite chart full helm "the Helm chart's rendering, its errors for invalid values, and its archive"
+suite_chart() {
+  deploy/check.sh chart
+  tests/deploy/chart-archive.sh
+}
 
 suite kubernetes full "root cgroup-v1 history micromamba dpkg-deb ip nft openssl strip $python_tools" "the Helm chart on a real Kubernetes"
 suite_kubernetes() { tests/kubernetes/run.sh; }

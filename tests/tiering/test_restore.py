@@ -240,7 +240,7 @@ class Restore(TieringTest):
         cluster.ottla("tier", "restore", "--topic", "orders", "--id", wanted)
         self.assertEqual(cluster.values("orders"), [b"wanted"])
 
-    def test_the_bucket_of_the_last_release_is_restored_and_adopted(self):
+    def test_the_bucket_of_an_earlier_release_is_restored_and_adopted(self):
         """That release wrote two records around two transactions, a group's offset, and a schema that it did not back up."""
         subprocess.run(["tar", "-xzf", Path(__file__).with_name("bucket-665a7520.tar.gz"), "-C", self.folder], check=True)
         cluster = self.cluster()
