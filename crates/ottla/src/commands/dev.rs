@@ -41,7 +41,7 @@ pub(crate) struct DevArgs {
     /// The data directory. It is formatted on the first start.
     #[arg(long, default_value = "ottla-dev", value_name = "DIR")]
     data: PathBuf,
-    /// Keep the data in a new temporary directory, and remove it at the end.
+    /// Keep the data in a new temporary directory, and remove it at the end. Settings in `OTTLA_` variables are ignored.
     #[arg(long, conflicts_with = "data")]
     temporary: bool,
     /// The first broker's client port, or 0 for free ports. The inter-broker listener uses this port plus 10,000, and
@@ -101,7 +101,7 @@ impl DevArgs {
         let data = temporary
             .as_ref()
             .map_or(self.data.as_path(), tempfile::TempDir::path);
-        let layout = Layout::new(data, self.port, self.brokers, &self.settings)?;
+        let layout = Layout::new(data, self.port, self.brokers, &self.settings, !self.temporary)?;
         let node = layout.own_node()?;
         reject_kafka_directories(&node)?;
         format(&node)?;

@@ -37,6 +37,7 @@ struct Broker {
 pub(super) struct Brokers {
     by_id: BTreeMap<u16, Broker>,
     settings: Vec<String>,
+    uses_environment: bool,
     /// Once it is set, no broker starts.
     is_ending: AtomicBool,
 }
@@ -58,6 +59,7 @@ impl Brokers {
         Ok(Self {
             by_id,
             settings: layout.settings.clone(),
+            uses_environment: layout.uses_environment,
             is_ending: AtomicBool::new(false),
         })
     }
@@ -149,6 +151,11 @@ impl Brokers {
             .args(self.settings.iter().flat_map(|setting| ["--set", setting]))
             .stdout(Stdio::piped())
             .stderr(log.with_context(|| format!("cannot open {}", broker.log.display()))?);
+        for (name, _) in std::env::vars_os().filter(|_| !self.uses_environment) {
+            if name.as_encoded_bytes().starts_with(b"OTTLA_") && name != "OTTLA_LOG" {
+                command.env_remove(name);
+            }
+        }
         *process = Some(command.spawn().context("cannot start a broker")?);
         Ok(())
     }

@@ -27,6 +27,8 @@ pub(super) struct Layout {
     pub(super) data: PathBuf,
     /// The values of `--set`.
     pub(super) settings: Vec<String>,
+    /// Whether the `OTTLA_` variables apply. They may name the directories and ports of another cluster.
+    pub(super) uses_environment: bool,
     /// Each broker's client port and inter-broker port.
     ports: Vec<(u16, u16)>,
     controller_port: u16,
@@ -39,6 +41,7 @@ impl Layout {
         first_port: u16,
         brokers: u16,
         settings: &[String],
+        uses_environment: bool,
     ) -> anyhow::Result<Self> {
         let (other, fits) = if brokers == 1 {
             ("controller", "several brokers")
@@ -71,6 +74,7 @@ impl Layout {
         Ok(Self {
             data: data.to_owned(),
             settings: settings.to_vec(),
+            uses_environment,
             ports: ports.collect::<anyhow::Result<_>>()?,
             controller_port: port(10_100)?,
             _reservations: reservations,
@@ -158,7 +162,7 @@ impl Layout {
     fn resolve(&self, values: Values) -> anyhow::Result<NodeConfig> {
         let layers = ConfigLayers::default()
             .with_values(values)
-            .with_environment(std::env::vars());
+            .with_environment(std::env::vars().filter(|_| self.uses_environment));
         NodeConfig::from_properties(layers.with_settings(&self.settings)?.resolve()?)
     }
 }
