@@ -26,12 +26,12 @@ cargo clippy --workspace --all-targets --locked --quiet -- -D warnings
 RUSTDOCFLAGS="-D warnings" cargo doc "${as_tested[@]}" --no-deps --locked --quiet
 
 changed=$( (git diff --name-only HEAD; git diff --name-only 'HEAD~1' 2>/dev/null; git ls-files --others --exclude-standard) |
-  sed -n 's#^crates/\([^/]*\)/.*#\1#p; s#^proto/.*#protocol#p' | sort -u)
+  sed -n 's#^crates/\([^/]*\)/.*#\1#p; s#^proto/.*#protocol-grpc#p' | sort -u)
 # Each crate's tests run for a change in what it is built on too.
 packages=()
 in_dependency_order=(
-  protocol security schemas schema-worker metadata transport properties kafka-client mirror storage replication tiering
-  coordinator controller server import cli broker broker-{api,kafka,lifecycle} ottla
+  protocol-grpc protocol security schemas schema-worker metadata record-validation transport properties kafka-client mirror storage
+  replication tiering coordinator controller server import cli broker broker-{api,kafka,lifecycle} ottla
 )
 for manifest in crates/*/Cargo.toml; do
   crate=$(basename "$(dirname "$manifest")")
@@ -45,7 +45,7 @@ for crate in "${in_dependency_order[@]}"; do
   if [ "${1:-}" = --all ] || [ "${affected:-}" = all ] || grep -qx "$crate" <<<"$changed"; then
     packages+=(--package "$crate")
     case $crate in
-      security | schemas | metadata | transport | properties | kafka-client | storage | server | cli | broker*) affected=all ;;
+      security | schemas | metadata | transport | properties | kafka-client | record-validation | storage | server | cli | broker*) affected=all ;;
     esac
   fi
 done

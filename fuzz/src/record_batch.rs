@@ -3,13 +3,13 @@
 //! The first byte chooses the rules, the rest is the batch. Its checksum is put right first: no
 //! fuzzer guesses one.
 
-use broker::partitions::validation::{RecordValidationRules, TopicCompression, validate};
 use bytes::Bytes;
 use protocol::{
     ErrorCode, Offset,
     batch::{self, BatchHeader, Compression, TimestampType},
     records::first_at_or_after,
 };
+use record_validation::{RecordValidationRules, TopicCompression, validate};
 
 /// The rules that a target's first byte stands for: bits 0–2 the topic's compression, then
 /// compacted, LogAppendTime, header only, transactional.

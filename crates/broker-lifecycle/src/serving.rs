@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use axum::Router;
 use replication::RepairService;
-use replication::streams::{LeaderService, replication_server};
+use replication::streams::{LeaderService, add_replication};
 use security::Principal;
 use security::acl::Operation;
 use tokio::sync::watch;
@@ -136,9 +136,9 @@ impl ListenerContext {
             base.locator.clone(),
             Some(metadata()),
         ))
-        .add_service(replication_server(leaders))
         .add_service(repairs.into_server())
         .add_service(MetadataImageExportService::server(identity(), metadata()));
+        let node = add_replication(node, leaders);
         let node = grpc_routes::add_forwarding(node, &self.context, identity());
         InterNodeServices {
             web: self.web(INTERNAL_PORT, node),

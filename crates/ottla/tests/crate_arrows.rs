@@ -5,7 +5,8 @@ use std::{collections::BTreeMap, process::Command};
 
 /// Each crate with the crates of this workspace that it may use.
 const ALLOWED: &[(&str, &[&str])] = &[
-    ("protocol", &[]),
+    ("protocol-grpc", &[]),
+    ("protocol", &["protocol-grpc"]),
     ("security", &[]),
     ("schemas", &[]),
     ("schema-worker", &["schemas"]),
@@ -17,6 +18,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
         &["protocol", "security", "transport", "properties"],
     ),
     ("mirror", &["protocol", "security", "metadata", "kafka-client"]),
+    ("record-validation", &["protocol", "metadata"]),
     ("storage", &["protocol", "metadata"]),
     ("replication", &["protocol", "transport", "metadata", "storage"]),
     ("tiering", &["protocol", "metadata", "storage", "replication"]),
@@ -68,6 +70,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "coordinator",
             "kafka-client",
             "mirror",
+            "record-validation",
             "tiering",
             "schemas",
             "schema-worker",

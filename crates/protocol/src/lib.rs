@@ -15,7 +15,6 @@ mod backoff;
 pub mod batch;
 mod error_code;
 pub mod features;
-pub mod grpc;
 pub mod guard;
 pub mod hello;
 pub mod ids;
@@ -33,6 +32,7 @@ pub use ids::{
     LineageId, Offset, PartitionEpoch, PartitionIndex, ProducerEpoch, ProducerId, StreamGeneration, TopicId,
     TopicPartition,
 };
+pub use protocol_grpc as grpc;
 pub use topic_name::{CONSUMER_OFFSETS, InvalidTopicName, TRANSACTION_STATE, TopicName};
 pub use wall_clock::{wall_ms, wall_time};
 

@@ -165,14 +165,17 @@ impl Dialer {
     }
 
     /// Opens a gRPC channel and waits until it is connected.
-    pub async fn connect(&self, endpoint: &Endpoint) -> Result<Channel, Error> {
+    pub fn connect(&self, endpoint: &Endpoint) -> BoxFuture<'static, Result<Channel, Error>> {
         let endpoint = self.route.identified(endpoint);
-        if self.route.is_plain() {
-            return endpoint.connect().await;
-        }
         let route = self.route.clone();
-        let connector = service_fn(move |to| route.open(to, None));
-        endpoint.connect_with_connector(connector).await
+        // Without the box, each calling crate would compile the HTTP/2 client again.
+        Box::pin(async move {
+            if route.is_plain() {
+                return endpoint.connect().await;
+            }
+            let connector = service_fn(move |to| route.open(to, None));
+            endpoint.connect_with_connector(connector).await
+        })
     }
 }
 

@@ -8,13 +8,13 @@ use axum::body::Body;
 use axum::extract::{ConnectInfo, Path, Request, State};
 use axum::http::{HeaderValue, header};
 use axum::response::{IntoResponse, Response};
-use bytes::{Buf, BufMut, Bytes};
+use bytes::Bytes;
 use futures::stream;
 use http_body_util::{BodyExt, Limited};
+use protocol::grpc::codec::PassthroughCodec;
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 use tonic::client::Grpc;
-use tonic::codec::{Codec, DecodeBuf, Decoder, EncodeBuf, Encoder};
 use tonic::metadata::{MetadataMap, MetadataValue};
 use tonic::service::Routes;
 use tonic::{Code, Status, Streaming};
@@ -188,44 +188,6 @@ fn lines(calls: JsonApiState, method: GrpcMethod, responses: Streaming<Bytes>) -
     });
     let media_type = HeaderValue::from_static("application/x-ndjson");
     ([(header::CONTENT_TYPE, media_type)], Body::from_stream(lines)).into_response()
-}
-
-/// A codec that passes encoded messages through unchanged.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct PassthroughCodec;
-
-impl Codec for PassthroughCodec {
-    type Encode = Bytes;
-    type Decode = Bytes;
-    type Encoder = Self;
-    type Decoder = Self;
-
-    fn encoder(&mut self) -> Self {
-        Self
-    }
-
-    fn decoder(&mut self) -> Self {
-        Self
-    }
-}
-
-impl Encoder for PassthroughCodec {
-    type Item = Bytes;
-    type Error = Status;
-
-    fn encode(&mut self, message: Bytes, out: &mut EncodeBuf<'_>) -> Result<(), Status> {
-        out.put(message);
-        Ok(())
-    }
-}
-
-impl Decoder for PassthroughCodec {
-    type Item = Bytes;
-    type Error = Status;
-
-    fn decode(&mut self, message: &mut DecodeBuf<'_>) -> Result<Option<Bytes>, Status> {
-        Ok(Some(message.copy_to_bytes(message.remaining())))
-    }
 }
 
 #[cfg(test)]

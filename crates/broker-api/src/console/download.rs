@@ -9,13 +9,14 @@ use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use futures::stream;
 use prost::Message;
+use protocol::grpc::codec::PassthroughCodec;
 use protocol::grpc::v1::fetch_partition::Start;
 use protocol::grpc::v1::{FetchPartition, FetchRequest, FetchResponse};
 use serde::Deserialize;
 use tonic::{Code, Status};
 
 use super::Console;
-use super::call::{PassthroughCodec, client, metadata};
+use super::call::{client, metadata};
 use super::failure::ConsoleApiError;
 use broker::service::MissingPermission;
 

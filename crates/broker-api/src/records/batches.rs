@@ -7,7 +7,7 @@ use protocol::records::recompress;
 use protocol::{ErrorCode, ProducerId};
 
 use broker::partitions::append::AppendError;
-use broker::partitions::validation::BatchValidator;
+use record_validation::BatchValidator;
 
 /// The maximum uncompressed size of a multi-record batch, even if the topic allows more.
 const BATCH_BYTES: usize = 1 << 20;

@@ -25,7 +25,7 @@ impl NodeProbeService {
         identity: Arc<NodeIdentity>,
         locator: ControllerLocator,
         metadata: Option<Arc<MetadataStore>>,
-    ) -> NodeServer<Self> {
+    ) -> NodeServer {
         NodeServer::new(Self {
             identity,
             locator,

@@ -25,9 +25,9 @@ use crate::control_plane::clock::ClusterClock;
 use crate::metric_names;
 use crate::partitions::schema_validation::SchemaIdValidator;
 use crate::partitions::settings_cache::TopicSettingsCache;
-use crate::partitions::validation::BatchValidator;
-use crate::partitions::validation::{RecordError, RecordValidationRules};
 use crate::schema_cache::SchemaCache;
+use record_validation::BatchValidator;
+use record_validation::{RecordError, RecordValidationRules};
 
 static BYTES_IN: LazyLock<metrics::Counter> =
     LazyLock::new(|| metrics::counter!(metric_names::TOPIC_BYTES_IN));

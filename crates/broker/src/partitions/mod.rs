@@ -8,4 +8,3 @@ pub mod fetch_session;
 pub mod read;
 mod schema_validation;
 pub(crate) mod settings_cache;
-pub mod validation;

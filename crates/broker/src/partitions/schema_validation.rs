@@ -16,8 +16,8 @@ use schemas::{Registry, RegistryError};
 use tokio::time::Instant;
 
 use super::append::AppendError;
-use super::validation::BatchValidator;
 use crate::schema_cache::{RegistrySnapshot, SchemaCache};
+use record_validation::BatchValidator;
 
 /// How long a batch with an unknown schema waits for a current copy of the registry.
 const REFRESH_TIMEOUT: Duration = Duration::from_secs(3);

@@ -87,11 +87,11 @@ fn has_first_release(image: &ClusterImage) -> bool {
 }
 
 /// The admin service for the inter-broker listener. It accepts only calls that identify a node of this cluster.
-pub fn server<A: Admin>(
-    admin: A,
+pub fn server(
+    admin: impl Admin,
     identity: Arc<NodeIdentity>,
-) -> InterceptedService<AdminServer<A>, impl Interceptor + Clone> {
-    AdminServer::with_interceptor(admin, move |mut request: Request<()>| {
+) -> InterceptedService<AdminServer, impl Interceptor + Clone> {
+    InterceptedService::new(AdminServer::new(admin), move |mut request: Request<()>| {
         let hello = request.metadata().get_bin(HELLO_HEADER);
         let hello = hello.ok_or_else(|| {
             Status::invalid_argument(

@@ -1,6 +1,8 @@
 //! Options and connections of the commands that talk to more than one broker: `doctor` and `top`.
 
-use std::{path::PathBuf, time::Duration};
+use std::path::PathBuf;
+use std::pin::{Pin, pin};
+use std::time::Duration;
 
 use anyhow::{Context, ensure};
 use properties::address::parse_address;
@@ -146,11 +148,18 @@ pub(super) async fn call<T>(
 
 /// Runs a command to completion without waiting for abandoned DNS lookups.
 pub(crate) fn block_on<T>(command: impl Future<Output = T>) -> anyhow::Result<T> {
+    let mut output = None;
+    run_on_new_runtime(pin!(async { output = Some(command.await) }))?;
+    Ok(output.expect("the command has completed"))
+}
+
+/// It takes a trait object, so that tokio's scheduler is not compiled again for each command.
+fn run_on_new_runtime(command: Pin<&mut dyn Future<Output = ()>>) -> anyhow::Result<()> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let runtime = runtime.context("cannot start the tokio runtime")?;
-    let result = runtime.block_on(command);
+    runtime.block_on(command);
     runtime.shutdown_background();
-    Ok(result)
+    Ok(())
 }
 
 #[cfg(test)]

@@ -32,7 +32,7 @@ impl std::fmt::Debug for RepairService {
 
 impl RepairService {
     /// Wraps the service for the inter-broker listener.
-    pub fn into_server(self) -> RepairServer<Self> {
+    pub fn into_server(self) -> RepairServer {
         RepairServer::new(self)
     }
 

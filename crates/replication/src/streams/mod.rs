@@ -29,7 +29,7 @@ pub mod wire;
 
 pub use completed_appends::AppendCompletion;
 pub use fetcher::FetcherManager;
-pub use grpc::{ReplicationServer, replication_server};
+pub use grpc::{ReplicationServer, add_replication, replication_server};
 pub use leader_stream::LeaderService;
 pub use lost_leaders::{DisconnectedLeaders, LOST_FOR};
 pub use ports::{FollowerPartitions, LeaderPartitions, LocalBroker, SubscriptionGuard};

@@ -123,13 +123,27 @@ impl std::fmt::Debug for ClientServices {
 }
 
 /// Accepts and serves connections until `stop`, then waits a limited time for open ones to close.
-pub async fn serve(listener: TcpListener, services: ListenerServices, stop: CancellationToken) {
-    serve_with_admin(listener, services, None, stop).await;
+pub fn serve(
+    listener: TcpListener,
+    services: ListenerServices,
+    stop: CancellationToken,
+) -> BoxFuture<'static, ()> {
+    serve_with_admin(listener, services, None, stop)
 }
 
 /// Like [`serve`]. On a port that serves only nodes, `admin` gets the Kafka connections (KIP-919). It must perform the
 /// listener's SASL login, and authorize each request.
-pub async fn serve_with_admin(
+pub fn serve_with_admin(
+    listener: TcpListener,
+    services: ListenerServices,
+    admin: Option<Arc<dyn KafkaService>>,
+    stop: CancellationToken,
+) -> BoxFuture<'static, ()> {
+    // Without the box, each calling crate would compile the HTTP/2 server again, at its own optimisation level.
+    Box::pin(accept_connections(listener, services, admin, stop))
+}
+
+async fn accept_connections(
     listener: TcpListener,
     services: ListenerServices,
     admin: Option<Arc<dyn KafkaService>>,

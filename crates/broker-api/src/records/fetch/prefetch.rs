@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-use broker::partitions::validation::BatchValidator;
+use record_validation::BatchValidator;
 
 /// The maximum bytes of batches that are being read or waiting to be sent, across all streams.
 const MAX_PREFETCH_BYTES: usize = 256 << 20;

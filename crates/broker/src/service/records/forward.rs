@@ -13,10 +13,10 @@ use tokio::time::Instant;
 
 use crate::partitions::append::AppendError;
 use crate::partitions::read::FetchLimits;
-use crate::partitions::validation::BatchValidator;
 use crate::relay::{AppendedBatch, LeaderAndCoordinatorRouter, PartitionReadRequest};
 use crate::service::CallerScopedBrokerService;
 use crate::service::access::AuthorizationGrant;
+use record_validation::BatchValidator;
 
 impl CallerScopedBrokerService {
     /// Appends one batch on `leader`. The caller must already be authorized for the topic. See `LeaderAndCoordinatorRouter::append`.

@@ -39,7 +39,7 @@ pub(super) async fn listen_for_brokers(
         ready: false,
         detail: NOT_RUNNING.to_owned(),
     };
-    let routes = Routes::new(NodeServer::from_arc(Arc::clone(&callers)));
+    let routes = Routes::new(NodeServer::from_arc(Arc::clone(&callers) as _));
     let web = http::router(http::recorder().handle(), Arc::new(not_ready), routes);
     let services = ListenerServices::for_nodes(InterNodeServices { web, policy });
     let stop = CancellationToken::new();

@@ -17,10 +17,12 @@ use tonic::body::Body;
 use tonic::codec::{DecodeBuf, Decoder};
 use tonic::metadata::GRPC_CONTENT_TYPE;
 use tonic::server::NamedService;
+use tonic::service::Routes;
 use tonic::{Status, Streaming};
 
 use super::chunks::EncodedChunks;
 use super::{PATH, framing};
+use crate::streams::LeaderService;
 
 /// The maximum size of a follower's message, which carries no records.
 const FOLLOWER_MESSAGE_BYTES: usize = 16 << 20;
@@ -35,6 +37,12 @@ pub struct ReplicationServer<S>(S);
 /// sizes from [`streams`](crate::streams), and TCP_NODELAY on accepted connections.
 pub fn replication_server<S: Replication + Clone>(service: S) -> ReplicationServer<S> {
     ReplicationServer(service)
+}
+
+/// Adds the leader's service to `routes`. It is not generic, so that the stream is compiled in this crate, which a release
+/// build optimises for speed.
+pub fn add_replication(routes: Routes, leader: LeaderService) -> Routes {
+    routes.add_service(replication_server(leader))
 }
 
 impl<S> NamedService for ReplicationServer<S> {

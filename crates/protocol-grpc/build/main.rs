@@ -1,5 +1,7 @@
 //! Generates the gRPC types from `proto/`, and the estimates of their decoded sizes. It needs no system `protoc`.
 
+mod services;
+
 use std::{collections::BTreeMap, env, error::Error, fs, path::PathBuf};
 
 use prost::Message;
@@ -8,8 +10,8 @@ use protox::prost_reflect::{DescriptorPool, FieldDescriptor, Kind, MessageDescri
 
 /// The gRPC services that clients may call, each with the limit on the memory that a decoded request may use.
 const PUBLIC: [(&str, &str); 2] = [
-    ("ottla.v1.Admin", "crate::grpc::codec::ADMIN_MEMORY"),
-    ("ottla.v1.Records", "crate::grpc::codec::RECORDS_MEMORY"),
+    ("ottla.v1.Admin", "crate::codec::ADMIN_MEMORY"),
+    ("ottla.v1.Records", "crate::codec::RECORDS_MEMORY"),
 ];
 
 fn main() -> Result<(), Box<dyn Error>> {
@@ -28,12 +30,12 @@ fn main() -> Result<(), Box<dyn Error>> {
     let pool = DescriptorPool::from_file_descriptor_set(descriptors.clone())?;
     fs::write(out.join("bounds.rs"), bounds(&pool)?)?;
     // `bytes` fields that carry batches or payloads slice the received buffer instead of copying it.
-    tonic_prost_build::configure()
-        .bytes(".")
+    prost_build::Config::new()
+        .bytes(["."])
         // Most records have neither, and a response holds thousands of records.
         .boxed(".ottla.v1.FetchedRecord.decoded_key")
         .boxed(".ottla.v1.FetchedRecord.decoded_value")
-        .codec_path("crate::grpc::codec::BoundedCodec")
+        .service_generator(Box::new(services::Generator::new()))
         .compile_fds(descriptors)?;
     Ok(())
 }
@@ -72,9 +74,9 @@ fn bounds(pool: &DescriptorPool) -> Result<String, Box<dyn Error>> {
         };
         let parts: String = message.fields().filter_map(|field| part(&field)).collect();
         format!(
-            "impl crate::grpc::footprint::DecodedSizeEstimate for {name} {{\n    \
+            "impl crate::footprint::DecodedSizeEstimate for {name} {{\n    \
                  const BOUND: Option<usize> = {bound};\n    \
-                 const PARTS: &'static [crate::grpc::footprint::DecodedFieldMemoryCost] = &[{parts}];\n}}\n",
+                 const PARTS: &'static [crate::footprint::DecodedFieldMemoryCost] = &[{parts}];\n}}\n",
             name = message.name(),
         )
     });
@@ -101,14 +103,14 @@ fn part(field: &FieldDescriptor) -> Option<String> {
         _ => return None,
     };
     Some(format!(
-        "crate::grpc::footprint::DecodedFieldMemoryCost {{ number: {}, element: {element}, packed: {packed}, parts: {parts} }}, ",
+        "crate::footprint::DecodedFieldMemoryCost {{ number: {}, element: {element}, packed: {packed}, parts: {parts} }}, ",
         field.number(),
     ))
 }
 
 fn parts_of(message: &MessageDescriptor) -> String {
     format!(
-        "<{} as crate::grpc::footprint::DecodedSizeEstimate>::PARTS",
+        "<{} as crate::footprint::DecodedSizeEstimate>::PARTS",
         message.name()
     )
 }

@@ -5,6 +5,8 @@
 //! Record decoding and the codecs are in [`protocol::records`].
 //!
 //! This is all in-memory CPU work. [`BatchValidator`] moves expensive cases off the async workers.
+//!
+//! It reads every record that is produced. It is a crate of its own so that a release build can optimise it for speed.
 
 mod error;
 mod rules;

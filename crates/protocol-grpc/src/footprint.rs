@@ -122,7 +122,7 @@ mod tests {
     use prost::Message;
 
     use super::*;
-    use crate::grpc::v1::{
+    use crate::v1::{
         AdminCreateTopicsRequest, AdminNewTopic, AdminReplicas, AssignedTopic, CommitRequest,
         CommittedRequest, FetchPartition, FetchRequest, NewRecord, OffsetToCommit, ProduceRequest,
         RecordHeader, ResetGroupOffsetsRequest, fetch_partition::Start,

@@ -3,10 +3,13 @@
 //! Generated code follows prost's own style, so the workspace's documentation and pedantic lints do not apply to it.
 //! The .proto files carry the documentation. The codec limits the memory that a client's request may use before
 //! decoding it ([`codec`], [`footprint`]).
+//!
+//! Other crates use it as `protocol::grpc`. It is a crate of its own so that a release build can optimise it for size.
 
 pub mod codec;
 mod committed_entry;
 pub mod footprint;
+pub mod unary;
 
 /// The generated code for the package `ottla.v1`.
 #[allow(
