@@ -84,9 +84,9 @@ impl SchemaCache {
         self.latest.send_replace(Arc::new(snapshot));
     }
 
-    /// Records why `_schemas` cannot be read, and returns whether the reason is new.
-    pub(crate) fn report_failure(&self, why: &str) -> bool {
-        self.failure.lock().replace(why.to_owned()).as_deref() != Some(why)
+    /// Records why `_schemas` cannot be read.
+    pub(crate) fn report_failure(&self, why: &str) {
+        *self.failure.lock() = Some(why.to_owned());
     }
 
     /// Runs work that needs no parsed schema on a blocking thread.

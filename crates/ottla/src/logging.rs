@@ -1,20 +1,13 @@
 //! Logging setup: standard error, UTC timestamps, filtered by `OTTLA_LOG` (default `info`).
 
-use std::{io::IsTerminal, sync::OnceLock};
+use std::io::IsTerminal;
 
-use tokio_util::sync::CancellationToken;
 use tracing_subscriber::EnvFilter;
 use tracing_subscriber::field::RecordFields;
 use tracing_subscriber::fmt::FormatFields;
 use tracing_subscriber::fmt::format::{DefaultFields, Writer};
-use tracing_subscriber::fmt::writer::MakeWriterExt;
 
 use cli::printable::printable;
-
-/// The schema registry's reader warns when `_schemas` has no leader, which is expected while the last broker stops.
-const SCHEMA_READER: &str = "broker::service::schemas::follower";
-
-static SHUTDOWN: OnceLock<CancellationToken> = OnceLock::new();
 
 /// Turns logging on for a server. `OTTLA_LOG` takes filter directives such as
 /// `info,controller=debug`.
@@ -32,9 +25,7 @@ pub(crate) fn init_at(level: &str) {
     let subscriber = tracing_subscriber::fmt()
         .fmt_fields(ControlCharEscapingFormatter)
         .with_env_filter(filter)
-        .with_writer(std::io::stderr.with_filter(|event| {
-            event.target() != SCHEMA_READER || !SHUTDOWN.get().is_some_and(CancellationToken::is_cancelled)
-        }))
+        .with_writer(std::io::stderr)
         // Reporting a failed write would panic, as when the terminal has been closed.
         .log_internal_errors(false)
         .with_ansi(std::io::stderr().is_terminal())
@@ -47,11 +38,6 @@ pub(crate) fn init_at(level: &str) {
         }
     };
     broker::log_levels::register(&directives, Box::new(install));
-}
-
-/// Once `shutdown` is cancelled, omits the warnings that the shutdown itself causes.
-pub(crate) fn hide_shutdown_warnings_after(shutdown: CancellationToken) {
-    SHUTDOWN.get_or_init(|| shutdown);
 }
 
 /// Translates the targets of released versions, in which the broker was one crate. `broker` matches all of its crates.

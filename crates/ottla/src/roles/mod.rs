@@ -17,7 +17,7 @@ use server::listener::watch_certificate;
 use tokio_util::sync::CancellationToken;
 use transport::ProcessSecret;
 
-use crate::{config::NodeConfig, logging};
+use crate::config::NodeConfig;
 
 /// Runs the node until it stops. The exit code is 0 after a clean shutdown.
 ///
@@ -85,7 +85,6 @@ async fn serve(
         .with_max_bytes(node.metrics_max_bytes);
     metrics::set_global_recorder(recorder).map_err(|error| anyhow::anyhow!("{error}"))?;
     let stop = stop.map_or_else(cli::signals::watch, Ok)?;
-    logging::hide_shutdown_warnings_after(stop.clone());
     let secret = ProcessSecret::generate();
     let incarnation = secret.incarnation();
 

@@ -29,6 +29,8 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// How long an idle worker process is kept.
 const WORKER_IDLE_TIME: Duration = Duration::from_secs(30);
 const RETRY_DELAY: Duration = Duration::from_millis(100);
+/// How long reads fail before that is logged. They also fail briefly during an election or a shutdown.
+const WARNING_DELAY: Duration = Duration::from_secs(10);
 const READ_BYTES: usize = 4 << 20;
 /// The largest record that is read, in bytes.
 const RECORD_BYTES: u64 = 64 << 20;
@@ -48,17 +50,22 @@ pub async fn follow(broker: Arc<BrokerContext>) {
     let cache = &broker.schemas;
     cache.refresh_requested().await;
     let (mut replay, mut is_requested) = (None, true);
+    let (mut failing_since, mut logged) = (None, None);
     loop {
         cache.workers.retire_idle(WORKER_IDLE_TIME);
         let began = Instant::now();
         if let Err(error) = catch_up(&broker, &mut replay, is_requested).await {
             let why = format!("{error:#}");
-            if cache.report_failure(&why) {
+            cache.report_failure(&why);
+            let is_lasting = failing_since.get_or_insert(began).elapsed() >= WARNING_DELAY;
+            if is_lasting && logged.as_ref() != Some(&why) {
                 tracing::warn!(why, "the schema registry cannot read {SCHEMAS_TOPIC}; retrying");
+                logged = Some(why);
             }
             sleep(RETRY_DELAY).await;
             continue;
         }
+        (failing_since, logged) = (None, None);
         let is_confirmed = is_requested || replay.is_some();
         cache.publish(RegistrySnapshot {
             registry: replay
