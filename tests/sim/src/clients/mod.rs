@@ -1,0 +1,122 @@
+//! The simulator's Kafka clients, and the checks of what they see.
+//!
+//! All clients report to one [`Ledger`], which ends the run at the first observation that contradicts an earlier one. After
+//! the faults, [`Clients::finish`] reads every replica and gives the history to `chaos-checker`.
+
+mod client;
+mod consumer;
+mod final_read;
+mod group;
+mod ledger;
+mod offsets;
+mod producer;
+mod records;
+mod share;
+mod transactions;
+mod workload;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::FutureExt;
+use rand::{RngExt, SeedableRng, rngs::StdRng};
+use tokio::task::JoinHandle;
+use tokio::time::{Instant, timeout_at};
+
+use self::client::{Client, Shared};
+use self::ledger::Ledger;
+use self::workload::Role;
+pub(crate) use self::workload::{Topic, TopicKind, Workload};
+use crate::report::fail;
+
+/// The broker settings that the clients rely on. The first lets them read from followers, and the others shorten timers.
+pub(crate) const NODE_SETTINGS: &[(&str, &str)] = &[
+    (
+        "replica.selector.class",
+        "org.apache.kafka.common.replica.RackAwareReplicaSelector",
+    ),
+    ("offsets.topic.num.partitions", "2"),
+    ("transaction.state.log.num.partitions", "2"),
+    (
+        "transaction.abort.timed.out.transaction.cleanup.interval.ms",
+        "1000",
+    ),
+    ("log.cleaner.backoff.ms", "1000"),
+    ("log.cleaner.dedupe.buffer.size", "2097152"),
+    ("log.retention.check.interval.ms", "2000"),
+    ("group.initial.rebalance.delay.ms", "200"),
+    ("group.consumer.min.heartbeat.interval.ms", "1000"),
+    ("group.consumer.heartbeat.interval.ms", "1000"),
+    ("group.consumer.min.session.timeout.ms", "6000"),
+    ("group.consumer.session.timeout.ms", "6000"),
+    ("group.share.min.record.lock.duration.ms", "3000"),
+    ("group.share.record.lock.duration.ms", "3000"),
+];
+
+/// How long the clients may take to finish in a healthy cluster. The final read may take as long again.
+const PROGRESS_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// The running clients.
+pub(crate) struct Clients {
+    shared: Arc<Shared>,
+    tasks: Vec<(String, JoinHandle<()>)>,
+    reader: Client,
+}
+
+impl Clients {
+    /// Spawns the workload's clients on the current runtime. Its topics must exist.
+    pub(crate) fn start(bootstrap: &[String], workload: &Workload, rng: &mut StdRng) -> Self {
+        let shared = Arc::new(Shared::new(bootstrap, workload.topics()));
+        let mut connect = |name: &str| Client::new(name, &shared, StdRng::seed_from_u64(rng.random()));
+        let mut tasks = Vec::new();
+        for (process, &role) in (0..).zip(&workload.roles) {
+            let name = format!("{role}-{process}");
+            let client = connect(&name);
+            let task = match role {
+                Role::Producer(topic, mode) => producer::run(client, process, topic, mode).boxed(),
+                Role::Transactions(protocol) => transactions::run(client, process, protocol).boxed(),
+                Role::Copier(protocol) => transactions::copy(client, process, protocol).boxed(),
+                Role::Consumer(isolation) => consumer::run(client, isolation).boxed(),
+                Role::Member(protocol) => group::run(client, protocol).boxed(),
+                Role::Trimmer => offsets::trim(client).boxed(),
+                Role::ShareConsumer => share::run(client).boxed(),
+            };
+            tasks.push((name, tokio::spawn(task)));
+        }
+        let reader = connect("final-read");
+        Self {
+            shared,
+            tasks,
+            reader,
+        }
+    }
+
+    /// Waits until every client has made progress once more, reads all replicas, and checks the history. The cluster must
+    /// be healthy. Returns counts for the run's summary.
+    pub(crate) async fn finish(mut self) -> Vec<(&'static str, u64)> {
+        self.shared.ledger().stopping = true;
+        let stuck = |name: &str, ledger: &Ledger| -> ! {
+            let last = ledger.last_errors.get(name).map_or("none", String::as_str);
+            fail(
+                "no-progress",
+                format!("{name} did not finish in {PROGRESS_TIMEOUT:?}; its last error: {last}"),
+            )
+        };
+        let deadline = Instant::now() + PROGRESS_TIMEOUT;
+        for (name, task) in self.tasks {
+            match timeout_at(deadline, task).await {
+                Ok(Ok(())) => {}
+                Ok(Err(error)) => fail("client-panic", format!("{name}: {error}")),
+                Err(_) => stuck(&name, &self.shared.ledger()),
+            }
+        }
+        let deadline = Instant::now() + PROGRESS_TIMEOUT;
+        if timeout_at(deadline, final_read::run(&mut self.reader))
+            .await
+            .is_err()
+        {
+            stuck(&self.reader.name, &self.shared.ledger());
+        }
+        self.shared.ledger().counts.clone().into_iter().collect()
+    }
+}

@@ -1,0 +1,211 @@
+//! Chooses the topics and clients of a run.
+
+use std::fmt;
+
+use rand::{RngExt, rngs::StdRng, seq::IndexedRandom};
+
+use super::{consumer::Isolation, group, producer::Mode, transactions};
+
+/// The topic that every run has. Groups and the copier consume it.
+pub(super) const MAIN: &str = "main";
+/// The topic that the copier writes.
+pub(super) const COPIES: &str = "copies";
+pub(super) const COMPACTED: &str = "compacted";
+pub(super) const TRIMMED: &str = "trimmed";
+const PAGE_CACHE: &str = "page-cache";
+
+/// How a topic may lose records.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum TopicKind {
+    /// It keeps every record.
+    Plain,
+    /// It keeps the last record of each key.
+    Compacted,
+    /// A client calls DeleteRecords.
+    Trimmed,
+    /// `flush.messages` is above 1, so a power loss can take the last records.
+    PageCache,
+}
+
+/// A topic to create, with three replicas.
+#[derive(Clone, Debug)]
+pub(crate) struct Topic {
+    pub(crate) name: String,
+    pub(crate) partitions: i32,
+    pub(crate) configs: Vec<(String, String)>,
+    pub(crate) kind: TopicKind,
+}
+
+impl Topic {
+    fn choose(name: &str, kind: TopicKind, partitions: i32, rng: &mut StdRng) -> Self {
+        let mut configs = Vec::new();
+        let mut set = |key: &str, values: &[&str]| {
+            let value = values.choose(rng).expect("every key has a value");
+            configs.push((key.to_owned(), (*value).to_owned()));
+        };
+        set("segment.bytes", &["1048576"]);
+        set("index.interval.bytes", &["0", "300", "4096"]);
+        // A full index rolls the segment, long before the smallest `segment.bytes` does.
+        set("segment.index.bytes", &["240", "4096", "65536"]);
+        set("file.delete.delay.ms", &["0", "2000"]);
+        set("retention.ms", &["-1"]);
+        // A broker whose clock is behind would reject the clients' timestamps.
+        set("message.timestamp.after.max.ms", &["9223372036854775807"]);
+        match kind {
+            TopicKind::Plain => set("segment.ms", &["2000", "8000", "600000"]),
+            TopicKind::Trimmed => set("segment.ms", &["1000", "5000"]),
+            TopicKind::Compacted => {
+                set("segment.ms", &["1000", "3000"]);
+                set("cleanup.policy", &["compact"]);
+                set("min.cleanable.dirty.ratio", &["0.01", "0.3"]);
+                set("delete.retention.ms", &["0", "1000", "5000"]);
+            }
+            TopicKind::PageCache => {
+                set("segment.ms", &["3000", "600000"]);
+                set("flush.messages", &["10", "9223372036854775807"]);
+            }
+        }
+        Self {
+            name: name.to_owned(),
+            partitions,
+            configs,
+            kind,
+        }
+    }
+}
+
+/// What one client does.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Role {
+    Producer(&'static str, Mode),
+    Transactions(transactions::Protocol),
+    Copier(transactions::Protocol),
+    Consumer(Isolation),
+    Member(group::Protocol),
+    Trimmer,
+    ShareConsumer,
+}
+
+impl fmt::Display for Role {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let name = match self {
+            Self::Producer(topic, Mode::Idempotent) => format!("{topic}-idempotent"),
+            Self::Producer(topic, Mode::Acks(-1)) => format!("{topic}-acks-all"),
+            Self::Producer(topic, Mode::Acks(acks)) => format!("{topic}-acks-{acks}"),
+            Self::Transactions(protocol) => format!("transactions-{protocol:?}"),
+            Self::Copier(protocol) => format!("copier-{protocol:?}"),
+            Self::Consumer(isolation) => format!("read-{isolation:?}"),
+            Self::Member(protocol) => format!("{protocol:?}-member"),
+            Self::Trimmer => "trimmer".to_owned(),
+            Self::ShareConsumer => "share-consumer".to_owned(),
+        };
+        f.write_str(&name.to_lowercase())
+    }
+}
+
+/// The topics and clients of a run.
+#[derive(Debug)]
+pub(crate) struct Workload {
+    topics: Vec<Topic>,
+    pub(super) roles: Vec<Role>,
+}
+
+impl Workload {
+    /// Chooses a random subset of the clients, and the settings of their topics.
+    pub(crate) fn choose(rng: &mut StdRng) -> Self {
+        use transactions::Protocol::{V1, V2};
+        // Groups need two partitions: a commit to one confirms the coordinator before the other's offset is checked.
+        let partitions = if rng.random_ratio(1, 10) {
+            12
+        } else {
+            rng.random_range(2..=4)
+        };
+        let mut topics = vec![Topic::choose(MAIN, TopicKind::Plain, partitions, rng)];
+        let mut roles = vec![
+            Role::Producer(MAIN, Mode::Idempotent),
+            Role::Consumer(Isolation::Uncommitted),
+        ];
+        for mode in [Mode::Idempotent, Mode::Acks(1), Mode::Acks(0)] {
+            if rng.random_ratio(1, 3) {
+                roles.push(Role::Producer(MAIN, mode));
+            }
+        }
+        let before = roles.len();
+        for protocol in [V1, V2] {
+            if rng.random_ratio(2, 5) {
+                roles.push(Role::Transactions(protocol));
+            }
+        }
+        if rng.random_ratio(1, 3) {
+            topics.push(Topic::choose(
+                COPIES,
+                TopicKind::Plain,
+                rng.random_range(1..=2),
+                rng,
+            ));
+            roles.push(Role::Copier(if rng.random() { V1 } else { V2 }));
+        }
+        if roles.len() > before {
+            roles.push(Role::Consumer(Isolation::Committed));
+        }
+        if rng.random() {
+            topics.push(Topic::choose(
+                COMPACTED,
+                TopicKind::Compacted,
+                rng.random_range(1..=2),
+                rng,
+            ));
+            roles.push(Role::Producer(COMPACTED, Mode::Idempotent));
+        }
+        if rng.random() {
+            topics.push(Topic::choose(
+                TRIMMED,
+                TopicKind::Trimmed,
+                rng.random_range(1..=2),
+                rng,
+            ));
+            let mode = if rng.random() {
+                Mode::Idempotent
+            } else {
+                Mode::Acks(-1)
+            };
+            roles.extend([Role::Producer(TRIMMED, mode), Role::Trimmer]);
+        }
+        if rng.random_ratio(1, 4) {
+            topics.push(Topic::choose(
+                PAGE_CACHE,
+                TopicKind::PageCache,
+                rng.random_range(1..=2),
+                rng,
+            ));
+            roles.push(Role::Producer(PAGE_CACHE, Mode::Acks(-1)));
+        }
+        if rng.random() {
+            let protocol = if rng.random() {
+                group::Protocol::Classic
+            } else {
+                group::Protocol::Consumer
+            };
+            roles.extend([Role::Member(protocol); 2]);
+        }
+        if rng.random_ratio(1, 4) {
+            roles.push(Role::ShareConsumer);
+        }
+        Self { topics, roles }
+    }
+
+    pub(crate) fn topics(&self) -> &[Topic] {
+        &self.topics
+    }
+}
+
+impl fmt::Display for Workload {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("topics")?;
+        for topic in &self.topics {
+            write!(f, " {}({})", topic.name, topic.partitions)?;
+        }
+        f.write_str("; clients")?;
+        self.roles.iter().try_for_each(|role| write!(f, " {role}"))
+    }
+}
