@@ -16,6 +16,7 @@ use std::{ffi::OsString, process::ExitCode};
 
 use clap::{CommandFactory, FromArgMatches, Parser};
 use cli::kafka_tools::ToolDispatchOutcome;
+use tokio_util::sync::CancellationToken;
 
 use commands::Command;
 
@@ -45,11 +46,33 @@ pub fn run() -> ExitCode {
         ToolDispatchOutcome::Ottla(arguments) => arguments,
         ToolDispatchOutcome::Finished(code) => return code,
     };
-    match parse(&arguments).and_then(Command::run) {
-        Ok(code) => code,
-        Err(error) => {
-            cli::printable::eprint_report(&format!("ottla: {}", cli::error_message(&error)));
-            ExitCode::FAILURE
-        }
-    }
+    parse(&arguments).and_then(Command::run).unwrap_or_else(report)
+}
+
+/// Prepares this process for [`run_embedded`]. The metrics recorder calibrates its clock, which needs real time.
+pub fn prepare_embedded() {
+    roles::metrics_page();
+}
+
+/// What a node gets from the program in which it is embedded.
+#[derive(Clone, Debug)]
+pub struct Embedding {
+    /// Starts the shutdown, in place of a signal.
+    pub stop: CancellationToken,
+    /// The settings of a controller's Raft node. A short run needs frequent snapshots.
+    pub raft: controller::RaftSettings,
+}
+
+/// Runs a command beside others in this process, as the simulator does. The caller sets up logging.
+pub fn run_embedded(words: &[OsString], embedding: Embedding) -> ExitCode {
+    let run = |command| match command {
+        Command::Server(server) => server.run_with(Some(embedding)),
+        other => other.run(),
+    };
+    parse(words).and_then(run).unwrap_or_else(report)
+}
+
+fn report(error: anyhow::Error) -> ExitCode {
+    cli::printable::eprint_report(&format!("ottla: {}", cli::error_message(&error)));
+    ExitCode::FAILURE
 }

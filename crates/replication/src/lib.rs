@@ -20,6 +20,7 @@ mod disk;
 mod error;
 mod exchange;
 mod hand_off;
+mod hasher;
 mod listeners;
 mod log_dir_move;
 mod manager;

@@ -63,7 +63,7 @@ pub struct ReplicaManager {
     lag_max: Duration,
     node_defaults: NodeDefaults,
     hints: Option<Arc<PersistentHighWatermarkCache>>,
-    partitions: RwLock<HashMap<TopicPartition, HostedReplica, foldhash::fast::RandomState>>,
+    partitions: RwLock<HashMap<TopicPartition, HostedReplica, crate::hasher::FastHasher>>,
     /// Held while a metadata image is applied, so that images are applied one at a time.
     applying: tokio::sync::Mutex<reconcile::LastAppliedImage>,
     /// Whether high watermarks are currently being saved to their on-disk store.

@@ -93,8 +93,7 @@ struct FlusherState {
     shut_down: bool,
 }
 
-/// A map key that identifies a log by its memory address. The address is stable because the same map holds an `Arc` of
-/// the log.
+/// A map key that identifies a log by its serial number.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 struct FlushQueueLogId(usize);
 
@@ -260,7 +259,7 @@ impl FlusherInner {
             return;
         }
         for FlushRequest { log, listener } in requests {
-            let key = FlushQueueLogId(Arc::as_ptr(&log) as usize);
+            let key = FlushQueueLogId(log.serial);
             let waiting = state.logs.entry(key).or_insert_with(|| FlushRequests {
                 log,
                 listeners: Vec::with_capacity(1),
@@ -284,7 +283,7 @@ impl FlusherInner {
 
     /// Runs a direct flush on the calling thread if it can start now, and otherwise queues it.
     fn flush_or_enqueue(&self, request: FlushRequest) {
-        let key = FlushQueueLogId(Arc::as_ptr(&request.log) as usize);
+        let key = FlushQueueLogId(request.log.serial);
         let mut state = self.state.lock();
         if state.shut_down || state.free <= state.queue.len() || state.logs.contains_key(&key) {
             drop(state);

@@ -86,6 +86,8 @@ type SegmentList = Vec<Arc<Segment>>;
 /// A segmented commit log. Every method may block on the disk unless it says otherwise.
 #[derive(Debug)]
 pub struct Log {
+    /// Unique in the process. Unlike the address, it orders logs in the same way in every run.
+    pub(crate) serial: usize,
     files: Arc<LogFiles>,
     config: ArcSwap<LogConfig>,
     segments: Arc<ArcSwap<SegmentList>>,

@@ -6,6 +6,7 @@ use cli::printable::print_line;
 
 use super::{auto_format, format};
 use crate::{
+    Embedding,
     config::{self, NodeConfig},
     logging, roles,
 };
@@ -36,14 +37,21 @@ impl ServerArgs {
     }
 
     pub(crate) fn run(self) -> anyhow::Result<ExitCode> {
+        logging::init();
+        self.run_with(None)
+    }
+
+    pub(crate) fn run_with(self, embedding: Option<Embedding>) -> anyhow::Result<ExitCode> {
         let mut node = self.node()?;
+        if let Some((controller, embedding)) = node.controller.as_mut().zip(embedding.as_ref()) {
+            controller.raft = embedding.raft.clone();
+        }
         format::reject_kafka_directories(&node)?;
         format::reject_misplaced_metadata_log(&node)?;
-        logging::init();
         if let Some(settings) = node.properties.auto_format.clone() {
             auto_format::run(&mut node, &settings)?;
         }
-        roles::run(node, None, || {
+        roles::run(node, embedding.map(|embedding| embedding.stop), || {
             if self.print_listening {
                 print_line!("listening");
             }

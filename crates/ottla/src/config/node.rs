@@ -43,6 +43,8 @@ pub(crate) struct ControllerSettings {
     /// The address at which other nodes reach the controller.
     pub(crate) advertised: HostPort,
     pub(crate) log_dir: PathBuf,
+    /// No configuration key changes these.
+    pub(crate) raft: controller::RaftSettings,
 }
 
 /// A node's complete configuration.
@@ -298,6 +300,7 @@ fn controller(
         listen: listener.address.clone(),
         advertised: reachable(&advertised.unwrap_or_else(|| listener.address.clone())),
         log_dir,
+        raft: controller::RaftSettings::default(),
     })
 }
 

@@ -4,7 +4,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::time::Duration;
 
 use anyhow::Context;
-use controller::{Controller, ControllerConfig, ControllerHandle, RaftSettings};
+use controller::{Controller, ControllerConfig, ControllerHandle};
 use metadata::configs::{NodeDefaults, node_default, node_keys};
 use protocol::IncarnationId;
 use server::http::{MetricsPage, Readiness};
@@ -88,7 +88,7 @@ pub(super) async fn start(
             None
         },
         defaults: NodeDefaults::new(node.properties.values.clone()).hiding(node.properties.sensitive_keys()),
-        raft: RaftSettings::default(),
+        raft: settings.raft.clone(),
         dialer: security.dialer().to_controllers(),
     };
     let stopping = stop.clone();

@@ -8,7 +8,7 @@ mod descriptor_table;
 mod quorum_watch;
 mod started_line;
 
-use std::process::ExitCode;
+use std::{process::ExitCode, sync::LazyLock};
 
 use anyhow::Context;
 use broker_lifecycle::Broker;
@@ -74,16 +74,27 @@ fn broker_workers(cores: usize, has_raft_peers: bool) -> usize {
 /// The number of partitions that a node's open file limit should allow. A lower limit causes a warning.
 const EXPECTED_PARTITIONS: usize = 1000;
 
+/// Installs the process's metrics recorder, unless there is one already, and returns the page that shows it.
+pub(crate) fn metrics_page() -> http::MetricsPage {
+    static PAGE: LazyLock<http::MetricsPage> = LazyLock::new(|| {
+        let recorder = http::recorder();
+        let page = http::MetricsPage::from(recorder.handle());
+        if let Err(error) = metrics::set_global_recorder(recorder) {
+            tracing::warn!("/metrics will be incomplete: {error}");
+        }
+        page
+    });
+    PAGE.clone()
+}
+
 async fn serve(
     node: NodeConfig,
     stop: Option<CancellationToken>,
     on_listening: impl FnOnce(),
 ) -> anyhow::Result<ExitCode> {
-    let recorder = http::recorder();
-    let metrics = http::MetricsPage::from(recorder.handle())
+    let metrics = metrics_page()
         .with_kafka_names(node.kafka_metric_names)
         .with_max_bytes(node.metrics_max_bytes);
-    metrics::set_global_recorder(recorder).map_err(|error| anyhow::anyhow!("{error}"))?;
     let stop = stop.map_or_else(cli::signals::watch, Ok)?;
     let secret = ProcessSecret::generate();
     let incarnation = secret.incarnation();

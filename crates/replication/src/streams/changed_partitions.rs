@@ -13,7 +13,7 @@ use crate::hand_off::notify_after_hand_offs;
 /// Collects change notifications from disk threads, and wakes the stream's task.
 #[derive(Debug, Default)]
 pub(super) struct ChangedPartitions {
-    partitions: Mutex<HashSet<TopicPartition, foldhash::fast::RandomState>>,
+    partitions: Mutex<HashSet<TopicPartition, crate::hasher::FastHasher>>,
     wake: Arc<Notify>,
 }
 

@@ -23,7 +23,7 @@ pub(super) struct LeaderChanges {
 
 #[derive(Debug)]
 struct PendingCommits {
-    partitions: HashSet<TopicPartition, foldhash::fast::RandomState>,
+    partitions: HashSet<TopicPartition, crate::hasher::FastHasher>,
     not_before: Instant,
 }
 

@@ -248,7 +248,7 @@ struct LeaderStreamTask {
     view: FollowerPartitionView,
     state: LeaderStream,
     moved: Arc<LeaderChanges>,
-    subscriptions: HashMap<TopicPartition, SubscriptionGuard, foldhash::fast::RandomState>,
+    subscriptions: HashMap<TopicPartition, SubscriptionGuard, crate::hasher::FastHasher>,
     reads: InFlightFutures<ReadOutcome>,
     outbox: FollowerOutbox,
     last_received: Instant,

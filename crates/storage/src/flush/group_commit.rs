@@ -62,7 +62,7 @@ impl GroupCommitQueue {
                 .enabled_journal()
                 .is_some_and(|journal| Arc::ptr_eq(journal, &self.journal))
                 && !log.bypasses_journal()
-                && !state.lone.on_request(Arc::as_ptr(log).addr());
+                && !state.lone.on_request(log.serial);
             if is_journaled {
                 state.requests.push(request);
             } else {
@@ -131,15 +131,9 @@ impl GroupCommitQueue {
         state.pacer.on_group(submissions, now);
         let is_sustained = state.sustained.on_group(now);
         MutexGuard::unlocked(state, move || {
-            let identity = |request: &FlushRequest| {
-                (
-                    Arc::as_ptr(&request.log).addr(),
-                    Arc::as_ptr(&request.listener).addr(),
-                )
-            };
             let submitted = requests.len();
-            requests.sort_unstable_by_key(identity);
-            requests.dedup_by_key(|request| identity(request));
+            requests.sort_unstable_by_key(|request| request.log.serial);
+            requests.dedup_by_key(|request| (request.log.serial, Arc::as_ptr(&request.listener).addr()));
             let logs: PerLog<_> = requests.iter().map(|request| &request.log).collect();
             let write = if is_sustained && logs.iter().all(|log| log.may_defer_writes()) {
                 FileWrite::Deferred

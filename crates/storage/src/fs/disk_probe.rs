@@ -14,15 +14,14 @@ use rustix::fs::{Timespec, Timestamps, UTIME_NOW, futimens};
 use rustix::io::Errno;
 
 use super::pending_writes::{self, PendingWrite};
-
-static PROBES: Mutex<Vec<Weak<ProbedDirectory>>> = Mutex::new(Vec::new());
+use super::process_state;
 
 /// Includes a directory's disk in [`probe_disks`] until it is dropped.
 #[derive(Debug)]
 pub struct DiskProbe(Arc<ProbedDirectory>);
 
 #[derive(Debug)]
-struct ProbedDirectory {
+pub(super) struct ProbedDirectory {
     path: PathBuf,
     required_files: &'static [&'static str],
     state: Mutex<ProbeState>,
@@ -43,7 +42,7 @@ impl DiskProbe {
             required_files,
             state: Mutex::default(),
         }));
-        let mut probes = PROBES.lock();
+        let mut probes = process_state::current().probes.lock();
         probes.retain(|other| other.strong_count() > 0);
         probes.push(Arc::downgrade(&probe.0));
         probe
@@ -111,7 +110,12 @@ fn touch(directory: &Path) -> io::Result<()> {
 /// this node if such a write has failed, or if any write has stalled. Not blocking.
 pub fn probe_disks() -> Option<String> {
     let (mut longest, mut failure) = (pending_writes::longest_pending_write(), None);
-    let directories: Vec<_> = PROBES.lock().iter().filter_map(Weak::upgrade).collect();
+    let directories: Vec<_> = process_state::current()
+        .probes
+        .lock()
+        .iter()
+        .filter_map(Weak::upgrade)
+        .collect();
     for directory in directories {
         let state = directory.state.lock();
         longest = longest.max(state.last_duration);

@@ -8,16 +8,14 @@
 //! thread, which the [descriptor budget](super::descriptors) allows for. An open therefore neither waits nor fails.
 
 use std::fs::File;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
-use std::sync::{Arc, LazyLock};
 
 use arc_swap::ArcSwapOption;
 use parking_lot::Mutex;
 
-use super::descriptors;
+use super::{descriptors, process_state};
 use crate::metric_names;
-
-static PROCESS_CACHE: LazyLock<Arc<FileCache>> = LazyLock::new(|| FileCache::new(descriptors::raise_limit()));
 
 /// The open segment files of all logs.
 #[derive(Debug)]
@@ -74,7 +72,7 @@ impl OpenFiles {
 }
 
 impl FileCache {
-    fn new(limit: Option<u64>) -> Arc<Self> {
+    pub(super) fn new(limit: Option<u64>) -> Arc<Self> {
         Arc::new(Self {
             limit,
             state: Mutex::default(),
@@ -87,7 +85,7 @@ impl FileCache {
         if let Some(cache) = tests::THREAD_CACHE.with_borrow(Clone::clone) {
             return cache;
         }
-        Arc::clone(&PROCESS_CACHE)
+        Arc::clone(&process_state::current().file_cache)
     }
 
     /// Creates an empty entry.

@@ -8,4 +8,5 @@ pub(crate) mod durable_file;
 pub(crate) mod file_cache;
 pub(crate) mod paced_file;
 pub(crate) mod pending_writes;
+mod process_state;
 pub(crate) mod syncfs;

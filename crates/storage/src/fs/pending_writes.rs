@@ -4,13 +4,13 @@ use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 
-static OF_PROCESS: PendingWrites = PendingWrites::new();
+use super::process_state;
 
 /// The start of each unfinished operation, oldest first.
-struct PendingWrites(Mutex<Vec<Instant>>);
+pub(super) struct PendingWrites(Mutex<Vec<Instant>>);
 
 impl PendingWrites {
-    const fn new() -> Self {
+    pub(super) const fn new() -> Self {
         Self(Mutex::new(Vec::new()))
     }
 
@@ -34,7 +34,7 @@ pub(super) struct PendingWrite<'a> {
 
 impl PendingWrite<'static> {
     pub(super) fn begin() -> Self {
-        OF_PROCESS.begin()
+        process_state::current().pending_writes.begin()
     }
 }
 
@@ -55,7 +55,8 @@ pub(crate) fn track<T>(write: impl FnOnce() -> T) -> T {
 
 /// How long this process's oldest unfinished write or sync has taken so far. Zero if there is none. Not blocking.
 pub fn longest_pending_write() -> Duration {
-    OF_PROCESS
+    process_state::current()
+        .pending_writes
         .oldest()
         .map_or(Duration::ZERO, |start| start.elapsed())
 }

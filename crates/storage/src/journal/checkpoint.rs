@@ -1,6 +1,7 @@
 //! Checkpoints, which sync the segments that have entries in the oldest journal files, so that those can be reused.
 
 use std::{
+    collections::HashSet,
     sync::{Arc, Weak, atomic::Ordering},
     time::{Duration, Instant},
 };
@@ -61,8 +62,8 @@ impl Journal {
         };
         let Some(mut plan) = plan else { return Ok(()) };
         let began = Instant::now();
-        plan.logs.sort_unstable_by_key(Weak::as_ptr);
-        plan.logs.dedup_by(|a, b| a.ptr_eq(b));
+        let mut seen = HashSet::new();
+        plan.logs.retain(|log| seen.insert(log.as_ptr()));
         let is_synced = plan.logs.len() >= syncfs_from_logs && self.sync_together(&plan.logs);
         if !is_synced && !self.sync_each(&plan.logs, spread)? {
             return Ok(());

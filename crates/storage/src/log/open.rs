@@ -5,7 +5,7 @@ use std::{
     path::Path,
     sync::{
         Arc, OnceLock,
-        atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering},
+        atomic::{AtomicBool, AtomicI64, AtomicU64, AtomicUsize, Ordering},
     },
 };
 
@@ -33,6 +33,8 @@ use crate::recovery::{ActiveSegmentState, LogRecovery, RecoveryReport};
 use crate::scan::BatchScanner;
 use crate::segment::{LOOKUP_BYTES, LogFiles, Segment, close_compacted_transactions, summary_base};
 use crate::verify::{ScanItem, UNBOUNDED};
+
+static NEXT_SERIAL: AtomicUsize = AtomicUsize::new(0);
 
 /// The options for opening a log, mostly from its log directory's checkpoint files.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -153,6 +155,7 @@ impl Log {
             reserved: opened.segments.last().map_or(0, |active| active.size()),
         };
         let log = Self {
+            serial: NEXT_SERIAL.fetch_add(1, Ordering::Relaxed),
             segments: files.list(opened.segments),
             files,
             config: ArcSwap::from_pointee(config),
