@@ -1,0 +1,133 @@
+//! Damages the files of one broker in a healthy cluster. The cluster must repair the damage or report it, and lose nothing.
+
+use std::{
+    collections::BTreeMap,
+    fs::{self, OpenOptions},
+    io,
+    os::unix::fs::FileExt,
+    path::{Path, PathBuf},
+    time::Duration,
+};
+
+use rand::{RngExt, rngs::StdRng, seq::IteratorRandom};
+use tokio::time::sleep;
+
+use crate::{
+    cluster::{Cluster, Node},
+    durability,
+    faults::random_duration,
+    operator,
+    os::{Outage, kernel},
+    report,
+};
+
+#[derive(Clone, Copy, Debug)]
+enum Damage {
+    FlippedBit,
+    Cut,
+    Removed,
+    OlderFile,
+    /// All files are put back as they were some seconds ago.
+    OlderDisks,
+}
+
+type Files = BTreeMap<PathBuf, Vec<u8>>;
+
+/// How often the operator checks the replicas before replacing the broker's disks.
+const CHECKS: u32 = 6;
+
+pub(crate) async fn inject(cluster: &Cluster, rng: &mut StdRng) {
+    use Damage::{Cut, FlippedBit, OlderDisks, OlderFile, Removed};
+    let candidates = cluster
+        .brokers()
+        .filter(|node| node.is_member.get() && !node.is_controller);
+    let Some(node) = candidates.choose(rng) else {
+        return;
+    };
+    let damage = [FlippedBit, FlippedBit, Cut, Removed, OlderFile, OlderDisks][rng.random_range(0..6)];
+    let older = read_files(node);
+    sleep(random_duration(rng)).await;
+    durability::excuse(node.machine);
+    let _excuse = node.excuse_failures();
+    let hold = node.hold();
+    match rng.random_range(0..3) {
+        0 => node.shut_down().await,
+        1 if matches!(damage, FlippedBit) => {}
+        _ => kernel(|kernel| kernel.cause(&Outage::Crash(node.machine))),
+    }
+    apply(damage, node, &older, rng).expect("the driver's disk operations succeed");
+    report::count(format!("{damage:?}"), 1);
+    drop(hold);
+    for _ in 0..CHECKS {
+        sleep(Duration::from_secs(4)).await;
+        if cluster.command("partitions verify").await.is_ok() && cluster.command("doctor").await.is_ok() {
+            return;
+        }
+    }
+    if cluster.command("doctor").await.is_ok() {
+        report::fail(
+            "damage-not-reported",
+            format_args!(
+                "{} has replicas that differ, but the doctor finds nothing",
+                node.name
+            ),
+        );
+    }
+    report::count("damage reported", 1);
+    operator::replace_disks(cluster, node, None, Duration::ZERO).await;
+}
+
+fn apply(damage: Damage, node: &Node, older: &Files, rng: &mut StdRng) -> io::Result<()> {
+    let current = read_files(node);
+    if matches!(damage, Damage::OlderDisks) {
+        tracing::warn!("{} is restored from an older copy", node.name);
+        node.log_dirs().iter().try_for_each(fs::remove_dir_all)?;
+        for (path, bytes) in older {
+            path.parent().map_or(Ok(()), fs::create_dir_all)?;
+            fs::write(path, bytes)?;
+        }
+        for disk in &node.disks {
+            kernel(|kernel| kernel.disk(disk.get()).sync_all());
+        }
+        return Ok(());
+    }
+    // Segments are most of the bytes, but few of the files.
+    let wants_segment = rng.random_bool(0.5);
+    let is_suitable = |(path, bytes): &(&PathBuf, &Vec<u8>)| {
+        let has_changed = older.get(*path).is_some_and(|older| older != *bytes);
+        !bytes.is_empty()
+            && wants_segment == path.extension().is_some_and(|extension| extension == "log")
+            && (has_changed || !matches!(damage, Damage::OlderFile))
+    };
+    let Some((path, bytes)) = current.iter().filter(is_suitable).choose(rng) else {
+        return Ok(());
+    };
+    // A preallocated file ends in zeroes.
+    let at = rng.random_range(0..=bytes.iter().rposition(|&byte| byte != 0).unwrap_or(0));
+    tracing::warn!(at, "{damage:?}: {}", path.display());
+    let file = OpenOptions::new().write(true).open(path)?;
+    match damage {
+        Damage::FlippedBit => file.write_all_at(&[bytes[at] ^ (1 << rng.random_range(0..8))], at as u64)?,
+        Damage::Cut => file.set_len(at as u64)?,
+        Damage::Removed => fs::remove_file(path)?,
+        Damage::OlderFile | Damage::OlderDisks => fs::write(path, &older[path])?,
+    }
+    file.sync_all()
+}
+
+/// The files in a node's log directories at one moment.
+fn read_files(node: &Node) -> Files {
+    fn add(path: &Path, files: &mut Files) {
+        if let Ok(bytes) = fs::read(path) {
+            files.insert(path.to_owned(), bytes);
+        }
+        for entry in fs::read_dir(path).into_iter().flatten().flatten() {
+            add(&entry.path(), files);
+        }
+    }
+    let mut files = Files::new();
+    for directory in node.log_dirs() {
+        add(directory.as_ref(), &mut files);
+    }
+    files
+}

@@ -1,0 +1,208 @@
+//! The faults of machines, disks and the network. Each one ends by itself.
+
+use std::time::Duration;
+
+use futures::future::join_all;
+use rand::{
+    RngExt,
+    rngs::StdRng,
+    seq::{IndexedRandom, IteratorRandom},
+};
+use tokio::time::sleep;
+
+use crate::{
+    cluster::{CONTROLLER_PORT, Cluster, Node, REPLICATION_PORT},
+    os::{CrashTrap, DiskOperation, Outage, kernel},
+};
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Fault {
+    Crash,
+    PowerLoss,
+    /// On all machines, or on all with one role.
+    WidePowerLoss,
+    Restart,
+    Pause,
+    Partition,
+    ConnectionResets,
+    SlowNetwork,
+    SlowDisk,
+    HungDisk,
+    FullDisk,
+    /// One write or sync fails. The node is restarted afterwards, as its alert says.
+    DiskError,
+    WrongClock,
+}
+
+impl Fault {
+    pub(crate) const ALL: [Self; 13] = [
+        Self::Crash,
+        Self::PowerLoss,
+        Self::WidePowerLoss,
+        Self::Restart,
+        Self::Pause,
+        Self::Partition,
+        Self::ConnectionResets,
+        Self::SlowNetwork,
+        Self::SlowDisk,
+        Self::HungDisk,
+        Self::FullDisk,
+        Self::DiskError,
+        Self::WrongClock,
+    ];
+
+    pub(crate) async fn inject(self, cluster: &Cluster, rng: &mut StdRng) {
+        let node = match self {
+            // The cluster tolerates one wrong clock.
+            Self::WrongClock => &cluster.nodes[0],
+            _ if rng.random_bool(0.5) => cluster.brokers().choose(rng).expect("there are brokers"),
+            _ => cluster.nodes.choose(rng).expect("there are nodes"),
+        };
+        let disk = node.disks.choose(rng).expect("a node has a disk").get();
+        let duration = random_duration(rng);
+        tracing::warn!(?duration, "{self:?} on {}", node.name);
+        match self {
+            Self::Crash => stop(&[node], Outage::Crash(node.machine), duration, rng).await,
+            Self::PowerLoss => stop(&[node], Outage::PowerLoss(vec![node.machine]), duration, rng).await,
+            Self::WidePowerLoss => {
+                let is_total = rng.random_bool(0.6);
+                let is_affected = |other: &&Node| is_total || other.is_broker == node.is_broker;
+                let nodes: Vec<_> = cluster.nodes.iter().filter(is_affected).collect();
+                let outage = Outage::PowerLoss(nodes.iter().map(|node| node.machine).collect());
+                stop(&nodes, outage, duration, rng).await;
+            }
+            Self::Restart => {
+                let _hold = node.hold();
+                node.shut_down().await;
+                if rng.random_bool(0.3) {
+                    kernel(|kernel| kernel.cause(&Outage::PowerLoss(vec![node.machine])));
+                }
+                sleep(duration).await;
+            }
+            Self::Pause => {
+                if let Some(process) = node.process() {
+                    kernel(|kernel| kernel.pause(process, duration));
+                }
+                sleep(duration).await;
+            }
+            Self::Partition => partition(cluster, node, duration, rng).await,
+            Self::ConnectionResets => {
+                for _ in 0..rng.random_range(1..5) {
+                    kernel(|kernel| kernel.network.reset_connections(node.address, 0.5, rng));
+                    sleep(duration / 5).await;
+                }
+            }
+            Self::SlowNetwork => {
+                kernel(|kernel| {
+                    kernel
+                        .network
+                        .delays
+                        .insert(node.address, random_duration(rng) / 10)
+                });
+                sleep(duration).await;
+                kernel(|kernel| kernel.network.delays.remove(&node.address));
+            }
+            Self::SlowDisk => {
+                kernel(|kernel| kernel.disk(disk).faults.delay = random_duration(rng) / 10);
+                sleep(duration).await;
+                kernel(|kernel| kernel.disk(disk).faults.delay = Duration::ZERO);
+            }
+            Self::HungDisk => {
+                kernel(|kernel| kernel.disk(disk).faults.hung_until = kernel.now() + duration);
+                sleep(duration).await;
+            }
+            Self::FullDisk => {
+                let free = [0, 20 << 10, 1 << 20, 500 << 20][rng.random_range(0..4)];
+                let _excuse = node.excuse_failures();
+                kernel(|kernel| kernel.disk(disk).fill(Some(free)));
+                sleep(duration).await;
+                kernel(|kernel| kernel.disk(disk).fill(None));
+                // The node may still be on its way out.
+                sleep(Duration::from_secs(3)).await;
+            }
+            Self::DiskError => {
+                let operation = [DiskOperation::Write, DiskOperation::Sync][rng.random_range(0..2)];
+                let _excuse = node.excuse_failures();
+                kernel(|kernel| kernel.disk(disk).faults.failing = Some(operation));
+                sleep(duration).await;
+                kernel(|kernel| kernel.disk(disk).faults.failing = None);
+                let _hold = node.hold();
+                if rng.random_bool(0.5) {
+                    node.shut_down().await;
+                }
+                let outages = [Outage::Crash(node.machine), Outage::PowerLoss(vec![node.machine])];
+                kernel(|kernel| kernel.cause(&outages[rng.random_range(0..2)]));
+            }
+            Self::WrongClock => {
+                let size = [2_000, 90_000, 30 * 86_400_000][rng.random_range(0..3)];
+                let error = if rng.random_bool(0.7) { size } else { -size };
+                kernel(|kernel| kernel.set_clock_error(node.machine, error));
+                sleep(duration).await;
+                kernel(|kernel| kernel.set_clock_error(node.machine, 0));
+            }
+        }
+    }
+}
+
+/// From a moment to 15 seconds, so that some faults end before the timeouts of sessions and of the ISR, and some after.
+pub(crate) fn random_duration(rng: &mut StdRng) -> Duration {
+    let longest = [300, 3_000, 8_000, 15_000][rng.random_range(0..4)];
+    Duration::from_millis(rng.random_range(longest / 4..longest))
+}
+
+/// Causes an outage, now or at a disk operation, and sometimes a second one while a node recovers from it.
+async fn stop(nodes: &[&Node], outage: Outage, duration: Duration, rng: &mut StdRng) {
+    let target = *nodes.choose(rng).expect("an outage has a node");
+    let mut most_operations = 8;
+    loop {
+        let holds: Vec<_> = nodes.iter().map(|node| node.hold()).collect();
+        if rng.random_bool(0.7) {
+            use DiskOperation::{Create, Remove, Rename, Sync, Truncate};
+            let disk = target.disks.choose(rng).expect("a node has a disk").get();
+            let trap = CrashTrap {
+                from: [Create, Remove, Rename, Sync, Truncate]
+                    .get(rng.random_range(0..7))
+                    .copied(),
+                remaining: rng.random_range(0..most_operations),
+                outage: outage.clone(),
+            };
+            kernel(|kernel| kernel.disk(disk).faults.trap = Some(trap));
+            target.ends_within(Duration::from_secs(4)).await;
+            kernel(|kernel| kernel.disk(disk).faults.trap = None);
+        }
+        tracing::warn!(?outage, "outage");
+        kernel(|kernel| kernel.cause(&outage));
+        let release = |hold| {
+            let share = if nodes.len() == 1 { 1.0 } else { rng.random() };
+            async move {
+                sleep(duration.mul_f64(share)).await;
+                drop(hold);
+            }
+        };
+        join_all(holds.into_iter().map(release)).await;
+        if most_operations > 8 || rng.random_bool(0.7) || !target.starts_within(Duration::from_secs(1)).await
+        {
+            return;
+        }
+        most_operations = 100;
+    }
+}
+
+/// Blocks the links between a node and some or all others, in one or both directions, for all or some traffic.
+async fn partition(cluster: &Cluster, node: &Node, duration: Duration, rng: &mut StdRng) {
+    let port = [None, None, Some(REPLICATION_PORT), Some(CONTROLLER_PORT)][rng.random_range(0..4)];
+    let (sends, receives) =
+        [(true, true), (true, true), (true, false), (false, true)][rng.random_range(0..4)];
+    let share = [1.0, 1.0, 0.5][rng.random_range(0..3)];
+    let mut links = Vec::new();
+    for other in &cluster.nodes {
+        if other.id != node.id && rng.random_bool(share) {
+            links.extend(sends.then_some((node.address, other.address, port)));
+            links.extend(receives.then_some((other.address, node.address, port)));
+        }
+    }
+    tracing::warn!(?links, "links are blocked");
+    kernel(|kernel| kernel.network.blocked.extend(&links));
+    sleep(duration).await;
+    kernel(|kernel| kernel.network.blocked.retain(|link| !links.contains(link)));
+}

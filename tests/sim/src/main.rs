@@ -1,0 +1,68 @@
+//! Runs real controllers and brokers in one process, where a seed decides every timing and fault.
+//!
+//! **Owns** a simulated operating system ([`os`]), and what happens on it: a [`cluster`], [`faults`], an [`operator`],
+//! [`clients`] and the checks. [`scenario`] puts them together. docs/internals/simulator.md describes the design.
+//!
+//! **Never** replaces a part of the product. Nodes and commands start from their command lines.
+
+mod clients;
+mod cluster;
+mod damage;
+mod durability;
+mod faults;
+mod operator;
+mod os;
+mod recovery;
+mod report;
+mod runner;
+mod scenario;
+
+use std::process::ExitCode;
+
+use clap::Parser;
+
+/// Runs Ottla's real code under simulated faults, in virtual time.
+#[derive(Debug, Parser)]
+struct Arguments {
+    /// Run only this seed, with its log. OTTLA_LOG sets the levels, and does not change the run.
+    #[arg(long, conflicts_with_all = ["seconds", "seeds", "from", "twice", "stop_at_first"])]
+    seed: Option<u64>,
+    /// Leave out the log of --seed.
+    #[arg(long, requires = "seed")]
+    quiet: bool,
+    /// Start new seeds on all cores for this many seconds. The default is 60, unless --seeds is given.
+    #[arg(long)]
+    seconds: Option<u64>,
+    /// Run at most this many seeds.
+    #[arg(long)]
+    seeds: Option<u64>,
+    /// The first seed.
+    #[arg(long, default_value_t = 0)]
+    from: u64,
+    /// Run each seed again with its log, and fail unless the traces are equal.
+    #[arg(long)]
+    twice: bool,
+    /// Start no further seed after a failure.
+    #[arg(long)]
+    stop_at_first: bool,
+    /// Print the result as one line of JSON.
+    #[arg(long)]
+    json: bool,
+}
+
+fn main() -> ExitCode {
+    let arguments = Arguments::parse();
+    let has_passed = match arguments.seed {
+        Some(seed) => {
+            let outcome = report::run_seed(seed, !arguments.quiet);
+            if arguments.json {
+                println!("{}", serde_json::json!(outcome));
+            } else {
+                println!("{outcome}");
+            }
+            outcome.failure.is_none()
+        }
+        None => runner::run(&arguments),
+    };
+    ExitCode::from(u8::from(!has_passed))
+}

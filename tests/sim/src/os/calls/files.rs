@@ -1,0 +1,237 @@
+//! Calls on open files, and the delays and faults of every disk operation.
+
+use std::{
+    ffi::{c_int, c_uint},
+    rc::Rc,
+    time::Duration,
+};
+
+use rand::RngExt;
+
+use super::{duration, sockets::running};
+use crate::os::{
+    DRIVER, DiskId, DiskOperation, Errno, Kernel, descriptors::OpenFile, kernel, machine::ROOT_DISK,
+    scheduler,
+};
+
+replace! {
+    fn fsync(fd: c_int) -> c_int {
+        sync(fd)
+    }
+
+    fn fdatasync(fd: c_int) -> c_int {
+        sync(fd)
+    }
+
+    fn syncfs(fd: c_int) -> c_int {
+        let file = describe(fd)?;
+        operate(file.disk, DiskOperation::Sync)?;
+        kernel(|kernel| kernel.disk(file.disk).sync_all());
+        Ok(0)
+    }
+
+    // It promises nothing about a power loss.
+    fn sync_file_range(fd: c_int, at: i64, len: i64, flags: c_uint) -> c_int {
+        Ok(0)
+    }
+
+    fn posix_fadvise64(fd: c_int, at: i64, len: i64, advice: c_int) -> c_int {
+        Ok(0)
+    }
+
+    fn fchmod(fd: c_int, mode: c_uint) -> c_int {
+        Ok(0)
+    }
+
+    fn ftruncate64(fd: c_int, len: i64) -> c_int {
+        let file = describe(fd)?;
+        operate(file.disk, DiskOperation::Truncate)?;
+        kernel(|kernel| kernel.disk(file.disk).contents(file.inode).map(|contents| contents.set_len(len as usize)))?;
+        Ok(0)
+    }
+
+    fn fallocate64(fd: c_int, mode: c_int, at: i64, len: i64) -> c_int {
+        let (file, end) = (describe(fd)?, (at + len) as usize);
+        if mode & !libc::FALLOC_FL_KEEP_SIZE != 0 {
+            return Err(libc::EOPNOTSUPP);
+        }
+        operate(file.disk, DiskOperation::Write)?;
+        kernel(|kernel| {
+            let disk = kernel.disk(file.disk);
+            let growth = end.saturating_sub(disk.contents(file.inode)?.allocated());
+            disk.require_space(growth)?;
+            let contents = disk.contents(file.inode)?;
+            if mode == 0 && contents.len() < end {
+                contents.set_len(end);
+            }
+            contents.reserved = contents.reserved.max(end);
+            Ok(0)
+        })
+    }
+
+    fn lseek64(fd: c_int, offset: i64, whence: c_int) -> i64 {
+        let file = describe(fd)?;
+        kernel(|kernel| {
+            let base = match whence {
+                libc::SEEK_SET => 0,
+                libc::SEEK_CUR => file.position,
+                libc::SEEK_END => kernel.disk(file.disk).contents(file.inode)?.len(),
+                _ => return Err(libc::EINVAL),
+            };
+            let position = base.checked_add_signed(offset as isize).ok_or(libc::EINVAL)?;
+            kernel.open_file(fd)?.borrow_mut().position = position;
+            Ok(position as i64)
+        })
+    }
+
+    fn futimens(fd: c_int, times: *const [libc::timespec; 2]) -> c_int {
+        let file = describe(fd)?;
+        kernel(|kernel| {
+            let modified = match (*times)[1].tv_nsec {
+                libc::UTIME_OMIT => return Ok(0),
+                libc::UTIME_NOW => file_time(kernel),
+                _ => duration(&(*times)[1]),
+            };
+            kernel.disk(file.disk).file(file.inode)?.modified = modified;
+            Ok(0)
+        })
+    }
+
+    // Every lock is exclusive, and no call waits for one.
+    fn flock(fd: c_int, operation: c_int) -> c_int {
+        running(|kernel| {
+            let file = kernel.open_file(fd)?;
+            let key = (file.borrow().disk, file.borrow().inode);
+            let holder = kernel.descriptors.locks.entry(key).or_default();
+            if holder.upgrade().is_some_and(|holder| !Rc::ptr_eq(&holder, &file)) {
+                return if operation == libc::LOCK_UN { Ok(0) } else { Err(libc::EWOULDBLOCK) };
+            }
+            *holder = if operation == libc::LOCK_UN { std::rc::Weak::new() } else { Rc::downgrade(&file) };
+            Ok(0)
+        })
+    }
+}
+
+pub(super) fn describe(fd: c_int) -> Result<OpenFile, Errno> {
+    running(|kernel| Ok(*kernel.open_file(fd)?.borrow()))
+}
+
+pub(super) fn file_time(kernel: &mut Kernel) -> Duration {
+    let machine = kernel.process().machine;
+    kernel.wall_clock(machine)
+}
+
+/// Comes before the effect of every disk operation. It takes the operation's time, and may fail it or end the process.
+pub(super) fn operate(disk: DiskId, operation: DiskOperation) -> Result<(), Errno> {
+    if disk == ROOT_DISK || running(|kernel| kernel.thread().process == DRIVER) {
+        return Ok(());
+    }
+    if kernel(|kernel| kernel.thread().is_worker) {
+        let detail = format_args!("a worker thread of tokio waits for the disk: {operation:?}");
+        crate::report::fail_with_backtrace("worker-blocks", detail);
+    }
+    scheduler::sleep(kernel(|kernel| {
+        let disk = &kernel.disks[disk];
+        let longest = match operation {
+            DiskOperation::Sync => disk.sync_time + disk.faults.delay,
+            _ => Duration::from_micros(20) + disk.faults.delay / 10,
+        };
+        longest.mul_f64(kernel.rng.random_range(0.1..1.0))
+    }));
+    while let Some(left) = kernel(|kernel| kernel.disks[disk].faults.hung_until.checked_sub(kernel.now)) {
+        scheduler::sleep(left.min(Duration::from_millis(500)));
+    }
+    if let Some(outage) = kernel(|kernel| kernel.disk(disk).faults.spring_trap(operation)) {
+        tracing::warn!(?outage, "outage before a disk operation: {operation:?}");
+        kernel(|kernel| kernel.cause(&outage));
+        scheduler::freeze_if_killed();
+    }
+    let fails = kernel(|kernel| {
+        let disk = &mut kernel.disks[disk];
+        disk.faults
+            .failing
+            .take_if(|failing| *failing == operation)
+            .is_some()
+            || (disk.faults.error_rate > 0.0 && kernel.rng.random_bool(disk.faults.error_rate))
+    });
+    if fails {
+        tracing::warn!("a disk operation fails: {operation:?}");
+        return Err(libc::EIO);
+    }
+    Ok(())
+}
+
+fn sync(fd: c_int) -> Result<c_int, Errno> {
+    let file = describe(fd)?;
+    let (names, bytes) = kernel(|kernel| {
+        let disk = kernel.disk(file.disk);
+        (
+            disk.version(),
+            disk.contents(file.inode).map(|contents| contents.version()),
+        )
+    });
+    let result = operate(file.disk, DiskOperation::Sync);
+    kernel(|kernel| {
+        let disk = kernel.disk(file.disk);
+        match bytes {
+            Ok(version) => disk.contents(file.inode)?.sync(version, result.is_err()),
+            Err(_) if result.is_ok() => disk.sync_directory(file.inode, names),
+            Err(_) => {}
+        }
+        result.map(|()| 0)
+    })
+}
+
+pub(super) fn read(fd: c_int, buffer: &mut [u8], at: Option<usize>) -> Result<isize, Errno> {
+    operate(describe(fd)?.disk, DiskOperation::Read)?;
+    read_cached(fd, buffer, at)
+}
+
+pub(super) fn read_cached(fd: c_int, buffer: &mut [u8], at: Option<usize>) -> Result<isize, Errno> {
+    running(|kernel| {
+        let file = kernel.open_file(fd)?;
+        let mut file = file.borrow_mut();
+        let contents = kernel.disk(file.disk).contents(file.inode)?;
+        let count = contents.read(at.unwrap_or(file.position), buffer);
+        if at.is_none() {
+            file.position += count;
+        }
+        Ok(count as isize)
+    })
+}
+
+/// A write that fails may store a part of its bytes.
+pub(super) fn write(fd: c_int, mut bytes: Vec<u8>, at: Option<usize>) -> Result<isize, Errno> {
+    let result = operate(describe(fd)?.disk, DiskOperation::Write);
+    kernel(|kernel| {
+        let (file, now) = (kernel.open_file(fd)?, file_time(kernel));
+        let mut file = file.borrow_mut();
+        if file.flags & libc::O_ACCMODE == libc::O_RDONLY {
+            return Err(libc::EBADF);
+        }
+        let disk = &mut kernel.disks[file.disk];
+        let contents = disk.contents(file.inode)?;
+        let appends = file.flags & libc::O_APPEND != 0;
+        let start = if appends {
+            contents.len()
+        } else {
+            at.unwrap_or(file.position)
+        };
+        let room = contents.allocated().saturating_sub(start);
+        match disk.require_space(bytes.len().saturating_sub(room)) {
+            Err(error) if room == 0 => return Err(error),
+            Err(_) => bytes.truncate(room),
+            Ok(()) if result.is_err() => bytes.truncate(kernel.rng.random_range(0..=bytes.len())),
+            Ok(()) => {}
+        }
+        let count = bytes.len();
+        if count > 0 {
+            disk.contents(file.inode)?.write(start, bytes);
+            disk.file(file.inode)?.modified = now;
+        }
+        if at.is_none() {
+            file.position = start + count;
+        }
+        result.map(|()| count as isize)
+    })
+}

@@ -1,0 +1,209 @@
+//! One file's bytes: what reads return, what the disk holds, and the changes in between.
+
+use std::{collections::VecDeque, ops::Range};
+
+use rand::{RngExt, rngs::StdRng};
+
+/// The unit that a disk writes atomically.
+const SECTOR: usize = 512;
+
+#[derive(Clone, Default)]
+pub(crate) struct Contents {
+    cached: Image,
+    durable: Image,
+    unsynced: VecDeque<Change>,
+    /// The number of changes that have left `unsynced`.
+    settled: usize,
+    /// The end of the space that `fallocate` has reserved.
+    pub(super) reserved: usize,
+    /// Covers every durable byte that has changed since [`Self::take_durable_change`].
+    durable_change: Option<Range<usize>>,
+}
+
+#[derive(Clone, Default)]
+struct Image {
+    /// Zeroes follow these, up to `len`.
+    bytes: Vec<u8>,
+    len: usize,
+}
+
+#[derive(Clone)]
+enum Change {
+    Write { at: usize, bytes: Vec<u8> },
+    SetLen(usize),
+}
+
+impl Image {
+    fn apply(&mut self, change: &Change) -> Range<usize> {
+        match *change {
+            Change::Write { at, ref bytes } => {
+                let end = at + bytes.len();
+                if self.bytes.len() < end {
+                    self.bytes.extend_from_slice(&vec![0; end - self.bytes.len()]);
+                }
+                self.bytes[at..end].copy_from_slice(bytes);
+                self.len = self.len.max(end);
+                at..end
+            }
+            Change::SetLen(len) => {
+                let before = self.bytes.len();
+                self.bytes.truncate(len);
+                self.len = len;
+                self.bytes.len()..before
+            }
+        }
+    }
+}
+
+impl Contents {
+    pub(super) fn len(&self) -> usize {
+        self.cached.len
+    }
+
+    /// The bytes that the file takes on the disk.
+    pub(super) fn allocated(&self) -> usize {
+        self.cached.bytes.len().max(self.reserved).next_multiple_of(4096)
+    }
+
+    pub(super) fn read(&self, at: usize, buffer: &mut [u8]) -> usize {
+        let count = buffer.len().min(self.len().saturating_sub(at));
+        let stored = self.cached.bytes.get(at..).unwrap_or_default();
+        let (copied, zeroes) = buffer[..count].split_at_mut(count.min(stored.len()));
+        copied.copy_from_slice(&stored[..copied.len()]);
+        zeroes.fill(0);
+        count
+    }
+
+    pub(super) fn write(&mut self, at: usize, bytes: Vec<u8>) {
+        self.change(Change::Write { at, bytes });
+    }
+
+    pub(super) fn set_len(&mut self, len: usize) {
+        self.reserved = self.reserved.min(len);
+        self.change(Change::SetLen(len));
+    }
+
+    fn change(&mut self, change: Change) {
+        self.cached.apply(&change);
+        self.unsynced.push_back(change);
+    }
+
+    /// Identifies the changes that a sync covers if it starts now.
+    pub(super) fn version(&self) -> usize {
+        self.settled + self.unsynced.len()
+    }
+
+    /// Ends a sync that started at `version`. As on Linux, the writes of a failed sync stay readable, but no later sync
+    /// stores them.
+    pub(super) fn sync(&mut self, version: usize, has_failed: bool) {
+        while self.settled < version
+            && let Some(change) = self.unsynced.pop_front()
+        {
+            self.settled += 1;
+            if !has_failed || matches!(change, Change::SetLen(_)) {
+                self.store(&change);
+            }
+        }
+    }
+
+    fn store(&mut self, change: &Change) {
+        let range = self.durable.apply(change);
+        let before = self.durable_change.take().unwrap_or_else(|| range.clone());
+        self.durable_change = Some(before.start.min(range.start)..before.end.max(range.end));
+    }
+
+    /// Keeps a prefix of the unsynced changes. Its last write may be torn, and any sector of its writes may be missing.
+    pub(super) fn lose_power(&mut self, rng: &mut StdRng) {
+        self.settled = self.version();
+        let mut changes = std::mem::take(&mut self.unsynced);
+        let kept = [0, changes.len(), rng.random_range(0..=changes.len())];
+        changes.truncate(kept[rng.random_range(0..kept.len())]);
+        if let Some(Change::Write { bytes, .. }) = changes.back_mut()
+            && rng.random_bool(0.5)
+        {
+            bytes.truncate(rng.random_range(0..=bytes.len()));
+        }
+        let survival = [1.0, 1.0, 0.7, 0.0][rng.random_range(0..4)];
+        for change in changes {
+            let Change::Write { mut at, bytes } = change else {
+                self.store(&change);
+                continue;
+            };
+            self.durable.len = self.durable.len.max(at + bytes.len());
+            let (first, rest) = bytes.split_at((SECTOR - at % SECTOR).min(bytes.len()));
+            for sector in [first].into_iter().chain(rest.chunks(SECTOR)) {
+                if rng.random_bool(survival) {
+                    let bytes = sector.to_vec();
+                    self.store(&Change::Write { at, bytes });
+                }
+                at += sector.len();
+            }
+        }
+        self.cached = self.durable.clone();
+    }
+
+    /// The durable bytes, and the range in which they have changed since the last call.
+    pub(crate) fn take_durable_change(&mut self) -> Option<(&[u8], Range<usize>)> {
+        let range = self.durable_change.take()?;
+        Some((&self.durable.bytes, range))
+    }
+}
+
+/// The positions of `pattern` in `bytes`. It uses the C library, which is fast in an unoptimised build too.
+pub(crate) fn find_all<'a>(bytes: &'a [u8], pattern: &'a [u8]) -> impl Iterator<Item = usize> + 'a {
+    let find = move |from: usize| {
+        let rest = bytes.get(from..)?;
+        // SAFETY: both pointers are valid for their lengths.
+        let found = unsafe {
+            libc::memmem(
+                rest.as_ptr().cast(),
+                rest.len(),
+                pattern.as_ptr().cast(),
+                pattern.len(),
+            )
+        };
+        (!found.is_null()).then(|| found.addr() - bytes.as_ptr().addr())
+    };
+    std::iter::successors(find(0), move |&at| find(at + 1))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use rand::SeedableRng;
+
+    use super::*;
+
+    fn after_power_losses(file: &Contents) -> BTreeSet<Vec<u8>> {
+        let outcome = |seed| {
+            let mut file = file.clone();
+            file.lose_power(&mut StdRng::seed_from_u64(seed));
+            let mut bytes = vec![9; file.len()];
+            file.read(0, &mut bytes);
+            bytes
+        };
+        (0..200).map(outcome).collect()
+    }
+
+    #[test]
+    fn a_sync_covers_only_the_writes_before_its_start() {
+        let mut file = Contents::default();
+        file.write(0, vec![1]);
+        let version = file.version();
+        file.write(1, vec![2, 3]);
+        file.sync(version, false);
+        let expected = [vec![1], vec![1, 2], vec![1, 2, 3], vec![1, 0], vec![1, 0, 0]];
+        assert_eq!(after_power_losses(&file), expected.into());
+    }
+
+    #[test]
+    fn a_later_sync_does_not_store_the_writes_of_a_failed_one() {
+        let mut file = Contents::default();
+        file.write(0, vec![1]);
+        file.sync(file.version(), true);
+        file.write(1, vec![2]);
+        file.sync(file.version(), false);
+        assert_eq!(after_power_losses(&file), [vec![0, 2]].into());
+    }
+}

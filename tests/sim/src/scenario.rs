@@ -1,0 +1,163 @@
+//! One run: the seed chooses a cluster, its clients and a subset of the faults and operations. Then the cluster must recover.
+
+use std::{fmt::Write, time::Duration};
+
+use futures::future::join_all;
+use rand::{RngExt, SeedableRng, rngs::StdRng, seq::IndexedRandom};
+use tokio::time::sleep;
+
+use crate::{
+    clients::{self, Clients, Workload},
+    cluster::{Cluster, Layout},
+    damage, durability,
+    faults::Fault,
+    operator::{Operation, Operator},
+    recovery, report,
+};
+
+/// The values from which a seed chooses each setting. Short timers bring rare events into a short run.
+const SETTINGS: &[(&str, &[&str])] = &[
+    ("auto.create.topics.enable", &["false"]),
+    ("replica.lag.time.max.ms", &["2000", "5000", "30000"]),
+    ("leader.imbalance.check.interval.seconds", &["5", "300"]),
+    ("ottla.journal.bytes", &["0", "2097152", "2097152", "268435456"]),
+    ("ottla.scrub.interval.ms", &["5000", "30000"]),
+    ("ottla.flush.threads", &["1", "3"]),
+    ("num.io.threads", &["1", "4"]),
+    ("log.flush.offset.checkpoint.interval.ms", &["3000", "60000"]),
+    ("log.segment.delete.delay.ms", &["1000"]),
+];
+
+#[derive(Clone, Copy, Debug)]
+enum Event {
+    Fault(Fault),
+    Operation(Operation),
+}
+
+pub(crate) fn run(seed: u64) {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+    // The kernel's generator starts from the seed itself.
+    let rng = &mut StdRng::seed_from_u64(!seed);
+    runtime.expect("a runtime can be built").block_on(async {
+        let layout = Layout {
+            brokers: rng.random_range(3..=4),
+            is_combined: rng.random_bool(0.15),
+        };
+        let cluster = Cluster::format("", layout, &choose_settings(rng), rng).await;
+        if let Some(fourth) = cluster.brokers().nth(3) {
+            fourth.is_member.set(rng.random_bool(0.8));
+        }
+        durability::watch(&cluster);
+        tokio::select! {
+            () = cluster.supervise() => {}
+            () = check_durability() => {}
+            () = exercise(&cluster, rng) => {}
+        }
+    });
+}
+
+fn choose_settings(rng: &mut StdRng) -> String {
+    let chosen = SETTINGS
+        .iter()
+        .map(|&(key, values)| (key, values[rng.random_range(0..values.len())]));
+    let mut text = String::new();
+    for (key, value) in chosen.chain(clients::NODE_SETTINGS.iter().copied()) {
+        let _ = writeln!(text, "{key}={value}");
+    }
+    tracing::info!("settings:\n{text}");
+    text
+}
+
+async fn check_durability() {
+    loop {
+        sleep(Duration::from_secs(1)).await;
+        durability::check_kept();
+    }
+}
+
+async fn exercise(cluster: &Cluster, rng: &mut StdRng) {
+    let workload = Workload::choose(rng);
+    let has_damage = rng.random_bool(0.2);
+    // With few kinds of events, each happens often enough to meet the others at the wrong moment.
+    let share = rng.random_range(0.15..0.6);
+    let faults = Fault::ALL.map(Event::Fault).into_iter();
+    let operations = Operation::ALL
+        .into_iter()
+        .filter(|&kind| !has_damage || kind != Operation::ReplaceBrokerDisks);
+    let mut kinds: Vec<_> = faults
+        .chain(operations.map(Event::Operation))
+        .filter(|_| rng.random_bool(share))
+        .collect();
+    kinds.push(Event::Fault(
+        [
+            Fault::Crash,
+            Fault::PowerLoss,
+            Fault::WidePowerLoss,
+            Fault::Partition,
+        ][rng.random_range(0..4)],
+    ));
+    tracing::info!("{workload}; {kinds:?}");
+
+    let operator = Operator::new(cluster, workload.topics());
+    operator.create_topics().await;
+    let clients = Clients::start(&cluster.bootstrap_servers(), &workload, rng);
+    if has_damage {
+        sleep(Duration::from_secs(8)).await;
+        damage::inject(cluster, rng).await;
+        recovery::expect_healthy(cluster).await;
+    }
+    let events = schedule(kinds, if has_damage { 20_000 } else { 50_000 }, rng);
+    join_all(events.into_iter().map(|(delay, event, mut rng)| {
+        let operator = &operator;
+        async move {
+            sleep(delay).await;
+            match event {
+                Event::Fault(fault) => {
+                    fault.inject(cluster, &mut rng).await;
+                    report::count(format!("{fault:?}"), 1);
+                }
+                Event::Operation(operation) => {
+                    let has_succeeded = operator.perform(operation, &mut rng).await;
+                    report::count(format!("{operation:?}"), has_succeeded.into());
+                }
+            }
+        }
+    }))
+    .await;
+
+    tracing::warn!("the faults have ended");
+    recovery::expect_healthy(cluster).await;
+    for (name, count) in clients.finish().await {
+        report::count(name, count);
+    }
+    operator.check_topics().await;
+    cluster
+        .insist("replicas-differ", "partitions verify", Duration::from_secs(20))
+        .await;
+    if !has_damage {
+        recovery::expect_no_strays(cluster).await;
+    }
+    durability::check_kept();
+}
+
+/// Chooses the events of the next `period_ms`, each with its delay and a generator of its own. They come in bursts.
+fn schedule(mut kinds: Vec<Event>, period_ms: u64, rng: &mut StdRng) -> Vec<(Duration, Event, StdRng)> {
+    let longest_pause = [4_000, 8_000, 14_000][rng.random_range(0..3)];
+    let (mut events, mut at) = (Vec::new(), rng.random_range(0..5_000));
+    while at < period_ms {
+        let event = *kinds.choose(rng).expect("a fault is always enabled");
+        if let Event::Operation(operation) = event
+            && operation.is_single()
+        {
+            kinds.retain(|kind| !matches!(kind, Event::Operation(other) if *other == operation));
+        }
+        events.push((
+            Duration::from_millis(at),
+            event,
+            StdRng::seed_from_u64(rng.random()),
+        ));
+        let pause = if rng.random_bool(0.35) { 400 } else { longest_pause };
+        at += rng.random_range(0..pause);
+    }
+    events
+}
