@@ -93,6 +93,10 @@ impl Network {
         Ok(())
     }
 
+    pub(super) fn has_listener(&self, machine: Ipv4Addr) -> bool {
+        self.listeners.keys().any(|address| *address.ip() == machine)
+    }
+
     pub(super) fn accept(&mut self, id: SocketId) -> Result<SocketId, Errno> {
         self.socket(id)?.accepted.pop_front().ok_or(libc::EAGAIN)
     }

@@ -239,6 +239,10 @@ pub(super) fn current() -> ThreadId {
 /// Passes the turn on. Returns the calling thread's own turn, unless it was chosen again.
 fn pass_turn(state: State) -> Option<&'static AtomicU32> {
     let id = current();
+    if state != State::Ended {
+        // The first line that differs between two runs shows where they part.
+        tracing::trace!(id, thread = std::thread::current().name(), progress = ?super::progress(), "passes the turn on");
+    }
     let (own, next) = kernel(|kernel| {
         kernel.thread().was_woken = false;
         kernel.scheduler.set_state(id, state);

@@ -126,7 +126,7 @@ pub(super) fn operate(disk: DiskId, operation: DiskOperation) -> Result<(), Errn
     if disk == ROOT_DISK || running(|kernel| kernel.thread().process == DRIVER) {
         return Ok(());
     }
-    if kernel(|kernel| kernel.thread().is_worker) {
+    if kernel(Kernel::is_serving_worker) {
         let detail = format_args!("a worker thread of tokio waits for the disk: {operation:?}");
         crate::report::fail_with_backtrace("worker-blocks", detail);
     }

@@ -106,15 +106,10 @@ unsafe extern "C" fn start(start: *mut c_void) -> *mut c_void {
 /// parking_lot sometimes hands a lock to a waiter, at times that depend on the lock's address. Its table of timers is
 /// created, or replaced by a larger one, when a thread first parks. A table from the far future never times out.
 unsafe fn disable_fair_unlocking() {
+    use {parking_lot_core as new, parking_lot_core_of_sled as old};
     system::in_far_future(|| {
-        parking_lot_core::park(
-            0,
-            || false,
-            || (),
-            |_, _| (),
-            parking_lot_core::DEFAULT_PARK_TOKEN,
-            None,
-        );
+        new::park(0, || false, || (), |_, _| (), new::DEFAULT_PARK_TOKEN, None);
+        old::park(0, || false, || (), |_, _| (), old::DEFAULT_PARK_TOKEN, None);
     });
 }
 
