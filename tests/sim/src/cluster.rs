@@ -57,7 +57,7 @@ pub(crate) struct Node {
 pub(crate) struct Counted<'a>(&'a Cell<u32>);
 
 impl<'a> Counted<'a> {
-    fn new(count: &'a Cell<u32>) -> Self {
+    pub(crate) fn new(count: &'a Cell<u32>) -> Self {
         count.set(count.get() + 1);
         Self(count)
     }
@@ -77,8 +77,15 @@ pub(crate) struct Layout {
     pub(crate) is_combined: bool,
 }
 
+impl Layout {
+    pub(crate) const SMALLEST: Self = Self {
+        brokers: 3,
+        is_combined: true,
+    };
+}
+
 impl Cluster {
-    /// Formats the nodes. [`Self::supervise`] starts them. `prefix` distinguishes the names of a second cluster's nodes.
+    /// Formats the nodes. [`Self::run`] starts them. `prefix` distinguishes the names of a second cluster's nodes.
     pub(crate) async fn format(prefix: &str, layout: Layout, settings: &str, rng: &mut StdRng) -> Self {
         let brokers = (1..=layout.brokers).map(|id| (id, true, layout.is_combined && id <= 3));
         let controllers = (101..=103)
@@ -160,9 +167,6 @@ impl Cluster {
                 .await
                 .is_ok()
             {
-                for d in &node.disks {
-                    kernel(|k| k.disk(d.get()).sync_all());
-                } // TEMPORARY
                 return;
             }
             sleep(Duration::from_secs(3)).await;
@@ -206,9 +210,12 @@ impl Cluster {
         }
     }
 
-    /// Starts every node that is not running and not held, for ever.
-    pub(crate) async fn supervise(&self) {
-        join_all(self.nodes.iter().map(|node| node.supervise(&self.raft))).await;
+    /// Starts every node that is not running and not held, until `work` is done.
+    pub(crate) async fn run(&self, work: impl Future<Output = ()>) {
+        tokio::select! {
+            _ = join_all(self.nodes.iter().map(|node| node.supervise(&self.raft))) => {}
+            () = Box::pin(work) => {}
+        }
     }
 }
 

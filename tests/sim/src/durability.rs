@@ -5,6 +5,7 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
+    ops::Range,
     sync::{Mutex, MutexGuard},
 };
 
@@ -17,23 +18,32 @@ use crate::{
 const PREFIX: &[u8] = b"\xf5record\xf6";
 const MARK_LEN: usize = PREFIX.len() + 8;
 /// `min.insync.replicas`.
-const COPIES: usize = 2;
+const COPIES: u32 = 2;
+
+/// A set of machines, with one bit for each.
+type Machines = u64;
 
 struct State {
     disks: Vec<(MachineId, DiskId)>,
-    /// The marks of each file, by position.
-    files: BTreeMap<(DiskId, Inode), BTreeMap<usize, u64>>,
+    /// The positions and values of each file's marks, in order.
+    files: BTreeMap<(DiskId, Inode), Vec<(usize, u64)>>,
+    /// The machines that have ever synced each value.
+    synced_by: BTreeMap<u64, Machines>,
     /// The records that must stay.
     kept: BTreeSet<u64>,
     /// This machine has lost data, so it may count as a copy.
     damaged: Option<MachineId>,
+    /// The object store, in which one copy is enough.
+    store: Option<(MachineId, DiskId)>,
 }
 
 static STATE: Mutex<State> = Mutex::new(State {
     disks: Vec::new(),
     files: BTreeMap::new(),
+    synced_by: BTreeMap::new(),
     kept: BTreeSet::new(),
     damaged: None,
+    store: None,
 });
 
 fn state() -> MutexGuard<'static, State> {
@@ -56,6 +66,22 @@ pub(crate) fn watch(cluster: &Cluster) {
     state().disks = disks.collect();
 }
 
+/// Counts a record in the object store as durable.
+pub(crate) fn watch_store(machine: MachineId, disk: DiskId) {
+    state().store = Some((machine, disk));
+}
+
+pub(crate) fn has_store() -> bool {
+    state().store.is_some()
+}
+
+/// Stops checking the records so far, because a restore or a failover may lose them.
+pub(crate) fn forget_records() {
+    let mut state = state();
+    state.kept.clear();
+    state.damaged = None;
+}
+
 /// Allows one copy fewer, because a machine's data is damaged.
 pub(crate) fn excuse(machine: MachineId) {
     state().damaged = Some(machine);
@@ -64,18 +90,9 @@ pub(crate) fn excuse(machine: MachineId) {
 /// Checks a record that has just been acknowledged. With `keep`, [`check_kept`] checks it too.
 pub(crate) fn expect_durable(value: u64, keep: bool) {
     let mut state = state();
-    let mut holders = BTreeSet::from_iter(state.damaged);
-    state.visit_files(|machine, marks| {
-        if !holders.contains(&machine) && marks.values().rev().any(|&other| other == value) {
-            holders.insert(machine);
-        }
-    });
-    if holders.len() < COPIES {
-        report::fail(
-            "acknowledged-before-durable",
-            format_args!("value {value} is synced on {} machines", holders.len()),
-        );
-    }
+    state.read_changes();
+    let machines = state.synced_by.get(&value).copied().unwrap_or_default();
+    state.require_copies("acknowledged-before-durable", value, machines);
     if keep {
         state.kept.insert(value);
     }
@@ -84,44 +101,54 @@ pub(crate) fn expect_durable(value: u64, keep: bool) {
 /// Checks every record that must stay.
 pub(crate) fn check_kept() {
     let mut state = state();
-    let mut holders = BTreeMap::<u64, u64>::new();
-    let excused = state.damaged.map_or(0, |machine| 1 << machine);
-    state.visit_files(|machine, marks| {
-        for &value in marks.values() {
-            *holders.entry(value).or_default() |= 1 << machine;
+    state.read_changes();
+    // Clients count their values from zero.
+    let mut holders: Vec<Machines> = vec![0; state.kept.last().map_or(0, |&last| last as usize + 1)];
+    for &(machine, disk) in state.disks.iter().chain(&state.store) {
+        let inodes = kernel(|kernel| kernel.disk(disk).durable_files());
+        for &(_, value) in inodes
+            .iter()
+            .filter_map(|&inode| state.files.get(&(disk, inode)))
+            .flatten()
+        {
+            if let Some(machines) = holders.get_mut(value as usize) {
+                *machines |= 1 << machine;
+            }
         }
-    });
-    for value in &state.kept {
-        let copies = (excused | holders.get(value).copied().unwrap_or_default()).count_ones();
-        if (copies as usize) < COPIES {
-            report::fail(
-                "no-longer-durable",
-                format_args!("value {value} is synced on {copies} machines"),
-            );
-        }
+    }
+    for &value in &state.kept {
+        state.require_copies("no-longer-durable", value, holders[value as usize]);
     }
 }
 
 impl State {
-    /// Brings the marks up to date, and visits those of each durable file.
-    fn visit_files(&mut self, mut visit: impl FnMut(MachineId, &BTreeMap<usize, u64>)) {
-        for &(machine, disk) in &self.disks {
-            let update = |inode, contents: &mut os::Contents| {
+    fn require_copies(&self, check: &str, value: u64, machines: Machines) {
+        let copies = (machines | self.damaged.map_or(0, |machine| 1 << machine)).count_ones();
+        if copies < COPIES && self.store.is_none_or(|(store, _)| machines & (1 << store) == 0) {
+            report::fail(
+                check,
+                format_args!("value {value} is synced on {copies} machines"),
+            );
+        }
+    }
+
+    /// Finds the marks in the bytes that have been synced since the last call.
+    fn read_changes(&mut self) {
+        for &(machine, disk) in self.disks.iter().chain(&self.store) {
+            let update = |inode, bytes: &[u8], changed: Range<usize>| {
                 let marks = self.files.entry((disk, inode)).or_default();
-                if let Some((bytes, changed)) = contents.take_durable_change() {
-                    let start = changed.start.saturating_sub(MARK_LEN - 1);
-                    let mut after = marks.split_off(&start).split_off(&changed.end);
-                    let end = bytes.len().min(changed.end + MARK_LEN - 1);
-                    let region = bytes.get(start..end).unwrap_or_default();
-                    for at in os::find_all(region, PREFIX) {
-                        let value = region[at + PREFIX.len()..].first_chunk();
-                        marks.extend(value.map(|&value| (start + at, u64::from_be_bytes(value))));
-                    }
-                    marks.append(&mut after);
-                }
-                visit(machine, marks);
+                let start = changed.start.saturating_sub(MARK_LEN - 1);
+                let end = bytes.len().min(changed.end + MARK_LEN - 1);
+                let region = bytes.get(start..end).unwrap_or_default();
+                let found = os::find_all(region, PREFIX).filter_map(|at| {
+                    let value = u64::from_be_bytes(*region[at + PREFIX.len()..].first_chunk()?);
+                    *self.synced_by.entry(value).or_default() |= 1 << machine;
+                    Some((start + at, value))
+                });
+                let index = |position| marks.partition_point(|&(at, _)| at < position);
+                marks.splice(index(start)..index(changed.end), found);
             };
-            kernel(|kernel| kernel.disk(disk).visit_durable_files(update));
+            kernel(|kernel| kernel.disk(disk).take_durable_changes(update));
         }
     }
 }

@@ -10,12 +10,14 @@ mod cluster;
 mod damage;
 mod durability;
 mod faults;
+mod mirroring;
 mod operator;
 mod os;
 mod recovery;
 mod report;
 mod runner;
 mod scenario;
+mod tiering;
 
 use std::process::ExitCode;
 

@@ -1,4 +1,6 @@
 //! One run: the seed chooses a cluster, its clients and a subset of the faults and operations. Then the cluster must recover.
+//!
+//! Seeds that end in 8 add [`tiering`], and those that end in 9 add [`mirroring`].
 
 use std::{fmt::Write, time::Duration};
 
@@ -7,12 +9,13 @@ use rand::{RngExt, SeedableRng, rngs::StdRng, seq::IndexedRandom};
 use tokio::time::sleep;
 
 use crate::{
-    clients::{self, Clients, Workload},
+    clients::{self, Clients, History, Workload},
     cluster::{Cluster, Layout},
     damage, durability,
     faults::Fault,
+    mirroring,
     operator::{Operation, Operator},
-    recovery, report,
+    recovery, report, tiering,
 };
 
 /// The values from which a seed chooses each setting. Short timers bring rare events into a short run.
@@ -24,7 +27,7 @@ const SETTINGS: &[(&str, &[&str])] = &[
     ("ottla.scrub.interval.ms", &["5000", "30000"]),
     ("ottla.flush.threads", &["1", "3"]),
     ("num.io.threads", &["1", "4"]),
-    ("log.flush.offset.checkpoint.interval.ms", &["3000", "60000"]),
+    ("ottla.topic.undelete.ms", &["5000", "15000"]),
     ("log.segment.delete.delay.ms", &["1000"]),
 ];
 
@@ -43,22 +46,31 @@ pub(crate) fn run(seed: u64) {
             brokers: rng.random_range(3..=4),
             is_combined: rng.random_bool(0.15),
         };
-        let cluster = Cluster::format("", layout, &choose_settings(rng), rng).await;
+        let store = (seed % 10 == 8).then(tiering::add_store);
+        let settings = &choose_settings(store.map_or(&[], |_| tiering::SETTINGS), rng);
+        let cluster = &Cluster::format("", layout, settings, rng).await;
         if let Some(fourth) = cluster.brokers().nth(3) {
             fourth.is_member.set(rng.random_bool(0.8));
         }
-        durability::watch(&cluster);
+        durability::watch(cluster);
+        let work = async {
+            match store {
+                Some(store) => tiering::exercise(cluster, store, settings, rng).await,
+                None if seed % 10 == 9 => mirroring::exercise(cluster, settings, rng).await,
+                None => drop(exercise(cluster, Workload::choose(rng), rng, async |_| {}).await),
+            }
+        };
         tokio::select! {
-            () = cluster.supervise() => {}
+            () = cluster.run(work) => {}
             () = check_durability() => {}
-            () = exercise(&cluster, rng) => {}
         }
     });
 }
 
-fn choose_settings(rng: &mut StdRng) -> String {
+fn choose_settings(further: &[(&'static str, &[&'static str])], rng: &mut StdRng) -> String {
     let chosen = SETTINGS
         .iter()
+        .chain(further)
         .map(|&(key, values)| (key, values[rng.random_range(0..values.len())]));
     let mut text = String::new();
     for (key, value) in chosen.chain(clients::NODE_SETTINGS.iter().copied()) {
@@ -75,8 +87,13 @@ async fn check_durability() {
     }
 }
 
-async fn exercise(cluster: &Cluster, rng: &mut StdRng) {
-    let workload = Workload::choose(rng);
+/// Runs the clients, faults and operations, and checks the cluster. `alongside` runs with the faults, and gets their period.
+pub(crate) async fn exercise(
+    cluster: &Cluster,
+    workload: Workload,
+    rng: &mut StdRng,
+    alongside: impl AsyncFnOnce(Duration),
+) -> History {
     let has_damage = rng.random_bool(0.2);
     // With few kinds of events, each happens often enough to meet the others at the wrong moment.
     let share = rng.random_range(0.15..0.6);
@@ -106,8 +123,9 @@ async fn exercise(cluster: &Cluster, rng: &mut StdRng) {
         damage::inject(cluster, rng).await;
         recovery::expect_healthy(cluster).await;
     }
-    let events = schedule(kinds, if has_damage { 20_000 } else { 50_000 }, rng);
-    join_all(events.into_iter().map(|(delay, event, mut rng)| {
+    let period_ms = if has_damage { 20_000 } else { 50_000 };
+    let events = schedule(kinds, period_ms, rng);
+    let events = join_all(events.into_iter().map(|(delay, event, mut rng)| {
         let operator = &operator;
         async move {
             sleep(delay).await;
@@ -122,14 +140,12 @@ async fn exercise(cluster: &Cluster, rng: &mut StdRng) {
                 }
             }
         }
-    }))
-    .await;
+    }));
+    tokio::join!(events, alongside(Duration::from_millis(period_ms)));
 
     tracing::warn!("the faults have ended");
     recovery::expect_healthy(cluster).await;
-    for (name, count) in clients.finish().await {
-        report::count(name, count);
-    }
+    let history = clients.finish().await;
     operator.check_topics().await;
     cluster
         .insist("replicas-differ", "partitions verify", Duration::from_secs(20))
@@ -138,6 +154,7 @@ async fn exercise(cluster: &Cluster, rng: &mut StdRng) {
         recovery::expect_no_strays(cluster).await;
     }
     durability::check_kept();
+    history
 }
 
 /// Chooses the events of the next `period_ms`, each with its delay and a generator of its own. They come in bursts.

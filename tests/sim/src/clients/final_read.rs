@@ -14,15 +14,21 @@ use crate::report::fail;
 type Records = Vec<(i64, Value)>;
 
 /// A partition's committed records at the end of the run.
-struct Contents {
-    start: i64,
-    end: i64,
+pub(super) struct Contents {
+    pub(super) start: i64,
+    pub(super) end: i64,
     leader: i32,
     epoch: i32,
     replicas: BTreeMap<i32, Records>,
 }
 
-pub(super) async fn run(client: &mut Client) {
+impl Contents {
+    pub(super) fn records(&self) -> &Records {
+        &self.replicas[&self.leader]
+    }
+}
+
+pub(super) async fn read_all(client: &mut Client) -> Vec<Contents> {
     let mut all = Vec::new();
     for id in client.shared.all() {
         all.push(loop {
@@ -33,13 +39,16 @@ pub(super) async fn run(client: &mut Client) {
             }
         });
     }
-    let mut ledger = client.ledger();
+    all
+}
+
+pub(super) fn check(ledger: &mut Ledger, all: &[Contents]) {
     for (id, contents) in all.iter().enumerate() {
-        check_replicas(&ledger, id, contents);
-        check_provisional_writes(&ledger, id, contents);
-        check_stable_offsets(&ledger, id);
+        check_replicas(ledger, id, contents);
+        check_provisional_writes(ledger, id, contents);
+        check_stable_offsets(ledger, id);
     }
-    let report = chaos_checker::check(&history(&ledger, &all), Rules::IDEMPOTENT);
+    let report = chaos_checker::check(&history(ledger, all), Rules::IDEMPOTENT);
     // A short run need not compact every replica.
     if let Some(anomaly) = report
         .anomalies
@@ -125,7 +134,7 @@ async fn read_replica(
 
 /// Checks that all replicas have the same records. `chaos-checker` compares those of a compacted topic by key.
 fn check_replicas(ledger: &Ledger, id: PartitionId, contents: &Contents) {
-    let (log, expected) = (&ledger.logs[id], &contents.replicas[&contents.leader]);
+    let (log, expected) = (&ledger.logs[id], contents.records());
     if let Some((offset, item)) = log
         .items
         .range(contents.end..)
@@ -156,7 +165,8 @@ fn check_replicas(ledger: &Ledger, id: PartitionId, contents: &Contents) {
 /// Checks that a write with `acks=1`, or one that was not synced, is lost only in a failover, and never moves.
 fn check_provisional_writes(ledger: &Ledger, id: PartitionId, contents: &Contents) {
     let log = &ledger.logs[id];
-    let offsets: BTreeMap<_, _> = contents.replicas[&contents.leader]
+    let offsets: BTreeMap<_, _> = contents
+        .records()
         .iter()
         .map(|&(offset, value)| (value, offset))
         .collect();
@@ -273,7 +283,7 @@ fn history(ledger: &Ledger, all: &[Contents]) -> Vec<Entry> {
         }
     }
     for ((partition, contents), log) in (0..).zip(all).zip(&ledger.logs) {
-        let leaders = &contents.replicas[&contents.leader];
+        let leaders = contents.records();
         if log.kind != TopicKind::Compacted {
             let records = leaders
                 .iter()

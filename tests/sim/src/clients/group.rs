@@ -25,7 +25,7 @@ use super::client::{Client, Coordinator, check};
 use super::workload::MAIN;
 use crate::report::fail;
 
-const GROUP: &str = "group";
+pub(super) const GROUP: &str = "group";
 const SESSION_TIMEOUT_MS: i32 = 6_000;
 const REBALANCE_TIMEOUT_MS: i32 = 3_000;
 
@@ -61,7 +61,7 @@ enum Outcome {
 }
 
 /// What the members have committed and were assigned.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct GroupHistory {
     /// Each commit's partition and outcome, by offset.
     commits: Vec<(i32, Outcome)>,

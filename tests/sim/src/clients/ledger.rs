@@ -14,7 +14,7 @@ pub(super) type Value = usize;
 pub(super) type TransactionId = usize;
 
 /// A record that a producer has sent.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct Write {
     pub(super) partition: PartitionId,
     pub(super) process: u32,
@@ -31,7 +31,7 @@ pub(super) struct Write {
     pub(super) provisional: Option<(i64, i32)>,
 }
 
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct Transaction {
     pub(super) commit_requested: bool,
     /// The producer id in its batches, once one has been read.
@@ -48,7 +48,7 @@ pub(super) enum Item {
 }
 
 /// What is known about one partition.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct Log {
     name: String,
     pub(super) kind: TopicKind,
@@ -78,6 +78,13 @@ impl fmt::Display for Log {
 }
 
 impl Log {
+    /// Forgets what holds only in one cluster.
+    pub(super) fn forget_leaders(&mut self) {
+        self.leaders.clear();
+        self.high_watermarks.clear();
+        self.stable_offsets.clear();
+    }
+
     pub(super) fn saw_leader(&mut self, epoch: i32, leader: i32) {
         if leader >= 0
             && let Some(other) = self.leaders.insert(epoch, leader)
@@ -116,7 +123,7 @@ impl Log {
     }
 }
 
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct Ledger {
     pub(super) logs: Vec<Log>,
     pub(super) writes: Vec<Write>,

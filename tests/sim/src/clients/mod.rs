@@ -5,6 +5,7 @@
 
 mod client;
 mod consumer;
+mod copies;
 mod final_read;
 mod group;
 mod ledger;
@@ -21,13 +22,14 @@ use std::time::Duration;
 use futures::FutureExt;
 use rand::{RngExt, SeedableRng, rngs::StdRng};
 use tokio::task::JoinHandle;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, timeout, timeout_at};
 
 use self::client::{Client, Shared};
+pub(crate) use self::copies::{Extent, History};
 use self::ledger::Ledger;
 use self::workload::Role;
 pub(crate) use self::workload::{Topic, TopicKind, Workload};
-use crate::report::fail;
+use crate::report::{self, fail};
 
 /// The broker settings that the clients rely on. The first lets them read from followers, and the others shorten timers.
 pub(crate) const NODE_SETTINGS: &[(&str, &str)] = &[
@@ -61,16 +63,20 @@ pub(crate) struct Clients {
     shared: Arc<Shared>,
     tasks: Vec<(String, JoinHandle<()>)>,
     reader: Client,
+    workload: Workload,
 }
 
 impl Clients {
     /// Spawns the workload's clients on the current runtime. Its topics must exist.
     pub(crate) fn start(bootstrap: &[String], workload: &Workload, rng: &mut StdRng) -> Self {
         let shared = Arc::new(Shared::new(bootstrap, workload.topics()));
+        Self::spawn(shared, workload, |_| true, rng)
+    }
+
+    fn spawn(shared: Arc<Shared>, workload: &Workload, runs: fn(&Role) -> bool, rng: &mut StdRng) -> Self {
         let mut connect = |name: &str| Client::new(name, &shared, StdRng::seed_from_u64(rng.random()));
         let mut tasks = Vec::new();
-        for (process, &role) in (0..).zip(&workload.roles) {
-            let name = format!("{role}-{process}");
+        for (process, (name, role)) in (0..).zip(workload.names()).filter(|(_, (_, role))| runs(role)) {
             let client = connect(&name);
             let task = match role {
                 Role::Producer(topic, mode) => producer::run(client, process, topic, mode).boxed(),
@@ -88,35 +94,43 @@ impl Clients {
             shared,
             tasks,
             reader,
+            workload: workload.clone(),
         }
     }
 
     /// Waits until every client has made progress once more, reads all replicas, and checks the history. The cluster must
-    /// be healthy. Returns counts for the run's summary.
-    pub(crate) async fn finish(mut self) -> Vec<(&'static str, u64)> {
+    /// be healthy.
+    pub(crate) async fn finish(self) -> History {
         self.shared.ledger().stopping = true;
-        let stuck = |name: &str, ledger: &Ledger| -> ! {
-            let last = ledger.last_errors.get(name).map_or("none", String::as_str);
-            fail(
-                "no-progress",
-                format!("{name} did not finish in {PROGRESS_TIMEOUT:?}; its last error: {last}"),
-            )
-        };
         let deadline = Instant::now() + PROGRESS_TIMEOUT;
         for (name, task) in self.tasks {
             match timeout_at(deadline, task).await {
                 Ok(Ok(())) => {}
                 Ok(Err(error)) => fail("client-panic", format!("{name}: {error}")),
-                Err(_) => stuck(&name, &self.shared.ledger()),
+                Err(_) => fail_without_progress(&name, &self.shared.ledger()),
             }
         }
-        let deadline = Instant::now() + PROGRESS_TIMEOUT;
-        if timeout_at(deadline, final_read::run(&mut self.reader))
-            .await
-            .is_err()
-        {
-            stuck(&self.reader.name, &self.shared.ledger());
+        let mut reader = self.reader;
+        let Ok(contents) = timeout(PROGRESS_TIMEOUT, final_read::read_all(&mut reader)).await else {
+            fail_without_progress(&reader.name, &reader.ledger());
+        };
+        final_read::check(&mut reader.ledger(), &contents);
+        for (&name, &count) in &reader.ledger().counts {
+            report::count(name, count);
         }
-        self.shared.ledger().counts.clone().into_iter().collect()
+        History {
+            reader,
+            contents,
+            workload: self.workload,
+            positions: copies::Positions::new(),
+        }
     }
+}
+
+fn fail_without_progress(name: &str, ledger: &Ledger) -> ! {
+    let last = ledger.last_errors.get(name).map_or("none", String::as_str);
+    fail(
+        "no-progress",
+        format!("{name} did not finish in {PROGRESS_TIMEOUT:?}; its last error: {last}"),
+    )
 }

@@ -13,7 +13,7 @@ use rand::RngExt;
 use super::client::{Client, PartitionId, check};
 use super::ledger::{Item, Log};
 use super::{TopicKind, consumer::Isolation, workload::TRIMMED};
-use crate::report::fail;
+use crate::{durability, report::fail};
 
 pub(super) const LATEST: i64 = -1;
 pub(super) const EARLIEST: i64 = -2;
@@ -156,7 +156,9 @@ async fn probe_epoch(client: &mut Client, id: PartitionId, offset: i64) -> Resul
     let (log, end) = (&client.ledger().logs[id], found.end_offset);
     // Batches of epochs after the leader's own mean that it has been replaced, and may have a tail that was not kept.
     let is_overrun = |(&base, &other): (&i64, &i32)| base < end && other > epoch && other <= route.epoch;
-    if end <= offset || found.leader_epoch != epoch || log.batch_epochs.iter().any(is_overrun) {
+    // A leader that cannot read the object store returns its local log start offset.
+    let is_too_high = !durability::has_store() && log.batch_epochs.iter().any(is_overrun);
+    if end <= offset || found.leader_epoch != epoch || is_too_high {
         fail(
             "epoch-lookup",
             format!(

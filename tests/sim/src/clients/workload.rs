@@ -104,10 +104,10 @@ impl fmt::Display for Role {
 }
 
 /// The topics and clients of a run.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Workload {
     topics: Vec<Topic>,
-    pub(super) roles: Vec<Role>,
+    roles: Vec<Role>,
 }
 
 impl Workload {
@@ -196,6 +196,16 @@ impl Workload {
 
     pub(crate) fn topics(&self) -> &[Topic] {
         &self.topics
+    }
+
+    pub(crate) fn topics_mut(&mut self) -> &mut [Topic] {
+        &mut self.topics
+    }
+
+    /// Each client's name and role.
+    pub(super) fn names(&self) -> impl Iterator<Item = (String, Role)> {
+        let roles = self.roles.iter().enumerate();
+        roles.map(|(process, &role)| (format!("{role}-{process}"), role))
     }
 }
 

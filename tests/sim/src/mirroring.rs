@@ -1,0 +1,179 @@
+//! A run with a second cluster that mirrors the first. Both have faults, and so has the network between them.
+
+use std::time::Duration;
+
+use rand::{RngExt, SeedableRng, rngs::StdRng};
+use tokio::time::{Instant, sleep};
+
+use crate::{
+    clients::{Extent, TopicKind, Workload},
+    cluster::{Cluster, Layout},
+    durability,
+    faults::{Fault, random_duration},
+    os::kernel,
+    recovery, report, scenario,
+};
+
+/// An operation that must be completed outlasts all faults.
+const COMPLETION_TIMEOUT: Duration = Duration::from_secs(240);
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Ending {
+    Standby,
+    Promotion,
+    /// A failover while the source's clients still write, and a failback after the target's clients have written too.
+    Failback,
+}
+
+pub(crate) async fn exercise(source: &Cluster, settings: &str, rng: &mut StdRng) {
+    let target = Cluster::format("mirror-", Layout::SMALLEST, settings, rng).await;
+    target.run(mirror(source, &target, rng)).await;
+}
+
+async fn mirror(source: &Cluster, target: &Cluster, rng: &mut StdRng) {
+    let workload = Workload::choose(rng);
+    let names = |is_plain| {
+        let topics = workload
+            .topics()
+            .iter()
+            .filter(|topic| (topic.kind == TopicKind::Plain) == is_plain);
+        Vec::from_iter(topics.map(|topic| topic.name.as_str())).join("|")
+    };
+    // Only the other topics can lose records at the source, and so stall a link.
+    let (plain, others) = (names(true), names(false));
+    let ending = [Ending::Standby, Ending::Promotion, Ending::Failback][rng.random_range(0..3)];
+    let [source_servers, target_servers] =
+        [source, target].map(|cluster| cluster.bootstrap_servers().join(","));
+    let insist = async |line: &str| target.insist("command-fails", line, COMPLETION_TIMEOUT).await;
+    let mut own = StdRng::seed_from_u64(rng.random());
+    let history = scenario::exercise(source, workload, rng, async |period| {
+        let end = Instant::now() + period;
+        sleep(random_duration(&mut own) / 2).await;
+        insist(&format!(
+            "mirror create link --source-servers {source_servers} --exclude-topics other-.*"
+        ))
+        .await;
+        if ending == Ending::Failback {
+            // The target must have the topics before it can take them over.
+            catch_up(target, &others, i64::MAX).await;
+        }
+        while Instant::now() < end {
+            sleep(random_duration(&mut own) / 2).await;
+            disturb(source, target, &others, &mut own).await;
+        }
+        if ending == Ending::Failback {
+            insist("mirror failover link --yes").await;
+        }
+    })
+    .await;
+
+    let history = history.with_positions().await;
+    report::count(format!("{ending:?}"), 1);
+    if ending == Ending::Failback {
+        durability::forget_records();
+        durability::watch(target);
+        let history = history
+            .check_copy(&target.bootstrap_servers(), &Extent::Failover, rng)
+            .await;
+        let history = history.resume(rng).await.with_positions().await;
+        let peers = format!("--peer-bootstrap-server {source_servers} --reverse-servers {target_servers}");
+        insist(&format!("mirror failback link --yes {peers}")).await;
+        catch_up(source, &others, 0).await;
+        verify(target, source, &plain).await;
+        history
+            .check_copy(&source.bootstrap_servers(), &Extent::Everything, rng)
+            .await;
+        return;
+    }
+    catch_up(target, &others, 0).await;
+    recovery::expect_healthy(target).await;
+    verify(source, target, &plain).await;
+    if ending == Ending::Promotion {
+        insist("mirror promote link").await;
+    }
+    let history = history
+        .check_copy(&target.bootstrap_servers(), &Extent::Everything, rng)
+        .await;
+    durability::watch(target);
+    durability::check_kept();
+    if ending == Ending::Promotion {
+        history.resume(rng).await;
+    }
+}
+
+/// Causes one fault of the target or of the link, or runs one command.
+async fn disturb(source: &Cluster, target: &Cluster, others: &str, rng: &mut StdRng) {
+    let duration = random_duration(rng);
+    let name = match rng.random_range(0..10) {
+        0 | 1 => {
+            let mut links = Vec::new();
+            let share = [1.0, 0.3][rng.random_range(0..2)];
+            for (from, to) in source
+                .brokers()
+                .flat_map(|from| target.brokers().map(move |to| (from, to)))
+            {
+                links.extend(rng.random_bool(share).then_some((from.address, to.address, None)));
+                links.extend(rng.random_bool(share).then_some((to.address, from.address, None)));
+            }
+            tracing::warn!(?duration, ?links, "links between the clusters are blocked");
+            kernel(|kernel| kernel.network.blocked.extend(&links));
+            sleep(duration).await;
+            kernel(|kernel| kernel.network.blocked.retain(|link| !links.contains(link)));
+            "LinkPartition"
+        }
+        2 => {
+            let _ = target.command("mirror pause link").await;
+            sleep(duration).await;
+            target
+                .insist("command-fails", "mirror resume link", COMPLETION_TIMEOUT)
+                .await;
+            "LinkPause"
+        }
+        3 => {
+            resync(target, others).await;
+            "Resync"
+        }
+        _ => {
+            Fault::ALL[rng.random_range(0..Fault::ALL.len())]
+                .inject(target, rng)
+                .await;
+            "TargetFault"
+        }
+    };
+    report::count(name, 1);
+}
+
+async fn resync(target: &Cluster, topics: &str) {
+    if !topics.is_empty() {
+        let _ = target
+            .command(&format!("mirror resync link --yes --topics {topics}"))
+            .await;
+    }
+}
+
+/// Waits until the link has no problem and at most this lag. It resyncs `topics` if they stall.
+async fn catch_up(target: &Cluster, topics: &str, lag: i64) {
+    let deadline = Instant::now() + COMPLETION_TIMEOUT;
+    loop {
+        match target
+            .command(&format!("mirror status link --wait-for-lag {lag}"))
+            .await
+        {
+            // Until the keys are compared, a compacted topic may still stall.
+            Ok(output) if lag > 0 || !output.contains("deleted keys may remain") => return,
+            Ok(output) | Err(output) if Instant::now() > deadline => report::fail("mirror-stalls", output),
+            _ => resync(target, topics).await,
+        }
+        sleep(Duration::from_secs(2)).await;
+    }
+}
+
+/// Compares the bytes of `topics` in both clusters.
+async fn verify(source: &Cluster, target: &Cluster, topics: &str) {
+    let properties = format!("bootstrap.servers={}\n", source.bootstrap_servers().join(","));
+    std::fs::write("/source.properties", properties).expect("the root disk never fails");
+    let line = format!("mirror verify --source-config /source.properties --topics {topics}");
+    target
+        .insist("mirror-differs", &line, Duration::from_secs(20))
+        .await;
+}
