@@ -80,7 +80,9 @@ pub use error::{CorruptionKind, StorageError};
 pub use flush::{FlushFailed, FlushListener, FlushRequest, Flusher};
 pub use format::clean_shutdown::boot_id;
 pub use fs::disk_probe::{DiskProbe, probe_disks};
-pub use fs::durable_file::{read_if_present, remove_durably, sync_dir, write_atomically, write_for_owner};
+pub use fs::durable_file::{
+    create_dir_durably, read_if_present, remove_durably, sync_dir, write_atomically, write_for_owner,
+};
 pub use fs::paced_file::IncrementallySyncedFile;
 pub use fs::pending_writes::longest_pending_write;
 pub use log::{

@@ -445,7 +445,9 @@ impl LogRecovery {
         }
         let path = segment.path(FileKind::Log);
         let later = segments.split_off(at + 1);
-        let torn = !self.is_synced(next) && later.iter().all(|segment| segment.size() == 0) && end_is_torn()?;
+        let torn = !self.is_synced(next)
+            && later.iter().all(|segment| segment.size() == 0)
+            && (end_is_torn()? || (!self.has_page_cache && lacks_a_sector(&segment, valid)?));
         if !torn && self.notes_losses {
             // Write the marker before the truncation destroys the evidence.
             loss::note(path.parent().unwrap_or(&path))?;
@@ -496,14 +498,36 @@ fn is_torn(
     std::os::unix::fs::FileExt::read_exact_at(&*file, &mut tail, valid)
         .map_err(StorageError::io("read", &segment.path(FileKind::Log)))?;
     let is_truncated = matches!(damage, CorruptionKind::Batch(BatchError::Truncated { .. }));
-    Ok(tail.iter().all(|&byte| byte == 0) || (is_truncated && !holds_a_batch(&tail, next)))
+    Ok(is_zero(&tail) || (is_truncated && !holds_a_batch(&tail, next)))
+}
+
+/// Whether the invalid batch at `position` has a sector of zeroes. A power loss leaves one if the disk had stored later
+/// bytes of the file, or only its length.
+fn lacks_a_sector(segment: &Segment, position: u64) -> Result<bool, StorageError> {
+    /// Fewer zeroes are common at the start and the end of a batch.
+    const LEAST_ZEROES: usize = 8;
+    let read = |len: usize| {
+        let end = (position + len as u64).next_multiple_of(SECTOR as u64);
+        read_span(&*segment.file()?, &(position..end.min(segment.size())))
+            .map_err(|error| segment.read_error(error))
+    };
+    let span = read(BatchHeader::parse(&read(HEADER_LEN)?).map_or(HEADER_LEN, |header| header.size))?;
+    Ok(sectors(&span, position).any(|sector| sector.len() >= LEAST_ZEROES && is_zero(sector)))
 }
 
 /// Whether a power loss may have left a part of these bytes, which begin at `position`, as zeroes.
 fn may_be_unwritten(span: &[u8], position: u64, is_at_end: bool) -> bool {
+    sectors(span, position).any(is_zero) || (is_at_end && span.ends_with(&[0; 2]))
+}
+
+/// Splits the bytes that begin at `position` at the boundaries of sectors.
+fn sectors(span: &[u8], position: u64) -> impl Iterator<Item = &[u8]> {
     let (first, rest) = span.split_at(span.len().min(SECTOR - position as usize % SECTOR));
-    let is_zero = |sector: &[u8]| sector.iter().all(|&byte| byte == 0);
-    is_zero(first) || rest.chunks(SECTOR).any(is_zero) || (is_at_end && span.ends_with(&[0; 2]))
+    std::iter::once(first).chain(rest.chunks(SECTOR))
+}
+
+fn is_zero(bytes: &[u8]) -> bool {
+    bytes.iter().all(|&byte| byte == 0)
 }
 
 /// Whether the batch after the first one of `damage` has at least this epoch.

@@ -239,6 +239,29 @@ fn zeroes_after_the_last_batch_are_a_torn_write() {
 }
 
 #[test]
+fn a_missing_sector_is_a_torn_write_only_after_a_power_loss() {
+    for has_page_cache in [false, true] {
+        let (log, path, mut bytes) = written();
+        let last = *layout(&bytes).last().expect("batches");
+        // A large batch of which the disk has stored the start and the end.
+        bytes[last.2 + 8..last.2 + 12].copy_from_slice(&3000_i32.to_be_bytes());
+        bytes.resize(last.2 + 3012, 7);
+        let hole = (last.2 + 1000).next_multiple_of(512);
+        bytes[hole..hole + 512].fill(0);
+        fs::write(&path, &bytes).expect("damage");
+        let (log, report) = reopen(
+            log,
+            storage::OpenOptions {
+                has_page_cache,
+                ..unclean()
+            },
+        );
+        assert_eq!((report.bytes_cut, report.lost), (3012, has_page_cache));
+        assert_eq!(log.log_end_offset(), Offset(last.0));
+    }
+}
+
+#[test]
 fn an_end_below_the_recovery_point_is_a_loss() {
     let (log, path, bytes) = written();
     let last = *layout(&bytes).last().expect("batches");

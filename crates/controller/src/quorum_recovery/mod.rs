@@ -253,7 +253,7 @@ fn format(
     if let Some(found) = found.as_ref().filter(|found| found.cluster_id.is_some()) {
         return Ok(found.directory_id);
     }
-    std::fs::create_dir_all(log_dir).map_err(MetadataLogRecoveryError::from)?;
+    storage::create_dir_durably(log_dir).map_err(MetadataLogRecoveryError::from)?;
     // If the command is interrupted after this, the empty controller must not bootstrap a new quorum.
     crate::join_only(log_dir).map_err(MetadataLogRecoveryError::from)?;
     let directory_id = found.map_or_else(DirectoryId::random, |found| found.directory_id);

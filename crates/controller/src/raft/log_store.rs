@@ -187,7 +187,7 @@ impl LogStore {
             directory: directory.to_owned(),
             source,
         };
-        std::fs::create_dir_all(directory).map_err(failed)?;
+        storage::create_dir_durably(directory).map_err(failed)?;
         let lock = lock(directory)?;
         let state = QuorumState::load(directory)?;
         let log_start = match state.purged {

@@ -84,7 +84,7 @@ pub(super) fn run(node: &mut NodeConfig, settings: &AutoFormatSettings) -> anyho
         }
     };
     let credentials = first_users::credentials_of(&settings.users)?;
-    fs::create_dir_all(dir).with_context(|| {
+    storage::create_dir_durably(dir).with_context(|| {
         format!(
             "cannot create {}; check log.dirs and the volume's owner",
             dir.display()

@@ -186,7 +186,7 @@ fn format(node: &NodeConfig) -> anyhow::Result<()> {
     let dirs = directories(node);
     let mut cluster_id = None;
     for dir in &dirs {
-        std::fs::create_dir_all(dir).with_context(|| format!("cannot create {}", dir.display()))?;
+        storage::create_dir_durably(dir).with_context(|| format!("cannot create {}", dir.display()))?;
         if let Some(found) = meta_properties::load(dir)? {
             cluster_id = cluster_id.or(found.cluster_id);
         }

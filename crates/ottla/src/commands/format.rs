@@ -168,7 +168,7 @@ impl FormatArgs {
             );
         }
         for dir in blank {
-            std::fs::create_dir_all(&dir).with_context(|| format!("cannot create {}", dir.display()))?;
+            storage::create_dir_durably(&dir).with_context(|| format!("cannot create {}", dir.display()))?;
             if metadata_dir == Some(&dir) {
                 prepare_controller(&dir, &quorum, credentials.as_ref())?;
             }

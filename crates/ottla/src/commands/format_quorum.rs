@@ -152,7 +152,7 @@ impl FormatQuorumArgs {
                     None => ClusterId::new(DirectoryId::random().to_string())?,
                 };
                 for (controller_dir, _) in blank {
-                    fs::create_dir_all(&controller_dir.dir)
+                    storage::create_dir_durably(&controller_dir.dir)
                         .with_context(|| format!("cannot create {}", controller_dir.dir.display()))?;
                     // Write the credentials first, so that every formatted directory has them.
                     if let Some(credentials) = &first_credentials {

@@ -54,6 +54,21 @@ pub fn sync_dir(dir: &Path) -> io::Result<()> {
     super::pending_writes::track(|| File::open(dir)?.sync_all())
 }
 
+/// Creates a directory and its missing parents, so that it survives a power loss. Syncing a directory's contents does not
+/// make its own name durable.
+pub fn create_dir_durably(dir: &Path) -> io::Result<()> {
+    let is_missing = |path: &&Path| !path.as_os_str().is_empty() && !path.exists();
+    let missing = dir.ancestors().take_while(is_missing).count();
+    fs::create_dir_all(dir)?;
+    if missing == 0 {
+        // An interrupted run may have created it. But the parent may be unreadable, or on a read-only file system.
+        let _ = sync_dir(parent(dir));
+    }
+    dir.ancestors()
+        .take(missing)
+        .try_for_each(|created| sync_dir(parent(created)))
+}
+
 /// Removes the file durably; that it is not there is no error.
 pub fn remove_durably(path: &Path) -> io::Result<()> {
     match fs::remove_file(path) {

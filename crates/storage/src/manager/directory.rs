@@ -32,7 +32,7 @@ use crate::format::{
     FIRST_BATCHES_FILE, OWN_CHECKPOINT_FILE, REMOVAL_CHECKPOINT_FILE, checked_copy, meta_properties,
     partition_metadata,
 };
-use crate::fs::durable_file::{remove_durably, sync_dir};
+use crate::fs::durable_file::remove_durably;
 use crate::fs::{disk, syncfs};
 use crate::health::{DirectoryHealth, LogDirHealthChangeNotifier};
 use crate::journal::{Journal, JournalThreads};
@@ -231,10 +231,7 @@ impl DataDirectory {
     ) -> Result<Self, OpenError> {
         crate::format::kafka_directory::check(path).map_err(meta_properties::MetaPropertiesError::from)?;
         if !path.is_dir() {
-            fs::create_dir_all(path).map_err(StorageError::io("create", path))?;
-            if let Some(parent) = path.parent().filter(|parent| !parent.as_os_str().is_empty()) {
-                sync_dir(parent).map_err(StorageError::io("sync", parent))?;
-            }
+            crate::create_dir_durably(path).map_err(StorageError::io("create", path))?;
         }
         let lock = acquire_lock(path)?;
         let identity = meta_properties::load(path)?;

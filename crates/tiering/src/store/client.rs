@@ -50,7 +50,7 @@ impl Connector {
     fn connect(&self) -> Result<Option<Arc<dyn ObjectStore>>, String> {
         match self {
             Self::Folder(path) => {
-                std::fs::create_dir_all(path)
+                storage::create_dir_durably(path)
                     .map_err(|error| format!("cannot create the folder: {error}"))?;
                 let folder = LocalFileSystem::new_with_prefix(path).map_err(|error| error.to_string())?;
                 Ok(Some(Arc::new(
