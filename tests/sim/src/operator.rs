@@ -27,7 +27,7 @@ use tokio::{
 
 use crate::{
     clients::Topic,
-    cluster::{CLIENT_PORT, CONTROLLER_PORT, Cluster, Node},
+    cluster::{CLIENT_PORT, CONTROLLER_PORT, Cluster, Counted, Node},
     durability,
     faults::random_duration,
     os::{Outage, kernel},
@@ -79,6 +79,8 @@ pub(crate) struct Operator<'a> {
     /// Whether each further topic exists, according to the acknowledged commands. `None` after an unknown outcome.
     other_topics: RefCell<BTreeMap<String, Option<bool>>>,
     is_changing_topics: Cell<bool>,
+    is_decommissioning: Cell<bool>,
+    reassignments: Cell<u32>,
 }
 
 impl<'a> Operator<'a> {
@@ -88,6 +90,8 @@ impl<'a> Operator<'a> {
             topics,
             other_topics: RefCell::default(),
             is_changing_topics: Cell::new(false),
+            is_decommissioning: Cell::new(false),
+            reassignments: Cell::new(0),
         }
     }
 
@@ -118,7 +122,9 @@ impl<'a> Operator<'a> {
         tracing::warn!("{operation:?}");
         match operation {
             Operation::Reassign => {
-                let members = cluster.brokers().filter(|node| node.is_member.get());
+                let _counted = Counted::new(&self.reassignments);
+                let count = if self.is_decommissioning.get() { 3 } else { 4 };
+                let members = cluster.brokers().take(count).filter(|node| node.is_member.get());
                 let mut ids: Vec<_> = members.map(|node| node.id.to_string()).collect();
                 ids.shuffle(rng);
                 let line = format!(
@@ -221,6 +227,11 @@ impl<'a> Operator<'a> {
             return false;
         };
         if node.is_member.replace(true) {
+            self.is_decommissioning.set(true);
+            // A reassignment that is under way would pin its replica to the drained broker.
+            while self.reassignments.get() > 0 {
+                sleep(Duration::from_secs(1)).await;
+            }
             self.cluster
                 .insist("command-fails", "brokers decommission 4", COMPLETION_TIMEOUT)
                 .await;

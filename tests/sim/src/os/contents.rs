@@ -8,7 +8,7 @@ use rand::{RngExt, rngs::StdRng};
 const SECTOR: usize = 512;
 
 #[derive(Clone, Default)]
-pub(crate) struct Contents {
+pub(super) struct Contents {
     cached: Image,
     durable: Image,
     unsynced: VecDeque<Change>,
@@ -143,7 +143,7 @@ impl Contents {
     }
 
     /// The durable bytes, and the range in which they have changed since the last call.
-    pub(crate) fn take_durable_change(&mut self) -> Option<(&[u8], Range<usize>)> {
+    pub(super) fn take_durable_change(&mut self) -> Option<(&[u8], Range<usize>)> {
         let range = self.durable_change.take()?;
         Some((&self.durable.bytes, range))
     }

@@ -122,7 +122,7 @@ impl Kernel {
     /// Whether the calling thread is a tokio worker of a process that listens. A node's last cleanup may block.
     pub(super) fn is_serving_worker(&mut self) -> bool {
         let address = self.machine().address;
-        self.thread().is_worker && self.network.has_listener(address)
+        self.thread().is_worker && self.network.is_serving(address)
     }
 
     /// Makes a poller watch a source, or stops that if `event` is `None`.

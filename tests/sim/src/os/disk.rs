@@ -4,7 +4,11 @@
 //! the other changes of names. On half of the disks those are a prefix, as with a journaling file system. On the others,
 //! only changes to the same file or name keep their order.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    ops::Range,
+    time::Duration,
+};
 
 use rand::{RngExt, rngs::StdRng};
 
@@ -75,6 +79,8 @@ pub(crate) struct Disk {
     pub(super) machine: MachineId,
     /// The longest that a sync takes without a fault.
     pub(super) sync_time: Duration,
+    /// The files whose durable bytes may have changed.
+    pub(super) synced_files: BTreeSet<Inode>,
     files: BTreeMap<Inode, File>,
     names: BTreeMap<Entry, Inode>,
     durable_names: BTreeMap<Entry, Inode>,
@@ -130,6 +136,7 @@ impl Disk {
             faults: DiskFaults::default(),
             machine,
             sync_time: Duration::from_micros([200, 1_000, 8_000][rng.random_range(0..3)]),
+            synced_files: BTreeSet::new(),
             files: BTreeMap::new(),
             names: BTreeMap::new(),
             durable_names: BTreeMap::new(),
@@ -289,6 +296,7 @@ impl Disk {
     /// Makes everything durable.
     pub(crate) fn sync_all(&mut self) {
         self.unsynced.clear();
+        self.synced_files.extend(self.files.keys());
         self.durable_names.clone_from(&self.names);
         for contents in self.files.values_mut().filter_map(|file| file.contents.as_mut()) {
             contents.sync(contents.version(), false);
@@ -314,6 +322,7 @@ impl Disk {
         self.durable_names.retain(|entry, _| links.contains_key(&entry.0));
         self.names.clone_from(&self.durable_names);
         self.files.retain(|inode, _| links.contains_key(inode));
+        self.synced_files.extend(self.files.keys());
         for (inode, file) in &mut self.files {
             file.links = links[inode];
             if let Some(contents) = &mut file.contents {
@@ -322,11 +331,16 @@ impl Disk {
         }
     }
 
-    /// Visits the files whose names would survive any power loss.
-    pub(crate) fn visit_durable_files(&mut self, mut visit: impl FnMut(Inode, &mut Contents)) {
-        for inode in reachable(&self.durable_names) {
-            if let Ok(contents) = self.contents(inode) {
-                visit(inode, contents);
+    /// The files whose names are synced.
+    pub(crate) fn durable_files(&self) -> Vec<Inode> {
+        reachable(&self.durable_names)
+    }
+
+    /// Visits each file whose durable bytes have changed since the last call, with those bytes and the changed range.
+    pub(crate) fn take_durable_changes(&mut self, mut visit: impl FnMut(Inode, &[u8], Range<usize>)) {
+        for inode in std::mem::take(&mut self.synced_files) {
+            if let Some((bytes, range)) = self.contents(inode).ok().and_then(Contents::take_durable_change) {
+                visit(inode, bytes, range);
             }
         }
     }
@@ -373,8 +387,6 @@ fn reachable(names: &BTreeMap<Entry, Inode>) -> Vec<Inode> {
 
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeSet;
-
     use rand::SeedableRng;
 
     use super::*;

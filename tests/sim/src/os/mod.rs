@@ -24,18 +24,19 @@ use std::{
 
 use rand::{SeedableRng, rngs::StdRng};
 
-pub(crate) use self::{
-    contents::{Contents, find_all},
-    disk::{CrashTrap, Disk, DiskOperation, Inode},
-    host::{clear_environment, use_one_core, write_to_real_output},
-    machine::{DRIVER, DiskId, MachineId, Outage, ProcessId},
-    scheduler::{run, spawn_process},
-};
 use self::{
+    contents::Contents,
     descriptors::Descriptors,
     machine::{Machine, Process},
     network::Network,
     scheduler::{Scheduler, ThreadId},
+};
+pub(crate) use self::{
+    contents::find_all,
+    disk::{CrashTrap, Disk, DiskOperation, Inode},
+    host::{clear_environment, use_one_core, write_to_real_output},
+    machine::{DRIVER, DiskId, MachineId, Outage, ProcessId},
+    scheduler::{run, spawn_process},
 };
 
 /// A value of `errno`.

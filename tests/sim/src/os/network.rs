@@ -24,6 +24,8 @@ pub(crate) struct Network {
     /// The sockets whose readiness may have changed.
     pub(super) changed: Vec<SocketId>,
     powered_off: BTreeSet<Ipv4Addr>,
+    /// The machines that have closed a listener.
+    closing: BTreeSet<Ipv4Addr>,
     sockets: BTreeMap<SocketId, Socket>,
     listeners: BTreeMap<SocketAddrV4, SocketId>,
     deliveries: BTreeSet<(Duration, SocketId)>,
@@ -65,6 +67,7 @@ impl Network {
             delays: BTreeMap::new(),
             changed: Vec::new(),
             powered_off: BTreeSet::new(),
+            closing: BTreeSet::new(),
             sockets: BTreeMap::new(),
             listeners: BTreeMap::new(),
             deliveries: BTreeSet::new(),
@@ -93,8 +96,9 @@ impl Network {
         Ok(())
     }
 
-    pub(super) fn has_listener(&self, machine: Ipv4Addr) -> bool {
-        self.listeners.keys().any(|address| *address.ip() == machine)
+    /// Whether a machine listens, and has closed no listener since its last process started.
+    pub(super) fn is_serving(&self, machine: Ipv4Addr) -> bool {
+        !self.closing.contains(&machine) && self.listeners.keys().any(|address| *address.ip() == machine)
     }
 
     pub(super) fn accept(&mut self, id: SocketId) -> Result<SocketId, Errno> {
@@ -179,7 +183,10 @@ impl Network {
     }
 
     pub(super) fn close(&mut self, id: SocketId, now: Duration, rng: &mut StdRng) {
-        self.listeners.retain(|_, listener| *listener != id);
+        if let Some((&address, _)) = self.listeners.iter().find(|(_, listener)| **listener == id) {
+            self.listeners.remove(&address);
+            self.closing.insert(*address.ip());
+        }
         let Ok(socket) = self.socket(id) else { return };
         socket.is_closed = true;
         let (accepted, has_unread) = (std::mem::take(&mut socket.accepted), !socket.received.is_empty());
@@ -330,6 +337,7 @@ impl Network {
 
     pub(super) fn power_on(&mut self, machine: Ipv4Addr) {
         self.powered_off.remove(&machine);
+        self.closing.remove(&machine);
     }
 }
 

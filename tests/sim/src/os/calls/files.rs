@@ -121,12 +121,25 @@ pub(super) fn file_time(kernel: &mut Kernel) -> Duration {
     kernel.wall_clock(machine)
 }
 
+/// Whether the calling thread still runs tokio's tasks. After `block_in_place`, a worker can become a blocking thread.
+fn runs_tasks() -> bool {
+    // A worker defers the wake-up of a task that yields, so it keeps a clone of the waker.
+    struct Unused;
+    impl futures::task::ArcWake for Unused {
+        fn wake_by_ref(_: &std::sync::Arc<Self>) {}
+    }
+    let unused = std::sync::Arc::new(Unused);
+    let waker = futures::task::waker_ref(&unused);
+    let _ = std::pin::pin!(tokio::task::yield_now()).poll(&mut std::task::Context::from_waker(&waker));
+    std::sync::Arc::strong_count(&unused) > 1
+}
+
 /// Comes before the effect of every disk operation. It takes the operation's time, and may fail it or end the process.
 pub(super) fn operate(disk: DiskId, operation: DiskOperation) -> Result<(), Errno> {
     if disk == ROOT_DISK || running(|kernel| kernel.thread().process == DRIVER) {
         return Ok(());
     }
-    if kernel(Kernel::is_serving_worker) {
+    if kernel(Kernel::is_serving_worker) && runs_tasks() {
         let detail = format_args!("a worker thread of tokio waits for the disk: {operation:?}");
         crate::report::fail_with_backtrace("worker-blocks", detail);
     }
@@ -173,6 +186,7 @@ fn sync(fd: c_int) -> Result<c_int, Errno> {
     let result = operate(file.disk, DiskOperation::Sync);
     kernel(|kernel| {
         let disk = kernel.disk(file.disk);
+        disk.synced_files.insert(file.inode);
         match bytes {
             Ok(version) => disk.contents(file.inode)?.sync(version, result.is_err()),
             Err(_) if result.is_ok() => disk.sync_directory(file.inode, names),
