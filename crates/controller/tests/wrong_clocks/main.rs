@@ -1,6 +1,9 @@
 //! Tests that data survives machines with wrong clocks, and that it would not if brokers trusted those clocks.
 
-use simulation::clocks::{ClockFault, run};
+mod clocks;
+mod random;
+
+use clocks::{ClockFault, run};
 
 fn first_violation(fault: Option<ClockFault>) -> Option<String> {
     (0..2_000).find_map(|seed| Some(format!("seed {seed}: {}", run(seed, fault)?)))

@@ -1,4 +1,4 @@
-//! A separate simulation of wrong clocks and time-based retention. Weeks pass in it, and there are no other faults.
+//! A model of wrong clocks and time-based retention. Weeks pass in it, and there are no other faults.
 //!
 //! Real: how the controller derives the cluster time from the brokers' clocks (`controller::decisions::ClusterClock`),
 //! and how a broker uses the response (`ClusterTimeEstimate`). Modelled: delayed heartbeats, controller failovers, broker
@@ -18,9 +18,9 @@ use protocol::{BrokerEpoch, BrokerId, IncarnationId};
 use crate::random::Random;
 use agreement::ClusterTimeEstimate;
 
-// Includes only the broker's state machine, because building the rest of its crate would take minutes.
+// The broker's state machine is private to its crate, on which this one must not depend.
 #[allow(dead_code, reason = "the broker also stamps what it writes")]
-#[path = "../../../crates/broker/src/control_plane/clock/agreement.rs"]
+#[path = "../../../broker/src/control_plane/clock/agreement.rs"]
 mod agreement;
 
 const DAY: i64 = 24 * 3_600_000;
@@ -33,7 +33,7 @@ const LATE: u64 = 900;
 
 /// A safeguard to remove from the brokers, to prove that the invariants detect its absence.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum ClockFault {
+pub(crate) enum ClockFault {
     /// A broker applies retention by its own machine's clock.
     DeletesByOwnClock,
     /// A broker trusts the majority of the clocks, even if they all jump at once.
@@ -73,7 +73,7 @@ struct World {
 }
 
 /// Runs one seed. Returns a description of the violation, if there is one.
-pub fn run(seed: u64, fault: Option<ClockFault>) -> Option<String> {
+pub(crate) fn run(seed: u64, fault: Option<ClockFault>) -> Option<String> {
     let mut world = World::new(seed, fault);
     let steps = world.random.between(50, 400);
     for _ in 0..steps {

@@ -27,12 +27,4 @@ impl Random {
     pub(crate) fn chance(&mut self, percent: u64) -> bool {
         self.next() % 100 < percent
     }
-
-    /// A random element, or `None` if the slice is empty.
-    pub(crate) fn pick<T: Copy>(&mut self, from: &[T]) -> Option<T> {
-        if from.is_empty() {
-            return None;
-        }
-        from.get((self.next() % from.len() as u64) as usize).copied()
-    }
 }
