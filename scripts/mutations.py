@@ -1,8 +1,9 @@
 #!/usr/bin/env python3
-"""Applies each mutation in tests/sim/mutations to a copy of the sources, and reports how soon the simulator catches it.
+"""Applies each mutation in tests/sim/mutations to the sources in turn, and reports how soon the simulator catches it.
 
 Prints a Markdown table, and exits with 1 unless every mutation is caught. Any failing seed counts as a catch, so the
-seeds must pass without a mutation. The copy and its build are kept in target/mutations.
+seeds must pass without a mutation. Each patch is applied in this work tree and then reverted, so do not edit or build
+in it meanwhile.
 """
 
 import argparse
@@ -10,14 +11,18 @@ import fcntl
 import json
 import os
 import re
-import shutil
+import signal
 import subprocess
 import sys
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parent.parent
 PATCHES = ROOT / "tests/sim/mutations"
+TARGET = ROOT / os.environ.get("CARGO_TARGET_DIR", "target")
+STOP_SIGNALS = {signal.SIGHUP, signal.SIGINT, signal.SIGTERM}
 # Each crate comes after those that it depends on.
 CRATES = ["protocol", "metadata", "storage", "controller", "replication", "coordinator", "broker"]
 
@@ -32,10 +37,13 @@ class Mutation:
         crates = re.findall(r"^\+\+\+ b/crates/([^/]+)/", self.patch.decode(), re.MULTILINE)
         return sorted({CRATES.index(crate) if crate in CRATES else len(CRATES) for crate in crates}), self.name
 
-    def apply(self, tree: Path, *flags: str) -> bool:
+    def files(self) -> set[str]:
+        return set(re.findall(r"^(?:--- a|\+\+\+ b)/([^\t\n]+)", self.patch.decode(), re.MULTILINE))
+
+    def apply(self, *flags: str) -> bool:
         # Inside another work tree, git would skip the patch's files and still succeed.
-        env = {**os.environ, "GIT_CEILING_DIRECTORIES": str(tree.parent)}
-        applied = subprocess.run(["git", "apply", *flags], input=self.patch, cwd=tree, env=env, check=False)
+        env = {**os.environ, "GIT_CEILING_DIRECTORIES": str(ROOT.parent)}
+        applied = subprocess.run(["git", "apply", *flags], input=self.patch, cwd=ROOT, env=env, check=False)
         return applied.returncode == 0
 
 
@@ -61,41 +69,53 @@ def load(name: str) -> Mutation:
     sys.exit(f"{name} is neither a mutation in {PATCHES} nor a patch file")
 
 
-def copy_sources(work: Path, tree: Path) -> None:
-    """Makes `tree` equal to the files that git does not ignore. Cargo rebuilds by file time, so equal files stay."""
-    listed = subprocess.check_output(["git", "ls-files", "-z", "--cached", "--others", "--exclude-standard"], cwd=ROOT)
-    sources = (ROOT / os.fsdecode(name) for name in listed.split(b"\0") if name)
-    copies = {
-        tree / source.relative_to(ROOT): source
-        for source in sources
-        if (source.is_file() or source.is_symlink()) and not source.is_relative_to(work)
-    }
-    for path in list(tree.rglob("*")):
-        if path.is_symlink() or (path.is_file() and path not in copies):
-            path.unlink()
-    for copy, source in copies.items():
-        if source.is_symlink() or not copy.is_file() or copy.read_bytes() != source.read_bytes():
-            copy.parent.mkdir(parents=True, exist_ok=True)
-            copy.unlink(missing_ok=True)
-            shutil.copy(source, copy, follow_symlinks=False)
+def require_committed(mutations: list[Mutation]) -> None:
+    """Exits if a file to be patched has changes, because git could not restore it if this script were killed."""
+    files = sorted(file for mutation in mutations for file in mutation.files())
+    status = subprocess.run(["git", "status", "--porcelain", "--", *files], cwd=ROOT, stdout=subprocess.PIPE, check=False)
+    if status.returncode != 0:
+        sys.exit(f"git cannot read {ROOT}; run the mutations in a clone")
+    if status.stdout:
+        sys.exit(f"{status.stdout.decode()}these files have uncommitted changes; commit or restore them first")
 
 
-def build(tree: Path, target: Path) -> bool:
-    built = subprocess.run(
-        ["cargo", "build", "--locked", "-p", "sim", "--profile", "simulator"],
-        cwd=tree,
-        env={**os.environ, "CARGO_TARGET_DIR": str(target)},
-        stderr=subprocess.PIPE,
-        check=False,
-    )
+@contextmanager
+def applied(mutation: Mutation) -> Iterator[bool]:
+    """Yields whether the patch applies, and reverts it afterwards. Signals wait while git changes the files."""
+    signal.pthread_sigmask(signal.SIG_BLOCK, STOP_SIGNALS)
+    is_applied = mutation.apply()
+    try:
+        signal.pthread_sigmask(signal.SIG_UNBLOCK, STOP_SIGNALS)
+        yield is_applied
+    finally:
+        signal.pthread_sigmask(signal.SIG_BLOCK, STOP_SIGNALS)
+        if is_applied and not mutation.apply("--reverse"):
+            sys.exit(f"cannot revert {mutation.name}; run `git restore {' '.join(sorted(mutation.files()))}`")
+        signal.pthread_sigmask(signal.SIG_UNBLOCK, STOP_SIGNALS)
+
+
+def execute(*command: str) -> subprocess.CompletedProcess[bytes]:
+    """Runs a command and captures its output. An interruption also ends the processes that the command has started."""
+    with subprocess.Popen(command, cwd=ROOT, stdout=subprocess.PIPE, start_new_session=True) as process:
+        try:
+            output, _ = process.communicate()
+        except BaseException:
+            with suppress(ProcessLookupError):
+                os.killpg(process.pid, signal.SIGKILL)
+            raise
+    return subprocess.CompletedProcess(command, process.returncode, output)
+
+
+def build() -> bool:
+    # Many mutations leave unused code, and its warnings would bury the table.
+    built = execute("sh", "-c", "cargo build --locked --package sim --profile simulator 2>&1")
     if built.returncode != 0:
-        print(built.stderr.decode(errors="replace"), file=sys.stderr)
+        print(built.stdout.decode(errors="replace"), file=sys.stderr)
     return built.returncode == 0
 
 
-def simulate(tree: Path, target: Path, seconds: int) -> Outcome:
-    command = [str(target / "simulator/sim"), "--seconds", str(seconds), "--stop-at-first", "--json"]
-    ran = subprocess.run(command, cwd=tree, stdout=subprocess.PIPE, check=False)
+def simulate(seconds: int) -> Outcome:
+    ran = execute(str(TARGET / "simulator/sim"), "--seconds", str(seconds), "--stop-at-first", "--json")
     try:
         report = json.loads(ran.stdout.splitlines()[-1])
         seeds, took, failures = report["seeds"], report["seconds"], report["failures"]
@@ -106,37 +126,33 @@ def simulate(tree: Path, target: Path, seconds: int) -> Outcome:
     return Outcome(failures[0]["check"], failures[0]["seed"], seeds, took)
 
 
-def run(mutation: Mutation, tree: Path, target: Path, seconds: int) -> Outcome:
-    if not mutation.apply(tree):
-        return Outcome("does not apply")
-    try:
-        return simulate(tree, target, seconds) if build(tree, target) else Outcome("does not build")
-    finally:
-        if not mutation.apply(tree, "--reverse"):
-            sys.exit(f"cannot revert {mutation.name} in {tree}; run the command again to restore the copy")
+def run(mutation: Mutation, seconds: int) -> Outcome:
+    with applied(mutation) as is_applied:
+        if not is_applied:
+            return Outcome("does not apply")
+        return simulate(seconds) if build() else Outcome("does not build")
 
 
 def run_all(mutations: list[Mutation], seconds: int) -> bool:
-    work = (ROOT / os.environ.get("CARGO_TARGET_DIR", "target") / "mutations").resolve()
-    tree = work / "tree"
-    tree.mkdir(parents=True, exist_ok=True)
-    with (work / "lock").open("w") as lock:
+    for stop in STOP_SIGNALS:
+        signal.signal(stop, lambda number, _: sys.exit(128 + number))
+    with Path(__file__).open() as lock:
         try:
             fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
         except BlockingIOError:
-            sys.exit(f"another run uses {work}; wait for it, or set another CARGO_TARGET_DIR")
-        copy_sources(work, tree)
+            sys.exit(f"another run is changing {ROOT}; wait for it, or use another clone")
+        require_committed(mutations)
         print("| Mutation | Seed | Seeds run | Seconds | Check |\n|---|--:|--:|--:|---|", flush=True)
         caught = 0
         for mutation in sorted(mutations, key=Mutation.build_order):
-            outcome = run(mutation, tree, work / "target", seconds)
+            outcome = run(mutation, seconds)
             print(outcome.row(mutation.name), flush=True)
             caught += outcome.seed is not None
     return caught == len(mutations)
 
 
 def check_all(mutations: list[Mutation]) -> bool:
-    stale = [mutation.name for mutation in mutations if not mutation.apply(ROOT, "--check")]
+    stale = [mutation.name for mutation in mutations if not mutation.apply("--check")]
     for name in stale:
         print(f"{name} no longer applies; make the same change to the current code, and save its `git diff -U2`")
     print(f"mutations: {len(mutations) - len(stale)} of {len(mutations)} apply")
