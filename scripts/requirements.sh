@@ -43,7 +43,7 @@ package_of() {
     nft) echo nftables ;;
     nc.openbsd) echo netcat-openbsd ;;
     kill | pgrep) echo procps ;;
-    readelf | strip) echo binutils ;;
+    nm | readelf | strip) echo binutils ;;
     dpkg-deb) echo dpkg ;;
     systemd-analyze) echo systemd ;;
     losetup | mount) echo mount ;;
@@ -95,6 +95,7 @@ has() {
     python3-venv) python3 -c 'import ensurepip, venv' 2>/dev/null ;;
     chromium) type -P "${CHROMIUM:-chromium}" >/dev/null ;;
     x86-64) [ "$(uname -m)" = x86_64 ] ;;
+    glibc) getconf GNU_LIBC_VERSION >/dev/null 2>&1 ;;
     root) [ "$(id -u)" -eq 0 ] ;;
     user-namespaces) unshare --map-root-user --net --pid --mount-proc --fork true 2>/dev/null ;;
     cgroup-v1) [ -e /sys/fs/cgroup/memory/tasks ] ;;
@@ -106,7 +107,7 @@ has() {
 # Whether Debian's packages have a version of the tool that is new enough.
 debian_supplies() {
   case $1 in
-    rust-arm64 | x86-64) false ;;
+    rust-arm64 | x86-64 | glibc) false ;;
     go | node) version_at_least 13 cat /etc/debian_version ;;
     cgroup-v1 | micromamba | mdbook | llvm-tools) false ;;
     cargo | clippy | rustfmt | rustup | cargo-fuzz | weed | helm | root | user-namespaces | history) false ;;
@@ -119,6 +120,7 @@ advice_for() {
     cargo) echo "Rust $rust_needed or newer (https://rustup.rs)" ;;
     rust-arm64) echo "Rust for arm64 (rustup target add aarch64-unknown-linux-gnu), or micromamba to install it" ;;
     x86-64) echo "an x86-64 machine" ;;
+    glibc) echo "Linux with the GNU C library" ;;
     rustup) echo "rustup (https://rustup.rs)" ;;
     clippy | rustfmt) echo "$1 (rustup component add $1)" ;;
     llvm-tools) echo "$1 (rustup component add $1), or micromamba to install it" ;;

@@ -122,6 +122,17 @@ rust_tests_have_started() {
   [ -e "$work/rust.result" ] || { grep -qs '^running ' "$work/rust.output" && grep -qs '^running ' "$work/rust.second-half"; }
 }
 
+suite simulator default "glibc nm git python3" "the first seeds of the simulator, its C library imports, and that its mutations apply"
+suite_simulator() {
+  # An optimised build would take longer than the seeds.
+  local sim=${CARGO_TARGET_DIR:-$PWD/target}/debug/sim
+  [ -n "${binaries_are_built:-}" ] || cargo build --locked "${as_tested[@]}" --bin sim
+  scripts/simulator-imports.sh "$sim"
+  nice -n 10 "$sim" --seeds 2 --twice
+  nice -n 10 "$sim" --from 2 --seconds 150 --seeds 40
+  scripts/mutations.py --check
+}
+
 suite clients default "$client_tools" "stock clients, Kafka's tools, Kafka Streams and a mirror link from Kafka"
 suite_clients() { tests/clients/run.sh; }
 
@@ -206,12 +217,15 @@ suite_backup_full() {
   for part in faults credentials servers; do tests/tiering/run.sh $part; done
 }
 
-suite simulation full "" "thousands of seeds of the simulations"
+suite simulation full glibc "ten minutes of the optimised simulator, and more seeds of the mirror model"
 suite_simulation() {
-  cargo run --release --locked --package simulation -- --seeds 4000
-  cargo run --release --locked --package simulation -- --transactions --seeds 10000
+  scripts/simulate.sh --seeds 10 --twice
+  scripts/simulate.sh --from 10 --seconds 600
   OTTLA_MODEL_SEEDS=1000 cargo test --locked --package mirror-model
 }
+
+suite mutations full "glibc git python3" "the simulator catches each mutation of the real code; this takes hours"
+suite_mutations() { scripts/mutations.py; }
 
 suite chaos-full full "strace faketime" "two minutes of each set of faults"
 suite_chaos_full() {

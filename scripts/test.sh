@@ -104,13 +104,14 @@ run_suite() {
   echo "$outcome in $((SECONDS - started)) s" >"$work/$1.result"
 }
 
-# Many suites mostly wait, so a run of all suites compiles beside them at the lowest priority: first the Rust tests, then clippy.
-# Cargo locks its directory meanwhile, which is why the suites are given binaries that are already built.
+# Many suites mostly wait, so a run of all suites compiles beside them at a low priority: first the Rust tests, then clippy.
+# The simulator follows them. Cargo locks its directory meanwhile, which is why the suites are given binaries that are already built.
 prepare_for() {
   case $1 in
     go)
       printf '\n== building the binaries (%s)\n' "$(date +%T)"
-      cargo build --locked "${as_tested[@]}" --bin ottla --bin chaos
+      cargo build --locked "${as_tested[@]}" --bin ottla --bin chaos --bin sim
+      binaries_are_built=true
       export OTTLA_BIN=${OTTLA_BIN:-${CARGO_TARGET_DIR:-$PWD/target}/debug/ottla}
       nice -n 19 cargo test --workspace --locked --no-run >"$work/compile.log" 2>&1 &
       compile_job=$!
@@ -128,6 +129,7 @@ prepare_for() {
   esac
 }
 
+declare -A background_jobs=()
 for name in "${selected[@]}"; do
   if [ "$named" -eq 0 ]; then prepare_for "$name"; fi
   [ -z "${result[$name]:-}" ] || continue
@@ -136,15 +138,21 @@ for name in "${selected[@]}"; do
       until rust_tests_have_started; do sleep 1; done
       run_suite clippy
     } >"$work/clippy.log" 2>&1 &
-    clippy_job=$!
+    background_jobs[clippy]=$!
+  elif [ "$name" = simulator ] && [ -n "${background_jobs[clippy]:-}" ]; then
+    {
+      until [ -e "$work/clippy.result" ]; do sleep 1; done
+      run_suite simulator
+    } >"$work/simulator.log" 2>&1 &
+    background_jobs[simulator]=$!
   else
     run_suite "$name"
   fi
 done
-if [ -n "${clippy_job:-}" ]; then
-  wait "$clippy_job" || true
-  cat "$work/clippy.log"
-fi
+for name in "${!background_jobs[@]}"; do
+  wait "${background_jobs[$name]}" || true
+  cat "$work/$name.log"
+done
 
 # A CI service may keep only the end of the output.
 for name in "${selected[@]}"; do
