@@ -28,7 +28,7 @@ pub mod metric_names;
 mod partition;
 mod remote;
 mod repair;
-pub mod replica_removal;
+mod replica_removal;
 mod scrub;
 mod shared;
 mod state;

@@ -8,19 +8,19 @@ use protocol::{BrokerId, LeaderEpoch, TopicPartition};
 
 /// A copy of a partition on a broker's disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct LocalReplicaCopy {
+pub(crate) struct LocalReplicaCopy {
     /// The partition.
-    pub partition: TopicPartition,
+    pub(crate) partition: TopicPartition,
     /// Whether this broker was assigned this copy earlier in the history of the current metadata log. If it was not,
     /// the other replicas may never have seen the copy's records, however well they are in sync with each other.
-    pub was_assigned: bool,
+    pub(crate) was_assigned: bool,
     /// The leader epoch of the copy's last record.
-    pub last_epoch: Option<LeaderEpoch>,
+    pub(crate) last_epoch: Option<LeaderEpoch>,
 }
 
 /// Whether a broker keeps or deletes a replica that is no longer assigned to it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum ReplicaRemovalDecision {
+pub(crate) enum ReplicaRemovalDecision {
     /// The metadata assigns the partition to this broker.
     Assigned,
     /// The copy is not used, but is renamed and kept on disk in case it holds the only copy of some records.
@@ -33,7 +33,7 @@ pub enum ReplicaRemovalDecision {
 
 impl ReplicaRemovalDecision {
     /// Whether the copy is removed.
-    pub fn removes(self) -> bool {
+    pub(crate) fn removes(self) -> bool {
         matches!(self, Self::TopicDeleted | Self::ReplicatedElsewhere)
     }
 }
@@ -46,7 +46,11 @@ pub(crate) fn is_superseded(reset: Option<LeaderEpoch>, last_epoch: Option<Leade
 }
 
 /// Decides whether `broker` uses its local `copy` of a partition, keeps it as a stray, or removes it.
-pub fn decide_copy(image: &ClusterImage, broker: BrokerId, copy: LocalReplicaCopy) -> ReplicaRemovalDecision {
+pub(crate) fn decide_copy(
+    image: &ClusterImage,
+    broker: BrokerId,
+    copy: LocalReplicaCopy,
+) -> ReplicaRemovalDecision {
     if image.is_topic_deleted(copy.partition.topic_id) {
         return ReplicaRemovalDecision::TopicDeleted;
     }

@@ -1,6 +1,5 @@
 //! The state machine of one replica. It is pure: it takes events and [`PartitionEventInputs`] and returns [`PartitionEffects`], and uses no
-//! clock, file, socket, task or randomness. The shell ([`crate::Partition`]) and the simulation both drive this same
-//! code.
+//! clock, file, socket, task or randomness. Its shell is [`crate::Partition`].
 
 mod facts;
 mod isr;

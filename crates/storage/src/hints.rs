@@ -4,7 +4,12 @@
 //! start offset, a stale one only causes a delay, and the caller caps one that exceeds the log end offset. A cache that
 //! fails to open is deleted and recreated.
 
-use std::{fs, io, panic, path::Path};
+use std::{
+    fs, io,
+    ops::Deref,
+    panic::{self, AssertUnwindSafe},
+    path::Path,
+};
 
 use protocol::{LeaderEpoch, Offset, TopicPartition};
 
@@ -75,7 +80,27 @@ impl SavedHighWatermark {
 /// An on-disk cache of each partition's last known high watermark, which restores it after a restart.
 #[derive(Debug)]
 pub struct PersistentHighWatermarkCache {
-    db: sled::Db,
+    db: Database,
+}
+
+/// Holds sled's database until it is dropped. sled panics if its last sync fails.
+#[derive(Debug)]
+struct Database(Option<sled::Db>);
+
+impl Deref for Database {
+    type Target = sled::Db;
+
+    fn deref(&self) -> &sled::Db {
+        self.0.as_ref().expect("only `drop` takes the database")
+    }
+}
+
+impl Drop for Database {
+    fn drop(&mut self) {
+        if panic::catch_unwind(AssertUnwindSafe(|| drop(self.0.take()))).is_err() {
+            tracing::warn!("cannot close the on-disk high watermark cache; its last values may be lost");
+        }
+    }
 }
 
 impl PersistentHighWatermarkCache {
@@ -150,12 +175,13 @@ impl PersistentHighWatermarkCache {
     }
 }
 
-fn open_db(path: &Path) -> sled::Result<sled::Db> {
+fn open_db(path: &Path) -> sled::Result<Database> {
     sled::Config::new()
         .path(path)
         .cache_capacity(CACHE_BYTES)
         .flush_every_ms(None)
         .open()
+        .map(|db| Database(Some(db)))
 }
 
 fn key(partition: TopicPartition) -> [u8; 20] {

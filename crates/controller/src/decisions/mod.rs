@@ -1,7 +1,7 @@
 //! The active controller's decisions, as pure functions of the cluster image.
 //!
 //! They use no clock, socket, file or randomness: the time, seeds and new ids are arguments. That makes them cheap to
-//! test, and identical in simulation and production.
+//! test.
 //!
 //! Rules for callers:
 //! 1. A decision sees the *speculative* image: the committed image plus every record in flight. Its records are added

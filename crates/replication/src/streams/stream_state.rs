@@ -30,6 +30,6 @@ pub use work::{
     ReplicationStreamKind, StreamMessage,
 };
 
-/// A map for the lookups that every append causes. Its hasher is not seeded at random, so that a simulation can be
+/// A map for the lookups that every append causes. Its hasher is not seeded at random, so that a simulator run can be
 /// repeated.
 type PartitionMap<T> = std::collections::HashMap<protocol::TopicPartition, T, foldhash::fast::FixedState>;

@@ -2,6 +2,7 @@
 //! due flushes must not wait.
 
 use std::{
+    collections::BTreeSet,
     fs, io,
     path::PathBuf,
     sync::{Arc, Weak},
@@ -133,6 +134,12 @@ impl LogManager {
         };
         if !due.is_empty() {
             self.forget_given_up();
+        }
+        // Otherwise a power loss could give a directory its old name back, but not its files.
+        for parent in BTreeSet::from_iter(due.iter().filter_map(|removal| removal.path.parent())) {
+            if let Err(error) = disk::sync_dir(parent) {
+                tracing::debug!(%error, "cannot sync the log directory before a removal");
+            }
         }
         for removal in due {
             self.remove_files_gradually(&removal);
