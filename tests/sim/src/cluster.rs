@@ -16,7 +16,7 @@ use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
 use crate::{
-    os::{self, DiskId, MachineId, ProcessId, kernel},
+    os::{self, DiskId, MachineId, Outage, ProcessId, kernel},
     report,
 };
 
@@ -66,6 +66,15 @@ impl<'a> Counted<'a> {
 impl Drop for Counted<'_> {
     fn drop(&mut self) {
         self.0.set(self.0.get() - 1);
+    }
+}
+
+/// Links that are blocked until this is dropped.
+pub(crate) struct Blocked(Vec<(Ipv4Addr, Ipv4Addr, Option<u16>)>);
+
+impl Drop for Blocked {
+    fn drop(&mut self) {
+        kernel(|kernel| kernel.network.blocked.retain(|link| !self.0.contains(link)));
     }
 }
 
@@ -178,6 +187,22 @@ impl Cluster {
         self.nodes.iter().filter(|node| node.is_broker)
     }
 
+    pub(crate) fn broker(&self, id: i32) -> &Node {
+        self.brokers()
+            .find(|node| node.id == id)
+            .expect("the broker exists")
+    }
+
+    /// Blocks the links between `nodes` and all other nodes on one port, until the result is dropped.
+    pub(crate) fn isolate(&self, nodes: &[&Node], port: u16) -> Blocked {
+        let pairs = nodes
+            .iter()
+            .flat_map(|node| self.nodes.iter().map(|other| (node.address, other.address)));
+        let links = Vec::from_iter(pairs.flat_map(|(a, b)| [(a, b, Some(port)), (b, a, Some(port))]));
+        kernel(|kernel| kernel.network.blocked.extend(&links));
+        Blocked(links)
+    }
+
     pub(crate) fn controllers(&self) -> impl Iterator<Item = &Node> {
         self.nodes.iter().filter(|node| node.is_controller)
     }
@@ -220,7 +245,7 @@ impl Cluster {
 }
 
 impl Node {
-    fn config_path(&self) -> String {
+    pub(crate) fn config_path(&self) -> String {
         format!("/{}.properties", self.name)
     }
 
@@ -240,6 +265,15 @@ impl Node {
     /// Keeps the node from being started once it has ended.
     pub(crate) fn hold(&self) -> Counted<'_> {
         Counted::new(&self.holds)
+    }
+
+    /// Ends the node with a crash or a power loss, and holds it.
+    pub(crate) fn kill(&self, rng: &mut StdRng) -> Counted<'_> {
+        let outages = [Outage::Crash(self.machine), Outage::PowerLoss(vec![self.machine])];
+        let outage = &outages[rng.random_range(0..2)];
+        tracing::warn!(?outage, "outage of {}", self.name);
+        kernel(|kernel| kernel.cause(outage));
+        self.hold()
     }
 
     /// Allows the node to stop with an error.

@@ -1,6 +1,7 @@
 //! One run: the seed chooses a cluster, its clients and a subset of the faults and operations. Then the cluster must recover.
 //!
-//! Seeds that end in 8 add [`tiering`], and those that end in 9 add [`mirroring`].
+//! Seeds that end in 7 begin with [`losses`], those that end in 8 add [`tiering`], and those that end in 9 add [`mirroring`].
+//! The others may begin with one of the [`episodes`].
 
 use std::{fmt::Write, time::Duration};
 
@@ -11,9 +12,9 @@ use tokio::time::sleep;
 use crate::{
     clients::{self, Clients, History, Workload},
     cluster::{Cluster, Layout},
-    damage, durability,
+    damage, durability, episodes,
     faults::Fault,
-    mirroring,
+    losses, mirroring,
     operator::{Operation, Operator},
     recovery, report, tiering,
 };
@@ -44,7 +45,7 @@ pub(crate) fn run(seed: u64) {
     runtime.expect("a runtime can be built").block_on(async {
         let layout = Layout {
             brokers: rng.random_range(3..=4),
-            is_combined: rng.random_bool(0.15),
+            is_combined: rng.random_bool(0.15) && seed % 10 != 7,
         };
         let store = (seed % 10 == 8).then(tiering::add_store);
         let settings = &choose_settings(store.map_or(&[], |_| tiering::SETTINGS), rng);
@@ -57,7 +58,15 @@ pub(crate) fn run(seed: u64) {
             match store {
                 Some(store) => tiering::exercise(cluster, store, settings, rng).await,
                 None if seed % 10 == 9 => mirroring::exercise(cluster, settings, rng).await,
-                None => drop(exercise(cluster, Workload::choose(rng), rng, async |_| {}).await),
+                None => {
+                    if seed % 10 == 7 {
+                        losses::exercise(cluster, rng).await;
+                    } else if !layout.is_combined {
+                        episodes::exercise(cluster, rng).await;
+                    }
+                    let workload = Workload::choose(rng).with_retention(rng);
+                    exercise(cluster, workload, rng, async |_| {}).await;
+                }
             }
         };
         tokio::select! {

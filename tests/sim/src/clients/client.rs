@@ -15,7 +15,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::{Ledger, Topic, TopicKind};
+use super::{Ledger, Topic, TopicKind, probe};
 use crate::report::fail;
 
 const METADATA_MAX_AGE: Duration = Duration::from_secs(5);
@@ -122,7 +122,7 @@ pub(super) struct Client {
     pub(super) request_timeout: Duration,
     /// The number of failed requests so far.
     pub(super) failures: u64,
-    addresses: BTreeMap<i32, String>,
+    pub(super) addresses: BTreeMap<i32, String>,
     connections: BTreeMap<String, TcpStream>,
     coordinators: BTreeMap<Coordinator, i32>,
     refresh_at: Instant,
@@ -199,6 +199,10 @@ impl Client {
             }
             for topic in response.topics {
                 let name = topic.name.unwrap_or_default();
+                // That name is reused, so its leader epochs cannot be compared.
+                if name.as_str() == probe::TOPIC {
+                    continue;
+                }
                 for partition in topic.partitions {
                     if let Some(id) = self.shared.find(&name, partition.partition_index)
                         && partition.leader_epoch >= self.routes[id].epoch

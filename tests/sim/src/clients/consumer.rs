@@ -78,7 +78,7 @@ pub(super) async fn fetch(
                 tracing::debug!(
                     "{source}: log start {start}, last stable offset {stable}, high watermark {end}"
                 );
-                offsets::check_not_deleted(&ledger.logs[id], start, &source);
+                offsets::check_not_deleted(&mut ledger, id, start, &source);
                 let log = &mut ledger.logs[id];
                 log.saw_high_watermark(epoch, end);
                 if isolation == Isolation::Committed {
@@ -147,6 +147,9 @@ pub(super) async fn run(mut client: Client, isolation: Isolation) {
                     // This client has read up to `from` in the same leader epoch or an earlier one.
                     if partition.kind == TopicKind::PageCache {
                         positions[id] = 0;
+                    } else if partition.kind.expires() {
+                        positions[id] =
+                            positions[id].max(offsets::log_start(&mut client, id).await.unwrap_or(0));
                     } else if from >= client.ledger().logs[id].deletion_requested {
                         fail(
                             "read-taken-back",

@@ -8,7 +8,7 @@ use protocol::ErrorCode;
 use super::client::{Client, PartitionId};
 use super::consumer::{self, Isolation};
 use super::ledger::{Item, Ledger, Value};
-use super::{TopicKind, offsets};
+use super::{TopicKind, offsets, retention};
 use crate::report::fail;
 
 type Records = Vec<(i64, Value)>;
@@ -75,6 +75,7 @@ async fn read_partition(client: &mut Client, id: PartitionId) -> anyhow::Result<
     let named = |error: ErrorCode| anyhow::anyhow!("{error}");
     let route = client.routes[id].clone();
     let start = offsets::log_start(client, id).await.map_err(named)?;
+    retention::ensure_applied(&client.ledger(), id, start)?;
     let end = offsets::high_watermark(client, id).await.map_err(named)?;
     let stable = offsets::list(client, id, offsets::LATEST, Isolation::Committed)
         .await

@@ -64,7 +64,7 @@ pub(super) struct Log {
     pub(super) stable_offsets: BTreeMap<i64, i64>,
     /// The offset up to which the producer allows DeleteRecords.
     pub(super) deletable: i64,
-    /// The highest offset in a DeleteRecords request.
+    /// The highest offset in a DeleteRecords request, or the highest log start offset that retention explains.
     pub(super) deletion_requested: i64,
     /// The highest offset in an acknowledged DeleteRecords request.
     pub(super) deletion_acknowledged: i64,
@@ -210,6 +210,7 @@ impl Ledger {
             // A late acknowledgement may be for a record that has been removed since.
             let is_present = match log.kind {
                 TopicKind::Compacted => !self.may_be_compacted(value),
+                kind if kind.expires() => false,
                 _ => offset >= log.deletion_requested,
             };
             if is_present {

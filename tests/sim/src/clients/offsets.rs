@@ -11,8 +11,8 @@ use protocol::ErrorCode;
 use rand::RngExt;
 
 use super::client::{Client, PartitionId, check};
-use super::ledger::{Item, Log};
-use super::{TopicKind, consumer::Isolation, workload::TRIMMED};
+use super::ledger::{Item, Ledger};
+use super::{TopicKind, consumer::Isolation, retention, workload::TRIMMED};
 use crate::{durability, report::fail};
 
 pub(super) const LATEST: i64 = -1;
@@ -42,7 +42,9 @@ pub(super) async fn list(
     check(found.error_code).map(|()| found.offset)
 }
 
-pub(super) fn check_not_deleted(log: &Log, start: i64, source: &str) {
+pub(super) fn check_not_deleted(ledger: &mut Ledger, id: PartitionId, start: i64, source: &str) {
+    retention::accept_log_start(ledger, id, start, source);
+    let log = &ledger.logs[id];
     if start > log.deletion_requested {
         let allowed = log.deletion_requested;
         fail(
@@ -58,9 +60,10 @@ pub(super) fn check_not_deleted(log: &Log, start: i64, source: &str) {
 /// least that of the last deletion.
 pub(super) async fn log_start(client: &mut Client, id: PartitionId) -> Result<i64, ErrorCode> {
     let start = list(client, id, EARLIEST, Isolation::Uncommitted).await?;
-    let log = &client.ledger().logs[id];
-    let source = format!("ListOffsets for {log} at {:?}", client.routes[id]);
-    check_not_deleted(log, start, &source);
+    let mut ledger = client.ledger();
+    let source = format!("ListOffsets for {} at {:?}", ledger.logs[id], client.routes[id]);
+    check_not_deleted(&mut ledger, id, start, &source);
+    let log = &ledger.logs[id];
     if start < log.deletion_acknowledged {
         let deleted = log.deletion_acknowledged;
         fail(
@@ -204,15 +207,7 @@ async fn delete(client: &mut Client, id: PartitionId, start: i64) -> Result<(), 
     };
     let partition = client.shared.partition(id);
     tracing::debug!("{}: deletes {partition} below offset {offset}", client.name);
-    let wanted = DeleteRecordsPartition::default()
-        .with_partition_index(partition.index)
-        .with_offset(offset);
-    let topic = DeleteRecordsTopic::default()
-        .with_name(wire(partition.topic))
-        .with_partitions(vec![wanted]);
-    let request = DeleteRecordsRequest::default()
-        .with_topics(vec![topic])
-        .with_timeout_ms(1200);
+    let request = delete_request(partition.topic, partition.index, offset);
     let response = client.call(client.routes[id].leader, 2, &request).await?;
     check(response.topics[0].partitions[0].error_code)?;
     let mut ledger = client.ledger();
@@ -220,4 +215,16 @@ async fn delete(client: &mut Client, id: PartitionId, start: i64) -> Result<(), 
     let log = &mut ledger.logs[id];
     log.deletion_acknowledged = log.deletion_acknowledged.max(offset);
     Ok(())
+}
+
+pub(super) fn delete_request(topic: &str, index: i32, offset: i64) -> DeleteRecordsRequest {
+    let wanted = DeleteRecordsPartition::default()
+        .with_partition_index(index)
+        .with_offset(offset);
+    let topic = DeleteRecordsTopic::default()
+        .with_name(wire(topic))
+        .with_partitions(vec![wanted]);
+    DeleteRecordsRequest::default()
+        .with_topics(vec![topic])
+        .with_timeout_ms(1200)
 }

@@ -13,7 +13,7 @@ use super::ledger::{Item, Ledger, TransactionId, Value, Write};
 use super::{TopicKind, consumer::Isolation};
 use crate::{durability::mark, report::fail};
 
-const TRANSACTIONAL: i16 = 0x10;
+pub(super) const TRANSACTIONAL: i16 = 0x10;
 /// The header that holds a record's number, because a tombstone has no value to hold it.
 const NUMBER: &[u8] = b"number";
 /// The number of keys that belong to each producer.

@@ -12,6 +12,7 @@ pub(super) const MAIN: &str = "main";
 pub(super) const COPIES: &str = "copies";
 pub(super) const COMPACTED: &str = "compacted";
 pub(super) const TRIMMED: &str = "trimmed";
+const EXPIRING: &str = "expiring";
 const PAGE_CACHE: &str = "page-cache";
 
 /// How a topic may lose records.
@@ -25,6 +26,16 @@ pub(crate) enum TopicKind {
     Trimmed,
     /// `flush.messages` is above 1, so a power loss can take the last records.
     PageCache,
+    /// It has this `retention.ms`.
+    RetainedFor(i64),
+    /// It has this `retention.bytes`.
+    RetainedBytes(usize),
+}
+
+impl TopicKind {
+    pub(super) fn expires(self) -> bool {
+        matches!(self, Self::RetainedFor(_) | Self::RetainedBytes(_))
+    }
 }
 
 /// A topic to create, with three replicas.
@@ -48,12 +59,20 @@ impl Topic {
         // A full index rolls the segment, long before the smallest `segment.bytes` does.
         set("segment.index.bytes", &["240", "4096", "65536"]);
         set("file.delete.delay.ms", &["0", "2000"]);
-        set("retention.ms", &["-1"]);
+        match kind {
+            TopicKind::RetainedFor(ms) => set("retention.ms", &[&ms.to_string()]),
+            _ => set("retention.ms", &["-1"]),
+        }
+        if let TopicKind::RetainedBytes(bytes) = kind {
+            set("retention.bytes", &[&bytes.to_string()]);
+        }
         // A broker whose clock is behind would reject the clients' timestamps.
         set("message.timestamp.after.max.ms", &["9223372036854775807"]);
         match kind {
             TopicKind::Plain => set("segment.ms", &["2000", "8000", "600000"]),
-            TopicKind::Trimmed => set("segment.ms", &["1000", "5000"]),
+            TopicKind::Trimmed | TopicKind::RetainedFor(_) | TopicKind::RetainedBytes(_) => {
+                set("segment.ms", &["1000", "5000"])
+            }
             TopicKind::Compacted => {
                 set("segment.ms", &["1000", "3000"]);
                 set("cleanup.policy", &["compact"]);
@@ -192,6 +211,20 @@ impl Workload {
             roles.push(Role::ShareConsumer);
         }
         Self { topics, roles }
+    }
+
+    /// Sometimes adds a topic whose records expire, by age or by size.
+    pub(crate) fn with_retention(mut self, rng: &mut StdRng) -> Self {
+        let kind = match rng.random_range(0..4) {
+            0 => TopicKind::RetainedFor(rng.random_range(3_000..20_000)),
+            1 => TopicKind::RetainedBytes(rng.random_range(2_000..30_000)),
+            _ => return self,
+        };
+        self.topics
+            .push(Topic::choose(EXPIRING, kind, rng.random_range(1..=3), rng));
+        // A partition forgets an idempotent producer together with its last batch.
+        self.roles.push(Role::Producer(EXPIRING, Mode::Acks(-1)));
+        self
     }
 
     pub(crate) fn topics(&self) -> &[Topic] {
