@@ -432,12 +432,13 @@ impl LogRecovery {
         let segment = Arc::clone(&segments[at]);
         let first_cut = at + usize::from(valid == segment.size());
         let end_is_torn = || is_torn(&segment, valid, next, &damage);
+        let has_hole = !self.has_page_cache && lacks_a_sector(&segment, valid)?;
         let is_last = first_cut + 1 >= segments.len();
         let allowed = match self.synced_below {
             // No batch follows, so this is a lost tail.
             _ if self.notes_losses && at + 1 == segments.len() => true,
             Some(synced) if self.is_checkpointed => next >= synced,
-            Some(synced) => next >= synced && (is_last || end_is_torn()?),
+            Some(synced) => next >= synced && (is_last || (has_hole && self.notes_losses) || end_is_torn()?),
             None => is_last,
         };
         if !allowed {
@@ -447,7 +448,7 @@ impl LogRecovery {
         let later = segments.split_off(at + 1);
         let torn = !self.is_synced(next)
             && later.iter().all(|segment| segment.size() == 0)
-            && (end_is_torn()? || (!self.has_page_cache && lacks_a_sector(&segment, valid)?));
+            && (has_hole || end_is_torn()?);
         if !torn && self.notes_losses {
             // Write the marker before the truncation destroys the evidence.
             loss::note(path.parent().unwrap_or(&path))?;

@@ -67,7 +67,8 @@ pub enum PartitionUpdateBody {
     Diverged {
         /// The largest epoch of the leader's log that is not above the follower's.
         epoch: Option<LeaderEpoch>,
-        /// The offset at which `epoch` ends in the leader's log, or zero if there is no such epoch.
+        /// The offset at which `epoch` ends in the leader's log, or the leader's log start offset if there is no such
+        /// epoch.
         end_offset: Offset,
     },
     /// The leader has stopped streaming the partition because of this error.
@@ -209,7 +210,7 @@ impl PartitionUpdate {
             let epoch = LeaderEpoch::from_wire(diverged.epoch);
             let end_offset = match epoch {
                 Some(_) => offset_from("diverged.end_offset", diverged.end_offset)?,
-                None => Offset::ZERO,
+                None => offset_from("log_start_offset", message.log_start_offset)?,
             };
             PartitionUpdateBody::Diverged { epoch, end_offset }
         } else if message.batches.is_empty() {
@@ -325,7 +326,7 @@ mod tests {
                 }),
             (epoch(), 0..i64::MAX).prop_map(|(epoch, end)| PartitionUpdateBody::Diverged {
                 epoch,
-                end_offset: Offset(if epoch.is_some() { end } else { 0 }),
+                end_offset: Offset(end),
             }),
             prop::sample::select(ErrorCode::ALL)
                 .prop_filter("no error is no end", |code| !code.is_none())
@@ -341,6 +342,11 @@ mod tests {
             removal in [0..i64::MAX, 0..i64::MAX, 0..i64::MAX],
         ) {
             let [removable_below, removed_below, wanted] = removal.map(Offset);
+            // Without a common epoch, the follower needs the log start offset to tell deleted records from lost ones.
+            let log_start = match content {
+                PartitionUpdateBody::Diverged { epoch: None, end_offset } => end_offset.get(),
+                _ => log_start,
+            };
             let update = PartitionUpdate {
                 partition, content,
                 removal: TombstoneRemovalBounds { removable_below, removed_below, wanted },
