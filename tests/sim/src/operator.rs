@@ -22,11 +22,11 @@ use rand::{
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::TcpStream,
-    time::{sleep, timeout},
+    time::{Instant, sleep, timeout},
 };
 
 use crate::{
-    clients::Topic,
+    clients::{Topic, TopicKind},
     cluster::{CLIENT_PORT, CONTROLLER_PORT, Cluster, Counted, Node},
     durability,
     faults::random_duration,
@@ -150,6 +150,12 @@ impl<'a> Operator<'a> {
             Operation::ChangeSetting => self.change_setting(name, rng).await,
             Operation::ChangeTopics => self.change_topics(rng).await,
             Operation::Scale => self.scale().await,
+            // After a power loss too, nothing would show that another replica has the most records.
+            Operation::ReplaceBrokerDisks
+                if self.topics.iter().any(|topic| topic.kind == TopicKind::PageCache) =>
+            {
+                false
+            }
             Operation::ReplaceBrokerDisks => {
                 match cluster.brokers().filter(|node| !node.is_controller).choose(rng) {
                     Some(node) => {
@@ -256,9 +262,17 @@ impl<'a> Operator<'a> {
         self.cluster.format_node(node, "--no-initial-controllers").await;
         drop(hold);
         let line = format!("quorum replace {} {}:{CONTROLLER_PORT}", node.id, node.address);
-        self.cluster
-            .insist("command-fails", &line, COMPLETION_TIMEOUT)
-            .await;
+        let deadline = Instant::now() + COMPLETION_TIMEOUT;
+        while let Err(output) = self.cluster.command(&line).await {
+            // An attempt that was interrupted may have taken effect.
+            if output.contains("is already in the quorum") {
+                break;
+            }
+            if Instant::now() > deadline {
+                report::fail("command-fails", format_args!("`ottla {line}`: {output}"));
+            }
+            sleep(Duration::from_secs(1)).await;
+        }
         true
     }
 

@@ -11,7 +11,32 @@ pub(crate) const TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Waits until `ottla doctor` finds no problem.
 pub(crate) async fn expect_healthy(cluster: &Cluster) {
-    cluster.insist("not-whole", "doctor", TIMEOUT).await;
+    let deadline = Instant::now() + TIMEOUT;
+    while let Err(output) = cluster.command("doctor").await {
+        if Instant::now() > deadline {
+            report::fail(
+                "not-whole",
+                format_args!("`ottla doctor` still fails after {TIMEOUT:?}:\n{output}"),
+            );
+        }
+        for node in cluster.brokers().filter(|node| needs_restart(&output, node.id)) {
+            node.shut_down().await;
+        }
+        sleep(Duration::from_secs(2)).await;
+    }
+}
+
+/// Whether the doctor reports a past event that the guarantees allow, and that a broker remembers for longer than a run:
+/// the lost end of a topic that is not synced, or a damaged object that another broker may have replaced.
+fn needs_restart(report: &str, broker: i32) -> bool {
+    let starts = [
+        " of page-cache may have been lost on ",
+        "Tiered records are unreadable on ",
+    ];
+    let rests = starts.iter().flat_map(|start| report.split(start).skip(1));
+    rests
+        .filter_map(|rest| rest.split(", and no").next()?.split(':').next())
+        .any(|brokers| brokers.contains(&broker.to_string()))
 }
 
 /// Waits until no broker keeps a stray replica.
@@ -27,7 +52,10 @@ pub(crate) async fn expect_no_strays(cluster: &Cluster) {
 
 /// The paths in all brokers' log directories.
 fn entries(cluster: &Cluster) -> impl Iterator<Item = String> {
-    let directories = cluster.brokers().flat_map(|node| node.log_dirs());
+    let directories = cluster
+        .brokers()
+        .filter(|node| node.is_member.get())
+        .flat_map(|node| node.log_dirs());
     directories
         .flat_map(fs::read_dir)
         .flatten()

@@ -53,7 +53,15 @@ pub(crate) fn run_seed(seed: u64, with_log: bool) -> Outcome {
     os::clear_environment();
     let (sender, receiver) = mpsc::channel();
     END.get_or_init(|| sender);
-    std::panic::set_hook(Box::new(|panic| fail_with_backtrace("panic", panic)));
+    std::panic::set_hook(Box::new(|panic| {
+        // sled panics on damaged files and failed syncs. A node that does not catch that stops, which is checked.
+        if panic
+            .location()
+            .is_none_or(|location| !location.file().contains("/sled-0."))
+        {
+            fail_with_backtrace("panic", panic);
+        }
+    }));
     ottla::prepare_embedded();
     os::run(seed, move || {
         scenario::run(seed);

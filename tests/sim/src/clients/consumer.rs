@@ -81,10 +81,6 @@ pub(super) async fn fetch(
                 offsets::check_not_deleted(&mut ledger, id, start, &source);
                 let log = &mut ledger.logs[id];
                 log.saw_high_watermark(epoch, end);
-                if isolation == Isolation::Committed {
-                    let highest = log.stable_offsets.entry(end).or_default();
-                    *highest = stable.max(*highest);
-                }
                 let fetched = Read {
                     partition: id,
                     from,

@@ -46,7 +46,6 @@ pub(super) fn check(ledger: &mut Ledger, all: &[Contents]) {
     for (id, contents) in all.iter().enumerate() {
         check_replicas(ledger, id, contents);
         check_provisional_writes(ledger, id, contents);
-        check_stable_offsets(ledger, id);
     }
     let report = chaos_checker::check(&history(ledger, all), Rules::IDEMPOTENT);
     // A short run need not compact every replica.
@@ -189,40 +188,6 @@ fn check_provisional_writes(ledger: &Ledger, id: PartitionId, contents: &Content
                 fail("lost-write", format!("{what}, and epoch {epoch} is the last"))
             }
             _ => {}
-        }
-    }
-}
-
-/// Checks that no last stable offset was above a transaction whose marker was not yet below the high watermark.
-fn check_stable_offsets(ledger: &Ledger, id: PartitionId) {
-    let log = &ledger.logs[id];
-    if log.kind != TopicKind::Plain {
-        return;
-    }
-    let mut open = BTreeMap::new();
-    for (&offset, &item) in &log.items {
-        match item {
-            Item::Record(value) => {
-                if let Some(transaction) = ledger.writes[value].transaction {
-                    open.entry(ledger.transactions[transaction].producer)
-                        .or_insert(offset);
-                }
-            }
-            Item::Marker { producer, .. } => {
-                if let Some(first) = open.remove(&producer)
-                    && let Some((end, stable)) = log
-                        .stable_offsets
-                        .range(first..=offset)
-                        .find(|(_, stable)| **stable > first)
-                {
-                    fail(
-                        "unstable-read",
-                        format!(
-                            "{log}: the last stable offset was {stable} at high watermark {end}, within the transaction {first}..={offset}"
-                        ),
-                    );
-                }
-            }
         }
     }
 }

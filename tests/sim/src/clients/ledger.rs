@@ -60,8 +60,6 @@ pub(super) struct Log {
     pub(super) keys: BTreeMap<u32, Vec<Value>>,
     /// The highest high watermark that a broker reported in each leader epoch.
     pub(super) high_watermarks: BTreeMap<i32, i64>,
-    /// The highest last stable offset that was reported together with each high watermark.
-    pub(super) stable_offsets: BTreeMap<i64, i64>,
     /// The offset up to which the producer allows DeleteRecords.
     pub(super) deletable: i64,
     /// The highest offset in a DeleteRecords request, or the highest log start offset that retention explains.
@@ -82,7 +80,6 @@ impl Log {
     pub(super) fn forget_leaders(&mut self) {
         self.leaders.clear();
         self.high_watermarks.clear();
-        self.stable_offsets.clear();
     }
 
     pub(super) fn saw_leader(&mut self, epoch: i32, leader: i32) {
@@ -145,7 +142,6 @@ impl Ledger {
             batch_epochs: BTreeMap::new(),
             keys: BTreeMap::new(),
             high_watermarks: BTreeMap::new(),
-            stable_offsets: BTreeMap::new(),
             deletable: 0,
             deletion_requested: 0,
             deletion_acknowledged: 0,

@@ -1,6 +1,9 @@
 //! One file's bytes: what reads return, what the disk holds, and the changes in between.
 
-use std::{collections::VecDeque, ops::Range};
+use std::{
+    collections::{BTreeSet, VecDeque},
+    ops::Range,
+};
 
 use rand::{RngExt, rngs::StdRng};
 
@@ -124,6 +127,8 @@ impl Contents {
             bytes.truncate(rng.random_range(0..=bytes.len()));
         }
         let survival = [1.0, 1.0, 0.7, 0.0][rng.random_range(0..4)];
+        // A sector is written whole, so it cannot have a later write without the earlier ones.
+        let mut outdated = BTreeSet::new();
         for change in changes {
             let Change::Write { mut at, bytes } = change else {
                 self.store(&change);
@@ -132,9 +137,11 @@ impl Contents {
             self.durable.len = self.durable.len.max(at + bytes.len());
             let (first, rest) = bytes.split_at((SECTOR - at % SECTOR).min(bytes.len()));
             for sector in [first].into_iter().chain(rest.chunks(SECTOR)) {
-                if rng.random_bool(survival) {
+                if !outdated.contains(&(at / SECTOR)) && rng.random_bool(survival) {
                     let bytes = sector.to_vec();
                     self.store(&Change::Write { at, bytes });
+                } else {
+                    outdated.insert(at / SECTOR);
                 }
                 at += sector.len();
             }
@@ -169,8 +176,6 @@ pub(crate) fn find_all<'a>(bytes: &'a [u8], pattern: &'a [u8]) -> impl Iterator<
 
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeSet;
-
     use rand::SeedableRng;
 
     use super::*;

@@ -5,6 +5,7 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
+    panic::{self, AssertUnwindSafe},
     ptr,
     sync::atomic::{AtomicU32, Ordering},
     time::Duration,
@@ -80,7 +81,7 @@ pub(crate) fn spawn_process(
     std::thread::spawn(move || {
         kernel(|kernel| kernel.thread().process = process);
         freeze_if_killed();
-        let has_succeeded = main();
+        let has_succeeded = panic::catch_unwind(AssertUnwindSafe(main)).unwrap_or(false);
         kernel(|kernel| kernel.exit(process, has_succeeded));
         freeze_if_killed();
     });
