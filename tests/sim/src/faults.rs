@@ -132,6 +132,8 @@ impl Fault {
                 }
                 let outages = [Outage::Crash(node.machine), Outage::PowerLoss(vec![node.machine])];
                 kernel(|kernel| kernel.cause(&outages[rng.random_range(0..2)]));
+                // The service manager may not have seen yet that the node has stopped by itself.
+                sleep(Duration::from_millis(200)).await;
             }
             Self::WrongClock => {
                 let size = [2_000, 90_000, 30 * 86_400_000][rng.random_range(0..3)];

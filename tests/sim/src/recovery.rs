@@ -39,10 +39,12 @@ fn needs_restart(report: &str, broker: i32) -> bool {
         .any(|brokers| brokers.contains(&broker.to_string()))
 }
 
-/// Waits until no broker keeps a stray replica.
+/// Waits until no broker keeps a stray replica. A topic that is not synced may lose records, which a stray then keeps.
 pub(crate) async fn expect_no_strays(cluster: &Cluster) {
     let deadline = Instant::now() + TIMEOUT;
-    while let Some(stray) = entries(cluster).find(|path| path.ends_with("-stray")) {
+    while let Some(stray) =
+        entries(cluster).find(|path| path.ends_with("-stray") && !path.contains("/page-cache-"))
+    {
         if Instant::now() > deadline {
             report::fail("stray", format_args!("{stray} is still there after {TIMEOUT:?}"));
         }

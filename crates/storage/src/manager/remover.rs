@@ -136,7 +136,8 @@ impl LogManager {
             self.forget_given_up();
         }
         // Otherwise a power loss could give a directory its old name back, but not its files.
-        for parent in BTreeSet::from_iter(due.iter().filter_map(|removal| removal.path.parent())) {
+        let parents: BTreeSet<_> = due.iter().filter_map(|removal| removal.path.parent()).collect();
+        for parent in parents {
             if let Err(error) = disk::sync_dir(parent) {
                 tracing::debug!(%error, "cannot sync the log directory before a removal");
             }

@@ -176,17 +176,19 @@ async fn probe_epoch(client: &mut Client, id: PartitionId, offset: i64) -> Resul
 /// Deletes records from time to time, and watches the log start offset in between.
 pub(super) async fn trim(mut client: Client) {
     let partitions = client.shared.of_topic(TRIMMED);
-    loop {
+    // A request with an unknown outcome may have reached only some replicas, so each partition gets a last one.
+    let mut unfinished = partitions.clone();
+    while let Some(&last) = unfinished.last() {
         let is_last = client.is_stopping();
         client.pause(1000).await;
         client.refresh().await;
-        let id = client.pick(&partitions);
+        let id = if is_last { last } else { client.pick(&partitions) };
         let result = match log_start(&mut client, id).await {
             Ok(start) if is_last || client.rng.random_ratio(1, 4) => delete(&mut client, id, start).await,
             other => other.map(drop),
         };
         match result {
-            Ok(()) if is_last => return,
+            Ok(()) if is_last => drop(unfinished.pop()),
             Ok(()) => {}
             Err(error) => client.failed(format!("trimming {}: {error}", client.shared.partition(id))),
         }
@@ -203,7 +205,7 @@ async fn delete(client: &mut Client, id: PartitionId, start: i64) -> Result<(), 
             client.rng.random_range(start..=limit)
         };
         log.deletion_requested = log.deletion_requested.max(offset);
-        offset
+        log.deletion_requested
     };
     let partition = client.shared.partition(id);
     tracing::debug!("{}: deletes {partition} below offset {offset}", client.name);

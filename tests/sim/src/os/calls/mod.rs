@@ -28,12 +28,12 @@ macro_rules! replace {
 macro_rules! real {
     ($name:ident($($argument:ident: $type:ty),*) -> $result:ty) => {{
         use std::{ffi::c_void, sync::atomic::{AtomicPtr, Ordering::Relaxed}};
+        type Function = unsafe extern "C" fn($($type),*) -> $result;
         static ADDRESS: AtomicPtr<c_void> = AtomicPtr::new(std::ptr::null_mut());
         if ADDRESS.load(Relaxed).is_null() {
             let name = concat!(stringify!($name), "\0");
             ADDRESS.store(libc::dlsym(libc::RTLD_NEXT, name.as_ptr().cast()), Relaxed);
         }
-        type Function = unsafe extern "C" fn($($type),*) -> $result;
         std::mem::transmute::<*mut c_void, Function>(ADDRESS.load(Relaxed))($($argument),*)
     }};
 }
