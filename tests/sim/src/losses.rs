@@ -82,7 +82,7 @@ async fn elect_stale_replica(cluster: &Cluster, probe: &mut Probe, rng: &mut Std
         former
             .disks
             .iter()
-            .for_each(|disk| kernel(|kernel| kernel.disk(disk.get()).fill(free)))
+            .for_each(|disk| kernel(|kernel| kernel.disk(disk.get()).fill(free)));
     };
     fill(lacks_room.then_some(1_000_000));
     drop(others_are_down);

@@ -57,7 +57,7 @@ fn entries(cluster: &Cluster) -> impl Iterator<Item = String> {
     let directories = cluster
         .brokers()
         .filter(|node| node.is_member.get())
-        .flat_map(|node| node.log_dirs());
+        .flat_map(super::cluster::Node::log_dirs);
     directories
         .flat_map(fs::read_dir)
         .flatten()

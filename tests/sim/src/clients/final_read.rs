@@ -200,7 +200,7 @@ fn history(ledger: &Ledger, all: &[Contents]) -> Vec<Entry> {
             at_ms: 0,
             process,
             event,
-        })
+        });
     };
     for (number, write) in ledger.writes.iter().enumerate() {
         if write

@@ -165,7 +165,7 @@ pub(super) async fn run(mut client: Client, process: u32, topic: &'static str, m
                     // The batch before this one was not appended.
                     Err(ErrorCode::OutOfOrderSequenceNumber) if errors.contains_key(&id) => {}
                     Err(error) if error.is_retriable() => {
-                        drop(errors.insert(id, format!("{source}: {error}")))
+                        drop(errors.insert(id, format!("{source}: {error}")));
                     }
                     Err(error) => fail(
                         "produce-rejected",

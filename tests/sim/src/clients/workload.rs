@@ -71,7 +71,7 @@ impl Topic {
         match kind {
             TopicKind::Plain => set("segment.ms", &["2000", "8000", "600000"]),
             TopicKind::Trimmed | TopicKind::RetainedFor(_) | TopicKind::RetainedBytes(_) => {
-                set("segment.ms", &["1000", "5000"])
+                set("segment.ms", &["1000", "5000"]);
             }
             TopicKind::Compacted => {
                 set("segment.ms", &["1000", "3000"]);

@@ -402,7 +402,10 @@ mod tests {
             disk.rename(entry("old"), entry("new")).unwrap();
             disk.create(entry("other"), None, Duration::ZERO).unwrap();
             disk.lose_power(&mut rng);
-            Vec::from_iter(disk.list(ROOT).map(|(name, _)| name)).join(" ")
+            disk.list(ROOT)
+                .map(|(name, _)| name)
+                .collect::<Vec<_>>()
+                .join(" ")
         };
         let outcomes: BTreeSet<String> = (0..200).map(outcome).collect();
         assert_eq!(Vec::from_iter(outcomes), ["new", "new other", "old", "old other"]);
