@@ -512,7 +512,7 @@ fn lacks_a_sector(segment: &Segment, position: u64) -> Result<bool, StorageError
         read_span(&*segment.file()?, &(position..end.min(segment.size())))
             .map_err(|error| segment.read_error(error))
     };
-    let span = read(BatchHeader::parse(&read(HEADER_LEN)?).map_or(HEADER_LEN, |header| header.size))?;
+    let span = read(BatchHeader::parse_header(&read(HEADER_LEN)?).map_or(HEADER_LEN, |header| header.size))?;
     Ok(sectors(&span, position).any(|sector| sector.len() >= LEAST_ZEROES && is_zero(sector)))
 }
 

@@ -60,13 +60,13 @@ pub fn create_dir_durably(dir: &Path) -> io::Result<()> {
     let is_missing = |path: &&Path| !path.as_os_str().is_empty() && !path.exists();
     let missing = dir.ancestors().take_while(is_missing).count();
     fs::create_dir_all(dir)?;
+    // This is not tracked as a pending write, because a hung object store's folder must not stop the broker.
+    let sync_name = |path| File::open(parent(path))?.sync_all();
     if missing == 0 {
         // An interrupted run may have created it. But the parent may be unreadable, or on a read-only file system.
-        let _ = sync_dir(parent(dir));
+        let _ = sync_name(dir);
     }
-    dir.ancestors()
-        .take(missing)
-        .try_for_each(|created| sync_dir(parent(created)))
+    dir.ancestors().take(missing).try_for_each(sync_name)
 }
 
 /// Removes the file durably; that it is not there is no error.
