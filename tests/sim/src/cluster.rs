@@ -198,7 +198,9 @@ impl Cluster {
         let pairs = nodes
             .iter()
             .flat_map(|node| self.nodes.iter().map(|other| (node.address, other.address)));
-        let links = Vec::from_iter(pairs.flat_map(|(a, b)| [(a, b, Some(port)), (b, a, Some(port))]));
+        let links = pairs
+            .flat_map(|(a, b)| [(a, b, Some(port)), (b, a, Some(port))])
+            .collect::<Vec<_>>();
         kernel(|kernel| kernel.network.blocked.extend(&links));
         Blocked(links)
     }
@@ -332,10 +334,9 @@ impl Node {
             if let Some((has_succeeded, output)) = kernel(|kernel| kernel.result(process)) {
                 tracing::info!(has_succeeded, "{} has stopped: {output}", self.name);
                 // Only `ottla brokers decommission` stops a node in this way.
-                if has_succeeded && !stop.is_cancelled() {
+                if has_succeeded && !stop.is_cancelled() && self.id == 4 {
                     self.is_member.set(false);
-                }
-                if !has_succeeded && !stop.is_cancelled() {
+                } else if !has_succeeded || !stop.is_cancelled() {
                     if self.excuses.get() == 0 {
                         report::fail("node-stops", format_args!("{}: {output}", self.name));
                     }

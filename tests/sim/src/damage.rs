@@ -1,4 +1,5 @@
-//! Damages the files of one broker in a healthy cluster. The cluster must repair the damage or report it, and lose nothing.
+//! Damages the files of one broker in a healthy cluster. The cluster must repair a damaged segment, repair or report other
+//! damage, and lose nothing.
 
 use std::{
     collections::BTreeMap,
@@ -50,12 +51,15 @@ pub(crate) async fn inject(cluster: &Cluster, rng: &mut StdRng) {
     durability::excuse(node.machine);
     let _excuse = node.excuse_failures();
     let hold = node.hold();
-    match rng.random_range(0..3) {
+    match rng.random_range(0..4) {
+        2 => kernel(|kernel| kernel.cause(&Outage::PowerLoss(vec![node.machine]))),
         0 => node.shut_down().await,
         1 if matches!(damage, FlippedBit) => {}
         _ => kernel(|kernel| kernel.cause(&Outage::Crash(node.machine))),
     }
-    apply(damage, node, &older, rng).expect("the driver's disk operations succeed");
+    // Segments are most of the bytes, but few of the files.
+    let wants_segment = rng.random_bool(0.5);
+    apply(damage, wants_segment, node, &older, rng).expect("the driver's disk operations succeed");
     report::count(format!("{damage:?}"), 1);
     drop(hold);
     for _ in 0..CHECKS {
@@ -63,6 +67,12 @@ pub(crate) async fn inject(cluster: &Cluster, rng: &mut StdRng) {
         if cluster.command("partitions verify").await.is_ok() && cluster.command("doctor").await.is_ok() {
             return;
         }
+    }
+    if wants_segment && matches!(damage, FlippedBit | Cut | Removed) {
+        report::fail(
+            "damage-not-repaired",
+            format_args!("{} has not repaired a segment from its peers", node.name),
+        );
     }
     if cluster.command("doctor").await.is_ok() {
         report::fail(
@@ -77,7 +87,13 @@ pub(crate) async fn inject(cluster: &Cluster, rng: &mut StdRng) {
     operator::replace_disks(cluster, node, None, Duration::ZERO).await;
 }
 
-fn apply(damage: Damage, node: &Node, older: &Files, rng: &mut StdRng) -> io::Result<()> {
+fn apply(
+    damage: Damage,
+    wants_segment: bool,
+    node: &Node,
+    older: &Files,
+    rng: &mut StdRng,
+) -> io::Result<()> {
     let current = read_files(node);
     if matches!(damage, Damage::OlderDisks) {
         tracing::warn!("{} is restored from an older copy", node.name);
@@ -91,8 +107,6 @@ fn apply(damage: Damage, node: &Node, older: &Files, rng: &mut StdRng) -> io::Re
         }
         return Ok(());
     }
-    // Segments are most of the bytes, but few of the files.
-    let wants_segment = rng.random_bool(0.5);
     let is_suitable = |(path, bytes): &(&PathBuf, &Vec<u8>)| {
         let has_changed = older.get(*path).is_some_and(|older| older != *bytes);
         !bytes.is_empty()

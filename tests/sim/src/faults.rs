@@ -25,6 +25,7 @@ pub(crate) enum Fault {
     Pause,
     Partition,
     ConnectionResets,
+    StalledConnections,
     SlowNetwork,
     SlowDisk,
     HungDisk,
@@ -35,7 +36,7 @@ pub(crate) enum Fault {
 }
 
 impl Fault {
-    pub(crate) const ALL: [Self; 13] = [
+    pub(crate) const ALL: [Self; 14] = [
         Self::Crash,
         Self::PowerLoss,
         Self::WidePowerLoss,
@@ -43,6 +44,7 @@ impl Fault {
         Self::Pause,
         Self::Partition,
         Self::ConnectionResets,
+        Self::StalledConnections,
         Self::SlowNetwork,
         Self::SlowDisk,
         Self::HungDisk,
@@ -91,6 +93,13 @@ impl Fault {
                     kernel(|kernel| kernel.network.reset_connections(node.address, 0.5, rng));
                     sleep(duration / 5).await;
                 }
+            }
+            Self::StalledConnections => {
+                kernel(|kernel| {
+                    let until = kernel.now() + duration;
+                    kernel.network.stall_connections(node.address, until, rng);
+                });
+                sleep(duration).await;
             }
             Self::SlowNetwork => {
                 kernel(|kernel| {

@@ -103,7 +103,10 @@ async fn elect_stale_replica(cluster: &Cluster, probe: &mut Probe, rng: &mut Std
 /// Recovers the quorum without the only broker that knows a new topic. That broker must keep the records as a stray.
 async fn forget_topic(cluster: &Cluster, probe: &mut Probe, rng: &mut StdRng) {
     let holder = cluster.broker(shuffled_brokers(rng)[0]);
-    let others = Vec::from_iter(cluster.brokers().filter(|node| node.id != holder.id));
+    let others = cluster
+        .brokers()
+        .filter(|node| node.id != holder.id)
+        .collect::<Vec<_>>();
     let blocked = cluster.isolate(&others, CONTROLLER_PORT);
     probe.create(&[holder.id], &[]).await;
     probe.write(holder.id, -1, 100).await;
@@ -117,15 +120,14 @@ async fn forget_topic(cluster: &Cluster, probe: &mut Probe, rng: &mut StdRng) {
     }
     drop(is_down);
     sleep(Duration::from_secs(15)).await;
-    let strays = Vec::from_iter(
-        holder
-            .log_dirs()
-            .iter()
-            .flat_map(|directory| entries(directory.into()))
-            .filter(|path| path.to_string_lossy().ends_with("-stray")),
-    );
+    let strays = holder
+        .log_dirs()
+        .iter()
+        .flat_map(|directory| entries(directory.into()))
+        .filter(|path| path.to_string_lossy().ends_with("-stray"))
+        .collect::<Vec<_>>();
     let files = strays.iter().cloned().flat_map(entries);
-    let bytes = Vec::from_iter(files.flat_map(fs::read).flatten());
+    let bytes = files.flat_map(fs::read).flatten().collect::<Vec<_>>();
     for (offset, record) in &probe.expected {
         if os::find_all(&bytes, record).next().is_none() {
             report::fail(

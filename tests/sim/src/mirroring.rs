@@ -31,13 +31,26 @@ pub(crate) async fn exercise(source: &Cluster, settings: &str, rng: &mut StdRng)
 }
 
 async fn mirror(source: &Cluster, target: &Cluster, rng: &mut StdRng) {
-    let workload = Workload::choose(rng);
+    let mut workload = Workload::choose(rng);
+    // A link needs tombstones to last longer than its ordinary lag.
+    for (key, value) in workload
+        .topics_mut()
+        .iter_mut()
+        .flat_map(|topic| &mut topic.configs)
+    {
+        if key == "delete.retention.ms" {
+            "12000".clone_into(value);
+        }
+    }
     let names = |is_plain| {
         let topics = workload
             .topics()
             .iter()
             .filter(|topic| (topic.kind == TopicKind::Plain) == is_plain);
-        Vec::from_iter(topics.map(|topic| topic.name.as_str())).join("|")
+        topics
+            .map(|topic| topic.name.as_str())
+            .collect::<Vec<_>>()
+            .join("|")
     };
     // Only the other topics can lose records at the source, and so stall a link.
     let (plain, others) = (names(true), names(false));

@@ -108,7 +108,7 @@ impl<'a> Operator<'a> {
                 .map(|(key, value)| format!("--config {key}={value}"));
             let line = format!(
                 "topics create {name} -p {partitions} -r 3 {}",
-                Vec::from_iter(options).join(" ")
+                options.collect::<Vec<_>>().join(" ")
             );
             self.cluster.insist("no-start", &line, recovery::TIMEOUT).await;
         }

@@ -26,13 +26,19 @@ pub(crate) async fn expect_healthy(cluster: &Cluster) {
     }
 }
 
-/// Whether the doctor reports a past event that the guarantees allow, and that a broker remembers for longer than a run:
+/// Whether the doctor reports only past events that the guarantees allow, and that this broker remembers for longer than a run:
 /// the lost end of a topic that is not synced, or a damaged object that another broker may have replaced.
 fn needs_restart(report: &str, broker: i32) -> bool {
     let starts = [
         " of page-cache may have been lost on ",
         "Tiered records are unreadable on ",
     ];
+    let mut problems = report
+        .lines()
+        .filter(|line| line.starts_with("warning") || line.starts_with("critical"));
+    if !problems.all(|line| starts.iter().any(|start| line.contains(start))) {
+        return false;
+    }
     let rests = starts.iter().flat_map(|start| report.split(start).skip(1));
     rests
         .filter_map(|rest| rest.split(", and no").next()?.split(':').next())

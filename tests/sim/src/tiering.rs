@@ -238,12 +238,11 @@ impl Snapshot {
             .insist("no-backup", "tier verify --quick", 2 * recovery::TIMEOUT)
             .await;
         // A backup may still have the records that DeleteRecords has removed, and nothing after them.
-        let kept = Vec::from_iter(
-            topics
-                .iter()
-                .filter(|topic| topic.kind != TopicKind::Trimmed)
-                .cloned(),
-        );
+        let kept = topics
+            .iter()
+            .filter(|topic| topic.kind != TopicKind::Trimmed)
+            .cloned()
+            .collect::<Vec<_>>();
         let uploaded = status(cluster, &kept)
             .await
             .into_iter()

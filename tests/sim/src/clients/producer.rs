@@ -115,7 +115,10 @@ pub(super) async fn run(mut client: Client, process: u32, topic: &'static str, m
                 ));
             }
         }
-        let requests: Vec<_> = (0..MAX_IN_FLIGHT)
+        // Sometimes the first request is lost, as with a broken connection. The others must not overtake it.
+        let has_several = is_idempotent && led.values().any(|queue| queue.batches.len() > 1);
+        let lost = usize::from(has_several && client.rng.random_ratio(1, 10));
+        let requests: Vec<_> = (lost..MAX_IN_FLIGHT)
             .map(|n| {
                 led.iter()
                     .filter_map(|(&&id, queue)| Some((id, &queue.batches.get(n)?.0)))
@@ -138,7 +141,7 @@ pub(super) async fn run(mut client: Client, process: u32, topic: &'static str, m
                     .find(topic, result.index)
                     .expect("the partition was in the request");
                 let queue = led.get_mut(&id).expect("the partition was in the request");
-                let (batch, acknowledged) = &mut queue.batches[n];
+                let (batch, acknowledged) = &mut queue.batches[lost + n];
                 let source = format!(
                     "broker {leader}'s response to {name} for {topic}-{} values {:?}",
                     result.index, batch.values
@@ -163,7 +166,7 @@ pub(super) async fn run(mut client: Client, process: u32, topic: &'static str, m
                             };
                     }
                     // The batch before this one was not appended.
-                    Err(ErrorCode::OutOfOrderSequenceNumber) if errors.contains_key(&id) => {}
+                    Err(ErrorCode::OutOfOrderSequenceNumber) if lost > 0 || errors.contains_key(&id) => {}
                     Err(error) if error.is_retriable() => {
                         drop(errors.insert(id, format!("{source}: {error}")));
                     }

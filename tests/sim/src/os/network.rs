@@ -14,7 +14,7 @@ use super::Errno;
 pub(super) type SocketId = u64;
 
 const FIRST_RETRANSMISSION: Duration = Duration::from_millis(200);
-const LAST_RETRANSMISSION: Duration = Duration::from_millis(3_200);
+const LAST_RETRANSMISSION: Duration = Duration::from_secs(120);
 
 pub(crate) struct Network {
     /// No packet passes from the first address to the second. With a port, that applies only to its connections.
@@ -47,6 +47,7 @@ pub(super) struct Socket {
     outgoing: VecDeque<(Duration, Packet)>,
     unread_by_peer: usize,
     retransmission: Duration,
+    stalled_until: Duration,
     has_received_end: bool,
     has_sent_end: bool,
     is_reset: bool,
@@ -251,6 +252,9 @@ impl Network {
     /// Returns the time of the socket's next delivery.
     fn deliver_first(&mut self, id: SocketId, now: Duration, rng: &mut StdRng) -> Option<Duration> {
         let socket = self.sockets.get(&id)?;
+        if socket.stalled_until > now {
+            return Some(socket.stalled_until);
+        }
         let (local, peer) = socket.local.zip(socket.peer)?;
         let receiver = socket.remote.filter(|remote| self.sockets.contains_key(remote));
         // Without a receiver, the sender learns the outcome only from a response.
@@ -325,6 +329,15 @@ impl Network {
                 for end in ends {
                     self.reset(end, libc::ECONNRESET);
                 }
+            }
+        }
+    }
+
+    /// Holds back what half of a machine's connections send. Its new connections then overtake them.
+    pub(crate) fn stall_connections(&mut self, machine: Ipv4Addr, until: Duration, rng: &mut StdRng) {
+        for socket in self.sockets.values_mut().filter(|socket| socket.is_on(machine)) {
+            if rng.random_bool(0.5) {
+                socket.stalled_until = until;
             }
         }
     }
