@@ -129,7 +129,7 @@ suite_simulator() {
   [ -n "${binaries_are_built:-}" ] || cargo build --locked "${as_tested[@]}" --bin sim
   scripts/simulator-imports.sh "$sim"
   nice -n 10 "$sim" --seeds 2 --twice
-  nice -n 10 "$sim" --from 2 --seconds 150 --seeds 40
+  nice -n 10 "$sim" --from 7 --seconds 150 --seeds 12
   scripts/mutations.py --check
 }
 

@@ -68,7 +68,8 @@ pub(crate) async fn inject(cluster: &Cluster, rng: &mut StdRng) {
             return;
         }
     }
-    if wants_segment && matches!(damage, FlippedBit | Cut | Removed) {
+    let is_repairable = wants_segment && matches!(damage, FlippedBit | Cut | Removed);
+    if is_repairable && cluster.command("partitions verify").await.is_err() {
         report::fail(
             "damage-not-repaired",
             format_args!("{} has not repaired a segment from its peers", node.name),

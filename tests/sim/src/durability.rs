@@ -19,6 +19,8 @@ const PREFIX: &[u8] = b"\xf5record\xf6";
 const MARK_LEN: usize = PREFIX.len() + 8;
 /// `min.insync.replicas`.
 const COPIES: u32 = 2;
+/// The replication factor.
+const REPLICAS: u32 = 3;
 
 /// A set of machines, with one bit for each.
 type Machines = u64;
@@ -92,7 +94,7 @@ pub(crate) fn expect_durable(value: u64, keep: bool) {
     let mut state = state();
     state.read_changes();
     let machines = state.synced_by.get(&value).copied().unwrap_or_default();
-    state.require_copies("acknowledged-before-durable", value, machines);
+    state.require_copies("acknowledged-before-durable", value, machines, COPIES);
     if keep {
         state.kept.insert(value);
     }
@@ -100,6 +102,15 @@ pub(crate) fn expect_durable(value: u64, keep: bool) {
 
 /// Checks every record that must stay.
 pub(crate) fn check_kept() {
+    check_kept_on(COPIES);
+}
+
+/// Like [`check_kept`], for a cluster whose replicas are all in sync.
+pub(crate) fn check_kept_on_all_replicas() {
+    check_kept_on(REPLICAS);
+}
+
+fn check_kept_on(required: u32) {
     let mut state = state();
     state.read_changes();
     // Clients count their values from zero.
@@ -117,14 +128,14 @@ pub(crate) fn check_kept() {
         }
     }
     for &value in &state.kept {
-        state.require_copies("no-longer-durable", value, holders[value as usize]);
+        state.require_copies("no-longer-durable", value, holders[value as usize], required);
     }
 }
 
 impl State {
-    fn require_copies(&self, check: &str, value: u64, machines: Machines) {
+    fn require_copies(&self, check: &str, value: u64, machines: Machines, required: u32) {
         let copies = (machines | self.damaged.map_or(0, |machine| 1 << machine)).count_ones();
-        if copies < COPIES && self.store.is_none_or(|(store, _)| machines & (1 << store) == 0) {
+        if copies < required && self.store.is_none_or(|(store, _)| machines & (1 << store) == 0) {
             report::fail(
                 check,
                 format_args!("value {value} is synced on {copies} machines"),

@@ -6,7 +6,7 @@ use futures::future::join_all;
 use rand::{
     RngExt,
     rngs::StdRng,
-    seq::{IndexedRandom, IteratorRandom},
+    seq::{IndexedRandom, IteratorRandom, SliceRandom},
 };
 use tokio::time::sleep;
 
@@ -21,6 +21,8 @@ pub(crate) enum Fault {
     PowerLoss,
     /// On all machines, or on all with one role.
     WidePowerLoss,
+    /// The brokers stop one after another, and return in another order. Leaders then come from outside the ISR.
+    StaggeredOutage,
     Restart,
     Pause,
     Partition,
@@ -36,10 +38,11 @@ pub(crate) enum Fault {
 }
 
 impl Fault {
-    pub(crate) const ALL: [Self; 14] = [
+    pub(crate) const ALL: [Self; 15] = [
         Self::Crash,
         Self::PowerLoss,
         Self::WidePowerLoss,
+        Self::StaggeredOutage,
         Self::Restart,
         Self::Pause,
         Self::Partition,
@@ -72,6 +75,21 @@ impl Fault {
                 let nodes: Vec<_> = cluster.nodes.iter().filter(is_affected).collect();
                 let outage = Outage::PowerLoss(nodes.iter().map(|node| node.machine).collect());
                 stop(&nodes, outage, duration, rng).await;
+            }
+            Self::StaggeredOutage => {
+                let (mut nodes, mut holds) = (cluster.brokers().collect::<Vec<_>>(), Vec::new());
+                nodes.shuffle(rng);
+                for node in nodes {
+                    holds.push(node.hold());
+                    let outages = [Outage::Crash(node.machine), Outage::PowerLoss(vec![node.machine])];
+                    kernel(|kernel| kernel.cause(&outages[usize::from(rng.random_bool(0.3))]));
+                    sleep(Duration::from_millis(rng.random_range(0..3_000))).await;
+                }
+                holds.shuffle(rng);
+                for hold in holds {
+                    sleep(Duration::from_millis(rng.random_range(0..3_000))).await;
+                    drop(hold);
+                }
             }
             Self::Restart => {
                 let _hold = node.hold();

@@ -162,7 +162,16 @@ impl<'a> Operator<'a> {
                         let only = rng
                             .random_bool(0.5)
                             .then(|| rng.random_range(0..node.disks.len()));
+                        // Sometimes all brokers are down, and the one with empty disks returns first.
+                        let others = cluster.brokers().filter(|other| other.id != node.id);
+                        let is_first = rng.random_bool(0.5);
+                        let stop = |other: &'a Node| {
+                            kernel(|kernel| kernel.cause(&Outage::Crash(other.machine)));
+                            other.hold()
+                        };
+                        let _holds: Vec<_> = others.filter(|_| is_first).map(stop).collect();
                         replace_disks(cluster, node, only, random_duration(rng)).await;
+                        sleep(Duration::from_secs(3)).await;
                         true
                     }
                     None => false,

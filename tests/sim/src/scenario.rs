@@ -119,8 +119,9 @@ pub(crate) async fn exercise(
             Fault::Crash,
             Fault::PowerLoss,
             Fault::WidePowerLoss,
+            Fault::StaggeredOutage,
             Fault::Partition,
-        ][rng.random_range(0..4)],
+        ][rng.random_range(0..5)],
     ));
     tracing::info!("{workload}; {kinds:?}");
 
@@ -162,7 +163,7 @@ pub(crate) async fn exercise(
     if !has_damage {
         recovery::expect_no_strays(cluster).await;
     }
-    durability::check_kept();
+    durability::check_kept_on_all_replicas();
     history
 }
 

@@ -95,11 +95,12 @@ impl History {
         }
         for log in &mut ledger.logs {
             log.forget_leaders();
+            // A copy learns of deletions later.
+            log.deletion_acknowledged = 0;
             if !matches!(extent, Extent::Everything) {
                 // The copy has its own markers after the prefix. A record still cannot move, because it has its offset.
                 log.items.clear();
                 log.batch_epochs.clear();
-                log.deletion_acknowledged = 0;
             }
         }
         if matches!(extent, Extent::Everything) {

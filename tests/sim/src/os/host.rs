@@ -17,7 +17,9 @@ pub(crate) fn use_one_core(index: Option<usize>) {
             &mut cores,
         );
         libc::sched_setaffinity(0, size_of_val(&cores), &raw const cores);
-        libc::sched_setscheduler(0, libc::SCHED_BATCH, &std::mem::zeroed());
+        if libc::sched_getscheduler(0) == libc::SCHED_OTHER {
+            libc::sched_setscheduler(0, libc::SCHED_BATCH, &std::mem::zeroed());
+        }
     }
 }
 
