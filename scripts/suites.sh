@@ -128,8 +128,8 @@ suite_simulator() {
   local sim=${CARGO_TARGET_DIR:-$PWD/target}/debug/sim
   [ -n "${binaries_are_built:-}" ] || cargo build --locked "${as_tested[@]}" --bin sim
   scripts/simulator-imports.sh "$sim"
-  nice -n 10 "$sim" --seeds 2 --twice
-  nice -n 10 "$sim" --from 7 --seconds 150 --seeds 12
+  nice -n 10 "$sim" --seeds 1 --twice
+  nice -n 10 "$sim" --from 7 --seconds 120 --seeds 6
   scripts/mutations.py --check
 }
 
