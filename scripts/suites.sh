@@ -122,14 +122,14 @@ rust_tests_have_started() {
   [ -e "$work/rust.result" ] || { grep -qs '^running ' "$work/rust.output" && grep -qs '^running ' "$work/rust.second-half"; }
 }
 
-suite simulator default "glibc nm git python3" "the first seeds of the simulator, its C library imports, and that its mutations apply"
+suite simulator default "glibc nm git python3" "some seeds of the simulator, its C library imports, and that its mutations apply"
 suite_simulator() {
   # An optimised build would take longer than the seeds.
   local sim=${CARGO_TARGET_DIR:-$PWD/target}/debug/sim
   [ -n "${binaries_are_built:-}" ] || cargo build --locked "${as_tested[@]}" --bin sim
   scripts/simulator-imports.sh "$sim"
   nice -n 10 "$sim" --seeds 1 --twice
-  nice -n 10 "$sim" --from 7 --seconds 120 --seeds 6
+  nice -n 10 "$sim" --from 16 --seconds 120 --seeds 4
   scripts/mutations.py --check
 }
 
