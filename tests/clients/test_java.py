@@ -222,7 +222,9 @@ class JavaToolsTest(ClusterTest):
     def test_a_topic_deleted_and_created_again_under_its_users(self):
         topic = create_topic()
         place = ["--bootstrap-server", BOOTSTRAP, "--topic", topic]
-        writer = java_tools.Running("kafka-verifiable-producer", *place, "--throughput", "100", config=RETRIES)
+        # As in Kafka, a partition takes any sequence from an unknown producer, so a first batch could be overtaken.
+        one_request = {**RETRIES, "max.in.flight.requests.per.connection": 1}
+        writer = java_tools.Running("kafka-verifiable-producer", *place, "--throughput", "100", config=one_request)
         reader = java_tools.Running("kafka-console-consumer", *place, "--partition", "0", "--offset", "earliest")
         self.addCleanup(reader.end)
         self.addCleanup(writer.end)
