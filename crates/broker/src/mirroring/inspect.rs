@@ -84,6 +84,7 @@ impl MirrorManager {
                 || (needs_keys && progress.unchecked_gaps() > 0)
                 || progress.awaits_store(state.stored, self.image().metadata_version());
             report.source_high_watermark = progress.source_high_watermark().map(protocol::Offset::get);
+            report.is_source_end_stale = progress.is_source_end_stale(now_ms);
             report.problem = progress.problem(now_ms).unwrap_or_default();
             let failure = progress.failure().filter(|_| progress.restart().is_none());
             report.repair = failure.map(|failure| {

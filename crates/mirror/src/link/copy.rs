@@ -9,6 +9,8 @@ use protocol::{LeaderEpoch, Offset, TopicPartition};
 
 /// How long an error that may pass, such as a leader change at the source, lasts before it is reported.
 const TRANSIENT_ERROR_MS: i64 = 10_000;
+/// How long a fetch shows the source's end. An idle partition is fetched several times within it.
+const SOURCE_END_VALID_MS: u64 = 3_000;
 
 /// The warning and the blocker for a partition whose keys have yet to be compared.
 pub(super) const KEYS_UNCHECKED: &str = "the source compacted records before they were copied, so deleted keys may remain \
@@ -164,6 +166,8 @@ impl CopyFailure {
 #[derive(Clone, Debug, Default)]
 pub struct CopyProgress {
     source_high_watermark: Option<Offset>,
+    /// When the last successful fetch was sent.
+    fetched_ms: i64,
     /// The last error, with the time from which it is reported.
     error: Option<(i64, String)>,
     failure: Option<CopyFailure>,
@@ -364,7 +368,7 @@ impl CopyProgress {
         if source_high_watermark.get() < 0 {
             return;
         }
-        self.source_high_watermark = Some(source_high_watermark);
+        (self.source_high_watermark, self.fetched_ms) = (Some(source_high_watermark), sent_ms);
         self.is_first_copy &= log_end < source_high_watermark;
         for (offset, time_ms) in self
             .target
@@ -421,6 +425,11 @@ impl CopyProgress {
     /// The source's high watermark at the last successful fetch.
     pub fn source_high_watermark(&self) -> Option<Offset> {
         self.source_high_watermark
+    }
+
+    /// Whether the source may be far past [`Self::source_high_watermark`]. A fetch can wait a long time before it fails.
+    pub fn is_source_end_stale(&self, now_ms: i64) -> bool {
+        now_ms.abs_diff(self.fetched_ms) > SOURCE_END_VALID_MS
     }
 
     /// Why the partition is not being copied, if that is worth reporting by now.

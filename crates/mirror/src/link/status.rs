@@ -63,6 +63,9 @@ pub fn describe_link(
     } else {
         "mirroring"
     };
+    // A link whose source has stopped responding is not known to be up to date.
+    let is_stale = state == "mirroring" && reports.partitions.values().any(|it| it.is_source_end_stale);
+    let lag = lag.filter(|&lag| lag > 0 || !is_stale);
     let (local_topics, added_topics) = if request.include_topics {
         other_topics(image, name, link)
     } else {

@@ -450,6 +450,7 @@ fn tombstones_are_safe_only_while_the_copy_reaches_earlier_high_watermarks() {
     assert!(!progress.may_miss_tombstones(3_500, 1_500) && progress.may_miss_tombstones(3_501, 1_500));
     progress.on_copied(9_000, Offset(300), Offset(300));
     assert!(!progress.may_miss_tombstones(9_000, 0));
+    assert!(!progress.is_source_end_stale(12_000) && progress.is_source_end_stale(12_001));
 
     let at = |offset| {
         BatchBuilder {
@@ -698,6 +699,18 @@ fn a_link_has_no_lag_until_every_leader_has_fetched() {
     assert_eq!(
         describe(&image(None), |report| report.problem = "denied".to_owned()),
         "stalled None"
+    );
+    assert_eq!(
+        describe(&image(None), |report| {
+            (report.source_high_watermark, report.is_source_end_stale) = (Some(0), true);
+        }),
+        "mirroring None"
+    );
+    assert_eq!(
+        describe(&image(None), |report| {
+            (report.source_high_watermark, report.is_source_end_stale) = (Some(95), true);
+        }),
+        "mirroring Some(15)"
     );
     assert_eq!(
         describe(&image(Some(80)), |report| report.source_high_watermark = None),
