@@ -2,7 +2,7 @@
 //! due flushes must not wait.
 
 use std::{
-    collections::BTreeSet,
+    collections::{BTreeMap, BTreeSet},
     fs, io,
     path::PathBuf,
     sync::{Arc, Weak},
@@ -137,17 +137,22 @@ impl LogManager {
         }
         // Otherwise a power loss could give a directory its old name back, but not its files.
         let parents: BTreeSet<_> = due.iter().filter_map(|removal| removal.path.parent()).collect();
-        for parent in parents {
-            if let Err(error) = disk::sync_dir(parent) {
-                tracing::debug!(%error, "cannot sync the log directory before a removal");
-            }
-        }
+        let unsynced: BTreeMap<_, _> = parents
+            .into_iter()
+            .filter_map(|parent| Some((parent.to_owned(), disk::sync_dir(parent).err()?)))
+            .collect();
         for removal in due {
-            self.remove_files_gradually(&removal);
-            if self.is_closed() {
-                return;
-            }
-            match fs::remove_dir_all(&removal.path) {
+            let removed = match removal.path.parent().and_then(|parent| unsynced.get(parent)) {
+                Some(error) if removal.path.exists() => Err(io::Error::other(error.to_string())),
+                _ => {
+                    self.remove_files_gradually(&removal);
+                    if self.is_closed() {
+                        return;
+                    }
+                    fs::remove_dir_all(&removal.path)
+                }
+            };
+            match removed {
                 Ok(()) => tracing::info!(dir = %removal.path.display(), "removed"),
                 Err(error) if error.kind() == io::ErrorKind::NotFound => {}
                 Err(error) => {

@@ -50,6 +50,22 @@ fn a_deleted_partition_is_closed_at_once_and_removed_later() {
 }
 
 #[test]
+fn a_deleted_partition_keeps_its_files_until_its_new_name_is_synced() {
+    let dir = tempfile::tempdir().expect("temp dir");
+    let (manager, _) = open(dir.path());
+    append(&create(&manager, partition(0), "orders"), "a value");
+    manager.delete(partition(0)).expect("delete");
+    let after = |seconds| Instant::now() + Duration::from_secs(seconds);
+    crate::fs::disk::faults::with(
+        |_, _| Err(std::io::Error::other("the disk fails")),
+        || manager.remove_due(after(61)),
+    );
+    assert_eq!(ending_with(dir.path(), "-delete"), 1);
+    manager.remove_due(after(122));
+    assert_eq!(ending_with(dir.path(), "-delete"), 0);
+}
+
+#[test]
 fn a_deleted_partition_shrinks_only_without_readers() {
     for is_read in [false, true] {
         let dir = tempfile::tempdir().expect("temp dir");
