@@ -16,7 +16,7 @@ use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
 use crate::{
-    os::{self, DiskId, MachineId, Outage, ProcessId, kernel},
+    os::{self, DiskId, MachineId, ProcessId, kernel},
     report,
 };
 
@@ -24,6 +24,7 @@ pub(crate) const CLIENT_PORT: u16 = 9092;
 pub(crate) const CONTROLLER_PORT: u16 = 9093;
 pub(crate) const REPLICATION_PORT: u16 = 9094;
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
+const COMMAND_TIMEOUT: Duration = Duration::from_secs(60);
 /// Longer than any controlled shutdown and any fault that may delay it.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(120);
 
@@ -69,12 +70,39 @@ impl Drop for Counted<'_> {
     }
 }
 
+/// A sender, a receiver, and a port unless all traffic is meant.
+type Link = (Ipv4Addr, Ipv4Addr, Option<u16>);
+
 /// Links that are blocked until this is dropped.
-pub(crate) struct Blocked(Vec<(Ipv4Addr, Ipv4Addr, Option<u16>)>);
+pub(crate) struct Blocked(Vec<Link>);
+
+impl Blocked {
+    pub(crate) fn new(links: Vec<Link>) -> Self {
+        tracing::warn!(?links, "links are blocked");
+        kernel(|kernel| kernel.network.blocked.extend(&links));
+        Self(links)
+    }
+
+    /// Blocks one port's traffic between these pairs, in both directions.
+    pub(crate) fn between(pairs: impl IntoIterator<Item = (Ipv4Addr, Ipv4Addr)>, port: u16) -> Self {
+        let links = pairs
+            .into_iter()
+            .flat_map(|(a, b)| [(a, b, Some(port)), (b, a, Some(port))]);
+        Self::new(links.collect())
+    }
+}
 
 impl Drop for Blocked {
     fn drop(&mut self) {
-        kernel(|kernel| kernel.network.blocked.retain(|link| !self.0.contains(link)));
+        // Another fault may block the same link.
+        kernel(|kernel| {
+            let blocked = &mut kernel.network.blocked;
+            for link in &self.0 {
+                if let Some(index) = blocked.iter().position(|other| other == link) {
+                    blocked.swap_remove(index);
+                }
+            }
+        });
     }
 }
 
@@ -198,11 +226,7 @@ impl Cluster {
         let pairs = nodes
             .iter()
             .flat_map(|node| self.nodes.iter().map(|other| (node.address, other.address)));
-        let links = pairs
-            .flat_map(|(a, b)| [(a, b, Some(port)), (b, a, Some(port))])
-            .collect::<Vec<_>>();
-        kernel(|kernel| kernel.network.blocked.extend(&links));
-        Blocked(links)
+        Blocked::between(pairs, port)
     }
 
     pub(crate) fn controllers(&self) -> impl Iterator<Item = &Node> {
@@ -219,7 +243,13 @@ impl Cluster {
     /// Runs an `ottla` command against the cluster, and returns its output. It is killed after a minute.
     pub(crate) async fn command(&self, line: &str) -> Result<String, String> {
         let line = format!("{line} --bootstrap-server {}", self.bootstrap_servers().join(","));
-        run(self.workstation, "operator", &line, Duration::from_secs(60)).await
+        run(self.workstation, "operator", &line, COMMAND_TIMEOUT).await
+    }
+
+    /// Like [`Self::command`], with only one bootstrap server.
+    pub(crate) async fn command_at(&self, node: &Node, line: &str) -> Result<String, String> {
+        let line = format!("{line} --bootstrap-server {}:{CLIENT_PORT}", node.address);
+        run(self.workstation, "operator", &line, COMMAND_TIMEOUT).await
     }
 
     /// Repeats a command until it succeeds, and fails `check` if it has not by the timeout.
@@ -267,15 +297,6 @@ impl Node {
     /// Keeps the node from being started once it has ended.
     pub(crate) fn hold(&self) -> Counted<'_> {
         Counted::new(&self.holds)
-    }
-
-    /// Ends the node with a crash or a power loss, and holds it.
-    pub(crate) fn kill(&self, rng: &mut StdRng) -> Counted<'_> {
-        let outages = [Outage::Crash(self.machine), Outage::PowerLoss(vec![self.machine])];
-        let outage = &outages[rng.random_range(0..2)];
-        tracing::warn!(?outage, "outage of {}", self.name);
-        kernel(|kernel| kernel.cause(outage));
-        self.hold()
     }
 
     /// Allows the node to stop with an error.

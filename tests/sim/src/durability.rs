@@ -1,12 +1,14 @@
 //! Checks on the simulated disks that each acknowledged record would survive a power loss on all machines now.
 //!
 //! Clients put a mark into each record. The check searches for it in the synced bytes of the files whose names are synced,
-//! so it needs to know no file format.
+//! so it needs to know no file format. It also searches the bytes that are cut from segments.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
+    fmt::Display,
     ops::Range,
     sync::{Mutex, MutexGuard},
+    time::Duration,
 };
 
 use crate::{
@@ -15,7 +17,7 @@ use crate::{
     report,
 };
 
-const PREFIX: &[u8] = b"\xf5record\xf6";
+const PREFIX: &str = "#record#";
 const MARK_LEN: usize = PREFIX.len() + 8;
 /// `min.insync.replicas`.
 const COPIES: u32 = 2;
@@ -31,6 +33,11 @@ struct State {
     files: BTreeMap<(DiskId, Inode), Vec<(usize, u64)>>,
     /// The machines that have ever synced each value.
     synced_by: BTreeMap<u64, Machines>,
+    /// The machines that have had each value as in-sync replicas, and so must never truncate it.
+    in_sync: BTreeMap<u64, Machines>,
+    brokers: BTreeMap<i32, MachineId>,
+    /// The ledger counts up from zero, and this counts down.
+    last_unused: u64,
     /// The records that must stay.
     kept: BTreeSet<u64>,
     /// This machine has lost data, so it may count as a copy.
@@ -43,6 +50,9 @@ static STATE: Mutex<State> = Mutex::new(State {
     disks: Vec::new(),
     files: BTreeMap::new(),
     synced_by: BTreeMap::new(),
+    in_sync: BTreeMap::new(),
+    brokers: BTreeMap::new(),
+    last_unused: 1 << 32,
     kept: BTreeSet::new(),
     damaged: None,
     store: None,
@@ -52,12 +62,24 @@ fn state() -> MutexGuard<'static, State> {
     STATE.lock().expect("a panic ends the run")
 }
 
-/// The bytes that identify the record with this value.
-pub(crate) fn mark(value: u64) -> [u8; MARK_LEN] {
-    let mut mark = [0; MARK_LEN];
-    mark[..PREFIX.len()].copy_from_slice(PREFIX);
-    mark[PREFIX.len()..].copy_from_slice(&value.to_be_bytes());
-    mark
+/// The text that identifies the record with this value.
+pub(crate) fn mark(value: u64) -> String {
+    format!("{PREFIX}{value:08x}")
+}
+
+/// A value for a record that the ledger does not number.
+pub(crate) fn unused_value() -> u64 {
+    let mut state = state();
+    state.last_unused -= 1;
+    state.last_unused
+}
+
+/// The position and value of each mark.
+fn marks_in(bytes: &[u8]) -> impl Iterator<Item = (usize, u64)> {
+    os::find_all(bytes, PREFIX.as_bytes()).filter_map(|at| {
+        let digits = str::from_utf8(bytes.get(at + PREFIX.len()..at + MARK_LEN)?).ok()?;
+        Some((at, u64::from_str_radix(digits, 16).ok()?))
+    })
 }
 
 /// Sets the cluster whose disks are checked. Call it again after a disk was replaced.
@@ -66,6 +88,7 @@ pub(crate) fn watch(cluster: &Cluster) {
         .brokers()
         .flat_map(|node| node.disks.iter().map(|disk| (node.machine, disk.get())));
     state().disks = disks.collect();
+    state().brokers = cluster.brokers().map(|node| (node.id, node.machine)).collect();
 }
 
 /// Counts a record in the object store as durable.
@@ -81,6 +104,7 @@ pub(crate) fn has_store() -> bool {
 pub(crate) fn forget_records() {
     let mut state = state();
     state.kept.clear();
+    state.in_sync.clear();
     state.damaged = None;
 }
 
@@ -98,6 +122,37 @@ pub(crate) fn expect_durable(value: u64, keep: bool) {
     if keep {
         state.kept.insert(value);
     }
+}
+
+/// Checks that a broker, which is in the ISR after a record was acknowledged, has synced that record.
+pub(crate) fn expect_on_replica(value: u64, broker: i32, source: impl Display) {
+    let mut state = state();
+    state.read_changes();
+    let machine = 1 << state.brokers[&broker];
+    if state
+        .synced_by
+        .get(&value)
+        .is_none_or(|machines| machines & machine == 0)
+    {
+        report::fail(
+            "isr-lacks-record",
+            format_args!("broker {broker} has not synced value {value}, but {source}"),
+        );
+    }
+    *state.in_sync.entry(value).or_default() |= machine;
+}
+
+/// Whether a broker's disks are intact, and have not been slow or hung within `period`.
+pub(crate) fn has_sound_disks(broker: i32, period: Duration) -> bool {
+    let state = state();
+    let machine = state.brokers[&broker];
+    let is_fast = |&(owner, disk): &(MachineId, DiskId)| {
+        kernel(|kernel| {
+            let (now, faults) = (kernel.now(), &kernel.disk(disk).faults);
+            owner != machine || faults.slow_until.max(faults.hung_until) + period < now
+        })
+    };
+    state.damaged != Some(machine) && state.disks.iter().all(is_fast)
 }
 
 /// Checks every record that must stay.
@@ -143,18 +198,33 @@ impl State {
         }
     }
 
-    /// Finds the marks in the bytes that have been synced since the last call.
+    fn check_truncations(&self, machine: MachineId, disk: DiskId) {
+        for cut in kernel(|kernel| std::mem::take(&mut kernel.disk(disk).truncated)) {
+            for (_, value) in marks_in(&cut).filter(|_| self.damaged != Some(machine)) {
+                if self
+                    .in_sync
+                    .get(&value)
+                    .is_some_and(|machines| machines & (1 << machine) != 0)
+                {
+                    let detail = format_args!("machine {machine} has cut value {value} from a segment");
+                    report::fail("committed-record-truncated", detail);
+                }
+            }
+        }
+    }
+
+    /// Finds the marks in the bytes that have been synced or cut since the last call.
     fn read_changes(&mut self) {
         for &(machine, disk) in self.disks.iter().chain(&self.store) {
+            self.check_truncations(machine, disk);
             let update = |inode, bytes: &[u8], changed: Range<usize>| {
                 let marks = self.files.entry((disk, inode)).or_default();
                 let start = changed.start.saturating_sub(MARK_LEN - 1);
                 let end = bytes.len().min(changed.end + MARK_LEN - 1);
                 let region = bytes.get(start..end).unwrap_or_default();
-                let found = os::find_all(region, PREFIX).filter_map(|at| {
-                    let value = u64::from_be_bytes(*region[at + PREFIX.len()..].first_chunk()?);
+                let found = marks_in(region).map(|(at, value)| {
                     *self.synced_by.entry(value).or_default() |= 1 << machine;
-                    Some((start + at, value))
+                    (start + at, value)
                 });
                 let index = |position| marks.partition_point(|&(at, _)| at < position);
                 marks.splice(index(start)..index(changed.end), found);

@@ -11,8 +11,8 @@ use rand::{
 use tokio::time::sleep;
 
 use crate::{
-    cluster::{CONTROLLER_PORT, Cluster, Node, REPLICATION_PORT},
-    os::{CrashTrap, DiskOperation, Outage, kernel},
+    cluster::{Blocked, CONTROLLER_PORT, Cluster, Counted, Node, REPLICATION_PORT},
+    os::{CrashTrap, DiskFaults, DiskOperation, Outage, kernel},
 };
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -23,6 +23,14 @@ pub(crate) enum Fault {
     WidePowerLoss,
     /// The brokers stop one after another, and return in another order. Leaders then come from outside the ISR.
     StaggeredOutage,
+    /// A node stops, and then others of its role do, as they store the consequences.
+    Cascade,
+    /// A broker is down for so long that the others compact and expire their logs.
+    LongOutage,
+    /// A broker cannot replicate to some others, and is then replaced. Its logs diverge, and it often leads again.
+    Failover,
+    /// A node's requests arrive seconds late, often after it has been paused and replaced.
+    DelayedRequests,
     Restart,
     Pause,
     Partition,
@@ -31,6 +39,8 @@ pub(crate) enum Fault {
     SlowNetwork,
     SlowDisk,
     HungDisk,
+    /// One disk operation takes long, while the others go on.
+    StalledDiskOperation,
     FullDisk,
     /// One write or sync fails. The node is restarted afterwards, as its alert says.
     DiskError,
@@ -38,11 +48,15 @@ pub(crate) enum Fault {
 }
 
 impl Fault {
-    pub(crate) const ALL: [Self; 15] = [
+    pub(crate) const ALL: [Self; 20] = [
         Self::Crash,
         Self::PowerLoss,
         Self::WidePowerLoss,
         Self::StaggeredOutage,
+        Self::Cascade,
+        Self::LongOutage,
+        Self::Failover,
+        Self::DelayedRequests,
         Self::Restart,
         Self::Pause,
         Self::Partition,
@@ -51,6 +65,7 @@ impl Fault {
         Self::SlowNetwork,
         Self::SlowDisk,
         Self::HungDisk,
+        Self::StalledDiskOperation,
         Self::FullDisk,
         Self::DiskError,
         Self::WrongClock,
@@ -60,7 +75,10 @@ impl Fault {
         let node = match self {
             // The cluster tolerates one wrong clock.
             Self::WrongClock => &cluster.nodes[0],
-            _ if rng.random_bool(0.5) => cluster.brokers().choose(rng).expect("there are brokers"),
+            // Faults of one node often overlap.
+            _ if rng.random_bool(0.25) => cluster.broker(2),
+            Self::LongOutage | Self::Failover => cluster.brokers().choose(rng).expect("there are brokers"),
+            _ if rng.random_bool(0.4) => cluster.brokers().choose(rng).expect("there are brokers"),
             _ => cluster.nodes.choose(rng).expect("there are nodes"),
         };
         let disk = node.disks.choose(rng).expect("a node has a disk").get();
@@ -80,9 +98,7 @@ impl Fault {
                 let (mut nodes, mut holds) = (cluster.brokers().collect::<Vec<_>>(), Vec::new());
                 nodes.shuffle(rng);
                 for node in nodes {
-                    holds.push(node.hold());
-                    let outages = [Outage::Crash(node.machine), Outage::PowerLoss(vec![node.machine])];
-                    kernel(|kernel| kernel.cause(&outages[usize::from(rng.random_bool(0.3))]));
+                    holds.push(node.kill(rng));
                     sleep(Duration::from_millis(rng.random_range(0..3_000))).await;
                 }
                 holds.shuffle(rng);
@@ -90,6 +106,25 @@ impl Fault {
                     sleep(Duration::from_millis(rng.random_range(0..3_000))).await;
                     drop(hold);
                 }
+            }
+            Self::Cascade => cascade(cluster, node.is_broker, rng).await,
+            Self::LongOutage => {
+                let _is_down = node.kill(rng);
+                sleep(Duration::from_secs(12) + duration).await;
+            }
+            Self::Failover => fail_over(cluster, node, duration, rng).await,
+            Self::DelayedRequests => {
+                let (lead, duration) = (
+                    Duration::from_millis(rng.random_range(0..1_500)),
+                    duration + Duration::from_secs(4),
+                );
+                let port = [None, Some(REPLICATION_PORT), Some(CONTROLLER_PORT)][rng.random_range(0..3)];
+                node.stall_requests(port, lead + duration);
+                sleep(lead).await;
+                if rng.random_bool(0.6) {
+                    node.pause(duration.mul_f64(rng.random_range(0.8..1.2)));
+                }
+                sleep(duration.mul_f64(1.2)).await;
             }
             Self::Restart => {
                 let _hold = node.hold();
@@ -100,9 +135,7 @@ impl Fault {
                 sleep(duration).await;
             }
             Self::Pause => {
-                if let Some(process) = node.process() {
-                    kernel(|kernel| kernel.pause(process, duration));
-                }
+                node.pause(duration);
                 sleep(duration).await;
             }
             Self::Partition => partition(cluster, node, duration, rng).await,
@@ -138,6 +171,18 @@ impl Fault {
                 kernel(|kernel| kernel.disk(disk).faults.hung_until = kernel.now() + duration);
                 sleep(duration).await;
             }
+            Self::StalledDiskOperation => {
+                use DiskOperation::{Create, Read, Rename, Sync, Write};
+                let stalled = (
+                    [Create, Read, Rename, Sync, Sync, Write][rng.random_range(0..6)],
+                    rng.random_range(0..4),
+                    duration,
+                );
+                node.change_disks(|faults, _| faults.stalled = Some(stalled));
+                sleep(Duration::from_secs(2)).await;
+                node.change_disks(|faults, _| faults.stalled = None);
+                sleep(duration).await;
+            }
             Self::FullDisk => {
                 let free = [0, 20 << 10, 1 << 20, 500 << 20][rng.random_range(0..4)];
                 let _excuse = node.excuse_failures();
@@ -148,7 +193,8 @@ impl Fault {
                 sleep(Duration::from_secs(3)).await;
             }
             Self::DiskError => {
-                let operation = [DiskOperation::Write, DiskOperation::Sync][rng.random_range(0..2)];
+                let operation =
+                    [DiskOperation::Write, DiskOperation::Sync, DiskOperation::Sync][rng.random_range(0..3)];
                 let _excuse = node.excuse_failures();
                 kernel(|kernel| kernel.disk(disk).faults.failing = Some(operation));
                 sleep(duration).await;
@@ -157,8 +203,7 @@ impl Fault {
                 if rng.random_bool(0.5) {
                     node.shut_down().await;
                 }
-                let outages = [Outage::Crash(node.machine), Outage::PowerLoss(vec![node.machine])];
-                kernel(|kernel| kernel.cause(&outages[rng.random_range(0..2)]));
+                drop(node.kill(rng));
                 // The service manager may not have seen yet that the node has stopped by itself.
                 sleep(Duration::from_millis(200)).await;
             }
@@ -230,8 +275,114 @@ async fn partition(cluster: &Cluster, node: &Node, duration: Duration, rng: &mut
             links.extend(receives.then_some((other.address, node.address, port)));
         }
     }
-    tracing::warn!(?links, "links are blocked");
-    kernel(|kernel| kernel.network.blocked.extend(&links));
+    let _blocked = Blocked::new(links);
     sleep(duration).await;
-    kernel(|kernel| kernel.network.blocked.retain(|link| !links.contains(link)));
+}
+
+pub(crate) async fn cascade(cluster: &Cluster, of_brokers: bool, rng: &mut StdRng) {
+    let mut nodes: Vec<_> = cluster
+        .nodes
+        .iter()
+        .filter(|node| node.is_broker == of_brokers)
+        .collect();
+    for _ in 0..3 {
+        nodes.shuffle(rng);
+        let (_is_down, others) = (nodes[0].kill(rng), &nodes[1..rng.random_range(2..=nodes.len())]);
+        for node in others {
+            node.set_trap(DiskOperation::Sync, rng.random_range(0..12), &node.outage(rng));
+        }
+        sleep(Duration::from_millis(rng.random_range(500..4_000))).await;
+        for node in others {
+            node.clear_traps();
+        }
+    }
+}
+
+async fn fail_over(cluster: &Cluster, node: &Node, duration: Duration, rng: &mut StdRng) {
+    let others = cluster.brokers().filter(|other| other.id != node.id);
+    let count = rng.random_range(1..=3);
+    let pairs = others
+        .sample(rng, count)
+        .into_iter()
+        .map(|other| (node.address, other.address));
+    let blocked = Blocked::between(pairs, REPLICATION_PORT);
+    sleep(Duration::from_millis(rng.random_range(200..2_000))).await;
+    if rng.random_bool(0.7) {
+        let _is_down = node.kill(rng);
+        // Otherwise the followers would still get what the machine had sent.
+        node.reset_connections(rng);
+        drop(blocked);
+        sleep(duration / 2).await;
+    } else {
+        let _is_cut_off = cluster.isolate(&[node], CONTROLLER_PORT);
+        sleep(Duration::from_secs(3) + duration / 2).await;
+        drop(blocked);
+        sleep(random_duration(rng) / 4).await;
+    }
+    if rng.random_bool(0.7) {
+        sleep(Duration::from_millis(rng.random_range(500..3_000))).await;
+        let _ = cluster.command("leaders elect").await;
+    }
+}
+
+/// The parts of faults, which the episodes combine in their own ways.
+impl Node {
+    /// Chooses a crash or a power loss.
+    pub(crate) fn outage(&self, rng: &mut StdRng) -> Outage {
+        if rng.random() {
+            Outage::Crash(self.machine)
+        } else {
+            Outage::PowerLoss(vec![self.machine])
+        }
+    }
+
+    /// Ends the node with a crash or a power loss, and holds it.
+    pub(crate) fn kill(&self, rng: &mut StdRng) -> Counted<'_> {
+        let outage = self.outage(rng);
+        tracing::warn!(?outage, "outage of {}", self.name);
+        kernel(|kernel| kernel.cause(&outage));
+        self.hold()
+    }
+
+    pub(crate) fn pause(&self, duration: Duration) {
+        if let Some(process) = self.process() {
+            kernel(|kernel| kernel.pause(process, duration));
+        }
+    }
+
+    pub(crate) fn reset_connections(&self, rng: &mut StdRng) {
+        kernel(|kernel| kernel.network.reset_connections(self.address, 1.0, rng));
+    }
+
+    /// Holds back what the node sends on the connections that it has opened, to one port or to all.
+    pub(crate) fn stall_requests(&self, port: Option<u16>, duration: Duration) {
+        kernel(|kernel| {
+            let until = kernel.now() + duration;
+            kernel.network.stall_requests(self.address, port, until);
+        });
+    }
+
+    /// Changes the faults of all disks. `change` also gets the time.
+    pub(crate) fn change_disks(&self, change: impl Fn(&mut DiskFaults, Duration)) {
+        for disk in &self.disks {
+            kernel(|kernel| {
+                let now = kernel.now();
+                change(&mut kernel.disk(disk.get()).faults, now);
+            });
+        }
+    }
+
+    /// Causes an outage at the node's next disk operation of this kind, or `remaining` operations after it.
+    pub(crate) fn set_trap(&self, operation: DiskOperation, remaining: u32, outage: &Outage) {
+        let trap = CrashTrap {
+            from: Some(operation),
+            remaining,
+            outage: outage.clone(),
+        };
+        self.change_disks(|faults, _| faults.trap = Some(trap.clone()));
+    }
+
+    pub(crate) fn clear_traps(&self) {
+        self.change_disks(|faults, _| faults.trap = None);
+    }
 }

@@ -8,7 +8,7 @@ use tokio::time::sleep;
 use crate::{
     clients::Probe,
     cluster::{self, Blocked, CONTROLLER_PORT, Cluster, REPLICATION_PORT},
-    episodes::{command, shuffled_brokers},
+    episodes::{command, expire_records, shuffled_brokers},
     faults::random_duration,
     os::{self, kernel},
     recovery, report,
@@ -17,7 +17,7 @@ use crate::{
 pub(crate) async fn exercise(cluster: &Cluster, rng: &mut StdRng) {
     recovery::expect_healthy(cluster).await;
     let probe = &mut Probe::new(cluster, rng);
-    for _ in 0..2 {
+    for _ in 0..4 {
         elect_stale_replica(cluster, probe, rng).await;
     }
     if rng.random() {
@@ -51,13 +51,9 @@ async fn elect_stale_replica(cluster: &Cluster, probe: &mut Probe, rng: &mut Std
     match rng.random_range(0..4) {
         _ if lacks_room => {}
         0 => {}
-        1 => probe.trim(former).await,
+        1 => probe.trim(former, 1).await,
         // Unlike DeleteRecords, retention leaves nothing in the metadata, so the stale replica keeps its log start offset.
-        _ => {
-            command(cluster, "configs alter --topic probe --set retention.ms=1").await;
-            sleep(Duration::from_secs(3)).await;
-            command(cluster, "configs alter --topic probe --delete retention.ms").await;
-        }
+        _ => expire_records(cluster).await,
     }
     probe.expected.retain(|offset, _| shared.contains_key(offset));
     let [former, follower] = [former, follower].map(|id| cluster.broker(id));
@@ -169,7 +165,7 @@ async fn recover_quorum(cluster: &Cluster, blocked: Option<Blocked>, rng: &mut S
     }
     // Connections to the lost controllers may still hold metadata that was not delivered.
     for node in cluster.controllers() {
-        kernel(|kernel| kernel.network.reset_connections(node.address, 1.0, rng));
+        node.reset_connections(rng);
     }
     drop(blocked);
     sleep(random_duration(rng) / 2).await;

@@ -7,10 +7,9 @@ use tokio::time::{Instant, sleep};
 
 use crate::{
     clients::{Extent, TopicKind, Workload},
-    cluster::{Cluster, Layout},
+    cluster::{Blocked, Cluster, Layout},
     durability,
     faults::{Fault, random_duration},
-    os::kernel,
     recovery, report, scenario,
 };
 
@@ -54,12 +53,17 @@ async fn mirror(source: &Cluster, target: &Cluster, rng: &mut StdRng) {
     };
     // Only the other topics can lose records at the source, and so stall a link.
     let (plain, others) = (names(true), names(false));
-    let ending = [Ending::Standby, Ending::Promotion, Ending::Failback][rng.random_range(0..3)];
+    let ending = [
+        Ending::Standby,
+        Ending::Promotion,
+        Ending::Failback,
+        Ending::Failback,
+    ][rng.random_range(0..4)];
     let [source_servers, target_servers] =
         [source, target].map(|cluster| cluster.bootstrap_servers().join(","));
     let insist = async |line: &str| target.insist("command-fails", line, COMPLETION_TIMEOUT).await;
     let mut own = StdRng::seed_from_u64(rng.random());
-    let history = scenario::exercise(source, workload, rng, async |period| {
+    let history = scenario::exercise(source, workload, 1, rng, async |period| {
         let end = Instant::now() + period;
         sleep(random_duration(&mut own) / 2).await;
         insist(&format!(
@@ -98,6 +102,8 @@ async fn mirror(source: &Cluster, target: &Cluster, rng: &mut StdRng) {
             .await;
         return;
     }
+    // A link takes some seconds to notice that its source has stopped responding.
+    sleep(Duration::from_secs(4)).await;
     catch_up(target, &others, 0).await;
     recovery::expect_healthy(target).await;
     verify(source, target, &plain).await;
@@ -128,15 +134,14 @@ async fn disturb(source: &Cluster, target: &Cluster, others: &str, rng: &mut Std
                 links.extend(rng.random_bool(share).then_some((from.address, to.address, None)));
                 links.extend(rng.random_bool(share).then_some((to.address, from.address, None)));
             }
-            tracing::warn!(?duration, ?links, "links between the clusters are blocked");
-            kernel(|kernel| kernel.network.blocked.extend(&links));
+            let _blocked = Blocked::new(links);
             sleep(duration).await;
-            kernel(|kernel| kernel.network.blocked.retain(|link| !links.contains(link)));
             "LinkPartition"
         }
-        2 => {
+        2 | 4 => {
             let _ = target.command("mirror pause link").await;
-            sleep(duration).await;
+            // Sometimes the source removes tombstones meanwhile.
+            sleep(duration + Duration::from_secs(rng.random_range(0..2) * 18)).await;
             target
                 .insist("command-fails", "mirror resume link", COMPLETION_TIMEOUT)
                 .await;

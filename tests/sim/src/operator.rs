@@ -132,16 +132,29 @@ impl<'a> Operator<'a> {
                     ids[..3].join(",")
                 );
                 let result = cluster.command(&line).await;
-                if rng.random_bool(0.2) {
-                    let _ = cluster.command("partitions cancel --all").await;
+                if let Some(next) =
+                    ["partitions cancel --all", "leaders elect", "leaders elect"].get(rng.random_range(0..5))
+                {
+                    let _ = cluster.command(next).await;
                 }
                 result.is_ok()
             }
             Operation::MoveToOtherDisk => {
                 match cluster.brokers().filter(|node| node.disks.len() > 1).choose(rng) {
                     Some(node) => {
-                        let moved = move_replicas(node, topic, rng.random_range(0..node.disks.len()));
-                        matches!(timeout(Duration::from_secs(5), moved).await, Ok(Ok(())))
+                        // The last step of a move waits for the controller.
+                        let _blocked = rng
+                            .random_bool(0.5)
+                            .then(|| cluster.isolate(&[node], CONTROLLER_PORT));
+                        let moved = move_replicas(
+                            node,
+                            name,
+                            topic.partitions,
+                            rng.random_range(0..node.disks.len()),
+                        );
+                        let has_started = matches!(timeout(Duration::from_secs(5), moved).await, Ok(Ok(())));
+                        sleep(Duration::from_millis(rng.random_range(200..2_000))).await;
+                        has_started
                     }
                     None => false,
                 }
@@ -317,11 +330,16 @@ pub(crate) async fn replace_disks(cluster: &Cluster, node: &Node, only: Option<u
 }
 
 /// Moves a broker's replicas of a topic to one of its disks. No command does that.
-async fn move_replicas(node: &Node, topic: &Topic, disk: usize) -> anyhow::Result<()> {
+pub(crate) async fn move_replicas(
+    node: &Node,
+    topic: &str,
+    partitions: i32,
+    disk: usize,
+) -> anyhow::Result<()> {
     const VERSION: i16 = 1;
     let replicas = AlterReplicaLogDirTopic::default()
-        .with_name(wire(&topic.name))
-        .with_partitions((0..topic.partitions).collect());
+        .with_name(wire(topic))
+        .with_partitions((0..partitions).collect());
     let directory = AlterReplicaLogDir::default()
         .with_path(wire(&node.log_dirs()[disk]))
         .with_topics(vec![replicas]);

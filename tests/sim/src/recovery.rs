@@ -1,7 +1,11 @@
 //! Checks that a cluster whose faults have ended becomes whole without a command.
 
-use std::{fs, time::Duration};
+use std::{collections::BTreeMap, fs, time::Duration};
 
+use protocol::{
+    Offset,
+    batch::{self, BatchIterator},
+};
 use tokio::time::{Instant, sleep};
 
 use crate::{cluster::Cluster, report};
@@ -56,6 +60,42 @@ pub(crate) async fn expect_no_strays(cluster: &Cluster) {
         }
         sleep(Duration::from_secs(1)).await;
     }
+}
+
+/// Waits until the controllers have the same entry at each offset of their metadata logs. A purge can hide a difference, so
+/// this waits only until a controller must have caught up.
+pub(crate) async fn expect_equal_metadata_logs(cluster: &Cluster) {
+    let deadline = Instant::now() + Duration::from_secs(10);
+    while let Some(offset) = first_difference(cluster) {
+        if Instant::now() > deadline {
+            report::fail(
+                "controllers-differ",
+                format_args!("the metadata logs differ at offset {offset}"),
+            );
+        }
+        sleep(Duration::from_millis(500)).await;
+    }
+}
+
+fn first_difference(cluster: &Cluster) -> Option<Offset> {
+    let mut known = BTreeMap::new();
+    let directories = cluster
+        .controllers()
+        .map(|node| format!("{}/__cluster_metadata-0", node.log_dirs()[0]));
+    let files = directories.flat_map(fs::read_dir).flatten().flatten();
+    let segments = files
+        .map(|file| file.path())
+        .filter(|path| path.extension() == Some("log".as_ref()));
+    let batches = segments
+        .flat_map(fs::read)
+        .flat_map(|bytes| BatchIterator::new(bytes.into()).map_while(Result::ok));
+    for (header, bytes) in batches {
+        let entry = (header.leader_epoch, bytes.slice(batch::HEADER_LEN..));
+        if *known.entry(header.base_offset).or_insert_with(|| entry.clone()) != entry {
+            return Some(header.base_offset);
+        }
+    }
+    None
 }
 
 /// The paths in all brokers' log directories.

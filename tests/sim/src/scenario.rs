@@ -1,7 +1,7 @@
 //! One run: the seed chooses a cluster, its clients and a subset of the faults and operations. Then the cluster must recover.
 //!
 //! Seeds that end in 7 begin with [`losses`], those that end in 8 add [`tiering`], and those that end in 9 add [`mirroring`].
-//! The others may begin with one of the [`episodes`].
+//! Those that end in 1 or 4 run the [`episodes`] instead.
 
 use std::{fmt::Write, time::Duration};
 
@@ -45,7 +45,7 @@ pub(crate) fn run(seed: u64) {
     runtime.expect("a runtime can be built").block_on(async {
         let layout = Layout {
             brokers: rng.random_range(3..=4),
-            is_combined: rng.random_bool(0.15) && seed % 10 != 7,
+            is_combined: rng.random_bool(0.2) && ![1, 4, 7].contains(&(seed % 10)),
         };
         let store = (seed % 10 == 8).then(tiering::add_store);
         let settings = &choose_settings(store.map_or(&[], |_| tiering::SETTINGS), rng);
@@ -58,14 +58,17 @@ pub(crate) fn run(seed: u64) {
             match store {
                 Some(store) => tiering::exercise(cluster, store, settings, rng).await,
                 None if seed % 10 == 9 => mirroring::exercise(cluster, settings, rng).await,
+                None if [1, 4].contains(&(seed % 10)) => episodes::exercise(cluster, rng).await,
                 None => {
                     if seed % 10 == 7 {
                         losses::exercise(cluster, rng).await;
-                    } else if !layout.is_combined {
-                        episodes::exercise(cluster, rng).await;
                     }
-                    let workload = Workload::choose(rng).with_retention(rng);
-                    exercise(cluster, workload, rng, async |_| {}).await;
+                    let (workload, rounds) =
+                        (Workload::choose(rng).with_retention(rng), rng.random_range(1..=4));
+                    let history = exercise(cluster, workload, rounds, rng, async |_| {}).await;
+                    if rng.random() {
+                        restart_and_check(cluster, history, rng).await;
+                    }
                 }
             }
         };
@@ -91,15 +94,31 @@ fn choose_settings(further: &[(&'static str, &[&'static str])], rng: &mut StdRng
 
 async fn check_durability() {
     loop {
-        sleep(Duration::from_secs(1)).await;
+        sleep(Duration::from_secs(2)).await;
         durability::check_kept();
     }
 }
 
-/// Runs the clients, faults and operations, and checks the cluster. `alongside` runs with the faults, and gets their period.
+/// Restarts all brokers, so that everything that the clients have left is loaded from the disks.
+async fn restart_and_check(cluster: &Cluster, history: History, rng: &mut StdRng) {
+    let history = history.with_positions().await;
+    if rng.random() {
+        Fault::StaggeredOutage.inject(cluster, rng).await;
+    } else {
+        for node in &cluster.nodes {
+            node.shut_down().await;
+        }
+    }
+    recovery::expect_healthy(cluster).await;
+    history.check_again().await.resume(rng).await;
+}
+
+/// Runs the clients, faults and operations, and checks the cluster. It must become whole after each of the `rounds`.
+/// `alongside` runs with the faults, and gets their period.
 pub(crate) async fn exercise(
     cluster: &Cluster,
     workload: Workload,
+    rounds: u64,
     rng: &mut StdRng,
     alongside: impl AsyncFnOnce(Duration),
 ) -> History {
@@ -121,7 +140,9 @@ pub(crate) async fn exercise(
             Fault::WidePowerLoss,
             Fault::StaggeredOutage,
             Fault::Partition,
-        ][rng.random_range(0..5)],
+            Fault::Failover,
+            Fault::Failover,
+        ][rng.random_range(0..7)],
     ));
     tracing::info!("{workload}; {kinds:?}");
 
@@ -134,27 +155,37 @@ pub(crate) async fn exercise(
         recovery::expect_healthy(cluster).await;
     }
     let period_ms = if has_damage { 20_000 } else { 50_000 };
-    let events = schedule(kinds, period_ms, rng);
-    let events = join_all(events.into_iter().map(|(delay, event, mut rng)| {
-        let operator = &operator;
-        async move {
-            sleep(delay).await;
-            match event {
-                Event::Fault(fault) => {
-                    fault.inject(cluster, &mut rng).await;
-                    report::count(format!("{fault:?}"), 1);
-                }
-                Event::Operation(operation) => {
-                    let has_succeeded = operator.perform(operation, &mut rng).await;
-                    report::count(format!("{operation:?}"), has_succeeded.into());
-                }
+    let perform = async |(delay, event, mut rng): (Duration, Event, StdRng)| {
+        sleep(delay).await;
+        match event {
+            Event::Fault(fault) => {
+                fault.inject(cluster, &mut rng).await;
+                report::count(format!("{fault:?}"), 1);
+            }
+            Event::Operation(operation) => {
+                let has_succeeded = operator.perform(operation, &mut rng).await;
+                report::count(format!("{operation:?}"), has_succeeded.into());
             }
         }
-    }));
+    };
+    let events = async {
+        for round in 0..rounds {
+            if round > 0 {
+                recovery::expect_healthy(cluster).await;
+            }
+            join_all(
+                schedule(&mut kinds, period_ms / rounds, rng)
+                    .into_iter()
+                    .map(perform),
+            )
+            .await;
+        }
+    };
     tokio::join!(events, alongside(Duration::from_millis(period_ms)));
 
     tracing::warn!("the faults have ended");
     recovery::expect_healthy(cluster).await;
+    recovery::expect_equal_metadata_logs(cluster).await;
     let history = clients.finish().await;
     operator.check_topics().await;
     cluster
@@ -168,9 +199,9 @@ pub(crate) async fn exercise(
 }
 
 /// Chooses the events of the next `period_ms`, each with its delay and a generator of its own. They come in bursts.
-fn schedule(mut kinds: Vec<Event>, period_ms: u64, rng: &mut StdRng) -> Vec<(Duration, Event, StdRng)> {
+fn schedule(kinds: &mut Vec<Event>, period_ms: u64, rng: &mut StdRng) -> Vec<(Duration, Event, StdRng)> {
     let longest_pause = [4_000, 8_000, 14_000][rng.random_range(0..3)];
-    let (mut events, mut at) = (Vec::new(), rng.random_range(0..5_000));
+    let (mut events, mut at) = (Vec::new(), rng.random_range(0..3_000));
     while at < period_ms {
         let event = *kinds.choose(rng).expect("a fault is always enabled");
         if let Event::Operation(operation) = event
@@ -183,7 +214,10 @@ fn schedule(mut kinds: Vec<Event>, period_ms: u64, rng: &mut StdRng) -> Vec<(Dur
             event,
             StdRng::seed_from_u64(rng.random()),
         ));
-        let pause = if rng.random_bool(0.35) { 400 } else { longest_pause };
+        let pause = [20, 400, 1_500]
+            .get(rng.random_range(0..7))
+            .copied()
+            .unwrap_or(longest_pause);
         at += rng.random_range(0..pause);
     }
     events

@@ -46,7 +46,8 @@ pub(crate) fn add_store() -> DiskId {
 pub(crate) async fn exercise(cluster: &Cluster, store: DiskId, settings: &str, rng: &mut StdRng) {
     let mut workload = Workload::choose(rng);
     let topics = workload.topics().to_vec();
-    let (restores, loses_cluster) = [(false, false), (true, false), (true, true)][rng.random_range(0..3)];
+    let (restores, loses_cluster) =
+        [(false, false), (true, false), (true, true), (true, true)][rng.random_range(0..4)];
     let late = (!loses_cluster && rng.random_bool(0.4)).then(|| rng.random_range(0..topics.len()));
     for (index, topic) in workload.topics_mut().iter_mut().enumerate() {
         if late != Some(index) {
@@ -54,7 +55,7 @@ pub(crate) async fn exercise(cluster: &Cluster, store: DiskId, settings: &str, r
         }
     }
     let (mut own, mut snapshot) = (StdRng::seed_from_u64(rng.random()), None);
-    let history = scenario::exercise(cluster, workload, rng, async |period| {
+    let history = scenario::exercise(cluster, workload, 1, rng, async |period| {
         let (end, delay) = (Instant::now() + period, period.mul_f64(own.random()));
         let operate = async {
             sleep(delay).await;

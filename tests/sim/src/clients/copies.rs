@@ -1,4 +1,4 @@
-//! Checks a mirror or a restored backup against the history of its original, and moves the clients to it.
+//! Checks a mirror, a restored backup or a restarted cluster against the clients' history, and runs the clients there again.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -44,6 +44,24 @@ impl History {
         self
     }
 
+    /// Checks the same cluster again, after a fault without clients.
+    pub(crate) async fn check_again(mut self) -> Self {
+        let Ok(contents) = timeout(PROGRESS_TIMEOUT, final_read::read_all(&mut self.reader)).await else {
+            super::fail_without_progress(&self.reader.name, &self.reader.ledger());
+        };
+        final_read::check(&mut self.reader.ledger(), &contents);
+        self.contents = contents;
+        let before = std::mem::take(&mut self.positions);
+        self = self.with_positions().await;
+        if self.positions != before {
+            fail(
+                "commit-lost",
+                format_args!("the offsets were {before:?}, and are {:?}", self.positions),
+            );
+        }
+        self
+    }
+
     /// Checks the copy at `bootstrap`, and returns its history.
     pub(crate) async fn check_copy(
         mut self,
@@ -86,7 +104,6 @@ impl History {
     /// Keeps the part of the ledger that holds for the copy too. Even an unacknowledged record must be copied once it was read.
     fn ledger_for_copy(&self, extent: &Extent) -> Ledger {
         let mut ledger = self.reader.ledger().clone();
-        ledger.counts.clear();
         for &(offset, value) in self.contents.iter().flat_map(Contents::records) {
             (ledger.writes[value].offset, ledger.writes[value].acknowledged) = (Some(offset), true);
         }

@@ -23,7 +23,7 @@ use rand::RngExt;
 
 use super::client::{Client, Coordinator, check};
 use super::workload::MAIN;
-use crate::report::fail;
+use crate::{durability, report::fail};
 
 pub(super) const GROUP: &str = "group";
 const SESSION_TIMEOUT_MS: i32 = 6_000;
@@ -102,8 +102,10 @@ pub(super) async fn commit(
     partition: i32,
     offset: i64,
 ) -> Result<(), ErrorCode> {
+    let value = durability::unused_value();
     let partition = OffsetCommitRequestPartition::default()
         .with_partition_index(partition)
+        .with_committed_metadata(Some(wire(&durability::mark(value))))
         .with_committed_offset(offset);
     let topic = OffsetCommitRequestTopic::default()
         .with_name(wire(MAIN))
@@ -113,7 +115,9 @@ pub(super) async fn commit(
         .with_member_id(wire(&member.id))
         .with_generation_id_or_member_epoch(member.epoch)
         .with_topics(vec![topic]);
-    check(client.call(broker, 9, &request).await?.topics[0].partitions[0].error_code)
+    check(client.call(broker, 9, &request).await?.topics[0].partitions[0].error_code)?;
+    durability::expect_durable(value, false);
+    Ok(())
 }
 
 /// Fetches the stable offsets of the main topic's partitions, without retrying.

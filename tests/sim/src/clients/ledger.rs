@@ -4,6 +4,8 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
+use tokio::time::Instant;
+
 use super::client::{Partition, PartitionId};
 use super::{TopicKind, group::GroupHistory};
 use crate::{durability, report::fail};
@@ -129,6 +131,8 @@ pub(super) struct Ledger {
     pub(super) counts: BTreeMap<&'static str, u64>,
     pub(super) last_errors: BTreeMap<String, String>,
     pub(super) stopping: bool,
+    /// The records that each broker has acknowledged, and when, until they are checked against its ISR.
+    pub(super) acknowledged_by: BTreeMap<i32, Vec<(Instant, Value)>>,
     /// The client that got each producer id.
     producer_ids: BTreeMap<i64, String>,
 }
@@ -193,7 +197,7 @@ impl Ledger {
     }
 
     /// Notes that a batch was acknowledged with `acks=all`, on a topic that syncs every record.
-    pub(super) fn acknowledge(&mut self, values: &[Value], base_offset: i64, source: &str) {
+    pub(super) fn acknowledge(&mut self, values: &[Value], base_offset: i64, broker: i32, source: &str) {
         for (offset, &value) in (base_offset..).zip(values) {
             self.place(self.writes[value].partition, offset, Item::Record(value), source);
             if std::mem::replace(&mut self.writes[value].acknowledged, true) {
@@ -201,6 +205,10 @@ impl Ledger {
                 continue;
             }
             self.count("acknowledged", 1);
+            self.acknowledged_by
+                .entry(broker)
+                .or_default()
+                .push((Instant::now(), value));
             let write = &self.writes[value];
             let log = &self.logs[write.partition];
             // A late acknowledgement may be for a record that has been removed since.

@@ -8,6 +8,7 @@ mod consumer;
 mod copies;
 mod final_read;
 mod group;
+mod isr;
 mod ledger;
 mod offsets;
 mod probe;
@@ -87,6 +88,7 @@ impl Clients {
                 Role::Copier(protocol) => transactions::copy(client, process, protocol).boxed(),
                 Role::Consumer(isolation) => consumer::run(client, isolation).boxed(),
                 Role::Member(protocol) => group::run(client, protocol).boxed(),
+                Role::IsrWatcher => isr::watch(client).boxed(),
                 Role::Trimmer => offsets::trim(client).boxed(),
                 Role::ShareConsumer => share::run(client).boxed(),
             };
@@ -118,7 +120,7 @@ impl Clients {
             fail_without_progress(&reader.name, &reader.ledger());
         };
         final_read::check(&mut reader.ledger(), &contents);
-        for (&name, &count) in &reader.ledger().counts {
+        for (name, count) in std::mem::take(&mut reader.ledger().counts) {
             report::count(name, count);
         }
         History {

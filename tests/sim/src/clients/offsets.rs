@@ -26,20 +26,36 @@ pub(super) async fn list(
     isolation: Isolation,
 ) -> Result<i64, ErrorCode> {
     let (partition, route) = (client.shared.partition(id), &client.routes[id]);
-    let wanted = ListOffsetsPartition::default()
-        .with_partition_index(partition.index)
-        .with_current_leader_epoch(route.epoch)
-        .with_timestamp(timestamp);
-    let topic = ListOffsetsTopic::default()
-        .with_name(wire(partition.topic))
-        .with_partitions(vec![wanted]);
-    let request = ListOffsetsRequest::default()
-        .with_replica_id((-1).into())
-        .with_isolation_level(isolation as i8)
-        .with_topics(vec![topic]);
+    let request = list_request(
+        partition.topic,
+        partition.index,
+        route.epoch,
+        timestamp,
+        isolation,
+    );
     let response = client.call(route.leader, 7, &request).await?;
     let found = &response.topics[0].partitions[0];
     check(found.error_code).map(|()| found.offset)
+}
+
+pub(super) fn list_request(
+    topic: &str,
+    index: i32,
+    epoch: i32,
+    timestamp: i64,
+    isolation: Isolation,
+) -> ListOffsetsRequest {
+    let wanted = ListOffsetsPartition::default()
+        .with_partition_index(index)
+        .with_current_leader_epoch(epoch)
+        .with_timestamp(timestamp);
+    let topic = ListOffsetsTopic::default()
+        .with_name(wire(topic))
+        .with_partitions(vec![wanted]);
+    ListOffsetsRequest::default()
+        .with_replica_id((-1).into())
+        .with_isolation_level(isolation as i8)
+        .with_topics(vec![topic])
 }
 
 pub(super) fn check_not_deleted(ledger: &mut Ledger, id: PartitionId, start: i64, source: &str) {

@@ -1,6 +1,6 @@
 //! A client for one partition, which a script drives step by step. Its records are not in the ledger, so they may be lost.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -36,12 +36,37 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 /// The encoded records at each offset.
 pub(crate) type Records = BTreeMap<i64, Bytes>;
 
+/// A request, and its encoded record.
+type Write = (ProduceRequest, Bytes);
+
+fn first_batch((producer_id, producer_epoch): (i64, i16), attributes: i16) -> BatchBuilder {
+    BatchBuilder {
+        attributes,
+        producer_id,
+        producer_epoch,
+        base_sequence: 0,
+        ..BatchBuilder::default()
+    }
+}
+
+fn reassignment(replicas: &[i32]) -> String {
+    let ids: Vec<_> = replicas.iter().map(i32::to_string).collect();
+    format!(
+        "partitions reassign --topic {TOPIC} --partition 0 --to {}",
+        ids.join(",")
+    )
+}
+
 pub(crate) struct Probe {
     client: Client,
     id: Uuid,
     replicas: Vec<i32>,
     /// The acknowledged records that must stay. A script removes those that may be lost.
     pub(crate) expected: Records,
+    /// The offsets of the records that were aborted.
+    aborted: Vec<i64>,
+    /// The offset of the last acknowledged DeleteRecords.
+    trimmed_to: i64,
 }
 
 impl Probe {
@@ -64,6 +89,17 @@ impl Probe {
             id: Uuid::nil(),
             replicas: Vec::new(),
             expected: Records::new(),
+            aborted: Vec::new(),
+            trimmed_to: 0,
+        }
+    }
+
+    /// A second client for the same topic, with no expected records.
+    pub(crate) fn another(&self, cluster: &Cluster, rng: &mut StdRng) -> Self {
+        Self {
+            id: self.id,
+            replicas: self.replicas.clone(),
+            ..Self::new(cluster, rng)
         }
     }
 
@@ -94,6 +130,11 @@ impl Probe {
 
     /// Creates the topic, and waits until its leader, the first replica, knows it.
     pub(crate) async fn create(&mut self, replicas: &[i32], configs: &[(&str, &str)]) {
+        self.create_through(replicas[0], replicas, configs).await;
+    }
+
+    /// Creates the topic, and waits until `broker` knows it.
+    pub(crate) async fn create_through(&mut self, broker: i32, replicas: &[i32], configs: &[(&str, &str)]) {
         let assignment = CreatableReplicaAssignment::default()
             .with_broker_ids(replicas.iter().map(|&id| id.into()).collect());
         let configs = configs.iter().map(|(key, value)| {
@@ -112,10 +153,61 @@ impl Probe {
             .with_timeout_ms(CHANGE_TIMEOUT_MS);
         let old = self.id;
         self.id = self
-            .change(replicas[0], 7, &request, |id| id.is_some_and(|id| id != old))
+            .change(broker, 7, &request, |id| id.is_some_and(|id| id != old))
             .await
             .unwrap_or(old);
         (self.replicas, self.expected) = (replicas.to_vec(), Records::new());
+    }
+
+    /// Starts a reassignment.
+    pub(crate) async fn reassign(&mut self, cluster: &Cluster, replicas: &[i32]) {
+        cluster
+            .insist("command-fails", &reassignment(replicas), PROGRESS_TIMEOUT)
+            .await;
+        self.replicas = replicas.to_vec();
+    }
+
+    /// Makes a replica the preferred leader, and tries once to elect it. That broker serves the commands.
+    pub(crate) async fn try_elect(&mut self, cluster: &Cluster, leader: i32) -> bool {
+        self.replicas.sort_by_key(|&id| id != leader);
+        let node = cluster.broker(leader);
+        cluster
+            .command_at(node, &reassignment(&self.replicas))
+            .await
+            .is_ok()
+            && cluster
+                .command_at(node, &format!("leaders elect --topic {TOPIC}"))
+                .await
+                .is_ok()
+    }
+
+    pub(crate) async fn elect(&mut self, cluster: &Cluster, leader: i32) {
+        let deadline = Instant::now() + PROGRESS_TIMEOUT;
+        while !self.try_elect(cluster, leader).await {
+            if Instant::now() > deadline {
+                fail(
+                    "no-progress",
+                    format_args!("broker {leader} cannot be elected for {TOPIC}"),
+                );
+            }
+            sleep(RETRY_INTERVAL).await;
+        }
+    }
+
+    /// Tries to create the topic, and then to delete it.
+    pub(crate) async fn create_and_delete(&mut self, broker: i32) {
+        let topic = CreatableTopic::default()
+            .with_name(wire(TOPIC))
+            .with_num_partitions(1)
+            .with_replication_factor(1);
+        let create = CreateTopicsRequest::default()
+            .with_topics(vec![topic])
+            .with_timeout_ms(CHANGE_TIMEOUT_MS);
+        let delete = DeleteTopicsRequest::default()
+            .with_topic_names(vec![wire(TOPIC)])
+            .with_timeout_ms(CHANGE_TIMEOUT_MS);
+        let _ = self.client.call(broker, 7, &create).await;
+        let _ = self.client.call(broker, 5, &delete).await;
     }
 
     /// Deletes the topic, and waits until `broker` knows that.
@@ -160,17 +252,48 @@ impl Probe {
     /// Writes some batches with one record of `size` bytes each.
     pub(crate) async fn write(&mut self, leader: i32, acks: i16, size: usize) {
         for _ in 0..self.client.rng.random_range(3..8) {
-            let (request, record) = self.produce_request(acks, size, BatchBuilder::default());
-            self.produce(leader, 11, &request, record).await;
+            self.write_one(leader, acks, size).await;
         }
     }
 
-    fn produce_request(
-        &mut self,
-        acks: i16,
-        size: usize,
-        mut builder: BatchBuilder,
-    ) -> (ProduceRequest, Bytes) {
+    pub(crate) async fn write_one(&mut self, leader: i32, acks: i16, size: usize) {
+        let write = self.produce_request(acks, size, BatchBuilder::default());
+        self.produce(leader, 11, &write).await;
+    }
+
+    /// Prepares the first batch of an idempotent producer.
+    pub(crate) fn first_batch_of(&mut self, producer: (i64, i16)) -> Write {
+        self.produce_request(-1, 100, first_batch(producer, 0))
+    }
+
+    /// The ISR in a broker's metadata.
+    pub(crate) async fn isr(&mut self, broker: i32) -> Vec<i32> {
+        let metadata = self
+            .insist(broker, 12, &MetadataRequest::default().with_topics(None), |_| 0)
+            .await;
+        let topics = metadata.topics.iter().filter(|topic| topic.topic_id == self.id);
+        topics
+            .flat_map(|topic| &topic.partitions)
+            .flat_map(|it| &it.isr_nodes)
+            .map(|id| id.0)
+            .collect()
+    }
+
+    /// Sends one record once, and returns whether it was acknowledged.
+    pub(crate) async fn try_write(&mut self, leader: i32, acks: i16) -> bool {
+        let (request, record) = self.produce_request(acks, 100, BatchBuilder::default());
+        let Ok(response) = self.client.call(leader, 11, &request).await else {
+            return false;
+        };
+        let result = &response.responses[0].partition_responses[0];
+        if result.error_code == 0 {
+            // A record that was acknowledged at this offset before must still be there.
+            self.expected.entry(result.base_offset).or_insert(record);
+        }
+        result.error_code == 0
+    }
+
+    fn produce_request(&mut self, acks: i16, size: usize, mut builder: BatchBuilder) -> Write {
         let (mut contents, mut record) = (vec![0; size], Vec::new());
         self.client.rng.fill(&mut contents[..16]);
         batch::put_record(&mut record, 0, 0, (None, Some(&contents)), []);
@@ -186,14 +309,17 @@ impl Probe {
         )
     }
 
-    async fn produce(&mut self, leader: i32, version: i16, request: &ProduceRequest, record: Bytes) {
+    /// Repeats a write until it is acknowledged.
+    pub(crate) async fn produce(&mut self, leader: i32, version: i16, (request, record): &Write) {
         let response = self
             .insist(leader, version, request, |r| {
                 r.responses[0].partition_responses[0].error_code
             })
             .await;
-        self.expected
-            .insert(response.responses[0].partition_responses[0].base_offset, record);
+        self.expected.insert(
+            response.responses[0].partition_responses[0].base_offset,
+            record.clone(),
+        );
     }
 
     /// The broker that coordinates the transactions.
@@ -230,40 +356,57 @@ impl Probe {
         (response.producer_id.0, response.producer_epoch)
     }
 
-    /// Commits one record with the transaction protocol V2, which gives the producer a new epoch.
-    pub(crate) async fn commit(&mut self, producer: &mut (i64, i16)) {
-        let builder = BatchBuilder {
-            attributes: TRANSACTIONAL,
-            producer_id: producer.0,
-            producer_epoch: producer.1,
-            base_sequence: 0,
-            ..BatchBuilder::default()
-        };
-        let (request, record) = self.produce_request(-1, 100, builder);
-        self.produce(
-            self.replicas[0],
-            12,
-            &request.with_transactional_id(Some(wire(TOPIC))),
-            record,
-        )
-        .await;
+    /// Begins a transaction of protocol V2 with one record.
+    pub(crate) async fn write_in_transaction(&mut self, leader: i32, producer: (i64, i16)) {
+        let (request, record) = self.produce_request(-1, 100, first_batch(producer, TRANSACTIONAL));
+        let request = request.with_transactional_id(Some(wire(TOPIC)));
+        self.produce(leader, 12, &(request, record)).await;
+    }
+
+    /// Ends the transaction, which gives the producer a new epoch.
+    pub(crate) async fn end_transaction(&mut self, producer: &mut (i64, i16), commit: bool) {
         let request = EndTxnRequest::default()
             .with_transactional_id(wire(TOPIC))
             .with_producer_id(producer.0.into())
             .with_producer_epoch(producer.1)
-            .with_committed(true);
+            .with_committed(commit);
         let response = self.call_coordinator(5, &request, |r| r.error_code).await;
         *producer = (response.producer_id.0, response.producer_epoch);
     }
 
-    /// Calls DeleteRecords for some or all of the expected records.
-    pub(crate) async fn trim(&mut self, leader: i32) {
+    /// Notes that the records which were acknowledged after `committed` belong to aborted transactions.
+    pub(crate) fn expect_aborted_except(&mut self, committed: Records) {
+        let later = self
+            .expected
+            .keys()
+            .filter(|offset| !committed.contains_key(offset));
+        self.aborted = later.copied().collect();
+        self.expected = committed;
+    }
+
+    /// Calls DeleteRecords for the records below `lowest`, and for some or all of the other expected ones.
+    pub(crate) async fn trim(&mut self, leader: i32, lowest: i64) {
         let last = self.expected.last_key_value().map_or(0, |(&offset, _)| offset);
-        let offset = self.client.rng.random_range(1..=last + 1);
+        let offset = self.client.rng.random_range(lowest..=last + 1);
         let request = offsets::delete_request(TOPIC, 0, offset);
         self.insist(leader, 2, &request, |r| r.topics[0].partitions[0].error_code)
             .await;
         self.expected.retain(|&other, _| other >= offset);
+        self.trimmed_to = offset;
+    }
+
+    /// Waits until the broker leads, and checks that it has applied the last DeleteRecords.
+    pub(crate) async fn expect_trimmed(&mut self, leader: i32) {
+        let request = offsets::list_request(TOPIC, 0, -1, offsets::EARLIEST, Isolation::Uncommitted);
+        let response = self
+            .insist(leader, 7, &request, |r| r.topics[0].partitions[0].error_code)
+            .await;
+        let (start, deleted) = (response.topics[0].partitions[0].offset, self.trimmed_to);
+        if start < deleted {
+            let detail =
+                format_args!("{TOPIC} starts at offset {start}, after DeleteRecords up to {deleted}");
+            fail("deletion-undone", detail);
+        }
     }
 
     /// Waits until all replicas have the same log start offset and committed records, which include the expected ones.
@@ -299,7 +442,7 @@ impl Probe {
             let mut request = FetchRequest::default()
                 .with_isolation_level(Isolation::Committed as i8)
                 .with_topics(vec![topic]);
-            let mut records = Records::new();
+            let (mut records, mut aborted) = (Records::new(), BTreeSet::new());
             loop {
                 let response = self.client.call(broker, 12, &request).await;
                 let data = &response
@@ -321,9 +464,11 @@ impl Probe {
                     stable == end,
                     "broker {broker} has an open transaction at offset {stable}"
                 );
-                ensure!(
-                    data.aborted_transactions.iter().flatten().count() == 0,
-                    "broker {broker} has an aborted transaction"
+                aborted.extend(
+                    data.aborted_transactions
+                        .iter()
+                        .flatten()
+                        .map(|it| it.first_offset),
                 );
                 let Some(bytes) = data.records.clone().filter(|bytes| !bytes.is_empty()) else {
                     break;
@@ -334,6 +479,11 @@ impl Probe {
                     request.topics[0].partitions[0].fetch_offset = header.next_offset().0;
                 }
             }
+            ensure!(
+                aborted.iter().eq(&self.aborted),
+                "broker {broker} has aborted transactions at the offsets {aborted:?}, and not at {:?}",
+                self.aborted
+            );
             for (offset, record) in &self.expected {
                 ensure!(
                     records.get(offset) == Some(record),

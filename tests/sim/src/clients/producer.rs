@@ -155,7 +155,7 @@ pub(super) async fn run(mut client: Client, process: u32, topic: &'static str, m
                                 ledger.writes[value].provisional = Some((offset, routes[id].epoch));
                             }
                         } else {
-                            ledger.acknowledge(&batch.values, result.base_offset, &source);
+                            ledger.acknowledge(&batch.values, result.base_offset, leader, &source);
                         }
                         // A new replica recognizes an idempotent producer's retries only if its last batch remains.
                         ledger.logs[id].deletable = result.base_offset

@@ -35,7 +35,7 @@ pub(super) struct Batch {
 }
 
 fn payload(value: Value, size: usize) -> Vec<u8> {
-    let mark = mark(value as u64);
+    let mark = mark(value as u64).into_bytes();
     [&mark[..], &vec![value as u8; size - 2 * mark.len()], &mark].concat()
 }
 

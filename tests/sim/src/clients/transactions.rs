@@ -22,7 +22,7 @@ use super::ledger::{Transaction, TransactionId};
 use super::records::{Batch, Writer};
 use super::workload::{COMPACTED, COPIES, MAIN};
 use super::{TopicKind, group, producer};
-use crate::report::fail;
+use crate::{durability, report::fail};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Protocol {
@@ -143,7 +143,9 @@ impl Session {
             match result {
                 Ok(offset) => {
                     tracing::debug!("{source}: offset {offset}");
-                    client.ledger().acknowledge(&batch.values, offset, &source);
+                    client
+                        .ledger()
+                        .acknowledge(&batch.values, offset, leader, &source);
                     return Ok(());
                 }
                 Err(error @ ErrorCode::OutOfOrderSequenceNumber) if partition.kind == TopicKind::Plain => {
@@ -172,7 +174,10 @@ impl Session {
                 .call_coordinator(&coordinator(client), 3, &request, |r| r.error_code)
                 .await?;
         }
-        let partition = TxnOffsetCommitRequestPartition::default().with_committed_offset(offset);
+        let value = durability::unused_value();
+        let partition = TxnOffsetCommitRequestPartition::default()
+            .with_committed_offset(offset)
+            .with_committed_metadata(Some(wire(&durability::mark(value))));
         let topic = TxnOffsetCommitRequestTopic::default()
             .with_name(wire(MAIN))
             .with_partitions(vec![partition]);
@@ -187,8 +192,9 @@ impl Session {
             .call_coordinator(&group, self.version(4), &request, |r| {
                 r.topics[0].partitions[0].error_code
             })
-            .await
-            .map(drop)
+            .await?;
+        durability::expect_durable(value, false);
+        Ok(())
     }
 
     fn end_request(&self, client: &Client, commit: bool) -> EndTxnRequest {
@@ -316,7 +322,7 @@ pub(super) async fn copy(mut client: Client, process: u32, protocol: Protocol) {
         let commit = is_last || client.rng.random_ratio(4, 5);
         if next == position {
             if is_last {
-                return;
+                break;
             }
             continue;
         }
@@ -326,12 +332,22 @@ pub(super) async fn copy(mut client: Client, process: u32, protocol: Protocol) {
                 session.write(&mut client, output, inputs.len()).await?;
             }
             session.commit_position(&mut client, next).await?;
+            client.pause(600).await;
+            if client.rng.random_ratio(1, 4)
+                && let Ok(stored) = try_stored_position(&mut client).await
+            {
+                // A pending offset is not stable, so the coordinator must have aborted the transaction.
+                let evidence = format!("{} had the stable offset {stored} before its end", client.name);
+                client.ledger().decide(id, false, evidence);
+            }
             session.end(&mut client, id, commit).await
         }
         .await;
         if result.is_err() || !session.can_continue(&client) {
             session = Session::start(&mut client, process, protocol).await;
         }
+        // The coordinator may be replaced meanwhile.
+        client.pause(600).await;
         let stored = stored_position(&mut client).await;
         let evidence = format!(
             "{} copied offsets {position}..{next} and its committed offset is {stored}",
@@ -341,29 +357,37 @@ pub(super) async fn copy(mut client: Client, process: u32, protocol: Protocol) {
             fail("exactly-once", evidence);
         }
         client.ledger().decide(id, stored == next, evidence);
+        position = stored;
         if stored == next {
             client.ledger().count("copied", fetched.records.len());
             if is_last {
-                return;
+                break;
             }
         }
-        position = stored;
+    }
+    // The offset of an aborted transaction is the group's last record, and must not count after a restart either.
+    let id = session.begin(&client);
+    if session.commit_position(&mut client, position + 1).await.is_err()
+        || session.end(&mut client, id, false).await.is_err()
+    {
+        Session::start(&mut client, process, protocol).await;
     }
 }
 
 /// Fetches the copier's committed offset, once no transaction is pending.
 async fn stored_position(client: &mut Client) -> i64 {
-    let name = client.name.clone();
     loop {
-        let broker = client.coordinator(&Coordinator::Group(name.clone())).await;
-        // A coordinator that has been replaced may still serve reads, but cannot commit the unused partition's offset.
-        let result = match group::commit(client, broker, &name, &group::Member::NONE, 1, 0).await {
-            Ok(()) => group::fetch_offsets(client, broker, &name).await,
-            Err(error) => Err(error),
-        };
-        match result {
-            Ok(offsets) => return offsets[&0].max(0),
-            Err(error) => client.failed(format!("the committed offset at broker {broker}: {error}")),
+        match try_stored_position(client).await {
+            Ok(offset) => return offset,
+            Err(error) => client.failed(format!("the committed offset: {error}")),
         }
     }
+}
+
+async fn try_stored_position(client: &mut Client) -> Result<i64, ErrorCode> {
+    let name = client.name.clone();
+    let broker = client.coordinator(&Coordinator::Group(name.clone())).await;
+    // A coordinator that has been replaced may still serve reads, but cannot commit the unused partition's offset.
+    group::commit(client, broker, &name, &group::Member::NONE, 1, 0).await?;
+    Ok(group::fetch_offsets(client, broker, &name).await?[&0].max(0))
 }

@@ -101,6 +101,7 @@ pub(super) enum Role {
     Copier(transactions::Protocol),
     Consumer(Isolation),
     Member(group::Protocol),
+    IsrWatcher,
     Trimmer,
     ShareConsumer,
 }
@@ -115,6 +116,7 @@ impl fmt::Display for Role {
             Self::Copier(protocol) => format!("copier-{protocol:?}"),
             Self::Consumer(isolation) => format!("read-{isolation:?}"),
             Self::Member(protocol) => format!("{protocol:?}-member"),
+            Self::IsrWatcher => "isr-watcher".to_owned(),
             Self::Trimmer => "trimmer".to_owned(),
             Self::ShareConsumer => "share-consumer".to_owned(),
         };
@@ -143,6 +145,7 @@ impl Workload {
         let mut roles = vec![
             Role::Producer(MAIN, Mode::Idempotent),
             Role::Consumer(Isolation::Uncommitted),
+            Role::IsrWatcher,
         ];
         for mode in [Mode::Idempotent, Mode::Acks(1), Mode::Acks(0)] {
             if rng.random_ratio(1, 3) {
@@ -151,11 +154,11 @@ impl Workload {
         }
         let before = roles.len();
         for protocol in [V1, V2] {
-            if rng.random_ratio(2, 5) {
+            if rng.random() {
                 roles.push(Role::Transactions(protocol));
             }
         }
-        if rng.random_ratio(1, 3) {
+        if rng.random() {
             topics.push(Topic::choose(
                 COPIES,
                 TopicKind::Plain,

@@ -54,11 +54,27 @@ pub(crate) struct DiskFaults {
     /// The probability with which any operation fails with EIO.
     pub(crate) error_rate: f64,
     pub(crate) trap: Option<CrashTrap>,
+    /// After this many operations of this kind, one takes this long, while others go on.
+    pub(crate) stalled: Option<(DiskOperation, u32, Duration)>,
+    /// The end of the last operation that a fault has prolonged.
+    pub(crate) slow_until: Duration,
     /// The bytes that other programs use.
     foreign_bytes: u64,
 }
 
 impl DiskFaults {
+    /// Counts an operation, and returns how long it stalls.
+    pub(super) fn stall(&mut self, operation: DiskOperation) -> Duration {
+        match &mut self.stalled {
+            Some((kind, 0, _)) if *kind == operation => {
+                return self.stalled.take().map_or(Duration::ZERO, |it| it.2);
+            }
+            Some((kind, skipped, _)) if *kind == operation => *skipped -= 1,
+            _ => {}
+        }
+        Duration::ZERO
+    }
+
     /// Counts an operation, and returns the outage that must come before it.
     pub(super) fn spring_trap(&mut self, operation: DiskOperation) -> Option<Outage> {
         let trap = self.trap.as_mut()?;
@@ -81,6 +97,8 @@ pub(crate) struct Disk {
     pub(super) sync_time: Duration,
     /// The files whose durable bytes may have changed.
     pub(super) synced_files: BTreeSet<Inode>,
+    /// The bytes that were cut from segments, until the checks take them.
+    pub(crate) truncated: Vec<Vec<u8>>,
     files: BTreeMap<Inode, File>,
     names: BTreeMap<Entry, Inode>,
     durable_names: BTreeMap<Entry, Inode>,
@@ -137,6 +155,7 @@ impl Disk {
             machine,
             sync_time: Duration::from_micros([200, 1_000, 8_000][rng.random_range(0..3)]),
             synced_files: BTreeSet::new(),
+            truncated: Vec::new(),
             files: BTreeMap::new(),
             names: BTreeMap::new(),
             durable_names: BTreeMap::new(),
@@ -167,6 +186,17 @@ impl Disk {
 
     pub(super) fn contents(&mut self, inode: Inode) -> Result<&mut Contents, Errno> {
         self.file(inode)?.contents.as_mut().ok_or(libc::EISDIR)
+    }
+
+    pub(super) fn truncate(&mut self, inode: Inode, len: usize) -> Result<(), Errno> {
+        let mut names = self.names.iter().filter(|(_, file)| **file == inode);
+        let is_segment = names.any(|((_, name), _)| name.split('.').next_back() == Some("log"));
+        let contents = self.contents(inode)?;
+        let mut cut = vec![0; contents.len().saturating_sub(len) * usize::from(is_segment)];
+        contents.read(len, &mut cut);
+        contents.set_len(len);
+        self.truncated.extend((!cut.is_empty()).then_some(cut));
+        Ok(())
     }
 
     pub(super) fn is_directory(&self, inode: Inode) -> bool {

@@ -33,7 +33,7 @@ use self::{
 };
 pub(crate) use self::{
     contents::find_all,
-    disk::{CrashTrap, Disk, DiskOperation, Inode},
+    disk::{CrashTrap, Disk, DiskFaults, DiskOperation, Inode},
     host::{clear_environment, use_one_core, write_to_real_output},
     machine::{DRIVER, DiskId, MachineId, Outage, ProcessId},
     scheduler::{run, spawn_process},

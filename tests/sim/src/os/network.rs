@@ -13,6 +13,8 @@ use super::Errno;
 /// A socket's id is never reused.
 pub(super) type SocketId = u64;
 
+/// A connection is opened from this port or a higher one.
+const FIRST_CLIENT_PORT: u16 = 32_768;
 const FIRST_RETRANSMISSION: Duration = Duration::from_millis(200);
 const LAST_RETRANSMISSION: Duration = Duration::from_secs(120);
 
@@ -114,7 +116,7 @@ impl Network {
         rng: &mut StdRng,
     ) -> Result<(), Errno> {
         let socket = self.socket(id)?;
-        socket.local = Some(SocketAddrV4::new(from, 32_768 + (id % 28_000) as u16));
+        socket.local = Some(SocketAddrV4::new(from, FIRST_CLIENT_PORT + (id % 28_000) as u16));
         socket.peer = Some(to);
         self.transmit(id, Packet::Connect, now, rng);
         Err(libc::EINPROGRESS)
@@ -337,6 +339,16 @@ impl Network {
     pub(crate) fn stall_connections(&mut self, machine: Ipv4Addr, until: Duration, rng: &mut StdRng) {
         for socket in self.sockets.values_mut().filter(|socket| socket.is_on(machine)) {
             if rng.random_bool(0.5) {
+                socket.stalled_until = until;
+            }
+        }
+    }
+
+    /// Holds back what a machine sends on the connections that it has opened, to one port or to all.
+    pub(crate) fn stall_requests(&mut self, machine: Ipv4Addr, port: Option<u16>, until: Duration) {
+        for socket in self.sockets.values_mut().filter(|socket| socket.is_on(machine)) {
+            let peer = socket.peer.map(|peer| peer.port());
+            if peer.is_some_and(|peer| peer < FIRST_CLIENT_PORT && port.is_none_or(|port| port == peer)) {
                 socket.stalled_until = until;
             }
         }

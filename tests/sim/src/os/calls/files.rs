@@ -46,7 +46,7 @@ replace! {
     fn ftruncate64(fd: c_int, len: i64) -> c_int {
         let file = describe(fd)?;
         operate(file.disk, DiskOperation::Truncate)?;
-        kernel(|kernel| kernel.disk(file.disk).contents(file.inode).map(|contents| contents.set_len(len as usize)))?;
+        kernel(|kernel| kernel.disk(file.disk).truncate(file.inode, len as usize))?;
         Ok(0)
     }
 
@@ -144,12 +144,17 @@ pub(super) fn operate(disk: DiskId, operation: DiskOperation) -> Result<(), Errn
         crate::report::fail_with_backtrace("worker-blocks", detail);
     }
     scheduler::sleep(kernel(|kernel| {
-        let disk = &kernel.disks[disk];
+        let disk = &mut kernel.disks[disk];
         let longest = match operation {
             DiskOperation::Sync => disk.sync_time + disk.faults.delay,
             _ => Duration::from_micros(20) + disk.faults.delay / 10,
         };
-        longest.mul_f64(kernel.rng.random_range(0.1..1.0))
+        let stall = disk.faults.stall(operation);
+        let time = longest.mul_f64(kernel.rng.random_range(0.1..1.0)) + stall;
+        if !(disk.faults.delay + stall).is_zero() {
+            disk.faults.slow_until = disk.faults.slow_until.max(kernel.now + time);
+        }
+        time
     }));
     while let Some(left) = kernel(|kernel| kernel.disks[disk].faults.hung_until.checked_sub(kernel.now)) {
         scheduler::sleep(left.min(Duration::from_millis(500)));
