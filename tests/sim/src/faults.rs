@@ -382,6 +382,13 @@ impl Node {
         self.change_disks(|faults, _| faults.trap = Some(trap.clone()));
     }
 
+    /// Whether no disk has reached the operation that is to stall.
+    pub(crate) fn awaits_stall(&self) -> bool {
+        self.disks
+            .iter()
+            .all(|disk| kernel(|kernel| kernel.disk(disk.get()).faults.stalled.is_some()))
+    }
+
     pub(crate) fn clear_traps(&self) {
         self.change_disks(|faults, _| faults.trap = None);
     }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use rand::{RngExt, rngs::StdRng};
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::{FENCING_TIME, expire_records, shuffled_brokers};
 use crate::{
@@ -112,12 +112,17 @@ pub(super) async fn elect_during_read(cluster: &Cluster, probe: &mut Probe, rng:
         probe.write_one(former, 1, 900_000).await;
     }
     probe.expected = committed;
-    let stall = Duration::from_millis(2_500);
+    let stall = Duration::from_millis(1_500);
     node.change_disks(|faults, _| faults.stalled = Some((DiskOperation::Read, 0, stall)));
     follower.reset_connections(rng);
     drop(lags);
-    sleep(Duration::from_millis(700)).await;
+    let deadline = Instant::now() + Duration::from_millis(1_500);
+    while node.awaits_stall() && Instant::now() < deadline {
+        sleep(Duration::from_millis(20)).await;
+    }
     node.change_disks(|faults, _| faults.stalled = None);
+    // The follower's next fetch would tell it of the election too.
+    follower.stall_requests(Some(REPLICATION_PORT), stall + Duration::from_millis(300));
     let is_cut_off = cluster.isolate(&[follower], CONTROLLER_PORT);
     probe.try_elect(cluster, successor).await;
     drop(blocked);
@@ -243,18 +248,20 @@ pub(super) async fn elect_at_random(cluster: &Cluster, probe: &mut Probe, rng: &
     let replicas @ [mut leader, ..] = shuffled_brokers(rng);
     probe.create(&replicas, &[]).await;
     for _ in 0..4 {
-        let mut blocked = Vec::new();
-        for _ in 0..15 {
+        let lagging = cluster.broker(shuffled_brokers(rng)[0]);
+        let mut blocked = vec![cluster.isolate(&[lagging], REPLICATION_PORT)];
+        for step in 0..12 {
             let [first, second, _] = shuffled_brokers(rng).map(|id| cluster.broker(id));
-            match rng.random_range(0..12) {
-                0..3 => {
+            // The replicas differ before the first election.
+            match if step == 0 { 0 } else { rng.random_range(0..12) } {
+                0..2 => {
                     let committed = probe.expected.clone();
                     probe.try_write(leader, 1).await;
                     probe.expected = committed;
                 }
-                3 => drop(timeout(Duration::from_millis(100), probe.try_write(leader, -1)).await),
-                4..7 if probe.try_elect(cluster, first.id).await => leader = first.id,
-                7..9 => blocked.push(Blocked::between(
+                2 => drop(timeout(Duration::from_millis(100), probe.try_write(leader, -1)).await),
+                3..8 if probe.try_elect(cluster, first.id).await => leader = first.id,
+                8 => blocked.push(Blocked::between(
                     [(first.address, second.address)],
                     REPLICATION_PORT,
                 )),
