@@ -4,7 +4,7 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     fs, io,
-    path::PathBuf,
+    path::{Path, PathBuf},
     sync::{Arc, Weak},
     time::{Duration, Instant},
 };
@@ -17,7 +17,19 @@ use super::{
 };
 use crate::fs::disk;
 use crate::gradual_removal;
-use crate::log::Log;
+use crate::{StorageError, log::Log};
+
+/// The shortest delay before a failed removal is repeated.
+const MIN_RETRY_DELAY: Duration = Duration::from_secs(1);
+
+/// Syncs a log directory before files are removed from a renamed directory in it. Otherwise a power loss could give that
+/// directory its old name back, but not its files. A full disk is no error, because the removal is what frees it.
+pub(super) fn sync_names(log_dir: &Path) -> Result<(), StorageError> {
+    match disk::sync_dir(log_dir) {
+        Err(StorageError::NoSpace { .. }) => Ok(()),
+        synced => synced,
+    }
+}
 
 /// How long the removal thread sleeps when it has no work. New work wakes it earlier.
 const REST: Duration = Duration::from_secs(3600);
@@ -135,11 +147,10 @@ impl LogManager {
         if !due.is_empty() {
             self.forget_given_up();
         }
-        // Otherwise a power loss could give a directory its old name back, but not its files.
         let parents: BTreeSet<_> = due.iter().filter_map(|removal| removal.path.parent()).collect();
         let unsynced: BTreeMap<_, _> = parents
             .into_iter()
-            .filter_map(|parent| Some((parent.to_owned(), disk::sync_dir(parent).err()?)))
+            .filter_map(|parent| Some((parent.to_owned(), sync_names(parent).err()?)))
             .collect();
         for removal in due {
             let removed = match removal.path.parent().and_then(|parent| unsynced.get(parent)) {
@@ -157,7 +168,7 @@ impl LogManager {
                 Err(error) if error.kind() == io::ErrorKind::NotFound => {}
                 Err(error) => {
                     tracing::warn!(dir = %removal.path.display(), %error, "failed to remove a deleted partition's directory; will retry");
-                    let due = now + self.config.file_delete_delay;
+                    let due = now + self.config.file_delete_delay.max(MIN_RETRY_DELAY);
                     self.remover.directories.lock().push(ScheduledRemoval {
                         due,
                         is_retry: true,

@@ -26,6 +26,7 @@ use super::{
     LogManager, OfflineReplica,
     directory::PartitionOffsets,
     names::{self, DirectorySuffix},
+    remover,
 };
 use crate::error::StorageError;
 use crate::format::checkpoint::PartitionName;
@@ -450,6 +451,7 @@ impl LogManager {
             Err(_) => {}
             Ok(()) => {
                 if !counts {
+                    remover::sync_names(home.path())?;
                     let identity = to.join(partition_metadata::FILE_NAME);
                     remove_durably(&identity).map_err(StorageError::io("remove", &identity))?;
                 }

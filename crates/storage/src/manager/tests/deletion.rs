@@ -50,7 +50,7 @@ fn a_deleted_partition_is_closed_at_once_and_removed_later() {
 }
 
 #[test]
-fn a_deleted_partition_keeps_its_files_until_its_new_name_is_synced() {
+fn a_deleted_partition_keeps_its_files_until_its_new_name_is_synced_or_the_disk_is_full() {
     let dir = tempfile::tempdir().expect("temp dir");
     let (manager, _) = open(dir.path());
     append(&create(&manager, partition(0), "orders"), "a value");
@@ -61,7 +61,10 @@ fn a_deleted_partition_keeps_its_files_until_its_new_name_is_synced() {
         || manager.remove_due(after(61)),
     );
     assert_eq!(ending_with(dir.path(), "-delete"), 1);
-    manager.remove_due(after(122));
+    crate::fs::disk::faults::with(
+        |_, _| Err(rustix::io::Errno::NOSPC.into()),
+        || manager.remove_due(after(122)),
+    );
     assert_eq!(ending_with(dir.path(), "-delete"), 0);
 }
 

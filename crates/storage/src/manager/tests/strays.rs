@@ -145,6 +145,20 @@ fn a_removed_stray_is_not_missing_after_a_crash() {
 }
 
 #[test]
+fn a_removed_stray_keeps_its_topic_id_until_its_new_name_is_synced() {
+    let dir = tempfile::tempdir().expect("temp dir");
+    let (manager, _) = one_aside(dir.path());
+    let name = manager.aside()[0].name.clone();
+    let fail_syncs = |operation, _: &Path| match operation {
+        "sync" => Err(std::io::Error::other("the disk fails")),
+        _ => Ok(()),
+    };
+    assert!(crate::fs::disk::faults::with(fail_syncs, || manager.remove_stray(&name)).is_err());
+    let renamed = dir.path().join(name.replace("-stray", "-delete"));
+    assert!(renamed.join("partition.metadata").exists());
+}
+
+#[test]
 fn a_stray_is_removed_by_name() {
     let dir = tempfile::tempdir().expect("temp dir");
     let (manager, partition) = one_aside(dir.path());
