@@ -325,13 +325,14 @@ impl Backups<'_> {
                         let restored = self
                             .inherited_end(existing, PartitionIndex(index), &summary)
                             .await?;
-                        if restored < end {
+                        if has_records_after(&summary, restored) {
                             stored.problems.push(format!(
                                 "an earlier restore ended at offset {restored}, and the store now has {end}; delete the \
                                  topic and restore with --again"
                             ));
                         }
-                        end = end.min(restored);
+                        let start = existing.pointer(PartitionIndex(index)).log_start;
+                        end = end.min(restored.max(start.get()));
                     }
                     if image.metadata_version() < TIER_OWNERSHIP
                         && std::mem::take(&mut summary.rollbacks)
@@ -388,5 +389,28 @@ impl Backups<'_> {
             next_producer_id: backup.next_producer_id,
         };
         Ok(TopicRestore { change, response })
+    }
+}
+
+/// Whether the source has records at or after `offset`. DeleteRecords can move its log start offset past its last upload.
+fn has_records_after(source: &ManifestSummary, offset: i64) -> bool {
+    offset.max(source.log_start_offset) < source.end_offset
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_restore_is_complete_if_the_source_has_deleted_everything_after_it() {
+        let source = |log_start_offset, end_offset| ManifestSummary {
+            log_start_offset,
+            end_offset,
+            ..ManifestSummary::default()
+        };
+        assert!(!has_records_after(&source(0, 68), 68));
+        assert!(!has_records_after(&source(184, 68), 68));
+        assert!(has_records_after(&source(0, 69), 68));
+        assert!(has_records_after(&source(184, 185), 68));
     }
 }
