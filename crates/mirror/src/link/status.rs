@@ -1,5 +1,7 @@
 //! Describes a link from the metadata and the brokers' reports.
 
+use std::collections::HashSet;
+
 use metadata::mirrors::{MirrorLink, MirrorTopic};
 use metadata::{ClusterImage, Topic};
 use protocol::TopicPartition;
@@ -49,6 +51,7 @@ pub fn describe_link(
     let sync = reports.sync.clone().unwrap_or_default();
     let problems = [problems.into_lines(), sync.problems].concat();
     let count = |state| topics.iter().filter(|topic| topic.state() == state).count();
+    let promoted_topic_count = count(MirrorTopicState::Promoted) as i32;
     let lag = topics.iter().map(|topic| topic.lag).sum::<Option<i64>>();
     let state = if image.mirrors.is_complete(name) {
         "promoted"
@@ -63,9 +66,21 @@ pub fn describe_link(
     } else {
         "mirroring"
     };
-    // A link whose source has stopped responding is not known to be up to date.
-    let is_stale = state == "mirroring" && reports.partitions.values().any(|it| it.is_source_end_stale);
-    let lag = lag.filter(|&lag| lag > 0 || !is_stale);
+    // A topic whose source has stopped responding is not known to be up to date.
+    let stale = reports
+        .partitions
+        .iter()
+        .filter(|(_, report)| report.is_source_end_stale);
+    let stale: HashSet<_> = stale.map(|(tp, _)| tp.topic_id.to_string()).collect();
+    for topic in &mut topics {
+        if state == "mirroring"
+            && topic.state() == MirrorTopicState::Mirroring
+            && stale.contains(&topic.topic_id)
+        {
+            topic.lag.take_if(|lag| *lag == 0);
+        }
+    }
+    let lag = lag.filter(|&lag| lag > 0 || topics.iter().all(|topic| topic.lag.is_some()));
     let (local_topics, added_topics) = if request.include_topics {
         other_topics(image, name, link)
     } else {
@@ -90,7 +105,7 @@ pub fn describe_link(
         source_cluster_id: link.source_cluster_id.to_string(),
         state: state.to_owned(),
         topic_count: topics.len() as i32,
-        promoted_topic_count: count(MirrorTopicState::Promoted) as i32,
+        promoted_topic_count,
         partition_count: topics.iter().map(|topic| topic.partition_count).sum(),
         lag: lag.filter(|_| reports.sync.is_some() || !topics.is_empty()),
         copied_bytes: reports.copied_bytes,
