@@ -129,7 +129,7 @@ suite_simulator() {
   [ -n "${binaries_are_built:-}" ] || cargo build --locked "${as_tested[@]}" --bin sim
   scripts/simulator-imports.sh "$sim"
   nice -n 10 "$sim" --seeds 1 --twice
-  nice -n 10 "$sim" --from 16 --seconds 120 --seeds 4
+  nice -n 10 "$sim" --from 7 --seeds 5
   scripts/mutations.py --check
 }
 

@@ -87,8 +87,10 @@ pub(crate) fn watch(cluster: &Cluster) {
     let disks = cluster
         .brokers()
         .flat_map(|node| node.disks.iter().map(|disk| (node.machine, disk.get())));
-    state().disks = disks.collect();
-    state().brokers = cluster.brokers().map(|node| (node.id, node.machine)).collect();
+    let mut state = state();
+    state.read_changes();
+    state.disks = disks.collect();
+    state.brokers = cluster.brokers().map(|node| (node.id, node.machine)).collect();
 }
 
 /// Counts a record in the object store as durable.

@@ -389,6 +389,14 @@ impl Node {
             .all(|disk| kernel(|kernel| kernel.disk(disk.get()).faults.stalled.is_some()))
     }
 
+    /// How often the node has cut a segment.
+    pub(crate) fn truncations(&self) -> usize {
+        self.disks
+            .iter()
+            .map(|disk| kernel(|kernel| kernel.disk(disk.get()).truncations))
+            .sum()
+    }
+
     pub(crate) fn clear_traps(&self) {
         self.change_disks(|faults, _| faults.trap = None);
     }

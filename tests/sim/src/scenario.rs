@@ -48,7 +48,12 @@ pub(crate) fn run(seed: u64) {
             is_combined: rng.random_bool(0.2) && ![1, 4, 7].contains(&(seed % 10)),
         };
         let store = (seed % 10 == 8).then(tiering::add_store);
-        let settings = &choose_settings(store.map_or(&[], |_| tiering::SETTINGS), rng);
+        let further = match seed % 10 {
+            1 | 4 => episodes::SETTINGS,
+            8 => tiering::SETTINGS,
+            _ => &[],
+        };
+        let settings = &choose_settings(further, rng);
         let cluster = &Cluster::format("", layout, settings, rng).await;
         if let Some(fourth) = cluster.brokers().nth(3) {
             fourth.is_member.set(rng.random_bool(0.8));
@@ -82,6 +87,7 @@ pub(crate) fn run(seed: u64) {
 fn choose_settings(further: &[(&'static str, &[&'static str])], rng: &mut StdRng) -> String {
     let chosen = SETTINGS
         .iter()
+        .filter(|(key, _)| further.iter().all(|(other, _)| other != key))
         .chain(further)
         .map(|&(key, values)| (key, values[rng.random_range(0..values.len())]));
     let mut text = String::new();
@@ -133,6 +139,13 @@ pub(crate) async fn exercise(
         .chain(operations.map(Event::Operation))
         .filter(|_| rng.random_bool(share))
         .collect();
+    // The guarantees allow the loss of one broker's disks, and a disk that has failed no longer counts as a copy.
+    if kinds
+        .iter()
+        .any(|kind| matches!(kind, Event::Operation(Operation::ReplaceBrokerDisks)))
+    {
+        kinds.retain(|kind| !matches!(kind, Event::Fault(Fault::DiskError)));
+    }
     kinds.push(Event::Fault(
         [
             Fault::Crash,

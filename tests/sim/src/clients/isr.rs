@@ -32,7 +32,8 @@ pub(super) async fn watch(mut client: Client) {
         let Ok(response) = client.call(broker, 12, &request).await else {
             continue;
         };
-        if !durability::has_sound_disks(broker, sent.elapsed() + PUBLICATION_DELAY) {
+        // A broker that responds late may have been paused just before it published an ISR.
+        if sent.elapsed() > PUBLICATION_DELAY || !durability::has_sound_disks(broker, 2 * PUBLICATION_DELAY) {
             continue;
         }
         let (mut ledger, last) = (client.ledger(), last.entry(broker).or_default());

@@ -55,14 +55,16 @@ pub(super) async fn crash_during_truncation(cluster: &Cluster, probe: &mut Probe
     probe.expected = committed;
     drop(former_is_down);
     sleep(Duration::from_secs(1)).await;
-    let outage = cluster.broker(successor).outage(rng);
-    cluster
-        .broker(former)
-        .set_trap(DiskOperation::Truncate, 0, &outage);
-    let successor_is_down = cluster.broker(successor).hold();
+    let (truncations, deadline) = (
+        cluster.broker(former).truncations(),
+        Instant::now() + FENCING_TIME,
+    );
     drop(blocked);
-    cluster.broker(successor).ends_within(FENCING_TIME).await;
-    cluster.broker(former).clear_traps();
+    while cluster.broker(former).truncations() == truncations && Instant::now() < deadline {
+        sleep(Duration::from_millis(1)).await;
+    }
+    let successor_is_down = cluster.broker(successor).kill(rng);
+    cluster.broker(successor).reset_connections(rng);
     drop(third_is_down);
     // If the former leader has lost records, the third broker and it now commit others at their offsets.
     sleep(FENCING_TIME).await;
@@ -248,6 +250,7 @@ pub(super) async fn elect_at_random(cluster: &Cluster, probe: &mut Probe, rng: &
     let replicas @ [mut leader, ..] = shuffled_brokers(rng);
     probe.create(&replicas, &[]).await;
     for _ in 0..4 {
+        probe.write_one(leader, -1, 100).await;
         let lagging = cluster.broker(shuffled_brokers(rng)[0]);
         let mut blocked = vec![cluster.isolate(&[lagging], REPLICATION_PORT)];
         for step in 0..12 {

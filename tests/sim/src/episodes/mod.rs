@@ -14,6 +14,8 @@ use tokio::time::sleep;
 
 use crate::{clients::Probe, cluster::Cluster, recovery, report};
 
+/// Several episodes wait until a follower leaves the ISR.
+pub(crate) const SETTINGS: &[(&str, &[&str])] = &[("replica.lag.time.max.ms", &["2000", "5000"])];
 /// Longer than `broker.session.timeout.ms`.
 const FENCING_TIME: Duration = Duration::from_secs(5);
 

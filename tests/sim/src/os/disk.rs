@@ -99,6 +99,7 @@ pub(crate) struct Disk {
     pub(super) synced_files: BTreeSet<Inode>,
     /// The bytes that were cut from segments, until the checks take them.
     pub(crate) truncated: Vec<Vec<u8>>,
+    pub(crate) truncations: usize,
     files: BTreeMap<Inode, File>,
     names: BTreeMap<Entry, Inode>,
     durable_names: BTreeMap<Entry, Inode>,
@@ -156,6 +157,7 @@ impl Disk {
             sync_time: Duration::from_micros([200, 1_000, 8_000][rng.random_range(0..3)]),
             synced_files: BTreeSet::new(),
             truncated: Vec::new(),
+            truncations: 0,
             files: BTreeMap::new(),
             names: BTreeMap::new(),
             durable_names: BTreeMap::new(),
@@ -189,14 +191,22 @@ impl Disk {
     }
 
     pub(super) fn truncate(&mut self, inode: Inode, len: usize) -> Result<(), Errno> {
+        self.note_cut(inode, len);
+        self.contents(inode).map(|contents| contents.set_len(len))
+    }
+
+    /// Keeps the bytes from `len` on for the checks, if the file is a segment.
+    fn note_cut(&mut self, inode: Inode, len: usize) {
         let mut names = self.names.iter().filter(|(_, file)| **file == inode);
-        let is_segment = names.any(|((_, name), _)| name.split('.').next_back() == Some("log"));
-        let contents = self.contents(inode)?;
-        let mut cut = vec![0; contents.len().saturating_sub(len) * usize::from(is_segment)];
-        contents.read(len, &mut cut);
-        contents.set_len(len);
-        self.truncated.extend((!cut.is_empty()).then_some(cut));
-        Ok(())
+        if names.any(|((_, name), _)| name.split('.').next_back() == Some("log"))
+            && let Ok(contents) = self.contents(inode)
+            && contents.len() > len
+        {
+            let mut cut = vec![0; contents.len() - len];
+            contents.read(len, &mut cut);
+            self.truncated.push(cut);
+            self.truncations += 1;
+        }
     }
 
     pub(super) fn is_directory(&self, inode: Inode) -> bool {
@@ -267,7 +277,12 @@ impl Disk {
         let inode = self.lookup(&from)?;
         match self.lookup(&to) {
             Ok(replaced) if replaced == inode => return Ok(()),
-            Ok(replaced) => self.require_removable(replaced, self.is_directory(inode))?,
+            Ok(replaced) => {
+                self.require_removable(replaced, self.is_directory(inode))?;
+                // A segment can also be cut by replacing it with a shorter copy.
+                let len = self.contents(inode).map_or(usize::MAX, |contents| contents.len());
+                self.note_cut(replaced, len);
+            }
             Err(_) => self.require_unused(&to)?,
         }
         self.change(vec![(from, None), (to, Some(inode))]);
