@@ -24,7 +24,7 @@ use uuid::Uuid;
 
 use super::client::{Client, Coordinator, Shared, check};
 use super::records::{Batch, TRANSACTIONAL};
-use super::{PROGRESS_TIMEOUT, Topic, TopicKind, consumer::Isolation, offsets, producer};
+use super::{PROGRESS_TIMEOUT, Topic, TopicKind, consumer::Isolation, offsets, producer, transactions};
 use crate::cluster::{CLIENT_PORT, Cluster};
 use crate::report::fail;
 
@@ -331,11 +331,12 @@ impl Probe {
 
     async fn call_coordinator<R: Request<Response: Send> + Sync>(
         &mut self,
+        kind: fn(String) -> Coordinator,
         version: i16,
         request: &R,
         code: fn(&R::Response) -> i16,
     ) -> R::Response {
-        let coordinator = Coordinator::Transaction(TOPIC.to_owned());
+        let coordinator = kind(TOPIC.to_owned());
         match timeout(
             PROGRESS_TIMEOUT,
             self.client.call_coordinator(&coordinator, version, request, code),
@@ -349,10 +350,16 @@ impl Probe {
 
     /// Starts a transactional producer, and returns its id and epoch.
     pub(crate) async fn start_producer(&mut self) -> (i64, i16) {
+        self.start_producer_with_timeout(60_000).await
+    }
+
+    pub(crate) async fn start_producer_with_timeout(&mut self, timeout_ms: i32) -> (i64, i16) {
         let request = InitProducerIdRequest::default()
             .with_transactional_id(Some(wire(TOPIC)))
-            .with_transaction_timeout_ms(60_000);
-        let response = self.call_coordinator(4, &request, |r| r.error_code).await;
+            .with_transaction_timeout_ms(timeout_ms);
+        let response = self
+            .call_coordinator(Coordinator::Transaction, 4, &request, |r| r.error_code)
+            .await;
         (response.producer_id.0, response.producer_epoch)
     }
 
@@ -363,6 +370,15 @@ impl Probe {
         self.produce(leader, 12, &(request, record)).await;
     }
 
+    /// Adds a group's offset to the transaction, which then has a second partition.
+    pub(crate) async fn commit_offset_in_transaction(&mut self, producer: (i64, i16)) {
+        let request = transactions::offset_request(TOPIC, TOPIC, producer, 0, "");
+        self.call_coordinator(Coordinator::Group, 5, &request, |r| {
+            r.topics[0].partitions[0].error_code
+        })
+        .await;
+    }
+
     /// Ends the transaction, which gives the producer a new epoch.
     pub(crate) async fn end_transaction(&mut self, producer: &mut (i64, i16), commit: bool) {
         let request = EndTxnRequest::default()
@@ -370,7 +386,9 @@ impl Probe {
             .with_producer_id(producer.0.into())
             .with_producer_epoch(producer.1)
             .with_committed(commit);
-        let response = self.call_coordinator(5, &request, |r| r.error_code).await;
+        let response = self
+            .call_coordinator(Coordinator::Transaction, 5, &request, |r| r.error_code)
+            .await;
         *producer = (response.producer_id.0, response.producer_epoch);
     }
 

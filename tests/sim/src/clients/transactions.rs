@@ -49,6 +49,28 @@ fn coordinator(client: &Client) -> Coordinator {
     Coordinator::Transaction(client.name.clone())
 }
 
+/// Commits an offset of a topic's first partition. `name` is both the transactional id and the group.
+pub(super) fn offset_request(
+    name: &str,
+    topic: &str,
+    producer: (i64, i16),
+    offset: i64,
+    metadata: &str,
+) -> TxnOffsetCommitRequest {
+    let partition = TxnOffsetCommitRequestPartition::default()
+        .with_committed_offset(offset)
+        .with_committed_metadata(Some(wire(metadata)));
+    let topic = TxnOffsetCommitRequestTopic::default()
+        .with_name(wire(topic))
+        .with_partitions(vec![partition]);
+    TxnOffsetCommitRequest::default()
+        .with_transactional_id(wire(name))
+        .with_group_id(wire(name))
+        .with_producer_id(producer.0.into())
+        .with_producer_epoch(producer.1)
+        .with_topics(vec![topic])
+}
+
 impl Session {
     /// Fences earlier sessions, and waits until their last transaction is complete.
     async fn start(client: &mut Client, process: u32, protocol: Protocol) -> Self {
@@ -175,18 +197,13 @@ impl Session {
                 .await?;
         }
         let value = durability::unused_value();
-        let partition = TxnOffsetCommitRequestPartition::default()
-            .with_committed_offset(offset)
-            .with_committed_metadata(Some(wire(&durability::mark(value))));
-        let topic = TxnOffsetCommitRequestTopic::default()
-            .with_name(wire(MAIN))
-            .with_partitions(vec![partition]);
-        let request = TxnOffsetCommitRequest::default()
-            .with_transactional_id(wire(&client.name))
-            .with_group_id(wire(&client.name))
-            .with_producer_id(producer.into())
-            .with_producer_epoch(epoch)
-            .with_topics(vec![topic]);
+        let request = offset_request(
+            &client.name,
+            MAIN,
+            self.writer.producer,
+            offset,
+            &durability::mark(value),
+        );
         let group = Coordinator::Group(client.name.clone());
         client
             .call_coordinator(&group, self.version(4), &request, |r| {

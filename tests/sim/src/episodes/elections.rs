@@ -1,6 +1,6 @@
 //! Episodes in which a leader is replaced at a bad moment.
 
-use std::time::Duration;
+use std::{path::Path, time::Duration};
 
 use rand::{RngExt, rngs::StdRng};
 use tokio::time::{Instant, sleep, timeout};
@@ -11,7 +11,7 @@ use crate::{
     cluster::{Blocked, CONTROLLER_PORT, Cluster, REPLICATION_PORT},
     faults::random_duration,
     operator,
-    os::DiskOperation,
+    os::{DiskOperation, kernel},
     recovery, report,
 };
 
@@ -282,4 +282,22 @@ pub(super) async fn elect_at_random(cluster: &Cluster, probe: &mut Probe, rng: &
         recovery::expect_healthy(cluster).await;
         probe.elect(cluster, leader).await;
     }
+}
+
+/// A leader's disk fails. Writes must go on before the broker is restarted.
+pub(super) async fn fail_leaders_disk(cluster: &Cluster, probe: &mut Probe, rng: &mut StdRng) {
+    let replicas @ [leader, successor, _] = shuffled_brokers(rng);
+    probe.create(&replicas, &[]).await;
+    probe.write(leader, -1, 100).await;
+    let node = cluster.broker(leader);
+    let has_replica = |directory: &String| Path::new(directory).join("probe-0").exists();
+    let index = node.log_dirs().iter().position(has_replica);
+    let disk = node.disks[index.expect("the leader has a log")].get();
+    let (_excuse, hold) = (node.excuse_failures(), node.hold());
+    kernel(|kernel| kernel.disk(disk).faults.error_rate = 1.0);
+    probe.try_write(leader, -1).await;
+    probe.write(successor, -1, 100).await;
+    kernel(|kernel| kernel.disk(disk).faults.error_rate = 0.0);
+    drop((node.kill(rng), hold));
+    probe.expect_records("lost-write").await;
 }

@@ -37,6 +37,7 @@ pub(crate) async fn exercise(cluster: &Cluster, rng: &mut StdRng) {
         elections::elect_during_read,
         elections::elect_during_write,
         elections::elect_replica_that_missed_deletion,
+        elections::fail_leaders_disk,
         elections::lose_broker_and_controller,
         elections::retry_truncated_batch,
         elections::wipe_electable_replica,
@@ -47,8 +48,10 @@ pub(crate) async fn exercise(cluster: &Cluster, rng: &mut StdRng) {
         topics::move_between_disks,
         topics::move_clocks_forward,
         topics::undelete,
+        transactions::abandon_transaction,
         transactions::commit_while_metadata_lags,
         transactions::delay_marker,
+        transactions::lose_coordinator_before_last_marker,
         transactions::lose_decision,
         transactions::lose_marker,
     ];

@@ -108,3 +108,38 @@ pub(super) async fn lose_marker(cluster: &Cluster, probe: &mut Probe, rng: &mut 
     drop((is_down, blocked));
     probe.expect_records("commit-incomplete").await;
 }
+
+/// A transaction is committed while one of its leaders is down, and the coordinator crashes before that leader returns.
+pub(super) async fn lose_coordinator_before_last_marker(
+    cluster: &Cluster,
+    probe: &mut Probe,
+    rng: &mut StdRng,
+) {
+    let mut producer = probe.start_producer().await;
+    let (coordinator, mut brokers) = (probe.coordinator().await, shuffled_brokers(rng));
+    brokers.sort_by_key(|&id| id == coordinator);
+    probe.create(&brokers[..1], &[]).await;
+    probe.write_in_transaction(brokers[0], producer).await;
+    probe.commit_offset_in_transaction(producer).await;
+    let leader_is_down = cluster.broker(brokers[0]).kill(rng);
+    // A request that is repeated gets no response before the last marker is written.
+    let commit = timeout(FENCING_TIME, probe.end_transaction(&mut producer, true));
+    let _ = tokio::join!(commit, sleep(FENCING_TIME));
+    drop((cluster.broker(coordinator).kill(rng), leader_is_down));
+    probe.expect_records("commit-incomplete").await;
+}
+
+/// A producer abandons its transaction, and the coordinator crashes before the timeout.
+pub(super) async fn abandon_transaction(cluster: &Cluster, probe: &mut Probe, rng: &mut StdRng) {
+    let replicas = shuffled_brokers(rng);
+    probe.create(&replicas, &[]).await;
+    probe.write(replicas[0], -1, 100).await;
+    let (committed, producer) = (
+        probe.expected.clone(),
+        probe.start_producer_with_timeout(3_000).await,
+    );
+    probe.write_in_transaction(replicas[0], producer).await;
+    drop(cluster.broker(probe.coordinator().await).kill(rng));
+    probe.expect_aborted_except(committed);
+    probe.expect_records("no-progress").await;
+}
