@@ -5,6 +5,7 @@ mod deletion;
 mod fetching;
 mod log_start;
 mod membership;
+mod mirror;
 mod removal;
 mod roles;
 
