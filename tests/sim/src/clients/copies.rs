@@ -201,6 +201,10 @@ impl History {
             // The main topic's partitions are the first ones.
             let end = self.contents[*index as usize].end;
             let mut found = self.positions().await[key];
+            // After a failback, a group keeps an offset that the link had not copied. Offset 0 skips nothing.
+            if (limit, found) == (-1, 0) {
+                continue;
+            }
             let is_complete = matches!(extent, Extent::Everything);
             while is_complete && found != limit.min(end) && Instant::now() < deadline {
                 sleep(Duration::from_secs(1)).await;
