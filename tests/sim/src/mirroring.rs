@@ -93,6 +93,7 @@ async fn mirror(source: &Cluster, target: &Cluster, rng: &mut StdRng) {
             .check_copy(&target.bootstrap_servers(), &Extent::Failover, rng)
             .await;
         let history = history.resume(rng).await.with_positions().await;
+        let history = history.without_absent_positions();
         let peers = format!("--peer-bootstrap-server {source_servers} --reverse-servers {target_servers}");
         insist(&format!("mirror failback link --yes {peers}")).await;
         catch_up(source, &others, 0).await;

@@ -44,6 +44,12 @@ impl History {
         self
     }
 
+    /// Leaves out the partitions in which a group has no offset. After a failback, it keeps one that was never copied.
+    pub(crate) fn without_absent_positions(mut self) -> Self {
+        self.positions.retain(|_, offset| *offset >= 0);
+        self
+    }
+
     /// Checks the same cluster again, after a fault without clients.
     pub(crate) async fn check_again(mut self) -> Self {
         let Ok(contents) = timeout(PROGRESS_TIMEOUT, final_read::read_all(&mut self.reader)).await else {
@@ -201,10 +207,6 @@ impl History {
             // The main topic's partitions are the first ones.
             let end = self.contents[*index as usize].end;
             let mut found = self.positions().await[key];
-            // After a failback, a group keeps an offset that the link had not copied. Offset 0 skips nothing.
-            if (limit, found) == (-1, 0) {
-                continue;
-            }
             let is_complete = matches!(extent, Extent::Everything);
             while is_complete && found != limit.min(end) && Instant::now() < deadline {
                 sleep(Duration::from_secs(1)).await;
