@@ -53,8 +53,9 @@ fn a_deleted_partition_is_closed_at_once_and_removed_later() {
 fn a_deleted_partition_keeps_its_files_until_its_new_name_is_synced_or_the_disk_is_full() {
     let dir = tempfile::tempdir().expect("temp dir");
     let (manager, _) = open(dir.path());
-    append(&create(&manager, partition(0), "orders"), "a value");
-    manager.delete(partition(0)).expect("delete");
+    let partition = partition(0);
+    append(&create(&manager, partition, "orders"), "a value");
+    manager.delete(partition).expect("delete");
     let after = |seconds| Instant::now() + Duration::from_secs(seconds);
     crate::fs::disk::faults::with(
         |_, _| Err(std::io::Error::other("the disk fails")),
