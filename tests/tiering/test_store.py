@@ -196,7 +196,7 @@ class LastCopyOnFollower(TieringTest):
             self.site.write("orders", b"later")
             self.assertTrue(self.has_stray())
 
-    def test_an_outdated_follower_keeps_a_stray_if_the_store_cannot_be_read(self):
+    def test_an_outdated_follower_keeps_a_stray_until_the_store_can_be_read(self):
         self.site.kill(1)
         self.site.alter("orders", "local.retention.ms=1")
         self.site.write("orders", b"later", until="local_start")
@@ -207,6 +207,9 @@ class LastCopyOnFollower(TieringTest):
         self.site.resume()
         self.site.wait_for_state("orders", isr=[1, 2])
         self.assertTrue(self.has_stray())
+        directory.unlink()
+        (self.folder / "unreachable").rename(directory)
+        wait_for("the removal", lambda: not self.has_stray())
 
     def test_a_replaced_store_gets_the_records_of_the_follower(self):
         self.store.rename(self.folder / "lost")

@@ -1,9 +1,10 @@
-//! Removes the copies that reassignments have left on this broker, once the remaining replicas are verified.
+//! Removes the strays whose records should exist elsewhere, once they are verified there. Reassignments leave such copies,
+//! and so do outdated followers of tiered partitions.
 //!
 //! Being in sync says nothing about a replica's old segments. So the copy stays as a stray, from which the remaining
 //! replicas repair whatever their verification finds.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -11,7 +12,7 @@ use futures::StreamExt as _;
 use metadata::{ClusterImage, configs::ReplicationThrottleRates};
 use parking_lot::Mutex;
 use protocol::{BrokerId, Offset, TopicPartition};
-use storage::StrayLog;
+use storage::{StrayLog, StrayReason};
 use tokio::{sync::watch, time::Instant};
 
 use super::ReplicaManager;
@@ -71,24 +72,19 @@ pub(super) async fn remove_when_verified(
 ) {
     let read_back = ReadBack::default();
     let work = async {
-        while obsolete.wait_for(|names| !names.is_empty()).await.is_ok() {
+        loop {
             let names = obsolete.borrow_and_update().clone();
-            read_back
-                .lock()
-                .retain(|(name, _), _| names.binary_search(name).is_ok());
-            let mut strays = shared.logs.aside();
-            strays.retain(|stray| names.binary_search(&stray.name).is_ok());
-            let delay = if strays.is_empty() {
-                Duration::MAX
-            } else {
-                RETRY_DELAY
-            };
+            let strays = shared.logs.strays_where(|stray| {
+                stray.reason == StrayReason::Uploaded || names.binary_search(&stray.name).is_ok()
+            });
+            let waiting: HashSet<_> = strays.iter().map(|stray| stray.name.clone()).collect();
+            read_back.lock().retain(|(name, _), _| waiting.contains(name));
             futures::stream::iter(strays)
                 .for_each_concurrent(CONCURRENCY, |stray| {
                     remove_if_verified(&shared, stray, &read_back)
                 })
                 .await;
-            if let Ok(Err(_closed)) = tokio::time::timeout(delay, obsolete.changed()).await {
+            if let Ok(Err(_closed)) = tokio::time::timeout(RETRY_DELAY, obsolete.changed()).await {
                 return;
             }
         }
@@ -101,6 +97,41 @@ async fn remove_if_verified(shared: &SharedReplicaContext, stray: StrayLog, read
         return;
     };
     let tp = TopicPartition::new(topic, index);
+    let is_verified = if stray.reason == StrayReason::Uploaded {
+        // A quorum recovery can move the pointer back, and so leave some of the records out of the verification.
+        let is_covered = || {
+            let tiered_end = shared
+                .image
+                .load()
+                .tiering
+                .pointer(tp)
+                .map(|pointer| pointer.end());
+            stray.log_end.is_some() && stray.log_end <= tiered_end
+        };
+        is_covered() && is_intact_in_store(shared, tp, &stray, read_back).await && is_covered()
+    } else {
+        is_replicated_elsewhere(shared, tp, &stray, read_back).await
+    };
+    if !is_verified {
+        return;
+    }
+    tracing::info!(%tp, name = stray.name, "the other copies are verified; deleting the stray replica");
+    let logs = Arc::clone(&shared.logs);
+    if let Ok(Err(error)) = shared
+        .run_for_metadata(move || logs.remove_stray(&stray.name))
+        .await
+    {
+        tracing::warn!(%tp, %error, "cannot remove a verified stray replica; retrying");
+    }
+}
+
+/// Whether the remaining replicas and the store have intact copies of a reassigned replica's records.
+async fn is_replicated_elsewhere(
+    shared: &SharedReplicaContext,
+    tp: TopicPartition,
+    stray: &StrayLog,
+    read_back: &ReadBack,
+) -> bool {
     let copy = LocalReplicaCopy {
         partition: tp,
         was_assigned: true,
@@ -115,11 +146,11 @@ async fn remove_if_verified(shared: &SharedReplicaContext, stray: StrayLog, read
             .map(|record| record.replicas.clone())
     };
     let Some(replicas) = successors(&shared.image.load()) else {
-        return;
+        return false;
     };
-    if !is_intact_in_store(shared, tp, &stray, read_back).await {
+    if !is_intact_in_store(shared, tp, stray, read_back).await {
         tracing::debug!(%tp, "keeping the reassigned copy until its records are verified in the object store");
-        return;
+        return false;
     }
     // The first round reads nothing. It avoids reading whole logs again while a known problem lasts.
     for end in [Some(Offset::ZERO), None] {
@@ -127,22 +158,11 @@ async fn remove_if_verified(shared: &SharedReplicaContext, stray: StrayLog, read
             futures::future::join_all(replicas.iter().map(|&id| is_intact(shared, id, tp, end))).await;
         if !allows_removal(&outcomes) {
             tracing::debug!(%tp, ?replicas, ?outcomes, "keeping the reassigned copy until the replicas are verified");
-            return;
+            return false;
         }
     }
     // The store may have been lost while the replicas were read.
-    if !is_intact_in_store(shared, tp, &stray, read_back).await || successors(&shared.image.load()).is_none()
-    {
-        return;
-    }
-    tracing::info!(%tp, "the remaining replicas are verified; deleting the reassigned copy");
-    let logs = Arc::clone(&shared.logs);
-    if let Ok(Err(error)) = shared
-        .run_for_metadata(move || logs.remove_stray(&stray.name))
-        .await
-    {
-        tracing::warn!(%tp, %error, "the copy of a reassigned replica could not be removed");
-    }
+    is_intact_in_store(shared, tp, stray, read_back).await && successors(&shared.image.load()).is_some()
 }
 
 /// Reads a stray's uploaded records back for a few seconds, and returns whether all of them have been. The remaining replicas may have

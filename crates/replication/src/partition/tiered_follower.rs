@@ -129,8 +129,8 @@ impl Partition {
         };
         if since.elapsed() >= wait {
             let (logs, tp) = (Arc::clone(&self.shared.logs), self.tp);
-            if let Ok(Ok(path)) = tokio::task::spawn_blocking(move || logs.save_diverged(tp, range)).await {
-                tracing::error!(topic = %self.topic, partition = %tp.partition, path = %path.display(), "cannot confirm that the object store has the records of this outdated replica; they are kept in a stray replica, which can be removed once `ottla tier verify` succeeds");
+            if let Ok(Ok(path)) = tokio::task::spawn_blocking(move || logs.keep_uploaded(tp, range)).await {
+                tracing::warn!(topic = %self.topic, partition = %tp.partition, path = %path.display(), "cannot confirm that the object store has the records of this outdated replica; they are kept in a stray replica until they are verified there");
                 return false;
             }
             tier.last_copies.lock().insert(tp, (Instant::now(), checked));

@@ -51,9 +51,28 @@ impl LogManager {
         range: Range<Offset>,
         read: impl Fn(&Log, ReadRequest) -> Result<ReadOutcome, StorageError>,
     ) -> Result<PathBuf, StorageError> {
-        self.create_stray(partition, &range, None, |log, home, dir| {
-            copy_batches(|request| read(log, request), range.clone(), dir, home, 0)
-        })
+        self.create_stray(
+            partition,
+            &range,
+            StrayReason::Diverged,
+            None,
+            |log, home, dir| copy_batches(|request| read(log, request), range.clone(), dir, home, 0),
+        )
+    }
+
+    /// Like [`Self::save_diverged`], for records that should be in the object store. See [`StrayReason::Uploaded`].
+    pub fn keep_uploaded(
+        &self,
+        partition: TopicPartition,
+        range: Range<Offset>,
+    ) -> Result<PathBuf, StorageError> {
+        self.create_stray(
+            partition,
+            &range,
+            StrayReason::Uploaded,
+            None,
+            |log, home, dir| copy_batches(|request| log.read(request), range.clone(), dir, home, 0),
+        )
     }
 
     /// Like [`Self::save_diverged`], as a precaution before the log is truncated to `range.start`. The copy expires, and
@@ -65,17 +84,23 @@ impl LogManager {
     ) -> Result<PathBuf, StorageError> {
         let now_ms = self.config.deletion_clock.cluster_ms();
         let expires_ms = now_ms.saturating_add(COPY_RETENTION.as_millis() as i64);
-        self.create_stray(partition, &range, Some(expires_ms), |log, home, dir| {
-            let copy = |range| copy_batches(|request| log.read(request), range, dir, home, margin(home));
-            let mut from = range.start;
-            // The truncation removes these files without changing them.
-            for (offsets, path) in log.sealed_segments_above(range.start) {
-                copy(from..offsets.start)?;
-                let is_linked = fs::hard_link(path, FileKind::Log.path(dir, offsets.start)).is_ok();
-                from = if is_linked { offsets.end } else { offsets.start };
-            }
-            copy(from..range.end)
-        })
+        self.create_stray(
+            partition,
+            &range,
+            StrayReason::Diverged,
+            Some(expires_ms),
+            |log, home, dir| {
+                let copy = |range| copy_batches(|request| log.read(request), range, dir, home, margin(home));
+                let mut from = range.start;
+                // The truncation removes these files without changing them.
+                for (offsets, path) in log.sealed_segments_above(range.start) {
+                    copy(from..offsets.start)?;
+                    let is_linked = fs::hard_link(path, FileKind::Log.path(dir, offsets.start)).is_ok();
+                    from = if is_linked { offsets.end } else { offsets.start };
+                }
+                copy(from..range.end)
+            },
+        )
     }
 
     /// Removes the copies of [`Self::keep_truncated`] that have expired at `now_ms`, or whose disk is nearly full.
@@ -104,6 +129,7 @@ impl LogManager {
         &self,
         partition: TopicPartition,
         range: &Range<Offset>,
+        reason: StrayReason,
         expires_ms: Option<i64>,
         fill: impl FnOnce(&Log, &DataDirectory, &Path) -> Result<(), StorageError>,
     ) -> Result<PathBuf, StorageError> {
@@ -126,16 +152,7 @@ impl LogManager {
                 partition_metadata::store(&incomplete, partition.topic_id)
                     .map_err(StorageError::io("write", &incomplete))
             })
-            .and_then(|()| {
-                store_reason(
-                    &incomplete,
-                    &name,
-                    StrayReason::Diverged,
-                    offsets,
-                    Some(range.end),
-                    expires_ms,
-                )
-            })
+            .and_then(|()| store_reason(&incomplete, &name, reason, offsets, Some(range.end), expires_ms))
             .and_then(|()| disk::sync_dir(&incomplete))
             .and_then(|()| disk::rename_dir(&incomplete, &stray));
         if let Err(error) = saved {

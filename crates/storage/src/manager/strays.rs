@@ -68,6 +68,9 @@ pub enum StrayReason {
     /// A replica was truncated to match its leader, or a mirror to match its source. This is a copy of the removed
     /// records. It is never restored.
     Diverged,
+    /// An outdated follower discarded its log while the object store could not confirm that it has these records. This
+    /// copy is kept until it does, and is never restored.
+    Uploaded,
 }
 
 impl StrayReason {
@@ -82,6 +85,14 @@ impl StrayReason {
         Self::Diverged,
     ];
 
+    /// The reasons that are stored as an older one with a further key. Older versions would restore a stray whose reason
+    /// they do not know.
+    const REFINED: [(Self, Self, &str); 3] = [
+        (Self::Reassigned, Self::UnknownToMetadata, "reassigned"),
+        (Self::Superseded, Self::Damaged, "superseded"),
+        (Self::Uploaded, Self::Diverged, "uploaded"),
+    ];
+
     /// The reason's identifier in files and tables.
     pub const fn code(self) -> &'static str {
         match self {
@@ -94,7 +105,7 @@ impl StrayReason {
             Self::Damaged => "damaged",
             Self::MovedAway => "moved-away",
             Self::Superseded => "superseded",
-            Self::Diverged => "diverged",
+            Self::Diverged | Self::Uploaded => "diverged",
         }
     }
 
@@ -117,6 +128,7 @@ impl fmt::Display for StrayReason {
             Self::Damaged => "it was damaged, and the replica was rebuilt",
             Self::MovedAway => "the replica moved to another log directory",
             Self::Superseded => "the partition was recovered with an empty log; no replica has these records",
+            Self::Uploaded => "its records were uploaded, but are not verified in the object store yet",
             Self::Diverged => {
                 "the log was truncated to match its leader or mirror source; no replica has these records"
             }
@@ -151,7 +163,7 @@ pub struct StrayLog {
     /// The leader epoch of its last record, as far as its files say.
     pub last_epoch: Option<LeaderEpoch>,
     /// The log end offset, if it was recorded.
-    pub(super) log_end: Option<Offset>,
+    pub log_end: Option<Offset>,
     /// The recovery point, log start offset and first dirty offset that were last checkpointed for the replica before
     /// it became stray.
     pub(super) offsets: PartitionOffsets,
@@ -227,7 +239,8 @@ impl StrayLog {
             | StrayReason::MovedAway
             | StrayReason::Damaged
             | StrayReason::Superseded
-            | StrayReason::Diverged => false,
+            | StrayReason::Diverged
+            | StrayReason::Uploaded => false,
         }
     }
 }
@@ -252,22 +265,16 @@ struct StrayReplicaProperties {
 
 impl StrayReplicaProperties {
     fn store(&self, dir: &Path) -> Result<(), StorageError> {
-        // Older versions would restore a stray with an unknown reason, but never restore a damaged one.
-        let stored = match self.reason {
-            StrayReason::Superseded => StrayReason::Damaged,
-            reason => reason,
-        };
+        let refined = StrayReason::REFINED
+            .into_iter()
+            .find(|&(reason, ..)| reason == self.reason);
+        let stored = refined.map_or(self.reason, |(_, stored, _)| stored);
         let mut pairs = vec![
             ("reason", stored.code().to_owned()),
             ("since.ms", self.since_ms.to_string()),
         ];
         pairs.extend(self.expires_ms.map(|ms| ("expires.ms", ms.to_string())));
-        if self.reason == StrayReason::Reassigned {
-            pairs.push(("reassigned", true.to_string()));
-        }
-        if self.reason == StrayReason::Superseded {
-            pairs.push(("superseded", true.to_string()));
-        }
+        pairs.extend(refined.map(|(.., key)| (key, true.to_string())));
         if let Some((topic, partition)) = &self.partition {
             pairs.push(("topic", topic.to_string()));
             pairs.push(("partition", partition.to_string()));
@@ -295,15 +302,15 @@ impl StrayReplicaProperties {
             let told: Option<i64> = pairs.get(key).and_then(|told| told.parse().ok());
             told.filter(|&offset| offset >= 0).map(Offset)
         };
+        let stored = StrayReason::parse(pairs.get("reason")?)?;
         Some(Self {
             partition: topic.zip(partition.map(PartitionIndex)),
             since_ms: pairs.get("since.ms")?.parse().ok()?,
             expires_ms: pairs.get("expires.ms").and_then(|ms| ms.parse().ok()),
-            reason: match StrayReason::parse(pairs.get("reason")?)? {
-                StrayReason::UnknownToMetadata if pairs.contains_key("reassigned") => StrayReason::Reassigned,
-                StrayReason::Damaged if pairs.contains_key("superseded") => StrayReason::Superseded,
-                reason => reason,
-            },
+            reason: StrayReason::REFINED
+                .into_iter()
+                .find(|&(_, other, key)| other == stored && pairs.contains_key(key))
+                .map_or(stored, |(reason, ..)| reason),
             log_end: offset("log.end"),
             offsets: PartitionOffsets {
                 topic_id: None,
@@ -476,7 +483,10 @@ impl LogManager {
             log.is_of(partition, name)
                 && !matches!(
                     log.reason,
-                    StrayReason::Damaged | StrayReason::Superseded | StrayReason::Diverged
+                    StrayReason::Damaged
+                        | StrayReason::Superseded
+                        | StrayReason::Diverged
+                        | StrayReason::Uploaded
                 )
         };
         let mut candidates = self.strays_where(may_return);

@@ -90,3 +90,21 @@ fn copies_never_use_the_disk_reserve() {
     assert!(manager.save_diverged(partition, Offset(3)..Offset(10)).is_err());
     assert!(manager.aside().is_empty());
 }
+
+#[test]
+fn a_copy_of_uploaded_records_looks_diverged_to_older_versions() {
+    let dir = tempfile::tempdir().expect("temp dir");
+    let (manager, _) = open(dir.path());
+    let partition = partition(0);
+    ten_records(&manager, partition);
+    let path = manager
+        .keep_uploaded(partition, Offset(0)..Offset(4))
+        .expect("room");
+    let stray = manager.aside().pop().expect("a stray");
+    assert_eq!(
+        (stray.reason, stray.log_end, stray.expires_ms),
+        (crate::StrayReason::Uploaded, Some(Offset(4)), None)
+    );
+    let note = fs::read_to_string(path.join("aside.properties")).expect("read");
+    assert!(note.contains("reason=diverged\n"), "{note}");
+}
