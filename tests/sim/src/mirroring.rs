@@ -3,12 +3,13 @@
 use std::time::Duration;
 
 use rand::{RngExt, SeedableRng, rngs::StdRng};
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 
 use crate::{
-    clients::{Extent, TopicKind, Workload},
-    cluster::{Blocked, Cluster, Layout},
+    clients::{Extent, Probe, TopicKind, Workload},
+    cluster::{Blocked, CLIENT_PORT, Cluster, Layout},
     durability,
+    episodes::{command, shuffled_brokers},
     faults::{Fault, random_duration},
     recovery, report, scenario,
 };
@@ -108,6 +109,7 @@ async fn mirror(source: &Cluster, target: &Cluster, rng: &mut StdRng) {
     catch_up(target, &others, 0).await;
     recovery::expect_healthy(target).await;
     verify(source, target, &plain).await;
+    miss_tombstone(source, target, rng).await;
     if ending == Ending::Promotion {
         insist("mirror promote link").await;
     }
@@ -119,6 +121,44 @@ async fn mirror(source: &Cluster, target: &Cluster, rng: &mut StdRng) {
     if ending == Ending::Promotion {
         history.resume(rng).await;
     }
+}
+
+/// The link is cut while the source deletes a key and removes the tombstone. The link must not claim to have caught up, and
+/// the key must not stay in the mirror unreported.
+async fn miss_tombstone(source: &Cluster, target: &Cluster, rng: &mut StdRng) {
+    let replicas @ [leader, ..] = shuffled_brokers(rng);
+    let mut probe = Probe::new(source, rng);
+    let configs = [
+        ("cleanup.policy", "compact"),
+        ("segment.ms", "1000"),
+        ("min.cleanable.dirty.ratio", "0.01"),
+        ("delete.retention.ms", "3000"),
+    ];
+    probe.create(&replicas, &configs).await;
+    let value = probe.write_keyed(leader, "deleted", Some("value")).await;
+    command(target, "topics describe probe").await;
+    catch_up(target, "probe", 0).await;
+
+    let pairs = source
+        .brokers()
+        .flat_map(|from| target.brokers().map(|to| (from.address, to.address)));
+    let blocked = Blocked::between(pairs, CLIENT_PORT);
+    // The response to a waiting fetch arrives when the link is back, so it must not hold the tombstone.
+    sleep(Duration::from_secs(4)).await;
+    let tombstone = probe.write_keyed(leader, "deleted", None).await;
+    probe.write_keyed(leader, "kept", Some("value")).await;
+    let wait = target.command("mirror status link --wait-for-lag 0");
+    if let Ok(Ok(output)) = timeout(Duration::from_secs(2), wait).await {
+        report::fail("mirror-hides-lag", output);
+    }
+    probe.removed = vec![value, tombstone];
+    probe.expect_records("no-progress").await;
+    drop(blocked);
+
+    catch_up(target, "probe", 0).await;
+    let mut copy = probe.another(target, rng);
+    copy.removed = vec![value];
+    copy.expect_records("key-resurrected").await;
 }
 
 /// Causes one fault of the target or of the link, or runs one command.

@@ -8,7 +8,10 @@ use protocol::{
 };
 use tokio::time::{Instant, sleep};
 
-use crate::{cluster::Cluster, report};
+use crate::{
+    cluster::{Cluster, Node},
+    report,
+};
 
 /// How long a cluster may take to become whole.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(120);
@@ -62,6 +65,24 @@ pub(crate) async fn expect_no_strays(cluster: &Cluster) {
     }
 }
 
+/// Checks that recovery has taken nothing in a replica for damage.
+pub(crate) fn expect_no_damaged_bytes(node: &Node, replica: &str) {
+    for directory in node.log_dirs() {
+        for file in fs::read_dir(format!("{directory}/{replica}"))
+            .into_iter()
+            .flatten()
+            .flatten()
+        {
+            if file.file_name().to_string_lossy().contains("damaged") {
+                report::fail(
+                    "false-damage",
+                    format_args!("recovery has left {}", file.path().display()),
+                );
+            }
+        }
+    }
+}
+
 /// Waits until the controllers have the same entry at each offset of their metadata logs. A purge can hide a difference, so
 /// this waits only until a controller must have caught up.
 pub(crate) async fn expect_equal_metadata_logs(cluster: &Cluster) {
@@ -103,7 +124,7 @@ fn entries(cluster: &Cluster) -> impl Iterator<Item = String> {
     let directories = cluster
         .brokers()
         .filter(|node| node.is_member.get())
-        .flat_map(super::cluster::Node::log_dirs);
+        .flat_map(Node::log_dirs);
     directories
         .flat_map(fs::read_dir)
         .flatten()

@@ -6,9 +6,10 @@ use rand::{RngExt, SeedableRng, rngs::StdRng};
 use tokio::time::{Instant, sleep};
 
 use crate::{
-    clients::{Extent, Topic, TopicKind, Workload},
+    clients::{Extent, Probe, Topic, TopicKind, Workload},
     cluster::{Cluster, Layout},
     durability,
+    episodes::shuffled_brokers,
     faults::random_duration,
     os::{DiskId, Kernel, Outage, kernel},
     recovery, report, scenario,
@@ -97,7 +98,7 @@ pub(crate) async fn exercise(cluster: &Cluster, store: DiskId, settings: &str, r
         .insist("backup-damaged", "tier verify", recovery::TIMEOUT)
         .await;
     if !restores {
-        return;
+        return return_during_store_outage(cluster, store, rng).await;
     }
     // The next cut and the next backup of the offsets cover everything.
     sleep(Duration::from_secs(10)).await;
@@ -128,6 +129,28 @@ pub(crate) async fn exercise(cluster: &Cluster, store: DiskId, settings: &str, r
                 .await;
         })
         .await;
+}
+
+/// A follower returns behind its leader's local log while the store fails. It keeps its records until the store is back.
+async fn return_during_store_outage(cluster: &Cluster, store: DiskId, rng: &mut StdRng) {
+    let replicas @ [leader, _, follower] = shuffled_brokers(rng);
+    let mut probe = Probe::new(cluster, rng);
+    probe
+        .create(
+            &replicas,
+            &[TIERED, ("local.retention.ms", "1000"), ("segment.ms", "1000")],
+        )
+        .await;
+    probe.write(leader, -1, 100).await;
+    let is_down = cluster.broker(follower).kill(rng);
+    probe.write(leader, -1, 100).await;
+    sleep(Duration::from_secs(20)).await;
+    kernel(|kernel| kernel.disk(store).faults.error_rate = 1.0);
+    drop(is_down);
+    sleep(Duration::from_secs(30)).await;
+    kernel(|kernel| kernel.disk(store).faults.error_rate = 0.0);
+    recovery::expect_healthy(cluster).await;
+    recovery::expect_no_strays(cluster).await;
 }
 
 async fn disturb_store(store: DiskId, topic_ids: &[&str], rng: &mut StdRng) {

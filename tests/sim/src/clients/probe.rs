@@ -63,6 +63,8 @@ pub(crate) struct Probe {
     replicas: Vec<i32>,
     /// The acknowledged records that must stay. A script removes those that may be lost.
     pub(crate) expected: Records,
+    /// The offsets of the records that compaction must remove.
+    pub(crate) removed: Vec<i64>,
     /// The offsets of the records that were aborted.
     aborted: Vec<i64>,
     /// The offset of the last acknowledged DeleteRecords.
@@ -89,6 +91,7 @@ impl Probe {
             id: Uuid::nil(),
             replicas: Vec::new(),
             expected: Records::new(),
+            removed: Vec::new(),
             aborted: Vec::new(),
             trimmed_to: 0,
         }
@@ -293,10 +296,29 @@ impl Probe {
         result.error_code == 0
     }
 
-    fn produce_request(&mut self, acks: i16, size: usize, mut builder: BatchBuilder) -> Write {
-        let (mut contents, mut record) = (vec![0; size], Vec::new());
-        self.client.rng.fill(&mut contents[..16]);
-        batch::put_record(&mut record, 0, 0, (None, Some(&contents)), []);
+    /// Writes a record or a tombstone, and returns its offset. It is not expected to stay.
+    pub(crate) async fn write_keyed(&mut self, leader: i32, key: &str, value: Option<&str>) -> i64 {
+        let contents = (Some(key.as_bytes()), value.map(str::as_bytes));
+        let write = self.request_with(-1, contents, BatchBuilder::default());
+        self.produce(leader, 11, &write).await;
+        self.expected.pop_last().expect("it was acknowledged").0
+    }
+
+    fn produce_request(&mut self, acks: i16, size: usize, builder: BatchBuilder) -> Write {
+        // A sector of zeroes would look like a write that a power loss has interrupted.
+        let mut value = vec![1; size];
+        self.client.rng.fill(&mut value[..16]);
+        self.request_with(acks, (None, Some(&value)), builder)
+    }
+
+    fn request_with(
+        &self,
+        acks: i16,
+        contents: (Option<&[u8]>, Option<&[u8]>),
+        mut builder: BatchBuilder,
+    ) -> Write {
+        let mut record = Vec::new();
+        batch::put_record(&mut record, 0, 0, contents, []);
         builder.base_timestamp = protocol::wall_ms();
         builder.max_timestamp = builder.base_timestamp;
         let batch = Batch {
@@ -496,6 +518,14 @@ impl Probe {
                     records.insert(header.base_offset.0, bytes.slice(batch::HEADER_LEN..));
                     request.topics[0].partitions[0].fetch_offset = header.next_offset().0;
                 }
+            }
+            // Each replica's compaction leaves its own empty batches.
+            records.retain(|_, record| !record.is_empty());
+            for offset in &self.removed {
+                ensure!(
+                    !records.contains_key(offset),
+                    "broker {broker} still has the record at offset {offset}"
+                );
             }
             ensure!(
                 aborted.iter().eq(&self.aborted),

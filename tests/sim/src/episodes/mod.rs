@@ -1,6 +1,7 @@
 //! Orders of events that random faults rarely produce, or whose promise holds only without other faults. None may lose a
 //! record. Each creates the topic of a [`Probe`] in a healthy cluster.
 
+mod disks;
 mod elections;
 mod isr;
 mod topics;
@@ -30,6 +31,7 @@ macro_rules! episodes {
 /// Runs all episodes, in any order.
 pub(crate) async fn exercise(cluster: &Cluster, rng: &mut StdRng) {
     let mut episodes = episodes![
+        disks::interrupt_large_write,
         elections::bring_back_former_leader,
         elections::crash_during_truncation,
         elections::cut_off_leader,
