@@ -29,6 +29,7 @@ mod read_guard;
 mod remote_read;
 mod replicate;
 mod role;
+mod saved_high_watermark;
 mod status;
 mod tail;
 mod throttling;
@@ -114,10 +115,7 @@ struct PartitionMutableState {
     /// Whether the disk accepts writes.
     room: DiskStatus,
     copying: ThrottleConfig,
-    /// The high watermark that was last saved to disk for use after a restart; zero if none has been saved.
-    hinted: Offset,
-    /// The high watermark that was saved before the log was opened, until the log is truncated.
-    saved_at_open: Option<SavedHighWatermark>,
+    saved: saved_high_watermark::SavedState,
     /// The recovery point when pages were last evicted. Only a sync of the segment makes more of them clean.
     evicted_at: Offset,
     /// The leader epoch and the offset of the last unscheduled retention check. Such a check runs when a follower
@@ -324,8 +322,7 @@ impl Partition {
                 tail: TailCache::new(&shared.tails),
                 room: DiskStatus::default(),
                 copying: ThrottleConfig::default(),
-                hinted: remembered.unwrap_or(Offset::ZERO),
-                saved_at_open: saved,
+                saved: saved_high_watermark::SavedState::new(saved, &log),
                 evicted_at: Offset::ZERO,
                 retention_checked: None,
                 copied: None,

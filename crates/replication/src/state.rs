@@ -22,6 +22,7 @@ pub use isr::{IsrState, PendingIsrChange};
 pub use leader::LeaderState;
 pub use progress::FollowerProgress;
 pub use truncation::TruncationDecision;
+pub(crate) use truncation::{DivergedLog, TruncationPlan};
 
 use crate::{
     AlterIsr, AlteredPartition, FollowerFetch, FollowerFetchDecision, FollowerStatus, IsrError,

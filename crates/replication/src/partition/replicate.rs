@@ -13,6 +13,7 @@ use crate::{
     FollowerSnapshot, LogPosition, PartitionState, ReplicationError,
     disk::{BlockingMode, DiskJobCompletionCallback},
     metric_names,
+    state::{DivergedLog, TruncationPlan},
 };
 
 static REPLICATION_BYTES_IN: LazyLock<metrics::Counter> =
@@ -390,24 +391,24 @@ impl Partition {
             (core.end, core.state.high_watermark())
         };
         let log = self.log();
-        // If this log has no epoch as old as the leader's, no record can match.
-        let own_end = epoch
-            .and_then(|epoch| log.end_offset_for_epoch(epoch))
-            .map_or(start, |(_, own_end)| own_end);
-        let target = end.min(leader_end).min(own_end);
-        let leader_lacks_from = match epoch {
-            // The leader resets a follower only after it has found that log to be a prefix of its own.
-            Some(epoch) if epoch == leader_epoch => end,
-            Some(_) => target,
-            // This is the leader's log start offset, so the earlier records were deleted.
-            None => leader_end.max(start),
+        let own = DivergedLog {
+            start,
+            end,
+            high_watermark,
+            epoch_end: epoch.and_then(|epoch| Some(log.end_offset_for_epoch(epoch)?.1)),
+            first_dirty: log.first_dirty_offset(),
+            is_compacted: log.config().compact,
+            has_remote_records: self
+                .tier_pointer()
+                .is_some_and(|pointer| pointer.has_remote_records()),
         };
+        let TruncationPlan {
+            target,
+            leader_lacks_from,
+            restart_at,
+        } = own.plan(leader_epoch, (epoch, leader_end));
         self.release_diverged(leader_epoch, leader_lacks_from)?;
-        // Compaction has removed records in favour of later ones. If those are cut, the leader has records that
-        // this log lacks. The gaps may be an earlier leader's too, anywhere below the high watermark.
-        let may_have_gaps = log.first_dirty_offset().is_some_and(|cleaned| target < cleaned)
-            || log.config().compact && target < high_watermark;
-        if target < start || may_have_gaps {
+        if let Some(offset) = restart_at {
             tracing::warn!(
                 topic = %self.topic,
                 partition = %self.tp.partition,
@@ -417,15 +418,7 @@ impl Partition {
                 "truncation cannot make this replica match the leader's log; deleting its records and replicating \
                  them again from scratch"
             );
-            // Without the producer state at `target`, a tiered log can continue only from the tiered end.
-            let is_tiered = self
-                .tier_pointer()
-                .is_some_and(|pointer| pointer.has_remote_records());
-            return self.restart(if is_tiered {
-                Offset::ZERO
-            } else {
-                target.min(start)
-            });
+            return self.restart(offset);
         }
         tracing::info!(topic = %self.topic, partition = %self.tp.partition, %end, %target, "truncating the log to match the leader");
         self.change_log(target, |log| log.truncate_to(target))
@@ -447,7 +440,7 @@ impl Partition {
             core.end = core.end.min(end);
             core.durable = core.durable.min(end);
             core.tail.clear();
-            core.saved_at_open = None;
+            core.saved.on_truncated();
             let view = core.view(&self.log.load());
             core.state.on_truncated(view);
         }

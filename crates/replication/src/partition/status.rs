@@ -100,16 +100,8 @@ impl Partition {
     /// Returns the high watermark to save to disk for use after a restart, if it has changed since the last call.
     pub(crate) fn take_hint(&self) -> Option<storage::hints::SavedHighWatermark> {
         let mut core = self.core.lock();
-        // Once newer records replace the lost ones, that is final.
-        core.saved_at_open = core
-            .saved_at_open
-            .filter(|saved| saved.outlasts(&self.log.load()));
-        if core.saved_at_open.is_some() {
-            return None;
-        }
         let high_watermark = core.state.high_watermark();
-        (std::mem::replace(&mut core.hinted, high_watermark) != high_watermark)
-            .then(|| storage::hints::SavedHighWatermark::of(&self.log.load(), high_watermark))
+        core.saved.take_change(high_watermark, &self.log.load())
     }
 
     /// The replica's offsets.
