@@ -22,6 +22,7 @@ mod file_range;
 mod gaps;
 mod journaled;
 pub(crate) mod loss;
+mod offsets;
 mod open;
 pub(crate) mod page_cache;
 mod pending;
@@ -33,6 +34,7 @@ mod repair;
 mod retention;
 mod roll;
 mod scrub;
+mod status;
 mod summary;
 mod sync;
 mod sync_failure;
@@ -45,17 +47,13 @@ mod window;
 mod write;
 
 use std::{
-    collections::VecDeque,
     path::{Path, PathBuf},
-    sync::{
-        Arc, OnceLock,
-        atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering},
-    },
+    sync::{Arc, atomic::AtomicU64},
 };
 
 use arc_swap::{ArcSwap, Guard};
 use parking_lot::{Mutex, RwLock};
-use protocol::{LeaderEpoch, Offset, ProducerId, TopicId};
+use protocol::{LeaderEpoch, Offset, ProducerId};
 
 pub use append::{AppendError, AppendInfo, AppendMode, AppendOutcome, LeaderAppend};
 pub use cached_read::{PreparedLogRead, TransferMode};
@@ -74,11 +72,9 @@ use self::checkpoint_override::{CheckpointOffsets, LogOffsetsCheckpoint};
 use crate::error::StorageError;
 use crate::format::epochs::EpochCache;
 use crate::format::log_summary::LogSummary;
-use crate::health::DirectoryHealth;
 use crate::log_config::LogConfig;
 use crate::producers::{ProducerEntry, ProducerState};
 use crate::segment::{LogFiles, Segment};
-use crate::space::{FullDisk, SpaceLevel};
 
 /// Segments in the order of their offsets; never empty, the last is the active one.
 type SegmentList = Vec<Arc<Segment>>;
@@ -88,66 +84,59 @@ type SegmentList = Vec<Arc<Segment>>;
 pub struct Log {
     /// Unique in the process. Unlike the address, it orders logs in the same way in every run.
     pub(crate) serial: usize,
-    files: Arc<LogFiles>,
-    config: ArcSwap<LogConfig>,
-    segments: Arc<ArcSwap<SegmentList>>,
-    start: AtomicI64,
-    end: AtomicI64,
-    durable: AtomicI64,
-    recovery_point: AtomicI64,
-    own_checkpoint: LogOffsetsCheckpoint,
     /// Whether this is a standalone log, such as the metadata log, whose recovery point is not stored in a log
     /// directory's checkpoint files.
     is_alone: bool,
+    files: Arc<LogFiles>,
+
+    // The locks that are held during disk I/O, in the order in which they are taken.
+    /// Held while removing segments from the list or replacing their files. Appends do not take it.
+    structure: Mutex<()>,
+    /// Held for the duration of a flush, so that only one runs at a time.
+    flushing: Mutex<()>,
+    writer: Mutex<LogWriterState>,
+    /// The contents of the `log-summary` file. The lock is held while the file is written.
+    summary: Mutex<LogSummary>,
+
+    // Changed under the writer lock, and read without it.
+    config: ArcSwap<LogConfig>,
+    segments: Arc<ArcSwap<SegmentList>>,
+    offsets: offsets::LogOffsets,
+    epochs: RwLock<EpochCache>,
+    /// Producers also expire without the writer lock. This lock is never held during disk I/O, so reading the last stable
+    /// offset does not wait for appends.
+    producers: Mutex<ProducerState>,
+    /// The number of bytes that the active segment's `.compacted` file describes.
+    active_placed_bytes: AtomicU64,
+
+    // Changed under the structure lock, and read without it.
     /// The offset at which compaction resumes.
     first_dirty: compact::FirstDirtyOffset,
     removals: compact::TombstoneRemovalCheckpoint,
-    generation: AtomicU64,
-    epochs: RwLock<EpochCache>,
-    /// The contents of the `log-summary` file. The lock is held while the file is written.
-    summary: Mutex<LogSummary>,
-    scrub_cursor: Mutex<Option<Box<scrub::ScrubCursor>>>,
-    /// The number of bytes that the active segment's `.compacted` file describes.
-    active_placed_bytes: AtomicU64,
-    unexplained_gaps: Mutex<Vec<std::ops::Range<Offset>>>,
-    /// Modified under the writer lock, except for expiration. This lock is held briefly and never during disk I/O, so
-    /// reading the last stable offset does not wait for appends.
-    producers: Mutex<ProducerState>,
-    read_hints: Mutex<read::ReadPositionCache>,
-    verified: Mutex<verified::ChecksumVerifiedRangeCache>,
-    /// The bytes of compacted segments whose base offsets were checked recently.
-    placed: Mutex<verified::ChecksumVerifiedRangeCache>,
-    evicted: Mutex<page_cache::EvictionProgress>,
-    /// Held for the duration of a flush, so that only one runs at a time. It is taken after the structure lock and
-    /// before the writer lock.
-    flushing: Mutex<()>,
+
+    // Parts that guard their own state.
+    status: status::LogStatus,
+    own_checkpoint: LogOffsetsCheckpoint,
     journal: journaled::LogJournalState,
-    failure: OnceLock<String>,
-    /// Whether the log's directory has the marker file that records that recovery found durable records missing.
-    lost: AtomicBool,
-    /// The log end offset with which the log was opened.
-    opened_at: Offset,
-    /// Whether the log is closed. It is set under the writer lock and never cleared.
-    closed: AtomicBool,
-    /// The health of the log directory that holds this log. Unset for a log without a manager.
-    home: OnceLock<Arc<DirectoryHealth>>,
-    /// The content of `partition.metadata`. Unset for a log without a manager.
-    topic_id: OnceLock<TopicId>,
-    /// Segments that were removed from the segment list but whose files have not been renamed yet.
-    unlisted: Mutex<VecDeque<Arc<Segment>>>,
-    deleted: Mutex<Vec<retention::PendingFileDeletion>>,
-    /// Whether the log may have a flush due or files to remove. See [`pending`].
-    pending_work: AtomicBool,
-    /// The log end offset when the pending work was last checked.
-    end_at_maintenance: AtomicI64,
-    /// Held while removing segments from the list or replacing their files, and taken before the writer lock. Appends
-    /// do not take it, so they do not wait for that disk I/O.
-    structure: Mutex<()>,
-    writer: Mutex<LogWriterState>,
+    deleted: retention::DeletedSegments,
+    pending: pending::PendingWork,
+    recovered: loss::RecoveredEnd,
+    caches: Mutex<ReadCaches>,
+    scrub: Mutex<scrub::ScrubState>,
+}
+
+/// What a log remembers to make reads cheaper. Their lock is never held during disk I/O, or while another is taken.
+#[derive(Debug, Default)]
+struct ReadCaches {
+    positions: read::ReadPositionCache,
+    verified: verified::ChecksumVerifiedRangeCache,
+    /// The bytes of compacted segments whose base offsets were checked recently.
+    placed: verified::ChecksumVerifiedRangeCache,
+    evicted: page_cache::EvictionProgress,
 }
 
 /// The state that the writer lock protects.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct LogWriterState {
     /// The segments that were sealed since the last flush began. Their batches, indexes and snapshots still need to be
     /// synced.
@@ -185,32 +174,6 @@ struct LogWriterState {
 }
 
 impl Log {
-    /// First offset of the log. Not blocking.
-    pub fn log_start_offset(&self) -> Offset {
-        Offset(self.start.load(Ordering::Acquire))
-    }
-
-    /// The offset that the next record will get. Not blocking.
-    pub fn log_end_offset(&self) -> Offset {
-        Offset(self.end.load(Ordering::Acquire))
-    }
-
-    /// The offset below which all records meet the durability guarantee of `flush.messages`. Not blocking.
-    pub fn durable_offset(&self) -> Offset {
-        Offset(self.durable.load(Ordering::Acquire))
-    }
-
-    /// The truncation counter. Data read or flushed in an earlier generation may have been truncated. Not blocking.
-    pub fn generation(&self) -> u64 {
-        self.generation.load(Ordering::Acquire)
-    }
-
-    /// The offset below which the segments are synced, and from which recovery scans. Records between it and the durable
-    /// offset may be only in the journal. Not blocking.
-    pub fn recovery_point(&self) -> Offset {
-        Offset(self.recovery_point.load(Ordering::Acquire))
-    }
-
     /// Records that `recovery_point` has been written to the log directory's checkpoint file. `generation` is the log's
     /// truncation count when that offset was read, and shows whether it is still valid.
     pub(crate) fn note_checkpoint(&self, recovery_point: Offset, generation: u64) {
@@ -243,19 +206,6 @@ impl Log {
         self.generation() + self.files.damage.changes()
     }
 
-    /// Checks the order of the log's offsets in debug builds. The caller holds the writer lock. The journal may still
-    /// raise the durable offset and then the recovery point, so they are read in the opposite order.
-    fn assert_invariants(&self) {
-        if cfg!(debug_assertions) {
-            let (recovery_point, durable) = (self.recovery_point(), self.durable_offset());
-            let (start, end) = (self.log_start_offset(), self.log_end_offset());
-            debug_assert!(
-                start <= end && recovery_point <= durable && durable <= end,
-                "log start {start}, recovery point {recovery_point}, durable {durable}, log end {end}"
-            );
-        }
-    }
-
     /// How many segments the log has. Not blocking.
     pub fn segment_count(&self) -> usize {
         self.segments.load().len()
@@ -271,7 +221,7 @@ impl Log {
     pub fn set_config(&self, config: LogConfig) {
         let _writer = self.writer.lock();
         if !config.syncs_before_ack() && self.write_buffered() {
-            self.durable.store(self.log_end_offset().0, Ordering::Release);
+            self.offsets.mark_durable(self.log_end_offset());
         }
         self.config.store(Arc::new(config));
         self.note_pending_work();
@@ -335,47 +285,6 @@ impl Log {
         self.producers.lock().expire(now_ms, after)
     }
 
-    /// Whether the log or its log directory has failed. A failed log rejects all operations until a restart recovers
-    /// it. Not blocking.
-    pub fn has_failed(&self) -> bool {
-        self.failure.get().is_some() || self.directory_failure().is_some()
-    }
-
-    /// Links the log to its directory's health, so that a disk failure in either fails both. Call it only once.
-    pub(crate) fn live_in(&self, home: Arc<DirectoryHealth>, topic_id: TopicId) {
-        let first = self.home.set(home).is_ok() && self.topic_id.set(topic_id).is_ok();
-        debug_assert!(first, "a log's parent directory never changes");
-    }
-
-    /// Returns the disk's free and reserved space if it is too full to accept produce requests. Internal writes that
-    /// keep the cluster running are still accepted until the disk is even fuller.
-    pub fn full_disk(&self) -> Option<FullDisk> {
-        self.home.get()?.full()
-    }
-
-    /// Rejects an append if the disk is so full that the remaining space is needed by operations that free space, such
-    /// as retention.
-    fn check_room(&self) -> Result<(), StorageError> {
-        match self.home.get() {
-            Some(home) if home.room() == SpaceLevel::Exhausted => Err(StorageError::NoSpace {
-                operation: "append to",
-                path: self.dir(),
-            }),
-            _ => Ok(()),
-        }
-    }
-
-    fn directory_failure(&self) -> Option<&str> {
-        self.home.get()?.failure()
-    }
-
-    /// Reports an error to the log directory, because it may indicate a disk failure.
-    fn note_error(&self, error: &StorageError) {
-        if let Some(home) = self.home.get() {
-            home.note(error);
-        }
-    }
-
     /// Returns a segment's file for writing. The file cache may have closed it, so an open can be the first operation
     /// to find a failed disk or a missing file. The caller holds the writer lock.
     fn open_for_write(&self, segment: &Arc<Segment>) -> Result<Arc<std::fs::File>, StorageError> {
@@ -403,53 +312,5 @@ impl Log {
         segments
             .partition_point(|segment| segment.base() <= offset)
             .checked_sub(1)
-    }
-
-    /// Whether the log was closed for shutdown or deletion. Not blocking.
-    pub(crate) fn is_closed(&self) -> bool {
-        self.closed.load(Ordering::Acquire)
-    }
-
-    /// Checks that the log is open. The caller holds the writer lock, so the log cannot be closed concurrently.
-    fn check_usable(&self, _held: &LogWriterState) -> Result<(), StorageError> {
-        self.check_open()
-    }
-
-    fn check_open(&self) -> Result<(), StorageError> {
-        if self.is_closed() {
-            return Err(StorageError::Closed { path: self.dir() });
-        }
-        self.check_failure()
-    }
-
-    fn check_failure(&self) -> Result<(), StorageError> {
-        match self
-            .failure
-            .get()
-            .map(String::as_str)
-            .or_else(|| self.directory_failure())
-        {
-            None => Ok(()),
-            Some(reason) => Err(StorageError::Failed {
-                path: self.dir(),
-                reason: reason.to_owned(),
-            }),
-        }
-    }
-
-    /// Marks the log as permanently failed and returns the resulting error.
-    fn fail(&self, error: &StorageError) -> StorageError {
-        let path = self.dir();
-        let reason = self.failure.get_or_init(|| {
-            tracing::error!(log = %path.display(), %error, "log failed with a storage error; it stays closed until a broker restart recovers it");
-            sync_failure::SyncFailure::note(&path, self.recovery_point());
-            error.to_string()
-        });
-        self.freeze_journal(error);
-        self.note_error(error);
-        StorageError::Failed {
-            path,
-            reason: reason.clone(),
-        }
     }
 }

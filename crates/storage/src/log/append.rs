@@ -242,13 +242,6 @@ fn stamped(bytes: &Bytes, batches: &mut [PendingBatch], time: i64) -> Result<Byt
 }
 
 impl Log {
-    /// A number that is equal for the logs of one log directory, and differs between directories. Not blocking.
-    pub fn directory_key(&self) -> usize {
-        self.home
-            .get()
-            .map_or(0, |home| std::sync::Arc::as_ptr(home).addr())
-    }
-
     /// Appends as the leader, assigning the next offsets and the leader epoch to each batch. Duplicates, out-of-order
     /// sequences and batches that fail transaction validation are not appended ([`ProducerState::admit`]). The batches
     /// are readable on return, and durable once [`Log::durable_offset`] has passed them.

@@ -75,8 +75,9 @@ impl Log {
         let at = Self::segment_index(&segments, request.from)?;
         let segment = Arc::clone(&segments[at]);
         let hint = self
-            .read_hints
+            .caches
             .lock()
+            .positions
             .find(generation, segment.id(), request.from);
         let (first, position) = match hint.or_else(|| (request.from == segment.base()).then_some(0)) {
             Some(position) => (FirstBatch::Follows(request.from), position),
@@ -138,8 +139,9 @@ impl PreparedLogRead {
         let (request, start) = (&self.request, self.bytes.start);
         let verified = self
             .log
-            .verified
+            .caches
             .lock()
+            .verified
             .end(self.version(), start, Instant::now());
         let (mut bytes, mut next, mut headers) = (start..start, request.from, 0);
         let (mut has_transactions, mut expected, mut ends_after_gap) = (false, self.first, false);
@@ -273,7 +275,7 @@ impl PreparedLogRead {
         let read = read_if_cached(file, position, &mut buffer[..from_file]);
         if read.is_none() {
             // From here on, the kernel's read-ahead loads data from the disk.
-            self.log.verified.lock().forget(self.version());
+            self.log.caches.lock().verified.forget(self.version());
         }
         read
     }
@@ -285,7 +287,7 @@ impl PreparedLogRead {
             offset,
             position,
         };
-        self.log.read_hints.lock().note(self.request.from, hint);
+        self.log.caches.lock().positions.note(self.request.from, hint);
     }
 
     fn nothing(&self) -> (Records, Offset) {

@@ -107,7 +107,7 @@ impl FileRange {
             generation: self.generation,
         };
         // Other readers must not trust pages that this one brings back from the disk.
-        self.log.verified.lock().forget(version);
+        self.log.caches.lock().verified.forget(version);
         let mut scanner = BatchScanner::new(file, self.verified.start, self.bytes.end);
         self.verified.end = self.verified.start;
         while scanner.position() < until.min(self.bytes.end) {

@@ -28,7 +28,7 @@ impl Log {
             .entries()
             .iter()
             .any(|entry| overlap(&entry.offsets, &gap));
-        let mut gaps = self.unexplained_gaps.lock();
+        let gaps = &mut self.scrub.lock().unexplained_gaps;
         if !is_stored && !self.has_signs_of_compaction() && !gaps.contains(&gap) {
             gaps.push(gap);
             gaps.sort_by_key(|gap| Reverse(gap.end.0 - gap.start.0));
@@ -38,12 +38,12 @@ impl Log {
 
     /// The gaps that [`Log::scrub`] has found, and that are yet to be compared with the other copies. Not blocking.
     pub fn unexplained_gaps(&self) -> Vec<Range<Offset>> {
-        self.unexplained_gaps.lock().clone()
+        self.scrub.lock().unexplained_gaps.clone()
     }
 
     /// Removes a gap from [`Log::unexplained_gaps`] until the next scrub. Not blocking.
     pub fn forget_gap(&self, gap: &Range<Offset>) {
-        self.unexplained_gaps.lock().retain(|other| other != gap);
+        self.scrub.lock().unexplained_gaps.retain(|other| other != gap);
     }
 
     /// Stores a gap as a damaged range, because another copy has records there.

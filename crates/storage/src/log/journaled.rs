@@ -264,7 +264,7 @@ impl Log {
             .as_ref()
             .is_some_and(|member| member.token == entry.token);
         if is_member {
-            self.durable.fetch_max(entry.end.0, Ordering::AcqRel);
+            self.offsets.mark_durable(entry.end);
         }
         is_member
     }
@@ -358,8 +358,7 @@ impl Log {
         self.journal.journaled_bytes.store(left, Ordering::Relaxed);
         if let Some(end) = target.recovery_point {
             self.active().note_synced(target.position);
-            self.durable.fetch_max(end.0, Ordering::AcqRel);
-            self.recovery_point.fetch_max(end.0, Ordering::AcqRel);
+            self.offsets.mark_synced(end);
         }
     }
 

@@ -68,7 +68,11 @@ impl Log {
         let active = self.active();
         // Pages that are only in the journal are dirty, and a later call evicts them.
         let keep = keep.max(self.journaled_bytes());
-        let range = self.evicted.lock().advance(active.base(), active.size(), keep);
+        let range = self
+            .caches
+            .lock()
+            .evicted
+            .advance(active.base(), active.size(), keep);
         if let Some(len) = NonZeroU64::new(range.end - range.start)
             && let Ok(file) = active.file()
         {

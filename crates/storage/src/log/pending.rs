@@ -3,9 +3,25 @@
 //! Most logs on a large broker have none, which one flag indicates. The flag is set after work is created, or under the
 //! lock that guards the work, and is cleared before the work is checked. So no work is missed.
 
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 
 use super::Log;
+
+#[derive(Debug)]
+pub(super) struct PendingWork {
+    exists: AtomicBool,
+    /// The log end offset when the work was last checked.
+    checked_end: AtomicI64,
+}
+
+impl Default for PendingWork {
+    fn default() -> Self {
+        Self {
+            exists: AtomicBool::new(true),
+            checked_end: AtomicI64::new(-1),
+        }
+    }
+}
 
 /// The background work that is pending for a log: a flush, or the removal of deleted segments' files.
 #[derive(Clone, Copy, Debug)]
@@ -20,20 +36,20 @@ impl Log {
     /// Whether the log may have a flush due or deleted segments to remove, so that [`Log::pending_work`] is worth
     /// calling. Not blocking.
     pub(crate) fn has_pending_work(&self) -> bool {
-        self.pending_work.load(Ordering::Acquire)
+        self.pending.exists.load(Ordering::Acquire)
     }
 
     pub(super) fn note_pending_work(&self) {
-        self.pending_work.store(true, Ordering::Release);
+        self.pending.exists.store(true, Ordering::Release);
     }
 
     /// Returns whether the log has a flush due or deleted segments to remove. [`Log::has_pending_work`] stays true
     /// while any such work remains, or while a time-based flush is still to come.
     pub(crate) fn pending_work(&self, now_ms: i64) -> PendingLogMaintenance {
-        self.pending_work.swap(false, Ordering::AcqRel);
+        self.pending.exists.swap(false, Ordering::AcqRel);
         let work = PendingLogMaintenance {
             is_flush_due: self.flush_due(now_ms),
-            has_deleted_segments: self.has_files_to_remove(),
+            has_deleted_segments: !self.deleted.is_empty(),
         };
         let is_buffering = self.write_buffered_if_idle();
         if is_buffering || work.is_flush_due || work.has_deleted_segments || self.will_flush_by_time() {
@@ -45,7 +61,7 @@ impl Log {
     /// Writes the buffered bytes if nothing was appended since the last call. Returns whether some remain.
     fn write_buffered_if_idle(&self) -> bool {
         let end = self.log_end_offset().0;
-        if self.end_at_maintenance.swap(end, Ordering::Relaxed) == end {
+        if self.pending.checked_end.swap(end, Ordering::Relaxed) == end {
             self.write_buffered();
         }
         self.unwritten_bytes() > 0 && !self.has_failed()
@@ -53,10 +69,5 @@ impl Log {
 
     fn will_flush_by_time(&self) -> bool {
         self.config.load().flush_ms.is_some() && self.writer.lock().unflushed_since_ms.is_some()
-    }
-
-    fn has_files_to_remove(&self) -> bool {
-        let unlisted = self.unlisted.lock();
-        !unlisted.is_empty() || !self.deleted.lock().is_empty()
     }
 }

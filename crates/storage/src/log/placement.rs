@@ -96,7 +96,12 @@ impl Log {
             || segment.listed_end().is_none()
                 && bytes.start >= self.active_placed_bytes.load(Ordering::Acquire)
             || !self.config.load().stores_gap_limit
-            || self.placed.lock().end(version, bytes.start, Instant::now()) >= bytes.end
+            || self
+                .caches
+                .lock()
+                .placed
+                .end(version, bytes.start, Instant::now())
+                >= bytes.end
     }
 
     /// Fails if a batch in or near `bytes` is not at the offset at which compaction left it, and is not known as damaged.
@@ -137,7 +142,7 @@ impl Log {
             segment: segment.id(),
             generation,
         };
-        self.placed.lock().note(version, checked, Instant::now());
+        self.caches.lock().placed.note(version, checked, Instant::now());
         Ok(())
     }
 }

@@ -192,8 +192,9 @@ impl Log {
         let upper = request.upper.min(end);
         let file = segment.file()?;
         let hint = self
-            .read_hints
+            .caches
             .lock()
+            .positions
             .find(generation, segment.id(), request.from);
         let ((mut first, mut position), slack) = match hint {
             Some(position) => ((FirstBatch::Follows(request.from), position), 0),
@@ -257,7 +258,7 @@ impl Log {
                         offset: next,
                         position: bytes.end,
                     };
-                    self.read_hints.lock().note(request.from, hint);
+                    self.caches.lock().positions.note(request.from, hint);
                     self.note_verified(segment, generation, bytes);
                     return Ok(ReadOutcome {
                         bytes: Bytes::from(buffer).slice(range),

@@ -7,7 +7,7 @@ mod skip;
 mod splice;
 mod state;
 
-use std::{ops::Range, sync::atomic::Ordering};
+use std::ops::Range;
 
 use bytes::Bytes;
 use protocol::{
@@ -145,7 +145,7 @@ impl Log {
                     .write()
                     .assign_if_newer(epoch, start.max(offsets.start));
             }
-            self.end.store(offsets.end.0, Ordering::Release);
+            self.offsets.advance_end(offsets.end);
         }
         self.seal(&structure, &self.segment_at(offsets.start).0)?;
         if range.skipped {

@@ -16,13 +16,14 @@
 //! aborted records would reappear as committed.
 
 use std::{
+    collections::VecDeque,
     ffi::OsString,
     path::Path,
-    sync::{Arc, Weak, atomic::Ordering},
+    sync::{Arc, Weak},
     time::{Duration, Instant},
 };
 
-use parking_lot::MutexGuard;
+use parking_lot::{Mutex, MutexGuard};
 use protocol::Offset;
 
 use super::{Log, LogWriterState, SegmentList};
@@ -33,9 +34,24 @@ use crate::gradual_removal;
 use crate::scan::BatchScanner;
 use crate::segment::Segment;
 
+/// The segments that are deleted, but whose files still exist.
+#[derive(Debug, Default)]
+pub(super) struct DeletedSegments {
+    /// The segments whose files have not been renamed yet. Changed under the structure lock.
+    pub(super) unlisted: Mutex<VecDeque<Arc<Segment>>>,
+    renamed: Mutex<Vec<PendingFileDeletion>>,
+}
+
+impl DeletedSegments {
+    pub(super) fn is_empty(&self) -> bool {
+        let unlisted = self.unlisted.lock();
+        unlisted.is_empty() && self.renamed.lock().is_empty()
+    }
+}
+
 /// A renamed file that waits for its removal.
 #[derive(Debug)]
-pub(super) struct PendingFileDeletion {
+struct PendingFileDeletion {
     /// The file's name in the log's directory, which may be renamed meanwhile.
     name: OsString,
     since: Instant,
@@ -70,7 +86,7 @@ impl Log {
             if offset > self.log_end_offset() {
                 return Err(self.out_of_range(offset));
             }
-            self.lift_start(&mut writer, offset)
+            self.lift_start(&mut writer, offset)?
         };
         self.discard(&structure, gone)
     }
@@ -124,7 +140,7 @@ impl Log {
             self.roll_locked(&mut writer)?;
         }
         let start = self.segments.load()[expired].base();
-        let gone = self.lift_start(&mut writer, start);
+        let gone = self.lift_start(&mut writer, start)?;
         drop((writer, segments));
         let count = gone.len();
         self.discard(&structure, gone)?;
@@ -194,7 +210,7 @@ impl Log {
     /// is full, and returns the number of files. A [`LogManager`](crate::LogManager) calls this for its logs. The owner
     /// of any other log must call it itself.
     pub fn remove_deleted(&self) -> usize {
-        let some_left = !self.unlisted.lock().is_empty() && self.check_open().is_ok();
+        let some_left = !self.deleted.unlisted.lock().is_empty() && self.check_open().is_ok();
         if some_left && let Err(error) = self.discard(&self.structure.lock(), Vec::new()) {
             tracing::warn!(log = %self.files.dir().display(), %error, "cannot rename the files of deleted segments for removal; \
              will retry");
@@ -206,6 +222,7 @@ impl Log {
         // Take the files out of the list, so that other deletions do not wait for the unlinks.
         let due: Vec<_> = self
             .deleted
+            .renamed
             .lock()
             .extract_if(.., |file| file.since.elapsed() >= delay)
             .collect();
@@ -223,7 +240,7 @@ impl Log {
         };
         let removed = stay.iter().filter(|&&stays| !stays).count();
         let stay = due.into_iter().zip(stay).filter(|(_, stays)| *stays);
-        self.deleted.lock().extend(stay.map(|(file, _)| file));
+        self.deleted.renamed.lock().extend(stay.map(|(file, _)| file));
         // The disk may have been too full for the log start offset until now.
         if self.own_checkpoint.lacks_start(self.log_start_offset())
             && self.check_open().is_ok()
@@ -279,18 +296,18 @@ impl Log {
     /// Advances the log start offset to `offset` if that is higher, and removes the segments entirely below it from the
     /// segment list. The caller must pass them to [`Self::discard`]. Changes only in-memory state. The caller holds the
     /// writer and structure locks.
-    fn lift_start(&self, writer: &mut LogWriterState, offset: Offset) -> SegmentList {
+    fn lift_start(&self, writer: &mut LogWriterState, offset: Offset) -> Result<SegmentList, StorageError> {
         // A segment may have been rolled after the start had reached its end, as on followers.
         if offset < self.log_start_offset() {
-            return Vec::new();
+            return Ok(Vec::new());
         }
         let segments = self.segments.load_full();
         let gone = segments
             .windows(2)
             .take_while(|pair| pair[1].base() <= offset)
             .count();
-        self.start.store(offset.0, Ordering::Release);
-        self.assert_invariants();
+        self.offsets.advance_start(offset);
+        self.check_offsets()?;
         writer.epochs_dirty |= self
             .epochs
             .write()
@@ -300,13 +317,13 @@ impl Log {
             self.segments.store(Arc::new(SegmentList::from(kept)));
             writer.unsynced.retain(|segment| segment.base() >= kept[0].base());
         }
-        gone.to_vec()
+        Ok(gone.to_vec())
     }
 
     /// Queues the files of segments that were removed from the segment list, oldest first, for [`Log::remove_deleted`].
     /// After an error, the next call handles the rest.
     fn discard(&self, _structure: &MutexGuard<'_, ()>, gone: SegmentList) -> Result<(), StorageError> {
-        let mut unlisted = self.unlisted.lock();
+        let mut unlisted = self.deleted.unlisted.lock();
         unlisted.extend(gone);
         if !unlisted.is_empty() {
             self.note_pending_work();
@@ -349,7 +366,7 @@ impl Log {
             let mut name = path.file_name().unwrap_or_default().to_owned();
             name.push(DELETED_SUFFIX);
             if disk::rename(&path, &path.with_file_name(&name))? {
-                self.deleted.lock().push(PendingFileDeletion {
+                self.deleted.renamed.lock().push(PendingFileDeletion {
                     name,
                     since: Instant::now(),
                     segment: Arc::downgrade(segment),

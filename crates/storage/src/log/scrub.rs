@@ -24,9 +24,16 @@ pub struct ScrubProgress {
     pub bytes: u64,
 }
 
+/// What the scrubber keeps between its steps. Its lock is never held during disk I/O.
+#[derive(Debug, Default)]
+pub(super) struct ScrubState {
+    cursor: Option<Box<ScrubCursor>>,
+    pub(super) unexplained_gaps: Vec<Range<Offset>>,
+}
+
 /// Where a step ended inside a segment, so that the next one need not load the indexes again.
 #[derive(Debug)]
-pub(super) struct ScrubCursor {
+struct ScrubCursor {
     /// The segment, the log's rewrite count and the next offset.
     at: (SegmentId, u64, Offset),
     position: u64,
@@ -77,7 +84,7 @@ impl Log {
         let file = direct::open(&segment.path(FileKind::Log))?;
         let scanner = segment.scanner(&file, Some(end), self.expected_epochs())?;
         let mut scanner = scanner.reading(max_bytes.clamp(LOOKUP_BYTES, READ_BYTES));
-        let cursor = self.scrub_cursor.lock().take();
+        let cursor = self.scrub.lock().cursor.take();
         let (mut layout, mut has_gaps) = (CompactedLayoutChecker::default(), false);
         let mut indexes = match cursor.filter(|cursor| cursor.at == (segment.id(), rewrites, from)) {
             Some(cursor) => {
@@ -130,7 +137,7 @@ impl Log {
         }
         if next < end {
             let at = (segment.id(), rewrites, next);
-            *self.scrub_cursor.lock() = Some(Box::new(ScrubCursor {
+            self.scrub.lock().cursor = Some(Box::new(ScrubCursor {
                 at,
                 position,
                 indexes,

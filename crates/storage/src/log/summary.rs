@@ -1,16 +1,12 @@
-//! Keeps a log's [`LogSummary`] current, and checks leader epochs that no summary confirms.
-
-use std::sync::Arc;
+//! Keeps a log's [`LogSummary`] current.
 
 use protocol::Offset;
 
 use super::Log;
 use crate::error::StorageError;
+use crate::format::EPOCH_CHECKPOINT_FILE;
 use crate::format::log_summary::{LogSummary, StoredEpochs};
-use crate::format::{EPOCH_CHECKPOINT_FILE, epochs::EpochCache};
 use crate::fs::disk;
-use crate::segment::{LOOKUP_BYTES, Segment};
-use crate::verify::ScanItem;
 
 impl Log {
     /// Durably records that gaps up to `offset` are explained. Call it before such a gap is written.
@@ -54,40 +50,4 @@ impl Log {
         }
         Ok(())
     }
-}
-
-/// Whether the batches from `start` to `end` have these epochs. Epochs never decrease, so only the batches at both ends
-/// of each are read.
-pub(super) fn batches_confirm_epochs(
-    segments: &[Arc<Segment>],
-    epochs: &EpochCache,
-    (start, end): (Offset, Offset),
-) -> Result<bool, StorageError> {
-    let boundaries = epochs
-        .entries()
-        .iter()
-        .map(|&(_, start)| start)
-        .chain([start, end]);
-    let probes = boundaries.flat_map(|offset| [Offset(offset.0 - 1), offset]);
-    let mut probes: Vec<_> = probes.filter(|probe| (start..end).contains(probe)).collect();
-    probes.sort_unstable();
-    probes.dedup();
-    for probe in probes {
-        let Some(segment) = segments.iter().rfind(|segment| segment.base() <= probe) else {
-            continue;
-        };
-        let file = segment.file()?;
-        let mut scanner = segment.scanner_at(&file, probe)?.reading(LOOKUP_BYTES);
-        while scanner.next_offset() <= probe
-            && let Some(item) = scanner.next_item().map_err(|error| segment.read_error(error))?
-        {
-            if let ScanItem::Batch(header, _) = item
-                && header.last_offset() >= probe
-                && epochs.epoch_at(probe.max(header.base_offset)) != Some(header.leader_epoch)
-            {
-                return Ok(false);
-            }
-        }
-    }
-    Ok(true)
 }

@@ -1,6 +1,6 @@
 //! Flushing: runs fdatasync on dirty files outside the writer lock, and advances the durable offset.
 
-use std::{path::Path, sync::Arc, sync::atomic::Ordering};
+use std::{path::Path, sync::Arc};
 
 use protocol::Offset;
 
@@ -45,13 +45,13 @@ impl Log {
             self.before_direct_flush(&mut writer);
             match self.take_work(&mut writer)? {
                 Some(work) => work,
-                None => return Ok(self.publish_synced(self.log_end_offset(), self.layout())),
+                None => return self.publish_synced(self.log_end_offset(), self.layout()),
             }
         };
         let synced = self.sync(&work);
         let mut writer = self.writer.lock();
         match synced {
-            Ok(()) if self.generation() == work.generation => Ok(self.publish_synced(work.end, work.layout)),
+            Ok(()) if self.generation() == work.generation => self.publish_synced(work.end, work.layout),
             Ok(()) => Ok(self.durable_offset()),
             Err(SyncError::Later(error)) => {
                 self.give_back(&mut writer, work);
@@ -174,12 +174,11 @@ impl Log {
 
     /// Records that everything below `end` is synced, and so is `layout`. The caller holds
     /// the flush lock and the writer lock.
-    fn publish_synced(&self, end: Offset, layout: LogLayout) -> Offset {
-        self.durable.fetch_max(end.0, Ordering::AcqRel);
-        self.recovery_point.fetch_max(end.0, Ordering::AcqRel);
-        self.assert_invariants();
+    fn publish_synced(&self, end: Offset, layout: LogLayout) -> Result<Offset, StorageError> {
+        self.offsets.mark_synced(end);
+        self.check_offsets()?;
         self.after_direct_flush(layout);
-        self.durable_offset()
+        Ok(self.durable_offset())
     }
 
     /// Marks the files that a flush failed to sync as dirty again, unless a truncation has removed them.

@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 use std::path::PathBuf;
-use std::sync::{Arc, atomic::Ordering};
+use std::sync::Arc;
 
 use protocol::Offset;
 
@@ -71,7 +71,8 @@ impl Log {
         self.first_dirty.void_above(&self.files.dir(), end)?;
         self.override_checkpoints(end)?;
 
-        self.lower_end(&mut writer, end);
+        self.offsets.truncate(end);
+        self.forget_above(&mut writer, end)?;
         target.set_size(cut.position);
         target.set_indexes(cut.indexes);
         target.set_aborted(aborted);
@@ -85,7 +86,7 @@ impl Log {
         writer.directory_dirty = true;
         writer.first_timestamp = cut.first_timestamp;
         writer.reserved = cut.position;
-        self.generation.fetch_add(1, Ordering::AcqRel);
+        self.offsets.next_generation();
         self.own_checkpoint.lower(end);
 
         // Remove the newest segments first, so that a crash at any point leaves a prefix of the log.
@@ -127,8 +128,8 @@ impl Log {
         self.own_checkpoint
             .notify(&self.files.dir(), nothing_synced, until_now)?;
         let old = self.segments.load_full();
-        self.start.store(offset.0, Ordering::Release);
-        self.lower_end(&mut writer, offset);
+        self.offsets.restart_at(offset);
+        self.forget_above(&mut writer, offset)?;
         self.epochs.write().clear();
         writer.epochs_dirty = true;
         let snapshot = (!producers.is_empty()).then(|| producers.snapshot_bytes());
@@ -137,12 +138,12 @@ impl Log {
         writer.unsynced_snapshots.clear();
         writer.active_dirty = false;
         writer.directory_dirty = true;
-        self.generation.fetch_add(1, Ordering::AcqRel);
+        self.offsets.next_generation();
         self.own_checkpoint.lower(log_start);
 
         let restarted = remove_segments(old.iter().rev())
             .and_then(|()| {
-                let mut unlisted = self.unlisted.lock();
+                let mut unlisted = self.deleted.unlisted.lock();
                 remove_segments(unlisted.iter().rev()).map(|()| unlisted.clear())
             })
             .and_then(|()| self.remove_snapshots_above(Offset(-1)))
@@ -191,22 +192,12 @@ impl Log {
         self.own_checkpoint.notify(&self.files.dir(), now, until_now)
     }
 
-    /// Publishes the log's lowered offsets and its next generation (truncation counter), before any file is changed. A
-    /// reader that sees the new generation also sees the new offsets. A reader that began in an older generation
-    /// retries.
-    fn lower_end(&self, writer: &mut LogWriterState, end: Offset) {
-        self.durable
-            .store(self.durable_offset().min(end).0, Ordering::Release);
-        self.recovery_point
-            .store(self.recovery_point().min(end).0, Ordering::Release);
-        // The log start offset may be inside a batch that is removed.
-        self.start
-            .store(self.log_start_offset().min(end).0, Ordering::Release);
-        self.end.store(end.0, Ordering::Release);
-        self.assert_invariants();
+    /// Drops the state that describes offsets above `end`, the new log end offset.
+    fn forget_above(&self, writer: &mut LogWriterState, end: Offset) -> Result<(), StorageError> {
         self.first_dirty.lower(end);
         writer.marker_end = writer.marker_end.min(end);
         writer.epochs_dirty |= self.epochs.write().truncate_from_end(end);
+        self.check_offsets()
     }
 
     fn remove_snapshots_above(&self, offset: Offset) -> Result<(), StorageError> {

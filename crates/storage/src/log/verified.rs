@@ -82,8 +82,9 @@ impl Log {
     /// Makes reads verify a segment's batches again.
     pub(super) fn forget_verified(&self, segment: &Segment) {
         let (segment, generation) = (segment.id(), self.generation());
-        self.verified
+        self.caches
             .lock()
+            .verified
             .forget(SegmentIdAndGeneration { segment, generation });
     }
 
@@ -91,7 +92,7 @@ impl Log {
     pub(super) fn note_verified(&self, segment: &Segment, generation: u64, bytes: Range<u64>) {
         let segment = segment.id();
         let of = SegmentIdAndGeneration { segment, generation };
-        self.verified.lock().note(of, bytes, Instant::now());
+        self.caches.lock().verified.note(of, bytes, Instant::now());
     }
 }
 

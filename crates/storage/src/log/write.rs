@@ -150,12 +150,12 @@ impl Log {
         let next_offset = last.header.next_offset();
         self.note_verified(active, self.generation(), position..position + len);
         active.set_size(position + len);
-        self.end.store(next_offset.0, Ordering::Release);
+        self.offsets.advance_end(next_offset);
         if position == 0 && !self.is_alone {
             self.files.first_batches.record(&first.header);
             self.store_first_batches();
         }
-        self.assert_invariants();
+        self.check_offsets()?;
         self.note_appended(active, len);
         let flush_messages = config.flush_messages;
         // The coordinator never writes an acknowledged marker again, so its loss would leave the transaction open.
@@ -164,7 +164,7 @@ impl Log {
         }
         let awaits_sync = flush_messages <= 1 || self.durable_offset() < writer.marker_end;
         if !awaits_sync {
-            self.durable.store(next_offset.0, Ordering::Release);
+            self.offsets.mark_durable(next_offset);
         }
         Ok(AppendInfo {
             first_offset: first.header.base_offset,

@@ -142,7 +142,7 @@ impl Log {
 
     /// Restores the directory, its topic id, damaged ranges and checkpoints, which may have been removed with a segment.
     fn restore_directory(&self) -> Result<(), StorageError> {
-        let Some(&topic_id) = self.topic_id.get() else {
+        let Some(topic_id) = self.topic_id() else {
             return Ok(());
         };
         self.files.create_dir_if_removed()?;
