@@ -2,7 +2,7 @@
 # Installs what the tests need, runs them, and prints a summary.
 #
 #   scripts/test.sh                  the default suites
-#   scripts/test.sh --full           also the long suites, and those that need root or Docker
+#   scripts/test.sh --full           also the long suites, and those that need root or Docker; resumes this commit's run
 #   scripts/test.sh [--full] NAME…   only these suites; exits 2 if one is skipped
 #   scripts/test.sh --list           the names of all suites
 #
@@ -63,6 +63,25 @@ export PROPTEST_RNG_SEED="${PROPTEST_RNG_SEED:-1}"
 export CLIENTS_SEED="${CLIENTS_SEED:-1}"
 if $strict; then export STRICT_TESTS=1; fi
 
+# Prints the folder for the results of a full run. Fails if they would not describe the commit.
+results_folder() {
+  local changes
+  changes=$(git status --porcelain 2>/dev/null) && [ -z "$changes" ] || return
+  echo "${CARGO_TARGET_DIR:-$PWD/target}/test-results/$(git rev-parse HEAD)-$PROPTEST_RNG_SEED-$CLIENTS_SEED${STRICT_TESTS:+-strict}"
+}
+recorded=
+if $full && [ -z "${OTTLA_BIN:-}" ] && recorded=$(results_folder); then
+  mkdir -p "$recorded"
+  echo "test: recording the results in $recorded; remove it to run every suite again"
+  for name in "${selected[@]}"; do
+    if [ "$named" -eq 0 ] && grep -qs '^passed' "$recorded/$name.result"; then
+      result[$name]="$(cat "$recorded/$name.result"), in an earlier run"
+    fi
+  done
+elif $full; then
+  echo "test: this run cannot be resumed, because the sources are not those of a commit or OTTLA_BIN is set" >&2
+fi
+
 # What may explain a failure later.
 descriptors=$(ulimit -Hn)
 if [ "$descriptors" != unlimited ] && [ "$descriptors" -lt 8192 ]; then
@@ -102,6 +121,7 @@ run_suite() {
   [ $? -eq 0 ] || outcome=FAILED
   set -e
   echo "$outcome in $((SECONDS - started)) s" >"$work/$1.result"
+  if [ -n "$recorded" ] && [ "$(results_folder)" = "$recorded" ]; then cp "$work/$1".{output,result} "$recorded"; fi
 }
 
 # Many suites mostly wait, so a run of all suites compiles beside them at a low priority: first the Rust tests, then clippy.
