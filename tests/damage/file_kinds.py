@@ -2,27 +2,22 @@
 
 import re
 import shutil
+from pathlib import Path
 
 from fixture import flip_bit, stored_batches
 
-# Numbers and ids in names are replaced by `*`. The matrix fails on a file that is not listed here.
-REPLICA_FILES = {
-    "*.log", "*.index", "*.timeindex", "*.txnindex", "*.summary", "*.snapshot", "*.journal-token",
-    "leader-epoch-checkpoint", "partition.metadata", "log-checkpoint", "removal-checkpoint",
-    "log-checkpoint.checked", "removal-checkpoint.checked", "journal-owner", "log-summary", "*.compacted", "first-batches",
-}  # fmt: skip
-BROKER_FILES = {
-    ".lock", "meta.properties", "recovery-point-offset-checkpoint", "log-start-offset-checkpoint", "cleaner-offset-checkpoint",
-    "topic-id-checkpoint", "*.journal", "*.journal-files", "clean-shutdown", "closed-segments", "last-boot", "last-broker-epoch",
-    "*.journal-sequence", "registering", "applied-metadata", "last-metadata", "accepted-recovery", "quorum-voters",
-    "hints/conf", "hints/db", "hints/snap.*", "scrub-progress", "listener-stores", "recovery-point-offset-checkpoint.checked",
-    "log-start-offset-checkpoint.checked", "cleaner-offset-checkpoint.checked", "topic-id-checkpoint.checked", "*.unsynced-writes",
-}  # fmt: skip
-METADATA_LOG_FILES = {
-    ".lock", "quorum-state", "backup-quorum-state", "*.log", "*.index", "*.timeindex", "*.summary", "*.snapshot", "*.checkpoint",
-    "leader-epoch-checkpoint", "log-checkpoint", "log-checkpoint.checked", "log-summary",
-}  # fmt: skip
-CONTROLLER_FILES = {"meta.properties", "moved-voters", "listener-stores", *(f"__cluster_metadata-0/{kind}" for kind in METADATA_LOG_FILES)}
+PAGE = Path(__file__).resolve().parents[2] / "docs/internals/files.md"
+
+
+def declared(heading):
+    """The names in the first column of that section's table. Numbers and ids in them are replaced by `*`."""
+    section = PAGE.read_text("utf-8").split(f"\n## {heading}\n")[1].split("\n## ")[0]
+    return {name for row in section.splitlines() if row.startswith("|") for name in re.findall("`(.+?)`", row.split("|")[1])}
+
+
+REPLICA_FILES = declared("A replica")
+BROKER_FILES = declared("A log directory")
+CONTROLLER_FILES = declared("A controller's directory") | {f"__cluster_metadata-0/{kind}" for kind in declared("The metadata log")}
 # Files that are being written or removed. No start reads them.
 TEMPORARY = re.compile(r"\.(tmp|deleted|cleaned|swap|generating)$")
 
@@ -39,7 +34,7 @@ def files_by_kind(directory, known, excluded=()):
         if not TEMPORARY.search(path.name):
             kind = re.sub(r"\b[0-9a-fA-F]{8}[0-9a-fA-F-]*\b", "*", str(path.relative_to(directory)))
             if kind not in known:
-                raise LookupError(f"{path} is of the unknown kind {kind}; add it to tests/damage/file_kinds.py")
+                raise LookupError(f"{path} is of the unknown kind {kind}; add it to {PAGE}")
             found.setdefault(kind, []).append(path)
     return found
 
